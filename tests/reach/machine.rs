@@ -10,7 +10,7 @@ use std::{
 use libtest_mimic::{Arguments, Completion, Failed, Trial};
 use mosaik_tests::{netns, scaled, secs};
 
-use crate::ROLE;
+use crate::{ROLE, programs::Program};
 
 /// What a case ends with when this machine lacks something that it needs. The reason is the last line
 /// of its output.
@@ -49,8 +49,9 @@ impl Case {
 #[derive(Debug)]
 pub struct Missing(pub String);
 
-/// Runs the cases that the arguments choose, each in a machine of its own.
-pub fn harness(cases: &[&[Case]]) -> ExitCode {
+/// Runs the cases that the arguments choose, each in a machine of its own, and the programs, which make
+/// theirs themselves.
+pub fn harness(cases: &[&[Case]], programs: &[&[Program]]) -> ExitCode {
     let arguments = Arguments::from_args();
     let refusal = if arguments.list { None } else { netns::refusal(PROBE) };
     let trial = |case: &Case| {
@@ -61,7 +62,15 @@ pub fn harness(cases: &[&[Case]]) -> ExitCode {
         };
         Trial::ignorable_test(name, run).with_ignored_flag(case.is_by_command)
     };
-    libtest_mimic::run(&arguments, cases.iter().copied().flatten().map(trial).collect()).exit_code()
+    let program = |&(name, run): &Program| {
+        Trial::ignorable_test(name, move || match run() {
+            Ok(()) => Ok(Completion::Completed),
+            Err(Missing(reason)) => missing(&reason),
+        })
+    };
+    let programs = programs.iter().copied().flatten().map(program);
+    let trials = cases.iter().copied().flatten().map(trial).chain(programs).collect();
+    libtest_mimic::run(&arguments, trials).exit_code()
 }
 
 fn in_machine(name: &str) -> Result<Completion, Failed> {

@@ -13,6 +13,7 @@ mod cases;
 mod hosts;
 mod machine;
 mod node;
+mod programs;
 mod servers;
 
 use std::{env, process::ExitCode};
@@ -23,7 +24,7 @@ const ROLE: &str = "MOSAIK_REACH";
 fn main() -> ExitCode {
     let role = env::var(ROLE).unwrap_or_default();
     match role.split_once(' ').unwrap_or((&role, "")) {
-        ("", _) => machine::harness(cases::ALL),
+        ("", _) => machine::harness(cases::ALL, programs::ALL),
         ("case", name) => machine::run(cases::ALL, name),
         ("node", _) => node::main(),
         ("relay", _) => servers::relay(),

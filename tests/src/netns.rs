@@ -2,7 +2,6 @@
 
 use std::{
     env,
-    io::Write,
     process::{Command, Stdio},
 };
 
@@ -16,19 +15,6 @@ pub fn machine(script: &str) -> Vec<String> {
     let unshare = ["--user", "--map-root-user", "--net", "--pid", "--fork", "--mount-proc"];
     let unshare = unshare.into_iter().chain(["--kill-child", "bash", "-c"]).map(str::to_owned);
     unshare.chain([script.to_owned()]).collect()
-}
-
-/// Whether this machine permits what the script does; says why not, and what is not tested.
-///
-/// # Panics
-/// When it does not, and the environment says that it must.
-#[must_use]
-pub fn is_permitted(script: &str, what: &str) -> bool {
-    let Some(why) = refusal(script) else { return true };
-    assert!(!is_required(), "{REQUIRED} is set, but {why}");
-    // Not by `println!`: what a test prints that passes is not shown.
-    let _ = writeln!(std::io::stderr(), "NOT TESTED: {what}: {why}");
-    false
 }
 
 /// Why this machine does not permit what the script does; `None` if it does.

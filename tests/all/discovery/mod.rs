@@ -20,7 +20,6 @@ mod dial;
 mod events;
 mod local;
 mod loss;
-mod mdns;
 mod syncs;
 mod tags;
 

@@ -25,7 +25,6 @@ mod loopback;
 mod membership;
 mod memory;
 mod operations;
-mod partition;
 mod processes;
 mod quorum;
 mod semantics;

@@ -1,9 +1,7 @@
 //! Keys, names, secrets and addresses.
 
-use std::process::Command;
-
-use mosaik::{Network, NetworkId, PeerId, discovery::NodeTicket, network::Error};
-use mosaik_tests::{lone, netns, secs, unique_name, within};
+use mosaik::{Network, NetworkId, discovery::NodeTicket, network::Error};
+use mosaik_tests::{lone, secs, unique_name, within};
 
 #[tokio::test]
 async fn a_data_directory_keeps_the_node_s_id() {
@@ -71,38 +69,4 @@ async fn a_node_that_is_started_again_at_once_waits_for_its_former_run() {
     let again = lone(&name).data_dir(dir.path()).build();
     let (again, ()) = tokio::join!(again, first.shutdown());
     assert_eq!(again.unwrap().local().id(), id);
-}
-
-/// A disk of 64 KiB, which is filled, emptied, and made read-only.
-const DISKS: &str = r"
-set -e
-ip link set lo up
-mount -t tmpfs -o size=64k tmpfs /mnt
-start() { $NODE disks once /mnt/data; }
-start
-cat /dev/zero >/mnt/rest 2>/dev/null || true
-start
-rm /mnt/rest
-start
-mount -o remount,ro /mnt
-start
-mount -o remount,rw /mnt
-start
-";
-
-#[test]
-fn a_full_disk_and_a_read_only_one_take_nothing_from_a_node_and_it_says_what_to_do() {
-    let node = env!("CARGO_BIN_EXE_test-node");
-    let script = format!("NODE={node}\n{DISKS}");
-    if !netns::is_permitted(&script, "disks that are full") {
-        return;
-    }
-    let output = Command::new("unshare").args(netns::machine(&script)).output().unwrap();
-    let output = String::from_utf8(output.stdout).unwrap();
-    let lines: Vec<_> = output.lines().collect();
-    let [id, full, after, read_only, at_last] = lines[..] else { panic!("{output}") };
-    assert!(id.parse::<PeerId>().is_ok(), "{output}");
-    assert_eq!([after, at_last], [id, id]);
-    assert!(full.contains("/mnt/data") && full.contains("free some space"), "{full}");
-    assert!(read_only.contains("/mnt/data") && read_only.contains("can write to"), "{read_only}");
 }

@@ -1,10 +1,8 @@
 //! Nodes: how they start, what they are reached by, how they end.
 
 mod addresses;
-mod families;
 mod first_hour;
 mod identity;
-mod interrupted;
 mod lifetime;
 mod limits;
 mod loss;

@@ -2,6 +2,13 @@
 
 use mosaik_tests::{NodeProcess, netns, private_dir, unique_name};
 
+use super::{Outcome, Program, is_permitted};
+
+pub(super) const PROGRAMS: &[Program] = &[
+    ("families::without_ipv6", || meet(WITHOUT_IPV6)),
+    ("families::without_ipv4", || meet(WITHOUT_IPV4)),
+];
+
 const WITHOUT_IPV6: &str = "
 set -e
 echo 1 > /proc/sys/net/ipv6/conf/all/disable_ipv6
@@ -15,10 +22,8 @@ ip addr del 127.0.0.1/8 dev lo
 ";
 
 /// Starts two nodes on such a host, with the addresses that they take by themselves.
-fn meet(host: &str, what: &str) {
-    if !netns::is_permitted(host, what) {
-        return;
-    }
+fn meet(host: &str) -> Outcome {
+    is_permitted(host)?;
     let directory = private_dir().unwrap();
     let node = format!(
         "{} {} everywhere {}",
@@ -30,14 +35,5 @@ fn meet(host: &str, what: &str) {
     let arguments: Vec<_> = arguments.iter().map(String::as_str).collect();
     let line = NodeProcess::start("unshare", &arguments).line();
     assert!(line.starts_with("discovered "), "{line}");
-}
-
-#[test]
-fn nodes_meet_without_ipv6() {
-    meet(WITHOUT_IPV6, "nodes on a host without IPv6");
-}
-
-#[test]
-fn nodes_meet_without_ipv4() {
-    meet(WITHOUT_IPV4, "nodes on a host without IPv4");
+    Ok(())
 }

@@ -4,6 +4,13 @@ use std::process::Command;
 
 use mosaik_tests::{Process, netns, secs, unique_name};
 
+use super::{Outcome, Program, is_permitted};
+
+pub(super) const PROGRAMS: &[Program] = &[
+    ("interrupted::one_after_the_other", || stop_two(&[])),
+    ("interrupted::after_the_network_is_lost", || stop_two(&["down"])),
+];
+
 /// A machine on which nodes reach each other until it is told `down`.
 const MACHINE: &str = "
 set -e
@@ -47,10 +54,9 @@ fn until(room: &Process, last: &str) -> Vec<String> {
     lines
 }
 
-fn stop_two(first: &[&str]) {
-    if !netns::is_permitted(MACHINE, "programs that lose their network and are stopped") {
-        return;
-    }
+/// They end without a word.
+fn stop_two(first: &[&str]) -> Outcome {
+    is_permitted(MACHINE)?;
     let script = format!("{MACHINE}{ROOM}");
     let mut command = Command::new("unshare");
     command.args(netns::machine(&script));
@@ -67,14 +73,5 @@ fn stop_two(first: &[&str]) {
         let loud = |line: &&String| line.contains("ERROR") || line.contains("WARN");
         assert_eq!(lines.iter().find(loud), None, "{lines:?}");
     }
-}
-
-#[test]
-fn two_programs_end_one_after_the_other_without_a_word() {
-    stop_two(&[]);
-}
-
-#[test]
-fn programs_that_have_lost_their_network_end_without_a_word() {
-    stop_two(&["down"]);
+    Ok(())
 }

@@ -5,6 +5,14 @@
 
 use mosaik_tests::{NodeProcess, netns, unique_name};
 
+use super::{Outcome, Program, is_permitted};
+
+pub(super) const PROGRAMS: &[Program] = &[
+    ("mdns::two_nodes_on_one_lan", two_nodes_on_one_lan),
+    ("mdns::strangers_on_one_lan", strangers_on_one_lan),
+    ("mdns::a_lan_that_comes_later", a_lan_that_comes_later),
+];
+
 /// Two hosts with a cable between them: the first becomes the node whose output is read.
 const CABLE: &str = r#"
 set -e
@@ -41,10 +49,6 @@ const LATE: &str = r"
 } &
 ";
 
-fn is_permitted() -> bool {
-    netns::is_permitted(&format!("{CABLE}{LAN}"), "multicast on a LAN")
-}
-
 fn pair(hosts: &str, first: &str, second: &str) -> NodeProcess {
     let node = env!("CARGO_BIN_EXE_test-node");
     let script = format!("{CABLE}{hosts}\nthere {node} {second} >/dev/null &\nexec {node} {first}");
@@ -57,22 +61,19 @@ fn lan_of_two(first: &str, second: &str) -> NodeProcess {
     pair(LAN, first, second)
 }
 
-#[test]
-fn two_nodes_on_one_lan_find_each_other_offline() {
-    if !is_permitted() {
-        return;
-    }
+/// They find each other offline.
+fn two_nodes_on_one_lan() -> Outcome {
+    is_permitted(&format!("{CABLE}{LAN}"))?;
     let name = unique_name();
     let node = lan_of_two(&format!("{name} mdns"), &format!("{name} mdns"));
     let line = node.line();
     assert!(line.starts_with("discovered "), "{line}");
+    Ok(())
 }
 
-#[test]
-fn nodes_of_other_networks_and_those_that_want_none_of_it_are_not_found() {
-    if !is_permitted() {
-        return;
-    }
+/// Nodes of other networks, and those that want none of it, are not found.
+fn strangers_on_one_lan() -> Outcome {
+    is_permitted(&format!("{CABLE}{LAN}"))?;
     let (name, other) = (unique_name(), unique_name());
     for (first, second) in [
         (format!("{name} mdns"), format!("{other} mdns")),
@@ -82,16 +83,16 @@ fn nodes_of_other_networks_and_those_that_want_none_of_it_are_not_found() {
         // A LAN of two finds itself within a second or two.
         assert_eq!(node.line_within(mosaik_tests::secs(4)), None);
     }
+    Ok(())
 }
 
-#[test]
-fn a_node_that_started_before_there_was_a_lan_hears_of_others_once_there_is_one() {
-    if !is_permitted() {
-        return;
-    }
+/// A node that started before there was a LAN hears of others once there is one.
+fn a_lan_that_comes_later() -> Outcome {
+    is_permitted(&format!("{CABLE}{LAN}"))?;
     let name = unique_name();
     // Nor does it take a router.
     let node = pair(LATE, &format!("{name} mdns"), &format!("{name} mdns"));
     let line = node.line_within(mosaik_tests::secs(40));
     assert!(line.as_ref().is_some_and(|line| line.starts_with("discovered ")), "{line:?}");
+    Ok(())
 }

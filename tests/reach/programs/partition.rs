@@ -7,6 +7,15 @@ use std::{cell::RefCell, process::Command, time::Duration};
 
 use mosaik::discovery::NodeTicket;
 use mosaik_tests::{Process, eventually, netns, secs, unique_name};
+use tokio::runtime::Runtime;
+
+use super::{Program, is_permitted};
+
+pub(super) const PROGRAMS: &[Program] = &[("partition::of_a_leader", || {
+    is_permitted(HOSTS)?;
+    Runtime::new().unwrap().block_on(of_a_leader());
+    Ok(())
+})];
 
 /// Three hosts and the router between them, on which the script runs. `cut 2`, `heal 2`: all that the
 /// second one sends and is sent.
@@ -116,11 +125,8 @@ impl Hosts {
     }
 }
 
-#[tokio::test]
-async fn a_leader_behind_a_partition_is_replaced_and_nothing_is_lost() {
-    if !netns::is_permitted(HOSTS, "a group on hosts between which the network is cut") {
-        return;
-    }
+/// It is replaced, and nothing is lost.
+async fn of_a_leader() {
     let mut hosts = Hosts::start().await;
     for place in PLACES {
         hosts.say(place, "add 1");

@@ -1,0 +1,43 @@
+//! Nodes whose data directory is on a disk that cannot be written to.
+
+use std::process::Command;
+
+use mosaik::PeerId;
+use mosaik_tests::netns;
+
+use super::{Outcome, Program, is_permitted};
+
+pub(super) const PROGRAMS: &[Program] = &[("disks::full_and_read_only", full_and_read_only)];
+
+/// A disk of 64 KiB, which is filled, emptied, and made read-only.
+const DISKS: &str = r"
+set -e
+ip link set lo up
+mount -t tmpfs -o size=64k tmpfs /mnt
+start() { $NODE disks once /mnt/data; }
+start
+cat /dev/zero >/mnt/rest 2>/dev/null || true
+start
+rm /mnt/rest
+start
+mount -o remount,ro /mnt
+start
+mount -o remount,rw /mnt
+start
+";
+
+/// They take nothing from a node, and it says what to do.
+fn full_and_read_only() -> Outcome {
+    let node = env!("CARGO_BIN_EXE_test-node");
+    let script = format!("NODE={node}\n{DISKS}");
+    is_permitted(&script)?;
+    let output = Command::new("unshare").args(netns::machine(&script)).output().unwrap();
+    let output = String::from_utf8(output.stdout).unwrap();
+    let lines: Vec<_> = output.lines().collect();
+    let [id, full, after, read_only, at_last] = lines[..] else { panic!("{output}") };
+    assert!(id.parse::<PeerId>().is_ok(), "{output}");
+    assert_eq!([after, at_last], [id, id]);
+    assert!(full.contains("/mnt/data") && full.contains("free some space"), "{full}");
+    assert!(read_only.contains("/mnt/data") && read_only.contains("can write to"), "{read_only}");
+    Ok(())
+}
