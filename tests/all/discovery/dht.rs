@@ -43,16 +43,28 @@ async fn until_all_know_all(nodes: &[Network], limit: Duration) -> Duration {
     eventually(limit, "all nodes", holds).await
 }
 
+/// Nodes with these keys, at ports of their own.
+async fn start(name: &str, dht: &Testnet, keys: &[SecretKey]) -> Vec<Network> {
+    let mut nodes = Vec::new();
+    for key in keys {
+        nodes.push(node(name, dht).with_secret_key(key.clone()).build().await.unwrap());
+    }
+    nodes
+}
+
+/// So many nodes start together; then all end, and start again at other ports, with a newcomer in the
+/// place of one that has died. What they left in the DHT is wrong then.
 async fn together(count: usize, limit: Duration) {
     let (name, dht) = (unique_name(), dht(5).await);
-    let mut nodes = Vec::new();
-    for _ in 0..count {
-        nodes.push(node(&name, &dht).build().await.unwrap());
-    }
-    let took = until_all_know_all(&nodes, limit).await;
-    println!("{count} nodes found each other through the DHT after {took:.1?}");
-    for node in nodes {
-        node.shutdown().await;
+    let mut keys: Vec<_> = std::iter::repeat_with(key).take(count).collect();
+    for what in ["found each other", "found each other again"] {
+        let nodes = start(&name, &dht, &keys).await;
+        let took = until_all_know_all(&nodes, limit).await;
+        println!("{count} nodes {what} through the DHT after {took:.1?}");
+        for node in nodes {
+            node.shutdown().await;
+        }
+        keys[0] = key();
     }
 }
 
