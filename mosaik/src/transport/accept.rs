@@ -85,6 +85,9 @@ impl Transport {
         if peers.len() < max_peers || peers.link(peer).is_some() {
             return true;
         }
+        if max_peers == 0 {
+            return false;
+        }
         let links = peers.links();
         drop(peers);
         // One that has given way already makes room for nobody else.
