@@ -4,8 +4,8 @@
 //! and are compared by catalog syncs, so that each node's [`Catalog`] soon holds the same. A peer
 //! that says goodbye, or gives no sign of life for `purge_after`, leaves the catalog.
 //!
-//! A first peer is found in the local directory of the machine or by a bootstrap node; see
-//! [`Config`].
+//! A first peer is found in the local directory of the machine, by multicast DNS, through the
+//! Mainline DHT or by a bootstrap node; see [`Config`].
 
 mod admission;
 mod ask;

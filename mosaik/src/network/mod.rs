@@ -39,8 +39,8 @@ use crate::{
 
 /// A node's membership in one network.
 ///
-/// Nodes that are built with the same name find each other: on one machine at once and without any
-/// configuration, elsewhere through a bootstrap node. A node that takes part in several networks
+/// Nodes that are built with the same name find each other without any configuration: on one machine
+/// and one LAN at once, over the internet through the DHT, and anywhere through a bootstrap node. A node that takes part in several networks
 /// has one `Network`, and one socket, for each.
 ///
 /// Dropping it ends everything that was created from it, and tells the other nodes;

@@ -75,7 +75,8 @@ impl Alone {
             // Who has been there knows the way.
             _ if since != "yet" => "",
             0 => {
-                ": the others need the same network name and secret, and outside this LAN `--bootstrap`"
+                ": the others need the same network name and secret, and `--bootstrap` where neither the LAN nor \
+                 the DHT connects them"
             }
             _ => ": the stream's name must be the same at both ends",
         };

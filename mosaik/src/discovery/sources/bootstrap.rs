@@ -18,7 +18,7 @@ use crate::{
     },
     id::PeerId,
     random::Random,
-    transport::CloseReason,
+    transport::{CloseReason, DialError, Link},
 };
 
 const DELAY_MIN: Duration = Duration::from_millis(250);
@@ -30,6 +30,24 @@ const JITTER: f64 = 0.5;
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The most addresses taken from one name.
 const MAX_ADDRESSES: usize = 16;
+/// After so many attempts in a row that fail, the log says so once: that is after 10 s to 30 s.
+const TOLD_AFTER: u32 = 5;
+
+/// Why a node was not reached.
+#[derive(Debug, thiserror::Error)]
+enum ContactError {
+    #[error("its name is not resolved: {0}")]
+    Unresolved(#[from] io::Error),
+    #[error(transparent)]
+    Dial(#[from] DialError),
+}
+
+impl ContactError {
+    /// Returns true if the next attempt will fail, too.
+    fn is_lasting(&self) -> bool {
+        matches!(self, Self::Dial(DialError::Refused(CloseReason::DifferentNetwork)))
+    }
+}
 
 /// Keeps in touch with the nodes that were named to begin with: each is dialled until it answers,
 /// and again whenever it has fallen silent, because one that restarts knows nobody.
@@ -54,10 +72,12 @@ impl BootstrapSource {
             return;
         }
         let mut delays = delays();
+        let mut failures = Failures::default();
         loop {
             match contact(node, reach).await {
                 Ok(link) => {
                     delays = self::delays();
+                    failures = Failures::default();
                     let reason = link.closed().await;
                     tracing::debug!(peer = %id.fmt_short(), %reason, "the link to a bootstrap node ended");
                     match reason {
@@ -67,8 +87,12 @@ impl BootstrapSource {
                         _ => {}
                     }
                 }
+                Err(error) if failures.are_told(&error) => {
+                    let peer = id.fmt_short();
+                    tracing::warn!("the bootstrap node {peer} is not reached: {error}; trying on");
+                }
                 Err(error) => {
-                    tracing::debug!(peer = %id.fmt_short(), error, "a bootstrap node was not reached");
+                    tracing::debug!(peer = %id.fmt_short(), %error, "a bootstrap node was not reached");
                 }
             }
             // The iterator has no end.
@@ -118,12 +142,29 @@ fn delays() -> impl Iterator<Item = Duration> {
         .build()
 }
 
-async fn contact(node: &Bootstrap, reach: &Reach) -> Result<crate::transport::Link, String> {
+/// The attempts that have failed since the node was reached last.
+#[derive(Debug, Default)]
+struct Failures {
+    count: u32,
+    are_known: bool,
+}
+
+impl Failures {
+    /// Counts one more; returns true if the log is to say so now, which it does once.
+    fn are_told(&mut self, error: &ContactError) -> bool {
+        self.count += 1;
+        let are_told = !self.are_known && (error.is_lasting() || self.count >= TOLD_AFTER);
+        self.are_known |= are_told;
+        are_told
+    }
+}
+
+async fn contact(node: &Bootstrap, reach: &Reach) -> Result<Link, ContactError> {
     let address = match node {
         Bootstrap::Address(address) => address.clone(),
-        Bootstrap::Host(host) => resolve(host).await.map_err(|error| error.to_string())?,
+        Bootstrap::Host(host) => resolve(host).await?,
     };
-    reach.contact(address).await.map_err(|error| error.to_string())
+    Ok(reach.contact(address).await?)
 }
 
 /// Asks for the addresses of a host, anew each time.
@@ -149,6 +190,20 @@ mod tests {
         assert_eq!(delays[1], DELAY_MIN * 2);
         assert_eq!(delays[49], DELAY_MAX);
         assert_eq!(delays.len(), 50);
+    }
+
+    #[test]
+    fn it_is_told_once_that_a_node_is_not_reached() {
+        let (late, other) =
+            (DialError::TimedOut, DialError::Refused(CloseReason::DifferentNetwork));
+        let told = |errors: Vec<DialError>| {
+            let mut failures = Failures::default();
+            let told = errors.into_iter().map(|error| failures.are_told(&error.into()));
+            told.collect::<Vec<_>>()
+        };
+        let several = told(vec![late; 8]);
+        assert_eq!(several, [false, false, false, false, true, false, false, false]);
+        assert_eq!(told(vec![other.clone(), other]), [true, false]);
     }
 
     #[tokio::test]
