@@ -261,6 +261,11 @@ impl NetworkBuilder {
         let sim = sim.map(Simulated::taken);
         let name = config.network_id.ok_or(Error::MissingNetworkId)?;
         let network_id = secret.map_or(name, |secret| name.derive(secret));
+        let is_nowhere =
+            |address: &&SocketAddr| address.ip().is_unspecified() || address.port() == 0;
+        if let Some(&address) = config.advertise.iter().find(is_nowhere) {
+            return Err(Error::Advertised { address });
+        }
         let mut discovery_config = config.discovery.clone().build()?;
         if sim.is_some() {
             keep_to_the_simulation(&mut discovery_config);

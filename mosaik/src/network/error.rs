@@ -1,6 +1,6 @@
 //! What can keep a node from starting.
 
-use std::{io, path::PathBuf};
+use std::{io, net::SocketAddr, path::PathBuf};
 
 use thiserror::Error;
 
@@ -19,6 +19,12 @@ pub enum Error {
     /// The node's socket could not be bound.
     #[error(transparent)]
     Bind(#[from] BindError),
+    /// Nobody can reach a node at this address: advertise the one that others dial, with its port.
+    #[error("{address} cannot be advertised: it needs the address and the port that others dial")]
+    Advertised {
+        /// The address.
+        address: SocketAddr,
+    },
     /// The discovery configuration contradicts itself.
     #[error("discovery: {0}")]
     DiscoveryConfig(#[from] discovery::ConfigBuilderError),

@@ -61,7 +61,7 @@ impl DataDir {
     /// The key in the directory; made and written at the first start.
     pub(super) fn key(&self, make: impl FnOnce() -> SecretKey) -> Result<SecretKey, Error> {
         let path = self.path.join(KEY_FILE);
-        match read_key(&path) {
+        match read_key(&path, 0o077) {
             Err(Error::DataDir { reason, .. }) if reason.kind() == io::ErrorKind::NotFound => {
                 let key = make();
                 let failed = |reason| Error::DataDir { path: path.clone(), reason };
@@ -99,12 +99,19 @@ impl DataDir {
     }
 }
 
-/// Reads a key as 64 hex digits from a file that only its owner may read.
-pub(crate) fn read_key(path: &Path) -> Result<SecretKey, Error> {
+/// Reads a key as 64 hex digits from a file that not everybody may read. A group may: service managers
+/// hand secrets to a service that way.
+#[cfg(feature = "main")]
+pub(crate) fn read_key_file(path: &Path) -> Result<SecretKey, Error> {
+    read_key(path, 0o007)
+}
+
+/// Reads a key as 64 hex digits from a file whose mode has none of the bits `forbidden`.
+fn read_key(path: &Path, forbidden: u32) -> Result<SecretKey, Error> {
     let failed = |reason| Error::DataDir { path: path.to_owned(), reason };
     let wrong = |reason| Error::Key { path: path.to_owned(), reason };
     let file = File::open(path).map_err(failed)?;
-    if !private::is_private(&file).map_err(failed)? {
+    if !private::is_without(&file, forbidden).map_err(failed)? {
         return Err(wrong("others can read it: chmod 600 it, and make a new key if they have"));
     }
     let mut text = String::new();

@@ -24,7 +24,7 @@ pub use self::{
     topology::{Flow, NodeRoles, Topology},
 };
 #[cfg(feature = "main")]
-pub(crate) use self::{identity::read_key, private::write_line};
+pub(crate) use self::{identity::read_key_file, private::write_line};
 pub use crate::transport::{
     AddressServer, AddressServerError, AddressServices, BindError, CloseReason,
     Config as TransportConfig, ConfigError as TransportConfigError,

@@ -30,8 +30,9 @@ mod system {
         file.set_permissions(Permissions::from_mode(0o600))
     }
 
-    pub(in crate::network) fn is_private(file: &File) -> io::Result<bool> {
-        Ok(file.metadata()?.mode() & 0o077 == 0)
+    /// Returns true if the file's mode has none of these bits.
+    pub(in crate::network) fn is_without(file: &File, bits: u32) -> io::Result<bool> {
+        Ok(file.metadata()?.mode() & bits == 0)
     }
 
     /// Makes sure that what was renamed in a directory is so after a crash, too.
@@ -54,7 +55,7 @@ mod system {
         Ok(())
     }
 
-    pub(in crate::network) fn is_private(_: &File) -> io::Result<bool> {
+    pub(in crate::network) fn is_without(_: &File, _: u32) -> io::Result<bool> {
         Ok(true)
     }
 
@@ -63,7 +64,7 @@ mod system {
     }
 }
 
-pub(super) use system::{is_private, options};
+pub(super) use system::{is_without, options};
 use system::{restrict, sync_dir};
 
 /// Makes a directory, and those above it that are missing.

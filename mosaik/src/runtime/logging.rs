@@ -35,6 +35,12 @@ pub(super) fn filter(verbose: u8) -> String {
     format!("{ours},{below},mainline={dht}")
 }
 
+/// A filter that somebody wrote. It is taken as it is, but for the DHT, which reports an error every few
+/// seconds where it is blocked: that is shown only if the filter names it.
+pub(super) fn written(filter: String) -> String {
+    if filter.contains("mainline") { filter } else { format!("{filter},mainline=off") }
+}
+
 /// The logging targets of mosaik's dependencies.
 const BELOW: [&str; 9] = [
     "iroh",

@@ -5,6 +5,8 @@
 //! need none of it.
 
 #[cfg(feature = "main")]
+mod blocked;
+#[cfg(feature = "main")]
 mod current;
 #[cfg(feature = "main")]
 mod flags;

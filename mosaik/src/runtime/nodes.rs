@@ -12,7 +12,7 @@ use super::settings::{Folder, Settings};
 use crate::{Network, network::NetworkError};
 
 /// How long the nodes may take to leave once the body has ended or a signal has come.
-const LEAVE_WITHIN: Duration = Duration::from_secs(5);
+pub(super) const LEAVE_WITHIN: Duration = Duration::from_secs(5);
 
 /// A node did not start. Those that had are gone again.
 #[derive(Debug, thiserror::Error)]

@@ -3,6 +3,7 @@
 use std::str::FromStr;
 
 use iroh::{RelayMode, RelayUrl};
+use thiserror::Error;
 
 use crate::network::AddressServices;
 
@@ -10,11 +11,22 @@ use crate::network::AddressServices;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Relay(Option<RelayUrl>);
 
+/// The text names no relay.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[error("a relay is a URL such as https://relay.example.org, or `none`")]
+pub(crate) struct RelayError;
+
 impl FromStr for Relay {
-    type Err = <RelayUrl as FromStr>::Err;
+    type Err = RelayError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        if text == "none" { Ok(Self(None)) } else { text.parse().map(|url| Self(Some(url))) }
+        if text == "none" {
+            return Ok(Self(None));
+        }
+        // Without a scheme, the host would be taken for one.
+        let url = text.parse::<RelayUrl>().ok();
+        let url = url.filter(|url| matches!(url.scheme(), "http" | "https") && url.has_host());
+        url.map(|url| Self(Some(url))).ok_or(RelayError)
     }
 }
 
@@ -29,4 +41,19 @@ pub(super) fn mode(relays: Vec<Relay>) -> RelayMode {
 
 pub(super) fn address_services(are_used: bool) -> AddressServices {
     if are_used { AddressServices::Default } else { AddressServices::Disabled }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_relay_has_a_scheme_and_a_host() {
+        let own = "https://relay.example.org".parse::<Relay>().unwrap();
+        assert!(matches!(mode(vec![own]), RelayMode::Custom(_)));
+        assert_eq!("none".parse(), Ok(Relay(None)));
+        for text in ["relay.example.org", "relay.example.org:443", "ftp://relay.example.org", ""] {
+            assert_eq!(text.parse::<Relay>(), Err(RelayError), "{text}");
+        }
+    }
 }

@@ -6,8 +6,10 @@ use tokio::{
     runtime::{Builder, Runtime},
     select,
 };
+use tokio_util::sync::CancellationToken;
 
 use super::{
+    blocked,
     current::Current,
     flags::{self, Flags},
     logging, nodes,
@@ -21,6 +23,10 @@ use crate::{Network, network::NetworkError};
 
 /// How long threads may take that wait for something outside, such as a line of input.
 const BLOCKED_WITHIN: Duration = Duration::from_millis(100);
+
+/// The exit code of a program whose place another node with the same key has taken: who starts it again
+/// takes the place of that one.
+const SUPERSEDED: u8 = 3;
 
 /// What keeps a program from running its body.
 #[derive(Debug, thiserror::Error)]
@@ -78,7 +84,10 @@ pub fn run_with_args<N: MainNetwork, A: MainArgs, Fut: Future>(
         Ok(outcome) => outcome,
         Err(error) => {
             eprintln!("{}", Chain(&error));
-            Outcome::stopped(ExitCode::FAILURE)
+            Outcome::stopped(match error {
+                StartError::Stopped(NetworkError::Superseded) => SUPERSEDED.into(),
+                _ => ExitCode::FAILURE,
+            })
         }
     }
 }
@@ -115,16 +124,21 @@ async fn serve<N: MainNetwork, Fut: Future>(
     let mut signals = Signals::listen().map_err(StartError::Signals)?;
     let networks = nodes::start(settings).await?;
     let (left, closed) = (nodes::leave(&networks), nodes::closed(&networks));
+    let heard = CancellationToken::new();
+    let _heard_at_last = heard.clone().drop_guard();
+    blocked::watch(nodes::leave(&networks), heard.clone()).map_err(StartError::Signals)?;
     let networks = N::from_networks(networks);
     let current = networks.shared().map(Current::set);
     let outcome = select! {
         value = body(networks) => Outcome::returned(value),
         Err(error) = closed => return Err(StartError::Stopped(error)),
         () = signals.next() => {
+            heard.cancel();
             tracing::info!("leaving the network; once more to leave at once");
             Outcome::stopped(ExitCode::SUCCESS)
         }
     };
+    heard.cancel();
     drop(current);
     select! {
         () = left => {}
@@ -136,8 +150,6 @@ async fn serve<N: MainNetwork, Fut: Future>(
 #[cfg(test)]
 mod tests {
     use std::{io::Write, thread, time::Instant};
-
-    use tokio_util::sync::CancellationToken;
 
     use super::*;
     use crate::{discovery, discovery::Bootstrap};

@@ -116,6 +116,16 @@ impl Program {
 }
 
 #[test]
+fn a_program_that_blocks_its_thread_ends_at_a_signal() {
+    let mut hour = Hour::new("blocked");
+    let mut program = hour.start(&["block"]);
+    program.prints("waiting");
+    program.process.terminate().unwrap();
+    let status = program.process.end_within(secs(6)).unwrap();
+    assert!(status.is_some_and(|status| status.success()), "{status:?}: {}", program.log());
+}
+
+#[test]
 fn who_is_alone_learns_what_the_others_need_and_is_stopped_quietly() {
     let mut hour = Hour::new("nobody is there, and Ctrl-C");
     let mut alone = hour.start(&["greet"]);

@@ -49,6 +49,15 @@ async fn an_advertised_address_is_part_of_the_ticket() {
 }
 
 #[tokio::test]
+async fn an_address_that_nobody_can_dial_is_not_advertised() {
+    for text in ["0.0.0.0:4433", "[::]:4433", "203.0.113.7:0"] {
+        let address = text.parse().unwrap();
+        let refused = lone(&unique_name()).advertise(address).build().await;
+        assert!(matches!(refused, Err(Error::Advertised { address: it }) if it == address));
+    }
+}
+
+#[tokio::test]
 async fn a_secret_makes_another_network_of_the_same_name() {
     let name = unique_name();
     let open = lone(&name).build().await.unwrap();

@@ -41,6 +41,8 @@ enum Role {
     },
     /// Count the starts of this program in the network.
     Count,
+    /// Wait for a line of input, on the thread of the program's main function.
+    Block,
 }
 
 #[mosaik::main("newcomer", offline = true)]
@@ -73,6 +75,10 @@ async fn main(network: Network, args: Args) -> anyhow::Result<()> {
             starts.insert(network.local().id().to_string(), 1).await?;
             println!("{} have started", starts.len());
             std::future::pending::<()>().await;
+        }
+        Role::Block => {
+            println!("waiting");
+            std::io::stdin().read_line(&mut String::new())?;
         }
     }
     Ok(())

@@ -100,8 +100,11 @@ impl Settings {
                 None => env.value("MOSAIK_PROMETHEUS_ADDR", "socket address")?,
             },
             log: match (flags.verbose, env.text("MOSAIK_LOG")?.or(env.text("RUST_LOG")?)) {
-                (0, Some(filter)) => filter,
-                (0, None) => program.log.map_or_else(|| logging::filter(0), str::to_owned),
+                (0, Some(filter)) => logging::written(filter),
+                (0, None) => program.log.map_or_else(
+                    || logging::filter(0),
+                    |filter| logging::written(filter.to_owned()),
+                ),
                 (verbose, _) => logging::filter(verbose),
             },
         })

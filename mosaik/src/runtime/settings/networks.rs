@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     id::NetworkId,
-    network::{NetworkBuilder, read_key},
+    network::{NetworkBuilder, read_key_file},
     runtime::{flags::Flags, parameters::NetworkCount, program::Program},
 };
 
@@ -162,7 +162,7 @@ fn assign_keys<F: Fn(&str) -> Option<OsString>>(
     }
     let mut nodes = HashMap::new();
     for (place, path) in files.iter().enumerate() {
-        let key = read_key(path).map_err(SettingsError::SecretKey)?;
+        let key = read_key_file(path).map_err(SettingsError::SecretKey)?;
         if let Some(first) = nodes.insert(key.public(), place) {
             let [first, second] = [first, place].map(|place| networks[place].name.clone());
             return Err(SettingsError::SameKey { first, second });
