@@ -8,7 +8,7 @@
 //! It serves each network that is named by a node of its own, at a port of its own: the second one
 //! at 4701, and so on. Their keys are kept in a directory (`--data-dir`), so that their ids, and with
 //! fixed ports their whole tickets, outlive them. They are nodes like all others: once the others have
-//! met, nobody needs them any more.
+//! met, nobody needs them any more. They use no DHT and no relay without `--offline=false`.
 
 use std::{env, path::PathBuf};
 

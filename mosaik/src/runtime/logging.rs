@@ -31,7 +31,7 @@ pub(super) fn filter(verbose: u8) -> String {
     };
     let below = BELOW.map(|target| format!("{target}={below}")).join(",");
     // Where the DHT is blocked it reports an error every few seconds.
-    let dht = if verbose == 0 { "off" } else { "warn" };
+    let dht = if verbose < 2 { "off" } else { "warn" };
     format!("{ours},{below},mainline={dht}")
 }
 

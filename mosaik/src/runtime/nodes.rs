@@ -12,7 +12,8 @@ use super::settings::{Folder, Settings};
 use crate::{Network, network::NetworkError};
 
 /// How long the nodes may take to leave once the body has ended or a signal has come.
-pub(super) const LEAVE_WITHIN: Duration = Duration::from_secs(5);
+/// The process must end within 5 s, its runtime included.
+pub(super) const LEAVE_WITHIN: Duration = Duration::from_millis(4700);
 
 /// A node did not start. Those that had are gone again.
 #[derive(Debug, thiserror::Error)]

@@ -122,7 +122,10 @@ async fn serve<N: MainNetwork, Fut: Future>(
     body: impl FnOnce(N) -> Fut,
 ) -> Result<Outcome<Fut::Output>, StartError> {
     let mut signals = Signals::listen().map_err(StartError::Signals)?;
-    let networks = nodes::start(settings).await?;
+    let networks = select! {
+        networks = nodes::start(settings) => networks?,
+        () = signals.next() => return Ok(Outcome::stopped(ExitCode::SUCCESS)),
+    };
     let (left, closed) = (nodes::leave(&networks), nodes::closed(&networks));
     let heard = CancellationToken::new();
     let _heard_at_last = heard.clone().drop_guard();

@@ -121,7 +121,7 @@ fn a_program_that_blocks_its_thread_ends_at_a_signal() {
     let mut program = hour.start(&["block"]);
     program.prints("waiting");
     program.process.terminate().unwrap();
-    let status = program.process.end_within(secs(6)).unwrap();
+    let status = program.process.end_within(secs(5)).unwrap();
     assert!(status.is_some_and(|status| status.success()), "{status:?}: {}", program.log());
 }
 

@@ -45,11 +45,11 @@ fn what_the_program_says_gives_way_to_flags_and_environment() {
     let folder = |settings: &Settings| settings.networks[0].folder.clone().unwrap().path;
     let its_own = resolve(Flags::default(), &[]);
     assert_eq!(folder(&its_own), Path::new("/its-own"));
-    assert_eq!((its_own.log.as_str(), its_own.offline), ("warn", true));
+    assert_eq!((its_own.log.as_str(), its_own.offline), ("warn,mainline=off", true));
     let env = [("MOSAIK_DATA_DIR", "/from-env"), ("MOSAIK_LOG", "error"), ("MOSAIK_OFFLINE", "no")];
     let from_env = resolve(Flags::default(), &env);
     assert_eq!(folder(&from_env), Path::new("/from-env"));
-    assert_eq!((from_env.log.as_str(), from_env.offline), ("error", false));
+    assert_eq!((from_env.log.as_str(), from_env.offline), ("error,mainline=off", false));
     let flags = Flags {
         data_dir: Some("/from-flag".into()),
         offline: Some(true),
@@ -85,7 +85,7 @@ fn the_environment_is_read() {
     let labels = [("zone", "eu"), ("zone", "us"), ("rack", "7")].map(Label::from);
     assert_eq!(settings.labels, labels, "the last one of a name counts");
     assert!(settings.offline);
-    assert_eq!(settings.log, "warn");
+    assert_eq!(settings.log, "warn,mainline=off");
 }
 
 #[test]
