@@ -58,7 +58,7 @@ async fn main() {
     figures.compare("converge-20", unit, goal(1.0), |_| converge(20), |_| twin_converge(20)).await;
     figures.compare("converge-50", unit, Goal::None, |_| converge(50), |_| twin_converge(50)).await;
     let (ours, twin) = (async |_| converge(100).await, async |_| twin_converge(100).await);
-    figures.compare("converge-100", unit, Goal::None, ours, twin).await;
+    figures.compare("converge-100", unit, goal(0.6), ours, twin).await;
     if figures.wants(SYNC) {
         let catalogs = Catalogs::new().await;
         let (ours, twin) = (|_| catalogs.sync(), |_| catalogs.twin_sync());

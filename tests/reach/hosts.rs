@@ -72,6 +72,19 @@ impl Host {
         let rules = "add table ip home
             add chain ip home out { type nat hook postrouting priority 100; }
             add rule ip home out oifname eth0 masquerade";
+        self.nft(rules)
+    }
+
+    /// Forwards a UDP port of `eth0` to a host behind this router.
+    pub fn forward(&self, port: u16, to: &str) -> Result<(), Missing> {
+        self.nft(&format!(
+            "add table ip home
+            add chain ip home in {{ type nat hook prerouting priority -100; }}
+            add rule ip home in iifname eth0 udp dport {port} dnat to {to}"
+        ))
+    }
+
+    fn nft(&self, rules: &str) -> Result<(), Missing> {
         let tried = self.command("nft").arg(rules).output();
         let why = match tried {
             Ok(output) if output.status.success() => return Ok(()),

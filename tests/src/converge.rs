@@ -19,8 +19,8 @@ use crate::trace;
 /// From the start until nodes that know each other are watched: then each has given signs of life at its
 /// own times.
 const SETTLED: Duration = Duration::from_secs(200);
-/// How long they are watched.
-const STEADY: Duration = Duration::from_secs(60);
+/// The time for which they are watched: one whole interval between signs of life among 2,000 nodes.
+const STEADY: Duration = Duration::from_secs(200);
 /// Virtual time that nodes may take to know each other.
 const LIMIT: Duration = Duration::from_secs(600);
 /// The nodes all others are told of: the first of them.

@@ -58,8 +58,10 @@ async fn together(count: usize, limit: Duration) {
     let (name, dht) = (unique_name(), dht(5).await);
     let mut keys: Vec<_> = std::iter::repeat_with(key).take(count).collect();
     for what in ["found each other", "found each other again"] {
+        let begun = Instant::now();
         let nodes = start(&name, &dht, &keys).await;
-        let took = until_all_know_all(&nodes, limit).await;
+        until_all_know_all(&nodes, limit).await;
+        let took = begun.elapsed();
         println!("{count} nodes {what} through the DHT after {took:.1?}");
         for node in nodes {
             node.shutdown().await;
@@ -131,4 +133,36 @@ async fn the_secret_keeps_others_out() {
     eventually(secs(15), "the members", || knows(&a, &b) && knows(&b, &a)).await;
     assert_eq!(outsider.discovery().catalog().signed_peers_count(), 0);
     assert_eq!(a.discovery().catalog().signed_peers_count(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_record_that_leads_to_another_network_does_no_harm() {
+    let (name, dht, keys) = (unique_name(), dht(5).await, [key(), key()]);
+    let former = start(&name, &dht, &keys).await;
+    until_all_know_all(&former, secs(30)).await;
+    let mut foreign = Vec::new();
+    for (node, key) in former.into_iter().zip(keys) {
+        let address = *node.local().addr().ip_addrs().next().unwrap();
+        node.shutdown().await;
+        eventually(secs(10), "the port", || UdpSocket::bind(address).is_ok()).await;
+        let other = Network::builder(unique_name().as_str()).offline().with_discovery(alone());
+        foreign.push(other.bind(address).with_secret_key(key).build().await.unwrap());
+    }
+    let members = start(&name, &dht, &[key(), key()]).await;
+    eventually(secs(30), "each other", || knows(&members[0], &members[1])).await;
+    assert!(foreign.iter().all(|it| !knows(&members[0], it) && !knows(it, &members[0])));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_is_killed_comes_back_to_those_that_stayed() {
+    let (name, dht, killed) = (unique_name(), dht(5).await, key());
+    let staying = node(&name, &dht).build().await.unwrap();
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let builder = node(&name, &dht).with_secret_key(killed);
+    let first = runtime.spawn(builder.clone().build()).await.unwrap().unwrap();
+    eventually(secs(30), "the first life", || knows(&staying, &first)).await;
+    // Its tasks end without a goodbye.
+    runtime.shutdown_background();
+    let again = builder.build().await.unwrap();
+    eventually(secs(30), "the second life", || knows(&again, &staying)).await;
 }

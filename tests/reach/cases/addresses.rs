@@ -12,6 +12,7 @@ pub const CASES: &[Case] = &[
     Case::new("addresses::nothing_but_an_id", || nothing_but_an_id(false, false)),
     Case::new("addresses::nothing_but_an_id_and_a_relay", || nothing_but_an_id(true, false)),
     Case::new("addresses::nothing_but_an_id_and_dns", || nothing_but_an_id(false, true)),
+    Case::new("addresses::nothing_but_an_id_dns_and_a_relay", || nothing_but_an_id(true, true)),
 ];
 
 /// A node is dialled by its id. With a relay that is the only way to it. With `by_dns`, the other one

@@ -8,8 +8,11 @@ use crate::{
     servers::{self, Server},
 };
 
-pub const CASES: &[Case] =
-    &[Case::new("nat::one_home", one_home), Case::new("nat::two_homes_and_a_relay", two_homes)];
+pub const CASES: &[Case] = &[
+    Case::new("nat::one_home", one_home),
+    Case::new("nat::two_homes_and_a_relay", two_homes),
+    Case::new("nat::a_forwarded_port", forwarded_port),
+];
 
 /// A node at home reaches one that is open to all, which answers by the way that is open then.
 fn one_home() -> Outcome {
@@ -38,6 +41,22 @@ fn two_homes() -> Outcome {
     bert.knows(1);
     stream(&anna, &bert);
     assert!(anna.goes_by_relay(&bert));
+    Ok(())
+}
+
+/// A node behind NAT is dialled at the address that it advertises.
+fn forwarded_port() -> Outcome {
+    let internet = Lan::new(&Host::new("internet"), 1, Ip::V4);
+    let [router, host] = ["office", "server"].map(Host::new);
+    let public = format!("{}:4800", internet.plug(&router)[0]);
+    let private = format!("{}:4700", Lan::new(&router, 2, Ip::V4).plug(&host)[0]);
+    router.masquerade()?;
+    router.forward(4800, &private)?;
+    let server =
+        Node::start(&host, &[&ALONE[..], &["--bind", &private, "--advertise", &public]].concat());
+    let anna = server.invite(&home(&internet, 3, ["home", "anna"])?, &ALONE);
+    server.knows(1);
+    stream(&server, &anna);
     Ok(())
 }
 

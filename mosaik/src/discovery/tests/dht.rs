@@ -111,11 +111,11 @@ async fn nodes_that_know_the_name_alone_find_each_other() {
 #[tokio::test(start_paused = true)]
 async fn a_late_node_is_found_at_once_and_the_dead_keep_nobody_out() {
     let (world, table) = (World::new(801), Table::new());
-    let dead = table.nodes(&world, 1..13);
+    let mut dead = table.nodes(&world, 1..13);
     converged(&dead, 30 * SECOND).await;
-    let last = table.nodes(&world, 50..51);
-    converged(&last, 5 * SECOND).await;
-    for node in dead.into_iter().chain(last) {
+    dead.extend(table.nodes(&world, 50..51));
+    converged(&dead, 5 * SECOND).await;
+    for node in dead {
         node.kill().await;
     }
     let living = table.nodes(&world, 101..104);
@@ -153,6 +153,21 @@ async fn a_spoilt_slot_keeps_nobody_from_the_next_one() {
             node.kill().await;
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_valid_value_with_the_highest_sequence_number_keeps_nobody_out() {
+    let (world, table) = (World::new(806), Table::new());
+    let dead = table.nodes(&world, 1..3);
+    converged(&dead, 30 * SECOND).await;
+    for node in dead {
+        node.kill().await;
+    }
+    for copies in table.lock().values.values_mut() {
+        let valid = copies.iter().flatten().next().cloned();
+        copies.fill(valid.map(|valid| StoredValue { sequence: i64::MAX, ..valid }));
+    }
+    converged(&table.nodes(&world, 10..13), 60 * SECOND).await;
 }
 
 #[tokio::test(start_paused = true)]
