@@ -219,6 +219,10 @@ impl fmt::Display for Expiration {
     }
 }
 
+/// The longest time between two judgements of a peer. A verdict can change while the tickets stay the
+/// same: a key is revoked, or the clock is set.
+pub(crate) const REVIEW_INTERVAL: Duration = Duration::from_secs(60);
+
 /// What the tickets of a peer come to, when all that they have to pass is put to them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
@@ -241,7 +245,8 @@ pub(crate) enum Denial {
 
 impl Verdict {
     /// Until when the peer has access that it was given before until `held`: while new tickets are
-    /// on their way, what was granted stands, so that a refresh never interrupts.
+    /// on their way, what was granted stands, so that a refresh never interrupts. That lasts for one
+    /// review interval: a revoked peer could announce a ticket and withhold it.
     pub(crate) fn renew(
         self,
         held: Option<Expiration>,
@@ -249,7 +254,9 @@ impl Verdict {
     ) -> Result<Expiration, Denial> {
         match (self, held) {
             (Self::Valid(until), _) if !until.is_expired_at(now) => Ok(until),
-            (Self::Pending, Some(until)) if !until.is_expired_at(now) => Ok(until),
+            (Self::Pending, Some(until)) if !until.is_expired_at(now) => {
+                Ok(until.min(Expiration::At(now + REVIEW_INTERVAL)))
+            }
             (Self::Pending, _) => Err(Denial::Pending),
             (Self::Valid(_) | Self::Invalid, _) => Err(Denial::Invalid),
         }
@@ -318,5 +325,13 @@ mod tests {
         assert_eq!(Verdict::Pending.renew(None, at(5)), Err(Denial::Pending));
         assert_eq!(Verdict::Invalid.renew(Some(old), at(5)), Err(Denial::Invalid));
         assert_eq!(Verdict::Valid(old).renew(None, at(10)), Err(Denial::Invalid));
+    }
+
+    #[test]
+    fn a_withheld_ticket_prolongs_access_by_one_review_interval() {
+        let (start, end) = (DateTime::UNIX_EPOCH, DateTime::UNIX_EPOCH + REVIEW_INTERVAL);
+        let held = Verdict::Pending.renew(Some(Expiration::Never), start).ok();
+        assert_eq!(Verdict::Pending.renew(held, start + REVIEW_INTERVAL / 2), Ok(end.into()));
+        assert_eq!(Verdict::Pending.renew(held, end), Err(Denial::Pending));
     }
 }

@@ -8,17 +8,13 @@ use tokio::time::Instant;
 use super::when::guarded;
 use crate::{
     discovery::{Discovery, PeerInfo},
-    ticket::{Denial, Expiration},
+    ticket::{Denial, Expiration, REVIEW_INTERVAL},
     tickets::{self, TicketValidator},
     transport::CloseReason,
 };
 
 /// A predicate on peers.
 pub(crate) type Require = Arc<dyn Fn(&PeerInfo) -> bool + Send + Sync>;
-
-/// The longest time until expiries are looked at again: the date may be set, and does not stand
-/// still while a machine sleeps.
-const LOOK_AGAIN: Duration = Duration::from_secs(60);
 
 /// How long a peer that was eligible stays so at most while a predicate waits for its tickets.
 const TICKETS_AWAITED: Duration = Duration::from_secs(10);
@@ -80,7 +76,20 @@ pub(crate) fn next_expiry(
 ) -> Option<Instant> {
     let soonest = untils.filter_map(|until| until.remaining_at(now)).min()?;
     // A timer may fire a little early by the date.
-    Some(Instant::now() + soonest.clamp(Duration::from_millis(1), LOOK_AGAIN))
+    Some(Instant::now() + soonest.clamp(Duration::from_millis(1), REVIEW_INTERVAL))
+}
+
+/// Times the reviews of all peers of a stream's end. Other events of its worker do not postpone them.
+#[derive(Debug, Default)]
+pub(super) struct ReviewTimer(Option<Instant>);
+
+impl ReviewTimer {
+    /// Waits for the next review; for ever if none is needed. Cancel safe.
+    pub(super) async fn tick(&mut self, is_needed: bool) {
+        self.0 = is_needed.then(|| self.0.unwrap_or_else(|| Instant::now() + REVIEW_INTERVAL));
+        until(self.0).await;
+        self.0 = None;
+    }
 }
 
 /// Waits until then; for ever if there is nothing to wait for.

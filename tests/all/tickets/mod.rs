@@ -14,6 +14,7 @@ use mosaik_tests::{eventually, secs};
 mod gate;
 mod jwt;
 mod late;
+mod revocation;
 mod streams;
 
 pub(crate) const DOOR: TicketClass = unique_id!("tests.door");

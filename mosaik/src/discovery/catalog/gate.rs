@@ -1,8 +1,6 @@
 //! Tickets in the catalog. A node may let in only peers with valid ones: then what a peer tells is
 //! kept, and shown once the peer was judged. Whoever drives the value asks the validators.
 
-use std::collections::BTreeSet;
-
 use chrono::{DateTime, Utc};
 
 use super::{
@@ -12,7 +10,7 @@ use super::{
 use crate::{
     discovery::{entry::SignedPeerEntry, refusal::Refusal, version::micros},
     id::PeerId,
-    ticket::{Denial, Expiration, Ticket, Verdict},
+    ticket::{Denial, Expiration, REVIEW_INTERVAL, Ticket, Verdict},
 };
 
 impl State {
@@ -57,20 +55,24 @@ impl State {
         if matter != Some(Pass::matter(entry)) {
             return;
         }
-        let before = known.pass.granted;
-        let granted = verdict.renew(before.ok(), now);
-        known.pass = Pass { granted, judged: matter };
+        let granted = verdict.renew(known.pass.granted.ok(), now);
+        let review_at = Some(micros(match granted {
+            Ok(Expiration::At(date)) => date.min(now + REVIEW_INTERVAL),
+            _ => now + REVIEW_INTERVAL,
+        }));
+        let before =
+            std::mem::replace(&mut known.pass, Pass { granted, judged: matter, review_at });
         if let Err(denial) = granted {
             tracing::debug!(peer = %peer.fmt_short(), ?denial, "not let in");
         }
-        self.reschedule(peer, before.ok(), granted.ok());
+        self.reschedule(peer, before.review_at, review_at);
         self.settle(peer);
         self.show(peer, effects);
     }
 
     /// A peer is not known any more.
     pub(super) fn forget_pass(&mut self, peer: PeerId, known: &Known) {
-        self.reschedule(peer, known.pass.granted.ok(), None);
+        self.reschedule(peer, known.pass.review_at, None);
     }
 
     /// Whether a peer is let in at this date.
@@ -99,7 +101,7 @@ impl State {
         })
     }
 
-    /// Has the peers judged again whose passes have expired.
+    /// Has the peers judged again whose passes have expired or are due for review.
     pub(super) fn expire_passes(&mut self, now: u64, effects: &mut Effects) {
         while let Some((time, peer)) = self.passes.first().copied()
             && time <= now
@@ -112,15 +114,10 @@ impl State {
         }
     }
 
-    fn reschedule(&mut self, peer: PeerId, old: Option<Expiration>, new: Option<Expiration>) {
-        let item = |until| match until {
-            Some(Expiration::At(date)) => Some((micros(date), peer)),
-            Some(Expiration::Never) | None => None,
-        };
-        let passes: &mut BTreeSet<_> = &mut self.passes;
-        if let Some(old) = item(old) {
-            passes.remove(&old);
+    fn reschedule(&mut self, peer: PeerId, old: Option<u64>, new: Option<u64>) {
+        if let Some(old) = old {
+            self.passes.remove(&(old, peer));
         }
-        passes.extend(item(new));
+        self.passes.extend(new.map(|new| (new, peer)));
     }
 }

@@ -39,11 +39,13 @@ pub(super) struct Pass {
     /// What was judged: an entry, by its digest, and how many tickets were attached to it. `None`
     /// when it is to be judged again.
     pub(super) judged: Option<(blake3::Hash, usize)>,
+    /// The date of the next judgement, in microseconds since 1970.
+    pub(super) review_at: Option<u64>,
 }
 
 impl Default for Pass {
     fn default() -> Self {
-        Self { granted: Err(Denial::Pending), judged: None }
+        Self { granted: Err(Denial::Pending), judged: None, review_at: None }
     }
 }
 

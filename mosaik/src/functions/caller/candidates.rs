@@ -159,8 +159,10 @@ impl Follower {
         loop {
             let untils = granted.values().copied();
             let expiry = eligible::next_expiry(untils, self.discovery.date());
-            // Who does not pass now may pass later: by a date in its ticket, or by another key.
-            let look_again = (granted.len() < serving.len()).then(|| Instant::now() + LOOK_AGAIN);
+            // A verdict can change by a date in a ticket, or by a key that is added or revoked.
+            let may_change =
+                granted.len() < serving.len() || !self.conditions.validators.is_empty();
+            let look_again = may_change.then(|| Instant::now() + LOOK_AGAIN);
             let expiry = expiry.into_iter().chain(look_again).min();
             tokio::select! {
                 deltas = self.deltas.next() => {

@@ -179,6 +179,8 @@ impl Worker {
     async fn follow_producers(mut self) {
         let mut peers: PeerDeltas = self.means.discovery.stream_peers(self.core.config.stream_id);
         let mut catalog = self.means.discovery.catalog_watch();
+        let mut reviews = eligible::ReviewTimer::default();
+        let has_validators = !self.core.config.ticket_validators.is_empty();
         loop {
             let expiry = self.next_expiry();
             let draining = self.subscriptions.values().any(Subscribed::is_draining);
@@ -194,7 +196,8 @@ impl Worker {
                     Ok(()) => self.review_draining(),
                     Err(_) => return,
                 },
-                () = eligible::until(expiry) => self.expire(),
+                () = eligible::until(expiry) => self.judge_expiring(self.means.discovery.date().into()),
+                () = reviews.tick(has_validators) => self.judge_expiring(Expiration::Never),
                 () = sleep_until(self.next_exchange), if !self.waiting.is_empty() => {}
                 () = eligible::until(self.next_look) => self.look_again(),
                 () = eligible::until(next_choice) => {
@@ -398,10 +401,9 @@ impl Worker {
         eligible::next_expiry(untils, self.means.discovery.date())
     }
 
-    /// Tickets may have expired: who is not for us any more?
-    fn expire(&mut self) {
-        let now = self.means.discovery.date();
-        let expired = self.subscriptions.values().filter(|it| it.until.is_expired_at(now));
+    /// Judges again the producers whose access ends by this date.
+    fn judge_expiring(&mut self, by: Expiration) {
+        let expired = self.subscriptions.values().filter(|it| it.until <= by);
         let expired: Vec<_> = expired.map(|it| (it.entry.clone(), it.is_draining())).collect();
         // Those that were renewed may be in the catalog already.
         let (catalog, stream) = (self.means.discovery.catalog(), self.core.config.stream_id);

@@ -26,6 +26,7 @@ use crate::{
         protocol::{From, Subscribe},
         status::{Channel, ChannelInfo, State, Stats},
     },
+    ticket::Expiration,
     transport::{CloseReason, SendStream},
 };
 
@@ -86,6 +87,8 @@ impl Worker {
     pub(in crate::streams) async fn run(mut self) {
         let mut catalog = self.discovery.catalog_watch();
         let closing = self.core.closing.clone();
+        let mut reviews = eligible::ReviewTimer::default();
+        let has_validators = !self.core.config.ticket_validators.is_empty();
         loop {
             if closing.is_cancelled() && self.members.is_empty() {
                 return;
@@ -100,7 +103,8 @@ impl Worker {
                     Ok(()) => self.review(),
                     Err(_) => return,
                 },
-                () = eligible::until(expiry) => self.expire(),
+                () = eligible::until(expiry) => self.judge_expiring(self.discovery.date().into()),
+                () = reviews.tick(has_validators && watched) => self.judge_expiring(Expiration::Never),
                 () = eligible::until(self.alone.due()) => self.tell_alone(),
                 () = sleep_until(first_release.unwrap_or_else(Instant::now)),
                     if first_release.is_some() => self.release(Instant::now()),
@@ -384,12 +388,11 @@ impl Worker {
         eligible::next_expiry(served.map(|member| member.until), self.discovery.date())
     }
 
-    /// Tickets may have expired: who must leave?
-    fn expire(&mut self) {
+    /// Judges again the consumers whose access ends by this date.
+    fn judge_expiring(&mut self, by: Expiration) {
         // Those that were renewed may be in the catalog already.
         self.review();
-        let now = self.discovery.date();
-        let expired = self.members.values_mut().filter(|member| member.until.is_expired_at(now));
+        let expired = self.members.values_mut().filter(|member| member.until <= by);
         expired.for_each(|member| member.judge(&self.core.config, &self.discovery));
     }
 

@@ -56,7 +56,7 @@ async fn a_ticket_that_was_renewed_is_seen_before_the_old_one_expires() {
     until(|| knows(&new)).await;
     sleep(Duration::from_secs(25)).await;
     // Both are ready, the catalog and the date: which comes first is left to chance.
-    worker.expire();
+    worker.judge_expiring(worker.means.discovery.date().into());
     let after = followed(&worker).expect("it was renewed in time");
     assert!(after.0 == before.0 && after.1 != before.1, "{after:?}");
 }
