@@ -46,6 +46,7 @@ pub(crate) struct ProducerEnd {
     pub(crate) max_consumers: Option<Expr>,
     pub(crate) require: Vec<Expr>,
     pub(crate) require_ticket: Vec<Expr>,
+    pub(crate) zone: Option<Expr>,
     pub(crate) online_when: Option<Expr>,
 }
 
@@ -74,6 +75,7 @@ pub(crate) struct ConsumerEnd {
     pub(crate) backoff: Option<Expr>,
     pub(crate) require: Vec<Expr>,
     pub(crate) require_ticket: Vec<Expr>,
+    pub(crate) zone: Option<Expr>,
     pub(crate) online_when: Option<Expr>,
 }
 
@@ -211,7 +213,7 @@ impl Channel {
         let retain = end.retain.iter();
         let max_consumers = end.max_consumers.iter();
         let (require, require_ticket) = (&end.require, &end.require_ticket);
-        let online_when = end.online_when.iter();
+        let (zone, online_when) = (end.zone.iter(), end.online_when.iter());
         quote! {
             #[automatically_derived]
             #[allow(deprecated)]
@@ -229,6 +231,7 @@ impl Channel {
                             #(.with_max_consumers(#max_consumers))*
                             #(.require(#require))*
                             #(.require_ticket(#require_ticket))*
+                            #(.zone(#zone))*
                             #(.online_when(#online_when))*
                             .build(),
                     )
@@ -253,7 +256,7 @@ impl Channel {
         let (network, named) = (network(), self.named());
         let (criteria, backoff) = (end.criteria.iter(), end.backoff.iter());
         let (require, require_ticket) = (&end.require, &end.require_ticket);
-        let online_when = end.online_when.iter();
+        let (zone, online_when) = (end.zone.iter(), end.online_when.iter());
         quote! {
             #[automatically_derived]
             #[allow(deprecated)]
@@ -267,6 +270,7 @@ impl Channel {
                         #(.with_backoff(#backoff))*
                         #(.require(#require))*
                         #(.require_ticket(#require_ticket))*
+                        #(.zone(#zone))*
                         #(.online_when(#online_when))*
                         .build()
                 }

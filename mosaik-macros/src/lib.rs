@@ -60,6 +60,7 @@ use proc_macro::TokenStream;
 /// | `online_when = \|c\| c.minimum_of(2)` | when `producer` and `consumer` are online |
 /// | `require = \|peer\| …` | what a peer must satisfy; repeatable, all must hold |
 /// | `require_ticket = validator` | what the tickets of a peer must pass; repeatable, all must be passed |
+/// | `zone = "billing"` | the trust zone that it is in: a name that `network.zones()` knows, or a `TrustZone` |
 /// | `producer(…)`, `consumer(…)` | the three above for one side: `online_when` of that side, `require` and `require_ticket` of the peers on that side |
 /// | `datum = Type` | on a unit struct: a second, separately named stream of an existing serde type |
 /// | `constructors = false` | no functions `producer`, `consumer`, …: for types with their own |
@@ -125,6 +126,7 @@ pub fn stream(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `max_voters = 5` | how many vote; further members learn |
 /// | `snapshot_every = 20_000` | commands after which the state is saved and the log cut |
 /// | `require_ticket = validator` | what the tickets of members must pass; repeatable, all must be passed |
+/// | `zone = "billing"` | the trust zone that it is in: a name that `network.zones()` knows, or a `TrustZone` |
 /// | `consensus = ConsensusConfig::fast()` | how patient members are with each other |
 /// | `version = 2` | members of different versions refuse each other; 0 if not given |
 /// | `serde = false` | adds no derives: for hand-written impls |
@@ -174,6 +176,7 @@ pub fn group_state(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `max_voters = 5` | how many writers vote; further ones learn |
 /// | `snapshot_every = 20_000` | writes after which the state is saved and the log cut |
 /// | `require_ticket = validator` | what the tickets of members must pass; repeatable, all must be passed |
+/// | `zone = "billing"` | the trust zone that it is in: a name that `network.zones()` knows, or a `TrustZone` |
 /// | `consensus = ConsensusConfig::fast()` | how patient members are with each other |
 /// | `member_timeout = Duration::from_secs(30)` | the silence after which a node's entries of `insert_while_member` are removed; 10 s if not given |
 /// | `version = 2` | members of different versions refuse each other; 0 if not given |
@@ -233,6 +236,7 @@ pub fn data(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `idempotent = true` | a call whose answer was lost may be made again at another handler |
 /// | `require = \|caller\| …` | whom the function serves; repeatable |
 /// | `require_ticket = validator` | what the tickets of a caller must pass; repeatable |
+/// | `zone = "billing"` | the trust zone that it is in: a name that `network.zones()` knows, or a `TrustZone` |
 /// | `prefer = Preference::Spread` | which handler is called if there are several; else the nearest; repeatable |
 /// | `errors = "text"` | the function's error travels as text: for `anyhow::Error` and the like |
 /// | `crate = ::path` | where a renamed mosaik is found |

@@ -88,6 +88,15 @@ pub(crate) fn validator<'e>(
     None
 }
 
+/// The value of `zone`: a name, or anything but another literal.
+pub(crate) fn zone<'e>(expr: &'e Expr, example: &str, errors: &mut Errors) -> Option<&'e Expr> {
+    if matches!(literal(expr), None | Some(Lit::Str(_))) {
+        return Some(expr);
+    }
+    errors.at(expr, format!("`zone` is the name of a trust zone: write `{example}`"));
+    None
+}
+
 /// A string literal.
 pub(crate) fn text<'e>(expr: &'e Expr, example: &str, errors: &mut Errors) -> Option<&'e LitStr> {
     match literal(expr) {

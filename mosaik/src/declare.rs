@@ -22,6 +22,7 @@
 /// |---|---|
 /// | `require: \|peer\| …` | what a peer must satisfy. The side in front names *who must satisfy it*: `consumer require` is checked by the producer. Without one both sides check. Repeatable; all must hold |
 /// | `require_ticket: validator` | what the tickets of a peer must pass; the side in front names *who must have them*, as with `require` |
+/// | `zone: "billing"` | the trust zone that it is in: a name that `network.zones()` knows, or a `TrustZone` |
 /// | `online_when: \|c\| …` | when the side is online; without a side in front, both |
 /// | `max_consumers: 8`, `buffer_size: 1024` | the producer |
 /// | `disconnect_lagging: true` | the producer: a consumer that is further behind is cut (`true`) or skips (`false`); without it the producer waits |
@@ -68,6 +69,7 @@ pub use crate::collection;
 /// |---|---|
 /// | `require: \|peer\| …` | what a peer must satisfy. The side in front names *who must satisfy it*: `caller require` is checked by the handler. Without one both sides check. Repeatable; all must hold |
 /// | `require_ticket: validator` | what the tickets of the side in front must pass, or of both. Repeatable |
+/// | `zone: "billing"` | the trust zone that it is in: a name that `network.zones()` knows, or a `TrustZone` |
 /// | `online_when: \|c\| …` | when the caller is online |
 /// | `timeout: duration` | how long a call takes at most |
 /// | `max_concurrent: 8` | how many calls a handler takes at once |

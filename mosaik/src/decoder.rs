@@ -14,11 +14,14 @@ pub struct Decoder {
 }
 
 impl Decoder {
-    pub(crate) fn new(name: &'static str, decode: fn(&[u8]) -> bool) -> Self {
+    /// Creates a decoder without samples.
+    pub fn new(name: &'static str, decode: fn(&[u8]) -> bool) -> Self {
         Self { name, samples: Vec::new(), refused: Vec::new(), decode }
     }
 
-    pub(crate) fn sample(mut self, bytes: impl Into<Vec<u8>>) -> Self {
+    /// Adds an input that it accepts.
+    #[must_use]
+    pub fn sample(mut self, bytes: impl Into<Vec<u8>>) -> Self {
         self.samples.push(bytes.into());
         self
     }

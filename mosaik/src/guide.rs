@@ -42,6 +42,18 @@ pub mod collections {}
 pub mod tickets {}
 
 #[doc = include_str!("../docs/links.md")]
+#[doc = include_str!("../docs/attested.md")]
+#[cfg_attr(
+    not(all(feature = "cca", feature = "snp", feature = "tdx")),
+    allow(rustdoc::broken_intra_doc_links)
+)]
+pub mod attested {}
+
+#[doc = include_str!("../docs/links.md")]
+#[doc = include_str!("../docs/zones.md")]
+pub mod zones {}
+
+#[doc = include_str!("../docs/links.md")]
 #[doc = include_str!("../docs/testing.md")]
 pub mod testing {}
 

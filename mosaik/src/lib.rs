@@ -33,7 +33,8 @@
 //!   struct and its methods.
 //! - [`collections`] are maps, vectors, sets and more that nodes share; `#[mosaik::replicated]` makes
 //!   structs of them.
-//! - [`tickets`] say who may talk to whom.
+//! - [`tickets`] say who may talk to whom, also by [attestation](guide::attested) and in
+//!   [trust zones](guide::zones).
 //! - `#[mosaik::main]` makes a program of it, `#[mosaik::network_test]` a test; [`testing`] has
 //!   faults for that.
 //!
@@ -66,8 +67,11 @@ pub mod private;
 mod random;
 mod runtime;
 mod schema;
+mod sealed;
 pub mod streams;
 mod tasks;
+#[cfg(feature = "tee")]
+pub mod tee;
 mod telemetry;
 pub mod testing;
 mod ticket;
@@ -101,3 +105,5 @@ pub use mosaik_macros::{data, function, group_state, network_test, replicated, s
 pub use network::Network;
 pub use schema::Datum;
 pub use streams::{ConsumerOf, Criteria, ProducerOf, StreamConsumer, StreamProducer};
+#[cfg(feature = "tdx")]
+pub use tee::tdx::{self, NetworkTdxExt};

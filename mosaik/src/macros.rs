@@ -61,7 +61,7 @@ macro_rules! __declare_collection {
 /// Declares a collection under a name: what it is, and how it is opened.
 ///
 /// ```text
-/// collection!(ATTR* VIS? (reader | writer)? NAME GENERICS? = TYPE, ID (, require_ticket: EXPR)* ,?)
+/// collection!(ATTR* VIS? (reader | writer)? NAME GENERICS? = TYPE, ID (, require_ticket: EXPR | , zone: EXPR)* ,?)
 /// ```
 ///
 /// `NAME` becomes a type without values that is a

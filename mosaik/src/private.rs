@@ -53,6 +53,7 @@ pub mod groups {
 }
 #[cfg(feature = "faults")]
 pub use crate::faults::Fault as DeliberateFault;
+pub use crate::tickets::ZoneRef;
 #[cfg(feature = "fuzzing")]
 pub use crate::{
     decoder::Decoder,
@@ -89,4 +90,9 @@ pub async fn online_producer<D: Send + 'static>(producer: Producer<D>) -> Produc
 pub async fn online_consumer<D: Send + 'static>(consumer: Consumer<D>) -> Consumer<D> {
     consumer.when().online().await;
     consumer
+}
+
+/// The value of `Datum::__zone` for a type whose attribute names a zone.
+pub fn zone(zone: impl Into<ZoneRef>) -> Box<dyn std::any::Any> {
+    Box::new(zone.into())
 }

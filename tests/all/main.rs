@@ -4,6 +4,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
 
+mod attested;
 mod collections;
 mod discovery;
 mod examples;
@@ -18,3 +19,4 @@ mod released;
 mod sim;
 mod streams;
 mod tickets;
+mod zones;

@@ -22,6 +22,7 @@ use tracing_subscriber::{
     fmt::{format::Writer, time::FormatTime},
 };
 
+pub mod attested;
 pub mod campaign;
 pub mod converge;
 mod counter;

@@ -10,7 +10,7 @@ use crate::{
     values,
 };
 
-const KEYS: &str = "require, require_ticket, online_when, max_consumers, buffer_size, \
+const KEYS: &str = "require, require_ticket, zone, online_when, max_consumers, buffer_size, \
      disconnect_lagging, criteria, backoff";
 
 pub(super) struct Model {
@@ -96,6 +96,11 @@ impl Ends {
                     }
                 }
             }
+            "zone" => {
+                let Some(value) = values::zone(&value, "zone: \"billing\"", errors) else { return };
+                set(&mut producer.zone, value.clone(), &key, errors);
+                consumer.zone = producer.zone.clone();
+            }
             "online_when" => {
                 let example = "online_when: |c| c.minimum_of(2)";
                 let Some(value) = callable("online_when", example, errors) else { return };
@@ -146,6 +151,7 @@ fn configured(
     let written = side.map(|(side, _)| *side);
     let (owner, ends) = match key.to_string().as_str() {
         "require" | "require_ticket" => (None, written.map(Side::other)),
+        "zone" => (None, None),
         "online_when" => (None, written),
         "max_consumers" | "buffer_size" | "disconnect_lagging" => {
             (Some(Side::Producer), Some(Side::Producer))

@@ -22,6 +22,7 @@ fn one_side_with_everything() {
         pub(crate) producer Prices<T: Datum, const N: usize> = Wrap<T, N>, "prices",
         consumer require: |peer| peer.tags().contains(&A),
         consumer require_ticket: StaffOnly,
+        zone: "billing",
         require_ticket: member(A),
         online_when: |c| c.minimum_of(1),
         max_consumers: 3,

@@ -92,7 +92,7 @@ fn id(declaration: &Declaration) -> TokenStream {
 
 fn config(declaration: &Declaration) -> TokenStream {
     let private = declaration.krate.private();
-    let require_ticket = &declaration.require_ticket;
+    let (require_ticket, zone) = (&declaration.require_ticket, declaration.zone.iter());
     let name = match &declaration.id {
         CollectionId::Named(_, text) => Some(text),
         CollectionId::Expr(_) | CollectionId::Unknown => None,
@@ -101,6 +101,7 @@ fn config(declaration: &Declaration) -> TokenStream {
     quote! {
         <#private::collections::CollectionConfig as #private::core::default::Default>::default()
             #(.require_ticket(#require_ticket))*
+            #(.zone(#zone))*
             #(.with_name(#name))*
     }
 }

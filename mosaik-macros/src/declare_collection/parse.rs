@@ -21,6 +21,7 @@ pub(super) struct Declaration {
     pub(super) collection: Type,
     pub(super) id: CollectionId,
     pub(super) require_ticket: Vec<Expr>,
+    pub(super) zone: Option<Expr>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -80,6 +81,7 @@ fn head(input: ParseStream) -> Result<Declaration> {
         collection: input.parse()?,
         id: CollectionId::Unknown,
         require_ticket: Vec::new(),
+        zone: None,
     })
 }
 
@@ -113,8 +115,10 @@ fn tail(input: ParseStream, declaration: &mut Declaration, errors: &mut Errors) 
         if key == "require_ticket" {
             let validator = values::validator(&value, "require_ticket", REQUIRE_TICKET, errors);
             declaration.require_ticket.extend(validator.cloned());
+        } else if key == "zone" {
+            declaration.zone = values::zone(&value, "zone: \"billing\"", errors).cloned();
         } else {
-            errors.at(&key, format!("unknown option `{key}`; expected: require_ticket"));
+            errors.at(&key, format!("unknown option `{key}`; expected: require_ticket, zone"));
         }
     }
     Ok(())

@@ -20,6 +20,7 @@ fn one_side_with_everything() {
         /// Scores of one kind.
         pub reader Scores<T: Value, const N: usize> = Map<String, [T; N]>, ids::SCORES,
         require_ticket: StaffOnly,
+        zone: "billing",
         require_ticket: member(A),
     })));
 }

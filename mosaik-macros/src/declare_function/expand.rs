@@ -41,6 +41,7 @@ fn handler(model: &Model) -> TokenStream {
     let (impl_generics, type_generics, bounds) = declaration.generics.split_for_impl();
     let Options { require_of_caller, caller_tickets, handler_tickets, .. } = options;
     let (max_concurrent, named) = (options.max_concurrent.iter(), named(model));
+    let zone = options.zone.iter();
     let serves = serving(&private, request, response, error);
     let [network, serve] = ["network", "serve"].map(|it| Ident::new(it, Span::mixed_site()));
     quote! {
@@ -67,6 +68,7 @@ fn handler(model: &Model) -> TokenStream {
                     #(.require(#require_of_caller))*
                     #(.require_caller_ticket(#caller_tickets))*
                     #(.require_handler_ticket(#handler_tickets))*
+                    #(.zone(#zone))*
                     .serve(#serve)
             }
         }
@@ -80,6 +82,7 @@ fn caller(model: &Model) -> TokenStream {
     let (impl_generics, type_generics, bounds) = declaration.generics.split_for_impl();
     let Options { require_of_handler, caller_tickets, handler_tickets, .. } = options;
     let (timeout, online_when) = (options.timeout.iter(), options.online_when.iter());
+    let zone = options.zone.iter();
     let (network, named) = (Ident::new("network", Span::mixed_site()), named(model));
     quote! {
         #[automatically_derived]
@@ -97,6 +100,7 @@ fn caller(model: &Model) -> TokenStream {
                     #(.require(#require_of_handler))*
                     #(.require_caller_ticket(#caller_tickets))*
                     #(.require_handler_ticket(#handler_tickets))*
+                    #(.zone(#zone))*
                     .build()
             }
 

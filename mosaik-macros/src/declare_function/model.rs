@@ -12,7 +12,7 @@ use crate::{
     values,
 };
 
-const KEYS: &str = "require, require_ticket, online_when, timeout, max_concurrent";
+const KEYS: &str = "require, require_ticket, zone, online_when, timeout, max_concurrent";
 
 pub(super) struct Model {
     pub(super) declaration: Declaration,
@@ -39,6 +39,7 @@ pub(super) struct Options {
     pub(super) require_of_handler: Vec<Expr>,
     pub(super) caller_tickets: Vec<Expr>,
     pub(super) handler_tickets: Vec<Expr>,
+    pub(super) zone: Option<Expr>,
     pub(super) online_when: Option<Expr>,
     pub(super) timeout: Option<Expr>,
     pub(super) max_concurrent: Option<Expr>,
@@ -111,6 +112,11 @@ impl Options {
                 }
                 if concerns(Side::Handler) {
                     self.handler_tickets.push(value.clone());
+                }
+            }
+            "zone" => {
+                if let Some(value) = values::zone(&value, "zone: \"billing\"", errors) {
+                    set(&mut self.zone, value.clone(), &key, errors);
                 }
             }
             "online_when" if owned(&key, side.as_ref(), Side::Caller, errors) => {

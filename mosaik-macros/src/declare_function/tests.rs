@@ -16,6 +16,7 @@ fn a_function_with_everything() {
         pub Shout<T> = T -> Result<String, Fault>, "text.shout",
         caller require: |peer| peer.tags().contains(&A),
         handler require_ticket: StaffOnly,
+        zone: "billing",
         require_ticket: member(A),
         online_when: |c| c.minimum_of(2),
         timeout: Duration::from_secs(5),

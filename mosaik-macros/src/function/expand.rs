@@ -165,7 +165,7 @@ fn serve_with(model: &Model, types: &Types) -> TokenStream {
     let Types { request, response, error, item } = types;
     let handler = types.end(&private, "Handler");
     let (require, require_ticket) = (&model.require, &model.require_ticket);
-    let concurrency = model.concurrency.iter();
+    let (concurrency, zone) = (model.concurrency.iter(), model.zone.iter());
     // Each item is sent as it comes.
     let (parameter, returned, serve, bound) = match item {
         None => (None, quote!(#response), quote!(serve), None),
@@ -197,6 +197,7 @@ fn serve_with(model: &Model, types: &Types) -> TokenStream {
                 #(.with_max_concurrent(#concurrency))*
                 #(.require(#require))*
                 #(.require_caller_ticket(#require_ticket))*
+                #(.zone(#zone))*
                 .#serve(serve)
         }
     }
@@ -207,6 +208,7 @@ fn callers(model: &Model, types: &Types) -> TokenStream {
     let vis = &model.function.vis;
     let caller = types.end(&private, "Caller");
     let (require_ticket, prefer) = (&model.require_ticket, &model.prefer);
+    let zone = model.zone.iter();
     let timeout = model.timeout.iter().map(|timeout| {
         let millis = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
         quote!(.with_call_timeout(#private::core::time::Duration::from_millis(#millis)))
@@ -224,6 +226,7 @@ fn callers(model: &Model, types: &Types) -> TokenStream {
                 #idempotent
                 #(.prefer(#prefer))*
                 #(.require_caller_ticket(#require_ticket))*
+                #(.zone(#zone))*
                 .build()
         }
 

@@ -18,6 +18,7 @@ pub(super) struct Model {
     pub(super) idempotent: bool,
     pub(super) require: Vec<Expr>,
     pub(super) require_ticket: Vec<Expr>,
+    pub(super) zone: Option<Expr>,
     pub(super) prefer: Vec<Expr>,
     pub(super) errors_as_text: bool,
     /// The types of what callers give.
@@ -83,6 +84,7 @@ pub(super) fn model(input: Input, errors: &mut Errors) -> Model {
         idempotent: input.idempotent,
         require: input.require,
         require_ticket: input.require_ticket,
+        zone: input.zone,
         prefer: input.prefer,
         errors_as_text: input.errors_as_text,
         arguments,

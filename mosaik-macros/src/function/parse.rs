@@ -20,6 +20,7 @@ const TIMEOUT: &str = "timeout = \"5s\"";
 const CONCURRENCY: &str = "concurrency = 32";
 const REQUIRE: &str = "require = |caller| caller.tags().contains(&TRUSTED)";
 const REQUIRE_TICKET: &str = "require_ticket = StaffOnly";
+const ZONE: &str = "zone = \"billing\"";
 const PREFER: &str = "prefer = Preference::Nearest";
 const ERRORS: &str = "errors = \"text\"";
 
@@ -32,6 +33,7 @@ const SPEC: Spec = Spec {
         Key::expr("idempotent", "idempotent = true"),
         Key::exprs("require", REQUIRE),
         Key::exprs("require_ticket", REQUIRE_TICKET),
+        Key::expr("zone", ZONE),
         Key::exprs("prefer", PREFER),
         Key::expr("errors", ERRORS),
         Key::CRATE,
@@ -48,6 +50,7 @@ pub(super) struct Input {
     pub(super) require: Vec<Expr>,
     /// What callers have to show.
     pub(super) require_ticket: Vec<Expr>,
+    pub(super) zone: Option<Expr>,
     pub(super) prefer: Vec<Expr>,
     /// Whether the function's error travels as text.
     pub(super) errors_as_text: bool,
@@ -104,6 +107,7 @@ pub(super) fn parse(
         idempotent: idempotent.unwrap_or(false),
         require,
         require_ticket,
+        zone: options.expr("zone").and_then(|expr| values::zone(expr, ZONE, errors)).cloned(),
         prefer,
         errors_as_text,
         function,

@@ -19,7 +19,8 @@ fn a_function_with_every_option() {
         idempotent = true,
         require = |caller| caller.tags().contains(&TRUSTED),
         prefer = Preference::Tag(EUROPE),
-        require_ticket = StaffOnly
+        require_ticket = StaffOnly,
+        zone = "billing",
     );
     assert_snapshot!(pretty(function(attribute, item)));
 }

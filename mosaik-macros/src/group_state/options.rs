@@ -17,6 +17,7 @@ pub(crate) const STORAGE: &str = "storage = \"memory\"";
 pub(crate) const MAX_VOTERS: &str = "max_voters = 5";
 pub(crate) const SNAPSHOT_EVERY: &str = "snapshot_every = 20_000";
 pub(crate) const REQUIRE_TICKET: &str = "require_ticket = StaffOnly";
+pub(crate) const ZONE: &str = "zone = \"billing\"";
 pub(crate) const CONSENSUS: &str = "consensus = ConsensusConfig::fast()";
 pub(crate) const VERSION: &str = "version = 2";
 const THREE_WAYS: &str = "say who must agree, in one of three ways:\n\
@@ -40,6 +41,7 @@ const SPEC: Spec = Spec {
         Key::expr("max_voters", MAX_VOTERS),
         Key::expr("snapshot_every", SNAPSHOT_EVERY),
         Key::exprs("require_ticket", REQUIRE_TICKET),
+        Key::expr("zone", ZONE),
         Key::expr("consensus", CONSENSUS),
         Key::expr("version", VERSION),
         Key::expr("serde", "serde = false"),
@@ -54,6 +56,7 @@ pub(super) struct Settings {
     pub(super) max_voters: Option<Expr>,
     pub(super) snapshot_every: Option<Expr>,
     pub(super) require_ticket: Vec<Expr>,
+    pub(super) zone: Option<Expr>,
     pub(super) consensus: Option<Expr>,
     pub(super) version: Option<Expr>,
     pub(super) serde: bool,
@@ -88,6 +91,7 @@ pub(super) fn of_definition(tokens: TokenStream, errors: &mut Errors) -> (Option
                 values::validator(expr, "require_ticket", REQUIRE_TICKET, errors).cloned()
             })
             .collect(),
+        zone: options.expr("zone").and_then(|expr| values::zone(expr, ZONE, errors)).cloned(),
         consensus: options.expr("consensus").and_then(|expr| consensus(expr, errors)),
         version: options.expr("version").and_then(|expr| version(expr, errors)),
         serde: options

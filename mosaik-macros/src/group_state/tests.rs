@@ -32,6 +32,7 @@ fn every_option() {
         max_voters = 7,
         snapshot_every = OFTEN,
         require_ticket = StaffOnly,
+        zone = "billing",
         require_ticket = member(of::<A, B>()),
         consensus = ConsensusConfig::fast(),
         version = 2,

@@ -8,7 +8,7 @@ use crate::{
     errors::Errors,
     group_state::options::{
         self, CONSENSUS, MAX_VOTERS, QUORUM, Quorum, REQUIRE_TICKET, SNAPSHOT_EVERY, STORAGE,
-        VERSION,
+        VERSION, ZONE,
     },
     options::{Key, Options, Spec},
     type_item::TypeItem,
@@ -26,6 +26,7 @@ const SPEC: Spec = Spec {
         Key::expr("max_voters", MAX_VOTERS),
         Key::expr("snapshot_every", SNAPSHOT_EVERY),
         Key::exprs("require_ticket", REQUIRE_TICKET),
+        Key::expr("zone", ZONE),
         Key::expr("consensus", CONSENSUS),
         Key::expr("member_timeout", MEMBER_TIMEOUT),
         Key::expr("version", VERSION),
@@ -46,6 +47,7 @@ pub(super) struct Settings {
     pub(super) max_voters: Option<Expr>,
     pub(super) snapshot_every: Option<Expr>,
     pub(super) require_ticket: Vec<Expr>,
+    pub(super) zone: Option<Expr>,
     pub(super) consensus: Option<Expr>,
     pub(super) member_timeout: Option<Expr>,
     pub(super) version: Option<Expr>,
@@ -79,6 +81,7 @@ pub(super) fn parse(
                 values::validator(expr, "require_ticket", REQUIRE_TICKET, errors).cloned()
             })
             .collect(),
+        zone: options.expr("zone").and_then(|expr| values::zone(expr, ZONE, errors)).cloned(),
         consensus: options.expr("consensus").and_then(|expr| options::consensus(expr, errors)),
         member_timeout: options.expr("member_timeout").cloned(),
         version: options.expr("version").and_then(|expr| options::version(expr, errors)),

@@ -30,6 +30,7 @@ fn every_option() {
         max_voters = 7,
         snapshot_every = 100,
         require_ticket = Players,
+        zone = "billing",
         require_ticket = Staff,
         consensus = ConsensusConfig::fast(),
         member_timeout = Duration::from_secs(30),

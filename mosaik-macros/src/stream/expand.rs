@@ -33,6 +33,9 @@ fn datum_impls(channel: &Channel, intent: &Intent) -> TokenStream {
     let (impl_generics, type_generics, bounds) = generics.split_for_impl();
     let (text, id) = (intent.text_tokens(&channel.krate), intent.id_tokens(&channel.krate));
     let id = folded(&channel.generics, &private, id);
+    let of_producer = channel.producer.iter().filter_map(|end| end.zone.as_ref());
+    let zone =
+        of_producer.chain(channel.consumer.iter().filter_map(|end| end.zone.as_ref())).take(1);
     quote! {
         #[automatically_derived]
         #[allow(deprecated)]
@@ -77,6 +80,12 @@ fn datum_impls(channel: &Channel, intent: &Intent) -> TokenStream {
             > {
                 #private::core::option::Option::Some(#private::checked_schema_of::<Self>())
             }
+
+            #(fn __zone() -> #private::core::option::Option<
+                #private::std::boxed::Box<dyn #private::core::any::Any>,
+            > {
+                #private::core::option::Option::Some(#private::zone(#zone))
+            })*
         }
     }
 }

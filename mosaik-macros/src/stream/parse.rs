@@ -15,6 +15,7 @@ use crate::{
 const REQUIRE: &str = "require = |peer| peer.tags().contains(&TRUSTED)";
 const ON_LAG: &str = "on_lag = \"drop-oldest\"";
 const REQUIRE_TICKET: &str = "require_ticket = StaffOnly";
+const ZONE: &str = "zone = \"billing\"";
 const ONLINE_WHEN: &str = "online_when = |c| c.minimum_of(2)";
 
 /// What may also be said of one side alone.
@@ -35,6 +36,7 @@ const SPEC: Spec = Spec {
         Key::expr("online_when", ONLINE_WHEN),
         Key::exprs("require", REQUIRE),
         Key::exprs("require_ticket", REQUIRE_TICKET),
+        Key::expr("zone", ZONE),
         Key::group("producer", SIDE, "producer(online_when = |c| c.minimum_of(2))"),
         Key::group("consumer", SIDE, "consumer(require = |peer| peer.tags().contains(&TRUSTED))"),
         Key::ty("datum", "datum = Price"),
@@ -82,6 +84,7 @@ pub(super) fn parse(
     let on_lag = options.expr("on_lag").and_then(|expr| on_lag(expr, errors));
     let retain = count("retain", "retain = 20", errors);
     let max_consumers = count("max_consumers", "max_consumers = 8", errors);
+    let zone = options.expr("zone").and_then(|expr| values::zone(expr, ZONE, errors)).cloned();
     // A side's `require` and `require_ticket` say what that side must satisfy, so the other side
     // checks it.
     let Side { require, require_ticket, online_when } =
@@ -94,12 +97,13 @@ pub(super) fn parse(
         max_consumers,
         require,
         require_ticket,
+        zone: zone.clone(),
         online_when,
     };
     let Side { require, require_ticket, online_when } =
         merge(&both, of_producer.as_ref(), of_consumer.as_ref());
     let consumer =
-        ConsumerEnd { criteria: None, backoff: None, require, require_ticket, online_when };
+        ConsumerEnd { criteria: None, backoff: None, require, require_ticket, zone, online_when };
     Some(Input {
         krate: CratePath::new(options.crate_path()),
         intent: options.intent.clone(),

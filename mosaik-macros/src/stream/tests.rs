@@ -61,6 +61,7 @@ fn every_option() {
         require = |peer| peer.tags().contains(&A),
         require = trusted,
         require_ticket = StaffOnly,
+        zone = "billing",
         require_ticket = member(of::<A, B>()),
         producer(
             online_when = |c| c.minimum_of(3),

@@ -4,7 +4,7 @@ use std::{fmt, ops::RangeInclusive, sync::Arc, time::Duration};
 
 use crate::{
     groups::{ConsensusConfig, DEFAULT_MAX_VOTERS, DEFAULT_SNAPSHOT_EVERY, Quorum},
-    tickets::TicketValidator,
+    tickets::{self, TicketValidator, ZoneRef},
 };
 
 /// The shortest and the longest [`CollectionConfig::with_member_timeout`].
@@ -31,6 +31,7 @@ pub struct CollectionConfig {
     pub(crate) snapshot_every: u64,
     pub(crate) member_timeout: Duration,
     pub(crate) name: Option<Arc<str>>,
+    pub(crate) zone: Option<ZoneRef>,
 }
 
 impl Default for CollectionConfig {
@@ -43,6 +44,7 @@ impl Default for CollectionConfig {
             snapshot_every: DEFAULT_SNAPSHOT_EVERY,
             member_timeout: Duration::from_secs(10),
             name: None,
+            zone: None,
         }
     }
 }
@@ -51,7 +53,15 @@ impl CollectionConfig {
     /// Takes in only nodes one of whose tickets this validator passes; several must all be passed,
     /// in the same order everywhere.
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
-        self.validators.push(Arc::new(validator));
+        self.validators.push(tickets::required(validator));
+        self
+    }
+
+    /// Puts the collection into a trust zone: a [`TrustZone`](crate::tickets::TrustZone), or the name of one
+    /// that is [defined](crate::Network::zones). It is a collection of that zone then, apart from those of the
+    /// same name elsewhere, and takes in only nodes that pass what the zone requires.
+    pub fn zone(mut self, zone: impl Into<ZoneRef>) -> Self {
+        self.zone = Some(zone.into());
         self
     }
 

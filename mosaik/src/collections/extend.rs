@@ -64,7 +64,7 @@ where
     I: IntoIterator<Item = T>,
 {
     let elements: Vec<T> = elements.into_iter().collect();
-    let future = match parts(begin, &elements, encode) {
+    let future = match port.store().within_zone(|| parts(begin, &elements, encode)) {
         Ok(parts) => all(port, parts, elements),
         Err(error) => async move { Err(Error::Encoding(elements, error)) }.boxed(),
     };

@@ -30,8 +30,8 @@ pub(super) fn renew<K: Kind, T: Serialize + Send + Sync + 'static>(
 ) -> impl Future<Output = Result<(Version, bool), Error<T>>> + Send + Sync + 'static + use<K, T> {
     let port = port.clone();
     let mut encoded = BytesMut::new();
-    let begun = schema::encode_canonical_into(&key, &mut encoded)
-        .map(|()| attempt(&port, &encoded, ttl, value_of));
+    let encode = || schema::encode_canonical_into(&key, &mut encoded);
+    let begun = port.store().within_zone(encode).map(|()| attempt(&port, &encoded, ttl, value_of));
     async move {
         let mut tried = match begun {
             Ok(tried) => tried,

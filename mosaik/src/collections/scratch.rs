@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use bytes::BytesMut;
 
 use super::value::Key;
-use crate::schema;
+use crate::{schema, sealed};
 
 /// Calls `look` with the encoding of a key; without one it is not called.
 pub(super) fn with_encoded<K: Key, R>(key: &K, look: impl FnOnce(&[u8]) -> R) -> Option<R> {
@@ -17,11 +17,11 @@ pub(super) fn with_encoded<K: Key, R>(key: &K, look: impl FnOnce(&[u8]) -> R) ->
         // A key whose `Serialize` looks something up itself.
         let Ok(mut scratch) = scratch.try_borrow_mut() else {
             let mut encoded = BytesMut::new();
-            schema::encode_canonical_into(key, &mut encoded).ok()?;
+            sealed::locally(|| schema::encode_canonical_into(key, &mut encoded)).ok()?;
             return Some(look(&encoded));
         };
         scratch.clear();
-        schema::encode_canonical_into(key, &mut scratch).ok()?;
+        sealed::locally(|| schema::encode_canonical_into(key, &mut scratch)).ok()?;
         Some(look(&scratch))
     })
 }

@@ -5,8 +5,9 @@ use std::{any::type_name, fmt, sync::Arc};
 use crate::{
     discovery::PeerInfo,
     id::{FunctionId, UniqueId},
+    sealed::ZoneLabel,
     streams::eligible::Require,
-    tickets::TicketValidator,
+    tickets::{TicketValidator, ZoneRef, Zones},
 };
 
 /// Judges the tickets of peers; all of them must pass each.
@@ -20,6 +21,8 @@ pub(super) struct Contract {
     pub(super) require: Vec<Require>,
     pub(super) of_callers: Validators,
     pub(super) of_handlers: Validators,
+    /// The trust zone of both.
+    pub(super) zone: Option<ZoneRef>,
 }
 
 impl Contract {
@@ -31,8 +34,23 @@ impl Contract {
         self.require.push(Arc::new(holds));
     }
 
+    /// Puts this side into its zone, if it has one: says by which id both sides meet there, and requires what the
+    /// zone requires of whoever is at the other end.
+    pub(super) fn enter<Req, Res>(
+        &mut self,
+        zones: &Zones,
+    ) -> (FunctionId, Option<&'static ZoneLabel>) {
+        let id = self.effective_id::<Req, Res>();
+        let Some(zone) = self.zone.as_ref().map(|zone| zones.enter(zone)) else {
+            return (id, None);
+        };
+        self.of_callers.extend(zone.validators());
+        self.of_handlers.extend(zone.validators());
+        (id.derive(zone.digest().as_bytes()), Some(zone.label()))
+    }
+
     /// The id by which handlers and callers of the function meet: both have to require the same tickets.
-    pub(super) fn effective_id<Req, Res>(&self) -> FunctionId {
+    fn effective_id<Req, Res>(&self) -> FunctionId {
         let by_types = || UniqueId::hash(type_name::<(Req, Res)>().as_bytes());
         let id = self.function_id.unwrap_or_else(by_types);
         let validators = self.of_callers.iter().chain(&self.of_handlers);

@@ -17,7 +17,8 @@ use crate::{
     discovery::{self, Discovery, PeerInfo},
     id::FunctionId,
     schema::{self, EncodeError, Sent, encode_sent},
-    tickets::TicketValidator,
+    sealed::{self, ZoneLabel},
+    tickets::{self, TicketValidator, ZoneRef},
     transport::CloseReason,
 };
 
@@ -63,7 +64,7 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
     /// Serves only callers one of whose tickets this validator passes. Callers have to
     /// [name it](super::caller::Builder::require_caller_ticket) as well.
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
-        self.contract.of_callers.push(Arc::new(validator));
+        self.contract.of_callers.push(tickets::required(validator));
         self
     }
 
@@ -74,7 +75,15 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
 
     /// Callers require this ticket of whoever serves the function: they find only handlers that name it.
     pub fn require_handler_ticket(mut self, validator: impl TicketValidator) -> Self {
-        self.contract.of_handlers.push(Arc::new(validator));
+        self.contract.of_handlers.push(tickets::required(validator));
+        self
+    }
+
+    /// Puts this side into a trust zone: a [`TrustZone`](crate::tickets::TrustZone), or the name of one that is
+    /// [defined](crate::Network::zones). Callers and handlers meet in the same zone only, and require of each
+    /// other what it requires.
+    pub fn zone(mut self, zone: impl Into<ZoneRef>) -> Self {
+        self.contract.zone = Some(zone.into());
         self
     }
 
@@ -104,7 +113,9 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
         F: Fn(Req, CallContext) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<Res, E>> + Send + 'static,
     {
-        self.run(serve, |response| Kind::Done.with(&response).map(Served::Response))
+        self.run(serve, |response, zone| {
+            sealed::within(zone, || Kind::Done.with(&response)).map(Served::Response)
+        })
     }
 
     /// Serves the function with a value of a type that [is one](Function). It has that type's id if it is given
@@ -128,9 +139,9 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
     }
 
     fn run<F, Fut, T>(
-        self,
+        mut self,
         serve: F,
-        encode: fn(T) -> Result<Served, EncodeError>,
+        encode: fn(T, Option<&'static ZoneLabel>) -> Result<Served, EncodeError>,
     ) -> Result<Handler<Req, Res, E>, BuilderError>
     where
         Req: Sent + Send,
@@ -140,7 +151,7 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
         F: Fn(Req, CallContext) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<T, E>> + Send + 'static,
     {
-        let id = self.contract.effective_id::<Req, Res>();
+        let (id, zone) = self.contract.enter::<Req, Res>(&self.functions.0.zones);
         let name = self.contract.name(id);
         let serve = Arc::new(serve);
         let service = Arc::new(Service {
@@ -150,13 +161,15 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
             serve: Box::new(move |request, context| {
                 let serve = serve.clone();
                 Box::pin(async move {
-                    let decoded = schema::decode(&request);
+                    let decoded = sealed::within(zone, || schema::decode(&request));
                     // It may hold the packets that it came in.
                     drop(request);
                     let request = decoded.map_err(|_| CloseReason::ProtocolViolation)?;
                     let served = match serve(request, context).await {
-                        Ok(response) => encode(response),
-                        Err(error) => Kind::Failed.with(&error).map(Served::Response),
+                        Ok(response) => encode(response, zone),
+                        Err(error) => {
+                            sealed::within(zone, || Kind::Failed.with(&error)).map(Served::Response)
+                        }
                     };
                     served.map_err(|_| CloseReason::HandlerFailure)
                 })
@@ -205,9 +218,11 @@ impl<Req, T, E> Builder<'_, Req, Streamed<T>, E> {
         Fut: Future<Output = Result<S, E>> + Send + 'static,
         S: Stream<Item = T> + Send + 'static,
     {
-        self.run(serve, |items: S| {
-            let items =
-                items.map(|item| encode_sent(&item).map_err(|_| CloseReason::HandlerFailure));
+        self.run(serve, |items: S, zone| {
+            let items = items.map(move |item| {
+                let item = sealed::within(zone, || encode_sent(&item));
+                item.map_err(|_| CloseReason::HandlerFailure)
+            });
             Ok(Served::Stream(items.boxed()))
         })
     }

@@ -24,6 +24,7 @@
 //! # }
 //! ```
 
+mod access;
 pub mod caller;
 mod config;
 mod context;
@@ -57,6 +58,7 @@ use crate::{
     random::Random,
     tasks::Tasks,
     telemetry::Meters,
+    tickets::Zones,
     transport::{Exchange, StreamKind, Transport},
 };
 pub use crate::{id::FunctionId, streams::Preference};
@@ -72,6 +74,7 @@ pub(crate) struct FunctionsParts {
     pub(crate) random: Random,
     pub(crate) config: Config,
     pub(crate) telemetry: Meters,
+    pub(crate) zones: Zones,
 }
 
 /// The functions of a node: where they are served and called. Cheap to clone.
@@ -88,12 +91,14 @@ struct Inner {
     config: Config,
     telemetry: Meters,
     registry: Arc<Registry>,
+    zones: Zones,
 }
 
 impl Functions {
     /// Begins to answer calls.
     pub(crate) fn start(parts: FunctionsParts) -> Self {
-        let FunctionsParts { transport, discovery, tasks, random, config, telemetry } = parts;
+        let FunctionsParts { transport, discovery, tasks, random, config, telemetry, zones } =
+            parts;
         let rejected = Arc::new(Rejected::default());
         telemetry.add(rejected.clone());
         let registry = Arc::new(Registry::new(discovery.clone(), rejected));
@@ -109,8 +114,16 @@ impl Functions {
                 }
             }
         });
-        let inner = Inner { transport, discovery, tasks, random, config, telemetry, registry };
-        Self(Arc::new(inner))
+        Self(Arc::new(Inner {
+            transport,
+            discovery,
+            tasks,
+            random,
+            config,
+            telemetry,
+            registry,
+            zones,
+        }))
     }
 
     /// Begins to build what serves a function. The types follow from what it is

@@ -22,13 +22,14 @@ use futures::{
 use tokio::{
     sync::{Semaphore, SemaphorePermit},
     task::coop::consume_budget,
-    time::{Instant, sleep},
+    time::Instant,
 };
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument;
 
 use super::{
     CallContext,
+    access::end_of_access,
     contract::Validators,
     meter::Rejected,
     protocol::{ARRIVAL, HEAD_BYTES, Head, Kind, MAX_BYTES, prefix},
@@ -57,8 +58,6 @@ const ROOM_OF_PEER: u32 = 64 * 1024;
 const SHORT_BYTES: usize = 64 * 1024;
 /// How long a long request or a response may be on its way at most.
 const LONGEST_TRANSFER: Duration = Duration::from_secs(300);
-/// How often the tickets of a caller are judged again while it is worked for.
-const REVIEW: Duration = Duration::from_secs(1);
 
 /// Runs the user's function on an encoded request.
 pub(super) type Serve =
@@ -296,7 +295,7 @@ impl Registry {
         let deadline = context.deadline;
         // Nobody is worked for longer than his tickets are good.
         let mut access = (!service.validators.is_empty())
-            .then(|| self.end_of_access(caller, service, until).boxed());
+            .then(|| end_of_access(caller, &service.validators, until, &self.discovery).boxed());
         let served = match &mut access {
             None => exchange.attended(service.run(request, context)).await?,
             Some(access) => tokio::select! {
@@ -359,28 +358,6 @@ impl Registry {
                 Denial::Invalid => CloseReason::CallNotAllowed,
             },
         )
-    }
-
-    /// Waits until the tickets of a peer do not pass any more, which do until `held`.
-    async fn end_of_access(&self, caller: &PeerId, service: &Service, mut held: Expiration) {
-        let Service { name, validators, .. } = service;
-        loop {
-            let left = held.remaining_at(self.discovery.date()).unwrap_or(REVIEW);
-            sleep(left.clamp(Duration::from_millis(1), REVIEW)).await;
-            // Who is not in the catalog any more is judged again when he is back, or his ticket is over.
-            let Some(caller) = self.discovery.catalog().get(caller).cloned() else {
-                if held.is_expired_at(self.discovery.date()) {
-                    return;
-                }
-                continue;
-            };
-            let (peer, discovery) = (PeerInfo::new(caller, None), &self.discovery);
-            eligible::want_tickets(&[], validators, &peer, discovery);
-            match eligible::admits(name, &[], validators, &peer, Some(held), discovery) {
-                Ok(until) => held = until,
-                Err(_) => return,
-            }
-        }
     }
 }
 

@@ -13,7 +13,11 @@ use super::{
     machine::{NoOp, StateMachine},
     outage::Title,
 };
-use crate::{id::GroupId, schema::checked_schema_of, tickets::TicketValidator};
+use crate::{
+    id::GroupId,
+    schema::checked_schema_of,
+    tickets::{self, TicketValidator, ZoneRef},
+};
 
 /// The most members that may vote: each command waits for most of them.
 const MOST_VOTERS: usize = 31;
@@ -46,6 +50,7 @@ struct Options {
     max_voters: usize,
     snapshot_every: u64,
     validators: Vec<Arc<dyn TicketValidator>>,
+    zone: Option<ZoneRef>,
 }
 
 /// Why a group was not joined. Nothing was started.
@@ -106,6 +111,7 @@ impl<'g> GroupBuilder<'g> {
             max_voters: DEFAULT_MAX_VOTERS,
             snapshot_every: DEFAULT_SNAPSHOT_EVERY,
             validators: Vec::new(),
+            zone: None,
         };
         Self { groups, key, options, machine: () }
     }
@@ -180,7 +186,15 @@ impl<M> GroupBuilder<'_, M> {
     /// passed. All members must require the same, in the same order. The leader takes out members
     /// whose tickets have ended.
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
-        self.options.validators.push(Arc::new(validator));
+        self.options.validators.push(tickets::required(validator));
+        self
+    }
+
+    /// Puts the group into a trust zone: a [`TrustZone`](crate::tickets::TrustZone), or the name of one that is
+    /// [defined](crate::Network::zones). It is a group of that zone then, apart from those with the same key
+    /// elsewhere, and takes in only members that pass what the zone requires.
+    pub fn zone(mut self, zone: impl Into<ZoneRef>) -> Self {
+        self.options.zone = Some(zone.into());
         self
     }
 }
@@ -226,7 +240,12 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
     where
         Self: 'g,
     {
-        let Self { groups, key, options, machine } = self;
+        let Self { groups, mut key, mut options, machine } = self;
+        let zone = options.zone.or_else(M::__zone).map(|zone| groups.zones().enter(&zone));
+        if let Some(zone) = &zone {
+            key = key.in_zone(&zone.digest());
+            options.validators.extend(zone.validators());
+        }
         let signature = machine.signature();
         let name = M::__name().map_or_else(|| signature.name(), Cow::Borrowed);
         let id = key.group_id(&signature);
@@ -244,6 +263,7 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
             preference: machine.leadership_preference(),
             machine_version: machine.version(),
             schema: machine.schema(),
+            zone: zone.map(|zone| zone.label()),
         };
         (groups, config, machine)
     }

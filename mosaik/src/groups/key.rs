@@ -52,6 +52,11 @@ impl GroupKey {
         &self.0
     }
 
+    /// The key of the same group in a trust zone, which is another one.
+    pub(crate) fn in_zone(&self, zone: &UniqueId) -> Self {
+        Self(self.0.derive(zone.as_bytes()))
+    }
+
     /// The id of the group with this key whose state machine has this name.
     pub(crate) fn group_id(&self, machine: &UniqueId) -> GroupId {
         let mut hasher = blake3::Hasher::new_derive_key(GROUP_CONTEXT);

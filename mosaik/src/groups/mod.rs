@@ -79,6 +79,7 @@ use crate::{
     random::Random,
     tasks::Tasks,
     telemetry::Meters,
+    tickets::Zones,
     transport::Transport,
 };
 pub use crate::{id::GroupId, watching::Watching};
@@ -97,6 +98,7 @@ pub(crate) struct GroupsParts {
     pub(crate) local: PeerId,
     pub(crate) network_id: NetworkId,
     pub(crate) telemetry: Meters,
+    pub(crate) zones: Zones,
 }
 
 /// The groups of a node: where they are joined. Cheap to clone.
@@ -120,6 +122,11 @@ impl Groups {
     #[must_use]
     pub fn config(&self) -> &Config {
         self.0.config()
+    }
+
+    /// The zones that groups can be in.
+    pub(crate) fn zones(&self) -> &Zones {
+        self.0.zones()
     }
 
     /// Who leads the groups that this node is in, as far as it knows.

@@ -28,6 +28,7 @@ use crate::{
     random::Random,
     tasks::Tasks,
     telemetry::{Meters, spans},
+    tickets::Zones,
 };
 
 /// All handles of a member, of whatever type: a `Handle<M>`, or what collections have.
@@ -71,6 +72,7 @@ pub(super) struct Registry {
     local: PeerId,
     network_id: NetworkId,
     telemetry: Meters,
+    zones: Zones,
     /// Cancelled when the node leaves all groups.
     leaving: CancellationToken,
     /// Counts the members that have not left yet.
@@ -81,6 +83,7 @@ impl Registry {
     pub(super) fn start(parts: GroupsParts) -> Self {
         let GroupsParts { transport, discovery, tasks, clock, random, config, .. } = parts;
         let (local, network_id, telemetry) = (parts.local, parts.network_id, parts.telemetry);
+        let zones = parts.zones;
         let bonds = Bonds::start(BondsParts {
             transport,
             tasks: tasks.clone(),
@@ -99,6 +102,7 @@ impl Registry {
             local,
             network_id,
             telemetry,
+            zones,
             leaving: CancellationToken::new(),
             members: tokio_util::task::TaskTracker::new(),
         }
@@ -106,6 +110,10 @@ impl Registry {
 
     pub(super) fn config(&self) -> &Config {
         &self.config
+    }
+
+    pub(super) fn zones(&self) -> &Zones {
+        &self.zones
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<GroupId, Joined>> {
@@ -134,8 +142,10 @@ impl Registry {
             let start = Arc::new(machine);
             let published = Hosted::begin(start.clone()).published();
             let state = published.clone();
-            let make: MakeMachine =
-                Box::new(move || Box::new(Hosted::again(start.clone(), state.clone())));
+            let zone = core.config().zone;
+            let make: MakeMachine = Box::new(move || {
+                Box::new(Hosted::again(start.clone(), state.clone()).in_zone(zone))
+            });
             let shared = Arc::new(Shared::new(core, published));
             (Handle { shared, _leave: leave }, make)
         })?;

@@ -32,6 +32,11 @@ pub trait GroupStateStruct: Sized {
     /// The version of the machine's behaviour.
     const VERSION: u32;
 
+    /// Returns the trust zone that the attribute names.
+    fn __declared_zone() -> Option<crate::tickets::ZoneRef> {
+        None
+    }
+
     /// For [`StateMachine::snapshot`].
     fn snapshot(&self) -> Result<Bytes, EncodeError>;
 

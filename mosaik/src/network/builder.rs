@@ -27,7 +27,7 @@ use crate::{
     streams::{self, Streams, StreamsParts},
     tasks::Tasks,
     telemetry::Sampler,
-    tickets::TicketValidator,
+    tickets::{self, TicketValidator, Zones},
     transport::{
         self, AddressServer, AddressServices, CloseReason, Internet, Options, Parts, Transport,
         sim::SimNet,
@@ -169,7 +169,7 @@ impl NetworkBuilder {
     /// A node that has to show a ticket starts with it: see
     /// [`with_tickets`](crate::discovery::ConfigBuilder::with_tickets).
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
-        self.config.ticket_validators.push(Arc::new(validator));
+        self.config.ticket_validators.push(tickets::required(validator));
         self
     }
 
@@ -326,6 +326,7 @@ impl NetworkBuilder {
         };
         transport.set_admission(Arc::new(Gate::new(discovery.hello())));
         let upper_tasks = tasks.child();
+        let zones = Zones::default();
         let streams = Streams::start(StreamsParts {
             transport: transport.clone(),
             discovery: discovery.clone(),
@@ -335,6 +336,7 @@ impl NetworkBuilder {
             local: secret_key.public(),
             network_id,
             telemetry: telemetry.clone(),
+            zones: zones.clone(),
         });
         let functions = Functions::start(FunctionsParts {
             transport: transport.clone(),
@@ -343,6 +345,7 @@ impl NetworkBuilder {
             random: random.clone(),
             config: functions_config,
             telemetry: telemetry.clone(),
+            zones: zones.clone(),
         });
         let groups = Groups::start(GroupsParts {
             transport: transport.clone(),
@@ -354,6 +357,7 @@ impl NetworkBuilder {
             local: secret_key.public(),
             network_id,
             telemetry,
+            zones: zones.clone(),
         });
         if !config.ticket_validators.is_empty() {
             watch_gate(&tasks, &discovery, &transport);
@@ -365,6 +369,7 @@ impl NetworkBuilder {
         if sim.is_none() {
             sampler.add(transport.meter());
             sampler.add(discovery.meter());
+            sampler.add(zones.meter());
             tasks.spawn("telemetry.sampler", sampler.run());
         }
         #[cfg(feature = "prometheus")]
@@ -385,7 +390,10 @@ impl NetworkBuilder {
             );
         }
         Ok(Network {
+            #[cfg(feature = "tee")]
+            tee: super::tee::Tee::new(discovery.clone(), tasks.clone()),
             name: network_name,
+            zones,
             local,
             discovery,
             streams,

@@ -11,6 +11,10 @@ mod identity;
 mod local;
 mod private;
 mod simulated;
+#[cfg(feature = "tdx")]
+pub(crate) mod tdx;
+#[cfg(feature = "tee")]
+pub(crate) mod tee;
 mod topology;
 
 use std::{fmt, sync::Arc};
@@ -35,13 +39,14 @@ pub use iroh::RelayMode;
 
 use crate::{
     discovery::Discovery, functions::Functions, groups::Groups, streams::Streams, tasks::Tasks,
+    tickets::Zones,
 };
 
 /// A node's membership in one network.
 ///
 /// Nodes that are built with the same name find each other without any configuration: on one machine
-/// and one LAN at once, over the internet through the DHT, and anywhere through a bootstrap node. A node that takes part in several networks
-/// has one `Network`, and one socket, for each.
+/// and one LAN at once, over the internet through the DHT, and anywhere through a bootstrap node. A node
+/// that takes part in several networks has one `Network`, and one socket, for each.
 ///
 /// Dropping it ends everything that was created from it, and tells the other nodes;
 /// [`Network::shutdown`] does the same and waits until that is done. A program that ends without it
@@ -67,11 +72,14 @@ pub struct Network {
     streams: Streams,
     functions: Functions,
     groups: Groups,
+    zones: Zones,
     /// All of the node's tasks; the goodbye task cancels them when it is done.
     tasks: Tasks,
     /// Cancelled to begin the goodbye.
     leaving: Tasks,
     sim: Option<Simulated>,
+    #[cfg(feature = "tee")]
+    tee: tee::Tee,
     #[cfg(feature = "prometheus")]
     prometheus_addr: Option<std::net::SocketAddr>,
 }
@@ -137,6 +145,22 @@ impl Network {
     #[must_use]
     pub fn groups(&self) -> &Groups {
         &self.groups
+    }
+
+    /// The trust zones that this node knows by their names.
+    ///
+    /// ```
+    /// # async fn example(network: mosaik::Network) {
+    /// use mosaik::tickets::{SharedKey, TrustZone};
+    ///
+    /// let key = SharedKey::new("9f86d081884c7d659a2feaa0c55ad015");
+    /// network.zones().define(TrustZone::new("billing").require(key));
+    /// let invoices = network.streams().consumer::<String>().zone("billing").build();
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn zones(&self) -> &Zones {
+        &self.zones
     }
 
     /// Where metrics are served, if [`NetworkBuilder::with_prometheus_addr`] asked for that; with the

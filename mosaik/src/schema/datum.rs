@@ -82,6 +82,12 @@ pub trait Datum: Sized + Send + 'static {
     fn schema() -> Option<Arc<Schema>> {
         None
     }
+
+    /// Returns the trust zone that the type's attribute names. It is opaque to this layer.
+    #[doc(hidden)]
+    fn __zone() -> Option<Box<dyn std::any::Any>> {
+        None
+    }
 }
 
 /// A type that can be streamed under an explicit name: everything that is serde's, owned and `Send`.

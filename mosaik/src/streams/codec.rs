@@ -14,6 +14,7 @@ use crate::{
     discovery::Description,
     id::StreamId,
     schema::{self, Datum, Payload, Schema, checked_schema_of},
+    sealed::{self, ZoneLabel},
     tasks::panic_text,
 };
 
@@ -72,9 +73,10 @@ fn guarded<D>(decode: impl FnOnce() -> Result<D, CodecError>) -> Result<D, Codec
 
 /// The functions of one type: a [`Datum`]'s own, or serde's for a type that has no stream name.
 pub(super) struct Codec<D> {
-    /// Appends to the buffer; on an error the buffer is as it was.
-    pub(super) encode: fn(&D, &mut BytesMut) -> Result<(), CodecError>,
-    pub(super) decode: fn(&[u8]) -> Result<D, CodecError>,
+    encode: fn(&D, &mut BytesMut) -> Result<(), CodecError>,
+    decode: fn(&[u8]) -> Result<D, CodecError>,
+    /// The zone of those at the other end.
+    zone: Option<&'static ZoneLabel>,
     schema: fn() -> Option<Arc<Schema>>,
     intent: fn() -> Cow<'static, str>,
 }
@@ -93,6 +95,7 @@ impl<D: Datum> Codec<D> {
         Self {
             encode: |datum, buf| datum.encode_into(buf).map_err(CodecError::new),
             decode: |bytes| guarded(|| D::decode(bytes).map_err(CodecError::new)),
+            zone: None,
             schema: D::schema,
             intent: D::intent,
         }
@@ -104,6 +107,7 @@ impl<D: Payload> Codec<D> {
         Self {
             encode: |datum, buf| schema::encode_sent_into(datum, buf).map_err(CodecError::new),
             decode: |bytes| guarded(|| schema::decode(bytes).map_err(CodecError::new)),
+            zone: None,
             schema: || Some(checked_schema_of::<D>()),
             intent: || Cow::Borrowed(std::any::type_name::<D>()),
         }
@@ -116,9 +120,26 @@ impl<D> Codec<D> {
         Self {
             encode: |_, _| Err(CodecError::new(fmt::Error)),
             decode: |_| Err(CodecError::new(fmt::Error)),
+            zone: None,
             schema: || None,
             intent: || Cow::Borrowed(std::any::type_name::<D>()),
         }
+    }
+
+    /// The same for peers in this zone.
+    pub(super) fn in_zone(self, zone: Option<&'static ZoneLabel>) -> Self {
+        Self { zone, ..self }
+    }
+
+    /// Appends a datum to the buffer; on an error the buffer is as it was.
+    #[inline]
+    pub(super) fn encode(&self, datum: &D, buf: &mut BytesMut) -> Result<(), CodecError> {
+        sealed::within(self.zone, || (self.encode)(datum, buf))
+    }
+
+    #[inline]
+    pub(super) fn decode(&self, bytes: &[u8]) -> Result<D, CodecError> {
+        sealed::within(self.zone, || (self.decode)(bytes))
     }
 
     /// What the type looks like on the wire; `None` for an opaque encoding.

@@ -96,8 +96,10 @@ use crate::{
     id::{NetworkId, PeerId},
     random::Random,
     schema::Datum,
+    sealed::ZoneLabel,
     tasks::Tasks,
     telemetry::Meters,
+    tickets::{TicketValidator, ZoneRef, Zones},
     transport::{StreamKind, Transport},
 };
 pub use crate::{id::StreamId, schema::Difference as SchemaDifference};
@@ -115,6 +117,7 @@ pub(crate) struct StreamsParts {
     pub(crate) local: PeerId,
     pub(crate) network_id: NetworkId,
     pub(crate) telemetry: Meters,
+    pub(crate) zones: Zones,
 }
 
 /// The streams of a node: where producers and consumers are opened. Cheap to clone.
@@ -134,13 +137,14 @@ struct Inner {
     registry: Arc<Registry>,
     consumed: Consumed,
     telemetry: Meters,
+    zones: Zones,
 }
 
 impl Streams {
     /// Begins to answer subscriptions.
     pub(crate) fn start(parts: StreamsParts) -> Self {
         let StreamsParts { transport, discovery, tasks, random, config, local, .. } = parts;
-        let (network_id, telemetry) = (parts.network_id, parts.telemetry);
+        let (network_id, telemetry, zones) = (parts.network_id, parts.telemetry, parts.zones);
         let (found, of) = (discovery.clone(), random.clone());
         let registry = Arc::new(Registry::new(found, local, of, tasks.clone(), telemetry.clone()));
         // The transport keeps its handlers for good: they must not hold what holds the transport.
@@ -158,6 +162,7 @@ impl Streams {
             registry,
             consumed: Consumed::default(),
             telemetry,
+            zones,
         }))
     }
 
@@ -226,6 +231,19 @@ impl Streams {
 
     fn config(&self) -> &Config {
         &self.0.config
+    }
+
+    /// Puts an end of a stream into a zone, if there is one: it is another stream then, with peers who pass.
+    fn enter(
+        &self,
+        zone: Option<ZoneRef>,
+        stream: &mut StreamId,
+        validators: &mut Vec<Arc<dyn TicketValidator>>,
+    ) -> Option<&'static ZoneLabel> {
+        let zone = self.0.zones.enter(&zone?);
+        *stream = stream.derive(zone.digest().as_bytes());
+        validators.extend(zone.validators());
+        Some(zone.label())
     }
 
     fn open_producer<D: 'static>(

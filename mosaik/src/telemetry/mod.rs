@@ -135,6 +135,9 @@ metrics! {
     TICKETS_REFUSED: Counter "mosaik.tickets.refused" Count Reason
         "Times that a peer was judged by its tickets and did not pass; `missing` if it showed none";
 
+    DECLASSIFIED: Counter "mosaik.zones.declassified" Count Network
+        "Values of the node's trust zones that the program has declassified";
+
     CATALOG_SIZE: Gauge "mosaik.discovery.catalog.size" Count Network
         "Other nodes in the catalog";
     GOSSIP_NEIGHBORS: Gauge "mosaik.discovery.gossip.neighbors" Count Network

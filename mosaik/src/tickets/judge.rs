@@ -44,10 +44,16 @@ pub(crate) fn judge(
 
 /// Whether tickets of a peer that these validators read are not here.
 pub(crate) fn are_lacking(validators: &[Arc<dyn TicketValidator>], peer: &PeerEntry) -> bool {
-    validators.iter().any(|validator| peer.lacks_tickets_of(validator.class()))
+    validators.iter().any(|validator| match validator.alternatives() {
+        Some(alternatives) => are_lacking(alternatives, peer),
+        None => peer.lacks_tickets_of(validator.class()),
+    })
 }
 
 fn judge_one(validator: &dyn TicketValidator, peer: &PeerEntry, now: DateTime<Utc>) -> Verdict {
+    if let Some(alternatives) = validator.alternatives() {
+        return judge_any(alternatives, peer, now);
+    }
     match latest(validator, peer) {
         Some(until) if !until.is_expired_at(now) => Verdict::Valid(until),
         _ if peer.lacks_tickets_of(validator.class()) => Verdict::Pending,
@@ -55,8 +61,29 @@ fn judge_one(validator: &dyn TicketValidator, peer: &PeerEntry, now: DateTime<Ut
     }
 }
 
+/// Returns the best verdict of several validators.
+fn judge_any(
+    alternatives: &[Arc<dyn TicketValidator>],
+    peer: &PeerEntry,
+    now: DateTime<Utc>,
+) -> Verdict {
+    let verdicts = alternatives.iter().map(|validator| judge_one(&**validator, peer, now));
+    verdicts.fold(Verdict::Invalid, |best, verdict| match (best, verdict) {
+        (Verdict::Valid(one), Verdict::Valid(other)) => Verdict::Valid(one.max(other)),
+        (Verdict::Valid(_), _) | (Verdict::Pending, Verdict::Invalid) => best,
+        _ => verdict,
+    })
+}
+
 /// Why the last of a peer's tickets does not pass.
 fn reason(validator: &dyn TicketValidator, peer: &PeerEntry) -> &'static str {
+    if let Some(alternatives) = validator.alternatives() {
+        // That of the validator whose ticket the peer shows.
+        let reasons = alternatives.iter().map(|validator| reason(&**validator, peer));
+        return reasons
+            .reduce(|one, other| if one == "missing" { other } else { one })
+            .unwrap_or("missing");
+    }
     let Some(ticket) = peer.tickets_of(validator.class()).last() else { return "missing" };
     if guarded(validator, &ticket.data, peer).is_ok() {
         return "expired";
@@ -67,6 +94,9 @@ fn reason(validator: &dyn TicketValidator, peer: &PeerEntry) -> &'static str {
 
 /// Until when the best of a peer's tickets is good, of those that pass.
 fn latest(validator: &dyn TicketValidator, peer: &PeerEntry) -> Option<Expiration> {
+    if let Some(alternatives) = validator.alternatives() {
+        return alternatives.iter().filter_map(|validator| latest(&**validator, peer)).max();
+    }
     let class = validator.class();
     peer.tickets_of(class).filter_map(|ticket| guarded(validator, &ticket.data, peer).ok()).max()
 }

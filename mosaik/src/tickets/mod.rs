@@ -5,15 +5,20 @@
 //! several validators, all have to be passed. The [guide](crate::guide::tickets) says what is
 //! judged when, and how to write a [`TicketValidator`].
 
+#[cfg(any(feature = "jwt", feature = "tee"))]
+mod cache;
 #[cfg(all(feature = "jwt", any(test, feature = "fuzzing")))]
 pub(crate) mod fuzzing;
 mod judge;
 #[cfg(feature = "jwt")]
 mod jwt;
 mod shared_key;
+#[cfg(feature = "tee")]
+pub(crate) mod tee;
 #[cfg(test)]
 mod tests;
 mod validator;
+mod zone;
 
 /// Spans of time as [`Expiration`] takes them: chrono's, which can be negative.
 pub use chrono::Duration;
@@ -26,5 +31,14 @@ pub use self::jwt::{
     JwkSet, Jwt, JwtAlgorithm, JwtKeyError, JwtTicketBuilder, SigningKey, VerifyingKey,
 };
 pub use self::shared_key::SharedKey;
+#[cfg(feature = "cca")]
+pub use self::tee::cca::Cca;
+#[cfg(feature = "snp")]
+pub use self::tee::snp::Snp;
+#[cfg(feature = "tdx")]
+pub use self::tee::tdx::Tdx;
+pub(crate) use self::validator::required;
 pub use self::validator::{InvalidTicket, Named, TicketValidator};
+pub use self::zone::{TrustZone, ZoneRef, Zones};
+pub use crate::sealed::Sealed;
 pub use crate::ticket::{Expiration, Ticket, TicketClass};

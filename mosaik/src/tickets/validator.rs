@@ -77,6 +77,18 @@ pub trait TicketValidator: Send + Sync + 'static {
         "invalid"
     }
 
+    /// Returns the mistake for which the validator refuses everybody, and its remedy. It is logged as an
+    /// error when something is built with the validator. Default: `None`.
+    fn fault(&self) -> Option<&'static str> {
+        None
+    }
+
+    /// The validators one of which must pass in place of this one.
+    #[doc(hidden)]
+    fn alternatives(&self) -> Option<&[Arc<dyn TicketValidator>]> {
+        None
+    }
+
     /// What logs call the validator. Default: the beginning of its signature.
     fn name(&self) -> Cow<'_, str> {
         self.signature().short().to_string().into()
@@ -91,6 +103,14 @@ pub trait TicketValidator: Send + Sync + 'static {
     {
         Named { name: name.into(), validator: self }
     }
+}
+
+/// Prepares a validator for what is built with it, and logs an error if it can let nobody in.
+pub(crate) fn required(validator: impl TicketValidator) -> Arc<dyn TicketValidator> {
+    if let Some(fault) = validator.fault() {
+        tracing::error!(validator = %validator.name(), "the validator lets nobody in: {fault}");
+    }
+    Arc::new(validator)
 }
 
 /// A validator under another name, see [`TicketValidator::named`].
@@ -115,6 +135,14 @@ impl<V: TicketValidator> TicketValidator for Named<V> {
 
     fn reason(&self, ticket: &[u8], peer: &PeerEntry) -> &'static str {
         self.validator.reason(ticket, peer)
+    }
+
+    fn fault(&self) -> Option<&'static str> {
+        self.validator.fault()
+    }
+
+    fn alternatives(&self) -> Option<&[Arc<dyn TicketValidator>]> {
+        self.validator.alternatives()
     }
 
     fn name(&self) -> Cow<'_, str> {
@@ -145,6 +173,14 @@ impl<V: TicketValidator + ?Sized> TicketValidator for Box<V> {
         (**self).reason(ticket, peer)
     }
 
+    fn fault(&self) -> Option<&'static str> {
+        (**self).fault()
+    }
+
+    fn alternatives(&self) -> Option<&[Arc<dyn TicketValidator>]> {
+        (**self).alternatives()
+    }
+
     fn name(&self) -> Cow<'_, str> {
         (**self).name()
     }
@@ -165,6 +201,14 @@ impl<V: TicketValidator + ?Sized> TicketValidator for Arc<V> {
 
     fn reason(&self, ticket: &[u8], peer: &PeerEntry) -> &'static str {
         (**self).reason(ticket, peer)
+    }
+
+    fn fault(&self) -> Option<&'static str> {
+        (**self).fault()
+    }
+
+    fn alternatives(&self) -> Option<&[Arc<dyn TicketValidator>]> {
+        (**self).alternatives()
     }
 
     fn name(&self) -> Cow<'_, str> {

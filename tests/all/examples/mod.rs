@@ -1,5 +1,6 @@
 //! The examples, as the processes that users start.
 
+mod attested;
 mod bootstrap;
 mod calculator;
 mod first_hour;

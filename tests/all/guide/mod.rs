@@ -4,6 +4,7 @@
 #![allow(dead_code, reason = "some examples only compile")]
 #![allow(clippy::pedantic, clippy::unwrap_used, reason = "they are written to be read")]
 
+mod attested;
 mod collections;
 mod deploying;
 mod discovery;
@@ -15,6 +16,7 @@ mod readme;
 mod streams;
 mod testing;
 mod tickets;
+mod zones;
 
 use std::{
     fs,

@@ -58,18 +58,18 @@ mod validator {
     };
 
     /// Passes whoever shows its own id, sealed with a key that only the office and the doors know.
-    struct Sealed {
+    struct DoorKey {
         key: [u8; 32],
     }
 
-    impl Sealed {
+    impl DoorKey {
         fn seal(&self, peer: &mosaik::PeerId) -> Bytes {
             let key = UniqueId::from_bytes(self.key);
             Bytes::copy_from_slice(key.derive(peer.as_bytes()).as_bytes())
         }
     }
 
-    impl TicketValidator for Sealed {
+    impl TicketValidator for DoorKey {
         fn class(&self) -> TicketClass {
             unique_id!("guide.sealed")
         }
@@ -87,9 +87,9 @@ mod validator {
     async fn runs() -> anyhow::Result<()> {
         let here = Network::builder("guide-tickets").offline().build().await?;
         let there = Network::builder("guide-tickets").offline().build().await?;
-        let office = Sealed { key: [7; 32] };
+        let office = DoorKey { key: [7; 32] };
         let producer =
-            here.streams().producer::<String>().require_ticket(Sealed { key: [7; 32] }).build()?;
+            here.streams().producer::<String>().require_ticket(DoorKey { key: [7; 32] }).build()?;
 
         // On the node that wants to consume; the ticket was made for it by somebody who may.
         let ticket = Ticket::new(office.class(), office.seal(&there.local().id()));

@@ -6,7 +6,7 @@ use std::process::Command;
 #[test]
 fn no_decoder_panics_or_takes_time_or_memory_out_of_proportion() {
     let mutated =
-        Command::new(env!("CARGO_BIN_EXE_mutate")).args(["--runs", "2000"]).output().unwrap();
+        Command::new(env!("CARGO_BIN_EXE_mutate")).args(["--runs", "5000"]).output().unwrap();
     let printed = String::from_utf8_lossy(&mutated.stdout);
     let failures: Vec<_> = printed.lines().filter(|line| !line.starts_with("figure: ")).collect();
     assert!(mutated.status.success(), "{}", failures.join("\n"));

@@ -202,3 +202,17 @@ impl Counter {
         self.0
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn declassified_values_are_counted() {
+    let node = exporting(lone(&unique_name())).build().await.unwrap();
+    let zone = mosaik::tickets::TrustZone::new(unique_name()).require(SharedKey::new("a secret"));
+    node.zones().define(zone.clone());
+    for number in 0..3_u8 {
+        assert_eq!(zone.seal(number).declassify("a test"), number);
+    }
+    scrape_until(address(&node), "counted", |scrape| {
+        scrape.value(&node, "mosaik_zones_declassified", &[]) == Some(3)
+    })
+    .await;
+}

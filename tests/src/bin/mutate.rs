@@ -14,7 +14,7 @@ use std::{
 };
 
 use clap::Parser;
-use mosaik::private::{Decoder, Mutator, decoders, thread_time};
+use mosaik::private::{Decoder, Mutator, thread_time};
 use peak_alloc::PeakAlloc;
 
 #[global_allocator]
@@ -77,6 +77,10 @@ fn main() -> ExitCode {
         }
     }
     if failed { ExitCode::FAILURE } else { ExitCode::SUCCESS }
+}
+
+fn decoders() -> Vec<Decoder> {
+    mosaik::private::decoders().into_iter().chain(mosaik_tests::attested::decoders()).collect()
 }
 
 fn write_samples(directory: &Path, only: &str) -> ExitCode {

@@ -38,6 +38,7 @@ fn state_impl(model: &Model, generics: &Generics) -> TokenStream {
     let (text, id) = (model.intent.text_tokens(&model.krate), model.intent.id_tokens(&model.krate));
     let id = folded(&model.item.input.generics, &private, id);
     let version = model.settings.version.as_ref().map_or_else(|| quote!(0), |n| quote!(#n));
+    let zone = model.settings.zone.iter();
     quote! {
         #[automatically_derived]
         #[allow(deprecated)]
@@ -46,6 +47,10 @@ fn state_impl(model: &Model, generics: &Generics) -> TokenStream {
             #[allow(clippy::cast_lossless, clippy::cast_sign_loss)]
             const ID: #private::UniqueId = #id;
             const VERSION: #private::u32 = #version;
+
+            #(fn __declared_zone() -> #private::core::option::Option<#private::ZoneRef> {
+                #private::core::option::Option::Some(#private::core::convert::Into::into(#zone))
+            })*
 
             fn snapshot(
                 &self,

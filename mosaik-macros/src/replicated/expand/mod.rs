@@ -117,6 +117,7 @@ fn config(model: &Model) -> TokenStream {
     };
     let (max_voters, snapshot_every) = (settings.max_voters.iter(), settings.snapshot_every.iter());
     let (consensus, require_ticket) = (settings.consensus.iter(), &settings.require_ticket);
+    let zone = settings.zone.iter();
     let (member_timeout, name) =
         (settings.member_timeout.iter(), model.intent.text_tokens(&model.krate));
     quote! {
@@ -126,6 +127,7 @@ fn config(model: &Model) -> TokenStream {
             #(.with_consensus_config(#consensus))*
             #(.snapshot_every(#snapshot_every))*
             #(.require_ticket(#require_ticket))*
+            #(.zone(#zone))*
             #(.with_member_timeout(#member_timeout))*
             .with_name(#name)
     }

@@ -3,15 +3,12 @@
 use std::time::Duration;
 
 use super::{Map, MapCommand, MapKind, command::put_entry};
-use crate::{
-    collections::{
-        collection::in_transactions,
-        renew::renew_in,
-        table::op,
-        value::{Key, Value},
-        wire::{Input, put_value},
-    },
-    schema,
+use crate::collections::{
+    collection::in_transactions,
+    renew::renew_in,
+    table::op,
+    value::{Key, Value},
+    wire::{Input, put_value},
 };
 
 in_transactions! {
@@ -51,7 +48,7 @@ impl<K: Key, V: Value> MapTx<'_, K, V> {
         let mut input = Input(&all);
         let next = || -> Option<(K, V)> {
             let (key, value) = (input.bytes().ok()?, input.bytes().ok()?);
-            Some((schema::decode(key).ok()?, schema::decode(value).ok()?))
+            Some((self.0.decode(key)?, self.0.decode(value)?))
         };
         std::iter::from_fn(next).collect()
     }

@@ -43,9 +43,12 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool> Col
     }
 }
 
-fn triples<P: OrderedKey, K: Key, V: Value>(encoded: &[u8]) -> Vec<(P, K, V)> {
+fn triples<P: OrderedKey, K: Key, V: Value>(field: &FieldTx<'_>, encoded: &[u8]) -> Vec<(P, K, V)> {
     let mut input = Input(encoded);
-    std::iter::from_fn(|| Entry::take(&mut input).ok().map(|entry| entry.triple())).collect()
+    std::iter::from_fn(|| {
+        field.within_zone(|| Entry::take(&mut input)).ok().map(|entry| entry.triple())
+    })
+    .collect()
 }
 
 impl<P: OrderedKey, K: Key, V: Value> QueueTx<'_, P, K, V> {
@@ -95,13 +98,13 @@ impl<P: OrderedKey, K: Key, V: Value> QueueTx<'_, P, K, V> {
     /// the transaction is carried out.
     #[must_use]
     pub fn entries(&self) -> Vec<(P, K, V)> {
-        triples(&self.0.look_at_bytes(op::ALL, |_| Ok(())))
+        triples(&self.0, &self.0.look_at_bytes(op::ALL, |_| Ok(())))
     }
 
     /// The entries with a priority in this range, in the same order: only these may not be others.
     #[must_use]
     pub fn range(&self, priorities: impl RangeBounds<P>) -> Vec<(P, K, V)> {
-        triples(&self.0.look_at_bytes(op::RANGE, |out| put_range(out, &priorities)))
+        triples(&self.0, &self.0.look_at_bytes(op::RANGE, |out| put_range(out, &priorities)))
     }
 
     /// Gives a key a priority and a value, whether it was there or not.

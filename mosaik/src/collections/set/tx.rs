@@ -3,15 +3,12 @@
 use std::time::Duration;
 
 use super::{Set, SetCommand, SetKind, command::put_entry};
-use crate::{
-    collections::{
-        collection::in_transactions,
-        renew::renew_in,
-        table::op,
-        value::Key,
-        wire::{Input, put_value},
-    },
-    schema,
+use crate::collections::{
+    collection::in_transactions,
+    renew::renew_in,
+    table::op,
+    value::Key,
+    wire::{Input, put_value},
 };
 
 in_transactions! {
@@ -45,7 +42,7 @@ impl<T: Key> SetTx<'_, T> {
         let mut input = Input(&all);
         let next = || -> Option<T> {
             let (value, _) = (input.bytes().ok()?, input.bytes().ok()?);
-            schema::decode(value).ok()
+            self.0.decode(value)
         };
         std::iter::from_fn(next).collect()
     }

@@ -26,7 +26,8 @@ impl Store {
         part: fn(&C) -> Part<'_>,
     ) -> impl Future<Output = Result<Version, Error<C>>> + Send + Sync + 'static + use<C> {
         let (field, inner) = part(&command);
-        let encoded = port::encode(field, |out| inner.put(out, self.life));
+        let encode = || port::encode(field, |out| inner.put(out, self.life));
+        let encoded = self.within_zone(encode);
         let checked = check_sent(&command).and(encoded);
         let called = self.call(command, checked);
         async move { called.await.map(|(version, _, _)| version) }
@@ -44,7 +45,7 @@ impl Store {
 
     fn record(&self, (field, inner): Part<'_>) -> Result<Recorded, EncodeError> {
         let mut command = BytesMut::new();
-        inner.put(&mut command, self.life)?;
+        self.within_zone(|| inner.put(&mut command, self.life))?;
         Ok(Recorded { field, command, seen: None })
     }
 

@@ -27,6 +27,7 @@ use crate::{
     },
     id::{Digest, PeerId},
     schema::{DecodeError, EncodeError},
+    sealed::{self, ZoneLabel},
     tasks::{Tasks, panic_text},
 };
 
@@ -47,6 +48,8 @@ pub(super) struct Machine {
     anew: bool,
     /// A refused command was logged since the state was last published; further ones are not.
     warned: bool,
+    /// The zone of all members.
+    zone: Option<&'static ZoneLabel>,
 }
 
 impl Machine {
@@ -56,7 +59,12 @@ impl Machine {
         let fields = kinds.iter().zip(outlets).map(|(kind, outlet)| kind.work(outlet.clone()));
         let (fields, answer) = (fields.collect(), BytesMut::new());
         let anew = !published.look().version.is_zero();
-        Self { fields, published, tasks, answer, anew, warned: false }
+        Self { fields, published, tasks, answer, anew, warned: false, zone: None }
+    }
+
+    /// The same for members in this zone.
+    pub(super) fn in_zone(self, zone: Option<&'static ZoneLabel>) -> Self {
+        Self { zone, ..self }
     }
 
     fn carry_out(&mut self, command: &[u8], at: &At) -> Result<(), Refusal> {
@@ -152,7 +160,8 @@ impl ErasedMachine for Machine {
             let mut answers = BytesMut::new();
             let mut malformed = false;
             for command in call {
-                let done = guarded(|| self.apply_one(command, ctx));
+                let zone = self.zone;
+                let done = guarded(|| sealed::within(zone, || self.apply_one(command, ctx)));
                 let done = done.map_err(|message| Panicked { index: ctx.index(), message })?;
                 if let Err(refusal) = done {
                     malformed = true;
@@ -195,7 +204,10 @@ impl ErasedMachine for Machine {
 
     fn restore(&mut self, bytes: &[u8], version: Index) -> Result<(), DecodeError> {
         let refused = |message: String| -> DecodeError { serde::de::Error::custom(message) };
-        self.fields = guarded(|| decode(&self.fields, bytes)).map_err(refused)??;
+        self.fields = {
+            let decode = || sealed::within(self.zone, || decode(&self.fields, bytes));
+            guarded(decode).map_err(refused)??
+        };
         self.begin(version);
         Ok(())
     }

@@ -53,7 +53,7 @@ pub use self::{
     tx::{Abort, TxCore, TxError},
 };
 use super::{events::CollectionEvents, when::When};
-use crate::{groups::Core, id::GroupId};
+use crate::{groups::Core, id::GroupId, sealed};
 
 /// A member, shared by all handles of a collection on this node.
 pub(crate) struct Store {
@@ -95,6 +95,11 @@ impl Store {
 
     pub(crate) fn events(&self) -> CollectionEvents {
         CollectionEvents::new(self.core.events().subscribe())
+    }
+
+    /// Encodes or decodes for the other members.
+    pub(crate) fn within_zone<R>(&self, run: impl FnOnce() -> R) -> R {
+        sealed::within(self.core.config().zone, run)
     }
 
     pub(crate) fn id(&self) -> &GroupId {

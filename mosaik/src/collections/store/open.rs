@@ -19,6 +19,7 @@ use crate::{
     },
     id::{Digest, UniqueId},
     tasks::Tasks,
+    tickets::Zones,
 };
 
 const KEY_CONTEXT: &str = "mosaik 2026 collection";
@@ -79,9 +80,14 @@ impl StoreSpec<'_> {
         format!("{} {name}", self.kind)
     }
 
-    fn config(&self, config: &CollectionConfig, observer: bool) -> GroupConfig {
+    fn config(&self, config: &CollectionConfig, zones: &Zones, observer: bool) -> GroupConfig {
         let signature = UniqueId::hash_str("mosaik collection").derive(self.kind);
-        let key = self.key();
+        let (mut key, mut validators) = (self.key(), config.validators.clone());
+        let zone = config.zone.as_ref().map(|zone| zones.enter(zone));
+        if let Some(zone) = &zone {
+            key = key.in_zone(&zone.digest());
+            validators.extend(zone.validators());
+        }
         let preference = match observer {
             true => LeadershipPreference::Observer,
             false => LeadershipPreference::Normal,
@@ -95,7 +101,8 @@ impl StoreSpec<'_> {
             storage: Storage::Memory,
             max_voters: config.max_voters,
             snapshot_every: config.snapshot_every,
-            validators: config.validators.clone(),
+            validators,
+            zone: zone.map(|zone| zone.label()),
             preference,
             machine_version: self.version,
             schema: self.schema(),
@@ -119,7 +126,7 @@ impl Store {
         observer: bool,
     ) -> Arc<Self> {
         let (checked, member_timeout) = (config.check(), config.member_timeout);
-        let config = spec.config(config, observer);
+        let config = spec.config(config, network.groups().zones(), observer);
         let life = life(network);
         let make =
             |begun: Begun, tasks: Tasks| Self::make(spec, life, member_timeout, begun, tasks);
@@ -162,8 +169,10 @@ impl Store {
         let published =
             Arc::new(Published::new(states.into(), outlets.into(), spec.kinds().into()));
         let shown = published.clone();
-        let make: MakeMachine =
-            Box::new(move || Box::new(Machine::new(&kinds, shown.clone(), tasks.clone())));
+        let zone = core.config().zone;
+        let make: MakeMachine = Box::new(move || {
+            Box::new(Machine::new(&kinds, shown.clone(), tasks.clone()).in_zone(zone))
+        });
         let when = When::new(core.clone(), published.clone());
         let keeper = Keeper {
             core: core.clone(),

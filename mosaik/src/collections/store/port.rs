@@ -108,7 +108,7 @@ impl<K: Kind> Port<K> {
         &self,
         put: impl FnOnce(&mut BytesMut) -> Result<(), EncodeError>,
     ) -> Encoded {
-        encode(self.field, put)
+        self.store.within_zone(|| encode(self.field, put))
     }
 
     /// Hands a command to the group, now; the future waits until it was applied here. `value` is
@@ -131,11 +131,11 @@ impl<K: Kind> Port<K> {
     ) -> impl Future<Output = Result<(Version, A), Error<T>>> + Send + Sync + 'static + use<T, A, K>
     {
         let checked = check_sent(&value).and(command);
-        let called = self.store.call(value, checked);
+        let (called, store) = (self.store.call(value, checked), self.store.clone());
         async move {
             let (version, reply, value) = called.await?;
             // Members whose elements look different do not take each other in.
-            let answer = reply.decode().map_err(|_| Error::Refused(value))?;
+            let answer = store.within_zone(|| reply.decode()).map_err(|_| Error::Refused(value))?;
             Ok((version, answer))
         }
     }

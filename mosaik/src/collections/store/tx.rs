@@ -24,6 +24,7 @@ use crate::{
         wire::Input,
     },
     schema::{self, EncodeError, Sent, check_sent},
+    sealed::{self, ZoneLabel},
 };
 
 /// Ends a transaction without effect, and says why; made by `require`, or of a text.
@@ -117,10 +118,12 @@ pub struct TxCore {
     at: At,
     /// In which of its lives this node is.
     life: u64,
+    /// The zone of all members.
+    zone: Option<&'static ZoneLabel>,
 }
 
 impl TxCore {
-    fn new(root: Arc<Root>, at: At, life: u64) -> Self {
+    fn new(root: Arc<Root>, at: At, life: u64, zone: Option<&'static ZoneLabel>) -> Self {
         let fields = root.fields.iter().map(|_| None).collect();
         Self {
             root,
@@ -129,10 +132,20 @@ impl TxCore {
             failed: Cell::default(),
             at,
             life,
+            zone,
         }
     }
 
     fn step(
+        &self,
+        field: u32,
+        look: bool,
+        put: impl FnOnce(&mut BytesMut) -> Result<(), EncodeError>,
+    ) -> Option<BytesMut> {
+        sealed::within(self.zone, || self.step_within(field, look, put))
+    }
+
+    fn step_within(
         &self,
         field: u32,
         look: bool,
@@ -201,11 +214,12 @@ impl<'t> FieldTx<'t> {
         elements: impl IntoIterator<Item = T>,
         encode: impl Fn(&mut BytesMut, &T) -> Result<(), EncodeError>,
     ) {
-        let mut elements = elements.into_iter().peekable();
-        if elements.peek().is_some() {
+        // The iterator is the user's code, and must not run where sealed values can be serialized.
+        let elements: Vec<T> = elements.into_iter().collect();
+        if !elements.is_empty() {
             self.core.step(self.field, false, |out| {
                 out.put_u8(op);
-                elements.try_for_each(|element| {
+                elements.into_iter().try_for_each(|element| {
                     check_sent(&element)?;
                     encode(out, &element)
                 })
@@ -253,7 +267,16 @@ impl<'t> FieldTx<'t> {
         put: impl FnOnce(&mut BytesMut) -> Result<(), EncodeError>,
     ) -> A {
         let answer = self.core.step(self.field, true, put);
-        answer.and_then(|answer| schema::decode(&answer).ok()).unwrap_or_default()
+        answer.and_then(|answer| self.decode(&answer)).unwrap_or_default()
+    }
+
+    /// A value in an answer.
+    pub(crate) fn decode<T: DeserializeOwned>(&self, bytes: &[u8]) -> Option<T> {
+        self.within_zone(|| schema::decode(bytes)).ok()
+    }
+
+    pub(crate) fn within_zone<R>(&self, decode: impl FnOnce() -> R) -> R {
+        sealed::within(self.core.zone, decode)
     }
 
     /// As [`look`](Self::look), and gives the answer as it is.
@@ -294,7 +317,7 @@ impl Store {
             time_us: u64::try_from(self.core.discovery().date().timestamp_micros()).unwrap_or(0),
             caller: self.core.local(),
         };
-        let tx = TxCore::new(root, at, self.life);
+        let tx = TxCore::new(root, at, self.life, self.core.config().zone);
         let result = run(&tx);
         match tx.failed.take() {
             Some(error) => Err(error),

@@ -1,13 +1,10 @@
 //! A vector within a transaction.
 
 use super::{Vec, VecCommand, VecKind, step::op};
-use crate::{
-    collections::{
-        collection::in_transactions,
-        value::Value,
-        wire::{Input, put_number, put_value},
-    },
-    schema,
+use crate::collections::{
+    collection::in_transactions,
+    value::Value,
+    wire::{Input, put_number, put_value},
 };
 
 in_transactions! {
@@ -66,7 +63,7 @@ impl<T: Value> VecTx<'_, T> {
     pub fn elements(&self) -> std::vec::Vec<T> {
         let all = self.0.look_at_bytes(op::ALL, |_| Ok(()));
         let mut input = Input(&all);
-        std::iter::from_fn(|| schema::decode(input.bytes().ok()?).ok()).collect()
+        std::iter::from_fn(|| self.0.decode(input.bytes().ok()?)).collect()
     }
 
     /// Appends an element.

@@ -22,6 +22,7 @@ use crate::{
     },
     groups::Reply,
     id::PeerId,
+    sealed::{self, ZoneLabel},
 };
 
 /// How long a job is kept for the next call when nobody waits for it.
@@ -143,6 +144,7 @@ impl<T: Value> WorkQueue<T, true> {
             field,
             when: store.when().clone(),
             published: store.published().clone(),
+            zone: store.core().config().zone,
         };
         let desk = Arc::downgrade(desk);
         store.core().tasks().clone().spawn("collections.take", async move {
@@ -214,6 +216,7 @@ struct OwnTurn {
     field: u32,
     when: When,
     published: Arc<Published>,
+    zone: Option<&'static ZoneLabel>,
 }
 
 impl OwnTurn {
@@ -225,7 +228,10 @@ impl OwnTurn {
     ) -> Result<Option<(u64, u32, T)>, Error<()>> {
         loop {
             match answer {
-                Ok(reply) => return reply.decode().map_err(|_| Error::Refused(())),
+                Ok(reply) => {
+                    let taken = sealed::within(self.zone, || reply.decode());
+                    return taken.map_err(|_| Error::Refused(()));
+                }
                 Err(Unanswered::Pending(call)) => answer = call.wait().await,
                 Err(Unanswered::Unknown(by)) => {
                     // The state knows it as well, once it is that of the group.

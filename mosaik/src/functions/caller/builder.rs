@@ -20,7 +20,7 @@ use crate::{
     },
     id::FunctionId,
     streams::{self, Preference, preference::Preferences, when::Roster},
-    tickets::TicketValidator,
+    tickets::{self, TicketValidator, ZoneRef},
 };
 
 type OnlineWhen = dyn FnOnce(HandlerConditions) -> HandlerConditions + Send;
@@ -68,7 +68,7 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
     /// Calls only peers one of whose tickets this validator passes. Handlers have to
     /// [name it](crate::functions::handler::Builder::require_handler_ticket) as well.
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
-        self.contract.of_handlers.push(Arc::new(validator));
+        self.contract.of_handlers.push(tickets::required(validator));
         self
     }
 
@@ -79,7 +79,15 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
 
     /// Handlers require this ticket of their callers: this one finds only those that name it.
     pub fn require_caller_ticket(mut self, validator: impl TicketValidator) -> Self {
-        self.contract.of_callers.push(Arc::new(validator));
+        self.contract.of_callers.push(tickets::required(validator));
+        self
+    }
+
+    /// Puts this side into a trust zone: a [`TrustZone`](crate::tickets::TrustZone), or the name of one that is
+    /// [defined](crate::Network::zones). Callers and handlers meet in the same zone only, and require of each
+    /// other what it requires.
+    pub fn zone(mut self, zone: impl Into<ZoneRef>) -> Self {
+        self.contract.zone = Some(zone.into());
         self
     }
 
@@ -115,11 +123,11 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
 
     /// Begins to look for those that serve the function.
     #[must_use]
-    pub fn build(self) -> Caller<Req, Res, E>
+    pub fn build(mut self) -> Caller<Req, Res, E>
     where
         Res: Response<Req, E>,
     {
-        let id = self.contract.effective_id::<Req, Res>();
+        let (id, zone) = self.contract.enter::<Req, Res>(&self.functions.0.zones);
         let name = self.contract.name(id);
         let Contract { require, of_handlers, .. } = self.contract;
         let inner = &self.functions.0;
@@ -131,7 +139,7 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
             conditions: Conditions {
                 name,
                 require,
-                validators: of_handlers,
+                validators: of_handlers.clone(),
                 preferences: self.preferences,
             },
             discovery: inner.discovery.clone(),
@@ -150,6 +158,8 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
             candidates: known,
             call_timeout: self.call_timeout,
             is_idempotent: self.is_idempotent,
+            validators: of_handlers,
+            zone,
             meter,
         };
         Caller { core: Arc::new(core), when, types: PhantomData }

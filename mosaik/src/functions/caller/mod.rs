@@ -20,7 +20,8 @@ use super::{
 };
 use crate::{
     id::{FunctionId, PeerId},
-    schema::{self, Sent},
+    schema::{self, DecodeError, Sent},
+    sealed,
     transport::{MessageError, RequestError},
 };
 
@@ -54,11 +55,11 @@ impl<Req: Sent, Res: Sent, E: Sent> Caller<Req, Res, E> {
         request: Req,
         timeout: Duration,
     ) -> Result<Res, CallError<E>> {
-        let (exchange, response) = self.core.call(encode(&request)?, timeout).await?;
+        let (exchange, response, _) = self.core.call(self.core.encode(&request)?, timeout).await?;
         exchange.conclude();
         match Kind::split(&response) {
-            Some((Kind::Done, value)) => schema::decode(value).map_err(CallError::Decode),
-            other => Err(error_of(other)),
+            Some((Kind::Done, value)) => self.core.decode(value).map_err(CallError::Decode),
+            other => Err(self.core.error_of(other)),
         }
     }
 }
@@ -71,36 +72,46 @@ impl<Req: Sent, T: Sent, E: Sent> Caller<Req, Streamed<T>, E> {
     /// See [`CallError`].
     pub async fn stream(&self, request: Req) -> Result<Responses<T, E>, CallError<E>> {
         let (begun, timeout) = (Instant::now(), self.core.call_timeout);
-        let (exchange, response) = self.core.call(encode(&request)?, timeout).await?;
+        let (exchange, response, access) =
+            self.core.call(self.core.encode(&request)?, timeout).await?;
         match Kind::split(&response) {
             Some((Kind::Streamed, _)) => {
                 let left = timeout.saturating_sub(begun.elapsed());
-                let beginning = tokio::time::timeout(left, Responses::of(exchange)).await;
+                let beginning =
+                    tokio::time::timeout(left, Responses::of(exchange, access, self.core.zone))
+                        .await;
                 Ok(beginning.unwrap_or(Err(Failure::Timeout))?)
             }
             other => {
                 exchange.conclude();
-                Err(error_of(other))
+                Err(self.core.error_of(other))
             }
         }
     }
 }
 
-fn encode<Req: Sent, E>(request: &Req) -> Result<Bytes, CallError<E>> {
-    let request = protocol::request(request).map_err(CallError::Encode)?;
-    match request.len() {
-        size if size > MAX_BYTES => Err(CallError::TooLarge { size, limit: MAX_BYTES }),
-        _ => Ok(request),
-    }
-}
-
-/// What a response is that has no value: the function's own error, or nothing that was to be expected.
-fn error_of<E: Sent>(response: Option<(Kind, &[u8])>) -> CallError<E> {
-    match response {
-        Some((Kind::Failed, error)) => {
-            schema::decode(error).map_or_else(CallError::Decode, CallError::Application)
+impl Core {
+    fn encode<Req: Sent, E>(&self, request: &Req) -> Result<Bytes, CallError<E>> {
+        let request = sealed::within(self.zone, || protocol::request(request));
+        let request = request.map_err(CallError::Encode)?;
+        match request.len() {
+            size if size > MAX_BYTES => Err(CallError::TooLarge { size, limit: MAX_BYTES }),
+            _ => Ok(request),
         }
-        _ => CallError::Transport(RequestError::Message(MessageError::Malformed).into()),
+    }
+
+    fn decode<T: Sent>(&self, value: &[u8]) -> Result<T, DecodeError> {
+        sealed::within(self.zone, || schema::decode(value))
+    }
+
+    /// Decodes a response without a value: the function's own error, or a malformed one.
+    fn error_of<E: Sent>(&self, response: Option<(Kind, &[u8])>) -> CallError<E> {
+        match response {
+            Some((Kind::Failed, error)) => {
+                self.decode(error).map_or_else(CallError::Decode, CallError::Application)
+            }
+            _ => CallError::Transport(RequestError::Message(MessageError::Malformed).into()),
+        }
     }
 }
 

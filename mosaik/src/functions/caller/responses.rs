@@ -11,8 +11,9 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt, stream, stream::BoxStream};
 
 use crate::{
-    functions::{CallError, error::Failure, protocol::MAX_BYTES},
+    functions::{CallError, access::HandlerAccess, error::Failure, protocol::MAX_BYTES},
     schema::{self, Sent},
+    sealed::{self, ZoneLabel},
     transport::{Exchange, RequestError},
 };
 
@@ -22,17 +23,27 @@ use crate::{
 #[must_use = "the function ends when this is dropped"]
 pub struct Responses<T, E = ()> {
     messages: BoxStream<'static, Result<Bytes, RequestError>>,
+    zone: Option<&'static ZoneLabel>,
     types: PhantomData<fn() -> Result<T, E>>,
 }
 
 impl<T, E> Responses<T, E> {
     /// What comes over the bulk lane in this exchange.
-    pub(super) async fn of(mut exchange: Exchange) -> Result<Self, Failure> {
+    pub(super) async fn of(
+        mut exchange: Exchange,
+        access: HandlerAccess,
+        zone: Option<&'static ZoneLabel>,
+    ) -> Result<Self, Failure> {
         let reader = exchange.receive_stream(MAX_BYTES).await?;
-        let messages = stream::unfold(Some((exchange, reader)), async |state| {
-            let (exchange, mut reader) = state?;
-            match reader.next_bytes().await {
-                Ok(Some(message)) => Some((Ok(message), Some((exchange, reader)))),
+        let messages = stream::unfold(Some((exchange, reader, access)), async |state| {
+            let (exchange, mut reader, mut access) = state?;
+            let next = tokio::select! {
+                biased;
+                error = access.ended() => Err(error),
+                next = reader.next_bytes() => next,
+            };
+            match next {
+                Ok(Some(message)) => Some((Ok(message), Some((exchange, reader, access)))),
                 Ok(None) => {
                     exchange.conclude();
                     None
@@ -40,7 +51,7 @@ impl<T, E> Responses<T, E> {
                 Err(error) => Some((Err(error), None)),
             }
         });
-        Ok(Self { messages: messages.boxed(), types: PhantomData })
+        Ok(Self { messages: messages.boxed(), zone, types: PhantomData })
     }
 }
 
@@ -49,8 +60,11 @@ impl<T: Sent, E> Stream for Responses<T, E> {
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let message = ready!(self.messages.poll_next_unpin(cx));
+        let zone = self.zone;
         Poll::Ready(message.map(|message| match message {
-            Ok(message) => schema::decode(&message).map_err(CallError::Decode),
+            Ok(message) => {
+                sealed::within(zone, || schema::decode(&message)).map_err(CallError::Decode)
+            }
             Err(error) => Err(Failure::from(error).into()),
         }))
     }

@@ -12,6 +12,8 @@ use super::candidates::{Candidate, choose};
 use crate::{
     functions::{
         Functions,
+        access::HandlerAccess,
+        contract::Validators,
         error::Failure,
         meter::CallerMeter,
         protocol::{Head, MAX_BYTES, prefix},
@@ -19,6 +21,7 @@ use crate::{
     },
     id::{FunctionId, PeerId},
     schema::Fingerprint,
+    sealed::ZoneLabel,
     transport::{CloseReason, DialError, Exchange, LEAST_UNUSED, RequestError, StreamKind},
 };
 
@@ -41,6 +44,9 @@ pub(super) struct Core {
     pub(super) candidates: watch::Receiver<Vec<Candidate>>,
     pub(super) call_timeout: Duration,
     pub(super) is_idempotent: bool,
+    pub(super) validators: Validators,
+    /// The trust zone in which the function is.
+    pub(super) zone: Option<&'static ZoneLabel>,
     pub(super) meter: Arc<CallerMeter>,
 }
 
@@ -88,7 +94,7 @@ impl Core {
         &self,
         request: Bytes,
         time: Duration,
-    ) -> Result<(Exchange, Bytes), Failure> {
+    ) -> Result<(Exchange, Bytes, HandlerAccess), Failure> {
         let deadline = Instant::now() + time.min(LONGEST_CALL);
         let mut search = Search::default();
         let outcome = match timeout_at(deadline, self.find(&mut search, &request, deadline)).await {
@@ -112,7 +118,7 @@ impl Core {
         search: &mut Search,
         request: &Bytes,
         deadline: Instant,
-    ) -> Result<(Exchange, Bytes), Failure> {
+    ) -> Result<(Exchange, Bytes, HandlerAccess), Failure> {
         let mut candidates = self.candidates.clone();
         let mut pause = PAUSE;
         loop {
@@ -140,10 +146,20 @@ impl Core {
                 continue;
             };
             search.is_asking = true;
-            let vain = match self.ask(&candidate, request, deadline, is_last).await {
-                Ok(answered) => {
+            let mut access = HandlerAccess::watch(
+                *candidate.entry.id(),
+                &self.validators,
+                &self.functions.0.discovery,
+            );
+            let outcome = tokio::select! {
+                biased;
+                error = access.ended() => Err(Vain::Lost(error)),
+                outcome = self.ask(&candidate, request, deadline, is_last) => outcome,
+            };
+            let vain = match outcome {
+                Ok((exchange, response)) => {
                     candidate.trust();
-                    return Ok(answered);
+                    return Ok((exchange, response, access));
                 }
                 Err(vain) => vain,
             };

@@ -7,6 +7,7 @@ use crate::{
     discovery::{PeerEntry, SignedPeerEntry},
     groups::{key::GroupKey, machine::LeadershipPreference, outage::Title},
     id::{GroupId, UniqueId},
+    sealed::ZoneLabel,
     tickets::TicketValidator,
 };
 
@@ -27,6 +28,8 @@ pub struct GroupConfig {
     pub(crate) machine_version: u32,
     pub(crate) schema: UniqueId,
     pub(crate) title: Title,
+    /// The trust zone of all members.
+    pub(crate) zone: Option<&'static ZoneLabel>,
 }
 
 impl GroupConfig {

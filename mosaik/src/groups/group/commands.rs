@@ -12,7 +12,7 @@ use crate::{
         index::{Index, IndexRange},
         machine::{Reply, Response, StateMachine},
     },
-    schema,
+    schema, sealed,
 };
 
 impl<M: StateMachine> Group<M> {
@@ -38,7 +38,7 @@ impl<M: StateMachine> Group<M> {
         let shared = self.shared().clone();
         async move {
             let (index, reply) = shared.done(made, 1, || vec![command]).await?;
-            let response = reply.decode().ok().filter(is_sound);
+            let response = shared.within_zone(|| reply.decode()).ok().filter(is_sound);
             let response = response.ok_or(CommandError::Undecodable { index })?;
             Ok(Committed::new(index, response))
         }
@@ -67,7 +67,7 @@ impl<M: StateMachine> Group<M> {
         async move {
             let count = commands.len();
             let (index, reply) = shared.done(made, count, || commands).await?;
-            decode_many(index, &reply, count)
+            shared.decode_many(index, &reply, count)
         }
     }
 
@@ -113,13 +113,32 @@ impl<M: StateMachine> Group<M> {
 }
 
 impl<M: StateMachine> Shared<M> {
+    /// Encodes or decodes for the other members.
+    fn within_zone<R>(&self, run: impl FnOnce() -> R) -> R {
+        sealed::within(self.core().config().zone, run)
+    }
+
+    fn decode_many(
+        &self,
+        index: Index,
+        reply: &Reply,
+        count: usize,
+    ) -> Result<CommittedMany<M::Response>, CommandError<M>> {
+        let responses = self.within_zone(|| reply.decode_many(count)).ok();
+        let responses = responses.filter(|responses| responses.iter().all(is_sound));
+        let responses = responses.ok_or(CommandError::Undecodable { index })?;
+        Ok(CommittedMany::new(index, responses))
+    }
+
     fn make_one(&self, command: &M::Command, kind: Kind) -> Result<Made, Unmade> {
-        let command = schema::encode_sent(command).map_err(Unmade::Encoding)?;
+        let command = self.within_zone(|| schema::encode_sent(command));
+        let command = command.map_err(Unmade::Encoding)?;
         self.core().make(Call::One(command), kind)
     }
 
     fn make_many(&self, commands: &[M::Command], kind: Kind) -> Result<Made, Unmade> {
-        let commands: Result<Vec<_>, _> = commands.iter().map(schema::encode_sent).collect();
+        let encode = || commands.iter().map(schema::encode_sent).collect();
+        let commands: Result<Vec<_>, _> = self.within_zone(encode);
         self.core().make(Call::Many(commands.map_err(Unmade::Encoding)?), kind)
     }
 
@@ -211,21 +230,10 @@ impl<M: StateMachine> Shared<M> {
         };
         let (id, settled) = resumed.outcome().await.ok_or(CommandError::GroupTerminated)?;
         match settled {
-            Settled::Applied { index, reply } => decode_many(index, &reply, count),
+            Settled::Applied { index, reply } => self.decode_many(index, &reply, count),
             other => Err(self.failed(id, other, count, Vec::new)),
         }
     }
-}
-
-fn decode_many<M: StateMachine>(
-    index: Index,
-    reply: &Reply,
-    count: usize,
-) -> Result<CommittedMany<M::Response>, CommandError<M>> {
-    let responses = reply.decode_many(count).ok();
-    let responses = responses.filter(|responses| responses.iter().all(is_sound));
-    let responses = responses.ok_or(CommandError::Undecodable { index })?;
-    Ok(CommittedMany::new(index, responses))
 }
 
 /// Whether a response is the one that was answered. The members cannot check that: all must come to

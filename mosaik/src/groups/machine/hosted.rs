@@ -17,6 +17,7 @@ use crate::{
     },
     id::Digest,
     schema::{self, DecodeError, EncodeError},
+    sealed::{self, ZoneLabel},
     tasks::panic_text,
 };
 
@@ -82,13 +83,18 @@ pub(crate) trait FrozenMachine: Send + Sync {
     fn digest(&self) -> Result<Digest, EncodeError>;
 }
 
-impl<M: StateMachine> FrozenMachine for Arc<M> {
+/// The state of a machine whose members are in this zone.
+struct FrozenState<M>(Arc<M>, Option<&'static ZoneLabel>);
+
+impl<M: StateMachine> FrozenMachine for FrozenState<M> {
     fn encode(&self) -> Result<Bytes, EncodeError> {
-        guarded(|| self.snapshot()).unwrap_or(Err(EncodeError::Refused))
+        let encode = || sealed::within(self.1, || self.0.snapshot());
+        guarded(encode).unwrap_or(Err(EncodeError::Refused))
     }
 
     fn digest(&self) -> Result<Digest, EncodeError> {
-        guarded(|| M::digest(self)).unwrap_or(Err(EncodeError::Refused))
+        let digest = || sealed::locally(|| M::digest(&self.0));
+        guarded(digest).unwrap_or(Err(EncodeError::Refused))
     }
 }
 
@@ -140,6 +146,8 @@ pub(crate) struct Hosted<M> {
     published: Published<M>,
     /// Responses are encoded here.
     scratch: BytesMut,
+    /// The zone of all members.
+    zone: Option<&'static ZoneLabel>,
 }
 
 impl<M: StateMachine> Hosted<M> {
@@ -150,14 +158,19 @@ impl<M: StateMachine> Hosted<M> {
     pub(crate) fn begin(start: Arc<M>) -> Self {
         let view = View { state: start.clone(), index: Index::zero() };
         let published = Published(Arc::new(RwLock::new(view)));
-        Self { start, published, scratch: BytesMut::new() }
+        Self { start, published, scratch: BytesMut::new(), zone: None }
     }
 
     /// Begins again in another incarnation, where the same handles read.
     pub(crate) fn again(start: Arc<M>, published: Published<M>) -> Self {
-        let mut hosted = Self { start, published, scratch: BytesMut::new() };
+        let mut hosted = Self { start, published, scratch: BytesMut::new(), zone: None };
         hosted.reset();
         hosted
+    }
+
+    /// The same for members in this zone.
+    pub(crate) fn in_zone(self, zone: Option<&'static ZoneLabel>) -> Self {
+        Self { zone, ..self }
     }
 
     /// For handles to read from.
@@ -195,7 +208,7 @@ impl<M: StateMachine> Hosted<M> {
             };
             let commands = call.count_left();
             let index = ctx.index();
-            let answer = answer(machine, call, ctx, &mut self.scratch);
+            let answer = answer(machine, call, ctx, (&mut self.scratch, self.zone));
             answered(index, answer);
             applied = applied.saturating_add(commands);
         }
@@ -215,15 +228,17 @@ fn answer<M: StateMachine>(
     machine: &mut M,
     mut call: Call<'_>,
     ctx: &mut ApplyContext,
-    scratch: &mut BytesMut,
+    (scratch, zone): (&mut BytesMut, Option<&'static ZoneLabel>),
 ) -> Answer {
     scratch.clear();
     if call.count_left() != 1 {
-        return answer_many(machine, call, ctx, scratch);
+        return answer_many(machine, call, ctx, (scratch, zone));
     }
-    let command = call.next().and_then(|bytes| schema::decode(bytes).ok());
+    let decode = |bytes| sealed::within(zone, || schema::decode(bytes)).ok();
+    let command = call.next().and_then(decode);
     let response = command.map(|command| machine.apply(command, ctx));
-    let encoded = response.map(|response| schema::encode_into(&response, scratch));
+    let encode = |response| sealed::within(zone, || schema::encode_into(&response, scratch));
+    let encoded = response.map(encode);
     // Only now: if one of the three panics, it was this command.
     ctx.advance();
     match encoded {
@@ -238,15 +253,16 @@ fn answer_many<M: StateMachine>(
     machine: &mut M,
     call: Call<'_>,
     ctx: &mut ApplyContext,
-    scratch: &mut BytesMut,
+    (scratch, zone): (&mut BytesMut, Option<&'static ZoneLabel>),
 ) -> Answer {
     let count = call.count_left();
     // All or none.
-    let commands: Option<Vec<M::Command>> = call.map(|bytes| schema::decode(bytes).ok()).collect();
+    let decode = |bytes| sealed::within(zone, || schema::decode(bytes)).ok();
+    let commands: Option<Vec<M::Command>> = call.map(decode).collect();
     let answer = match commands.map(|commands| machine.apply_batch(commands, ctx)) {
         None => Answer::Undecodable,
         Some(responses) if responses.len() != count as usize => Answer::Unencodable,
-        Some(responses) => encode_all(&responses, scratch),
+        Some(responses) => sealed::within(zone, || encode_all(&responses, scratch)),
     };
     ctx.skip(count);
     answer
@@ -292,12 +308,13 @@ impl<M: StateMachine> ErasedMachine for Hosted<M> {
     }
 
     fn freeze(&self) -> Box<dyn FrozenMachine> {
-        Box::new(self.published.view().state.clone())
+        Box::new(FrozenState(self.published.view().state.clone(), self.zone))
     }
 
     fn restore(&mut self, bytes: &[u8], index: Index) -> Result<(), DecodeError> {
         let refused = |message: String| -> DecodeError { serde::de::Error::custom(message) };
-        let state = guarded(|| restored::restore::<M>(bytes)).map_err(refused)??;
+        let state = guarded(|| sealed::within(self.zone, || restored::restore::<M>(bytes)));
+        let state = state.map_err(refused)??;
         self.replace(Arc::new(state), index);
         Ok(())
     }
@@ -307,7 +324,7 @@ impl<M: StateMachine> ErasedMachine for Hosted<M> {
     }
 
     fn start(&self) -> Option<Arc<dyn FrozenMachine>> {
-        Some(Arc::new(self.start.clone()))
+        Some(Arc::new(FrozenState(self.start.clone(), self.zone)))
     }
 }
 

@@ -182,6 +182,12 @@ pub trait StateMachine: Sized + Clone + Send + Sync + 'static {
         None
     }
 
+    /// Returns the trust zone that `#[group_state]` names, which holds however the group is joined.
+    #[doc(hidden)]
+    fn __zone() -> Option<crate::tickets::ZoneRef> {
+        None
+    }
+
     /// What a state that is a serde type looks like in a snapshot, for `#[group_state]`.
     #[doc(hidden)]
     fn __state_schema() -> Option<Arc<Schema>> {

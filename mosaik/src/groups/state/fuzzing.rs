@@ -10,7 +10,10 @@ use crate::{
     decoder::Decoder,
     groups::{
         index::{Index, Term},
-        machine::{ApplyContext, Hosted, StateMachine, decode_state, digest_state, encode_state},
+        machine::{
+            ApplyContext, ErasedMachine, Hosted, StateMachine, decode_state, digest_state,
+            encode_state,
+        },
         member::IncarnationId,
     },
     id::{Digest, GroupId, NetworkId, PeerId, UniqueId},
@@ -143,7 +146,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         item.content().is_some()
     });
     let start = Journal { batches: 7, ..Journal::default() };
-    let start = StartState::of(&std::sync::Arc::new(start)).into_iter();
+    let start = StartState::of(&*Hosted::new(start).freeze()).into_iter();
     let starts: Vec<Item> = start.flat_map(|start| start.items(8).collect::<Vec<_>>()).collect();
     items_decoder.samples = items().iter().chain(&starts).map(|item| item.0.to_vec()).collect();
     let runs = Decoder::new("groups/run", |bytes| {

@@ -107,13 +107,13 @@ impl Assembly {
 
 #[cfg(test)]
 mod tests {
-    use std::{collections::HashMap, sync::Arc};
+    use std::collections::HashMap;
 
     use super::*;
     use crate::{
         groups::{
             index::Term,
-            machine::Hosted,
+            machine::{ErasedMachine, Hosted},
             state::{
                 Control, Replica, Step,
                 fuzzing::{Journal, Line, SESSION, peer, run},
@@ -133,7 +133,7 @@ mod tests {
     }
 
     fn start(journal: &Journal) -> Vec<Item> {
-        StartState::of(&Arc::new(journal.clone())).unwrap().items(5).collect()
+        StartState::of(&*Hosted::new(journal.clone()).freeze()).unwrap().items(5).collect()
     }
 
     /// Whether each state that is complete was another one than that of the replica.

@@ -5,7 +5,8 @@
 //! part with it, so that another is elected and takes it out.
 //!
 //! If no quorum of voters has tickets, nobody can be taken out. The group takes no commands then, and
-//! the bonds stay up, until enough of them have new tickets.
+//! the bonds stay up, until enough of them have new tickets. In a trust zone those bonds end: the others may
+//! not know of a revocation, and go on.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -40,6 +41,11 @@ impl Worker {
         self.judge_quorum();
         if self.tickets_expired {
             self.leader_without_ticket = None;
+            if self.core.config().zone.is_some() {
+                let outside =
+                    self.bonds.bonds().into_iter().filter(|it| self.has_no_ticket(&it.peer()));
+                outside.for_each(|bond| bond.close(CloseReason::GroupRefused));
+            }
             return;
         }
         self.judge_leader();

@@ -13,9 +13,12 @@ use bytes::{Bytes, BytesMut};
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{Witness, checked, comes_back};
-use crate::schema::{
-    Schema,
-    codec::{self, EncodeError},
+use crate::{
+    schema::{
+        Schema,
+        codec::{self, EncodeError},
+    },
+    sealed,
 };
 
 /// So many differences of one type are remembered; more cost time only.
@@ -70,7 +73,8 @@ pub(crate) fn check_sent<T: Sent>(value: &T) -> Result<(), EncodeError> {
     if !ANY.load(Ordering::Relaxed) {
         return Ok(());
     }
-    checked::<T>().unseen.map_or(Ok(()), |unseen| unseen.check(value))
+    let checked = checked::<T>();
+    checked.unseen.map_or(Ok(()), |unseen| sealed::locally(|| unseen.check(value)))
 }
 
 /// As [`encode`](codec::encode), for a value that others read.

@@ -36,6 +36,7 @@ use std::{
 use serde::de::DeserializeOwned;
 
 use super::Schema;
+use crate::sealed;
 use answer::Tracer;
 use plan::Plan;
 use stop::Stop;
@@ -95,7 +96,7 @@ pub(super) fn each_value<T: DeserializeOwned>(see: &mut dyn FnMut(T) -> bool) ->
 
 fn pass<T: DeserializeOwned>(plan: &RefCell<Plan>, see: impl FnOnce(T)) {
     let pass = AssertUnwindSafe(|| T::deserialize(Tracer::at_root(plan)).map(see));
-    match catch_unwind(pass) {
+    match catch_unwind(|| sealed::locally(pass)) {
         Ok(Err(Stop::Refused)) => plan.borrow_mut().blame_value_since(0),
         Ok(_) => {}
         Err(_panic) => plan.borrow_mut().panicked(),

@@ -14,7 +14,7 @@ use crate::{
         codec::{Codec, name_of},
         config,
     },
-    tickets::TicketValidator,
+    tickets::{self, TicketValidator, ZoneRef},
 };
 
 pub use crate::streams::producer::{Named, Unnamed};
@@ -59,6 +59,7 @@ impl<'s, D> Builder<'s, D, Unnamed> {
         let mut options = self.options;
         let (id, name) = name_of::<D>(id);
         options.config = options.config.with_stream(id, name);
+        options.config.zone = options.config.zone.or_else(ZoneRef::of::<D>);
         Builder { options, state: Named::new(Codec::of_datum()) }
     }
 }
@@ -102,7 +103,10 @@ impl<D> Builder<'_, D, Named<D>> {
 
     /// Builds the consumer: it subscribes to every producer that is eligible, now and later.
     pub fn build(self) -> Consumer<D> {
-        self.options.streams.open_consumer(self.options.config, self.state.codec())
+        let BySerde { streams, mut config, .. } = self.options;
+        let zone = config.zone.take();
+        let zone = streams.enter(zone, &mut config.stream_id, &mut config.ticket_validators);
+        streams.open_consumer(config, self.state.codec().in_zone(zone))
     }
 }
 
@@ -132,7 +136,15 @@ impl<D, S> Builder<'_, D, S> {
     /// that does not pass any more is left. Tickets that are replaced before they expire interrupt
     /// nothing.
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
-        self.options.config.ticket_validators.push(Arc::new(validator));
+        self.options.config.ticket_validators.push(tickets::required(validator));
+        self
+    }
+
+    /// Puts this end into a trust zone: a [`TrustZone`](crate::tickets::TrustZone), or the name of one that is
+    /// [defined](crate::Network::zones). The stream is one of that zone then, apart from those of the same name
+    /// elsewhere, and both ends require of each other what the zone requires.
+    pub fn zone(mut self, zone: impl Into<ZoneRef>) -> Self {
+        self.options.config.zone = Some(zone.into());
         self
     }
 

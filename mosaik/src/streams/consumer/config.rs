@@ -13,7 +13,7 @@ use crate::{
         producer::OnlineWhen,
     },
     ticket::{Denial, Expiration},
-    tickets::TicketValidator,
+    tickets::{TicketValidator, ZoneRef},
 };
 
 /// What a consumer was built with, see [`Builder`](super::Builder).
@@ -36,6 +36,8 @@ pub struct ConsumerConfig {
     pub group: Option<UniqueId>,
     /// The pauses between attempts; `None` is the default of [`Config`](crate::streams::Config).
     pub backoff: Option<BackoffFactory>,
+    /// The trust zone that it is to be in; nothing once it is.
+    pub(in crate::streams) zone: Option<ZoneRef>,
     /// When the consumer is online.
     pub online_when: OnlineWhen,
 }
@@ -48,6 +50,7 @@ impl ConsumerConfig {
             criteria: Criteria::default(),
             require: Vec::new(),
             ticket_validators: Vec::new(),
+            zone: None,
             preferences: None,
             group: None,
             backoff,

@@ -263,7 +263,8 @@ impl<D> Consumer<D> {
         waiter: Option<(u64, &Waker)>,
         wrap: impl FnOnce(D, &Source, bool) -> T,
     ) -> Poll<Option<T>> {
-        self.core.reader().poll_next(waiter, self.codec.decode, &self.core.meter.received, wrap)
+        let decode = |bytes: &[u8]| self.codec.decode(bytes);
+        self.core.reader().poll_next(waiter, decode, &self.core.meter.received, wrap)
     }
 }
 

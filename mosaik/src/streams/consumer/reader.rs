@@ -247,7 +247,7 @@ impl Reader {
     pub(super) fn poll_next<D, T>(
         &mut self,
         waiter: Option<(u64, &Waker)>,
-        decode: fn(&[u8]) -> Result<D, CodecError>,
+        decode: impl Fn(&[u8]) -> Result<D, CodecError>,
         total: &Stats,
         wrap: impl FnOnce(D, &Source, bool) -> T,
     ) -> Poll<Option<T>> {

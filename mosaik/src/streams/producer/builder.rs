@@ -13,7 +13,7 @@ use crate::{
         ChannelConditions, Streams,
         codec::{Codec, name_of},
     },
-    tickets::TicketValidator,
+    tickets::{self, TicketValidator, ZoneRef},
 };
 
 /// After this a producer has room for more datums than it can send.
@@ -82,6 +82,7 @@ impl<'s, D> Builder<'s, D, Unnamed> {
         let mut options = self.options;
         let (id, name) = name_of::<D>(id);
         options.config = options.config.with_stream(id, name);
+        options.config.zone = options.config.zone.or_else(ZoneRef::of::<D>);
         Builder { options, state: Named::new(Codec::of_datum()) }
     }
 }
@@ -134,8 +135,10 @@ impl<D> Builder<'_, D, Named<D>> {
     where
         D: Send + 'static,
     {
-        let BySerde { streams, config, undelivered } = self.options;
-        let codec = self.state.codec();
+        let BySerde { streams, mut config, undelivered } = self.options;
+        let zone = config.zone.take();
+        let zone = streams.enter(zone, &mut config.stream_id, &mut config.ticket_validators);
+        let codec = self.state.codec().in_zone(zone);
         let undelivered = undelivered.map(|sink| Undelivered::new(sink, codec));
         streams.open_producer(config, codec, undelivered)
     }
@@ -162,7 +165,15 @@ impl<D, S> Builder<'_, D, S> {
     /// that does not pass any more is cut. Tickets that are replaced before they expire interrupt
     /// nothing.
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
-        self.options.config.ticket_validators.push(Arc::new(validator));
+        self.options.config.ticket_validators.push(tickets::required(validator));
+        self
+    }
+
+    /// Puts this end into a trust zone: a [`TrustZone`](crate::tickets::TrustZone), or the name of one that is
+    /// [defined](crate::Network::zones). The stream is one of that zone then, apart from those of the same name
+    /// elsewhere, and both ends require of each other what the zone requires.
+    pub fn zone(mut self, zone: impl Into<ZoneRef>) -> Self {
+        self.options.config.zone = Some(zone.into());
         self
     }
 

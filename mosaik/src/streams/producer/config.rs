@@ -11,7 +11,7 @@ use crate::{
         when::Conditions,
     },
     ticket::{Denial, Expiration},
-    tickets::TicketValidator,
+    tickets::{TicketValidator, ZoneRef},
 };
 
 /// Makes of the condition "at least one is connected" the one under which an end is online.
@@ -64,6 +64,8 @@ pub struct ProducerConfig {
     pub require: Vec<Require>,
     /// What the tickets of consumers must pass: all of these.
     pub ticket_validators: Vec<Arc<dyn TicketValidator>>,
+    /// The trust zone that it is to be in; nothing once it is.
+    pub(in crate::streams) zone: Option<ZoneRef>,
     /// When the producer is online.
     pub online_when: OnlineWhen,
 }
@@ -83,6 +85,7 @@ impl ProducerConfig {
             max_consumers: usize::MAX,
             require: Vec::new(),
             ticket_validators: Vec::new(),
+            zone: None,
             online_when: Arc::new(|condition| condition),
         }
     }

@@ -348,7 +348,7 @@ impl<D> Producer<D> {
         let mut frame = SCRATCH.take();
         frame.clear();
         frame.extend_from_slice(&[0; MAX_PREFIX]);
-        (self.codec.encode)(datum, &mut frame).map_err(Unfit::Encoding)?;
+        self.codec.encode(datum, &mut frame).map_err(Unfit::Encoding)?;
         self.sent.store(true, Ordering::Relaxed);
         let bytes = frame.len() - MAX_PREFIX;
         if bytes > MAX_DATUM_BYTES {

@@ -15,7 +15,7 @@ type Give = dyn Fn(&[u8]) + Send + Sync;
 
 impl Undelivered {
     pub(super) fn new<D: Send + 'static>(sink: UnboundedSender<D>, codec: Codec<D>) -> Self {
-        Self(Arc::new(move |body| match (codec.decode)(body) {
+        Self(Arc::new(move |body| match codec.decode(body) {
             // Whoever dropped the receiver does not want them.
             Ok(datum) => drop(sink.send(datum)),
             Err(error) => tracing::warn!(%error, "an undelivered datum cannot be decoded"),

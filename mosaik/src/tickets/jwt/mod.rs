@@ -1,6 +1,5 @@
 //! JSON Web Tokens as tickets.
 
-mod cache;
 mod claims;
 mod issue;
 mod key_set;
@@ -16,7 +15,7 @@ use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 use chrono::{DateTime, TimeDelta, Utc};
 use serde_json::Value;
 
-use self::{cache::Cache, claims::Claims, refusal::Refusal};
+use self::{claims::Claims, refusal::Refusal};
 pub use self::{
     issue::JwtTicketBuilder,
     key_set::JwkSet,
@@ -25,7 +24,7 @@ pub use self::{
     },
     keys::{JwtAlgorithm, JwtKeyError, SigningKey, VerifyingKey},
 };
-use super::{Expiration, InvalidTicket, TicketClass, TicketValidator};
+use super::{Expiration, InvalidTicket, TicketClass, TicketValidator, cache::Cache};
 use crate::{clock, discovery::PeerEntry, id::UniqueId};
 
 /// How far the clock of whoever issues tokens may be ahead of this node's.
@@ -74,7 +73,7 @@ pub struct Jwt {
     max_lifetime: Option<Duration>,
     max_age: Option<Duration>,
     /// What was found out about tokens, shared by clones.
-    cache: Arc<Cache>,
+    cache: Arc<Cache<Result<Claims, Refusal>>>,
 }
 
 impl Jwt {
@@ -190,7 +189,8 @@ impl Jwt {
 
     fn judge(&self, token: &[u8], peer: &PeerEntry) -> Result<Expiration, Refusal> {
         let changes = self.key_sets.iter().map(JwkSet::changes).sum();
-        let read = self.cache.read(token, changes, || token::read(token, &self.current_keys()));
+        let read = || token::read(token, &self.current_keys());
+        let read = self.cache.read(token, changes, |_| true, read);
         let claims = (*read).as_ref().map_err(|refusal| *refusal)?;
         self.judge_claims(claims, peer)?;
         self.judge_dates(claims, clock::now())

@@ -75,6 +75,10 @@ pub(super) fn expand(model: &Model, names: &Names) -> TokenStream {
                 )
             }
 
+            fn __zone() -> #private::core::option::Option<#private::ZoneRef> {
+                <Self as #private::groups::GroupStateStruct>::__declared_zone()
+            }
+
             fn __state_schema() -> #private::core::option::Option<
                 #private::std::sync::Arc<#private::Schema>,
             > {

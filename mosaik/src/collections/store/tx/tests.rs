@@ -256,7 +256,7 @@ proptest! {
                 continue;
             };
             let (root, mut seen) = past[past.len().saturating_sub(behind + 1)].clone();
-            let tx = TxCore::new(root, place(), 1);
+            let tx = TxCore::new(root, place(), 1, None);
             steps.iter().for_each(|step| run(step, &tx));
             let mut command = bytes::BytesMut::new();
             put_number(&mut command, FIELDS.len() as u64 + TRANSACTION);

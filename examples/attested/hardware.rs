@@ -1,0 +1,46 @@
+//! The zone on real hardware: peers must run the same image as this machine.
+
+use std::{fs, path::PathBuf};
+
+use anyhow::{Context, bail};
+use mosaik::{
+    Network, clap,
+    tee::{Endorsements, Platform},
+    tickets::{Cca, Snp, Tdx, TrustZone},
+};
+
+#[derive(clap::Args)]
+pub struct HardwareArgs {
+    /// A directory with Intel's collateral, or AMD's certificates if the host supplies none.
+    #[arg(long, global = true, value_name = "DIR")]
+    endorsements: Option<PathBuf>,
+    /// A file with the 33-byte id of a CCA platform, followed by its key as an uncompressed point. Repeatable.
+    #[arg(long, global = true, value_name = "FILE")]
+    cca_platform: Vec<PathBuf>,
+}
+
+impl HardwareArgs {
+    pub fn endorsements(&self) -> anyhow::Result<Endorsements> {
+        Ok(self.endorsements.as_ref().map(Endorsements::open).transpose()?.unwrap_or_default())
+    }
+
+    pub async fn zone(&self, network: &Network) -> anyhow::Result<TrustZone> {
+        let own =
+            network.tee().measurements().await.context("without hardware, try `--simulate`")?;
+        let (zone, endorsements) = (TrustZone::new("billing"), self.endorsements()?);
+        Ok(match own.platform() {
+            Platform::Tdx => zone.require(Tdx::from_local()?.with_endorsements(endorsements)),
+            Platform::Snp => zone.require(Snp::from_local()?.with_endorsements(endorsements)),
+            Platform::Cca => zone.require(self.cca()?),
+            other => bail!("this example does not know {other}"),
+        })
+    }
+
+    fn cca(&self) -> anyhow::Result<Cca> {
+        self.cca_platform.iter().try_fold(Cca::from_local()?, |cca, file| {
+            let content = fs::read(file).with_context(|| file.display().to_string())?;
+            let (id, key) = content.split_first_chunk().context("a platform's id has 33 bytes")?;
+            Ok(cca.accept_platform(*id, key))
+        })
+    }
+}

@@ -1,0 +1,241 @@
+//! ARM CCA: attestation tokens as tickets. Experimental: it was never tried on hardware.
+
+#[cfg(test)]
+mod tests;
+mod token;
+
+use std::{collections::BTreeMap, fmt, str::FromStr};
+
+use chrono::{DateTime, Utc};
+
+use self::token::{CcaEvidence, TokenClaims, verify};
+pub(super) use self::token::{pack, unpack};
+use super::{
+    Evidence, EvidenceError, MeasurementError, Platform, hex, local_source,
+    policy::{TicketPolicy, age_setters, signature},
+    refusal::TeeRefusal,
+};
+use crate::{
+    discovery::PeerEntry,
+    id::UniqueId,
+    ticket::{Expiration, TicketClass},
+    tickets::{InvalidTicket, TicketValidator},
+};
+
+/// States of a platform in which it protects its realms.
+const SECURED: std::ops::RangeInclusive<u64> = 0x3000..=0x30ff;
+
+/// A hash of what runs in a realm; the platform chooses its length: 32, 48 or 64 bytes.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct RealmMeasurement(Vec<u8>);
+
+impl RealmMeasurement {
+    /// The measurement with these bytes.
+    #[must_use]
+    pub fn new(bytes: impl Into<Vec<u8>>) -> Self {
+        Self(bytes.into())
+    }
+
+    /// Its bytes.
+    #[must_use]
+    pub fn as_bytes(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+impl FromStr for RealmMeasurement {
+    type Err = MeasurementError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let text = text.trim();
+        let is_hex = text.bytes().all(|letter| letter.is_ascii_hexdigit());
+        if !is_hex || ![64, 96, 128].contains(&text.len()) {
+            return Err(MeasurementError);
+        }
+        let byte = |place| u8::from_str_radix(&text[place..place + 2], 16).ok();
+        let bytes: Option<_> = (0..text.len()).step_by(2).map(byte).collect();
+        bytes.map(Self).ok_or(MeasurementError)
+    }
+}
+
+/// Hexadecimal digits.
+impl fmt::Display for RealmMeasurement {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&hex(&self.0))
+    }
+}
+
+impl fmt::Debug for RealmMeasurement {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "RealmMeasurement({self})")
+    }
+}
+
+/// Passes peers that run a certain program in a realm of ARM CCA. Experimental.
+///
+/// There is no authority that vouches for all platforms: those that are accepted are named with their keys.
+/// What was loaded into the realm must have one of the initial measurements that are required. A validator
+/// that requires none lets nobody in.
+///
+/// ```
+/// use mosaik::tee::cca::{Cca, RealmMeasurement};
+///
+/// let (platform, key) = ([1; 33], [4; 97]); // from whoever operates the machines
+/// let cca = Cca::new()
+///     .accept_platform(platform, key)
+///     .require_initial(RealmMeasurement::new([0x44; 32]));
+/// ```
+#[derive(Clone, Debug, Default)]
+pub struct Cca {
+    initial: Vec<RealmMeasurement>,
+    extended: BTreeMap<usize, RealmMeasurement>,
+    personalization: Option<[u8; 64]>,
+    firmware: Vec<RealmMeasurement>,
+    platforms: BTreeMap<Vec<u8>, Vec<u8>>,
+    policy: TicketPolicy<TokenClaims>,
+}
+
+impl Cca {
+    /// The class of the tickets that it judges.
+    pub const CLASS: TicketClass = Platform::Cca.ticket_class();
+
+    /// Requires nothing yet, and so lets nobody in.
+    #[must_use]
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Requires that peers run what this machine runs.
+    ///
+    /// # Errors
+    /// [`EvidenceError`] if this machine makes no token.
+    pub fn from_local() -> Result<Self, EvidenceError> {
+        let evidence = local_source().evidence(&[0; 64])?;
+        let (initial, extended) = measurements(&evidence)?;
+        let extended = extended.into_iter().enumerate().collect();
+        Ok(Self { initial: vec![initial], extended, ..Self::default() })
+    }
+
+    /// Accepts a platform by its id (`instance-id`) and its key (CPAK), an uncompressed point on the curve
+    /// P-256 or P-384.
+    #[must_use]
+    pub fn accept_platform(mut self, instance: [u8; 33], key: impl Into<Vec<u8>>) -> Self {
+        self.platforms.insert(instance.to_vec(), key.into());
+        self.policy.forget();
+        self
+    }
+
+    /// Requires this measurement of what was loaded into the realm. Called again, it allows another one.
+    #[must_use]
+    pub fn require_initial(mut self, measurement: RealmMeasurement) -> Self {
+        self.initial.push(measurement);
+        self
+    }
+
+    /// Requires this value of one of the registers that the realm's programs add to, counted from 0.
+    #[must_use]
+    pub fn require_extended(mut self, register: usize, measurement: RealmMeasurement) -> Self {
+        self.extended.insert(register, measurement);
+        self
+    }
+
+    /// Requires this personalization value, which the host sets when it creates the realm.
+    #[must_use]
+    pub const fn require_personalization(mut self, value: [u8; 64]) -> Self {
+        self.personalization = Some(value);
+        self
+    }
+
+    /// Allows a measurement of the platform's firmware, and refuses platforms with any software component that
+    /// is not allowed in this way. It takes the place of a minimum TCB: CCA's versions are free text.
+    #[must_use]
+    pub fn allow_firmware(mut self, measurement: RealmMeasurement) -> Self {
+        self.firmware.push(measurement);
+        self
+    }
+
+    age_setters!();
+
+    fn judge(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Expiration, TeeRefusal> {
+        if self.initial.is_empty() {
+            return Err(TeeRefusal::NothingRequired);
+        }
+        self.policy.judge(
+            (Platform::Cca, ticket, peer),
+            0,
+            |evidence, report_data, _| {
+                let key_of = |instance: &[u8]| self.platforms.get(instance).map(Vec::as_slice);
+                let token = verify(evidence, key_of)?;
+                if token.challenge != report_data {
+                    return Err(TeeRefusal::ReportData);
+                }
+                // Tokens have no end of their own.
+                Ok((token, DateTime::<Utc>::MAX_UTC))
+            },
+            |token, _| self.accept(token),
+        )
+    }
+
+    fn accept(&self, token: &TokenClaims) -> Result<Expiration, TeeRefusal> {
+        if !SECURED.contains(&token.lifecycle) {
+            return Err(TeeRefusal::Lifecycle);
+        }
+        if !self.firmware.is_empty() && !token.firmware.iter().all(|it| self.firmware.contains(it))
+        {
+            return Err(TeeRefusal::Tcb);
+        }
+        let has = |(register, it): (&usize, _)| token.extended.get(*register) == Some(it);
+        if !self.initial.contains(&token.initial) || !self.extended.iter().all(has) {
+            return Err(TeeRefusal::Measurement);
+        }
+        if self.personalization.is_some_and(|value| token.personalization != value) {
+            return Err(TeeRefusal::HostData);
+        }
+        Ok(Expiration::Never)
+    }
+}
+
+impl TicketValidator for Cca {
+    fn class(&self) -> TicketClass {
+        Self::CLASS
+    }
+
+    /// Follows from all options.
+    fn signature(&self) -> UniqueId {
+        let mut options = self.policy.limits.options();
+        options.extend(self.initial.iter().map(|it| ("initial", it.to_string())));
+        let extended = self.extended.iter().map(|(register, it)| format!("{register}:{it}"));
+        options.extend(extended.map(|it| ("extended", it)));
+        let platforms = self.platforms.iter().map(|(id, key)| UniqueId::from_parts(&[id, key]));
+        options.extend(platforms.map(|it| ("platform", it.to_string())));
+        options.extend(self.personalization.map(|it| ("personalization", hex(&it))));
+        options.extend(self.firmware.iter().map(|it| ("firmware", it.to_string())));
+        signature(Platform::Cca, options)
+    }
+
+    fn validate(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Expiration, InvalidTicket> {
+        self.judge(ticket, peer).map_err(|_| InvalidTicket)
+    }
+
+    fn reason(&self, ticket: &[u8], peer: &PeerEntry) -> &'static str {
+        self.judge(ticket, peer).err().map_or("expired", TeeRefusal::name)
+    }
+
+    fn fault(&self) -> Option<&'static str> {
+        if self.initial.is_empty() {
+            return Some("it requires no measurement: call `require_initial`");
+        }
+        let has_key = self.platforms.values().any(|key| [65, 97].contains(&key.len()));
+        (!has_key).then_some("it has no platform key of 65 or 97 bytes: call `accept_platform`")
+    }
+}
+
+/// The initial measurement in evidence and those of the registers, whoever has signed it.
+pub(super) fn measurements(
+    evidence: &Evidence,
+) -> Result<(RealmMeasurement, Vec<RealmMeasurement>), EvidenceError> {
+    let token = CcaEvidence::of(&evidence.report).and_then(|packed| packed.claims());
+    let token = token.filter(|_| evidence.platform == Platform::Cca);
+    let unusable = || EvidenceError::Unusable("it is no token of ARM CCA".to_owned());
+    token.map(|token| (token.initial, token.extended)).ok_or_else(unusable)
+}

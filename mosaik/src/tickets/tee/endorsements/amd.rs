@@ -1,0 +1,80 @@
+//! AMD's part of the endorsements: certificates and revocation lists.
+
+use std::collections::BTreeMap;
+
+use chrono::{DateTime, Utc};
+
+use super::{Addition, EndorsementRequest, Endorsements};
+use crate::{
+    id::UniqueId,
+    tickets::tee::{
+        files,
+        snp::{Certificate, RevocationList},
+    },
+};
+
+#[derive(Default)]
+pub(super) struct AmdEndorsements {
+    certificates: BTreeMap<UniqueId, Certificate>,
+    /// Older lists stay: the signature of a newer one is not verified before its use.
+    lists: BTreeMap<UniqueId, RevocationList>,
+}
+
+impl AmdEndorsements {
+    /// Adds all objects of a file, or none.
+    pub(super) fn insert(&mut self, content: &[u8]) -> Option<Addition> {
+        let mut file = Self::default();
+        for der in files::objects(content) {
+            let digest = UniqueId::hash(&der);
+            if let Ok(certificate) = Certificate::parse(&der) {
+                file.certificates.insert(digest, certificate);
+            } else {
+                file.lists.insert(digest, RevocationList::parse(&der)?);
+            }
+        }
+        if file.count() == 0 {
+            return None;
+        }
+        let before = self.count();
+        self.certificates.extend(file.certificates);
+        self.lists.extend(file.lists);
+        let name = format!("snp-{}", UniqueId::hash(content));
+        Some(if self.count() > before { Addition::New(name) } else { Addition::Redundant })
+    }
+
+    fn count(&self) -> usize {
+        self.certificates.len() + self.lists.len()
+    }
+
+    pub(super) fn expiring(&self, by: DateTime<Utc>) -> impl Iterator<Item = EndorsementRequest> {
+        let mut is_covered = BTreeMap::<String, bool>::new();
+        for list in self.lists.values() {
+            *is_covered.entry(list.product()).or_default() |= list.expires_at() >= by;
+        }
+        let expiring = is_covered.into_iter().filter(|(_, is_covered)| !is_covered);
+        expiring.map(|(product, _)| EndorsementRequest::SnpRevocationList { product })
+    }
+}
+
+impl Endorsements {
+    /// Returns the matching certificate that is valid longest.
+    pub(in crate::tickets::tee) fn snp_certificate(
+        &self,
+        matches: impl Fn(&Certificate) -> bool,
+    ) -> Option<Certificate> {
+        let table = self.read();
+        let matching = table.amd.certificates.values().filter(|it| matches(it));
+        matching.max_by_key(|it| it.expires_at()).cloned()
+    }
+
+    /// Returns the newest revocation list that this authority has signed.
+    pub(in crate::tickets::tee) fn snp_revocation_list(
+        &self,
+        issuer: &Certificate,
+    ) -> Option<RevocationList> {
+        let table = self.read();
+        let mut lists: Vec<&RevocationList> = table.amd.lists.values().collect();
+        lists.sort_by_key(|list| list.issued_at());
+        lists.into_iter().rfind(|list| list.is_signed_by(issuer)).cloned()
+    }
+}

@@ -1,0 +1,47 @@
+//! Intel's part of the endorsements: the newest collateral for each kind of processor.
+
+use std::collections::BTreeMap;
+
+use chrono::{DateTime, Utc};
+
+use super::{Addition, EndorsementRequest, Endorsements};
+use crate::tickets::tee::{
+    hex,
+    tdx::{Collateral, CollateralVersion},
+};
+
+#[derive(Default)]
+pub(super) struct IntelEndorsements(BTreeMap<[u8; 6], (Collateral, CollateralVersion)>);
+
+impl IntelEndorsements {
+    pub(super) fn insert(&mut self, content: &[u8]) -> Option<Addition> {
+        let collateral = Collateral::from_json(content)?;
+        let version = collateral.version()?;
+        if let Some((known, known_version)) = self.0.get(&version.fmspc)
+            && (*known == collateral || known_version.supersedes(&version))
+        {
+            return Some(Addition::Redundant);
+        }
+        self.0.insert(version.fmspc, (collateral, version));
+        Some(Addition::New(format!("tdx-{}.json", hex(&version.fmspc))))
+    }
+
+    pub(super) fn expiring(&self, by: DateTime<Utc>) -> impl Iterator<Item = EndorsementRequest> {
+        let expiring = self.0.iter().filter(move |(_, (_, version))| version.expires_at < by);
+        expiring.map(|(fmspc, _)| EndorsementRequest::TdxCollateral { fmspc: *fmspc })
+    }
+}
+
+impl Endorsements {
+    /// Returns the collateral for a kind of processor, and requests it if it is missing.
+    pub(in crate::tickets::tee) fn collateral(
+        &self,
+        fmspc: [u8; 6],
+    ) -> Option<(Collateral, CollateralVersion)> {
+        let found = self.read().intel.0.get(&fmspc).cloned();
+        if found.is_none() {
+            self.request(EndorsementRequest::TdxCollateral { fmspc });
+        }
+        found
+    }
+}

@@ -1,0 +1,110 @@
+//! Fetches missing and expiring endorsements through a source that the program supplies.
+
+use std::{error::Error, fmt};
+
+use chrono::TimeDelta;
+
+use super::{EndorsementError, Endorsements};
+use crate::{clock, tickets::tee::hex};
+
+/// The most requests that wait for a refresh. Peers can cause them with made-up evidence.
+const MAX_MISSING: usize = 256;
+/// An endorsement is fetched again this long before it expires.
+const REFRESH_BEFORE: TimeDelta = TimeDelta::days(3);
+
+/// Names an endorsement that is missing or about to expire.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum EndorsementRequest {
+    /// Intel's TDX collateral, as the JSON form of `dcap_qvl::QuoteCollateralV3`.
+    TdxCollateral {
+        /// The kind of processor.
+        fmspc: [u8; 6],
+    },
+    /// AMD's certificate of a processor's key (VCEK), as DER or PEM.
+    SnpCertificate {
+        /// `Milan`, `Genoa` or `Turin`; reports before version 3 do not say.
+        product: Option<&'static str>,
+        /// The processor's id: 64 bytes, or 8 on Turin.
+        chip_id: Vec<u8>,
+        /// The versions of boot loader, security processor, SNP firmware and microcode.
+        tcb: [u8; 4],
+        /// The version of the first mutable code, on Turin.
+        fmc: Option<u8>,
+    },
+    /// The revocation list of one of AMD's roots, as DER or PEM.
+    SnpRevocationList {
+        /// The product line, such as `Milan`.
+        product: String,
+    },
+}
+
+impl fmt::Display for EndorsementRequest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::TdxCollateral { fmspc } => {
+                write!(f, "the TDX collateral for FMSPC {}", hex(fmspc))
+            }
+            Self::SnpCertificate { chip_id, tcb, .. } => {
+                write!(f, "the VCEK of chip {} at TCB {tcb:?}", hex(chip_id))
+            }
+            Self::SnpRevocationList { product } => write!(f, "AMD's revocation list for {product}"),
+        }
+    }
+}
+
+/// Fetches endorsements from a manufacturer's server, or from a cache in front of it.
+pub trait EndorsementSource: Send + Sync {
+    /// Fetches one endorsement. The implementation sets its own timeout.
+    fn fetch(
+        &self,
+        request: &EndorsementRequest,
+    ) -> impl Future<Output = Result<Vec<u8>, Box<dyn Error + Send + Sync>>> + Send;
+}
+
+impl Endorsements {
+    /// Fetches the endorsements that were missed while issuing or verifying tickets, and those that expire
+    /// within three days. Returns their number. Call it every few minutes: mosaik contacts no manufacturer by
+    /// itself. Cancel safe.
+    ///
+    /// # Errors
+    /// The last [`EndorsementError`] that occurred; the other requests were carried out.
+    pub async fn refresh(
+        &self,
+        source: &impl EndorsementSource,
+    ) -> Result<usize, EndorsementError> {
+        let soon = clock::now() + REFRESH_BEFORE;
+        let mut requests = self.read().missing.clone();
+        #[cfg(feature = "tdx")]
+        requests.extend(self.read().intel.expiring(soon));
+        #[cfg(feature = "snp")]
+        requests.extend(self.read().amd.expiring(soon));
+        let (mut fetched, mut failure) = (0, None);
+        for request in requests {
+            let content = source.fetch(&request).await;
+            let content = content.map_err(|reason| EndorsementError::NotFetched {
+                request: request.clone(),
+                reason,
+            });
+            let added = content.and_then(|content| self.add(&content));
+            let missing = &mut self.write().missing;
+            // Requests that never succeed must not keep new ones out.
+            if added.is_ok() || missing.len() > MAX_MISSING / 2 {
+                missing.remove(&request);
+            }
+            match added {
+                Ok(()) => fetched += 1,
+                Err(error) => failure = Some(error),
+            }
+        }
+        failure.map_or(Ok(fetched), Err)
+    }
+
+    /// Notes a request for the next refresh.
+    pub(in crate::tickets::tee) fn request(&self, request: EndorsementRequest) {
+        let missing = &mut self.write().missing;
+        if missing.len() < MAX_MISSING {
+            missing.insert(request);
+        }
+    }
+}

@@ -1,0 +1,164 @@
+//! AMD's certificates and revocation lists. The `sev` crate checks only signatures; the rest is here.
+
+use std::fmt;
+
+use chrono::{DateTime, Utc};
+use ring::signature::{RSA_PSS_2048_8192_SHA384, UnparsedPublicKey};
+use sev::certs::snp::{Certificate as SevCertificate, Verifiable};
+use x509_cert::{
+    Certificate as X509Certificate,
+    crl::CertificateList,
+    der::{
+        Decode, Encode,
+        oid::{AssociatedOid, ObjectIdentifier},
+    },
+    ext::pkix::BasicConstraints,
+    name::Name,
+    time::Time,
+};
+
+use super::SnpTcb;
+use crate::tickets::tee::{der, refusal::TeeRefusal};
+
+const COMMON_NAME: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.3");
+const CHIP_ID: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.4.1.3704.1.4");
+/// The versions of boot loader, security processor, SNP firmware, microcode and first mutable code.
+const TCB: [ObjectIdentifier; 5] = [
+    ObjectIdentifier::new_unwrap("1.3.6.1.4.1.3704.1.3.1"),
+    ObjectIdentifier::new_unwrap("1.3.6.1.4.1.3704.1.3.2"),
+    ObjectIdentifier::new_unwrap("1.3.6.1.4.1.3704.1.3.3"),
+    ObjectIdentifier::new_unwrap("1.3.6.1.4.1.3704.1.3.8"),
+    ObjectIdentifier::new_unwrap("1.3.6.1.4.1.3704.1.3.9"),
+];
+
+/// A certificate in its canonical encoding.
+#[derive(Clone)]
+pub(in crate::tickets::tee) struct Certificate {
+    der: Vec<u8>,
+    parsed: X509Certificate,
+}
+
+impl Certificate {
+    pub(in crate::tickets::tee) fn parse(der: &[u8]) -> Result<Self, TeeRefusal> {
+        if !der::is_bounded(der) {
+            return Err(TeeRefusal::Certificate);
+        }
+        let parsed = X509Certificate::from_der(der).map_err(|_| TeeRefusal::Certificate)?;
+        let is_canonical = parsed.to_der().is_ok_and(|again| again == der)
+            && parsed.signature_algorithm == parsed.tbs_certificate.signature
+            && parsed.signature.unused_bits() == 0;
+        if !is_canonical {
+            return Err(TeeRefusal::Certificate);
+        }
+        Ok(Self { der: der.to_vec(), parsed })
+    }
+
+    pub(super) fn as_der(&self) -> &[u8] {
+        &self.der
+    }
+
+    pub(super) fn to_sev(&self) -> SevCertificate {
+        self.parsed.clone().into()
+    }
+
+    /// Returns the processor's id as reports have it: Turin's 8 bytes are padded. A VLEK has none.
+    pub(super) fn chip_id(&self) -> Option<[u8; 64]> {
+        let (id, mut padded) = (self.extension(&CHIP_ID)?, [0; 64]);
+        padded.get_mut(..id.len())?.copy_from_slice(id);
+        Some(padded)
+    }
+
+    /// Returns the firmware versions for which the key was derived.
+    pub(super) fn tcb(&self) -> Option<SnpTcb> {
+        let version = |oid: &ObjectIdentifier| u8::from_der(self.extension(oid)?).ok();
+        let [bootloader, tee, snp, microcode, fmc] = TCB.each_ref().map(version);
+        Some(SnpTcb::new(bootloader?, tee?, snp?, microcode?).with_fmc(fmc.unwrap_or(0)))
+    }
+
+    /// Returns the product line of its issuer.
+    pub(super) fn product(&self) -> String {
+        product(&self.parsed.tbs_certificate.issuer)
+    }
+
+    pub(in crate::tickets::tee) fn expires_at(&self) -> DateTime<Utc> {
+        date(self.parsed.tbs_certificate.validity.not_after)
+    }
+
+    pub(super) fn is_valid_at(&self, now: DateTime<Utc>) -> bool {
+        (date(self.parsed.tbs_certificate.validity.not_before)..self.expires_at()).contains(&now)
+    }
+
+    pub(super) fn names_as_issuer(&self, issuer: &Self) -> bool {
+        self.parsed.tbs_certificate.issuer == issuer.parsed.tbs_certificate.subject
+    }
+
+    /// Verifies that `issuer` is an authority and has signed this certificate.
+    pub(super) fn verify(&self, issuer: &Self) -> Result<(), TeeRefusal> {
+        let constraints = issuer.extension(&BasicConstraints::OID).map(BasicConstraints::from_der);
+        let is_authority = matches!(constraints, Some(Ok(BasicConstraints { ca: true, .. })));
+        if !self.names_as_issuer(issuer) || !is_authority {
+            return Err(TeeRefusal::Certificate);
+        }
+        (&issuer.to_sev(), &self.to_sev()).verify().map_err(|_| TeeRefusal::Signature)
+    }
+
+    fn extension(&self, oid: &ObjectIdentifier) -> Option<&[u8]> {
+        let mut extensions = self.parsed.tbs_certificate.extensions.iter().flatten();
+        Some(extensions.find(|extension| extension.extn_id == *oid)?.extn_value.as_bytes())
+    }
+}
+
+impl fmt::Debug for Certificate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Certificate({})", self.parsed.tbs_certificate.subject)
+    }
+}
+
+/// The certificates that an authority has revoked.
+#[derive(Clone)]
+pub(in crate::tickets::tee) struct RevocationList(CertificateList);
+
+impl RevocationList {
+    pub(in crate::tickets::tee) fn parse(der: &[u8]) -> Option<Self> {
+        CertificateList::from_der(der).ok().map(Self)
+    }
+
+    pub(in crate::tickets::tee) fn product(&self) -> String {
+        product(&self.0.tbs_cert_list.issuer)
+    }
+
+    pub(in crate::tickets::tee) fn issued_at(&self) -> DateTime<Utc> {
+        date(self.0.tbs_cert_list.this_update)
+    }
+
+    pub(in crate::tickets::tee) fn expires_at(&self) -> DateTime<Utc> {
+        self.0.tbs_cert_list.next_update.map_or(DateTime::<Utc>::MAX_UTC, date)
+    }
+
+    pub(in crate::tickets::tee) fn is_signed_by(&self, issuer: &Certificate) -> bool {
+        let (list, issuer) = (&self.0.tbs_cert_list, &issuer.parsed.tbs_certificate);
+        let key = issuer.subject_public_key_info.subject_public_key.raw_bytes();
+        let key = UnparsedPublicKey::new(&RSA_PSS_2048_8192_SHA384, key);
+        list.issuer == issuer.subject
+            && list
+                .to_der()
+                .is_ok_and(|signed| key.verify(&signed, self.0.signature.raw_bytes()).is_ok())
+    }
+
+    pub(super) fn revokes(&self, certificate: &Certificate) -> bool {
+        let mut revoked = self.0.tbs_cert_list.revoked_certificates.iter().flatten();
+        revoked.any(|it| it.serial_number == certificate.parsed.tbs_certificate.serial_number)
+    }
+}
+
+/// Returns `Milan` for the authorities `ARK-Milan`, `SEV-Milan` and `SEV-VLEK-Milan`.
+fn product(authority: &Name) -> String {
+    let mut parts = authority.0.iter().flat_map(|part| part.0.iter());
+    let name = parts.find(|part| part.oid == COMMON_NAME).map(|part| part.value.value());
+    let name = String::from_utf8_lossy(name.unwrap_or_default());
+    name.rsplit('-').next().unwrap_or_default().to_owned()
+}
+
+fn date(time: Time) -> DateTime<Utc> {
+    time.to_system_time().into()
+}

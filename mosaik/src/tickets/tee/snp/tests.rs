@@ -1,0 +1,57 @@
+//! A report and certificates of real processors, verified up to AMD's roots.
+
+use bytes::Bytes;
+use chrono::{DateTime, Datelike, TimeZone, Utc};
+
+use super::*;
+use crate::tickets::tee::fixture;
+
+fn year(year: i32) -> DateTime<Utc> {
+    Utc.with_ymd_and_hms(year, 1, 1, 0, 0, 0).unwrap()
+}
+
+fn verify_milan(
+    roots: &[Certificate],
+    now: DateTime<Utc>,
+) -> Result<(VerifiedReport, DateTime<Utc>), TeeRefusal> {
+    let (report, own) = (fixture("snp/report_milan"), Endorsements::new());
+    own.add(&fixture("snp/vcek_milan.der")).unwrap();
+    let data = SnpReport::parse(&report).unwrap().0.report_data;
+    let evidence =
+        Evidence { platform: Platform::Snp, report: report.into(), certificates: Bytes::new() };
+    let policy =
+        ChainPolicy { roots, endorsements: &Endorsements::new(), are_revocations_required: false };
+    verify(&pack(&evidence, &own).unwrap(), &data, &policy, now)
+}
+
+#[test]
+fn a_report_of_milan_verifies_while_its_certificate_is_valid() {
+    let (report, until) = verify_milan(&[], year(2026)).unwrap();
+    assert_eq!((report.tcb, until.year()), (SnpTcb::new(3, 0, 8, 115), 2030));
+    for now in [year(2023), year(2031)] {
+        assert_eq!(verify_milan(&[], now).err(), Some(TeeRefusal::CertificateExpired));
+    }
+}
+
+#[test]
+fn a_root_is_found_in_a_chain_and_replaces_the_others() {
+    let milan = Snp::new().accept_root(fixture("snp/cert_chain_milan")).unwrap();
+    assert!(verify_milan(&milan.roots, year(2026)).is_ok());
+    let genoa = Snp::new().accept_root(sev::certs::snp::builtin::genoa::ARK).unwrap();
+    assert_eq!(verify_milan(&genoa.roots, year(2026)).err(), Some(TeeRefusal::UntrustedRoot));
+    assert!(Snp::new().accept_root(fixture("snp/vcek_milan.der")).is_err());
+}
+
+#[test]
+fn a_certificate_of_turin_verifies_and_has_a_short_chip_id() {
+    let vcek = Certificate::parse(&fixture("snp/vcek_turin.der")).unwrap();
+    let policy = ChainPolicy {
+        roots: &[],
+        endorsements: &Endorsements::new(),
+        are_revocations_required: false,
+    };
+    assert_eq!(policy.verify_chain(&vcek, None, year(2026)).unwrap().year(), 2031);
+    assert_eq!((vcek.product().as_str(), vcek.tcb().is_some()), ("Turin", true));
+    let id = vcek.chip_id().unwrap();
+    assert!(id[..8] != [0; 8] && id[8..] == [0; 56]);
+}

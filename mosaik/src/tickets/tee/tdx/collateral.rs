@@ -1,0 +1,134 @@
+//! Collateral: what Intel publishes about its processors, and signs.
+
+use std::fmt;
+
+use chrono::{DateTime, Utc};
+use dcap_qvl::{QuoteCollateralV3, TcbInfo};
+use serde::{Deserialize, Serialize};
+use x509_cert::{crl::CertificateList, der::Decode};
+
+use crate::tickets::tee::{der, files};
+
+/// Intel's statements about one kind of processor: revocation lists, and which firmware is up to date.
+///
+/// Unsigned parts and the root certificate are left out.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::tickets::tee) struct Collateral {
+    root_revocations: Vec<u8>,
+    processor_revocations: Vec<u8>,
+    /// The certificate of the key that signs the following, without its issuer, which is the root.
+    tcb_signer: Vec<u8>,
+    tcb_info: String,
+    tcb_signature: Vec<u8>,
+    /// `None` if it is the same signer.
+    enclave_signer: Option<Vec<u8>>,
+    enclave_identity: String,
+    enclave_signature: Vec<u8>,
+}
+
+/// The subject and the dates of collateral, not yet verified.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::tickets::tee) struct CollateralVersion {
+    /// The kind of processor.
+    pub(in crate::tickets::tee) fmspc: [u8; 6],
+    /// Grows each time that Intel evaluates firmware anew.
+    pub(super) evaluation: u32,
+    issued_at: DateTime<Utc>,
+    pub(in crate::tickets::tee) expires_at: DateTime<Utc>,
+}
+
+impl CollateralVersion {
+    pub(in crate::tickets::tee) fn supersedes(&self, other: &Self) -> bool {
+        (self.evaluation, self.issued_at) > (other.evaluation, other.issued_at)
+    }
+}
+
+impl Collateral {
+    /// Reads the JSON that `dcap-qvl` writes.
+    pub(in crate::tickets::tee) fn from_json(json: &[u8]) -> Option<Self> {
+        let read: QuoteCollateralV3 = serde_json::from_str(&files::text(json)).ok()?;
+        let tcb_signer = first_certificate(&read.tcb_info_issuer_chain)?;
+        let enclave_signer = first_certificate(&read.qe_identity_issuer_chain)?;
+        Some(Self {
+            root_revocations: read.root_ca_crl,
+            processor_revocations: read.pck_crl,
+            tcb_info: read.tcb_info,
+            tcb_signature: read.tcb_info_signature,
+            enclave_signer: (enclave_signer != tcb_signer).then_some(enclave_signer),
+            tcb_signer,
+            enclave_identity: read.qe_identity,
+            enclave_signature: read.qe_identity_signature,
+        })
+    }
+
+    pub(in crate::tickets::tee) fn version(&self) -> Option<CollateralVersion> {
+        let info: TcbInfo = serde_json::from_str(&self.tcb_info).ok()?;
+        let date = |text: &str| Some(DateTime::parse_from_rfc3339(text).ok()?.to_utc());
+        let identity: serde_json::Value = serde_json::from_str(&self.enclave_identity).ok()?;
+        let end = date(&info.next_update)?.min(date(identity["nextUpdate"].as_str()?)?);
+        let lists = [&self.root_revocations, &self.processor_revocations];
+        let list_ends = lists.into_iter().filter_map(|der| {
+            let end = CertificateList::from_der(der).ok()?.tbs_cert_list.next_update?;
+            Some(DateTime::from(end.to_system_time()))
+        });
+        // Collateral for SGX has the same form and the same FMSPC.
+        (info.id == "TDX").then_some(CollateralVersion {
+            fmspc: fmspc(&info.fmspc)?,
+            evaluation: info.tcb_evaluation_data_number,
+            issued_at: date(&info.issue_date)?,
+            expires_at: list_ends.fold(end, Ord::min),
+        })
+    }
+
+    /// The same for the verifying library.
+    pub(super) fn to_verify(&self) -> QuoteCollateralV3 {
+        let tcb_signer = super::pem(&self.tcb_signer);
+        QuoteCollateralV3 {
+            // It is not read.
+            pck_crl_issuer_chain: String::new(),
+            root_ca_crl: self.root_revocations.clone(),
+            pck_crl: self.processor_revocations.clone(),
+            qe_identity_issuer_chain: self
+                .enclave_signer
+                .as_deref()
+                .map_or_else(|| tcb_signer.clone(), super::pem),
+            tcb_info_issuer_chain: tcb_signer,
+            tcb_info: self.tcb_info.clone(),
+            tcb_info_signature: self.tcb_signature.clone(),
+            qe_identity: self.enclave_identity.clone(),
+            qe_identity_signature: self.enclave_signature.clone(),
+            pck_certificate_chain: None,
+        }
+    }
+
+    /// Returns true if it is in the only form that tickets may carry.
+    pub(super) fn is_canonical(&self) -> bool {
+        let objects = [&self.root_revocations, &self.processor_revocations, &self.tcb_signer];
+        // A missing list has a reason of its own.
+        objects
+            .into_iter()
+            .chain(&self.enclave_signer)
+            .all(|it| it.is_empty() || der::is_bounded(it))
+            && self.enclave_signer.as_ref() != Some(&self.tcb_signer)
+            && [&self.tcb_signature, &self.enclave_signature].iter().all(|it| it.len() == 64)
+    }
+
+    pub(super) fn has_revocation_lists(&self) -> bool {
+        !self.root_revocations.is_empty() && !self.processor_revocations.is_empty()
+    }
+}
+
+fn fmspc(text: &str) -> Option<[u8; 6]> {
+    let digits = u64::from_str_radix(text, 16).ok().filter(|_| text.len() == 12)?;
+    digits.to_be_bytes()[2..].try_into().ok()
+}
+
+fn first_certificate(chain: &str) -> Option<Vec<u8>> {
+    files::objects(chain.as_bytes()).into_iter().next()
+}
+
+impl fmt::Debug for Collateral {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Collateral").field("version", &self.version()).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,165 @@
+//! A ticket of a trust domain, taken apart.
+
+use std::{fmt, time::Duration};
+
+use chrono::{DateTime, Utc};
+use serde::{Deserialize, Serialize};
+
+use super::{Measurements, Quote, TICKET_CLASS, verify::TdxEvidence};
+use crate::{
+    clock,
+    discovery::PeerEntry,
+    fmt::Pretty,
+    id::{NetworkId, PeerId},
+    ticket::{Expiration, Ticket},
+    tickets::tee::{
+        Platform,
+        refusal::TeeRefusal,
+        statement::{Statement, TicketBody, date, decode_strictly},
+    },
+};
+
+/// A ticket or a quote that cannot be read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
+#[non_exhaustive]
+pub enum TdxTicketError {
+    /// It has not the form of such a ticket, or of a quote.
+    #[error("the ticket or quote is malformed")]
+    InvalidFormat,
+    /// Never returned, since a [`Tdx`](super::Tdx) verifies quotes; kept for source compatibility.
+    #[error("the quote is not signed by a processor of Intel")]
+    QuoteVerificationFailed,
+    /// Never returned, since a [`Tdx`](super::Tdx) checks dates; kept for source compatibility.
+    #[error("the ticket has expired")]
+    TicketExpired,
+    /// The processor has signed something else than the ticket says.
+    #[error("the quote was made for another ticket")]
+    InvalidReportData,
+    /// It is a ticket of another class.
+    #[error("the ticket is not one of Intel TDX")]
+    InvalidTicketType,
+}
+
+/// A ticket of a trust domain: its quote, and what that vouches for.
+///
+/// It says what the ticket says. Whether Intel vouches for the quote, only a [`Tdx`](super::Tdx) tells.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "Ticket", into = "Ticket")]
+pub struct TdxTicket {
+    ticket: Ticket,
+    statement: Statement,
+    expiration: Expiration,
+    quote: Quote,
+}
+
+impl TdxTicket {
+    /// The quote's bytes.
+    #[must_use]
+    pub fn quote_bytes(&self) -> &[u8] {
+        self.quote.as_bytes()
+    }
+
+    /// The quote.
+    #[must_use]
+    pub fn quote(&self) -> &Quote {
+        &self.quote
+    }
+
+    /// Returns the peer's measurements.
+    #[must_use]
+    pub fn measurements(&self) -> Measurements {
+        self.quote.measurements()
+    }
+
+    /// The peer that the ticket is for.
+    #[must_use]
+    pub fn peer_id(&self) -> &PeerId {
+        &self.statement.peer
+    }
+
+    /// Returns true if the ticket was issued for this network.
+    #[must_use]
+    pub fn is_for_network(&self, network: &NetworkId) -> bool {
+        *PeerEntry::new(*network, self.statement.peer).network_tag() == self.statement.network
+    }
+
+    /// Returns the tag of the network that the ticket is for. Like entries, tickets do not carry the
+    /// network's id but a tag that is derived from it.
+    #[must_use]
+    #[deprecated = "this is not the network's id, which is secret: use `is_for_network`"]
+    pub fn network_id(&self) -> &NetworkId {
+        &self.statement.network
+    }
+
+    /// Returns the date at which the peer started, by its own clock.
+    #[must_use]
+    pub fn started_at(&self) -> DateTime<Utc> {
+        date(self.statement.claims.started_at).unwrap_or_default()
+    }
+
+    /// Returns the date of the quote, by the peer's clock.
+    #[must_use]
+    pub fn quoted_at(&self) -> DateTime<Utc> {
+        date(self.statement.issued_at).unwrap_or_default()
+    }
+
+    /// Returns the time since the peer started; zero if its clock is ahead of this one.
+    #[must_use]
+    pub fn uptime(&self) -> Duration {
+        (clock::now() - self.started_at()).to_std().unwrap_or_default()
+    }
+
+    /// Returns the expiration that the peer chose.
+    #[must_use]
+    pub fn expiration(&self) -> Expiration {
+        self.expiration
+    }
+}
+
+impl TryFrom<Ticket> for TdxTicket {
+    type Error = TdxTicketError;
+
+    fn try_from(ticket: Ticket) -> Result<Self, TdxTicketError> {
+        if ticket.class != TICKET_CLASS {
+            return Err(TdxTicketError::InvalidTicketType);
+        }
+        let read = || {
+            let TicketBody { statement, evidence } =
+                TicketBody::decode(&ticket.data, Platform::Tdx)?;
+            let packed: TdxEvidence = decode_strictly(&evidence)?;
+            let quote = packed.quote.unpack().ok_or(TeeRefusal::Malformed)?;
+            date(statement.issued_at).and(date(statement.claims.started_at))?;
+            Ok((statement.expires_at()?, statement, quote))
+        };
+        let read: Result<_, TeeRefusal> = read();
+        let (expiration, statement, quote) = read.map_err(|_| TdxTicketError::InvalidFormat)?;
+        if quote.report_data() != statement.report_data(Platform::Tdx) {
+            return Err(TdxTicketError::InvalidReportData);
+        }
+        Ok(Self { ticket, statement, expiration, quote })
+    }
+}
+
+impl TryFrom<&[u8]> for TdxTicket {
+    type Error = TdxTicketError;
+
+    fn try_from(data: &[u8]) -> Result<Self, TdxTicketError> {
+        Ticket::new(TICKET_CLASS, data.to_vec().into()).try_into()
+    }
+}
+
+impl From<TdxTicket> for Ticket {
+    fn from(ticket: TdxTicket) -> Self {
+        ticket.ticket
+    }
+}
+
+impl fmt::Debug for Pretty<'_, TdxTicket> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ticket = self.0;
+        writeln!(f, "peer: {}", ticket.peer_id())?;
+        writeln!(f, "quoted at: {}", ticket.quoted_at())?;
+        writeln!(f, "expires: {}", ticket.expiration())?;
+        write!(f, "{:#?}", ticket.measurements())
+    }
+}

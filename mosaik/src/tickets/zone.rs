@@ -1,0 +1,276 @@
+//! Trust zones: named policies that say which peers deal with each other.
+
+use std::{
+    borrow::Cow,
+    collections::BTreeMap,
+    fmt,
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+};
+
+use super::{InvalidTicket, TicketValidator, required};
+use crate::{
+    discovery::PeerEntry,
+    id::UniqueId,
+    schema::Datum,
+    sealed::{Sealed, ZoneLabel},
+    telemetry::{self, Metered, Sample},
+    ticket::{Expiration, TicketClass},
+};
+
+/// A zone that only certain peers can enter.
+///
+/// A zone has a name, and requires tickets: of each [`require`](Self::require), or one of the alternatives that
+/// follow it with [`or`](Self::or). Producers, consumers, functions, groups and collections
+/// that are in a zone deal only with peers that pass, and only with those whose zone has the same name and
+/// requires the same: both sides check both sides. A zone that requires nothing lets nobody in.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> anyhow::Result<()> {
+/// use mosaik::{Network, tickets::{Expiration, SharedKey, TrustZone}};
+///
+/// # let (here, there) = (
+/// #     Network::builder("zone-docs").offline().build().await?,
+/// #     Network::builder("zone-docs").offline().build().await?,
+/// # );
+/// let key = SharedKey::new("9f86d081884c7d659a2feaa0c55ad015");
+/// let billing = TrustZone::new("billing").require(key.clone());
+/// for node in [&here, &there] {
+///     node.discovery().add_ticket(key.issue(&node.local().id(), Expiration::in_24h()))?;
+/// }
+///
+/// let invoices = here.streams().producer::<String>().zone(&billing).build()?;
+/// let mut received = there.streams().consumer::<String>().zone(&billing).build();
+/// invoices.send("two apples".into()).await?;
+/// # assert_eq!(received.recv().await.as_deref(), Some("two apples"));
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone)]
+pub struct TrustZone {
+    name: Arc<str>,
+    /// Of each, one validator must pass.
+    requirements: Vec<Vec<Arc<dyn TicketValidator>>>,
+    /// Computed once: each sealed value needs it.
+    label: OnceLock<&'static ZoneLabel>,
+}
+
+impl TrustZone {
+    /// A zone of this name, which lets nobody in yet.
+    #[must_use]
+    pub fn new(name: impl Into<Arc<str>>) -> Self {
+        Self { name: name.into(), requirements: Vec::new(), label: OnceLock::new() }
+    }
+
+    /// Lets only peers in one of whose tickets this validator passes. Called again, it requires that as well.
+    #[must_use]
+    pub fn require(mut self, validator: impl TicketValidator) -> Self {
+        self.requirements.push(vec![required(validator)]);
+        self.label.take();
+        self
+    }
+
+    /// An alternative to what was required last: one of them is enough.
+    #[must_use]
+    pub fn or(mut self, validator: impl TicketValidator) -> Self {
+        match self.requirements.last_mut() {
+            Some(alternatives) => alternatives.push(required(validator)),
+            None => return self.require(validator),
+        }
+        self.label.take();
+        self
+    }
+
+    /// Its name.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Names the zone with all that it requires: zones with the same digest are one.
+    #[must_use]
+    pub fn digest(&self) -> UniqueId {
+        let requirement = |alternatives: &Vec<Arc<dyn TicketValidator>>| {
+            let mut signatures: Vec<_> = alternatives.iter().map(|it| it.signature()).collect();
+            signatures.sort_unstable();
+            UniqueId::from_parts(&signatures)
+        };
+        // The order in which they were given says nothing.
+        let mut requirements: Vec<_> = self.requirements.iter().map(requirement).collect();
+        requirements.sort_unstable();
+        let name = UniqueId::hash_str("mosaik trust zone").derive(&*self.name);
+        name.derive(UniqueId::from_parts(&requirements).as_bytes())
+    }
+
+    /// Seals a value: only peers of this zone get it.
+    pub fn seal<T>(&self, value: T) -> Sealed<T> {
+        Sealed::new(self.label(), value)
+    }
+
+    pub(crate) fn label(&self) -> &'static ZoneLabel {
+        self.label.get_or_init(|| ZoneLabel::of(&self.name, self.digest()))
+    }
+
+    /// Returns one validator for each requirement.
+    pub(crate) fn validators(&self) -> Vec<Arc<dyn TicketValidator>> {
+        let requirement = |alternatives: &Vec<_>| -> Arc<dyn TicketValidator> {
+            Arc::new(ZoneRequirement {
+                zone: self.name.clone(),
+                alternatives: alternatives.clone(),
+            })
+        };
+        if self.requirements.is_empty() {
+            return vec![requirement(&Vec::new())];
+        }
+        // Members of a group compare their validators in order.
+        let mut validators: Vec<_> = self.requirements.iter().map(requirement).collect();
+        validators.sort_by_cached_key(|it| it.signature());
+        validators
+    }
+}
+
+impl fmt::Debug for TrustZone {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TrustZone")
+            .field("name", &self.name)
+            .field("requirements", &self.requirements)
+            .finish()
+    }
+}
+
+/// Several validators, one of which must pass.
+struct ZoneRequirement {
+    zone: Arc<str>,
+    alternatives: Vec<Arc<dyn TicketValidator>>,
+}
+
+impl TicketValidator for ZoneRequirement {
+    /// That of no ticket: the alternatives are asked.
+    fn class(&self) -> TicketClass {
+        UniqueId::hash_str("mosaik trust zone")
+    }
+
+    fn signature(&self) -> UniqueId {
+        let mut signatures: Vec<_> = self.alternatives.iter().map(|it| it.signature()).collect();
+        signatures.sort_unstable();
+        self.class().derive(&*self.zone).derive(UniqueId::from_parts(&signatures).as_bytes())
+    }
+
+    fn validate(&self, _: &[u8], _: &PeerEntry) -> Result<Expiration, InvalidTicket> {
+        Err(InvalidTicket)
+    }
+
+    fn name(&self) -> Cow<'_, str> {
+        format!("zone {}", self.zone).into()
+    }
+
+    fn alternatives(&self) -> Option<&[Arc<dyn TicketValidator>]> {
+        Some(&self.alternatives)
+    }
+}
+
+/// A zone, or the name of one that [`Zones`] has.
+#[derive(Clone, Debug)]
+pub struct ZoneRef(ZoneOrName);
+
+#[derive(Clone, Debug)]
+enum ZoneOrName {
+    Zone(TrustZone),
+    Name(Arc<str>),
+}
+
+impl ZoneRef {
+    /// Returns the zone of a stream type, which holds however its ends are built.
+    pub(crate) fn of<D: Datum>() -> Option<Self> {
+        D::__zone()?.downcast().ok().map(|zone| *zone)
+    }
+}
+
+impl From<TrustZone> for ZoneRef {
+    fn from(zone: TrustZone) -> Self {
+        Self(ZoneOrName::Zone(zone))
+    }
+}
+
+impl From<&TrustZone> for ZoneRef {
+    fn from(zone: &TrustZone) -> Self {
+        zone.clone().into()
+    }
+}
+
+impl From<&str> for ZoneRef {
+    fn from(name: &str) -> Self {
+        Self(ZoneOrName::Name(name.into()))
+    }
+}
+
+impl From<String> for ZoneRef {
+    fn from(name: String) -> Self {
+        name.as_str().into()
+    }
+}
+
+/// The zones that a node knows by their names. Clones share them.
+///
+/// Attributes such as `#[mosaik::stream(zone = "billing")]` name a zone that is defined here.
+#[derive(Clone, Debug, Default)]
+pub struct Zones(Arc<Mutex<ZoneTable>>);
+
+#[derive(Debug, Default)]
+struct ZoneTable {
+    by_name: BTreeMap<Arc<str>, TrustZone>,
+    /// All zones that were defined or used, by digest, for the metric.
+    labels: BTreeMap<UniqueId, &'static ZoneLabel>,
+}
+
+impl Zones {
+    /// Defines a zone: what names it from now on is in it. A zone that had the name before is replaced.
+    pub fn define(&self, zone: TrustZone) {
+        let (label, mut table) = (zone.label(), self.table());
+        table.labels.insert(label.digest, label);
+        table.by_name.insert(zone.name.clone(), zone);
+    }
+
+    fn table(&self) -> MutexGuard<'_, ZoneTable> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The zone of this name.
+    #[must_use]
+    pub fn get(&self, name: &str) -> Option<TrustZone> {
+        self.table().by_name.get(name).cloned()
+    }
+
+    /// Counts what is declassified, for as long as the node holds the zones.
+    pub(crate) fn meter(&self) -> Arc<dyn Metered> {
+        self.0.clone()
+    }
+
+    /// The zone that something is built in. One that is not defined lets nobody in, and the log says so.
+    pub(crate) fn enter(&self, zone: &ZoneRef) -> TrustZone {
+        let zone = match &zone.0 {
+            ZoneOrName::Zone(zone) => zone.clone(),
+            ZoneOrName::Name(name) => {
+                self.get(name).unwrap_or_else(|| TrustZone::new(name.clone()))
+            }
+        };
+        if zone.requirements.is_empty() {
+            let name = &zone.name;
+            tracing::error!(
+                "the zone \"{name}\" lets nobody in: define it with what it requires before it is used, by \
+                 `network.zones().define(TrustZone::new(\"{name}\").require(..))`"
+            );
+        }
+        let label = zone.label();
+        self.table().labels.insert(label.digest, label);
+        zone
+    }
+}
+
+impl Metered for Mutex<ZoneTable> {
+    fn sample(&self, sample: &mut Sample) {
+        let known = self.lock().unwrap_or_else(PoisonError::into_inner);
+        let declassified = known.labels.values().map(|label| label.declassified()).sum();
+        sample.add(&telemetry::DECLASSIFIED, declassified);
+    }
+}

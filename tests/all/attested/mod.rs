@@ -1,0 +1,66 @@
+//! Attested tickets, made by simulated machines. The unit tests of `tickets::tee` have real evidence.
+
+mod any_platform;
+mod cca;
+mod endorsements;
+mod node;
+mod processes;
+mod snp;
+mod tdx;
+
+use std::time::Duration;
+
+use chrono::{DateTime, TimeDelta, Utc};
+use mosaik::{
+    discovery::PeerEntry,
+    testing::simulate,
+    tickets::{Expiration, Ticket, TicketValidator},
+};
+use simulated_tee::SimulatedMachine;
+
+const DAY: Duration = Duration::from_secs(24 * 3600);
+
+type PeerTicket = (PeerEntry, Ticket);
+type Judgement = Result<Expiration, &'static str>;
+
+/// Returns the date so many days after the start of a simulation.
+fn day(days: i64) -> DateTime<Utc> {
+    "2026-01-01T00:00:00Z".parse::<DateTime<Utc>>().unwrap() + TimeDelta::days(days)
+}
+
+fn until_day(days: i64) -> Judgement {
+    Ok(Expiration::At(day(days)))
+}
+
+/// Judges a ticket within a simulation, at its date.
+fn judge_now(validator: &impl TicketValidator, (peer, ticket): &PeerTicket) -> Judgement {
+    validator.validate(ticket.data(), peer).map_err(|_| validator.reason(ticket.data(), peer))
+}
+
+fn judge_after(span: Duration, validator: &impl TicketValidator, shown: &PeerTicket) -> Judgement {
+    simulate(0, async |_| {
+        tokio::time::advance(span).await;
+        judge_now(validator, shown)
+    })
+}
+
+fn judge(validator: &impl TicketValidator, shown: &PeerTicket) -> Judgement {
+    judge_after(Duration::ZERO, validator, shown)
+}
+
+/// Judges a one-day ticket of a machine by the validator of the default one.
+fn judge_machine<M: SimulatedMachine>(machine: M) -> Judgement {
+    judge(&M::validator(), &machine.peer(DAY))
+}
+
+fn with_data((peer, ticket): &PeerTicket, data: Vec<u8>) -> PeerTicket {
+    (peer.clone(), Ticket::new(ticket.class, data.into()))
+}
+
+/// Overwrites the first occurrence of some bytes in a ticket.
+fn edit(shown: &PeerTicket, old: &[u8], new: &[u8]) -> PeerTicket {
+    let mut data = shown.1.data().to_vec();
+    let start = data.windows(old.len()).position(|window| window == old).unwrap();
+    data[start..start + old.len()].copy_from_slice(new);
+    with_data(shown, data)
+}

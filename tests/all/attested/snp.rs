@@ -1,0 +1,116 @@
+//! The attacks on AMD SEV-SNP.
+
+use mosaik::tee::{
+    Endorsements,
+    snp::{Snp, SnpTcb},
+};
+use simulated_tee::{
+    Validity,
+    snp::{self, Guest},
+};
+
+use super::*;
+
+fn knowing(files: &[Vec<u8>]) -> Snp {
+    let endorsements = Endorsements::new();
+    files.iter().for_each(|file| endorsements.add(file).unwrap());
+    Guest::validator().with_endorsements(endorsements)
+}
+
+#[test]
+fn a_guest_that_is_open_to_its_host_is_refused() {
+    for (bit, reason) in [(19, "debug"), (18, "migratable")] {
+        let policy = Guest::default().policy | (1 << bit);
+        assert_eq!(judge_machine(Guest { policy, ..Guest::default() }), Err(reason));
+    }
+    assert_eq!(judge_machine(Guest { vmpl: 1, ..Guest::default() }), Err("privilege_level"));
+}
+
+#[test]
+fn each_firmware_version_has_a_minimum() {
+    let (shown, own) = (Guest::default().peer(DAY), Guest::default().tcb);
+    assert_eq!(judge(&Guest::validator().min_tcb(own), &shown), until_day(1));
+    let new = SnpTcb::new;
+    for min in
+        [new(4, 0, 0, 0), new(0, 1, 0, 0), new(0, 0, 9, 0), new(0, 0, 0, 116), own.with_fmc(1)]
+    {
+        assert_eq!(judge(&Guest::validator().min_tcb(min), &shown), Err("tcb"));
+    }
+}
+
+#[test]
+fn a_root_with_the_name_of_amd_is_refused() {
+    let amd = Snp::new().require_measurement(Guest::default().measurement);
+    assert_eq!(judge(&amd, &Guest::default().peer(DAY)), Err("untrusted_root"));
+}
+
+#[test]
+fn revoked_keys_are_refused_also_by_an_expired_list() {
+    let (shown, past) = (Guest::default().peer(DAY), Validity::around(day(-40)));
+    for list in [snp::issuer_revocations(past), snp::root_revocations(true, past)] {
+        let older = snp::root_revocations(false, Validity::long());
+        assert_eq!(judge(&knowing(&[list, older]), &shown), Err("revoked"));
+    }
+}
+
+#[test]
+fn the_list_of_the_root_can_be_required() {
+    let shown = Guest::default().peer(90 * DAY);
+    assert_eq!(judge(&knowing(&[]).require_revocation_lists(), &shown), Err("no_revocation_list"));
+    let list = snp::root_revocations(false, Validity::around(day(0)));
+    let validator = knowing(&[list]).require_revocation_lists();
+    assert_eq!(judge(&validator, &shown), until_day(30));
+    assert_eq!(judge_after(30 * DAY, &validator, &shown), Err("no_revocation_list"));
+}
+
+#[test]
+fn the_certificate_must_match_the_report() {
+    let guest = Guest::default;
+    for (guest, reason) in [
+        (
+            Guest { certified_tcb: SnpTcb::new(2, 0, 8, 115), ..guest() },
+            "certificate_of_another_tcb",
+        ),
+        (Guest { certified_chip: 8, ..guest() }, "certificate_of_another_chip"),
+        (Guest { cpu: [0x19, 0x11], ..guest() }, "certificate_of_another_product"),
+        (Guest { validity: Validity::around(day(-90)), ..guest() }, "certificate_expired"),
+    ] {
+        assert_eq!(judge_machine(guest), Err(reason));
+    }
+    assert_eq!(judge_machine(Guest { chip: 0, ..guest() }), until_day(1), "a masked id");
+}
+
+#[test]
+fn a_report_of_venice_is_refused_without_a_panic() {
+    let tcb = SnpTcb::default();
+    let venice = Guest { cpu: [0x1a, 0x50], tcb, certified_tcb: tcb, ..Guest::default() };
+    assert_eq!(judge_machine(venice), Err("certificate_of_another_product"));
+}
+
+#[test]
+fn a_key_of_the_cloud_passes_unless_that_of_the_chip_is_required() {
+    let shown = Guest { has_cloud_key: true, chip: 0, ..Guest::default() }.peer(DAY);
+    assert_eq!(judge(&Guest::validator(), &shown), until_day(1));
+    assert_eq!(judge(&Guest::validator().require_chip_key(), &shown), Err("configuration"));
+}
+
+#[test]
+fn the_validator_supplies_certificates_that_the_host_does_not() {
+    for has_cloud_key in [false, true] {
+        let guest = Guest { has_table: false, has_cloud_key, ..Guest::default() };
+        let (files, shown) = ([guest.certificate(), snp::issuer()], guest.peer(DAY));
+        assert_eq!(judge(&knowing(&[]), &shown), Err("no_collateral"));
+        assert_eq!(judge(&knowing(&files), &shown), until_day(1));
+    }
+}
+
+#[test]
+fn measurement_and_host_data_must_be_listed() {
+    let shown = Guest { measurement: [9; 48], host_data: [5; 32], ..Guest::default() }.peer(DAY);
+    assert_eq!(judge(&Guest::validator(), &shown), Err("measurement"));
+    let forged = edit(&shown, &[9; 48], &Guest::default().measurement);
+    assert_eq!(judge(&Guest::validator(), &forged), Err("signature"));
+    let validator = Guest::validator().require_measurement([9; 48]).require_host_data([4; 32]);
+    assert_eq!(judge(&validator, &shown), Err("host_data"));
+    assert_eq!(judge(&validator.require_host_data([5; 32]), &shown), until_day(1));
+}
