@@ -26,6 +26,7 @@ fn main() -> ExitCode {
     match role.split_once(' ').unwrap_or((&role, "")) {
         ("", _) => machine::harness(cases::ALL, programs::ALL),
         ("case", name) => machine::run(cases::ALL, name),
+        ("names", _) => servers::names(),
         ("node", _) => node::main(),
         ("relay", _) => servers::relay(),
         ("addresses", _) => servers::addresses(),

@@ -1,5 +1,5 @@
-//! The servers that a network may have of its own: a relay, and an address server, which also answers by
-//! DNS.
+//! The servers that a network may have of its own: a relay, and address servers that answer by HTTP
+//! or by DNS.
 
 use std::{
     collections::HashMap,
@@ -10,14 +10,21 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-use hickory_proto::{op::Message, rr::RecordType};
+use hickory_proto::{
+    op::Message,
+    rr::{RData, Record, RecordType, rdata::TXT},
+};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{Method, Request, Response, StatusCode, body::Incoming, service::service_fn};
 use hyper_util::rt::TokioIo;
+use iroh::test_utils::DnsPkarrServer;
 use iroh_relay::server::{self, RelayConfig, ServerConfig};
 use mosaik::Bytes;
 use mosaik_tests::{Process, secs};
-use tokio::net::{TcpListener, UdpSocket};
+use tokio::{
+    io::copy_bidirectional,
+    net::{TcpListener, TcpStream, UdpSocket},
+};
 
 use crate::hosts::{Host, Lan};
 
@@ -32,7 +39,7 @@ pub struct Server {
 }
 
 impl Server {
-    /// Connects a host to the LAN and starts the server on it: `relay` or `addresses`.
+    /// Connects a host to the LAN and starts the server on it: `relay`, `addresses` or `names`.
     pub fn start(role: &'static str, lan: &Lan) -> Self {
         let host = Host::new(role);
         let address = SocketAddr::new(lan.plug(&host)[0], PORT);
@@ -82,11 +89,10 @@ pub const DOMAIN: &str = "nodes.example";
 type Records = Mutex<HashMap<String, Bytes>>;
 
 /// Keeps what nodes say of themselves, by the protocol of pkarr relays: whoever reads it checks the
-/// signature.
+/// signature. Unlike iroh's test server, it also serves reads by HTTP.
 #[tokio::main]
 pub async fn addresses() -> ExitCode {
     let records: &Records = Box::leak(Box::default());
-    tokio::spawn(answer_by_dns(records));
     let listener = TcpListener::bind(everywhere()).await.unwrap();
     println!("serving");
     loop {
@@ -122,36 +128,44 @@ async fn answer(
     Ok(response)
 }
 
-async fn answer_by_dns(records: &Records) {
-    let socket = UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 53)).await.unwrap();
-    let mut buffer = [0; 2000];
-    loop {
-        let (length, client) = socket.recv_from(&mut buffer).await.unwrap();
-        let request = Message::from_vec(&buffer[..length]).unwrap();
-        let response = response(records, &request).to_vec().unwrap();
-        socket.send_to(&response, client).await.unwrap();
+/// Runs iroh's pkarr and DNS servers. They listen on loopback only, so requests are forwarded to them.
+#[tokio::main]
+pub async fn names() -> ExitCode {
+    let servers = DnsPkarrServer::run_with_origin(DOMAIN.to_owned()).await.unwrap();
+    let pkarr = servers.pkarr_url().socket_addrs(|| None).unwrap()[0];
+    let dns = UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 53)).await.unwrap();
+    let listener = TcpListener::bind(everywhere()).await.unwrap();
+    println!("serving");
+    let forward_pkarr = async {
+        loop {
+            let (mut client, _) = listener.accept().await.unwrap();
+            let mut server = TcpStream::connect(pkarr).await.unwrap();
+            tokio::spawn(async move { copy_bidirectional(&mut client, &mut server).await });
+        }
+    };
+    tokio::select! {
+        code = forward_pkarr => code,
+        never = forward_dns(dns, &servers) => never,
     }
 }
 
-/// The texts of a node's record, for a question about `_iroh.ID.DOMAIN`.
-fn response(records: &Records, request: &Message) -> Message {
-    /// Before the packet stand its signature and its time.
-    const HEAD: usize = 72;
-    let mut response = request.clone().into_response();
-    let Some(query) = request.queries.first() else { return response };
-    let name = query.name().to_ascii().to_lowercase();
-    let id = name.strip_prefix("_iroh.").and_then(|rest| rest.strip_suffix(&format!(".{DOMAIN}.")));
-    let records = records.lock().unwrap_or_else(PoisonError::into_inner);
-    if let Some(record) = id.and_then(|id| records.get(&format!("/pkarr/{id}")))
-        && query.query_type() == RecordType::TXT
-    {
-        let packet = Message::from_vec(&record[HEAD..]).unwrap();
-        for mut answer in packet.answers {
-            answer.name = query.name().clone();
-            response.answers.push(answer);
+/// Forwards by a resolver: the DNS server does not tell its port.
+async fn forward_dns(socket: UdpSocket, servers: &DnsPkarrServer) -> ! {
+    let mut buffer = [0; 2000];
+    loop {
+        let (length, client) = socket.recv_from(&mut buffer).await.unwrap();
+        let mut response = Message::from_vec(&buffer[..length]).unwrap().into_response();
+        for query in response.queries.iter().filter(|it| it.query_type() == RecordType::TXT) {
+            // A new resolver has nothing in its cache.
+            let resolver = servers.dns_resolver();
+            let texts = resolver.lookup_txt(query.name().to_ascii(), secs(2)).await;
+            for text in texts.into_iter().flatten() {
+                let data = RData::TXT(TXT::try_from(text.to_string()).unwrap());
+                response.answers.push(Record::from_rdata(query.name().clone(), 1, data));
+            }
         }
+        socket.send_to(&response.to_vec().unwrap(), client).await.unwrap();
     }
-    response
 }
 
 fn everywhere() -> SocketAddr {

@@ -23,7 +23,7 @@ fn nothing_but_an_id(is_relayed: bool, by_dns: bool) -> Outcome {
     let hosts = ["anna", "bert"].map(Host::new);
     near.plug(&hosts[0]);
     far.plug(&hosts[1]);
-    let addresses = Server::start("addresses", &middle);
+    let addresses = Server::start(if by_dns { "names" } else { "addresses" }, &middle);
     let relay = is_relayed.then(|| Server::start("relay", &middle));
     if is_relayed {
         near.set_cut(&far, true);
