@@ -105,7 +105,8 @@ impl Cca {
         Self::default()
     }
 
-    /// Requires that peers run what this machine runs.
+    /// Requires that peers run what this machine runs. It admits nobody before
+    /// [`accept_platform`](Self::accept_platform).
     ///
     /// # Errors
     /// [`EvidenceError`] if this machine makes no token.

@@ -76,7 +76,8 @@ pub enum EndorsementError {
         /// The error of the operating system.
         reason: io::Error,
     },
-    /// The source failed. The next refresh repeats the request.
+    /// The source failed. The next refresh repeats the request; if more than 128 wait, only once the
+    /// endorsement is missed again.
     #[error("{request} was not fetched: {reason}")]
     NotFetched {
         /// The request.
