@@ -1,5 +1,5 @@
-//! Discovery's sections of the hello: two nodes that meet exchange their entries before anything
-//! else, so that whoever is admitted is known.
+//! Discovery's sections of the hello. Two nodes exchange their records when they connect, so every
+//! admitted peer is known.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -10,7 +10,7 @@ use super::{
     catalog::{SyncItem, Want},
     entry::RawEntry,
     refusal::Refusal,
-    shared::Shared,
+    shared::DiscoveryState,
     version::PeerEntryVersion,
 };
 use crate::{
@@ -20,37 +20,39 @@ use crate::{
     transport::CloseReason,
 };
 
-/// What each side says of itself and of what it knows of the other. Later versions append fields.
+/// The first section: the sender's record version and its knowledge of the receiver. Later versions
+/// append fields.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Offer {
     version: PeerEntryVersion,
     digest: [u8; 32],
-    /// The version of the other's entry that is known already.
+    /// The version of the receiver's record that the sender has.
     known: Option<PeerEntryVersion>,
-    /// The other's tickets that are here already.
+    /// The ids of the receiver's tickets that the sender has.
     held: BTreeSet<UniqueId>,
 }
 
-/// What the other side lacks. Later versions append fields.
+/// The second section: the record and tickets that the receiver lacks. Later versions append
+/// fields.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Bodies {
-    /// The entry with a sign of life.
+    /// The record with a heartbeat.
     pub(super) entry: Option<RawEntry>,
     pub(super) tickets: Vec<Ticket>,
 }
 
-/// What discovery says in hellos, and what it makes of what it hears.
+/// Encodes discovery's sections of this node's hellos and processes those of peers.
 #[derive(Clone, Debug)]
 pub(crate) struct HelloSections {
-    shared: Arc<Shared>,
+    shared: Arc<DiscoveryState>,
 }
 
 impl HelloSections {
-    pub(super) fn new(shared: Arc<Shared>) -> Self {
+    pub(super) fn new(shared: Arc<DiscoveryState>) -> Self {
         Self { shared }
     }
 
-    /// What this node offers to a peer that it meets.
+    /// Encodes this node's [`Offer`] to a peer.
     pub(crate) fn offer(&self, peer: &PeerId) -> Bytes {
         let offer = self.shared.read(|state| {
             let known = state.record(peer);
@@ -64,7 +66,7 @@ impl HelloSections {
         encode(&offer)
     }
 
-    /// What the peer lacks, by its offer: this node's entry with a sign of life, and tickets.
+    /// Encodes this node's record, heartbeat and tickets, as far as the peer's offer lacks them.
     pub(crate) fn bodies(&self, their_offer: &[u8]) -> Result<Bytes, CloseReason> {
         let offer: Offer = decode(their_offer)?;
         let local = self.shared.local();
@@ -76,26 +78,26 @@ impl HelloSections {
         }))
     }
 
-    /// What proves to a peer that there is a newer run of it: the newest record of it here.
+    /// Encodes the newest known update about a peer, to prove to it that a newer run exists.
     pub(crate) fn newer_run(&self, peer: &PeerId) -> Bytes {
         let want = Want { peer: *peer.as_bytes(), version: None };
         let item = self.shared.read(|state| state.item(&want));
         item.map(|item| encode(&item)).unwrap_or_default()
     }
 
-    /// A peer shows what is to prove that there is a newer run of this node.
+    /// Processes a peer's proof that a newer run of this node exists.
     pub(crate) fn hear_of_newer_run(&self, proof: &[u8]) {
         if let Some(item) = newer_run(proof) {
-            // Refused as every record of the own id, after it was looked at.
+            // The merge checks for a newer run, then refuses it like any update about this node.
             let _ = self.shared.take(item);
         }
     }
 
-    /// Takes in the peer's entry and tickets, and says whether it is let in.
+    /// Merges the peer's record and tickets, and decides whether to admit the peer.
     ///
-    /// An entry that does not come in time, or is dated in the future, is no reason to turn the
-    /// peer away: it may come later by other ways. One that is forged or somebody else's is, and
-    /// so is one without the tickets that this node requires of everybody.
+    /// A record that is late or dated in the future does not refuse the peer: it may arrive another
+    /// way. The peer is refused if the record is forged, belongs to another node, or lacks the
+    /// tickets that this node requires of all peers.
     pub(crate) fn admit(
         &self,
         peer: &PeerId,
@@ -122,7 +124,7 @@ impl HelloSections {
         let verified = self.shared.counted(self.shared.verify(raw));
         let entry = verified.map_err(|_| CloseReason::ProtocolViolation)?;
         let version = entry.update_version();
-        // Between its offer and this the peer may have changed its entry.
+        // The peer may have changed its record since it sent the offer.
         let is_offered = version == offer.version && *entry.digest().as_bytes() == offer.digest;
         if entry.id() != peer || !(is_offered || version > offer.version) {
             self.shared.refusals().count(Refusal::Forged);
@@ -144,12 +146,12 @@ pub(super) fn decode<T: DeserializeOwned>(section: &[u8]) -> Result<T, CloseReas
     schema::decode_prefix(section).map_err(|_| CloseReason::ProtocolViolation)
 }
 
-/// What a peer shows as a record of a newer run; to be verified.
+/// Decodes a proof of a newer run, without verifying it.
 pub(super) fn newer_run(proof: &[u8]) -> Option<SyncItem> {
     schema::decode_prefix(proof).ok()
 }
 
-/// With and without a known version of the other's entry.
+/// Returns sample offers, with and without a known version of the receiver's record.
 #[cfg(any(test, feature = "fuzzing"))]
 pub(super) fn samples() -> Vec<Offer> {
     let version = PeerEntryVersion::new(1, 2);
@@ -175,7 +177,7 @@ mod tests {
         clock::Clock,
         discovery::{
             beat::Raw,
-            catalog::{Merged, News},
+            catalog::{CatalogMergeOutcome, News},
             config::Config,
             entry::PeerEntry,
             gate::Gate,
@@ -185,25 +187,32 @@ mod tests {
         ticket::{Expiration, Verdict},
     };
 
-    fn hello(node: &Arc<Shared>) -> HelloSections {
+    fn hello(node: &Arc<DiscoveryState>) -> HelloSections {
         HelloSections::new(node.clone())
     }
 
-    fn node(seed: u8, network: &str) -> Arc<Shared> {
+    fn node(seed: u8, network: &str) -> Arc<DiscoveryState> {
         node_with(seed, network, Clock::system())
     }
 
-    fn node_with(seed: u8, network: &str, clock: Clock) -> Arc<Shared> {
+    fn node_with(seed: u8, network: &str, clock: Clock) -> Arc<DiscoveryState> {
         let key = SecretKey::from_bytes(&[seed; 32]);
         let start = crate::discovery::version::micros(clock.now());
         let address = key.public().into();
-        let shared =
-            Shared::new(network.into(), key, clock, &Config::default(), start, address, |_| {});
+        let shared = DiscoveryState::new(
+            network.into(),
+            key,
+            clock,
+            &Config::default(),
+            start,
+            address,
+            |_| {},
+        );
         Arc::new(shared.unwrap())
     }
 
     /// Both sides of the sections; what each side says of the other.
-    fn meet(a: &Arc<Shared>, b: &Arc<Shared>) -> [Result<(), CloseReason>; 2] {
+    fn meet(a: &Arc<DiscoveryState>, b: &Arc<DiscoveryState>) -> [Result<(), CloseReason>; 2] {
         let offers = [hello(a).offer(&b.me()), hello(b).offer(&a.me())];
         let bodies_a = hello(a).bodies(&offers[1]).unwrap();
         let bodies_b = hello(b).bodies(&offers[0]).unwrap();
@@ -275,7 +284,7 @@ mod tests {
         Ticket::new("class".into(), Bytes::from_static(data))
     }
 
-    fn gated(seed: u8) -> Arc<Shared> {
+    fn gated(seed: u8) -> Arc<DiscoveryState> {
         let shared = Arc::into_inner(node(seed, "net")).unwrap();
         Arc::new(shared.with_gate(Some(Box::new(Only(ticket(b"good"))))))
     }
@@ -285,7 +294,8 @@ mod tests {
         let (a, b) = (node(1, "net"), node(2, "net"));
         b.edit(|entry| entry.add_ticket(ticket(b"one"))).unwrap();
         assert_eq!(meet(&a, &b), [Ok(()), Ok(())]);
-        let seen = |node: &Arc<Shared>| node.catalog().get(&b.me()).unwrap().tickets().len();
+        let seen =
+            |node: &Arc<DiscoveryState>| node.catalog().get(&b.me()).unwrap().tickets().len();
         assert_eq!(seen(&a), 1);
         b.edit(|entry| entry.add_ticket(ticket(b"two"))).unwrap();
         let bodies = hello(&b).bodies(&hello(&a).offer(&b.me())).unwrap();
@@ -332,7 +342,7 @@ mod tests {
     }
 
     /// A node whose entry takes about so many times 32 bytes.
-    fn large(seed: u8, tags: u64) -> Arc<Shared> {
+    fn large(seed: u8, tags: u64) -> Arc<DiscoveryState> {
         let node = node(seed, "net");
         node.edit(|entry| entry.add_tags((0..tags).map(Tag::from_u64).collect::<Vec<_>>()))
             .unwrap();
@@ -437,7 +447,7 @@ mod tests {
     #[tokio::test]
     async fn a_peer_that_announces_too_often_is_not_passed_on_and_others_are() {
         let (a, b, c) = (node(1, "net"), node(2, "net"), node(3, "net"));
-        let announce = |node: &Shared| {
+        let announce = |node: &DiscoveryState| {
             node.edit(|entry| entry).unwrap();
             let version = node.local().update_version();
             let mut raw = node.local().to_raw();
@@ -445,11 +455,12 @@ mod tests {
             (a.hear(SyncItem::Entry(raw)).map(|heard| heard.merged), version)
         };
         let outcomes: Vec<_> = (0..200).map(|_| announce(&b)).collect();
-        let news = outcomes.iter().filter(|(outcome, _)| *outcome == Ok(Merged::New)).count();
+        let news =
+            outcomes.iter().filter(|(outcome, _)| *outcome == Ok(CatalogMergeOutcome::New)).count();
         assert!((30..100).contains(&news), "{news}");
         assert_eq!(outcomes[199].0, Err(Refusal::Flooded));
         assert_eq!(a.refusals().of(Refusal::Flooded), 200 - news as u64);
-        assert_eq!(announce(&c).0, Ok(Merged::New));
+        assert_eq!(announce(&c).0, Ok(CatalogMergeOutcome::New));
         // By other ways its newest entry is taken all the same.
         assert!(a.take(SyncItem::Entry(b.local().to_raw())).is_ok());
         let known = a.catalog().get(&b.me()).unwrap().update_version();

@@ -1,6 +1,6 @@
-//! One question to a peer and its answer, on a stream of its own.
+//! Discovery requests: one request and its response per stream.
 //!
-//! A question that a peer does not know, because it is older, is answered so: nothing breaks.
+//! An older peer responds to a request that it does not know with `Unknown`.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -12,7 +12,7 @@ use super::{
     description::Description,
     entry::RawEntry,
     refusal::Refusal,
-    shared::Shared,
+    shared::DiscoveryState,
     skew::ClockSkew,
     version::{PeerEntryVersion, date},
 };
@@ -26,50 +26,53 @@ use crate::{
     },
 };
 
-/// How long each side may take.
+/// The timeout for each side of a request. Callers get `Error::Timeout` beyond it.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// The longest question: for as many tickets as a peer can have, by their ids.
+/// The largest request, in bytes: enough for the ids of all tickets of a peer. A larger one is not
+/// read, and counts as a refusal.
 const QUESTION_LIMIT: usize = 40 * 1024;
-/// The largest answer: one entry of the largest size, and what comes with it.
+/// The largest response, in bytes: a record of the largest size with its attachments. A larger one
+/// is not read, and counts as a refusal.
 const ANSWER_LIMIT: usize = 320 * 1024;
-/// The largest description of an id.
+/// The largest response to `Describe`, in bytes. A larger one is not read, and counts as a refusal.
 const DESCRIPTION_LIMIT: usize = 64 * 1024;
-/// The largest answer that only says that the question was heard; a later version may add to it.
+/// The largest acknowledgement, in bytes; a later version may add fields. A larger one is not read,
+/// and counts as a refusal.
 const HEARD_LIMIT: usize = 1024;
 
-/// What peers ask each other. Later versions append variants, and fields to variants.
+/// A request to a peer. Later versions append variants, and fields to variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Question {
-    /// Are you there? The time that the answer takes is the round-trip time.
+pub(super) enum DiscoveryRequest {
+    /// Measures the round-trip time.
     Ping,
-    /// What does this id stand for?
+    /// Requests the description of an id.
     Describe(UniqueId),
-    /// What is the newest entry of this peer?
+    /// Requests the newest record of a peer.
     Fetch(PeerId),
-    /// Our clocks differ too much, in microseconds since 1970.
+    /// Reports clock skew, with both clock readings in microseconds since 1970.
     Skew { ours: u64, yours: u64 },
-    /// What is in these tickets of yours?
+    /// Requests the bodies of these tickets of the receiver.
     Tickets(BTreeSet<UniqueId>),
-    /// My tickets have changed: there is this version of my entry now.
+    /// Reports that the sender's tickets changed in this version of its record.
     TicketsChanged(PeerEntryVersion),
 }
 
-/// What the other side says.
+/// The response to a [`DiscoveryRequest`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) enum Answer {
-    /// The question is of a later version.
+pub(super) enum DiscoveryResponse {
+    /// The receiver does not know the request, which is from a later version.
     Unknown,
-    /// To a ping or a statement: it was heard.
+    /// Acknowledges a ping or a report.
     Heard,
     Description(Option<Description>),
     Entry(Option<RawEntry>),
-    /// Those that are still there.
+    /// The requested tickets that the peer still has.
     Tickets(Vec<Ticket>),
 }
 
-/// Which answer it is: the same variants, without what they carry.
+/// The variants of [`DiscoveryResponse`] without their payloads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
-enum AnswerKind {
+enum DiscoveryResponseKind {
     Unknown,
     Heard,
     Description,
@@ -77,35 +80,37 @@ enum AnswerKind {
     Tickets,
 }
 
-impl Question {
-    /// What answers this question, if it is known.
-    fn answer_kind(&self) -> AnswerKind {
+impl DiscoveryRequest {
+    /// Returns the kind of response expected from a peer that knows this request.
+    fn answer_kind(&self) -> DiscoveryResponseKind {
         match self {
-            Self::Ping | Self::Skew { .. } | Self::TicketsChanged(_) => AnswerKind::Heard,
-            Self::Describe(_) => AnswerKind::Description,
-            Self::Fetch(_) => AnswerKind::Entry,
-            Self::Tickets(_) => AnswerKind::Tickets,
+            Self::Ping | Self::Skew { .. } | Self::TicketsChanged(_) => {
+                DiscoveryResponseKind::Heard
+            }
+            Self::Describe(_) => DiscoveryResponseKind::Description,
+            Self::Fetch(_) => DiscoveryResponseKind::Entry,
+            Self::Tickets(_) => DiscoveryResponseKind::Tickets,
         }
     }
 
-    /// The largest answer to this question, in bytes.
+    /// Returns the size limit of the response, in bytes.
     fn answer_limit(&self) -> usize {
         match self.answer_kind() {
-            AnswerKind::Unknown | AnswerKind::Heard => HEARD_LIMIT,
-            AnswerKind::Description => DESCRIPTION_LIMIT,
-            AnswerKind::Entry | AnswerKind::Tickets => ANSWER_LIMIT,
+            DiscoveryResponseKind::Unknown | DiscoveryResponseKind::Heard => HEARD_LIMIT,
+            DiscoveryResponseKind::Description => DESCRIPTION_LIMIT,
+            DiscoveryResponseKind::Entry | DiscoveryResponseKind::Tickets => ANSWER_LIMIT,
         }
     }
 }
 
-/// A question that was not answered.
+/// The reason why a request failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum AskError {
     #[error(transparent)]
     Open(#[from] OpenError),
     #[error(transparent)]
     Message(#[from] MessageError),
-    #[error("the peer gave the question up: {0}")]
+    #[error("the peer aborted the request: {0}")]
     GivenUp(CloseReason),
     #[error("the peer closed the stream without an answer")]
     NoAnswer,
@@ -118,7 +123,7 @@ pub(super) enum AskError {
 }
 
 impl AskError {
-    /// As what it is counted, if the peer is to blame.
+    /// Returns the refusal to count, if the peer is at fault.
     fn refusal(&self) -> Option<Refusal> {
         match self {
             Self::Message(error) => Refusal::of_message(error),
@@ -142,27 +147,27 @@ impl From<RequestError> for AskError {
     }
 }
 
-/// Asks, and waits for the answer; tells how long that took.
+/// Sends a request. Returns the response and the round-trip time.
 pub(super) async fn ask(
-    shared: &Shared,
+    shared: &DiscoveryState,
     link: &Link,
-    question: &Question,
-) -> Result<(Answer, Duration), AskError> {
+    question: &DiscoveryRequest,
+) -> Result<(DiscoveryResponse, Duration), AskError> {
     let exchange = async {
         let request = schema::encode(question).map_err(|_| MessageError::Encoding)?;
         let limits = Limits { bytes: question.answer_limit(), time: TIMEOUT };
         let (bytes, took) = link.request(StreamKind::Ask, request, limits).await?;
-        // Only what was asked for is decoded any further.
-        let kind: AnswerKind = decode_message(&bytes)?;
-        if kind == AnswerKind::Unknown {
+        // Decode the payload only if the response is of the expected kind.
+        let kind: DiscoveryResponseKind = decode_message(&bytes)?;
+        if kind == DiscoveryResponseKind::Unknown {
             return Err(AskError::Unknown);
         }
         if kind != question.answer_kind() {
             return Err(AskError::Mismatch);
         }
-        let answer: Answer = decode_message(&bytes)?;
+        let answer: DiscoveryResponse = decode_message(&bytes)?;
         match (question, &answer) {
-            (Question::Fetch(peer), Answer::Entry(Some(entry)))
+            (DiscoveryRequest::Fetch(peer), DiscoveryResponse::Entry(Some(entry)))
                 if entry.peer() != Some(*peer.as_bytes()) =>
             {
                 Err(AskError::Mismatch)
@@ -177,8 +182,13 @@ pub(super) async fn ask(
     outcome
 }
 
-/// Answers one question of a peer; what cannot be read, and what is not known, is counted.
-pub(super) async fn answer(shared: &Shared, link: &Link, send: SendStream, recv: RecvStream) {
+/// Serves one request of a peer. Unreadable and unknown requests count as refusals.
+pub(super) async fn answer(
+    shared: &DiscoveryState,
+    link: &Link,
+    send: SendStream,
+    recv: RecvStream,
+) {
     let count = |refusal: Option<Refusal>| {
         refusal.into_iter().for_each(|refusal| shared.refusals().count(refusal));
     };
@@ -190,7 +200,7 @@ pub(super) async fn answer(shared: &Shared, link: &Link, send: SendStream, recv:
             Ok(question) => shared.answer(&link.peer(), question),
             Err(error) => {
                 count(Refusal::of_message(&error));
-                Answer::Unknown
+                DiscoveryResponse::Unknown
             }
         };
         let answer = schema::encode(&answer).map_err(|_| CloseReason::ProtocolViolation);
@@ -203,41 +213,41 @@ pub(super) async fn answer(shared: &Shared, link: &Link, send: SendStream, recv:
             RequestError::TimedOut => Some(Refusal::TimedOut),
             _ => None,
         });
-        tracing::debug!(peer = %link.peer().fmt_short(), %error, "a question was not answered");
+        tracing::debug!(peer = %link.peer().fmt_short(), %error, "failed to serve a request");
     }
 }
 
-impl Shared {
-    /// What this node answers.
-    fn answer(&self, from: &PeerId, question: Question) -> Answer {
+impl DiscoveryState {
+    /// Handles a request and returns the response.
+    fn answer(&self, from: &PeerId, question: DiscoveryRequest) -> DiscoveryResponse {
         match question {
-            Question::Ping => Answer::Heard,
-            Question::Describe(id) => Answer::Description(self.description(&id)),
-            Question::Fetch(peer) => {
+            DiscoveryRequest::Ping => DiscoveryResponse::Heard,
+            DiscoveryRequest::Describe(id) => DiscoveryResponse::Description(self.description(&id)),
+            DiscoveryRequest::Fetch(peer) => {
                 let record = self.read(|state| state.record(&peer));
-                Answer::Entry(record.map(|record| record.to_raw()))
+                DiscoveryResponse::Entry(record.map(|record| record.to_raw()))
             }
-            Question::Skew { ours, yours } => {
+            DiscoveryRequest::Skew { ours, yours } => {
                 let (theirs, ours) = (date(ours), date(yours));
                 self.compare_clocks(ClockSkew { peer: *from, ours, theirs });
-                Answer::Heard
+                DiscoveryResponse::Heard
             }
-            Question::Tickets(ids) => {
+            DiscoveryRequest::Tickets(ids) => {
                 let local = self.read(|state| state.local().clone());
                 let wanted = local.tickets().iter().filter(|(id, _)| ids.contains(id));
-                Answer::Tickets(wanted.map(|(_, ticket)| ticket.clone()).collect())
+                DiscoveryResponse::Tickets(wanted.map(|(_, ticket)| ticket.clone()).collect())
             }
-            Question::TicketsChanged(version) => {
+            DiscoveryRequest::TicketsChanged(version) => {
                 self.want_newer(*from, version);
-                Answer::Heard
+                DiscoveryResponse::Heard
             }
         }
     }
 
-    /// Takes in the entry that was fetched; says whether it is here now.
-    pub(super) fn take_fetched(&self, answer: Answer) -> bool {
+    /// Merges a fetched record. Returns true if it was accepted.
+    pub(super) fn take_fetched(&self, answer: DiscoveryResponse) -> bool {
         match answer {
-            Answer::Entry(Some(entry)) => self.take(SyncItem::Entry(entry)).is_ok(),
+            DiscoveryResponse::Entry(Some(entry)) => self.take(SyncItem::Entry(entry)).is_ok(),
             _ => false,
         }
     }
@@ -249,7 +259,7 @@ mod tests {
 
     use super::*;
 
-    /// What a later version may ask.
+    /// The requests of a later version.
     #[derive(Serialize)]
     enum Later {
         Ping {
@@ -270,30 +280,35 @@ mod tests {
 
     #[test]
     fn questions_of_a_later_version_are_understood_as_far_as_they_are_known() {
-        let decode =
-            |later: &Later| schema::decode_prefix::<Question>(&schema::encode(later).unwrap());
-        assert_eq!(decode(&Later::Ping { since: 7 }), Ok(Question::Ping));
+        let decode = |later: &Later| {
+            schema::decode_prefix::<DiscoveryRequest>(&schema::encode(later).unwrap())
+        };
+        assert_eq!(decode(&Later::Ping { since: 7 }), Ok(DiscoveryRequest::Ping));
         assert!(decode(&Later::Weather("fine?".into())).is_err());
     }
 
     #[test]
     fn an_answer_is_known_by_its_first_byte() {
-        let kind = |answer: Answer| {
-            schema::decode_prefix::<AnswerKind>(&schema::encode(&answer).unwrap()).unwrap()
+        let kind = |answer: DiscoveryResponse| {
+            schema::decode_prefix::<DiscoveryResponseKind>(&schema::encode(&answer).unwrap())
+                .unwrap()
         };
-        assert_eq!(kind(Answer::Unknown), AnswerKind::Unknown);
-        assert_eq!(kind(Answer::Heard), AnswerKind::Heard);
+        assert_eq!(kind(DiscoveryResponse::Unknown), DiscoveryResponseKind::Unknown);
+        assert_eq!(kind(DiscoveryResponse::Heard), DiscoveryResponseKind::Heard);
         let described = Some(Description::new("prices"));
-        assert_eq!(kind(Answer::Description(described)), AnswerKind::Description);
-        assert_eq!(kind(Answer::Entry(None)), AnswerKind::Entry);
-        assert_eq!(kind(Answer::Tickets(Vec::new())), AnswerKind::Tickets);
+        assert_eq!(
+            kind(DiscoveryResponse::Description(described)),
+            DiscoveryResponseKind::Description
+        );
+        assert_eq!(kind(DiscoveryResponse::Entry(None)), DiscoveryResponseKind::Entry);
+        assert_eq!(kind(DiscoveryResponse::Tickets(Vec::new())), DiscoveryResponseKind::Tickets);
     }
 
     proptest! {
         #[test]
         fn no_bytes_make_the_decoders_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
-            let _ = schema::decode_prefix::<Question>(&bytes);
-            let _ = schema::decode_prefix::<Answer>(&bytes);
+            let _ = schema::decode_prefix::<DiscoveryRequest>(&bytes);
+            let _ = schema::decode_prefix::<DiscoveryResponse>(&bytes);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Signs of life and of departure: small signed records beside the entry.
+//! Heartbeats and departures: small signed messages that complement a peer's record.
 
 use std::time::Duration;
 
@@ -11,10 +11,10 @@ use crate::id::PeerId;
 const BEAT: &[u8] = b"mosaik discovery beat 1";
 const DEPARTURE: &[u8] = b"mosaik discovery departure 1";
 
-/// "I am alive": signed by the peer, with the date and the version of its entry.
+/// A heartbeat: a peer's signed statement that it is alive, with the date and its record version.
 ///
-/// Freshness is judged by the signed date, never by when it was received, so nobody's replay
-/// keeps a dead peer alive.
+/// Freshness depends on the signed date, not on the time of arrival, so a replay cannot keep a dead
+/// peer alive.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Beat {
     peer: PeerId,
@@ -25,8 +25,8 @@ pub(crate) struct Beat {
 }
 
 impl Beat {
-    /// Signs a beat dated `time` (microseconds since 1970); the sender means to send the next one
-    /// after about `interval`.
+    /// Signs a heartbeat dated `time` (microseconds since 1970); the sender means to send the next
+    /// one after about `interval`.
     pub(crate) fn sign(
         key: &SecretKey,
         tag: &NetworkTag,
@@ -52,12 +52,12 @@ impl Beat {
         self.time
     }
 
-    /// When the sender means to send the next one, in microseconds from this one.
+    /// Returns the announced interval until the next heartbeat, in microseconds.
     pub(crate) fn interval(&self) -> u64 {
         u64::from(self.interval_ms) * 1000
     }
 
-    /// Which of two of one peer is kept.
+    /// Returns true if this heartbeat replaces `other`, which is from the same peer.
     pub(crate) fn supersedes(&self, other: &Self) -> bool {
         let rank =
             |beat: &Self| (beat.version, beat.time, beat.interval_ms, beat.signature.to_bytes());
@@ -65,7 +65,8 @@ impl Beat {
     }
 }
 
-/// "I am leaving": ends the named version of the peer's entry, and all older ones.
+/// A peer's signed statement that it is leaving. It invalidates the named version of the peer's
+/// record and all older ones.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Departure {
     peer: PeerId,
@@ -94,13 +95,13 @@ impl Departure {
         self.version
     }
 
-    /// Microseconds since 1970. From then on the departure is remembered for `purge_after`; what
-    /// it ended is too old to be believed by then.
+    /// Returns the date in microseconds since 1970. The departure is kept for `purge_after` from
+    /// that date, by which time the records that it invalidated are stale.
     pub(crate) fn time(&self) -> u64 {
         self.time
     }
 
-    /// Which of two of one peer is kept.
+    /// Returns true if this departure replaces `other`, which is from the same peer.
     pub(crate) fn supersedes(&self, other: &Self) -> bool {
         let rank =
             |departure: &Self| (departure.version, departure.time, departure.signature.to_bytes());
@@ -108,24 +109,25 @@ impl Departure {
     }
 }
 
-/// A signed record as it came from elsewhere: nothing in it is verified.
+/// A received heartbeat or departure whose signature is not verified yet.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Raw<T>(T);
 
 impl<T> Raw<T> {
-    /// What it says, nothing of which is verified.
+    /// Returns the unverified content.
     pub(crate) fn record(&self) -> &T {
         &self.0
     }
 
-    /// The record, which the caller has found equal to one that was verified.
+    /// Returns the content without verifying it. The caller must have found it equal to a verified
+    /// value.
     pub(crate) fn into_known(self) -> T {
         self.0
     }
 }
 
 impl<T: SignedRecord> Raw<T> {
-    /// The record, if the peer that it speaks for signed it for this network.
+    /// Returns the content if the peer that it names signed it for this network.
     pub(crate) fn verify(self, tag: &NetworkTag) -> Result<T, Refusal> {
         let (peer, message, signature) = self.0.signed(tag);
         peer.verify(&message, &signature).map_err(|_| Refusal::Forged)?;
@@ -139,8 +141,8 @@ impl<T> From<T> for Raw<T> {
     }
 }
 
-/// What [`Raw`] verifies. The network's tag is part of what is signed, not of the record: a
-/// record of another network is one with a wrong signature.
+/// A message that [`Raw`] can verify. The network's tag is signed but not sent, so a message from
+/// another network fails the signature check.
 pub(crate) trait SignedRecord {
     fn signed(&self, tag: &NetworkTag) -> (PeerId, Vec<u8>, Signature);
 }

@@ -1,4 +1,4 @@
-//! A node to begin with, as users name it.
+//! Bootstrap nodes, as users specify them.
 
 use std::{fmt, str::FromStr};
 
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::node_ticket::{NodeTicket, NodeTicketError};
 use crate::id::PeerId;
 
-/// A node to begin with: by its address, its ticket, its id, or as `id@host:port`.
+/// A node through which to join a network, given by address, ticket, id or `id@host:port`.
 ///
 /// ```
 /// use mosaik::discovery::Bootstrap;
@@ -43,10 +43,10 @@ pub struct BootstrapHost {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BootstrapError {
-    /// It looks like a node ticket but is none.
+    /// The text starts like a node ticket but is invalid.
     #[error(transparent)]
     Ticket(#[from] NodeTicketError),
-    /// What should be the node's id is not 64 hexadecimal digits of a valid key.
+    /// The node id is not 64 hexadecimal digits of a valid key.
     #[error("`{0}` is not the id of a node")]
     Id(String),
     /// After `id@` a host and a port are expected, as in `node.example.org:4433`.

@@ -1,4 +1,4 @@
-//! How discovery behaves, and where it begins.
+//! The configuration of discovery.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -15,61 +15,64 @@ use crate::{
     ticket::Ticket,
 };
 
-/// The longest span that can be asked for: a year.
+/// The longest configurable duration: a year. A longer one fails validation.
 const SPAN_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
-/// The longest backlog of events; room for it is taken at once.
+/// The largest event backlog, which is allocated up front. A larger one fails validation.
 const BACKLOG_MAX: usize = 1 << 20;
 
-/// How discovery behaves, and where it begins. Made by [`Config::builder`].
+/// The timing, peer sources and initial record of discovery. Built with [`Config::builder`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Config {
-    /// How many events a slow listener may fall behind before it loses the oldest. Default 100.
+    /// The number of events that a listener may fall behind before it loses the oldest. Default
+    /// 100.
     pub events_backlog: usize,
-    /// Nodes to begin with, at given addresses. Default none.
+    /// Bootstrap nodes at fixed addresses. Default none.
     pub bootstrap_peers: Vec<EndpointAddr>,
-    /// Nodes to begin with, at hosts whose names are resolved at every attempt. Default none.
+    /// Bootstrap nodes whose host names are resolved at every attempt. Default none.
     pub bootstrap_hosts: Vec<BootstrapHost>,
     /// The tags that this node starts with. Default none.
     pub tags: Vec<Tag>,
-    /// The labels that this node starts with; of several with one name the last. Default none.
+    /// The labels that this node starts with. If a name repeats, the last wins. Default none.
     #[serde(default)]
     pub labels: Vec<Label>,
     /// The tickets that this node starts with. Default none.
     pub tickets: Vec<Ticket>,
-    /// A peer that gives no sign of life for so long is dropped. Default 5 minutes.
+    /// The silence after which a peer is dropped, with a `PeerDeparted` event. Default 5 minutes.
     pub purge_after: Duration,
-    /// How far a peer's clock may be ahead of ours before what it dates is refused. Default 50 s.
+    /// The most that a peer's clock may be ahead of this node's. Records dated later are refused
+    /// and counted. Default 50 s.
     pub max_time_drift: Duration,
-    /// How often this node tells that it is alive. Default 45 s.
+    /// The interval between this node's heartbeats. Default 45 s.
     pub announce_interval: Duration,
-    /// The part of `announce_interval` by which each interval varies at random, from 0 to 1.
+    /// The fraction of `announce_interval` by which each interval varies at random, from 0 to 1.
     /// Default 0.5.
     pub announce_jitter: f32,
-    /// How long a departing node waits until its goodbye has been heard; longer if a connected peer is
-    /// so far away: eight round trips, and at most 5 s. Default 500 ms.
+    /// The time that a departing node waits for peers to acknowledge its departure. For a distant
+    /// connected peer it extends to eight round trips, at most 5 s. Default 500 ms.
     pub graceful_departure_window: Duration,
-    /// Whether nodes of this user on this machine find each other through a directory. Default
-    /// true.
+    /// Enables discovery of this user's nodes on this machine through a directory. Default true.
     pub local: bool,
-    /// That directory. Default: both `mosaik` in the user's runtime directory and `mosaik-<uid>` in
-    /// the temporary one, as far as they can be used. Others must not be able to read it.
+    /// The directory for local discovery. Other users must not be able to read it. Default: both
+    /// `mosaik` in the user's runtime directory and `mosaik-<uid>` in the temporary one, where
+    /// usable.
     pub local_directory: Option<PathBuf>,
-    /// Whether nodes on the same LAN find each other by multicast DNS. Default true. Nothing is
-    /// sent by a node that listens on loopback only, nor without the feature `mdns`.
+    /// Enables discovery on the LAN by multicast DNS. Default true. A node sends nothing if it
+    /// listens on loopback only or lacks the feature `mdns`.
     pub mdns: bool,
-    /// Whether nodes do without the DHT. Default false: they find each other through it anywhere on the
-    /// internet. A node that is [offline](crate::network::NetworkBuilder::offline), or listens on loopback only,
-    /// does not use it, nor does one without the feature `dht`.
+    /// Disables the DHT, through which nodes find each other anywhere on the internet. Default
+    /// false. A node also skips the DHT if it is
+    /// [offline](crate::network::NetworkBuilder::offline), listens on loopback only, or lacks the
+    /// feature `dht`.
     #[serde(default)]
     pub no_dht_bootstrap: bool,
     /// Nodes of a DHT of your own, as `host:port`. Default none: the public Mainline DHT is used.
     #[serde(default)]
     pub dht_nodes: Vec<String>,
-    /// How often the round-trip time is measured to peers that something on this node could use;
-    /// each interval varies by half. Default 30 s.
+    /// The interval between round-trip time probes of the peers that this node could use. Each
+    /// interval varies by up to half. Default 30 s.
     pub rtt_probe_interval: Duration,
-    /// Peers that are further away than this are not shown by [`Catalog::peers`] and not consumed
+    /// The round-trip time above which a peer is left out of [`Catalog::peers`] and not consumed
     /// from. Default none.
     ///
     /// [`Catalog::peers`]: super::Catalog::peers
@@ -107,17 +110,17 @@ impl Config {
         ConfigBuilder::default()
     }
 
-    /// The ids of all nodes to begin with.
+    /// Returns the ids of all bootstrap nodes.
     pub fn bootstrap_peers_ids(&self) -> Vec<PeerId> {
         let addresses = self.bootstrap_peers.iter().map(|address| address.id);
         addresses.chain(self.bootstrap_hosts.iter().map(|host| host.id)).collect()
     }
 }
 
-/// What a [`Config`] can be made of.
+/// A value that converts into a [`Config`].
 #[doc(hidden)]
 pub trait IntoConfig {
-    /// Checks it.
+    /// Returns the validated configuration.
     ///
     /// # Errors
     /// As [`ConfigBuilder::build`].
@@ -153,11 +156,11 @@ impl IntoConfig for ConfigBuilder {
 #[must_use]
 pub struct ConfigBuilder(Config);
 
-/// A configuration that makes no sense. Nothing was started.
+/// An invalid configuration. Nothing was started.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigBuilderError {
-    /// A field without a default was not set. No field of this crate is such at present.
+    /// A field without a default was not set. At present every field has a default.
     #[error("{0} is not set")]
     UninitializedField(&'static str),
     /// A value is outside its range; the text says which, and what is allowed.
@@ -172,8 +175,8 @@ impl ConfigBuilder {
         self
     }
 
-    /// Adds nodes to begin with: addresses, ids, [`NodeTicket`](super::NodeTicket)s or
-    /// [`Bootstrap`]s parsed from text.
+    /// Adds bootstrap nodes: addresses, ids, [`NodeTicket`](super::NodeTicket)s or [`Bootstrap`]s
+    /// parsed from text.
     pub fn with_bootstrap<V>(mut self, nodes: impl IntoIterOrSingle<Bootstrap, V>) -> Self {
         for node in nodes.into_many() {
             match node {
@@ -216,7 +219,7 @@ impl ConfigBuilder {
         self
     }
 
-    /// Sets how often this node tells that it is alive.
+    /// Sets the interval between this node's heartbeats.
     pub fn with_announce_interval(mut self, interval: Duration) -> Self {
         self.0.announce_interval = interval;
         self
@@ -276,7 +279,7 @@ impl ConfigBuilder {
         self
     }
 
-    /// Sets how far away peers may be that are used.
+    /// Sets the round-trip time above which peers are not used.
     pub fn with_max_rtt(mut self, rtt: Duration) -> Self {
         self.0.max_rtt = Some(rtt);
         self

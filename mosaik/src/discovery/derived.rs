@@ -1,10 +1,10 @@
-//! What stands for the network's id outside this process. The id itself is never shown: whoever
-//! knows it is in.
+//! Identifiers derived from the network id for use outside this process. The id itself is never
+//! exposed, because knowing it grants access.
 
 use super::entry::PeerEntry;
 use crate::id::{Digest, NetworkId};
 
-/// The tag by which entries, beats and departures of one network are told from those of others.
+/// The tag that binds records, heartbeats and departures to one network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct NetworkTag(Digest);
 
@@ -13,7 +13,7 @@ impl NetworkTag {
         Self(derive("mosaik 2026 discovery: tag of the network in signed records", network))
     }
 
-    /// The tag that an entry says it has.
+    /// The tag that a record says it has.
     pub(crate) fn claimed(entry: &PeerEntry) -> Self {
         Self(*entry.network_tag())
     }

@@ -1,4 +1,4 @@
-//! What ids stand for: names and schemas are not gossiped, but told to whoever asks.
+//! Descriptions of ids. Names and schemas are not gossiped, but sent on request.
 
 use std::{
     collections::HashMap,
@@ -9,13 +9,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::{id::UniqueId, schema::Schema};
 
-/// The most that the answer to a question about an id may take, encoded, in bytes.
+/// The largest encoded description, in bytes. A larger one is sent without its schema.
 const MAX_BYTES: usize = 60 * 1024;
-/// The longest name, in bytes.
+/// The longest name, in bytes. A longer one is truncated.
 const MAX_INTENT_BYTES: usize = 1024;
 
-/// What an id stands for, as the peer that uses it says: the name that it was derived from, and
-/// what its data look like on the wire.
+/// A peer's description of an id: the name that it was derived from and the wire schema of its
+/// data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Description {
     intent: String,
@@ -31,7 +31,7 @@ impl Description {
         Self { intent, schema: None }
     }
 
-    /// With a schema, if it is not too large to be told.
+    /// Adds the schema, unless it is too large to send.
     pub(crate) fn with_schema(self, schema: Option<Arc<Schema>>) -> Self {
         let schema = schema.map(Arc::unwrap_or_clone);
         let fits = |schema: &Schema| {
@@ -45,14 +45,14 @@ impl Description {
         &self.intent
     }
 
-    /// What the data look like on the wire; `None` if they are opaque, or the schema is larger
-    /// than 60 KiB or has more than 1,024 structs and enums.
+    /// Returns the wire schema. `None` if the data are opaque, or the schema is larger than 60 KiB
+    /// or has more than 1,024 structs and enums.
     pub fn schema(&self) -> Option<&Schema> {
         self.schema.as_ref()
     }
 }
 
-/// What this node can say about ids.
+/// The descriptions that this node serves, by id.
 #[derive(Debug, Default)]
 pub(super) struct Descriptions(Mutex<HashMap<UniqueId, Description>>);
 

@@ -1,4 +1,4 @@
-//! What applications hear about peers.
+//! Events about peers, for applications.
 
 use super::{
     entry::{PeerEntry, SignedPeerEntry},
@@ -6,28 +6,28 @@ use super::{
 };
 use crate::id::PeerId;
 
-/// A change in who is known to be out there.
+/// A change to the known peers.
 ///
-/// Every peer's events come in order: discovered once, updated at each newer version of its
-/// entry and whenever tickets that it names have arrived, departed once; then, if it comes back,
+/// Every peer's events come in order: discovered once, updated at each newer version of its record
+/// and whenever tickets that it names have arrived, departed once; then, if it comes back,
 /// discovered again.
 #[derive(Clone, derive_more::Debug, PartialEq, Eq)]
 pub enum Event {
     /// A peer was seen for the first time, or again after it had departed.
     PeerDiscovered(PeerEntry),
-    /// A peer changed its entry, or more of its [tickets](PeerEntry::tickets) are here.
+    /// A peer changed its record, or more of its [tickets](PeerEntry::tickets) are here.
     PeerUpdated(PeerEntry),
-    /// A peer said goodbye, or gave no sign of life for `purge_after`.
+    /// A peer announced its departure, or was silent for `purge_after`.
     PeerDeparted(#[debug("{}", _0.fmt_short())] PeerId),
 }
 
-/// What a node announces of itself, as an [`Event`] that programs make themselves.
+/// A node's announcement about itself, which programs can convert into an [`Event`].
 #[derive(Clone, derive_more::Debug, PartialEq, Eq)]
 #[allow(clippy::large_enum_variant, reason = "programs match on what is in it")]
 pub enum AnnounceEvent {
-    /// A peer's entry has come.
+    /// A peer's record has come.
     PeerEntryReceived(SignedPeerEntry),
-    /// A peer has said goodbye, at this version of its entry.
+    /// A peer announced its departure at this version of its record.
     PeerDeparted(#[debug("{}", _0.fmt_short())] PeerId, PeerEntryVersion),
 }
 

@@ -1,5 +1,5 @@
-//! The decoders of discovery: entries, signs of life, gossip, sync pages, hello sections, the
-//! files of the local directory, tickets.
+//! The decoders of discovery: records, heartbeats, gossip, sync pages, hello sections, the files of
+//! the local directory, tickets.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use iroh::{EndpointAddr, SecretKey};
 
 use super::{
     admission,
-    ask::{Answer, Question},
+    ask::{DiscoveryRequest, DiscoveryResponse},
     beat::{Beat, Departure, Raw},
     bootstrap::Bootstrap,
     catalog::{Summary, SyncItem, Want},
@@ -121,39 +121,39 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         encoded(&SyncItem::Departure(departure(3))),
     ];
     let mut gossip = Decoder::new("discovery/gossip", |bytes| {
-        schema::decode_prefix::<gossip::Message>(bytes).is_ok()
+        schema::decode_prefix::<gossip::GossipMessage>(bytes).is_ok()
     });
     gossip.samples = gossip::samples(&[SyncItem::Entry(raw(1)), SyncItem::Beat(beat(2).into())])
         .iter()
         .map(encoded)
         .collect();
     let mut questions = Decoder::new("discovery/question", |bytes| {
-        schema::decode_prefix::<Question>(bytes).is_ok()
+        schema::decode_prefix::<DiscoveryRequest>(bytes).is_ok()
     });
     questions.samples = [
-        Question::Ping,
-        Question::Describe(network()),
-        Question::Fetch(key(1).public()),
-        Question::Skew { ours: 1, yours: u64::MAX },
-        Question::Tickets([network(), ticket().id()].into()),
-        Question::TicketsChanged(VERSION),
+        DiscoveryRequest::Ping,
+        DiscoveryRequest::Describe(network()),
+        DiscoveryRequest::Fetch(key(1).public()),
+        DiscoveryRequest::Skew { ours: 1, yours: u64::MAX },
+        DiscoveryRequest::Tickets([network(), ticket().id()].into()),
+        DiscoveryRequest::TicketsChanged(VERSION),
     ]
     .iter()
     .map(encoded)
     .collect();
     let described = Description::new("a stream").with_schema(Some(schema_of::<(u8, String)>()));
     let mut answers = Decoder::new("discovery/answer", |bytes| {
-        schema::decode_prefix::<Answer>(bytes).is_ok_and(|answer| match answer {
-            Answer::Entry(Some(raw)) => verifies(raw),
+        schema::decode_prefix::<DiscoveryResponse>(bytes).is_ok_and(|answer| match answer {
+            DiscoveryResponse::Entry(Some(raw)) => verifies(raw),
             _ => true,
         })
     });
     answers.samples = [
-        Answer::Heard,
-        Answer::Description(Some(described)),
-        Answer::Description(None),
-        Answer::Entry(Some(raw(1))),
-        Answer::Tickets(vec![ticket(), ticket()]),
+        DiscoveryResponse::Heard,
+        DiscoveryResponse::Description(Some(described)),
+        DiscoveryResponse::Description(None),
+        DiscoveryResponse::Entry(Some(raw(1))),
+        DiscoveryResponse::Tickets(vec![ticket(), ticket()]),
     ]
     .iter()
     .map(encoded)
@@ -211,7 +211,7 @@ fn verifies(raw: RawEntry) -> bool {
     raw.verify(&NetworkTag::of(&network()), |_| None).is_ok()
 }
 
-/// What two catalogs compare, of peers with these seeds.
+/// Returns sample summaries and requests for the peers with these seeds.
 pub(super) fn summaries(seeds: [u8; 2]) -> (Vec<Summary>, Vec<Want>) {
     let summary = |seed| Summary::sample(key(seed).public(), VERSION);
     let want = |seed| Want::sample(key(seed).public(), VERSION);

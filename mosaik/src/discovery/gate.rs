@@ -1,15 +1,15 @@
-//! Who is let into this node's view of the network.
+//! Admission of peers to this node's catalog.
 
 use chrono::{DateTime, Utc};
 
 use super::{entry::PeerEntry, ticket_refusals::TicketRefusals};
 use crate::ticket::Verdict;
 
-/// Judges the tickets of every peer. It is asked without any lock being held.
+/// Validates the tickets of every peer. It is called with no lock held.
 pub(crate) trait Gate: Send + Sync + 'static {
-    /// What the peer's tickets come to at this date.
+    /// Returns the verdict on the peer's tickets at this date.
     fn judge(&self, peer: &PeerEntry, now: DateTime<Utc>, refusals: &TicketRefusals) -> Verdict;
 
-    /// Whether tickets that are judged are not here.
+    /// Returns true if ticket bodies needed for the verdict are missing.
     fn lacks_tickets(&self, peer: &PeerEntry) -> bool;
 }

@@ -1,28 +1,30 @@
-//! What a node does that meets a newer run of its own id: its past life, or a twin.
+//! Resolves a conflict with a later-dated run of this node's id: either its previous run or a twin,
+//! which is another live node with the same key.
 //!
-//! Two nodes with one key cannot fight: each may take the other for its past life once, and only
-//! while it is young. After that the one with the older start stops.
+//! Twins cannot supersede each other forever. Each may treat the other as its previous run only
+//! once, shortly after starting. After that, the one with the older start stops.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// A node older than this knows its past life's last word: what is newer is a twin.
+/// The uptime within which a node attributes a newer record of its id to its previous run. Later,
+/// it assumes a twin and stops with `Error::Superseded`.
 const YOUNG: Duration = Duration::from_secs(60);
 
-/// How this run of the node began.
+/// The start time of this run, and whether the run has been redated.
 #[derive(Debug)]
 pub(super) struct Incarnation {
     born: Instant,
     renewed: bool,
 }
 
-/// What follows from meeting a record of the own id that is newer than all that was signed here.
+/// The response to a record with this node's id that is newer than its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Meeting {
-    /// It has been answered by a newer start already.
+pub(super) enum RunConflictAction {
+    /// This run already has a later start.
     Nothing,
-    /// It is taken for one of the past life: from now on the run began at this time.
+    /// The record is attributed to the previous run, and this run adopts the given start.
     Renew(u64),
     /// There is a live twin, and this is the older of the two.
     Stop,
@@ -33,19 +35,18 @@ impl Incarnation {
         Self { born: now, renewed: false }
     }
 
-    /// A record of the own id that began at `theirs` was met; this run says that it began at
-    /// `ours`.
-    pub(super) fn meet(&mut self, ours: u64, theirs: u64, now: Instant) -> Meeting {
+    /// Resolves a conflict between this run, started at `ours`, and one started at `theirs`.
+    pub(super) fn meet(&mut self, ours: u64, theirs: u64, now: Instant) -> RunConflictAction {
         if theirs < ours {
-            return Meeting::Nothing;
+            return RunConflictAction::Nothing;
         }
         let is_young = now.saturating_duration_since(self.born) < YOUNG;
         match theirs.checked_add(1) {
             Some(start) if is_young && !self.renewed => {
                 self.renewed = true;
-                Meeting::Renew(start)
+                RunConflictAction::Renew(start)
             }
-            _ => Meeting::Stop,
+            _ => RunConflictAction::Stop,
         }
     }
 }
@@ -60,23 +61,23 @@ mod tests {
     fn a_young_node_takes_its_past_life_s_start_and_one_more_once() {
         let born = Instant::now();
         let mut run = Incarnation::new(born);
-        assert_eq!(run.meet(10, 9, born), Meeting::Nothing);
-        assert_eq!(run.meet(10, 20, born + YOUNG / 2), Meeting::Renew(21));
+        assert_eq!(run.meet(10, 9, born), RunConflictAction::Nothing);
+        assert_eq!(run.meet(10, 20, born + YOUNG / 2), RunConflictAction::Renew(21));
         // The same record by another way.
-        assert_eq!(run.meet(21, 20, born + YOUNG / 2), Meeting::Nothing);
-        assert_eq!(run.meet(21, 22, born + YOUNG / 2), Meeting::Stop);
+        assert_eq!(run.meet(21, 20, born + YOUNG / 2), RunConflictAction::Nothing);
+        assert_eq!(run.meet(21, 22, born + YOUNG / 2), RunConflictAction::Stop);
     }
 
     #[test]
     fn an_older_node_stops_at_once() {
         let born = Instant::now();
-        assert_eq!(Incarnation::new(born).meet(10, 11, born + YOUNG), Meeting::Stop);
-        assert_eq!(Incarnation::new(born).meet(10, u64::MAX, born), Meeting::Stop);
+        assert_eq!(Incarnation::new(born).meet(10, 11, born + YOUNG), RunConflictAction::Stop);
+        assert_eq!(Incarnation::new(born).meet(10, u64::MAX, born), RunConflictAction::Stop);
     }
 
     proptest! {
-        /// Whatever each learns of the other and when, at most one of two ends up stopped by the
-        /// other's last word, and they come to rest after a few steps.
+        /// In any order of events, at most one of two twins is stopped by the other's final record,
+        /// and both settle after a few steps.
         #[test]
         fn two_never_fight(
             starts in (0_u64..1000, 0_u64..1000),
@@ -96,12 +97,12 @@ mod tests {
                     break;
                 }
                 match runs[me].meet(starts[me], starts[other], now) {
-                    Meeting::Nothing => {}
-                    Meeting::Renew(start) => {
+                    RunConflictAction::Nothing => {}
+                    RunConflictAction::Renew(start) => {
                         starts[me] = start;
                         changes += 1;
                     }
-                    Meeting::Stop => stopped = Some(me),
+                    RunConflictAction::Stop => stopped = Some(me),
                 }
             }
             prop_assert!(changes <= 2);

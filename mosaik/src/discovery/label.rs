@@ -1,4 +1,4 @@
-//! Labels: what a node says of itself in plain text.
+//! Labels: plain-text names and values that a node announces.
 
 use std::{collections::BTreeMap, fmt, str::FromStr};
 
@@ -7,19 +7,20 @@ use serde::{Deserialize, Serialize};
 use super::error::Error;
 use crate::id::Tag;
 
-/// The most labels of one peer.
+/// The most labels of one peer. More fail with [`Error::TooManyLabels`].
 pub(crate) const MAX_LABELS: usize = 16;
 
-/// The longest label, in bytes: its name, `=` and its value.
+/// The longest label, in bytes: its name, `=` and its value. A longer one fails with
+/// [`Error::InvalidLabel`].
 pub(crate) const MAX_LABEL_BYTES: usize = 64;
 
 /// A name with a value, such as `zone=eu`, that a node announces in plain text.
 ///
-/// Labels are made of pairs, or read from text. A peer has at most 16 of them, one for each name, and
-/// each takes at most 64 bytes as text. Names are not empty and contain no `=`.
+/// Labels are made of pairs, or read from text. A peer has at most 16 of them, one for each name,
+/// and each takes at most 64 bytes as text. Names are not empty and contain no `=`.
 ///
-/// A labelled peer also has the [tag](crate::Tag) of that text, so that a label can be asked for wherever
-/// a tag can.
+/// A labelled peer also has the [tag](crate::Tag) of that text, so that a label can be asked for
+/// wherever a tag can.
 ///
 /// ```
 /// use mosaik::{discovery::Label, tag, Tag};
@@ -37,13 +38,13 @@ pub struct Label {
 }
 
 impl Label {
-    /// What it is about: `zone` of `zone=eu`.
+    /// Returns the name: `zone` in `zone=eu`.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// What it says: `eu` of `zone=eu`.
+    /// Returns the value: `eu` in `zone=eu`.
     #[must_use]
     pub fn value(&self) -> &str {
         &self.value
@@ -59,7 +60,7 @@ pub(super) fn tag_of(name: &str, value: &str) -> Tag {
     Tag::hash(format!("{name}={value}").as_bytes())
 }
 
-/// Whether a peer can have these labels.
+/// Validates the number and form of a peer's labels.
 pub(super) fn check(labels: &BTreeMap<String, String>) -> Result<(), Error> {
     if labels.len() > MAX_LABELS {
         return Err(Error::TooManyLabels { count: labels.len(), limit: MAX_LABELS });

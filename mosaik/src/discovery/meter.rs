@@ -1,16 +1,16 @@
-//! What discovery counts for whoever watches the node.
+//! The metrics of discovery.
 
 use std::sync::{
     Arc,
     atomic::{AtomicU64, AtomicUsize, Ordering},
 };
 
-use super::{event::Event, shared::Shared};
+use super::{event::Event, shared::DiscoveryState};
 use crate::telemetry::{self, Metered, Sample};
 
-/// Counts since the node started, and the neighbours of the moment.
+/// Counters since the node started, and the current number of neighbours.
 #[derive(Debug, Default)]
-pub(super) struct Counts {
+pub(super) struct DiscoveryCounters {
     neighbors: AtomicUsize,
     syncs: AtomicU64,
     discovered: AtomicU64,
@@ -18,18 +18,18 @@ pub(super) struct Counts {
     departed: AtomicU64,
 }
 
-impl Counts {
-    /// So many neighbours there are now.
+impl DiscoveryCounters {
+    /// Sets the current number of neighbours.
     pub(super) fn neighbors(&self, count: usize) {
         self.neighbors.store(count, Ordering::Relaxed);
     }
 
-    /// A catalog sync was completed.
+    /// Counts a completed catalog sync.
     pub(super) fn synced(&self) {
         self.syncs.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Something about a peer was told to those who listen.
+    /// Counts an emitted event.
     pub(super) fn told(&self, event: &Event) {
         let counter = match event {
             Event::PeerDiscovered(_) => &self.discovered,
@@ -40,11 +40,11 @@ impl Counts {
     }
 }
 
-/// A node's discovery, to be sampled.
+/// Samples the discovery metrics of a node.
 #[derive(Debug)]
-pub(super) struct Meter(pub(super) Arc<Shared>);
+pub(super) struct DiscoveryMeter(pub(super) Arc<DiscoveryState>);
 
-impl Metered for Meter {
+impl Metered for DiscoveryMeter {
     fn sample(&self, sample: &mut Sample) {
         let Self(shared) = self;
         let counts = &shared.counts;

@@ -1,8 +1,8 @@
-//! Who is out there: entries, the catalog of them, and the ways in which they spread.
+//! Peer discovery: records, the catalog that holds them, and the protocols that spread them.
 //!
-//! Every node signs an entry that says where it is and what it offers. Entries spread by gossip
-//! and are compared by catalog syncs, so that each node's [`Catalog`] soon holds the same. A peer
-//! that says goodbye, or gives no sign of life for `purge_after`, leaves the catalog.
+//! Every node signs a record, its [`PeerEntry`], with its addresses and what it offers. Records
+//! spread by gossip and catalog syncs, so that the [`Catalog`]s of all nodes converge. A peer
+//! leaves the catalog when it announces its departure or is silent for `purge_after`.
 //!
 //! A first peer is found in the local directory of the machine, by multicast DNS, through the
 //! Mainline DHT or by a bootstrap node; see [`Config`].
@@ -84,34 +84,34 @@ use crate::{
     transport::{StreamKind, Transport},
 };
 use gossip::{Gossip, Neighbors};
-use reach::{AddressBook, Reach};
+use reach::{AddressBook, PeerConnector};
 use rtt::Probes;
-use shared::Shared;
-use sources::{BootstrapSource, LocalDirectory, LocalSource, Source};
-use worker::{Command, Inputs, Turns, Worker};
+use shared::DiscoveryState;
+use sources::{BootstrapSource, LocalDirectory, LocalSource, PeerSource};
+use worker::{CatalogSyncLimiter, Command, DiscoveryInputs, Worker};
 
-/// Commands that may wait for the worker.
+/// The capacity of the worker's queues. Beyond it, commands wait and notices are dropped.
 const COMMANDS_BACKLOG: usize = 256;
-/// The longest time for [`Discovery::dial`].
+/// The time after which [`Discovery::dial`] returns. A sync in progress continues.
 const DIAL_TIME: Duration = Duration::from_secs(5);
 
-/// Who is out there, as seen by one node. Clones share it.
+/// A handle to a node's catalog of peers and to its own record. Clones share their state.
 ///
 /// It is handed out by the network. Handles may outlive the network; the catalog then
 /// stays as it was.
 #[derive(Clone)]
 pub struct Discovery {
-    reach: Reach,
+    reach: PeerConnector,
     tasks: Tasks,
     config: Arc<Config>,
     probes: Probes,
     network_name: Arc<str>,
 }
 
-/// What discovery is made of.
+/// The arguments of [`Discovery::start`].
 pub(crate) struct DiscoveryParts {
     pub(crate) network_id: NetworkId,
-    /// What logs call it.
+    /// The network's name in logs.
     pub(crate) network_name: Arc<str>,
     pub(crate) secret_key: SecretKey,
     /// Not yet listening: its handlers and its address book are set here.
@@ -121,7 +121,7 @@ pub(crate) struct DiscoveryParts {
     /// Cancelled only after [`Discovery::depart`].
     pub(crate) tasks: Tasks,
     pub(crate) config: Config,
-    /// Who is let in; everybody without one.
+    /// The gate that admits peers. Without one, all are admitted.
     pub(crate) gate: Option<Box<dyn Gate>>,
 }
 
@@ -129,22 +129,22 @@ impl Discovery {
     /// Starts discovery. At return, this node can be found on this machine.
     ///
     /// # Errors
-    /// [`Error::TooLarge`] if the configured tags do not fit into an entry.
+    /// [`Error::TooLarge`] if the configured tags do not fit into a record.
     pub(crate) fn start(parts: DiscoveryParts) -> Result<Self, Error> {
         let DiscoveryParts { network_id, secret_key, transport, clock, random, .. } = parts;
         let DiscoveryParts { tasks, config, gate, network_name, .. } = parts;
         let addresses = transport.addr();
         let address = addresses.borrow().clone();
         let (notices_sender, notices) = mpsc::channel(COMMANDS_BACKLOG);
-        // When full: the hello of a peer's new run closes the old connections as well, and what
-        // else there is to notice will be noticed again.
+        // A full queue may drop notices: the hello of a peer's new run also closes the old
+        // connections, and the other notices recur.
         let on_notice = move |notice| {
             let _ = notices_sender.try_send(notice);
         };
         let start = transport.start();
         let me = secret_key.public();
         let shared =
-            Shared::new(network_id, secret_key, clock, &config, start, address, on_notice)?;
+            DiscoveryState::new(network_id, secret_key, clock, &config, start, address, on_notice)?;
         let shared = Arc::new(shared.with_gate(gate));
         let local = open_local_directory(&config, &network_id, me, &shared);
         let book = AddressBook { shared, local, tasks: tasks.clone() };
@@ -154,9 +154,9 @@ impl Discovery {
             neighbors: Arc::new(Neighbors::new(me, config.announce_interval)),
             commands: commands.clone(),
         };
-        let reach = Reach { book, transport, commands };
+        let reach = PeerConnector { book, transport, commands };
         serve(&reach, gossip.clone());
-        let inputs = Inputs {
+        let inputs = DiscoveryInputs {
             commands: commands_received,
             links: reach.transport.events(),
             addresses,
@@ -200,22 +200,22 @@ impl Discovery {
         self.tasks.entered(join_all(dials.collect::<Vec<_>>())).await;
     }
 
-    /// What logs call the network.
+    /// Returns the network's name in logs.
     pub(crate) fn network_name(&self) -> &str {
         &self.network_name
     }
 
-    /// This node's own signed entry, with a fresh sign of life.
+    /// This node's own signed record, with a fresh heartbeat.
     pub fn me(&self) -> SignedPeerEntry {
         self.shared().local()
     }
 
-    /// Everyone this node knows of at this moment.
+    /// Returns a snapshot of the peers that this node knows.
     pub fn catalog(&self) -> Catalog {
         self.shared().catalog()
     }
 
-    /// The catalog, as it changes.
+    /// Returns a receiver that always holds the latest catalog.
     pub fn catalog_watch(&self) -> watch::Receiver<Catalog> {
         self.shared().catalog_watch()
     }
@@ -236,8 +236,8 @@ impl Discovery {
     /// answers a few in a row at once, then about one in a second.
     ///
     /// # Errors
-    /// [`Error::Unreachable`], [`Error::Interrupted`] or [`Error::Timeout`] by how far it came,
-    /// and [`Error::Cancelled`] if the network was shut down.
+    /// [`Error::Unreachable`], [`Error::Interrupted`] or [`Error::Timeout`] depending on the step
+    /// that failed, and [`Error::Cancelled`] if the network was shut down.
     pub fn sync_with(
         &self,
         peer: impl Into<EndpointAddr>,
@@ -250,36 +250,36 @@ impl Discovery {
         async move { outcome.await.unwrap_or(Err(Error::Cancelled)) }
     }
 
-    /// Takes a signed entry into this node's catalog, without an event; says whether it was new
-    /// or newer than what was known, and of this network.
+    /// Adds a signed record to this node's catalog without an event. Returns true if it belongs to
+    /// this network and is new, or newer than the known one.
     pub fn feed(&self, entry: SignedPeerEntry) -> bool {
         self.shared().feed(entry)
     }
 
-    /// Adds an unsigned entry that only this node knows; says whether that changed anything.
-    /// Refused for this node itself, for other networks, and where a signed entry is known.
+    /// Adds an unsigned record that only this node knows; returns whether that changed anything.
+    /// Refused for this node itself, for other networks, and where a signed record is known.
     pub fn insert(&self, entry: impl Into<PeerEntry>) -> bool {
         let entry = entry.into();
         self.shared().change(|state, effects| state.insert_unsigned(entry, effects))
     }
 
-    /// Removes an unsigned entry; says whether there was one.
+    /// Removes an unsigned record; returns whether there was one.
     pub fn remove(&self, peer: PeerId) -> bool {
         self.shared().change(|state, effects| state.remove_unsigned(&peer, effects))
     }
 
-    /// Removes all unsigned entries; says whether there were any.
+    /// Removes all unsigned records; returns whether there were any.
     pub fn clear_unsigned(&self) -> bool {
         self.shared().change(|state, effects| state.clear_unsigned(effects))
     }
 
-    /// Tags this node; visible in its catalog at return, then announced. Tags that do not fit
-    /// into an entry (256 KiB in all) are refused with a warning in the log.
+    /// Tags this node; visible in its catalog at return, then announced. Tags that do not fit into
+    /// a record (256 KiB in all) are refused with a warning in the log.
     pub fn add_tags<V>(&self, tags: impl IntoIterOrSingle<Tag, V>) {
         self.warn(self.try_add_tags(tags));
     }
 
-    /// As [`Discovery::add_tags`], and says so if they do not fit.
+    /// As [`Discovery::add_tags`], but returns an error if the tags do not fit.
     ///
     /// # Errors
     /// [`Error::TooLarge`]: no tag was added.
@@ -294,8 +294,8 @@ impl Discovery {
         self.warn(self.shared().edit(|entry| entry.remove_tags(tags)));
     }
 
-    /// Labels this node; visible in its catalog at return, then announced. A label takes the place of
-    /// one with the same name.
+    /// Labels this node; visible in its catalog at return, then announced. A label replaces one
+    /// with the same name.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -308,7 +308,8 @@ impl Discovery {
     /// ```
     ///
     /// # Errors
-    /// [`Error::InvalidLabel`], [`Error::TooManyLabels`] or [`Error::TooLarge`]: no label was added.
+    /// [`Error::InvalidLabel`], [`Error::TooManyLabels`] or [`Error::TooLarge`]: no label was
+    /// added.
     pub fn add_labels<V>(&self, labels: impl IntoIterOrSingle<Label, V>) -> Result<(), Error> {
         let labels: Vec<Label> = labels.into_many().collect();
         self.shared().edit(|entry| entry.add_labels(labels))
@@ -321,31 +322,31 @@ impl Discovery {
         self.warn(self.shared().edit(|entry| entry.remove_labels(names)));
     }
 
-    /// Shows a ticket to the others; in this node's catalog at return, then announced. Nodes that
-    /// require it let this one in as soon as it has reached them.
+    /// Adds a ticket to this node's record; visible in its catalog at return, then announced. Nodes
+    /// that require the ticket admit this node as soon as they receive it.
     ///
     /// To extend access before it expires, [replace](Discovery::replace_ticket) the ticket: that
     /// interrupts nothing.
     ///
     /// # Errors
     /// [`Error::TicketsTooLarge`] if the tickets of this node would take more than 64 KiB,
-    /// [`Error::TooLarge`] if its entry would. Nothing changed then.
+    /// [`Error::TooLarge`] if its record would. Nothing changed then.
     pub fn add_ticket(&self, ticket: Ticket) -> Result<(), Error> {
         self.shared().edit(|entry| entry.add_ticket(ticket))
     }
 
-    /// Shows a ticket no more. Access that rests on it ends at once: within a second at all nodes
-    /// that are connected.
+    /// Removes a ticket from this node's record. Access that depends on it ends within a second at
+    /// all connected nodes.
     pub fn remove_ticket(&self, id: UniqueId) {
         self.warn(self.shared().edit(|entry| entry.remove_ticket(id)));
     }
 
-    /// Shows tickets of a class no more, as [`Discovery::remove_ticket`].
+    /// Removes all tickets of a class, as [`Discovery::remove_ticket`].
     pub fn remove_tickets_of(&self, class: TicketClass) {
         self.warn(self.shared().edit(|entry| entry.remove_tickets_of(class)));
     }
 
-    /// Shows a ticket in the place of all others of its class.
+    /// Replaces all tickets of this ticket's class with it.
     ///
     /// # Errors
     /// As [`Discovery::add_ticket`].
@@ -354,74 +355,77 @@ impl Discovery {
         self.shared().edit(|entry| entry.remove_tickets_of(class).add_ticket(ticket))
     }
 
-    /// What was not believed, counted by reason since the node started.
+    /// Returns the counts of refused input by reason, since the node started.
     pub fn refusals(&self) -> &Refusals {
         self.shared().refusals()
     }
 
-    /// Where it is noted whose tickets do not pass.
+    /// Returns the tracker that counts and logs refused tickets.
     pub(crate) fn ticket_refusals(&self) -> &TicketRefusals {
         &self.shared().ticket_refusals
     }
 
-    /// What is counted here, for the node's metrics.
+    /// Returns the source of discovery's metrics.
     pub(crate) fn meter(&self) -> Arc<dyn Metered> {
-        Arc::new(meter::Meter(self.shared().clone()))
+        Arc::new(meter::DiscoveryMeter(self.shared().clone()))
     }
 
-    /// Says that this node produces a stream; visible in its catalog at return, then announced.
+    /// Advertises that this node produces a stream; visible in its catalog at return, then
+    /// announced.
     pub(crate) fn add_stream(&self, stream: StreamId) -> Result<(), Error> {
         self.shared().edit(|entry| entry.add_streams(stream))
     }
 
-    /// Says that this node does not produce a stream any more.
+    /// Advertises that this node does not produce a stream any more.
     pub(crate) fn remove_stream(&self, stream: StreamId) -> Result<(), Error> {
         self.shared().edit(|entry| entry.remove_streams(stream))
     }
 
-    /// Who produces a stream, now and as it changes; never this node itself.
+    /// Watches the producers of a stream, excluding this node.
     pub(crate) fn stream_peers(&self, stream: StreamId) -> PeerDeltas {
         self.shared().stream_peers(stream)
     }
 
-    /// Says that this node serves a function; visible in its catalog at return, then announced.
+    /// Advertises that this node serves a function; visible in its catalog at return, then
+    /// announced.
     pub(crate) fn add_function(&self, function: FunctionId) -> Result<(), Error> {
         self.shared().edit(|entry| entry.add_functions(function))
     }
 
-    /// Says that this node does not serve a function any more.
+    /// Advertises that this node does not serve a function any more.
     pub(crate) fn remove_function(&self, function: FunctionId) -> Result<(), Error> {
         self.shared().edit(|entry| entry.remove_functions(function))
     }
 
-    /// Who serves a function, now and as it changes; never this node itself.
+    /// Watches the peers that serve a function, excluding this node.
     pub(crate) fn function_peers(&self, function: FunctionId) -> PeerDeltas {
         self.shared().function_peers(function)
     }
 
-    /// Says that this node takes part in a group; visible in its catalog at return, then announced.
+    /// Advertises that this node takes part in a group; visible in its catalog at return, then
+    /// announced.
     pub(crate) fn add_group(&self, group: GroupId) -> Result<(), Error> {
         self.shared().edit(|entry| entry.add_groups(group))
     }
 
-    /// Says that this node does not take part in a group any more.
+    /// Advertises that this node does not take part in a group any more.
     pub(crate) fn remove_group(&self, group: GroupId) -> Result<(), Error> {
         self.shared().edit(|entry| entry.remove_groups(group))
     }
 
-    /// Who takes part in a group, now and as it changes; never this node itself.
+    /// Watches the peers that take part in a group, excluding this node.
     pub(crate) fn group_peers(&self, group: GroupId) -> PeerDeltas {
         self.shared().group_peers(group)
     }
 
-    /// How long a peer is remembered if it gives no further sign of life.
+    /// Returns the time left until a peer is purged if it stays silent.
     pub(crate) fn remembered_for(&self, peer: &PeerId) -> Option<Duration> {
         let purged_at = self.shared().read(|state| state.purged_at(peer))?;
         Some(Duration::from_micros(purged_at.saturating_sub(self.shared().now())))
     }
 
-    /// Who of these has died on this machine, and when that life of it began, in microseconds since
-    /// 1970: it may have begun another one since.
+    /// Returns those of `peers` that died on this machine, each with the start of the dead run in
+    /// microseconds since 1970. A peer may have restarted since.
     pub(crate) async fn died_here(&self, peers: Vec<PeerId>) -> BTreeMap<PeerId, u64> {
         let Some(directory) = self.reach.book.local.clone() else { return BTreeMap::new() };
         let shared = self.shared().clone();
@@ -430,19 +434,19 @@ impl Discovery {
         self.tasks.blocking("discovery.local.died", look).await.unwrap_or_default()
     }
 
-    /// Has the tickets of a peer fetched that are not here: at once, and again with pauses of up to
-    /// 30 s for as long as the peer's entry names them. What comes is a change of its entry in the
-    /// catalog.
+    /// Schedules a fetch of a peer's missing tickets: at once, then with a backoff of up to 30 s
+    /// while its record names them. Their arrival shows as a change of its record in the catalog.
     pub(crate) fn want_tickets(&self, peer: PeerId) {
         self.shared().want_tickets(peer);
     }
 
-    /// Whether this node's gate lets a peer in now; everybody without a gate.
+    /// Checks that the gate admits a peer now. Without a gate, all are admitted.
     pub(crate) fn admits(&self, peer: &PeerId) -> Result<(), Denial> {
         self.shared().admits(peer)
     }
 
-    /// Returns true if the peer has said goodbye and was not seen since; remembered for `purge_after`.
+    /// Returns true if the peer announced its departure and has not returned. A departure is kept
+    /// for `purge_after`.
     pub(crate) fn has_departed(&self, peer: &PeerId) -> bool {
         self.shared().read(|state| state.has_departed(peer))
     }
@@ -452,12 +456,12 @@ impl Discovery {
         self.shared().date()
     }
 
-    /// By how much clocks may differ.
+    /// Returns the largest tolerated clock difference.
     pub(crate) fn max_time_drift(&self) -> Duration {
         self.config.max_time_drift
     }
 
-    /// How long saying goodbye may take.
+    /// Returns the timeout for announcing this node's departure.
     pub(crate) fn departure_window(&self) -> Duration {
         self.config.graceful_departure_window
     }
@@ -467,8 +471,8 @@ impl Discovery {
         HelloSections::new(self.shared().clone())
     }
 
-    /// Says goodbye: at return, all connected peers have heard it, or `window` has passed. The node
-    /// takes no further part in gossip. To be called before its tasks are cancelled.
+    /// Announces this node's departure and stops gossiping. Returns when all connected peers have
+    /// acknowledged it or `window` has passed. Call it before cancelling the node's tasks.
     pub(crate) async fn depart(&self, window: Duration) {
         if let Some(directory) = self.reach.book.local.clone() {
             let leave = move || directory.leave();
@@ -483,7 +487,7 @@ impl Discovery {
         let _ = timeout(window, goodbye).await;
     }
 
-    fn shared(&self) -> &Arc<Shared> {
+    fn shared(&self) -> &Arc<DiscoveryState> {
         self.reach.shared()
     }
 
@@ -500,13 +504,13 @@ impl fmt::Debug for Discovery {
     }
 }
 
-/// Writes this node's entry into the local directory. A node that cannot is found by other ways, and
-/// tries again later.
+/// Writes this node's record into the local directory. A node that cannot is found by other ways,
+/// and tries again later.
 fn open_local_directory(
     config: &Config,
     network: &NetworkId,
     me: PeerId,
-    shared: &Shared,
+    shared: &DiscoveryState,
 ) -> Option<Arc<LocalDirectory>> {
     if !config.local {
         return None;
@@ -515,14 +519,14 @@ fn open_local_directory(
     match directory.keep(&shared.local()) {
         Err(error) if error.kind() == io::ErrorKind::Unsupported => return None,
         Err(error) => {
-            tracing::warn!(%error, "nodes on this machine are not found by the local directory");
+            tracing::warn!(%error, "cannot use the local directory; check its permissions");
         }
         Ok(()) => {}
     }
     Some(Arc::new(directory))
 }
 
-fn serve(reach: &Reach, gossip: Gossip) {
+fn serve(reach: &PeerConnector, gossip: Gossip) {
     // The transport keeps these for good: they must not hold the transport itself.
     let book = reach.book.clone();
     reach.transport.set_lookup(Arc::new(move |peer| {
@@ -534,7 +538,7 @@ fn serve(reach: &Reach, gossip: Gossip) {
         async move { gossip.answer(link, send, recv).await }
     });
     let (shared, commands) = (reach.shared().clone(), reach.commands.clone());
-    let turns = Arc::new(Turns::new());
+    let turns = Arc::new(CatalogSyncLimiter::new());
     reach.transport.serve(StreamKind::Sync, move |link, send, recv| {
         let (shared, commands, turns) = (shared.clone(), commands.clone(), turns.clone());
         async move { worker::answer_sync(&shared, &turns, &commands, link, send, recv).await }
@@ -546,23 +550,24 @@ fn serve(reach: &Reach, gossip: Gossip) {
     });
 }
 
-fn run_sources(reach: &Reach, config: &Config, random: &Random, tasks: &Tasks) {
+fn run_sources(reach: &PeerConnector, config: &Config, random: &Random, tasks: &Tasks) {
     let local = reach.book.local.clone().map(|directory| LocalSource::new(directory, random));
     let bootstrap = BootstrapSource::new(config, random.clone());
     #[cfg(feature = "mdns")]
-    let mdns = config.mdns.then(|| Box::new(sources::MdnsSource::new(random)) as Box<dyn Source>);
+    let mdns =
+        config.mdns.then(|| Box::new(sources::MdnsSource::new(random)) as Box<dyn PeerSource>);
     #[cfg(not(feature = "mdns"))]
     let mdns = None;
     #[cfg(feature = "dht")]
     let dht = (!config.no_dht_bootstrap).then(|| {
         let source = sources::DhtSource::new(config.dht_nodes.clone(), random.clone());
-        Box::new(source) as Box<dyn Source>
+        Box::new(source) as Box<dyn PeerSource>
     });
     #[cfg(not(feature = "dht"))]
     let dht = None;
     let sources = [
-        local.map(|source| Box::new(source) as Box<dyn Source>),
-        bootstrap.map(|source| Box::new(source) as Box<dyn Source>),
+        local.map(|source| Box::new(source) as Box<dyn PeerSource>),
+        bootstrap.map(|source| Box::new(source) as Box<dyn PeerSource>),
         mdns,
         dht,
     ];

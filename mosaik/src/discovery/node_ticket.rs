@@ -32,12 +32,12 @@ const ALPHABET: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
 pub struct NodeTicket(EndpointAddr);
 
 impl NodeTicket {
-    /// Where the node is.
+    /// Returns the addresses of the node.
     pub fn address(&self) -> &EndpointAddr {
         &self.0
     }
 
-    /// Which node it is.
+    /// Returns the id of the node.
     pub fn id(&self) -> PeerId {
         self.0.id
     }
@@ -136,7 +136,7 @@ fn from_base32(text: &str) -> Option<Vec<u8>> {
             buffer &= (1 << bits) - 1;
         }
     }
-    // What is left over fills up the last digit, and is zero.
+    // The remaining bits pad the last digit and must be zero.
     (bits < 5 && buffer == 0).then_some(bytes)
 }
 

@@ -1,10 +1,10 @@
-//! A peer as predicates see it: its entry and what this node has measured itself.
+//! A peer as predicates see it: its record and what this node has measured itself.
 
 use std::{ops::Deref, time::Duration};
 
 use super::entry::PeerEntry;
 
-/// A peer's entry with the round-trip time to it, as far as this node knows it.
+/// A peer's record with the round-trip time to it, as far as this node knows it.
 ///
 /// Predicates of producers and consumers (`require(|peer| ..)`) are given one.
 #[derive(Clone, Debug)]
@@ -23,12 +23,12 @@ impl PeerInfo {
         self.rtt
     }
 
-    /// Whether the round-trip time is below this limit; true when it is unknown.
+    /// Returns true if the round-trip time is below this limit or unknown.
     pub fn rtt_below(&self, limit: Duration) -> bool {
         self.rtt.is_none_or(|rtt| rtt < limit)
     }
 
-    /// The entry alone.
+    /// The record alone.
     pub fn into_entry(self) -> PeerEntry {
         self.entry
     }

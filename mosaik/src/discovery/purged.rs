@@ -8,57 +8,57 @@ use tokio::time::Instant;
 
 use crate::id::PeerId;
 
-/// How many of them are remembered.
+/// The most purged peers remembered. Beyond it, the oldest is dropped.
 const MAX_PEERS: usize = 256;
-/// How long each is tried.
+/// The time for which a purged peer is redialled before it is forgotten.
 const KEPT: Duration = Duration::from_secs(24 * 60 * 60);
 /// The pause before the first attempt; each later one is twice as long.
 const PAUSE_FIRST: Duration = Duration::from_secs(5);
 /// The longest pause between attempts.
 const PAUSE_LONGEST: Duration = Duration::from_secs(10 * 60);
-/// The most that are dialled at once.
+/// The most purged peers dialled at once. The others wait.
 const MAX_DIALS: usize = 8;
-/// How much later those are tried for which there was no room.
+/// The delay for dials beyond [`MAX_DIALS`].
 const NO_ROOM: Duration = Duration::from_secs(1);
 
 /// The peers that were purged, and when each is to be tried.
 #[derive(Debug, Default)]
-pub(super) struct Purged {
-    peers: BTreeMap<PeerId, Lost>,
+pub(super) struct PurgedPeers {
+    peers: BTreeMap<PeerId, PurgedPeer>,
 }
 
 #[derive(Debug)]
-struct Lost {
+struct PurgedPeer {
     address: EndpointAddr,
     since: Instant,
     next: Instant,
     pause: Duration,
 }
 
-impl Purged {
-    /// A peer was purged that was last at this address.
+impl PurgedPeers {
+    /// Adds a purged peer with its last address.
     pub(super) fn add(&mut self, address: EndpointAddr, now: Instant) {
         if self.peers.len() >= MAX_PEERS && !self.peers.contains_key(&address.id) {
             let oldest = self.peers.iter().min_by_key(|(_, lost)| lost.since).map(|(id, _)| *id);
             oldest.map(|id| self.peers.remove(&id));
         }
-        let lost = Lost { since: now, next: now + PAUSE_FIRST, pause: PAUSE_FIRST, address };
+        let lost = PurgedPeer { since: now, next: now + PAUSE_FIRST, pause: PAUSE_FIRST, address };
         self.peers.insert(lost.address.id, lost);
     }
 
-    /// All are tried again soon: it was this node that others did not hear.
+    /// Resets every backoff, for when this node was the cause of the silence.
     pub(super) fn hurry(&mut self, now: Instant) {
         for lost in self.peers.values_mut() {
             (lost.next, lost.pause) = (now + PAUSE_FIRST, PAUSE_FIRST);
         }
     }
 
-    /// When [`Purged::due`] has something to say.
+    /// Returns the time at which to call [`PurgedPeers::due`] next.
     pub(super) fn next(&self) -> Option<Instant> {
         self.peers.values().map(|lost| lost.next).min()
     }
 
-    /// Who is to be dialled now. Those who are back, by whatever way, are forgotten.
+    /// Returns the peers to dial now, and forgets those that are back in the catalog.
     pub(super) fn due(
         &mut self,
         now: Instant,
@@ -95,13 +95,13 @@ mod tests {
         SecretKey::from_bytes(&key).public().into()
     }
 
-    fn due(purged: &mut Purged, now: Instant) -> usize {
+    fn due(purged: &mut PurgedPeers, now: Instant) -> usize {
         purged.due(now, |_| false, |pause| pause).len()
     }
 
     #[test]
     fn a_purged_peer_is_tried_ever_less_often_for_a_day() {
-        let mut purged = Purged::default();
+        let mut purged = PurgedPeers::default();
         let start = Instant::now();
         purged.add(address(1), start);
         assert_eq!(due(&mut purged, start), 0);
@@ -118,7 +118,7 @@ mod tests {
 
     #[test]
     fn who_is_back_is_forgotten() {
-        let mut purged = Purged::default();
+        let mut purged = PurgedPeers::default();
         let now = Instant::now();
         purged.add(address(1), now);
         let back = address(1).id;
@@ -128,7 +128,7 @@ mod tests {
 
     #[test]
     fn no_more_than_256_are_remembered_and_few_are_dialled_at_once() {
-        let mut purged = Purged::default();
+        let mut purged = PurgedPeers::default();
         let now = Instant::now();
         for seed in 0..300 {
             purged.add(address(seed), now + Duration::from_millis(seed.into()));

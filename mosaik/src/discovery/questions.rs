@@ -1,4 +1,4 @@
-//! What a node can ask its peers, or has measured of them.
+//! The methods of [`Discovery`] for descriptions, round-trip times and clock skew.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -7,7 +7,7 @@ use tokio::sync::watch;
 
 use super::{
     Discovery, PeerInfo,
-    ask::{Answer, AskError, Question, ask},
+    ask::{AskError, DiscoveryRequest, DiscoveryResponse, ask},
     description::Description,
     error::Error,
     skew::ClockSkew,
@@ -25,8 +25,8 @@ impl Discovery {
     /// Bounded to about 10 s. Cancel safe.
     ///
     /// # Errors
-    /// [`Error::Unreachable`], [`Error::Interrupted`] or [`Error::Timeout`] by how far it came, and
-    /// [`Error::Cancelled`] if the network was shut down.
+    /// [`Error::Unreachable`], [`Error::Interrupted`] or [`Error::Timeout`] depending on the step
+    /// that failed, and [`Error::Cancelled`] if the network was shut down.
     pub async fn describe(
         &self,
         peer: impl Into<EndpointAddr>,
@@ -41,21 +41,21 @@ impl Discovery {
             DialError::ShuttingDown => Error::Cancelled,
             source => Error::Unreachable { peer: to, source: source.into() },
         })?;
-        match ask(self.shared(), &link, &Question::Describe(id)).await {
-            Ok((Answer::Description(description), _)) => Ok(description),
-            // It is older than this question.
+        match ask(self.shared(), &link, &DiscoveryRequest::Describe(id)).await {
+            Ok((DiscoveryResponse::Description(description), _)) => Ok(description),
+            // The peer's release does not know this request.
             Ok(_) | Err(AskError::Unknown) => Ok(None),
             Err(AskError::TimedOut) => Err(Error::Timeout(to)),
             Err(source) => Err(Error::Interrupted { peer: to, source: source.into() }),
         }
     }
 
-    /// Says what an id stands for, to peers that ask: a tag, for example. Streams do so themselves.
+    /// Sets the description that peers can request for an id, such as a tag. Streams set their own.
     pub fn set_description(&self, id: impl Into<UniqueId>, description: Description) {
         self.shared().describe(id.into(), description);
     }
 
-    /// Forgets what was said of an id.
+    /// Removes the description of an id.
     pub fn remove_description(&self, id: impl Into<UniqueId>) {
         self.shared().forget_description(&id.into());
     }
@@ -73,8 +73,8 @@ impl Discovery {
         Some(PeerInfo::new(self.catalog().get(peer)?.clone(), self.rtt(peer)))
     }
 
-    /// The last difference of clocks that kept this node and a peer from believing each other;
-    /// also logged, once for each peer in an hour.
+    /// Watches the latest clock skew that made this node or a peer refuse the other's record. Skew
+    /// is also logged, once an hour for each peer.
     pub fn clock_skew(&self) -> watch::Receiver<Option<ClockSkew>> {
         self.shared().clock_skew()
     }
@@ -84,18 +84,18 @@ impl Discovery {
         self.shared().followed_streams()
     }
 
-    /// The round-trip time to a peer by which those judge who are told when it changes noticeably:
-    /// whoever judged by that of the moment would not judge again.
+    /// Returns the round-trip time last reported to watchers. Predicates use it because they run
+    /// again only when it changes, not when the live value does.
     pub(crate) fn told_rtt(&self, peer: &PeerId) -> Option<Duration> {
         self.shared().told_rtt(peer)
     }
 
-    /// Whether a peer is known to be too far away to be used.
+    /// Returns true if the round-trip time to a peer is known to exceed `max_rtt`.
     pub(crate) fn is_too_far(&self, peer: &PeerId) -> bool {
         self.catalog().is_too_far(peer)
     }
 
-    /// Whether distances decide about peers.
+    /// Returns true if `max_rtt` is configured.
     pub(crate) fn has_max_rtt(&self) -> bool {
         self.config.max_rtt.is_some()
     }
@@ -106,7 +106,7 @@ impl Discovery {
         self.probes.probe(&self.reach, peer).await;
     }
 
-    /// Resolves when a twin with a newer start has made this node stop.
+    /// Returns a token that is cancelled when a later node with the same key stops this one.
     pub(crate) fn superseded(&self) -> &tokio_util::sync::CancellationToken {
         self.shared().superseded()
     }

@@ -1,4 +1,4 @@
-//! Reaching peers: where they are, and how to get from an address to a link.
+//! Looks up the addresses of peers and connects to them.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 use super::{
     entry::SignedPeerEntry,
     error::Error,
-    shared::Shared,
+    shared::DiscoveryState,
     skew::ClockSkew,
     sources::LocalDirectory,
     sync,
@@ -20,16 +20,16 @@ use crate::{
     transport::{CloseReason, DialError, Link, Transport},
 };
 
-/// Where peers are: the catalog, and the directory of this machine.
+/// Looks up peer addresses in the catalog and in the local directory.
 #[derive(Clone)]
 pub(super) struct AddressBook {
-    pub(super) shared: Arc<Shared>,
+    pub(super) shared: Arc<DiscoveryState>,
     pub(super) local: Option<Arc<LocalDirectory>>,
     pub(super) tasks: Tasks,
 }
 
 impl AddressBook {
-    /// The last known address of a peer, of whichever source knows its newest entry.
+    /// The last known address of a peer, of whichever source knows its newest record.
     pub(super) async fn lookup(&self, peer: &PeerId) -> Option<EndpointAddr> {
         let known = self.shared.read(|state| {
             let signed = state.record(peer).map(SignedPeerEntry::into_unsigned);
@@ -43,7 +43,7 @@ impl AddressBook {
         newest.map(|entry| entry.address().clone())
     }
 
-    /// The entry of a node on this machine. The directory may be on a slow or hanging file system.
+    /// The record of a node on this machine. The directory may be on a slow or hanging file system.
     pub(super) async fn local_entry_of(&self, peer: PeerId) -> Option<SignedPeerEntry> {
         let (directory, shared) = (self.local.clone()?, self.shared.clone());
         let read = move || directory.entry_of(&peer, &shared);
@@ -51,16 +51,16 @@ impl AddressBook {
     }
 }
 
-/// What it takes to reach peers. Clones share it.
+/// Connects to peers, syncs with them and reports to the worker. Clones share their state.
 #[derive(Clone)]
-pub(super) struct Reach {
+pub(super) struct PeerConnector {
     pub(super) book: AddressBook,
     pub(super) transport: Transport,
     pub(super) commands: mpsc::Sender<Command>,
 }
 
-impl Reach {
-    pub(super) fn shared(&self) -> &Arc<Shared> {
+impl PeerConnector {
+    pub(super) fn shared(&self) -> &Arc<DiscoveryState> {
         &self.book.shared
     }
 
@@ -81,7 +81,7 @@ impl Reach {
         Ok(link)
     }
 
-    /// An address was found by a source; the worker decides whether it is needed.
+    /// Reports an address that a source found. The worker decides whether to dial it.
     pub(super) async fn found(&self, source: SourceName, address: EndpointAddr) {
         let _ = self.commands.send(Command::Found(source, address)).await;
     }
@@ -99,13 +99,13 @@ impl Reach {
         outcome
     }
 
-    async fn exchange(&self, to: EndpointAddr) -> Result<sync::Learned, Error> {
+    async fn exchange(&self, to: EndpointAddr) -> Result<sync::LearnedPeers, Error> {
         let peer = to.id;
         let mut retried = false;
         loop {
             let link = match self.connect(to.clone()).await {
                 Ok(link) => link,
-                // A peer of another network is none of ours: there is nothing to exchange.
+                // There is nothing to exchange with a peer of another network.
                 Err(DialError::Refused(CloseReason::DifferentNetwork)) => return Ok(Vec::new()),
                 Err(DialError::ShuttingDown) => return Err(Error::Cancelled),
                 Err(source) => return Err(Error::Unreachable { peer, source: source.into() }),
@@ -124,8 +124,8 @@ impl Reach {
     }
 }
 
-/// Whether the link ended in a way after which another one to the same peer may be up or possible:
-/// it gave way to one, belonged to an earlier run of the peer, or was closed as unused just then.
+/// Returns true if the connection closed for a reason that makes a retry worthwhile: it was
+/// replaced, belonged to an earlier run of the peer, or had just been closed as idle.
 async fn has_successor(link: &Link) -> bool {
     use CloseReason::{Duplicate, GracefulShutdown, Idle, Superseded};
     link.is_closed()

@@ -1,4 +1,4 @@
-//! Why something that a peer told is not believed, and how often that happened.
+//! Reasons for refusing input from peers, and their counters.
 
 use std::{
     fmt,
@@ -7,18 +7,19 @@ use std::{
 
 use crate::transport::MessageError;
 
-/// Why a record, frame or file from elsewhere was not taken in.
+/// The reason why a received record, frame or file was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum Refusal {
-    /// The bytes are not a message, or lie about themselves, or are not what was asked for; a file
-    /// is none that a node has written.
+    /// The bytes are undecodable, inconsistent or not the requested response, or a file was not
+    /// written by a node.
     #[error("malformed")]
     Malformed,
     /// A signature does not match, or a record speaks for another peer.
     #[error("forged")]
     Forged,
-    /// Older than what is known, or known and passed on already, or no sign of life within `purge_after`.
+    /// Older than what is known, or known and passed on already, or no heartbeat within
+    /// `purge_after`.
     #[error("stale")]
     Stale,
     /// Dated further ahead of this node's clock than `max_time_drift`.
@@ -30,10 +31,10 @@ pub enum Refusal {
     /// Larger than allowed.
     #[error("oversized")]
     Oversized,
-    /// It speaks about this node itself.
+    /// The update is about this node itself.
     #[error("about this node itself")]
     OwnId,
-    /// The neighbour that delivered it, or the peer that it is about, had used up its share.
+    /// The neighbour that sent the update, or the peer that it is about, exceeded its rate limit.
     #[error("beyond the share of the neighbour or of the peer")]
     Flooded,
     /// The catalog is full.
@@ -42,7 +43,7 @@ pub enum Refusal {
     /// A message of a kind that this version does not know.
     #[error("of a later version")]
     Unknown,
-    /// The peer did not get on with an exchange, or left the answer unread, for too long.
+    /// The peer stalled an exchange, or left the response unread, for too long.
     #[error("not in time")]
     TimedOut,
 }
@@ -62,7 +63,8 @@ impl Refusal {
         Self::TimedOut,
     ];
 
-    /// As what a message is counted that could not be read; `None` if the peer has just gone.
+    /// Returns the refusal to count for an unreadable message, or `None` if the peer merely
+    /// disconnected.
     pub(super) fn of_message(error: &MessageError) -> Option<Self> {
         match error {
             MessageError::TooLarge { .. } => Some(Self::Oversized),
@@ -84,7 +86,7 @@ impl Refusals {
         self.counts[refusal as usize].fetch_add(1, Ordering::Relaxed);
     }
 
-    /// How often something was refused for this reason.
+    /// Returns the number of refusals for this reason.
     pub fn of(&self, refusal: Refusal) -> u64 {
         self.counts[refusal as usize].load(Ordering::Relaxed)
     }
@@ -94,7 +96,7 @@ impl Refusals {
         Refusal::ALL.into_iter().map(|refusal| (refusal, self.of(refusal)))
     }
 
-    /// How often anything was refused.
+    /// Returns the total number of refusals.
     pub fn total(&self) -> u64 {
         self.iter().map(|(_, count)| count).sum()
     }

@@ -8,17 +8,17 @@ use iroh::EndpointAddr;
 use tokio::sync::watch;
 
 use super::{
-    ask::{Question, ask},
+    ask::{DiscoveryRequest, ask},
     config::Config,
-    reach::Reach,
+    reach::PeerConnector,
 };
 use crate::{id::PeerId, random::Random};
 
-/// The part by which the intervals of probes vary at random.
+/// The fraction by which probe intervals vary at random.
 const JITTER: f64 = 0.5;
-/// Peers that are probed at once.
+/// The most peers probed at once. The others wait.
 const PROBES: usize = 16;
-/// A change by this part of what was told before is told again: conditions may depend on it.
+/// The relative change at which an estimate is reported again, since predicates may depend on it.
 const CHANGE: f64 = 0.1;
 
 /// A smoothed round-trip time, by RFC 6298: each sample counts an eighth.
@@ -33,7 +33,7 @@ impl Estimate {
         Self { smoothed: sample, told: sample }
     }
 
-    /// Takes a sample in; says whether the time has changed noticeably since that was said last.
+    /// Adds a sample. Returns true if the estimate changed noticeably since it was last reported.
     pub(super) fn take(&mut self, sample: Duration) -> bool {
         self.smoothed = self.smoothed * 7 / 8 + sample / 8;
         let change = self.smoothed.abs_diff(self.told).as_secs_f64();
@@ -60,33 +60,33 @@ pub(super) struct Probes(Arc<watch::Sender<HashSet<PeerId>>>);
 impl Probes {
     /// Measures the time to a peer: that of the link that is up, or else by a ping. One at a time
     /// for each peer; others wait for it. Cancel safe.
-    pub(super) async fn probe(&self, reach: &Reach, to: EndpointAddr) {
+    pub(super) async fn probe(&self, reach: &PeerConnector, to: EndpointAddr) {
         let peer = to.id;
         if !self.0.send_if_modified(|probed| probed.insert(peer)) {
-            // The sender is here.
+            // This cannot fail, because `self` holds the sender.
             let _ = self.0.subscribe().wait_for(|probed| !probed.contains(&peer)).await;
             return;
         }
-        let _place = Place { probes: self, peer };
+        let _place = RttProbeGuard { probes: self, peer };
         if let Some(sample) = measure(reach, to).await {
             reach.shared().sample_rtt(&peer, sample);
         }
     }
 }
 
-/// Given back when the probe is over or given up.
-struct Place<'a> {
+/// Marks a peer as being probed until the probe ends or is cancelled.
+struct RttProbeGuard<'a> {
     probes: &'a Probes,
     peer: PeerId,
 }
 
-impl Drop for Place<'_> {
+impl Drop for RttProbeGuard<'_> {
     fn drop(&mut self) {
         self.probes.0.send_if_modified(|probed| probed.remove(&self.peer));
     }
 }
 
-async fn measure(reach: &Reach, to: EndpointAddr) -> Option<Duration> {
+async fn measure(reach: &PeerConnector, to: EndpointAddr) -> Option<Duration> {
     if let Some(rtt) = reach.transport.link(&to.id).and_then(|link| link.rtt()) {
         return Some(rtt);
     }
@@ -98,7 +98,7 @@ async fn measure(reach: &Reach, to: EndpointAddr) -> Option<Duration> {
             return None;
         }
     };
-    match ask(reach.shared(), &link, &Question::Ping).await {
+    match ask(reach.shared(), &link, &DiscoveryRequest::Ping).await {
         Ok((_, took)) => Some(took),
         Err(error) => {
             tracing::debug!(peer = %peer.fmt_short(), %error, "a ping was not answered");
@@ -107,8 +107,8 @@ async fn measure(reach: &Reach, to: EndpointAddr) -> Option<Duration> {
     }
 }
 
-/// Measures the time to all peers that something on this node could use, again and again.
-pub(super) async fn run(reach: Reach, probes: Probes, config: Arc<Config>, random: Random) {
+/// Periodically probes all peers that this node could use.
+pub(super) async fn run(reach: PeerConnector, probes: Probes, config: Arc<Config>, random: Random) {
     loop {
         tokio::time::sleep(random.jittered(config.rtt_probe_interval, JITTER)).await;
         let peers = reach.shared().used_peers();

@@ -12,8 +12,8 @@ use super::{
 };
 use crate::id::{NetworkId, StreamId, Tag};
 
-/// Signed entries of so many peers that do not exist, dated `now`: each with an address, two tags
-/// and two streams, and a sign of life.
+/// Returns signed records of `count` fictitious peers, dated `now`. Each has an address, two tags,
+/// two streams and a heartbeat.
 #[doc(hidden)]
 pub fn made_up_entries(
     network: NetworkId,

@@ -1,5 +1,5 @@
-//! What the handle, the worker, hellos and syncs share: the catalog behind a lock that is held
-//! for a few lines, and the channels through which its changes are told.
+//! The state shared by the handle, the worker, hellos and syncs: the catalog behind a briefly held
+//! lock, and the channels that publish its changes.
 
 mod tickets;
 
@@ -18,13 +18,13 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-pub(super) use tickets::Wanted;
+pub(super) use tickets::PeerFetchRequests;
 
 use super::{
     beat::{Beat, Departure, Raw},
     catalog::{
-        Catalog, Change, Claim, Effects, Input, Merged, News, PeerDeltas, PeerIndex, Rules, State,
-        SyncItem,
+        Catalog, CatalogChange, CatalogMergeOutcome, CatalogState, Effects, News, PeerDeltas,
+        PeerIndex, PeerUpdate, RetentionHints, Rules, SyncItem,
     },
     config::Config,
     derived::NetworkTag,
@@ -33,7 +33,7 @@ use super::{
     error::Error,
     event::Event,
     gate::Gate,
-    meter::Counts,
+    meter::DiscoveryCounters,
     refusal::{Refusal, Refusals},
     skew::{ClockSkew, Skews},
     ticket_refusals::TicketRefusals,
@@ -44,10 +44,10 @@ use crate::{
     id::{FunctionId, GroupId, NetworkId, PeerId, StreamId, UniqueId},
 };
 
-/// What the worker is to see to.
+/// An event that the worker must handle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Notice {
-    /// A peer started (again), and when it did; or somebody else with this node's own key.
+    /// A peer, or another node with this node's key, started a run at this date.
     NewStart(PeerId, u64),
     /// The clocks of a peer and of this node differ too much; the peer may not know it yet.
     Skew(ClockSkew),
@@ -55,57 +55,58 @@ pub(super) enum Notice {
 
 type OnNotice = dyn Fn(Notice) + Send + Sync;
 
-/// What became of a record that a neighbour has told.
+/// The outcome of merging a gossiped update.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Heard {
+pub(super) struct GossipOutcome {
     pub(super) peer: PeerId,
-    pub(super) merged: Merged,
-    /// What the other neighbours are to be told.
+    pub(super) merged: CatalogMergeOutcome,
+    /// The update to forward to the other neighbours.
     pub(super) news: Option<News>,
 }
 
-/// Whether those who listen hear of a change.
+/// Selects whether a change emits events.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Events {
+enum EventMode {
     Told,
     Untold,
 }
 
-pub(super) struct Shared {
+/// The catalog, key and channels that all of a node's discovery tasks share.
+pub(super) struct DiscoveryState {
     key: SecretKey,
     tag: NetworkTag,
     #[cfg(any(feature = "dht", feature = "mdns", test))]
     network_id: NetworkId,
     clock: Clock,
     max_time_drift: u64,
-    state: Mutex<Guarded>,
+    state: Mutex<IndexedCatalog>,
     catalog: watch::Sender<Catalog>,
     events: broadcast::Sender<Event>,
     refusals: Arc<Refusals>,
-    pub(super) counts: Counts,
+    pub(super) counts: DiscoveryCounters,
     pub(super) ticket_refusals: TicketRefusals,
-    /// Told when the own entry changed.
+    /// Notified when this node's record changes.
     pub(super) edited: Notify,
-    /// Told when something of a peer is wanted.
+    /// Notified when a fetch of a record or tickets is requested.
     pub(super) wanted: Notify,
     gate: Option<Box<dyn Gate>>,
     on_notice: Box<OnNotice>,
     skews: Mutex<Skews>,
     skew: watch::Sender<Option<ClockSkew>>,
-    /// Cancelled when a twin with a newer start makes this node stop.
+    /// Cancelled when a later node with the same key stops this one.
     superseded: CancellationToken,
     descriptions: Descriptions,
 }
 
-struct Guarded {
-    state: State,
+struct IndexedCatalog {
+    state: CatalogState,
     streams: PeerIndex,
     functions: PeerIndex,
     groups: PeerIndex,
-    wanted: Wanted,
+    wanted: PeerFetchRequests,
 }
 
-impl Shared {
+impl DiscoveryState {
     /// The node's state at its start; `on_notice` must not block.
     pub(super) fn new(
         network_id: NetworkId,
@@ -126,7 +127,7 @@ impl Shared {
         let tickets = config.tickets.iter().cloned();
         let entry = tickets.fold(entry, PeerEntry::add_ticket).at_version(version);
         let tag = rules.tag;
-        let state = State::new(rules, entry.sign(&key)?);
+        let state = CatalogState::new(rules, entry.sign(&key)?);
         Ok(Self {
             key,
             tag,
@@ -135,16 +136,16 @@ impl Shared {
             clock,
             max_time_drift: span_micros(config.max_time_drift),
             catalog: watch::Sender::new(state.catalog()),
-            state: Mutex::new(Guarded {
+            state: Mutex::new(IndexedCatalog {
                 state,
                 streams: PeerIndex::of_streams(),
                 functions: PeerIndex::of_functions(),
                 groups: PeerIndex::of_groups(),
-                wanted: Wanted::default(),
+                wanted: PeerFetchRequests::default(),
             }),
             events: broadcast::Sender::new(config.events_backlog),
             refusals: Arc::default(),
-            counts: Counts::default(),
+            counts: DiscoveryCounters::default(),
             ticket_refusals: TicketRefusals::default(),
             edited: Notify::new(),
             wanted: Notify::new(),
@@ -196,20 +197,20 @@ impl Shared {
         self.events.subscribe()
     }
 
-    /// Looks at all that is known.
-    pub(super) fn read<T>(&self, read: impl FnOnce(&State) -> T) -> T {
+    /// Reads the catalog state under the lock.
+    pub(super) fn read<T>(&self, read: impl FnOnce(&CatalogState) -> T) -> T {
         read(&self.lock().state)
     }
 
-    /// Changes what is known and tells what followed from it, in order.
-    pub(super) fn change<T>(&self, change: impl FnOnce(&mut State, &mut Effects) -> T) -> T {
-        self.change_and(Events::Told, change)
+    /// Changes the catalog state and publishes the effects in order.
+    pub(super) fn change<T>(&self, change: impl FnOnce(&mut CatalogState, &mut Effects) -> T) -> T {
+        self.change_and(EventMode::Told, change)
     }
 
     fn change_and<T>(
         &self,
-        events: Events,
-        change: impl FnOnce(&mut State, &mut Effects) -> T,
+        events: EventMode,
+        change: impl FnOnce(&mut CatalogState, &mut Effects) -> T,
     ) -> T {
         let mut effects = Effects::default();
         let result = {
@@ -224,7 +225,7 @@ impl Shared {
                 self.catalog.send_replace(guard.state.catalog());
                 guard.want_tickets_of_met(&effects.changes, &self.wanted);
             }
-            if events == Events::Told {
+            if events == EventMode::Told {
                 for event in &effects.events {
                     self.counts.told(event);
                     // Nobody listening is fine.
@@ -233,7 +234,7 @@ impl Shared {
             }
             result
         };
-        for Change { peer, old, new, .. } in &effects.changes {
+        for CatalogChange { peer, old, new, .. } in &effects.changes {
             let start = |entry: &Option<PeerEntry>| {
                 entry.as_ref().map_or(0, |entry| entry.update_version().start())
             };
@@ -248,33 +249,36 @@ impl Shared {
         result
     }
 
-    /// Takes in what was heard of a peer, once its signatures are verified; counts it if it is
-    /// refused.
-    pub(super) fn merge(&self, input: Input) -> Result<Merged, Refusal> {
-        self.merge_with(Claim::default(), input)
+    /// Merges a verified update, and counts a refusal.
+    pub(super) fn merge(&self, input: PeerUpdate) -> Result<CatalogMergeOutcome, Refusal> {
+        self.merge_with(RetentionHints::default(), input)
     }
 
-    /// As [`Shared::merge`], for what a peer has shown itself.
-    pub(super) fn meet(&self, entry: SignedPeerEntry) -> Result<Merged, Refusal> {
-        self.merge_with(Claim { is_met: true, is_let_in: false }, Input::Entry(entry))
+    /// As [`DiscoveryState::merge`], for a record that the peer sent itself.
+    pub(super) fn meet(&self, entry: SignedPeerEntry) -> Result<CatalogMergeOutcome, Refusal> {
+        self.merge_with(RetentionHints { is_met: true, is_let_in: false }, PeerUpdate::Entry(entry))
     }
 
-    fn merge_with(&self, claim: Claim, input: Input) -> Result<Merged, Refusal> {
+    fn merge_with(
+        &self,
+        claim: RetentionHints,
+        input: PeerUpdate,
+    ) -> Result<CatalogMergeOutcome, Refusal> {
         let now = self.now();
         let (peer, dated) = (*input.peer(), input.latest_date());
         let merge = |claim, input| {
             self.change(|state, effects| state.merge_with(claim, input, now, effects))
         };
         let entry = match &input {
-            Input::Entry(entry) => self.gate.is_some().then(|| entry.clone()),
-            Input::Beat(_) | Input::Departure(_) => None,
+            PeerUpdate::Entry(entry) => self.gate.is_some().then(|| entry.clone()),
+            PeerUpdate::Beat(_) | PeerUpdate::Departure(_) => None,
         };
         let mut merged = merge(claim, input);
         if merged == Err(Refusal::Full)
             && let Some(entry) = entry
             && self.would_let_in(&entry)
         {
-            merged = merge(Claim { is_let_in: true, ..claim }, Input::Entry(entry));
+            merged = merge(RetentionHints { is_let_in: true, ..claim }, PeerUpdate::Entry(entry));
         }
         if merged == Err(Refusal::Future) {
             self.notice_skew(ClockSkew { peer, ours: date(now), theirs: date(dated) });
@@ -282,13 +286,12 @@ impl Shared {
         self.counted(merged)
     }
 
-    /// By how much clocks may differ, in microseconds.
+    /// Returns the largest tolerated clock difference, in microseconds.
     pub(super) fn max_time_drift(&self) -> u64 {
         self.max_time_drift
     }
 
-    /// What a peer's clock showed when ours showed the other date: of no interest unless the two
-    /// differ by more than is believed. Says whether they do.
+    /// Reports skew and returns true if two clock readings differ by more than `max_time_drift`.
     pub(super) fn compare_clocks(&self, skew: ClockSkew) -> bool {
         let difference = micros(skew.ours).abs_diff(micros(skew.theirs));
         let is_skewed = difference > self.max_time_drift;
@@ -312,7 +315,6 @@ impl Shared {
         self.skew.subscribe()
     }
 
-    /// What an id stands for, if this node can say.
     pub(super) fn description(&self, id: &UniqueId) -> Option<Description> {
         self.descriptions.get(id)
     }
@@ -330,20 +332,20 @@ impl Shared {
         self.read(|state| state.rtt(peer))
     }
 
-    /// The same as it was told last to those who use the peer.
+    /// Returns the round-trip time last reported to watchers.
     pub(super) fn told_rtt(&self, peer: &PeerId) -> Option<Duration> {
         self.read(|state| state.told_rtt(peer))
     }
 
-    /// The round-trip time to a peer was measured; those who use it are told of a change.
+    /// Adds a round-trip time sample, and notifies watchers of a change.
     pub(super) fn sample_rtt(&self, peer: &PeerId, sample: Duration) {
         self.change(|state, effects| state.sample_rtt(peer, sample, effects));
     }
 
-    /// Where the peers are that something on this node could use.
+    /// Returns the addresses of the peers that this node could use.
     pub(super) fn used_peers(&self) -> Vec<EndpointAddr> {
-        // The members of a group are connected, and measured by that.
-        let Guarded { state, streams, functions, .. } = &*self.lock();
+        // Group members need no probes: their connections measure the round-trip time.
+        let IndexedCatalog { state, streams, functions, .. } = &*self.lock();
         state.used_peers(&[streams, functions])
     }
 
@@ -355,7 +357,7 @@ impl Shared {
         &self.superseded
     }
 
-    /// The node's own entry as that of a run that began at `start`.
+    /// Signs this node's record again with `start` as the start of the run.
     pub(super) fn renew(&self, start: u64) -> Result<(), Error> {
         self.edit_at(
             |version, now| PeerEntryVersion::new(start, version.next(now).update()),
@@ -363,14 +365,14 @@ impl Shared {
         )
     }
 
-    /// Whether this node's entry is dated so far in the future that nobody believes it.
+    /// Returns true if this node's record is dated so far ahead that peers refuse it.
     pub(super) fn is_ahead(&self) -> bool {
         let version = self.read(|state| state.local().update_version());
         version.start().max(version.update()) > self.now().saturating_add(self.max_time_drift)
     }
 
-    /// The clock was set back: what was signed meanwhile is signed again, with dates that others
-    /// believe. Says when this run began.
+    /// Signs this node's record again after a backward clock jump, with dates that peers accept.
+    /// Returns the start of this run.
     pub(super) fn set_back(&self) -> Result<u64, Error> {
         self.change(|state, _| state.set_back(self.now()));
         let latest = self.now().saturating_add(self.max_time_drift);
@@ -378,7 +380,7 @@ impl Shared {
         Ok(self.read(|state| state.local().update_version().start()))
     }
 
-    /// As [`Shared::merge`], without an event; says whether it brought anything new.
+    /// As [`DiscoveryState::merge`], without an event; returns whether it brought anything new.
     pub(super) fn feed(&self, entry: SignedPeerEntry) -> bool {
         if !entry.is_of(&self.tag) {
             return self.counted::<()>(Err(Refusal::Foreign)).is_ok();
@@ -386,54 +388,53 @@ impl Shared {
         let now = self.now();
         let version = entry.update_version();
         let peer = *entry.id();
-        let known = |state: &State| state.record(&peer).map(|entry| entry.update_version());
-        let (before, merged) = self.change_and(Events::Untold, |state, effects| {
-            (known(state), state.merge(Input::Entry(entry), now, effects))
+        let known = |state: &CatalogState| state.record(&peer).map(|entry| entry.update_version());
+        let (before, merged) = self.change_and(EventMode::Untold, |state, effects| {
+            (known(state), state.merge(PeerUpdate::Entry(entry), now, effects))
         });
         self.counted(merged).is_ok() && before != Some(version)
     }
 
-    /// Verifies and takes in something from a sync or an announcement.
-    pub(super) fn take(&self, item: SyncItem) -> Result<Merged, Refusal> {
+    /// Verifies and merges an update from a sync or from gossip.
+    pub(super) fn take(&self, item: SyncItem) -> Result<CatalogMergeOutcome, Refusal> {
         let input = match item {
-            SyncItem::Entry(raw) => self.verify(raw).map(Input::Entry),
-            SyncItem::Beat(raw) => self.verify_beat(raw).map(Input::Beat),
-            SyncItem::Departure(raw) => raw.verify(&self.tag).map(Input::Departure),
+            SyncItem::Entry(raw) => self.verify(raw).map(PeerUpdate::Entry),
+            SyncItem::Beat(raw) => self.verify_beat(raw).map(PeerUpdate::Beat),
+            SyncItem::Departure(raw) => raw.verify(&self.tag).map(PeerUpdate::Departure),
         };
         self.merge(self.counted(input)?)
     }
 
-    /// As [`Shared::take`], for what a neighbour tells and what is to be passed on: refused if it is
-    /// about a peer of which too much was passed on lately, and if there is more in it than its
-    /// owner has signed.
-    pub(super) fn hear(&self, item: SyncItem) -> Result<Heard, Refusal> {
+    /// As [`DiscoveryState::take`], for a gossiped update that will be forwarded. It is refused if
+    /// its peer is over the rate limit or if it carries unsigned data.
+    pub(super) fn hear(&self, item: SyncItem) -> Result<GossipOutcome, Refusal> {
         let peer = self.counted(self.inspect_news(&item))?;
         let merged = self.take(item)?;
-        Ok(Heard { peer, merged, news: self.tell(&peer) })
+        Ok(GossipOutcome { peer, merged, news: self.tell(&peer) })
     }
 
-    /// What the neighbours were not told yet of a peer; from now on they were.
+    /// Returns the update about a peer not yet gossiped, and marks it as gossiped.
     pub(super) fn tell(&self, peer: &PeerId) -> Option<News> {
         let now = self.now();
         self.lock().state.tell(peer, now)
     }
 
-    /// Whom news are about; before anything is verified.
+    /// Runs the checks that precede verification, and returns the peer that an update is about.
     fn inspect_news(&self, item: &SyncItem) -> Result<PeerId, Refusal> {
-        // Nobody has signed the bodies of tickets: whoever adds some would have all pass them on.
+        // Ticket bodies are unsigned: any sender could add some and have all nodes forward them.
         if matches!(item, SyncItem::Entry(raw) if raw.has_tickets()) {
             return Err(Refusal::Malformed);
         }
         let peer = item.peer().ok_or(Refusal::Malformed)?;
         let known = self.read(|state| state.id_of(&peer));
-        // Taken from the catalog where it is there: whether bytes are a key takes long to see.
+        // Prefer the catalog's copy of the id, because validating a key is slow.
         let peer = known.or_else(|| PeerId::from_bytes(&peer).ok()).ok_or(Refusal::Malformed)?;
         let now = self.now();
         let may_tell = self.read(|state| state.may_tell(&peer, now));
         if may_tell { Ok(peer) } else { Err(Refusal::Flooded) }
     }
 
-    /// Verifies a beat; one that is known already costs no signature check.
+    /// Verifies a heartbeat; one that is known already costs no signature check.
     fn verify_beat(&self, raw: Raw<Beat>) -> Result<Beat, Refusal> {
         if self.read(|state| state.is_known(raw.record())) {
             return Ok(raw.into_known());
@@ -441,8 +442,8 @@ impl Shared {
         raw.verify(&self.tag)
     }
 
-    /// Verifies an entry; one that is known already costs no signature check.
-    /// Bodies of tickets that it does not name are left out, and counted.
+    /// Verifies a record; one that is known already costs no signature check. Bodies of tickets
+    /// that it does not name are left out, and counted.
     pub(super) fn verify(&self, mut raw: RawEntry) -> Result<SignedPeerEntry, Refusal> {
         let tickets = raw.take_tickets();
         let record = |peer| self.read(|state| state.record(&state.id_of(&peer)?));
@@ -463,7 +464,7 @@ impl Shared {
         result
     }
 
-    /// Changes and signs the node's own entry; visible in the catalog at return, then announced.
+    /// Changes and signs the node's own record; visible in the catalog at return, then announced.
     pub(super) fn edit(&self, edit: impl FnOnce(PeerEntry) -> PeerEntry) -> Result<(), Error> {
         self.edit_at(PeerEntryVersion::next, edit)
     }
@@ -486,7 +487,7 @@ impl Shared {
         Ok(())
     }
 
-    /// The node's own entry with a recent sign of life.
+    /// The node's own record with a recent heartbeat.
     pub(super) fn local(&self) -> SignedPeerEntry {
         let now = self.now();
         let mut guard = self.lock();
@@ -495,8 +496,8 @@ impl Shared {
         let is_recent = |time: u64| time.saturating_add(guard.state.beat_step()) > now;
         let version = local.update_version();
         let is_alive = |beat: &Beat| beat.version() == version && is_recent(beat.time());
-        // A new entry is a sign of life itself, unless there is more to say: the interval, or that the
-        // entry is to be fetched.
+        // A new record serves as a heartbeat, unless peers need the stretched interval or must
+        // fetch the record.
         let is_enough = local.beat().is_none()
             && is_recent(version.update())
             && !guard.state.is_large()
@@ -516,27 +517,27 @@ impl Shared {
     }
 
     pub(super) fn stream_peers(&self, stream: StreamId) -> PeerDeltas {
-        let Guarded { state, streams, .. } = &mut *self.lock();
+        let IndexedCatalog { state, streams, .. } = &mut *self.lock();
         streams.subscribe(stream, &state.catalog())
     }
 
     pub(super) fn function_peers(&self, function: FunctionId) -> PeerDeltas {
-        let Guarded { state, functions, .. } = &mut *self.lock();
+        let IndexedCatalog { state, functions, .. } = &mut *self.lock();
         functions.subscribe(function, &state.catalog())
     }
 
     pub(super) fn group_peers(&self, group: GroupId) -> PeerDeltas {
-        let Guarded { state, groups, .. } = &mut *self.lock();
+        let IndexedCatalog { state, groups, .. } = &mut *self.lock();
         groups.subscribe(group, &state.catalog())
     }
 
-    fn lock(&self) -> MutexGuard<'_, Guarded> {
+    fn lock(&self) -> MutexGuard<'_, IndexedCatalog> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl fmt::Debug for Shared {
+impl fmt::Debug for DiscoveryState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Shared").field("me", &self.me()).finish_non_exhaustive()
+        f.debug_struct("DiscoveryState").field("me", &self.me()).finish_non_exhaustive()
     }
 }

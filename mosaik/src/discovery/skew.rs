@@ -1,4 +1,4 @@
-//! Clocks that differ by more than is believed.
+//! Reports of clocks that differ by more than `max_time_drift`.
 
 use std::{collections::HashMap, fmt, time::Duration};
 
@@ -10,26 +10,26 @@ use crate::{
     transport::{Clocks, Link},
 };
 
-/// A difference that lasts is told again after this time.
+/// The interval at which persistent skew is reported again.
 const TELL_AGAIN: Duration = Duration::from_secs(60 * 60);
-/// Peers that are remembered at once.
+/// The most peers with skew that are tracked. Further ones are not reported.
 const MAX_PEERS: usize = 1024;
 
-/// A peer's clock and this node's differ by more than `max_time_drift`: what the one of the two
-/// signs that is ahead is not believed by the other. Set the clock that is wrong.
+/// A difference of more than `max_time_drift` between a peer's clock and this node's. The node that
+/// is behind refuses the other's record. Correct the wrong clock.
 #[derive(Clone, Copy, derive_more::Debug, PartialEq, Eq)]
 pub struct ClockSkew {
     /// The peer.
     #[debug("{}", peer.fmt_short())]
     pub peer: PeerId,
-    /// What this node's clock showed.
+    /// The reading of this node's clock.
     pub ours: DateTime<Utc>,
-    /// What the peer's clock showed at that moment, or what it has dated so.
+    /// The reading of the peer's clock at that moment, or the date that the peer signed.
     pub theirs: DateTime<Utc>,
 }
 
 impl ClockSkew {
-    /// What the clocks of both ends of a link showed in its hello.
+    /// Returns both clock readings from a connection's hello.
     pub(super) fn between(link: &Link) -> Self {
         let Clocks { ours_ms, theirs_ms } = link.clocks();
         let date = |ms| DateTime::from_timestamp_millis(ms).unwrap_or(DateTime::<Utc>::MAX_UTC);
@@ -48,14 +48,14 @@ impl fmt::Display for ClockSkew {
     }
 }
 
-/// The peers of which it was told not long ago.
+/// The peers whose skew was reported recently.
 #[derive(Debug, Default)]
 pub(super) struct Skews {
     told: HashMap<PeerId, Instant>,
 }
 
 impl Skews {
-    /// Whether this is to be told: once for each peer in a while.
+    /// Returns true if skew should be reported: once for each peer in [`TELL_AGAIN`].
     pub(super) fn is_news(&mut self, peer: &PeerId, now: Instant) -> bool {
         if self.told.get(peer).is_some_and(|at| *at + TELL_AGAIN > now) {
             return false;

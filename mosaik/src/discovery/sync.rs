@@ -1,11 +1,13 @@
-//! Catalog sync: two nodes tell each other what they know, then only what differs.
+//! Catalog sync: two nodes compare summaries, then send only the differences.
 //!
-//! In turns, so that neither waits on the other's full buffers: the initiator's summary; what it
-//! lacks and what the acceptor wants; what the acceptor wanted. The acceptor answers `End` only
-//! after it has merged, so that at the end both hold each other.
+//! The sides alternate in rounds, so that neither blocks on the other's full buffers. The initiator
+//! sends its summary. The acceptor sends the updates that the initiator lacks and requests those
+//! that it lacks itself. The initiator sends these. The acceptor sends its last `End` only after
+//! merging, so both then hold each other's records.
 //!
-//! Large catalogs are compared part by part before that: the initiator tells a digest of each part,
-//! the acceptor says which parts differ, and only those are summed up. If none does, that is all.
+//! Large catalogs are first compared by parts: the initiator sends a digest of each part, the
+//! acceptor names the parts that differ, and only those are summarised. If none differs, the sync
+//! ends.
 
 use std::{collections::HashSet, time::Duration};
 
@@ -14,12 +16,12 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use super::{
-    catalog::{Digests, Merged, Parts, Summary, SyncItem, Want},
+    catalog::{CatalogDigests, CatalogMergeOutcome, CatalogParts, Summary, SyncItem, Want},
     entry::RawPeerId,
     gossip,
     refusal::Refusal,
-    shared::Shared,
-    worker::Turns,
+    shared::DiscoveryState,
+    worker::CatalogSyncLimiter,
 };
 use crate::{
     id::PeerId,
@@ -30,60 +32,63 @@ use crate::{
     },
 };
 
-/// The size from which on a page is sent, in bytes. A single entry may be larger.
+/// The size of a page, in bytes. Further updates go into the next page. A single record may be
+/// larger.
 const PAGE_BYTES: usize = 32 * 1024;
-/// The largest message: one entry of the largest size, and what comes with it.
+/// The largest message: a record of the largest size with its attachments. A larger one aborts the
+/// sync and counts as a refusal.
 const MAX_MESSAGE_BYTES: usize = 320 * 1024;
-/// Summaries and wishes in one page.
+/// The most summaries or requests in one page.
 const PAGE_ITEMS: usize = 256;
-/// Catalogs of so many peers are summed up as a whole.
+/// The most peers for which a catalog is summarised whole. A larger one is compared by parts.
 const MAX_SMALL: usize = 32;
-/// The most of anything in one sync.
+/// The most summaries, requests and updates in one round. More abort the sync and count as a
+/// refusal.
 const MAX_ITEMS: usize = 60_000;
-/// News beyond this reach the others by syncs.
+/// The most new records from one sync that are gossiped. The rest spread by syncs.
 pub(super) const MAX_LEARNED: usize = 64;
-/// The longest time for one sync.
+/// The timeout of a sync. After it, the sync is aborted and retried later.
 const MAX_TIME: Duration = Duration::from_secs(60);
-/// How long whoever began a sync may leave the answer unread, or say nothing: it may have thousands
-/// of entries to verify before it goes on.
+/// The time that an initiator may leave a response unread or stay silent; it may have thousands of
+/// records to verify. A longer stall aborts the sync and counts as a refusal.
 const MAX_STALL: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Page {
     Summary(Vec<Summary>),
-    /// Each encoded by itself, so that later versions can append to them and have more kinds.
+    /// Updates, each encoded separately so that later versions can add fields and kinds.
     Items(Vec<Bytes>),
     Wants(Vec<Want>),
-    /// The end of a turn.
+    /// The end of a round.
     End,
-    /// The [`Digests`] of a catalog.
+    /// The [`CatalogDigests`] of a catalog.
     Digests(Bytes),
-    /// The parts of which the digests differ. Nothing follows if there are none, unless signs of life
-    /// are missed.
-    Differing(Parts),
+    /// The parts whose digests differ. If there are none and no heartbeat is overdue, the sync
+    /// ends.
+    Differing(CatalogParts),
 }
 
-/// A sync that broke off. What had arrived by then was merged.
+/// The reason why a sync failed. Updates received before the failure are merged.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SyncError {
     #[error(transparent)]
     Open(#[from] OpenError),
     #[error(transparent)]
     Message(#[from] MessageError),
-    #[error("the peer did not keep to the turns of the exchange")]
+    #[error("the peer sent a sync message out of order")]
     OutOfTurn,
     #[error("the peer sent more than a catalog holds, or asked for more than it was offered")]
     TooMuch,
-    #[error("the peer summed up the same peer twice")]
+    #[error("the peer sent two summaries of the same peer")]
     Repeated,
-    #[error("the peer sent what nobody has signed")]
+    #[error("the peer sent an update with an invalid signature")]
     Forged,
     #[error("the exchange took too long")]
     TimedOut,
 }
 
 impl SyncError {
-    /// As what it is counted, if the peer is to blame and it has not been counted yet.
+    /// Returns the refusal to count, if the peer is at fault and it is not counted yet.
     pub(super) fn refusal(&self) -> Option<Refusal> {
         match self {
             Self::Open(_) | Self::Forged => None,
@@ -95,15 +100,18 @@ impl SyncError {
     }
 }
 
-/// Peers of whom a sync brought news that the neighbours may not know: at most so many that each can be
-/// told of. Where there are more, catalogs are compared with the neighbours.
-pub(super) type Learned = Vec<PeerId>;
+/// The peers whose new records a sync delivered, to be gossiped. If the list reaches
+/// [`MAX_LEARNED`], the node also syncs with its neighbours.
+pub(super) type LearnedPeers = Vec<PeerId>;
 
 /// Exchanges catalogs with a peer; when it returns, both sides have what both had.
-pub(super) async fn initiate(shared: &Shared, link: &Link) -> Result<Learned, SyncError> {
+pub(super) async fn initiate(
+    shared: &DiscoveryState,
+    link: &Link,
+) -> Result<LearnedPeers, SyncError> {
     let exchange = async {
         let (send, recv) = link.open(StreamKind::Sync).await?;
-        let mut exchange = Exchange::new(shared, link.peer(), send, recv, MAX_TIME, None);
+        let mut exchange = CatalogSync::new(shared, link.peer(), send, recv, MAX_TIME, None);
         exchange.initiate(link.version() >= gossip::SINCE_VERSION).await?;
         Ok(exchange.end())
     };
@@ -114,13 +122,13 @@ pub(super) async fn initiate(shared: &Shared, link: &Link) -> Result<Learned, Sy
 
 /// Answers a sync that a peer began.
 pub(super) async fn accept(
-    shared: &Shared,
-    turns: &Turns,
+    shared: &DiscoveryState,
+    turns: &CatalogSyncLimiter,
     link: &Link,
     send: SendStream,
     recv: RecvStream,
-) -> Result<Learned, SyncError> {
-    let mut exchange = Exchange::new(shared, link.peer(), send, recv, MAX_STALL, Some(turns));
+) -> Result<LearnedPeers, SyncError> {
+    let mut exchange = CatalogSync::new(shared, link.peer(), send, recv, MAX_STALL, Some(turns));
     let outcome = timeout(MAX_TIME, exchange.accept()).await.unwrap_or(Err(SyncError::TimedOut));
     count(shared, &outcome);
     if outcome.is_err() {
@@ -129,43 +137,43 @@ pub(super) async fn accept(
     outcome.map(|()| exchange.end())
 }
 
-fn count<T>(shared: &Shared, outcome: &Result<T, SyncError>) {
+fn count<T>(shared: &DiscoveryState, outcome: &Result<T, SyncError>) {
     if let Some(refusal) = outcome.as_ref().err().and_then(SyncError::refusal) {
         shared.refusals().count(refusal);
     }
 }
 
-struct Exchange<'a> {
-    shared: &'a Shared,
+struct CatalogSync<'a> {
+    shared: &'a DiscoveryState,
     peer: PeerId,
     writer: MessageWriter,
     reader: MessageReader,
-    /// How long the peer may take for each step.
+    /// The timeout for each step of the peer.
     patience: Duration,
-    /// What the peer sends is merged in turn with what others send; not if this node has asked.
-    turns: Option<&'a Turns>,
-    learned: Learned,
+    /// Throttles merging across incoming syncs. `None` if this node is the initiator.
+    turns: Option<&'a CatalogSyncLimiter>,
+    learned: LearnedPeers,
 }
 
-/// What came in one turn; entries and the like are merged as they come.
+/// The data received in one round, except updates, which are merged on arrival.
 #[derive(Default)]
-struct Turn {
+struct CatalogSyncRound {
     summary: Vec<Summary>,
-    /// Whom the summary names.
+    /// The peers in `summary`.
     seen: HashSet<RawPeerId>,
     wants: Vec<Want>,
-    digests: Option<Digests>,
-    differing: Option<Parts>,
+    digests: Option<CatalogDigests>,
+    differing: Option<CatalogParts>,
     items: usize,
 }
 
-impl Turn {
+impl CatalogSyncRound {
     fn check(&self) -> Result<(), SyncError> {
         let all = self.summary.len() + self.wants.len() + self.items;
         if all > MAX_ITEMS { Err(SyncError::TooMuch) } else { Ok(()) }
     }
 
-    /// Nobody knows the same peer twice: whoever says so is not heard to the end.
+    /// Adds a page of summaries. A repeated peer aborts the sync.
     fn take_summary(&mut self, page: Vec<Summary>) -> Result<(), SyncError> {
         if !page.iter().all(|summary| self.seen.insert(summary.peer)) {
             return Err(SyncError::Repeated);
@@ -175,14 +183,14 @@ impl Turn {
     }
 }
 
-impl<'a> Exchange<'a> {
+impl<'a> CatalogSync<'a> {
     fn new(
-        shared: &'a Shared,
+        shared: &'a DiscoveryState,
         peer: PeerId,
         send: SendStream,
         recv: RecvStream,
         patience: Duration,
-        turns: Option<&'a Turns>,
+        turns: Option<&'a CatalogSyncLimiter>,
     ) -> Self {
         Self {
             shared,
@@ -197,7 +205,7 @@ impl<'a> Exchange<'a> {
 
     /// `by_parts`: the peer can compare catalogs part by part.
     async fn initiate(&mut self, by_parts: bool) -> Result<(), SyncError> {
-        // The own entry's beat is part of the summary: it should be a recent one.
+        // Refresh this node's heartbeat, which is part of the summary.
         self.shared.local();
         let summary = if by_parts && self.shared.catalog().signed_peers_count() > MAX_SMALL {
             let digests = self.shared.read(|state| state.digests());
@@ -232,7 +240,7 @@ impl<'a> Exchange<'a> {
     async fn accept(&mut self) -> Result<(), SyncError> {
         let mut turn = self.hear().await?;
         self.shared.local();
-        let mut parts = Parts::ALL;
+        let mut parts = CatalogParts::ALL;
         if let Some(digests) = &turn.digests {
             parts = self.shared.read(|state| state.digests()).differing(digests);
             self.say(&Page::Differing(parts)).await?;
@@ -248,7 +256,7 @@ impl<'a> Exchange<'a> {
         }
         let peer = self.peer;
         let (lacking, wants) = self.shared.read(|state| state.compare(&peer, &turn.summary, parts));
-        // However long the answer takes, it takes little memory.
+        // Free the summary now, since sending the response may take long.
         drop(turn);
         self.send_wanted(&lacking).await?;
         drop(lacking);
@@ -267,7 +275,7 @@ impl<'a> Exchange<'a> {
         let mut page = Vec::new();
         let mut weight = 0;
         for want in wants {
-            // Looked up one by one: entries are not copied before they are sent.
+            // Looked up one by one: records are not copied before they are sent.
             let Some(item) = self.shared.read(|state| state.item(want)) else { continue };
             let item = schema::encode(&item).map_err(|_| MessageError::Encoding)?;
             if weight > 0 && weight + item.len() > PAGE_BYTES {
@@ -289,12 +297,12 @@ impl<'a> Exchange<'a> {
         Ok(said.map_err(|_| SyncError::TimedOut)??)
     }
 
-    /// Merges what came. If it is refused, that is counted; the rest of the page still counts,
-    /// except after a forgery: an honest peer has verified what it passes on.
+    /// Merges one update, and counts a refusal. Only a forgery aborts the sync, since an honest
+    /// peer verifies the updates that it forwards.
     fn take(&mut self, item: &[u8]) -> Result<(), SyncError> {
         let item = match decode_message(item) {
             Ok(item) => item,
-            // Of a later version, which has other ways to tell who does not understand it.
+            // Skip updates of a later version, which has other ways to inform older nodes.
             Err(MessageError::Unknown) => return Ok(()),
             Err(_) => {
                 self.shared.refusals().count(Refusal::Malformed);
@@ -306,7 +314,7 @@ impl<'a> Exchange<'a> {
             SyncItem::Beat(_) | SyncItem::Departure(_) => None,
         };
         let merged = self.shared.take(item);
-        if let (Some(peer), Ok(Merged::New)) = (entry_of, merged)
+        if let (Some(peer), Ok(CatalogMergeOutcome::New)) = (entry_of, merged)
             && self.learned.len() < MAX_LEARNED
         {
             self.learned.extend(self.shared.read(|state| state.id_of(&peer)));
@@ -314,24 +322,24 @@ impl<'a> Exchange<'a> {
         if merged == Err(Refusal::Forged) { Err(SyncError::Forged) } else { Ok(()) }
     }
 
-    fn end(self) -> Learned {
+    fn end(self) -> LearnedPeers {
         self.shared.counts.synced();
         self.learned
     }
 
-    /// Reads the other side's turn to its end.
-    async fn hear(&mut self) -> Result<Turn, SyncError> {
+    /// Receives one round from the peer.
+    async fn hear(&mut self) -> Result<CatalogSyncRound, SyncError> {
         self.hear_more().await?.ok_or(SyncError::OutOfTurn)
     }
 
-    /// The same; `None` if the other side has ended the exchange instead.
-    async fn hear_more(&mut self) -> Result<Option<Turn>, SyncError> {
-        let mut turn = Turn::default();
+    /// Receives one round, or returns `None` if the peer ended the stream instead.
+    async fn hear_more(&mut self) -> Result<Option<CatalogSyncRound>, SyncError> {
+        let mut turn = CatalogSyncRound::default();
         let mut is_begun = false;
         loop {
             let heard = timeout(self.patience, self.reader.next()).await;
             let page = match heard.map_err(|_| SyncError::TimedOut)? {
-                // Of a later version: skipped, as often as there could be pages.
+                // Skip pages of a later version, but count them towards the round's limit.
                 Err(MessageError::Unknown) => {
                     turn.items += 1;
                     turn.check()?;
@@ -356,7 +364,8 @@ impl<'a> Exchange<'a> {
                     tokio::task::yield_now().await;
                 }
                 Page::Digests(digests) => {
-                    turn.digests = Some(Digests::from_bytes(&digests).ok_or(SyncError::OutOfTurn)?);
+                    turn.digests =
+                        Some(CatalogDigests::from_bytes(&digests).ok_or(SyncError::OutOfTurn)?);
                 }
                 Page::Differing(parts) => turn.differing = Some(parts),
                 Page::End => return Ok(Some(turn)),
@@ -376,7 +385,7 @@ pub(super) fn samples(items: Vec<SyncItem>) -> Vec<Page> {
         Page::Items(items),
         Page::Wants(wants),
         Page::End,
-        Page::Digests(Digests::default().to_bytes()),
-        Page::Differing(Parts::ALL),
+        Page::Digests(CatalogDigests::default().to_bytes()),
+        Page::Differing(CatalogParts::ALL),
     ]
 }

@@ -1,4 +1,4 @@
-//! Whose tickets do not pass, for logs and metrics.
+//! Logs and metrics for refused tickets.
 
 use std::{
     collections::BTreeSet,
@@ -10,10 +10,10 @@ use crate::{
     telemetry::{self, Metered, Reasons, Sample},
 };
 
-/// So many refusals are remembered so that the log need not say them again.
+/// The most refusals remembered to avoid repeated log lines. Beyond it, the set is cleared.
 const MAX_TOLD: usize = 1024;
 
-/// The judgements of a node by which peers did not pass.
+/// Counts and logs the peers that this node's validators refuse.
 #[derive(Debug, Default)]
 pub(crate) struct TicketRefusals {
     counts: Reasons,
@@ -40,7 +40,7 @@ impl TicketRefusals {
 
 #[cfg(all(test, feature = "jwt"))]
 impl TicketRefusals {
-    /// Those that there were.
+    /// Returns the reasons counted so far.
     pub(crate) fn reasons(&self) -> Vec<String> {
         let mut sample = Sample::default();
         self.sample(&mut sample);

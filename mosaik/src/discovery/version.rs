@@ -1,13 +1,13 @@
-//! The version of an entry: when its owner started, and when it last changed the entry.
+//! The version of a record: when its owner started, and when it last changed the record.
 
 use std::{fmt, time::Duration};
 
 use chrono::{DateTime, Utc};
 use serde::{Deserialize, Serialize};
 
-/// Orders the entries of one peer: the later start wins, then the later change.
+/// Orders the records of one peer: the later start wins, then the later change.
 ///
-/// Both are dates in microseconds since 1970, told by the owner's clock.
+/// Both are dates in microseconds since 1970, by the owner's clock.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -34,20 +34,20 @@ impl PeerEntryVersion {
         Self { start: self.start, update: now.max(self.update.saturating_add(1)) }
     }
 
-    /// The next version after the clock was set back to `now`: peers believe none that is dated after
-    /// `latest`. The run keeps its start if that can be believed.
+    /// Returns the next version after the clock was set back to `now`. Peers refuse dates after
+    /// `latest`, so the run keeps its start only if it is not later than that.
     pub(crate) fn redated(self, now: u64, latest: u64) -> Self {
         let start = if self.start > latest { now } else { self.start };
         let next = self.next(now).update;
         Self { start, update: if next > latest { now.max(start) } else { next } }
     }
 
-    /// When the owner of the entry started, by its own clock.
+    /// When the owner of the record started, by its own clock.
     pub fn started_at(&self) -> DateTime<Utc> {
         date(self.start)
     }
 
-    /// When the owner last changed the entry, by its own clock.
+    /// When the owner last changed the record, by its own clock.
     pub fn updated_at(&self) -> DateTime<Utc> {
         date(self.update)
     }

@@ -21,15 +21,15 @@ use tokio::{
 };
 
 use super::{
-    catalog::{News, State},
+    catalog::{CatalogState, News},
     config::Config,
     entry::MAX_ADDRESSES,
-    gossip::{Due, Gossip, Schedule, say_goodbye},
+    gossip::{AnnounceSchedule, DueAnnouncement, Gossip, say_goodbye},
     incarnation::Incarnation,
-    purged::Purged,
-    reach::Reach,
-    shared::{Notice, Shared},
-    sync::Learned,
+    purged::PurgedPeers,
+    reach::PeerConnector,
+    shared::{DiscoveryState, Notice},
+    sync::LearnedPeers,
 };
 use crate::{
     id::PeerId,
@@ -38,54 +38,54 @@ use crate::{
     transport::{CloseReason, Link, LinkEvent},
 };
 
-/// How long a sync with a peer waits that is connected for another reason: if it becomes a neighbour,
-/// one sync does for both.
+/// The delay before a sync with a peer that connected for another reason. If it becomes a neighbour
+/// meanwhile, one sync serves both purposes.
 const SYNC_DELAY: Duration = Duration::from_secs(1);
-/// How much longer the side with the greater id leaves it to the other to begin.
+/// The extra delay on the side with the greater id, so that the other side initiates the sync.
 const SYNC_TURN: Duration = Duration::from_millis(500);
 
 pub(super) use candidates::SourceName;
 pub(super) use syncs::answer_sync;
-pub(super) use turns::Turns;
+pub(super) use turns::CatalogSyncLimiter;
 
 use candidates::Candidates;
 use fetches::Fetches;
-use neighbors::Refusing;
+use neighbors::NeighborBackoffs;
 use syncs::Syncs;
 use tickets::{OwnTickets, TicketFetches};
-use upkeep::Recurring;
+use upkeep::UpkeepTimer;
 
-/// What the worker is asked to do.
+/// A message to the worker.
 #[derive(Debug)]
 pub(super) enum Command {
     /// A peer was contacted, to join its network.
     Contacted(PeerId),
     /// A peer that this node has chosen is a neighbour now.
     NeighborUp(PeerId),
-    /// A peer that this node has chosen is no neighbour.
+    /// A peer that this node chose did not become a neighbour.
     NotNeighbor(PeerId),
-    /// A neighbour tells more than it may; what was dropped is to come another way.
+    /// A neighbour exceeded its quota, and a sync must recover the dropped updates.
     TooMuchTold(PeerId),
-    /// A neighbour told of an entry that is not here.
+    /// A neighbour sent a heartbeat for a record that this node lacks.
     Missing { peer: PeerId, from: PeerId },
     /// A source found an address.
     Found(SourceName, EndpointAddr),
     /// A peer that was contacted was not reached.
     Unreachable(PeerId),
-    /// A sync that this node began is over; it brought news of these peers, or it failed.
-    Synced(PeerId, Option<Learned>),
-    /// A peer began a sync, and it is over; it brought news of these peers.
-    SyncedBy(PeerId, Learned),
-    /// An attempt to get a peer's entry from a neighbour is over.
+    /// An outgoing sync ended with new records of these peers, or failed (`None`).
+    Synced(PeerId, Option<LearnedPeers>),
+    /// An incoming sync ended with new records of these peers.
+    SyncedBy(PeerId, LearnedPeers),
+    /// An attempt to get a peer's record from a neighbour is over.
     Fetched { peer: PeerId, from: PeerId, fetched: bool },
     /// An attempt to get a peer's tickets from itself is over.
     TicketsFetched(PeerId),
-    /// Say goodbye; answered when it was heard.
+    /// Announces this node's departure, and signals when the peers have acknowledged it.
     Depart(oneshot::Sender<()>),
 }
 
-/// What the worker listens to.
-pub(super) struct Inputs {
+/// The channels that the worker receives from.
+pub(super) struct DiscoveryInputs {
     pub(super) commands: mpsc::Receiver<Command>,
     pub(super) links: broadcast::Receiver<LinkEvent>,
     pub(super) addresses: watch::Receiver<EndpointAddr>,
@@ -93,32 +93,32 @@ pub(super) struct Inputs {
 }
 
 pub(super) struct Worker {
-    shared: Arc<Shared>,
-    reach: Reach,
+    shared: Arc<DiscoveryState>,
+    reach: PeerConnector,
     random: Random,
     tasks: Tasks,
     announce_jitter: f64,
     incarnation: Incarnation,
     gossip: Gossip,
-    refusing: Refusing,
+    refusing: NeighborBackoffs,
     /// When a peer may be asked again to become a neighbour, if there are too few others.
     ask_again_at: Option<Instant>,
-    schedule: Schedule,
-    healing: Recurring,
-    random_syncs: Recurring,
+    schedule: AnnounceSchedule,
+    healing: UpkeepTimer,
+    random_syncs: UpkeepTimer,
     syncs: Syncs,
     fetches: Fetches,
     tickets: TicketFetches,
     own_tickets: OwnTickets,
-    purged: Purged,
+    purged: PurgedPeers,
     candidates: Candidates,
-    /// The date at this moment, as it was looked at last.
+    /// The last reading of the monotonic clock and the wall clock, to detect jumps.
     dated: (Instant, u64),
 }
 
 impl Worker {
     pub(super) fn new(
-        reach: Reach,
+        reach: PeerConnector,
         config: &Config,
         random: Random,
         tasks: Tasks,
@@ -129,18 +129,20 @@ impl Worker {
         let jitter = f64::from(config.announce_jitter);
         Self {
             gossip,
-            refusing: Refusing::default(),
+            refusing: NeighborBackoffs::default(),
             ask_again_at: None,
-            schedule: Schedule::new(now + random.jittered(config.announce_interval, jitter)),
-            healing: Recurring::new(now, upkeep::HEAL_INTERVAL),
-            random_syncs: Recurring::new(now, syncs::INTERVAL),
+            schedule: AnnounceSchedule::new(
+                now + random.jittered(config.announce_interval, jitter),
+            ),
+            healing: UpkeepTimer::new(now, upkeep::HEAL_INTERVAL),
+            random_syncs: UpkeepTimer::new(now, syncs::INTERVAL),
             announce_jitter: jitter,
             incarnation: Incarnation::new(now),
             syncs: Syncs::default(),
             fetches: Fetches::default(),
             tickets: TicketFetches::default(),
             own_tickets: OwnTickets::default(),
-            purged: Purged::default(),
+            purged: PurgedPeers::default(),
             candidates: Candidates::default(),
             dated: (now, shared.now()),
             shared,
@@ -150,9 +152,8 @@ impl Worker {
         }
     }
 
-    /// Runs until the owner is cancelled, or the node has departed, or it has given way to a newer
-    /// run of itself.
-    pub(super) async fn run(mut self, mut inputs: Inputs) {
+    /// Runs until the owner is cancelled, the node departs, or a newer run supersedes it.
+    pub(super) async fn run(mut self, mut inputs: DiscoveryInputs) {
         let neighbors = self.gossip.neighbors.clone();
         let lost = &neighbors.lost;
         loop {
@@ -194,7 +195,7 @@ impl Worker {
         match command {
             Command::Contacted(peer) => {
                 self.candidates.reached(&peer);
-                // Then it is known whom to choose as neighbours.
+                // The sync provides the peers to choose neighbours from.
                 self.syncs.want(peer, now);
             }
             Command::NeighborUp(peer) => self.neighbor_up(peer, now),
@@ -229,7 +230,7 @@ impl Worker {
             LinkEvent::Up(link) => {
                 let (peer, now) = (link.peer(), Instant::now());
                 self.shared.change(|state, _| state.set_met(&peer, true));
-                // Its hello may have shown what nobody here knew.
+                // The hello may have carried a record that the neighbours lack.
                 self.pass_on(&peer, None);
                 let at = now + SYNC_DELAY + self.turn(&peer);
                 self.syncs.meet(peer, self.start_of(&peer), at, now);
@@ -257,7 +258,7 @@ impl Worker {
         Some(entry.update_version().start())
     }
 
-    /// How much later this side begins what one of the two has to begin.
+    /// Returns this side's extra delay, which keeps both sides from initiating at once.
     fn turn(&self, peer: &PeerId) -> Duration {
         if self.shared.me() < *peer { Duration::ZERO } else { SYNC_TURN }
     }
@@ -280,7 +281,7 @@ impl Worker {
         self.choose_neighbors_anew(Instant::now());
     }
 
-    /// Has the neighbours told of what is new about a peer, but for the one that has told this node.
+    /// Gossips a pending update about a peer to all neighbours except its sender, `from`.
     fn pass_on(&self, peer: &PeerId, from: Option<PeerId>) {
         if let Some(news) = self.shared.tell(peer) {
             self.gossip.neighbors.spread(*peer, news, from);
@@ -291,7 +292,7 @@ impl Worker {
         let fixed = [self.schedule.next(), self.healing.at, self.random_syncs.at];
         let expiry = self.shared.read(|state| state.next_expiry()).map(|at| {
             let left = at.saturating_add(1).saturating_sub(self.shared.now());
-            // Not at once if the clock stands still: the date and the timer are different clocks.
+            // Wait at least 1 ms: the wall clock may stand still while the timer runs.
             Instant::now() + Duration::from_micros(left.clamp(1000, 3_600_000_000))
         });
         let soonest =
@@ -312,17 +313,17 @@ impl Worker {
             self.choose_neighbors(now);
         }
         if self.random_syncs.is_due(now, &self.random) {
-            // Hellos that came to nothing, and events that this task has missed.
+            // Correct the connected flags after failed hellos and missed events.
             let links = self.reach.transport.links();
             let met = links.iter().map(Link::peer).collect();
             self.shared.change(|state, _| state.set_all_met(&met));
-            // A node that has just come is not to dial about for it: those at hand know as much.
+            // A new node syncs only with connected peers: they know as much and cost no dial.
             let is_steady = self.random_syncs.is_steady();
             let is_at_hand = |peer: &PeerId| self.reach.transport.link(peer).is_some();
             let catalog = self.shared.catalog();
             let peers = self.random_peers(&catalog, 1, |peer| is_steady || is_at_hand(peer));
             peers.into_iter().for_each(|peer| self.syncs.want(peer, now));
-            // Nobody here may know of the part of the network that it belongs to.
+            // A candidate may belong to a partition that no known peer has seen.
             if is_steady {
                 self.contact_candidates();
             }
@@ -334,27 +335,26 @@ impl Worker {
 
     fn announce(&mut self, now: Instant) {
         let interval = || {
-            let interval = self.shared.read(State::announce_interval);
+            let interval = self.shared.read(CatalogState::announce_interval);
             self.random.jittered(interval, self.announce_jitter)
         };
         let Some(due) = self.schedule.due(now, interval) else { return };
-        // Signs a new sign of life, if the last one is old.
+        // Signs a new heartbeat, if the last one is old.
         self.shared.local();
         let news = match due {
-            Due::Entry => News::Record,
-            Due::Beat => News::Beat,
+            DueAnnouncement::Entry => News::Record,
+            DueAnnouncement::Beat => News::Beat,
         };
         self.gossip.neighbors.spread(self.shared.me(), news, None);
     }
 
-    /// Tells all peers that this node leaves, and waits until they have heard it.
+    /// Sends this node's departure to all connected peers and waits for their acknowledgements.
     async fn depart(&mut self) {
         let departure = self.shared.departure();
         let transport = self.reach.transport.clone();
         let mut settled = pin!(transport.settle());
         let mut is_settled = false;
-        // Not only the neighbours: a node that has just come has none yet, and is known already
-        // to those that it is connected with.
+        // Not only the neighbours: a new node has none yet, but its connected peers know it.
         let mut told = BTreeSet::new();
         let mut goodbyes = FuturesUnordered::new();
         loop {

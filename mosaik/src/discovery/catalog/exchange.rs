@@ -1,4 +1,4 @@
-//! What two catalogs have to tell each other: a summary of each, then only what differs.
+//! Catalog comparison: nodes exchange summaries, then send only the differences.
 
 use std::{
     cmp::{Ordering, Reverse, max},
@@ -8,7 +8,7 @@ use std::{
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{News, State};
+use super::{CatalogState, News};
 use crate::{
     discovery::{
         beat::{Beat, Departure, Raw},
@@ -18,30 +18,30 @@ use crate::{
     id::PeerId,
 };
 
-/// Tickets of a peer that take more than this are not passed on with its entry: whoever reads
-/// them fetches them from the peer.
+/// The largest total size of a peer's tickets that is forwarded with its record. Beyond it, nodes
+/// that need the tickets fetch them from the peer.
 const MAX_PASSED_ON_BYTES: usize = 4 * 1024;
 
-/// What one side knows about one peer, in about 60 bytes.
+/// One node's knowledge of one peer, summarised in about 60 bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Summary {
     pub(crate) peer: RawPeerId,
     version: PeerEntryVersion,
-    /// The date of the last beat, 0 without one.
+    /// The date of the last heartbeat, 0 without one.
     beat: u64,
     /// The peer has departed at this version.
     departed: bool,
 }
 
-/// A wish for what the other side knows better.
+/// A request for the other side's newer data about a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Want {
     pub(crate) peer: RawPeerId,
-    /// The version that the asking side has.
+    /// The version that the requester has.
     pub(crate) version: Option<PeerEntryVersion>,
 }
 
-/// One thing that the other side lacks.
+/// An unverified update about a peer: its record, a heartbeat or its departure.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum SyncItem {
     Entry(RawEntry),
@@ -50,7 +50,7 @@ pub(crate) enum SyncItem {
 }
 
 impl SyncItem {
-    /// The peer that this says it is about.
+    /// Returns the peer that the update claims to be about.
     pub(crate) fn peer(&self) -> Option<RawPeerId> {
         match self {
             Self::Entry(entry) => entry.peer(),
@@ -61,7 +61,7 @@ impl SyncItem {
 }
 
 impl Want {
-    /// The wishes to be answered: the first for each peer. `None` if there are more than
+    /// Keeps the first request for each peer. Returns `None` if there are more requests than
     /// summaries were `offered`.
     pub(crate) fn once_each(mut wants: Vec<Self>, offered: usize) -> Option<Vec<Self>> {
         if wants.len() > offered {
@@ -73,8 +73,8 @@ impl Want {
     }
 }
 
-impl State {
-    /// What this side knows, for the other one to compare.
+impl CatalogState {
+    /// Returns a summary of this node and of each known peer.
     pub(crate) fn summary(&self) -> Vec<Summary> {
         let local = Summary {
             peer: *self.local().id().as_bytes(),
@@ -86,10 +86,10 @@ impl State {
         std::iter::once(local).chain(known).collect()
     }
 
-    /// One digest for each part of what this side knows; equal where two catalogs hold the same entries
-    /// and departures. Signs of life do not count: they change all the time.
-    pub(crate) fn digests(&self) -> Digests {
-        let mut digests = Digests::default();
+    /// Returns one digest for each part of the catalog. Digests are equal where two catalogs hold
+    /// the same records and departures. Heartbeats are excluded because they change constantly.
+    pub(crate) fn digests(&self) -> CatalogDigests {
+        let mut digests = CatalogDigests::default();
         for summary in self.summary() {
             let mut hasher = blake3::Hasher::new();
             hasher.update(&summary.peer);
@@ -103,9 +103,9 @@ impl State {
         digests
     }
 
-    /// What this side knows of the peers in some parts, and of those that should have given a sign of
-    /// life: it may have been missed.
-    pub(crate) fn summary_of_parts(&self, parts: Parts, now: u64) -> Vec<Summary> {
+    /// Returns summaries of the peers in `parts`, and of peers whose heartbeat is overdue, since
+    /// this node may have missed it.
+    pub(crate) fn summary_of_parts(&self, parts: CatalogParts, now: u64) -> Vec<Summary> {
         let is_missed = |summary: &Summary| {
             let peer = self.known().get_key_value(&summary.peer);
             peer.is_some_and(|(peer, _)| self.missed_at(peer).is_some_and(|at| at < now))
@@ -126,8 +126,8 @@ impl State {
         Some(Summary { peer: *peer.as_bytes(), version, beat, departed })
     }
 
-    /// What neighbours are told of a peer, or of the local node. An entry that is too large for that is
-    /// told of by its beat, and fetched.
+    /// Returns the update to gossip about a peer or this node. For a record too large to gossip,
+    /// this is its heartbeat, which makes the neighbours fetch the record.
     pub(crate) fn news(&self, peer: &PeerId, news: News) -> Option<SyncItem> {
         let local = self.local();
         let (entry, beat, departure) = match self.known().get(peer) {
@@ -144,14 +144,16 @@ impl State {
         }
     }
 
-    /// What the other side lacks, as wishes that it would have, and what it knows better, by its
-    /// summary of these parts; both in the order in which they are to be told. `other` is told about
-    /// itself only what it may not have said: somebody else may have its key.
+    /// Compares the catalog with `other`'s summary of `parts`. Returns the updates that `other`
+    /// lacks and those that this node lacks, each in sending order.
+    ///
+    /// `other` gets an update about itself only if it is newer than its own version: another node
+    /// may have its key.
     pub(crate) fn compare(
         &self,
         other: &PeerId,
         theirs: &[Summary],
-        parts: Parts,
+        parts: CatalogParts,
     ) -> (Vec<Want>, Vec<Want>) {
         let (me, other) = (self.local().id().as_bytes(), other.as_bytes());
         let by_peer: HashMap<&RawPeerId, &Summary> =
@@ -181,7 +183,7 @@ impl State {
         (lacking, wants)
     }
 
-    /// The answer to a wish: the least that brings the other side up to date.
+    /// Returns the smallest update that satisfies a request.
     pub(crate) fn item(&self, want: &Want) -> Option<SyncItem> {
         let me = self.local().id();
         let is_own = want.peer == *me.as_bytes();
@@ -202,7 +204,7 @@ impl State {
     }
 }
 
-/// The parts of a catalog that are compared by one digest each.
+/// The number of parts of a catalog. Each part is compared by one digest.
 const PARTS: usize = 64;
 
 fn part_of(peer: &RawPeerId) -> usize {
@@ -211,15 +213,15 @@ fn part_of(peer: &RawPeerId) -> usize {
 
 /// One digest for each part of a catalog.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Digests([u64; PARTS]);
+pub(crate) struct CatalogDigests([u64; PARTS]);
 
-impl Default for Digests {
+impl Default for CatalogDigests {
     fn default() -> Self {
         Self([0; PARTS])
     }
 }
 
-impl Digests {
+impl CatalogDigests {
     pub(crate) fn to_bytes(self) -> Bytes {
         self.0.iter().flat_map(|digest| digest.to_le_bytes()).collect::<Vec<_>>().into()
     }
@@ -231,17 +233,17 @@ impl Digests {
     }
 
     /// The parts in which two catalogs differ.
-    pub(crate) fn differing(&self, other: &Self) -> Parts {
+    pub(crate) fn differing(&self, other: &Self) -> CatalogParts {
         let differ = (0..PARTS).filter(|part| self.0[*part] != other.0[*part]);
-        Parts(differ.fold(0, |parts, part| parts | 1 << part))
+        CatalogParts(differ.fold(0, |parts, part| parts | 1 << part))
     }
 }
 
 /// Some parts of a catalog: one bit for each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Parts(u64);
+pub(crate) struct CatalogParts(u64);
 
-impl Parts {
+impl CatalogParts {
     pub(crate) const ALL: Self = Self(u64::MAX);
 
     pub(crate) fn is_empty(self) -> bool {
@@ -253,9 +255,10 @@ impl Parts {
     }
 }
 
-/// The wishes for what one side has, by what the other side has. Those who gave a sign of life last
-/// come first: how old one may be depends on the size of the network, and a newcomer learns of that
-/// as they come.
+/// Builds requests for the `better` summaries, given the versions `known` to the receiver.
+///
+/// The most recently alive peers come first: the allowed age of a heartbeat depends on the
+/// network's size, which a new node learns as records arrive.
 fn newest_first(mut better: Vec<&Summary>, known: &HashMap<&RawPeerId, &Summary>) -> Vec<Want> {
     better.sort_unstable_by_key(|summary| Reverse(summary.alive_at()));
     let want = |summary: &&Summary| Want {
@@ -266,13 +269,13 @@ fn newest_first(mut better: Vec<&Summary>, known: &HashMap<&RawPeerId, &Summary>
 }
 
 impl Summary {
-    /// When the peer last gave a sign of life; 0 if it has departed.
+    /// Returns the date at which the peer was last known alive, or 0 if it has departed.
     fn alive_at(&self) -> u64 {
         if self.departed { 0 } else { max(self.version.update(), self.beat) }
     }
 
-    /// Returns true if this side has something to tell about the peer that the other has not: something
-    /// newer, or a sign of life that is later by `step`.
+    /// Returns true if this summary has a newer version or departure than `other`, or a heartbeat
+    /// more than `step` later.
     fn tells_more_than(&self, other: &Self, step: u64) -> bool {
         let rank = |summary: &Self| (summary.version, summary.departed);
         match rank(self).cmp(&rank(other)) {
@@ -310,7 +313,7 @@ mod tests {
     use super::*;
     use crate::{
         discovery::{
-            catalog::{Effects, Input, Merged, Rules},
+            catalog::{CatalogMergeOutcome, Effects, PeerUpdate, Rules},
             made_up_entries,
             version::micros,
         },
@@ -325,11 +328,11 @@ mod tests {
         let spans = [Duration::from_secs(300), Duration::from_secs(50)];
         let rules = Rules::new(network, spans[0], spans[1]);
         let mut entries = made_up_entries(network, 10_001, now);
-        let mut state = State::new(rules, entries.next().unwrap());
+        let mut state = CatalogState::new(rules, entries.next().unwrap());
         let date = micros(now);
         for entry in entries {
-            let merged = state.merge(Input::Entry(entry), date, &mut Effects::default());
-            assert_eq!(merged, Ok(Merged::New));
+            let merged = state.merge(PeerUpdate::Entry(entry), date, &mut Effects::default());
+            assert_eq!(merged, Ok(CatalogMergeOutcome::New));
         }
         let summary = state.summary();
         assert_eq!(summary.len(), 10_001);
@@ -337,7 +340,7 @@ mod tests {
         println!("the summary of 10,000 peers takes {bytes} bytes");
         assert!(bytes < 1_000_000, "{bytes}");
         let other = SecretKey::from_bytes(&[1; 32]).public();
-        let (lacking, wants) = state.compare(&other, &summary, Parts::ALL);
+        let (lacking, wants) = state.compare(&other, &summary, CatalogParts::ALL);
         assert!(lacking.is_empty() && wants.is_empty(), "equal catalogs tell each other nothing");
     }
 
@@ -350,9 +353,9 @@ mod tests {
         let entries: Vec<_> = made_up_entries(network, 1002, now).collect();
         let state = |local: usize, known: &[usize]| {
             let rules = Rules::new(network, spans[0], spans[1]);
-            let mut state = State::new(rules, entries[local].clone());
+            let mut state = CatalogState::new(rules, entries[local].clone());
             for index in known {
-                let entry = Input::Entry(entries[*index].clone());
+                let entry = PeerUpdate::Entry(entries[*index].clone());
                 state.merge(entry, date, &mut Effects::default()).unwrap();
             }
             state
@@ -361,7 +364,7 @@ mod tests {
         let a = state(0, &[&[1], &all[..]].concat());
         let b = state(1, &[&[0], &all[..]].concat());
         assert!(a.digests().differing(&b.digests()).is_empty());
-        assert!(a.summary_of_parts(Parts(0), date).is_empty());
+        assert!(a.summary_of_parts(CatalogParts(0), date).is_empty());
         let c = state(1, &[&[0], &all[1..]].concat());
         let parts = a.digests().differing(&c.digests());
         assert_eq!(parts.0.count_ones(), 1);
@@ -372,15 +375,15 @@ mod tests {
         assert_eq!(wants[0].peer, *entries[2].id().as_bytes());
         // All are missed when nothing came for two intervals.
         let later = date + 600_000_000;
-        assert_eq!(a.summary_of_parts(Parts(0), later).len(), 1001);
+        assert_eq!(a.summary_of_parts(CatalogParts(0), later).len(), 1001);
     }
 
     #[test]
     fn digests_are_read_as_they_were_written() {
-        let digests = Digests(std::array::from_fn(|part| u64::MAX / (part as u64 + 1)));
-        assert_eq!(Digests::from_bytes(&digests.to_bytes()), Some(digests));
-        assert_eq!(Digests::from_bytes(&digests.to_bytes()[1..]), None);
-        assert_eq!(Digests::from_bytes(&[0; 8]), None);
+        let digests = CatalogDigests(std::array::from_fn(|part| u64::MAX / (part as u64 + 1)));
+        assert_eq!(CatalogDigests::from_bytes(&digests.to_bytes()), Some(digests));
+        assert_eq!(CatalogDigests::from_bytes(&digests.to_bytes()[1..]), None);
+        assert_eq!(CatalogDigests::from_bytes(&[0; 8]), None);
     }
 
     #[test]

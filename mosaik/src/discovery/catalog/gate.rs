@@ -1,11 +1,11 @@
-//! Tickets in the catalog. A node may let in only peers with valid ones: then what a peer tells is
-//! kept, and shown once the peer was judged. Whoever drives the value asks the validators.
+//! Ticket checks in the catalog. If a node requires tickets, a peer's record is stored but stays
+//! hidden until the peer is admitted. The caller runs the validators.
 
 use chrono::{DateTime, Utc};
 
 use super::{
-    Claim, Effects, State,
-    known::{Known, Pass},
+    CatalogState, Effects, RetentionHints,
+    known::{CatalogPeer, GateStatus},
 };
 use crate::{
     discovery::{entry::SignedPeerEntry, refusal::Refusal, version::micros},
@@ -13,17 +13,17 @@ use crate::{
     ticket::{Denial, Expiration, REVIEW_INTERVAL, Ticket, Verdict},
 };
 
-impl State {
-    /// Whether peers have to be let in; to be set before there are any.
+impl CatalogState {
+    /// Sets whether peers need admission. Must be called before any peer is added.
     pub(crate) fn set_gated(&mut self, gated: bool) {
         self.gated = gated;
     }
 
-    /// Attaches bodies of tickets to the entry of a peer. Refused as forged if the entry does not
+    /// Attaches bodies of tickets to the record of a peer. Refused as forged if the record does not
     /// name one of them; the others are attached all the same.
     pub(crate) fn attach_tickets(
         &mut self,
-        claim: Claim,
+        claim: RetentionHints,
         peer: &PeerId,
         tickets: Vec<Ticket>,
         effects: &mut Effects,
@@ -40,8 +40,8 @@ impl State {
         if all_named { Ok(()) } else { Err(Refusal::Forged) }
     }
 
-    /// Takes in what the validators said of an entry of a peer, at this date. If the entry has
-    /// changed meanwhile, that is void: the newer one is judged by itself.
+    /// Applies the validators' verdict on a record. The verdict is ignored if the record has
+    /// changed meanwhile, since the newer one is validated separately.
     pub(crate) fn judged(
         &mut self,
         entry: &SignedPeerEntry,
@@ -51,8 +51,8 @@ impl State {
     ) {
         let peer = *entry.id();
         let Some(known) = self.known_mut(&peer) else { return };
-        let matter = known.entry().map(Pass::matter);
-        if matter != Some(Pass::matter(entry)) {
+        let matter = known.entry().map(GateStatus::matter);
+        if matter != Some(GateStatus::matter(entry)) {
             return;
         }
         let granted = verdict.renew(known.pass.granted.ok(), now);
@@ -61,21 +61,21 @@ impl State {
             _ => now + REVIEW_INTERVAL,
         }));
         let before =
-            std::mem::replace(&mut known.pass, Pass { granted, judged: matter, review_at });
+            std::mem::replace(&mut known.pass, GateStatus { granted, judged: matter, review_at });
         if let Err(denial) = granted {
-            tracing::debug!(peer = %peer.fmt_short(), ?denial, "not let in");
+            tracing::debug!(peer = %peer.fmt_short(), ?denial, "peer not admitted");
         }
         self.reschedule(peer, before.review_at, review_at);
         self.settle(peer);
         self.show(peer, effects);
     }
 
-    /// A peer is not known any more.
-    pub(super) fn forget_pass(&mut self, peer: PeerId, known: &Known) {
+    /// Cancels the next validation of a removed peer.
+    pub(super) fn forget_pass(&mut self, peer: PeerId, known: &CatalogPeer) {
         self.reschedule(peer, known.pass.review_at, None);
     }
 
-    /// Whether a peer is let in at this date.
+    /// Checks that a peer is admitted at this date.
     pub(crate) fn admits(&self, peer: &PeerId, now: DateTime<Utc>) -> Result<(), Denial> {
         if !self.gated {
             return Ok(());
@@ -88,20 +88,20 @@ impl State {
         }
     }
 
-    pub(super) fn lets_in(&self, known: &Known) -> bool {
+    pub(super) fn lets_in(&self, known: &CatalogPeer) -> bool {
         !self.gated || known.pass.granted.is_ok()
     }
 
-    /// Whether what is known of a peer was not judged yet.
+    /// Returns true if the peer's current record and tickets still need validation.
     pub(super) fn is_to_be_judged(&self, peer: &PeerId) -> bool {
         let known = self.known().get(peer).filter(|_| self.gated);
         known.is_some_and(|known| {
-            let matter = known.entry().map(Pass::matter);
+            let matter = known.entry().map(GateStatus::matter);
             matter.is_some() && matter != known.pass.judged
         })
     }
 
-    /// Has the peers judged again whose passes have expired or are due for review.
+    /// Requests validation of peers whose admission has expired or is due for review.
     pub(super) fn expire_passes(&mut self, now: u64, effects: &mut Effects) {
         while let Some((time, peer)) = self.passes.first().copied()
             && time <= now

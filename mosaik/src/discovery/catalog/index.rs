@@ -1,4 +1,4 @@
-//! The peers of one stream or group each, for those who only care about that one.
+//! Indexes of peers by stream, function or group.
 
 mod peers;
 
@@ -7,51 +7,51 @@ use std::collections::{BTreeMap, BTreeSet};
 use imbl::ordmap::DiffItem;
 use tokio::sync::watch;
 
-use self::peers::{Listed, Peers};
-use super::{Catalog, Change};
+use self::peers::{IndexedPeers, IndexedRecord};
+use super::{Catalog, CatalogChange};
 use crate::{
     discovery::entry::PeerEntry,
     id::{PeerId, UniqueId},
 };
 
-/// Who has each of the things of one kind that somebody asked about: who produces a stream,
-/// serves a function, or takes part in a group.
+/// Maps each watched stream, function or group to the peers that advertise it. One index covers one
+/// of the three kinds.
 #[derive(Debug)]
 pub(crate) struct PeerIndex {
-    /// What an entry has of this kind.
+    /// Selects the indexed ids from a record.
     things: fn(&PeerEntry) -> &BTreeSet<UniqueId>,
-    watched: BTreeMap<UniqueId, watch::Sender<Peers>>,
+    watched: BTreeMap<UniqueId, watch::Sender<IndexedPeers>>,
 }
 
 impl PeerIndex {
-    /// Of the producers of streams.
+    /// Creates an index of stream producers.
     pub(crate) fn of_streams() -> Self {
         Self { things: PeerEntry::streams, watched: BTreeMap::new() }
     }
 
-    /// Of those who serve functions.
+    /// Creates an index of the peers that serve functions.
     pub(crate) fn of_functions() -> Self {
         Self { things: PeerEntry::functions, watched: BTreeMap::new() }
     }
 
-    /// Of the members of groups.
+    /// Creates an index of group members.
     pub(crate) fn of_groups() -> Self {
         Self { things: PeerEntry::groups, watched: BTreeMap::new() }
     }
 
-    /// Follows the peers that have a thing, from this catalog on.
+    /// Watches the peers that advertise an id, starting from `catalog`.
     pub(crate) fn subscribe(&mut self, thing: UniqueId, catalog: &Catalog) -> PeerDeltas {
         self.watched.retain(|_, sender| !sender.is_closed());
         let sender = self.watched.entry(thing).or_insert_with(|| {
             let having = catalog.peers().filter(|entry| (self.things)(entry).contains(&thing));
-            let mut peers = Peers::default();
-            having.for_each(|entry| peers.insert(*entry.id(), Listed::new(entry.clone())));
+            let mut peers = IndexedPeers::default();
+            having.for_each(|entry| peers.insert(*entry.id(), IndexedRecord::new(entry.clone())));
             watch::Sender::new(peers)
         });
-        PeerDeltas { receiver: sender.subscribe(), seen: Peers::default(), begun: false }
+        PeerDeltas { receiver: sender.subscribe(), seen: IndexedPeers::default(), begun: false }
     }
 
-    pub(crate) fn apply(&mut self, change: &Change) {
+    pub(crate) fn apply(&mut self, change: &CatalogChange) {
         if self.watched.is_empty() {
             return;
         }
@@ -67,7 +67,7 @@ impl PeerIndex {
                 let measured = measured.wrapping_add(u32::from(change.measured));
                 match entry {
                     Some(entry) => {
-                        let listed = Listed { entry: entry.clone(), measured };
+                        let listed = IndexedRecord { entry: entry.clone(), measured };
                         peers.insert(change.peer, listed);
                     }
                     None => peers.remove(&change.peer),
@@ -76,15 +76,15 @@ impl PeerIndex {
         }
     }
 
-    /// The things that somebody follows.
+    /// Returns the watched ids.
     pub(crate) fn followed(&self) -> BTreeSet<UniqueId> {
         let followed = self.watched.iter().filter(|(_, sender)| !sender.is_closed());
         followed.map(|(thing, _)| *thing).collect()
     }
 
-    /// Whether somebody follows a thing that the peer has.
+    /// Returns true if the peer advertises a watched id.
     pub(crate) fn is_used(&self, entry: &PeerEntry) -> bool {
-        let is_open = |sender: &watch::Sender<Peers>| !sender.is_closed();
+        let is_open = |sender: &watch::Sender<IndexedPeers>| !sender.is_closed();
         !self.watched.is_empty()
             && (self.things)(entry).iter().any(|thing| self.watched.get(thing).is_some_and(is_open))
     }
@@ -93,22 +93,21 @@ impl PeerIndex {
 /// A change among the producers of a stream, or the members of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum PeerDelta {
-    /// A peer is one now.
+    /// A peer joined the set.
     Added(PeerEntry),
-    /// A peer that is one changed its entry, or the round-trip time to it changed.
+    /// A peer in the set changed its record, or the round-trip time to it changed.
     Updated(PeerEntry),
-    /// A peer is none any more, or is gone.
+    /// A peer left the set or the catalog.
     Removed(PeerId),
 }
 
-/// The producers of one stream, or the members of one group (never the local node), told as
-/// changes.
+/// Reports changes to the producers of one stream or the members of one group, excluding this node.
 ///
-/// A reader that comes late gets the sum of what it missed; nothing queues up.
+/// A slow reader gets the net change since its last read; nothing queues up.
 #[derive(Debug)]
 pub(crate) struct PeerDeltas {
-    receiver: watch::Receiver<Peers>,
-    seen: Peers,
+    receiver: watch::Receiver<IndexedPeers>,
+    seen: IndexedPeers,
     begun: bool,
 }
 

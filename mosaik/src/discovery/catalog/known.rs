@@ -1,4 +1,4 @@
-//! All that is known about one peer: three values that each only grow.
+//! The state of one peer: its record, heartbeat and departure, each replaced only by a newer one.
 
 use std::cmp::max;
 
@@ -12,73 +12,72 @@ use crate::{
     ticket::{Denial, Expiration, Ticket},
 };
 
-/// The newest entry, beat and departure of one peer, where a departure swallows the entries and
-/// beats that it ends. Joining in any order gives the same value.
+/// The newest record, heartbeat and departure of one peer. A departure removes the records and
+/// heartbeats that it invalidates. Merging in any order gives the same value.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Known {
+pub(super) struct CatalogPeer {
     entry: Option<SignedPeerEntry>,
     beat: Option<Beat>,
     departed: Option<Departure>,
-    /// What was known when the neighbours were last told something of this peer.
-    told: Told,
-    /// Until when the share of this peer in what is passed on is used up by what was.
+    told: GossipedState,
+    /// The date until which the gossip rate limit for this peer is used up.
     spent_until: u64,
     /// The time of this peer's item in the queue of expiries.
     pub(super) queued: Option<u64>,
-    /// What the gate said of the peer, where there is one.
-    pub(super) pass: Pass,
-    /// Whether the peer is connected, or has shown its entry itself a moment ago.
+    /// The gate's verdict, if the node has a gate.
+    pub(super) pass: GateStatus,
+    /// True if the peer is connected, or has just sent its record itself.
     pub(super) is_met: bool,
 }
 
-/// Whether a peer has passed the gate.
+/// The gate's verdict on a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Pass {
-    /// Until when it is let in, or why it is not.
+pub(super) struct GateStatus {
+    /// The expiry of the admission, or the reason for the denial.
     pub(super) granted: Result<Expiration, Denial>,
-    /// What was judged: an entry, by its digest, and how many tickets were attached to it. `None`
-    /// when it is to be judged again.
+    /// The digest of the validated record and the number of tickets attached to it. `None` if
+    /// validation is due.
     pub(super) judged: Option<(blake3::Hash, usize)>,
-    /// The date of the next judgement, in microseconds since 1970.
+    /// The date of the next validation, in microseconds since 1970.
     pub(super) review_at: Option<u64>,
 }
 
-impl Default for Pass {
+impl Default for GateStatus {
     fn default() -> Self {
         Self { granted: Err(Denial::Pending), judged: None, review_at: None }
     }
 }
 
-impl Pass {
-    /// What is judged of an entry.
+impl GateStatus {
+    /// Identifies the input of a validation: the record's digest and its ticket count.
     pub(super) fn matter(entry: &SignedPeerEntry) -> (blake3::Hash, usize) {
         (entry.digest(), entry.tickets().len())
     }
 }
 
-/// What the neighbours were told last of a peer.
+/// The state of a peer when this node last gossiped about it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Told {
-    /// The digest of the entry.
+struct GossipedState {
+    /// The digest of the record.
     entry: Option<blake3::Hash>,
     departed: Option<Departure>,
-    /// The newest version that a beat named.
+    /// The newest version that a heartbeat named.
     version: PeerEntryVersion,
     alive_at: u64,
 }
 
-/// What is new of a peer.
+/// The kind of update to gossip about a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum News {
-    /// Nothing but a sign of life.
+    /// Only a heartbeat.
     Beat,
-    /// Its entry, or that it has departed.
+    /// Its record, or that it has departed.
     Record,
 }
 
-/// What joining something brought.
+/// The outcome of merging an update into a peer's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Joined {
+pub(super) enum PeerMergeOutcome {
     /// It is the newest now.
     New,
     /// It was the newest already.
@@ -87,7 +86,7 @@ pub(super) enum Joined {
     Older,
 }
 
-impl Known {
+impl CatalogPeer {
     pub(super) fn entry(&self) -> Option<&SignedPeerEntry> {
         self.entry.as_ref()
     }
@@ -104,8 +103,8 @@ impl Known {
         self.departure().map(Departure::version)
     }
 
-    /// Drops what is dated after this. It was believed by a clock that was set back since, and would
-    /// stand against all that the peer says until then.
+    /// Drops data dated after `latest`. It was accepted before the clock was set back, and would
+    /// supersede all of the peer's updates until that date.
     pub(super) fn forget_after(&mut self, latest: u64) {
         let is_after = |version: PeerEntryVersion| max(version.start(), version.update()) > latest;
         self.entry.take_if(|entry| is_after(entry.update_version()));
@@ -113,61 +112,61 @@ impl Known {
         self.departed.take_if(|gone| is_after(gone.version()) || gone.time() > latest);
     }
 
-    pub(super) fn join_entry(&mut self, entry: SignedPeerEntry) -> Joined {
+    pub(super) fn join_entry(&mut self, entry: SignedPeerEntry) -> PeerMergeOutcome {
         if Some(entry.update_version()) <= self.departed_version() {
-            return Joined::Older;
+            return PeerMergeOutcome::Older;
         }
         match &self.entry {
             Some(known) if *known == entry => {
                 self.attach_tickets(entry.tickets().values().cloned());
-                Joined::Known
+                PeerMergeOutcome::Known
             }
-            Some(known) if !entry.supersedes(known) => Joined::Older,
+            Some(known) if !entry.supersedes(known) => PeerMergeOutcome::Older,
             known => {
                 let mut entry = entry.with_beat(None);
-                // Those that it still names are as good as they were.
+                // Keep the ticket bodies that the new record still names.
                 entry.attach_tickets(
                     known.iter().flat_map(|known| known.tickets().values().cloned()),
                 );
                 self.entry = Some(entry);
-                Joined::New
+                PeerMergeOutcome::New
             }
         }
     }
 
-    /// Attaches bodies of tickets to the entry; false if one of them is none of its own.
+    /// Attaches ticket bodies to the record. Returns false if it does not name one of them.
     pub(super) fn attach_tickets(&mut self, tickets: impl IntoIterator<Item = Ticket>) -> bool {
         self.entry.as_mut().is_some_and(|entry| entry.attach_tickets(tickets))
     }
 
-    pub(super) fn join_beat(&mut self, beat: Beat) -> Joined {
+    pub(super) fn join_beat(&mut self, beat: Beat) -> PeerMergeOutcome {
         if Some(beat.version()) <= self.departed_version() {
-            return Joined::Older;
+            return PeerMergeOutcome::Older;
         }
         match &self.beat {
-            Some(known) if *known == beat => Joined::Known,
-            Some(known) if !beat.supersedes(known) => Joined::Older,
+            Some(known) if *known == beat => PeerMergeOutcome::Known,
+            Some(known) if !beat.supersedes(known) => PeerMergeOutcome::Older,
             _ => {
                 self.beat = Some(beat);
-                Joined::New
+                PeerMergeOutcome::New
             }
         }
     }
 
-    pub(super) fn join_departure(&mut self, departure: Departure) -> Joined {
+    pub(super) fn join_departure(&mut self, departure: Departure) -> PeerMergeOutcome {
         match &self.departed {
-            Some(known) if *known == departure => return Joined::Known,
-            Some(known) if !departure.supersedes(known) => return Joined::Older,
+            Some(known) if *known == departure => return PeerMergeOutcome::Known,
+            Some(known) if !departure.supersedes(known) => return PeerMergeOutcome::Older,
             _ => {}
         }
         let ended = departure.version();
         self.departed = Some(departure);
         self.entry.take_if(|entry| entry.update_version() <= ended);
         self.beat.take_if(|beat| beat.version() <= ended);
-        Joined::New
+        PeerMergeOutcome::New
     }
 
-    /// Whether a beat tells of an entry that is not here.
+    /// Returns true if the heartbeat names a record version that this node lacks.
     pub(super) fn is_missing(&self) -> bool {
         match (&self.beat, &self.entry) {
             (Some(beat), Some(entry)) => beat.version() > entry.update_version(),
@@ -176,10 +175,10 @@ impl Known {
         }
     }
 
-    /// What the neighbours were not told yet; from now on they were. A sign of life is news if it is
-    /// later than the last one by `step`.
+    /// Returns the update not yet gossiped and marks it as gossiped. A heartbeat counts if it is
+    /// more than `step` later than the last one.
     pub(super) fn tell(&mut self, now: u64, rules: &Rules, step: u64) -> Option<News> {
-        let known = Told {
+        let known = GossipedState {
             entry: self.entry.as_ref().map(SignedPeerEntry::digest),
             departed: self.departed.clone(),
             version: self.beat.as_ref().map(Beat::version).unwrap_or_default(),
@@ -200,7 +199,7 @@ impl Known {
         Some(news)
     }
 
-    /// Whether the neighbours may be told something of this peer.
+    /// Returns true if the rate limit allows gossip about this peer.
     pub(super) fn may_tell(&self, now: u64, rules: &Rules) -> bool {
         let ahead = self.spent_until(now, rules) - now;
         ahead <= rules.told_pause() * (TOLD_AT_ONCE - 1)
@@ -208,23 +207,23 @@ impl Known {
 
     fn spent_until(&self, now: u64, rules: &Rules) -> u64 {
         let latest = now.saturating_add(rules.told_pause() * TOLD_AT_ONCE);
-        // Later than it can be: the clock was set back.
+        // A date beyond `latest` means that the clock was set back.
         if self.spent_until > latest { now } else { self.spent_until.max(now) }
     }
 
-    /// The size of the entry, encoded, with the tickets that are attached to it.
+    /// The size of the record, encoded, with the tickets that are attached to it.
     pub(super) fn entry_bytes(&self) -> usize {
         self.entry.as_ref().map_or(0, SignedPeerEntry::encoded_len)
     }
 
-    /// When this peer last gave a sign of life, by its own clock.
+    /// Returns the date of the peer's last heartbeat or record change, by its own clock.
     pub(super) fn alive_at(&self) -> u64 {
         let updated = self.entry.as_ref().map_or(0, |entry| entry.update_version().update());
         let beat = self.beat.as_ref().map_or(0, Beat::time);
         max(updated, beat)
     }
 
-    /// Drops what has expired; says when to look again, or `None` if nothing is left.
+    /// Drops expired data. Returns the next expiry, or `None` if nothing is left.
     pub(super) fn expire(&mut self, now: u64, rules: &Rules, size: usize) -> Option<u64> {
         self.forget_after(rules.latest(now));
         if self.silent_at(rules, size) < now {
@@ -236,13 +235,13 @@ impl Known {
         self.deadline(rules, size)
     }
 
-    /// When this peer has been silent for too long.
+    /// Returns the date at which the peer is purged unless it sends an update.
     pub(super) fn silent_at(&self, rules: &Rules, size: usize) -> u64 {
         let interval = self.beat.as_ref().map_or(0, Beat::interval);
         self.alive_at().saturating_add(rules.patience(interval, size))
     }
 
-    /// When something of this expires next.
+    /// Returns the date of the next expiry.
     pub(super) fn deadline(&self, rules: &Rules, size: usize) -> Option<u64> {
         let silent =
             (self.entry.is_some() || self.beat.is_some()).then(|| self.silent_at(rules, size));

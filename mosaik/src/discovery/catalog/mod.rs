@@ -1,10 +1,10 @@
-//! The catalog: everyone a node knows of.
+//! The catalog: all peers that a node knows.
 
+mod capacity;
 mod exchange;
 mod gate;
 mod index;
 mod known;
-mod room;
 mod rules;
 mod state;
 #[cfg(test)]
@@ -14,11 +14,13 @@ use std::{fmt, sync::Arc};
 
 use imbl::{OrdMap, OrdSet};
 
-pub(crate) use exchange::{Digests, Parts, Summary, SyncItem, Want};
+pub(crate) use exchange::{CatalogDigests, CatalogParts, Summary, SyncItem, Want};
 pub(crate) use index::{PeerDelta, PeerDeltas, PeerIndex};
 pub(crate) use known::News;
 pub(crate) use rules::Rules;
-pub(crate) use state::{Change, Claim, Effects, Input, Merged, State};
+pub(crate) use state::{
+    CatalogChange, CatalogMergeOutcome, CatalogState, Effects, PeerUpdate, RetentionHints,
+};
 
 use super::entry::{PeerEntry, SignedPeerEntry};
 use crate::{
@@ -26,15 +28,15 @@ use crate::{
     id::{NetworkId, PeerId},
 };
 
-/// Everyone a node knows of at one moment: an immutable snapshot, cheap to clone.
+/// An immutable snapshot of the peers that a node knows. It is cheap to clone.
 ///
-/// Peers that have departed, or gave no sign of life for `purge_after`, are not in it. Signed
-/// entries come from the peers themselves; unsigned ones were
-/// [inserted](super::Discovery::insert) on this node and are known to nobody else.
+/// Peers that have departed or were silent for `purge_after` are not in it. Signed records come
+/// from the peers themselves; unsigned ones were [inserted](super::Discovery::insert) on this node
+/// and are not shared.
 #[derive(Clone)]
-pub struct Catalog(Arc<Content>);
+pub struct Catalog(Arc<CatalogContent>);
 
-struct Content {
+struct CatalogContent {
     local: SignedPeerEntry,
     signed: OrdMap<PeerId, SignedPeerEntry>,
     unsigned: OrdMap<PeerId, PeerEntry>,
@@ -48,7 +50,7 @@ impl Catalog {
         unsigned: OrdMap<PeerId, PeerEntry>,
         slow: OrdSet<PeerId>,
     ) -> Self {
-        Self(Arc::new(Content { local, signed, unsigned, slow }))
+        Self(Arc::new(CatalogContent { local, signed, unsigned, slow }))
     }
 
     /// The id of the local node.
@@ -56,24 +58,24 @@ impl Catalog {
         *self.0.local.id()
     }
 
-    /// The network that all entries belong to.
+    /// The network that all records belong to.
     pub fn network_id(&self) -> NetworkId {
         *self.0.local.network_id()
     }
 
-    /// The entry of the local node.
+    /// The record of the local node.
     pub fn local(&self) -> &SignedPeerEntry {
         &self.0.local
     }
 
-    /// All peers, without the local node, and without those known to be further away than
-    /// `max_rtt`.
+    /// Returns all peers except those whose round-trip time is known to exceed `max_rtt`. The local
+    /// node is not included.
     pub fn peers(&self) -> impl DoubleEndedIterator<Item = &PeerEntry> {
         let peers = self.signed_peers().map(SignedPeerEntry::entry).chain(self.unsigned_peers());
         peers.filter(|entry| !self.0.slow.contains(entry.id()))
     }
 
-    /// The peers whose entries are signed, without the local node.
+    /// The peers whose records are signed, without the local node.
     pub fn signed_peers(&self) -> impl DoubleEndedIterator<Item = &SignedPeerEntry> {
         self.0.signed.iter().map(|(_, entry)| entry)
     }
@@ -88,17 +90,17 @@ impl Catalog {
         std::iter::once(self.local().entry()).chain(self.peers())
     }
 
-    /// The local node and all peers whose entries are signed.
+    /// The local node and all peers whose records are signed.
     pub fn iter_signed(&self) -> impl DoubleEndedIterator<Item = &SignedPeerEntry> {
         std::iter::once(self.local()).chain(self.signed_peers())
     }
 
-    /// Whether a peer is known to be further away than `max_rtt`.
+    /// Returns true if the round-trip time to a peer is known to exceed `max_rtt`.
     pub(crate) fn is_too_far(&self, id: &PeerId) -> bool {
         self.0.slow.contains(id)
     }
 
-    /// The entry of a peer or of the local node.
+    /// The record of a peer or of the local node.
     pub fn get(&self, id: &PeerId) -> Option<&PeerEntry> {
         match self.get_signed(id) {
             Some(entry) => Some(entry.entry()),
@@ -106,17 +108,17 @@ impl Catalog {
         }
     }
 
-    /// The signed entry of a peer or of the local node.
+    /// The signed record of a peer or of the local node.
     pub fn get_signed(&self, id: &PeerId) -> Option<&SignedPeerEntry> {
         if *id == self.local_id() { Some(self.local()) } else { self.0.signed.get(id) }
     }
 
-    /// How many [`Catalog::peers`] there are.
+    /// Returns the number of [`Catalog::peers`].
     pub fn peers_count(&self) -> usize {
         self.signed_peers_count() + self.0.unsigned.len() - self.0.slow.len()
     }
 
-    /// How many peers with signed entries there are, without the local node.
+    /// Returns the number of peers with signed records, excluding the local node.
     pub fn signed_peers_count(&self) -> usize {
         self.0.signed.len()
     }

@@ -1,4 +1,4 @@
-//! What the merge is judged by.
+//! The limits and timeouts of a catalog.
 
 use std::{cmp::max, time::Duration};
 
@@ -7,20 +7,25 @@ use crate::{
     id::NetworkId,
 };
 
-/// The most that the entries of a catalog take together, encoded; in memory it is about three times as
-/// much.
+/// The largest total encoded size of a catalog's records. Memory use is about three times this.
+///
+/// A full catalog first drops peers without a valid ticket, if one is required, then peers known
+/// only through others, and connected peers last. Within a class, the largest record is dropped for
+/// smaller ones. A record that can displace none is refused and counted.
 const MAX_BYTES: usize = 24 * 1024 * 1024;
-/// Each peer adds so much to the interval of announcements, in microseconds: however large the
-/// network, there are 10 signs of life in a second.
+/// The time that each peer adds to the announce interval, in microseconds. A large network
+/// therefore sends 10 heartbeats a second in total.
 const INTERVAL_PER_PEER: u64 = 100_000;
-/// A peer in a network so large is purged after so many of its intervals.
+/// The number of silent intervals after which a peer is purged, if the network's size has stretched
+/// the interval.
 const INTERVALS_MISSED: u64 = 4;
-/// What the neighbours are told of one peer without a pause; an honest one announces a third of it.
+/// The largest burst of updates about one peer that is forwarded; an honest peer sends a third of
+/// it. After the burst, 4 a second are forwarded, and the rest are dropped and counted.
 pub(super) const TOLD_AT_ONCE: u64 = 30;
-/// The pause between what they are told after that, in microseconds.
+/// The interval between forwarded updates after a burst, in microseconds.
 const TOLD_PAUSE: u64 = 250_000;
 
-/// What the merge is judged by. Spans are in microseconds.
+/// The limits and timeouts that a catalog applies to updates. Durations are in microseconds.
 #[derive(Clone, Debug)]
 pub(crate) struct Rules {
     pub(crate) network_id: NetworkId,
@@ -49,28 +54,28 @@ impl Rules {
         }
     }
 
-    /// How often nodes announce while their network is small.
+    /// Sets the announce interval for small networks.
     pub(crate) fn with_announce_interval(self, interval: Duration) -> Self {
         Self { announce_interval: span_micros(interval), ..self }
     }
 
-    /// Peers further away than this are not used.
+    /// Sets the round-trip time above which peers are not used.
     pub(crate) fn with_max_rtt(self, max_rtt: Option<Duration>) -> Self {
         Self { max_rtt, ..self }
     }
 
-    /// Less room than nodes have.
+    /// Overrides the catalog's size limit.
     #[cfg(test)]
     pub(super) fn with_max_bytes(self, max_bytes: usize) -> Self {
         Self { max_bytes, ..self }
     }
 
-    /// The latest date that is believed at this one.
+    /// Returns the latest date that is accepted at `now`.
     pub(super) fn latest(&self, now: u64) -> u64 {
         now.saturating_add(self.max_time_drift)
     }
 
-    /// How often a node announces in a network of this size.
+    /// Returns the announce interval for a network of this size.
     pub(super) fn interval(&self, size: usize) -> Duration {
         Duration::from_micros(max(self.announce_interval, stretched(size)))
     }
@@ -80,8 +85,8 @@ impl Rules {
         stretched(size) > self.announce_interval
     }
 
-    /// After which silence a peer is purged that named this interval in its last sign of life.
-    /// Only what the size of the network explains is granted beyond `purge_after`.
+    /// Returns the silence after which a peer is purged, given the interval in its last heartbeat.
+    /// It exceeds `purge_after` only as far as the network's size justifies.
     pub(super) fn patience(&self, interval: u64, size: usize) -> u64 {
         let explained = interval.min(stretched(size));
         if explained > self.announce_interval {
@@ -91,20 +96,21 @@ impl Rules {
         }
     }
 
-    /// The pause between what the neighbours are told of one peer, where it is much: shorter where
-    /// nodes give very frequent signs of life.
+    /// Returns the interval between forwarded updates about one peer after a burst. It is shorter
+    /// if heartbeats are very frequent.
     pub(super) fn told_pause(&self) -> u64 {
         TOLD_PAUSE.min(self.announce_interval / 4)
     }
 
-    /// After which silence a peer may have restarted and know nobody: two of the intervals that it
-    /// named in its last sign of life, as far as it has so long.
+    /// Returns the silence after which a peer may have restarted with an empty catalog: twice the
+    /// interval in its last heartbeat, capped at the purge timeout.
     pub(super) fn suspicion(&self, interval: u64, size: usize) -> u64 {
         let two = max(interval, self.announce_interval).saturating_mul(2);
         two.min(self.patience(interval, size))
     }
 
-    /// How long a departure is remembered: as long as anything that it ended would be believed.
+    /// Returns the retention time of a departure: as long as a record that it invalidated could
+    /// still be accepted.
     pub(super) fn memory(&self, size: usize) -> u64 {
         self.patience(u64::MAX, size)
     }

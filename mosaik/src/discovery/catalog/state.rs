@@ -1,5 +1,5 @@
-//! The catalog as a value: inputs and a date go in, the newest is kept, effects come out. It has
-//! neither clock nor I/O nor randomness of its own.
+//! The catalog's state machine. It takes updates and a date, keeps the newest data and emits
+//! effects. It uses no clock, I/O or randomness.
 
 use std::{
     cmp::{Reverse, max},
@@ -12,8 +12,8 @@ use iroh::EndpointAddr;
 
 use super::{
     Catalog, PeerIndex,
-    known::{Joined, Known, News},
-    room::{Limits, Room, Standing},
+    capacity::{CatalogCapacity, CatalogLimits, RetentionPriority},
+    known::{CatalogPeer, News, PeerMergeOutcome},
     rules::Rules,
 };
 use crate::{
@@ -28,86 +28,85 @@ use crate::{
     id::PeerId,
 };
 
-/// The most peers that a catalog holds.
+/// The most peers that a catalog holds. Beyond it, peers are dropped or refused in the same order
+/// as for the size limit, `rules::MAX_BYTES`.
 const MAX_PEERS: usize = 50_000;
-/// Of two signs of life within this part of an interval one is enough.
+/// Heartbeats closer together than the announce interval divided by this are redundant.
 const BEAT_STEPS: u64 = 4;
 
-/// Something about a peer, its signature verified.
+/// A verified update about a peer.
 #[derive(Clone, Debug)]
-pub(crate) enum Input {
-    /// An entry, with the beat that came with it.
+pub(crate) enum PeerUpdate {
+    /// A record, with the heartbeat that came with it.
     Entry(SignedPeerEntry),
     Beat(Beat),
     Departure(Departure),
 }
 
-/// What speaks for keeping what a peer has told, where there is not room for all.
+/// Facts that raise an update's priority in a full catalog.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Claim {
-    /// The peer has shown it itself.
+pub(crate) struct RetentionHints {
+    /// The peer sent the update itself.
     pub(crate) is_met: bool,
-    /// The gate would let the peer in.
+    /// The gate would admit the peer.
     pub(crate) is_let_in: bool,
 }
 
-/// What a merge brought, when the input was not refused.
+/// The outcome of merging an accepted update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Merged {
+pub(crate) enum CatalogMergeOutcome {
     /// Something new.
     New,
     /// Nothing new.
     Known,
-    /// A beat that names a version of the entry that is not here.
+    /// A heartbeat that names a version of the record that is missing.
     Missing(PeerId),
 }
 
-/// What follows from a change of the catalog.
+/// The effects of a catalog change, for the caller to carry out.
 #[derive(Debug, Default)]
 pub(crate) struct Effects {
     pub(crate) events: Vec<Event>,
-    pub(crate) changes: Vec<Change>,
-    /// Peers that are to be put to the gate, see [`State::judged`].
+    pub(crate) changes: Vec<CatalogChange>,
+    /// Peers that the gate must validate; see [`CatalogState::judged`].
     pub(crate) judge: Vec<PeerId>,
-    /// Somebody has signed with this node's key what is newer than all that this node has, and
-    /// began at this time.
+    /// The start of a run that signed, with this node's key, a newer version than this node's own.
     pub(crate) newer_self: Option<u64>,
 }
 
-/// A peer's entry before and after.
+/// A peer's record before and after.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Change {
+pub(crate) struct CatalogChange {
     pub(crate) peer: PeerId,
     pub(crate) old: Option<PeerEntry>,
     pub(crate) new: Option<PeerEntry>,
-    /// Whether the peer is known but not to be used: it is too far away.
+    /// True if the peer must not be used because its round-trip time exceeds `max_rtt`.
     pub(crate) hidden: bool,
-    /// Whether what was measured of the peer is what has changed.
+    /// True if the change is to the round-trip time.
     pub(crate) measured: bool,
 }
 
-/// Everything known, of which [`State::catalog`] is the part to be shown.
+/// A node's full knowledge of its peers. [`CatalogState::catalog`] returns the visible part.
 #[derive(Debug)]
-pub(crate) struct State {
+pub(crate) struct CatalogState {
     rules: Rules,
     local: SignedPeerEntry,
-    known: BTreeMap<PeerId, Known>,
+    known: BTreeMap<PeerId, CatalogPeer>,
     signed: OrdMap<PeerId, SignedPeerEntry>,
     unsigned: OrdMap<PeerId, PeerEntry>,
     rtts: HashMap<PeerId, Estimate>,
-    /// Those that are known to be too far away.
+    /// The peers whose round-trip time exceeds `max_rtt`.
     slow: OrdSet<PeerId>,
-    /// What all known entries take, and who gives way when that is too much.
-    room: Room,
+    room: CatalogCapacity,
     /// One item for each known peer, at its next expiry or earlier.
     expiries: BinaryHeap<Reverse<(u64, PeerId)>>,
-    /// Peers are shown only once [`State::judged`] has let them in.
+    /// If true, peers are visible only after [`CatalogState::judged`] has admitted them.
     pub(super) gated: bool,
-    /// When the pass of a peer expires, of those that do.
+    /// The date of each peer's next validation.
     pub(super) passes: BTreeSet<(u64, PeerId)>,
 }
 
-impl State {
+impl CatalogState {
     pub(crate) fn new(rules: Rules, local: SignedPeerEntry) -> Self {
         Self {
             rules,
@@ -117,7 +116,7 @@ impl State {
             unsigned: OrdMap::new(),
             rtts: HashMap::new(),
             slow: OrdSet::new(),
-            room: Room::default(),
+            room: CatalogCapacity::default(),
             expiries: BinaryHeap::new(),
             gated: false,
             passes: BTreeSet::new(),
@@ -137,13 +136,12 @@ impl State {
         Catalog::new(self.local.clone(), signed, unsigned, self.slow.clone())
     }
 
-    /// The version of a peer's entry.
+    /// The version of a peer's record.
     pub(crate) fn version(&self, peer: &PeerId) -> Option<PeerEntryVersion> {
         self.known.get(peer)?.entry().map(|entry| entry.update_version())
     }
 
-    /// The signed entry of a peer with its last beat, as others are to be given it; also that of
-    /// the local node.
+    /// Returns the signed record of a peer or this node with its last heartbeat, ready to send.
     pub(crate) fn record(&self, peer: &PeerId) -> Option<SignedPeerEntry> {
         if peer == self.local.id() {
             return Some(self.local.clone());
@@ -152,7 +150,7 @@ impl State {
         Some(known.entry()?.clone().with_beat(known.beat().cloned()))
     }
 
-    /// The id behind a key that travelled, if it is that of a peer that is known, or of the local node.
+    /// Returns the id for a received key, if it belongs to a known peer or to this node.
     pub(crate) fn id_of(&self, peer: &RawPeerId) -> Option<PeerId> {
         let me = self.local.id();
         if peer == me.as_bytes() {
@@ -161,13 +159,12 @@ impl State {
         self.known.get_key_value(peer).map(|(peer, _)| *peer)
     }
 
-    /// Returns true if this is the last beat that is known of its peer.
+    /// Returns true if this is the last heartbeat that is known of its peer.
     pub(crate) fn is_known(&self, beat: &Beat) -> bool {
-        self.known.get(beat.peer()).and_then(Known::beat) == Some(beat)
+        self.known.get(beat.peer()).and_then(CatalogPeer::beat) == Some(beat)
     }
 
-    /// Returns true if the network is so large that nodes give signs of life less often than
-    /// configured.
+    /// Returns true if the network's size makes heartbeats less frequent than configured.
     pub(crate) fn is_large(&self) -> bool {
         self.rules.is_stretched(self.size())
     }
@@ -182,7 +179,7 @@ impl State {
         self.unsigned.get(peer)
     }
 
-    /// From when on a peer is missed that gives no further sign of life, in microseconds since 1970.
+    /// Returns the date at which a peer's heartbeat becomes overdue, in microseconds since 1970.
     pub(crate) fn missed_at(&self, peer: &PeerId) -> Option<u64> {
         let known = self.known.get(peer)?;
         let interval = known.beat().map_or(0, Beat::interval);
@@ -190,14 +187,19 @@ impl State {
         known.entry().map(|_| known.alive_at().saturating_add(suspicion))
     }
 
-    /// When a peer is purged that gives no further sign of life, in microseconds since 1970.
+    /// Returns the date at which a silent peer is purged, in microseconds since 1970.
     pub(crate) fn purged_at(&self, peer: &PeerId) -> Option<u64> {
         let known = self.known.get(peer).filter(|known| known.entry().is_some())?;
         Some(known.silent_at(&self.rules, self.size()))
     }
 
-    fn change(&self, peer: PeerId, old: Option<PeerEntry>, new: Option<PeerEntry>) -> Change {
-        Change { peer, old, new, hidden: self.slow.contains(&peer), measured: false }
+    fn change(
+        &self,
+        peer: PeerId,
+        old: Option<PeerEntry>,
+        new: Option<PeerEntry>,
+    ) -> CatalogChange {
+        CatalogChange { peer, old, new, hidden: self.slow.contains(&peer), measured: false }
     }
 
     /// The round-trip time to a peer, as it was measured last.
@@ -205,13 +207,13 @@ impl State {
         self.rtts.get(peer).map(Estimate::smoothed)
     }
 
-    /// The same as it was told last.
+    /// Returns the round-trip time last reported to watchers.
     pub(crate) fn told_rtt(&self, peer: &PeerId) -> Option<Duration> {
         self.rtts.get(peer).map(Estimate::told)
     }
 
-    /// Takes in a round-trip time; what follows is told if it has changed noticeably, or if it
-    /// decides whether the peer can be used.
+    /// Adds a round-trip time sample. Emits a change if the estimate moved noticeably or crossed
+    /// `max_rtt`.
     pub(crate) fn sample_rtt(&mut self, peer: &PeerId, sample: Duration, effects: &mut Effects) {
         let signed = self.signed.get(peer).map(SignedPeerEntry::entry);
         let Some(entry) = signed.or_else(|| self.unsigned.get(peer)).cloned() else { return };
@@ -225,7 +227,7 @@ impl State {
         };
         if is_news || is_slow != was_slow {
             let change = self.change(*peer, Some(entry.clone()), Some(entry));
-            effects.changes.push(Change { measured: true, ..change });
+            effects.changes.push(CatalogChange { measured: true, ..change });
         }
     }
 
@@ -234,8 +236,8 @@ impl State {
         self.slow.remove(peer);
     }
 
-    /// The peers that have something of these kinds which somebody follows, those included that are
-    /// too far away at present.
+    /// Returns the peers that advertise an id watched in `indexes`, including those beyond
+    /// `max_rtt`.
     pub(crate) fn used_peers(&self, indexes: &[&PeerIndex]) -> Vec<EndpointAddr> {
         let signed = self.signed.values().map(SignedPeerEntry::entry);
         let is_used = |entry: &&PeerEntry| indexes.iter().any(|index| index.is_used(entry));
@@ -243,49 +245,49 @@ impl State {
         used.map(|entry| entry.address().clone()).collect()
     }
 
-    /// Whether a sign of life tells of an entry of the peer that is not here.
+    /// Returns true if the peer's heartbeat names a record version that this node lacks.
     pub(crate) fn is_missing(&self, peer: &PeerId) -> bool {
-        self.known.get(peer).is_some_and(Known::is_missing)
+        self.known.get(peer).is_some_and(CatalogPeer::is_missing)
     }
 
-    /// How often this node is to announce: less often in a large network.
+    /// Returns this node's announce interval, which is longer in a large network.
     pub(crate) fn announce_interval(&self) -> Duration {
         self.rules.interval(self.size())
     }
 
-    /// How many nodes there are, this one included.
+    /// Returns the number of nodes, including this one.
     fn size(&self) -> usize {
         self.signed.len() + 1
     }
 
-    pub(super) fn known(&self) -> &BTreeMap<PeerId, Known> {
+    pub(super) fn known(&self) -> &BTreeMap<PeerId, CatalogPeer> {
         &self.known
     }
 
-    pub(super) fn known_mut(&mut self, peer: &PeerId) -> Option<&mut Known> {
+    pub(super) fn known_mut(&mut self, peer: &PeerId) -> Option<&mut CatalogPeer> {
         self.known.get_mut(peer)
     }
 
-    /// Takes in what was heard of a peer, see [`State::merge_with`].
+    /// Merges an update with default priority; see [`CatalogState::merge_with`].
     pub(crate) fn merge(
         &mut self,
-        input: Input,
+        input: PeerUpdate,
         now: u64,
         effects: &mut Effects,
-    ) -> Result<Merged, Refusal> {
-        self.merge_with(Claim::default(), input, now, effects)
+    ) -> Result<CatalogMergeOutcome, Refusal> {
+        self.merge_with(RetentionHints::default(), input, now, effects)
     }
 
-    /// Takes in what a peer told. The judgement on each input rests on the input and the date
-    /// alone; what is kept is the newest of each kind, whatever the order of arrival, as long as
-    /// there is room: see [`Room::make`].
+    /// Merges an update. Its validity depends only on the update and the date. The newest of each
+    /// kind is kept, whatever the order of arrival, while capacity allows: see
+    /// [`CatalogCapacity::make`].
     pub(crate) fn merge_with(
         &mut self,
-        claim: Claim,
-        input: Input,
+        claim: RetentionHints,
+        input: PeerUpdate,
         now: u64,
         effects: &mut Effects,
-    ) -> Result<Merged, Refusal> {
+    ) -> Result<CatalogMergeOutcome, Refusal> {
         let peer = *input.peer();
         if peer == *self.local.id() {
             let latest = self.rules.latest(now);
@@ -298,15 +300,15 @@ impl State {
         let mut known = self.known.get(&peer).cloned().unwrap_or_default();
         known.is_met |= claim.is_met;
         let joined = match input {
-            Input::Entry(entry) => {
+            PeerUpdate::Entry(entry) => {
                 known.forget_after(self.rules.latest(now));
                 if let Some(beat) = entry.beat() {
                     known.join_beat(beat.clone());
                 }
                 known.join_entry(entry.with_network_id(self.rules.network_id))
             }
-            Input::Beat(beat) => known.join_beat(beat),
-            Input::Departure(departure) => known.join_departure(departure),
+            PeerUpdate::Beat(beat) => known.join_beat(beat),
+            PeerUpdate::Departure(departure) => known.join_departure(departure),
         };
         let missing = known.is_missing();
         self.make_room(&peer, &known, claim.is_let_in, effects)?;
@@ -315,14 +317,14 @@ impl State {
         self.settle(peer);
         self.show(peer, effects);
         match joined {
-            Joined::Older => Err(Refusal::Stale),
-            _ if missing => Ok(Merged::Missing(peer)),
-            Joined::New => Ok(Merged::New),
-            Joined::Known => Ok(Merged::Known),
+            PeerMergeOutcome::Older => Err(Refusal::Stale),
+            _ if missing => Ok(CatalogMergeOutcome::Missing(peer)),
+            PeerMergeOutcome::New => Ok(CatalogMergeOutcome::New),
+            PeerMergeOutcome::Known => Ok(CatalogMergeOutcome::Known),
         }
     }
 
-    /// A peer is connected now, or is not any more.
+    /// Marks a peer as connected or disconnected.
     pub(crate) fn set_met(&mut self, peer: &PeerId, is_met: bool) {
         if let Some(known) = self.known.get_mut(peer)
             && known.is_met != is_met
@@ -332,12 +334,12 @@ impl State {
         }
     }
 
-    /// Whether a peer is connected, or was a moment ago.
+    /// Returns true if a peer is connected, or was a moment ago.
     pub(crate) fn is_met(&self, peer: &PeerId) -> bool {
         self.known.get(peer).is_some_and(|known| known.is_met)
     }
 
-    /// These peers are connected, and no others.
+    /// Marks exactly these peers as connected.
     pub(crate) fn set_all_met(&mut self, met: &BTreeSet<PeerId>) {
         let differ = self.known.iter().filter(|(peer, known)| known.is_met != met.contains(*peer));
         for peer in differ.map(|(peer, _)| *peer).collect::<Vec<_>>() {
@@ -345,29 +347,29 @@ impl State {
         }
     }
 
-    fn standing(&self, known: &Known, is_let_in: bool) -> Standing {
+    fn standing(&self, known: &CatalogPeer, is_let_in: bool) -> RetentionPriority {
         match known.entry() {
-            None => Standing::Trace,
-            Some(_) if !is_let_in && !self.lets_in(known) => Standing::Outside,
-            Some(_) if known.is_met => Standing::Met,
-            Some(_) => Standing::HeardOf,
+            None => RetentionPriority::Trace,
+            Some(_) if !is_let_in && !self.lets_in(known) => RetentionPriority::Outside,
+            Some(_) if known.is_met => RetentionPriority::Met,
+            Some(_) => RetentionPriority::HeardOf,
         }
     }
 
-    /// Makes room for what is to be known of a peer; refused if others do not give way to it.
+    /// Drops other peers until `known` fits. Fails with `Refusal::Full` if too few can be dropped.
     pub(super) fn make_room(
         &mut self,
         peer: &PeerId,
-        known: &Known,
+        known: &CatalogPeer,
         is_let_in: bool,
         effects: &mut Effects,
     ) -> Result<(), Refusal> {
-        let limits = Limits { bytes: self.rules.max_bytes, peers: MAX_PEERS };
+        let limits = CatalogLimits { bytes: self.rules.max_bytes, peers: MAX_PEERS };
         let standing = self.standing(known, is_let_in);
         let victims = self.room.make(peer, standing, known.entry_bytes(), limits);
         for victim in victims.ok_or(Refusal::Full)? {
             if let Some(known) = self.known.remove(&victim) {
-                tracing::debug!(peer = %victim.fmt_short(), "gives way in a catalog that is full");
+                tracing::debug!(peer = %victim.fmt_short(), "catalog is full; dropping the peer");
                 self.forget_pass(victim, &known);
             }
             self.settle(victim);
@@ -376,43 +378,44 @@ impl State {
         Ok(())
     }
 
-    /// Notes what is taken by what is known of a peer.
+    /// Updates the capacity accounting for a peer.
     pub(super) fn settle(&mut self, peer: PeerId) {
         let known = self.known.get(&peer);
         let place = known.map(|known| (self.standing(known, false), known.entry_bytes()));
         self.room.set(peer, place);
     }
 
-    /// Less room than nodes have.
+    /// Overrides the catalog's size limit.
     #[cfg(test)]
     pub(crate) fn set_max_bytes(&mut self, max_bytes: usize) {
         self.rules.max_bytes = max_bytes;
     }
 
-    /// Whether a record of the own id is newer than what this node has signed.
-    fn is_superseded_by(&self, own: &Input) -> bool {
-        let is_other = matches!(own, Input::Entry(entry) if entry.supersedes(&self.local));
+    /// Returns true if an update with this node's id is newer than this node's own record.
+    fn is_superseded_by(&self, own: &PeerUpdate) -> bool {
+        let is_other = matches!(own, PeerUpdate::Entry(entry) if entry.supersedes(&self.local));
         is_other || own.version() > self.local.update_version()
     }
 
-    /// What the neighbours were not told yet of a peer; from now on they were: the same records can
-    /// be put together to many messages, and each is passed on but once.
+    /// Returns the update about a peer not yet gossiped, and marks it as gossiped. Each update is
+    /// thus forwarded once, however many different messages contain it.
     pub(crate) fn tell(&mut self, peer: &PeerId, now: u64) -> Option<News> {
         let step = self.beat_step();
         self.known.get_mut(peer)?.tell(now, &self.rules, step)
     }
 
-    /// By how much a sign of life must be later than another to be worth a message, in microseconds.
+    /// Returns the smallest gap between two heartbeats for which the later one is sent, in
+    /// microseconds.
     pub(crate) fn beat_step(&self) -> u64 {
         span_micros(self.announce_interval()) / BEAT_STEPS
     }
 
-    /// Whether the neighbours may be told something of a peer: not if they were too often.
+    /// Returns true if the rate limit allows gossip about a peer.
     pub(crate) fn may_tell(&self, peer: &PeerId, now: u64) -> bool {
         self.known.get(peer).is_none_or(|known| known.may_tell(now, &self.rules))
     }
 
-    /// Adds an entry that only this node knows; says whether that changed anything.
+    /// Adds a record that only this node knows; returns whether that changed anything.
     pub(crate) fn insert_unsigned(&mut self, entry: PeerEntry, effects: &mut Effects) -> bool {
         let peer = *entry.id();
         if peer == *self.local.id()
@@ -428,7 +431,7 @@ impl State {
         true
     }
 
-    /// Removes an entry that only this node knows.
+    /// Removes a record that only this node knows.
     pub(crate) fn remove_unsigned(&mut self, peer: &PeerId, effects: &mut Effects) -> bool {
         let old = self.unsigned.remove(peer);
         let removed = old.is_some();
@@ -439,7 +442,7 @@ impl State {
         removed
     }
 
-    /// Removes all entries that only this node knows.
+    /// Removes all records that only this node knows.
     pub(crate) fn clear_unsigned(&mut self, effects: &mut Effects) -> bool {
         let unsigned = std::mem::take(&mut self.unsigned);
         let removed = !unsigned.is_empty();
@@ -473,8 +476,8 @@ impl State {
         }
     }
 
-    /// The clock was set back: what is dated after the latest date that is believed stays until its
-    /// owner says something newer, as long as silence is borne.
+    /// Handles a backward clock jump. Data now dated in the future stays until its peer sends an
+    /// update or the purge timeout passes.
     pub(crate) fn set_back(&mut self, now: u64) {
         let latest = self.rules.latest(now);
         let look_again = now.saturating_add(self.rules.patience(0, self.size()));
@@ -485,7 +488,7 @@ impl State {
         }
     }
 
-    /// When [`State::purge`] may have something to do: after this date.
+    /// Returns the date after which [`CatalogState::purge`] may have work.
     pub(crate) fn next_expiry(&self) -> Option<u64> {
         let silence = self.expiries.peek().map(|Reverse((time, _))| *time);
         let pass = self.passes.first().map(|(time, _)| *time);
@@ -497,7 +500,7 @@ impl State {
         let size = self.size();
         let Some(known) = self.known.get_mut(&peer) else { return };
         let Some(deadline) = known.deadline(&self.rules, size) else {
-            // Nothing was kept of what came.
+            // Nothing of the update was kept.
             self.known.remove(&peer);
             return;
         };
@@ -507,15 +510,15 @@ impl State {
         }
     }
 
-    /// Brings what is shown of a peer in line with what is known of it.
+    /// Updates the visible catalog from a peer's state, and emits the resulting events.
     pub(super) fn show(&mut self, peer: PeerId, effects: &mut Effects) {
         if self.is_to_be_judged(&peer) {
-            // What is shown of it stays until then.
+            // The visible record stays unchanged until the verdict.
             effects.judge.push(peer);
             return;
         }
         let known = self.known.get(&peer).filter(|known| self.lets_in(known));
-        let new = known.and_then(Known::entry);
+        let new = known.and_then(CatalogPeer::entry);
         let old = self.signed.get(&peer);
         let is_same = match (old, new) {
             (Some(old), Some(new)) => old.shows_the_same_as(new),
@@ -547,7 +550,7 @@ impl State {
     }
 }
 
-impl Input {
+impl PeerUpdate {
     pub(crate) fn peer(&self) -> &PeerId {
         match self {
             Self::Entry(entry) => entry.id(),

@@ -3,7 +3,7 @@ use std::{collections::BTreeMap, time::Duration};
 use iroh::{EndpointAddr, SecretKey};
 use proptest::{prelude::*, sample::Index};
 
-use super::{known::Known, *};
+use super::{known::CatalogPeer, *};
 use crate::{
     discovery::{
         beat::{Beat, Departure},
@@ -46,36 +46,36 @@ fn entry_of(seed: u8, version: PeerEntryVersion) -> PeerEntry {
     PeerEntry::starting(network(), address, version)
 }
 
-fn entry(seed: u8, version: PeerEntryVersion) -> Input {
-    Input::Entry(entry_of(seed, version).sign(&key(seed)).unwrap())
+fn entry(seed: u8, version: PeerEntryVersion) -> PeerUpdate {
+    PeerUpdate::Entry(entry_of(seed, version).sign(&key(seed)).unwrap())
 }
 
 fn beat(seed: u8, version: PeerEntryVersion, time: u64) -> Beat {
     Beat::sign(&key(seed), &tag(), version, time, INTERVAL)
 }
 
-fn departure(seed: u8, version: PeerEntryVersion) -> Input {
-    Input::Departure(Departure::sign(&key(seed), &tag(), version, NOW))
+fn departure(seed: u8, version: PeerEntryVersion) -> PeerUpdate {
+    PeerUpdate::Departure(Departure::sign(&key(seed), &tag(), version, NOW))
 }
 
-fn state(seed: u8) -> State {
+fn state(seed: u8) -> CatalogState {
     let local = entry_of(seed, version(0, 0)).sign(&key(seed)).unwrap();
-    State::new(Rules::new(network(), PURGE_AFTER, DRIFT), local)
+    CatalogState::new(Rules::new(network(), PURGE_AFTER, DRIFT), local)
 }
 
-fn merge(state: &mut State, input: Input) -> Result<Merged, Refusal> {
+fn merge(state: &mut CatalogState, input: PeerUpdate) -> Result<CatalogMergeOutcome, Refusal> {
     state.merge(input, NOW, &mut Effects::default())
 }
 
 /// All that a state knows, without the queue of expiries.
-fn content(state: &State) -> BTreeMap<PeerId, Known> {
+fn content(state: &CatalogState) -> BTreeMap<PeerId, CatalogPeer> {
     let mut content: BTreeMap<_, _> =
         state.known().iter().map(|(peer, known)| (*peer, known.clone())).collect();
     content.values_mut().for_each(|known| known.queued = None);
     content
 }
 
-fn merged(inputs: impl IntoIterator<Item = Input>) -> State {
+fn merged(inputs: impl IntoIterator<Item = PeerUpdate>) -> CatalogState {
     let mut state = state(100);
     for input in inputs {
         let _ = merge(&mut state, input);
@@ -84,16 +84,16 @@ fn merged(inputs: impl IntoIterator<Item = Input>) -> State {
 }
 
 /// Brings two catalogs up to date with each other, as a sync does.
-fn sync(a: &mut State, b: &mut State) {
-    let (lacking_at_a, wanted_by_b) = b.compare(a.local().id(), &a.summary(), Parts::ALL);
+fn sync(a: &mut CatalogState, b: &mut CatalogState) {
+    let (lacking_at_a, wanted_by_b) = b.compare(a.local().id(), &a.summary(), CatalogParts::ALL);
     let to_a: Vec<_> = lacking_at_a.iter().filter_map(|want| b.item(want)).collect();
     let to_b: Vec<_> = wanted_by_b.iter().filter_map(|want| a.item(want)).collect();
     for (state, items) in [(a, to_a), (b, to_b)] {
         for item in items {
             let input = match item {
-                SyncItem::Entry(raw) => Input::Entry(raw.verify(&tag(), |_| None).unwrap()),
-                SyncItem::Beat(raw) => Input::Beat(raw.verify(&tag()).unwrap()),
-                SyncItem::Departure(raw) => Input::Departure(raw.verify(&tag()).unwrap()),
+                SyncItem::Entry(raw) => PeerUpdate::Entry(raw.verify(&tag(), |_| None).unwrap()),
+                SyncItem::Beat(raw) => PeerUpdate::Beat(raw.verify(&tag()).unwrap()),
+                SyncItem::Departure(raw) => PeerUpdate::Departure(raw.verify(&tag()).unwrap()),
             };
             let _ = merge(state, input);
         }
@@ -104,7 +104,7 @@ fn any_version() -> impl Strategy<Value = PeerEntryVersion> {
     (0_u64..3, 0_u64..3).prop_map(|(start, update)| version(start, update))
 }
 
-fn any_input() -> impl Strategy<Value = Input> {
+fn any_input() -> impl Strategy<Value = PeerUpdate> {
     let beat_time = || (0_u64..120).prop_map(|second| NOW - 60 * SECOND + second * SECOND);
     prop_oneof![
         // Among the dates are some that are too old and some in the future.
@@ -114,17 +114,17 @@ fn any_input() -> impl Strategy<Value = Input> {
                 let entry = entry_of(seed, PeerEntryVersion::default());
                 let entry = entry.add_tags(tags).at_version(version).sign(&key(seed)).unwrap();
                 let beat = with_beat.map(|(version, time)| beat(seed, version, time));
-                Input::Entry(entry.with_beat(beat))
+                PeerUpdate::Entry(entry.with_beat(beat))
             }),
         (0_u8..3, 0_u64..2)
             .prop_map(|(seed, update)| { entry(seed, PeerEntryVersion::new(update, update)) }),
         (0_u8..3, any_version(), beat_time())
-            .prop_map(|(seed, version, time)| Input::Beat(beat(seed, version, time))),
+            .prop_map(|(seed, version, time)| PeerUpdate::Beat(beat(seed, version, time))),
         (0_u8..3, any_version()).prop_map(|(seed, version)| departure(seed, version)),
     ]
 }
 
-fn shuffled(inputs: &[Input], order: &[Index]) -> Vec<Input> {
+fn shuffled(inputs: &[PeerUpdate], order: &[Index]) -> Vec<PeerUpdate> {
     let mut rest = inputs.to_vec();
     let mut out = Vec::new();
     for index in order.iter().cycle() {
@@ -157,7 +157,7 @@ proptest! {
     fn catalogs_that_sync_in_any_grouping_become_equal(
         inputs in proptest::collection::vec((0_usize..3, any_input()), 1..16),
     ) {
-        let parts: Vec<Vec<Input>> = (0..3)
+        let parts: Vec<Vec<PeerUpdate>> = (0..3)
             .map(|part| inputs.iter().filter(|(p, _)| *p == part).map(|(_, i)| i.clone()).collect())
             .collect();
         let grown = |seed, part: usize| {
@@ -209,7 +209,7 @@ proptest! {
     }
 }
 
-impl State {
+impl CatalogState {
     fn signed_peers_for_test(&self) -> Vec<PeerEntry> {
         self.catalog().peers().cloned().collect()
     }
@@ -218,10 +218,10 @@ impl State {
 #[test]
 fn the_newer_version_wins_and_the_later_start_first() {
     let mut state = state(100);
-    assert_eq!(merge(&mut state, entry(1, version(1, 1))), Ok(Merged::New));
-    assert_eq!(merge(&mut state, entry(1, version(1, 1))), Ok(Merged::Known));
+    assert_eq!(merge(&mut state, entry(1, version(1, 1))), Ok(CatalogMergeOutcome::New));
+    assert_eq!(merge(&mut state, entry(1, version(1, 1))), Ok(CatalogMergeOutcome::Known));
     assert_eq!(merge(&mut state, entry(1, version(0, 9))), Err(Refusal::Stale));
-    assert_eq!(merge(&mut state, entry(1, version(2, 0))), Ok(Merged::New));
+    assert_eq!(merge(&mut state, entry(1, version(2, 0))), Ok(CatalogMergeOutcome::New));
     assert_eq!(state.catalog().get(&id(1)).unwrap().update_version(), version(2, 0));
 }
 
@@ -237,13 +237,13 @@ fn what_is_stale_future_or_about_this_node_is_refused() {
     let long_ago = PeerEntryVersion::new(1, NOW - 301 * SECOND);
     assert_eq!(merge(&mut state, entry(1, long_ago)), Err(Refusal::Stale));
     let old_beat = beat(1, long_ago, NOW - 301 * SECOND);
-    assert_eq!(merge(&mut state, Input::Beat(old_beat)), Err(Refusal::Stale));
+    assert_eq!(merge(&mut state, PeerUpdate::Beat(old_beat)), Err(Refusal::Stale));
     let ahead = PeerEntryVersion::new(1, NOW + 51 * SECOND);
     assert_eq!(merge(&mut state, entry(1, ahead)), Err(Refusal::Future));
     let ahead = PeerEntryVersion::new(NOW + 51 * SECOND, 1);
     assert_eq!(merge(&mut state, entry(1, ahead)), Err(Refusal::Future));
     let early_beat = beat(1, version(0, 0), NOW + 51 * SECOND);
-    assert_eq!(merge(&mut state, Input::Beat(early_beat)), Err(Refusal::Future));
+    assert_eq!(merge(&mut state, PeerUpdate::Beat(early_beat)), Err(Refusal::Future));
     assert_eq!(merge(&mut state, entry(100, version(9, 9))), Err(Refusal::OwnId));
     assert_eq!(merge(&mut state, departure(100, version(9, 9))), Err(Refusal::OwnId));
     assert!(content(&state).is_empty());
@@ -253,39 +253,40 @@ fn what_is_stale_future_or_about_this_node_is_refused() {
 fn a_fresh_beat_makes_an_old_entry_acceptable() {
     let mut state = state(100);
     let old = PeerEntryVersion::new(1, NOW - 4000 * SECOND);
-    let Input::Entry(signed) = entry(1, old) else { unreachable!() };
+    let PeerUpdate::Entry(signed) = entry(1, old) else { unreachable!() };
     let alive = signed.with_beat(Some(beat(1, old, NOW - SECOND)));
-    assert_eq!(merge(&mut state, Input::Entry(alive)), Ok(Merged::New));
+    assert_eq!(merge(&mut state, PeerUpdate::Entry(alive)), Ok(CatalogMergeOutcome::New));
 }
 
 #[test]
 fn a_beat_for_an_unknown_version_says_what_is_missing() {
     let mut state = state(100);
-    let news = Input::Beat(beat(1, version(2, 2), NOW));
-    assert_eq!(merge(&mut state, news.clone()), Ok(Merged::Missing(id(1))));
-    assert_eq!(merge(&mut state, entry(1, version(1, 1))), Ok(Merged::Missing(id(1))));
-    assert_eq!(merge(&mut state, entry(1, version(2, 2))), Ok(Merged::New));
-    assert_eq!(merge(&mut state, news), Ok(Merged::Known));
+    let news = PeerUpdate::Beat(beat(1, version(2, 2), NOW));
+    assert_eq!(merge(&mut state, news.clone()), Ok(CatalogMergeOutcome::Missing(id(1))));
+    assert_eq!(merge(&mut state, entry(1, version(1, 1))), Ok(CatalogMergeOutcome::Missing(id(1))));
+    assert_eq!(merge(&mut state, entry(1, version(2, 2))), Ok(CatalogMergeOutcome::New));
+    assert_eq!(merge(&mut state, news), Ok(CatalogMergeOutcome::Known));
 }
 
 #[test]
 fn a_departure_ends_the_named_version_and_older_ones_only() {
     let mut state = merged([entry(1, version(1, 1))]);
-    assert_eq!(merge(&mut state, departure(1, version(1, 0))), Ok(Merged::New));
+    assert_eq!(merge(&mut state, departure(1, version(1, 0))), Ok(CatalogMergeOutcome::New));
     assert_eq!(state.catalog().peers_count(), 1);
-    assert_eq!(merge(&mut state, departure(1, version(1, 1))), Ok(Merged::New));
+    assert_eq!(merge(&mut state, departure(1, version(1, 1))), Ok(CatalogMergeOutcome::New));
     assert_eq!(state.catalog().peers_count(), 0);
     // Replays of the past life change nothing; a new life counts.
     assert_eq!(merge(&mut state, entry(1, version(1, 1))), Err(Refusal::Stale));
-    let past = Input::Beat(beat(1, version(1, 1), NOW));
+    let past = PeerUpdate::Beat(beat(1, version(1, 1), NOW));
     assert_eq!(merge(&mut state, past), Err(Refusal::Stale));
-    assert_eq!(merge(&mut state, entry(1, version(2, 0))), Ok(Merged::New));
+    assert_eq!(merge(&mut state, entry(1, version(2, 0))), Ok(CatalogMergeOutcome::New));
     assert_eq!(state.catalog().peers_count(), 1);
 }
 
 #[test]
 fn a_silent_peer_is_purged_at_its_moment_and_can_come_back() {
-    let mut state = merged([entry(1, version(1, 1)), Input::Beat(beat(1, version(1, 1), NOW))]);
+    let mut state =
+        merged([entry(1, version(1, 1)), PeerUpdate::Beat(beat(1, version(1, 1), NOW))]);
     let mut effects = Effects::default();
     // The beat moved the moment; the queue looks, and looks again later.
     let first_look = state.next_expiry().unwrap();
@@ -298,9 +299,9 @@ fn a_silent_peer_is_purged_at_its_moment_and_can_come_back() {
     assert_eq!(state.catalog().peers_count(), 0);
     assert_eq!(state.next_expiry(), None);
     let later = moment + SECOND;
-    let Input::Entry(signed) = entry(1, version(1, 1)) else { unreachable!() };
-    let back = Input::Entry(signed.with_beat(Some(beat(1, version(1, 1), later))));
-    assert_eq!(state.merge(back, later, &mut effects), Ok(Merged::New));
+    let PeerUpdate::Entry(signed) = entry(1, version(1, 1)) else { unreachable!() };
+    let back = PeerUpdate::Entry(signed.with_beat(Some(beat(1, version(1, 1), later))));
+    assert_eq!(state.merge(back, later, &mut effects), Ok(CatalogMergeOutcome::New));
     assert!(matches!(effects.events.last(), Some(Event::PeerDiscovered(_))));
 }
 
@@ -324,7 +325,7 @@ fn unsigned_entries_are_local_and_give_way_to_signed_ones() {
     assert!(!state.insert_unsigned(foreign, &mut effects));
     assert_eq!(state.catalog().unsigned_peers().count(), 1);
     assert_eq!(state.summary().len(), 1, "only the local entry is told to others");
-    assert_eq!(merge(&mut state, entry(1, version(0, 0))), Ok(Merged::New));
+    assert_eq!(merge(&mut state, entry(1, version(0, 0))), Ok(CatalogMergeOutcome::New));
     assert_eq!(state.catalog().unsigned_peers().count(), 0);
     assert_eq!(state.catalog().peers_count(), 1);
     assert!(!state.insert_unsigned(unsigned, &mut effects));
@@ -346,7 +347,7 @@ fn equal_catalogs_have_nothing_to_tell() {
     sync(&mut a, &mut b);
     assert_eq!(b.catalog().peers_count(), 10);
     assert!(b.catalog().get(&id(3)).is_none(), "the departure was told");
-    let (lacking, wants) = b.compare(&id(100), &a.summary(), Parts::ALL);
+    let (lacking, wants) = b.compare(&id(100), &a.summary(), CatalogParts::ALL);
     assert!(lacking.is_empty() && wants.is_empty());
 }
 
@@ -358,7 +359,7 @@ fn a_newcomer_takes_in_all_of_a_network_whose_signs_of_life_are_rare() {
     };
     let state = |seed| {
         let now = version(100 * SECOND, 100 * SECOND);
-        State::new(rules(), entry_of(seed, now).sign(&key(seed)).unwrap())
+        CatalogState::new(rules(), entry_of(seed, now).sign(&key(seed)).unwrap())
     };
     let mut large = state(100);
     for number in 0..1000_u64 {
@@ -369,21 +370,21 @@ fn a_newcomer_takes_in_all_of_a_network_whose_signs_of_life_are_rare() {
         // Each told that it lives in the last 50 s: that is how often a thousand do.
         let time = NOW - number * 50_000;
         let beat = Beat::sign(&key, &tag(), version(0, 0), time, Duration::from_secs(50));
-        let entry = Input::Entry(entry.sign(&key).unwrap().with_beat(Some(beat)));
-        assert_eq!(merge(&mut large, entry), Ok(Merged::New), "{number}");
+        let entry = PeerUpdate::Entry(entry.sign(&key).unwrap().with_beat(Some(beat)));
+        assert_eq!(merge(&mut large, entry), Ok(CatalogMergeOutcome::New), "{number}");
     }
-    let take = |newcomer: &mut State, wants: Vec<Want>| {
+    let take = |newcomer: &mut CatalogState, wants: Vec<Want>| {
         for want in wants {
             let Some(SyncItem::Entry(raw)) = large.item(&want) else { unreachable!() };
-            let entry = Input::Entry(raw.verify(&tag(), |_| None).unwrap());
-            assert_eq!(merge(newcomer, entry), Ok(Merged::New));
+            let entry = PeerUpdate::Entry(raw.verify(&tag(), |_| None).unwrap());
+            assert_eq!(merge(newcomer, entry), Ok(CatalogMergeOutcome::New));
         }
         newcomer.catalog().peers_count()
     };
     let (mut begins, mut answers) = (state(101), state(102));
-    let (lacking, _) = large.compare(begins.local().id(), &begins.summary(), Parts::ALL);
+    let (lacking, _) = large.compare(begins.local().id(), &begins.summary(), CatalogParts::ALL);
     assert_eq!(take(&mut begins, lacking), 1001);
-    let (_, wants) = answers.compare(large.local().id(), &large.summary(), Parts::ALL);
+    let (_, wants) = answers.compare(large.local().id(), &large.summary(), CatalogParts::ALL);
     assert_eq!(take(&mut answers, wants), 1001);
 }
 
@@ -392,14 +393,14 @@ async fn subscribers_of_a_stream_hear_of_its_producers_only() {
     let stream = StreamId::from("prices");
     let mut state = state(100);
     let mut index = PeerIndex::of_streams();
-    let step = |state: &mut State, index: &mut PeerIndex, input: Input| {
+    let step = |state: &mut CatalogState, index: &mut PeerIndex, input: PeerUpdate| {
         let mut effects = Effects::default();
         let _ = state.merge(input, NOW, &mut effects);
         effects.changes.iter().for_each(|change| index.apply(change));
     };
     let with_stream = |seed, version| {
         let entry = entry_of(seed, version).add_streams(stream).at_version(version);
-        Input::Entry(entry.sign(&key(seed)).unwrap())
+        PeerUpdate::Entry(entry.sign(&key(seed)).unwrap())
     };
     step(&mut state, &mut index, with_stream(1, version(0, 0)));
     let mut peers = index.subscribe(stream, &state.catalog());
@@ -430,7 +431,7 @@ async fn followers_of_a_group_hear_of_its_members_and_not_of_streams_of_that_nam
     assert_eq!((members.next().await, producers.next().await), (Some(vec![]), Some(vec![])));
     let mut step = |entry: PeerEntry, seed| {
         let mut effects = Effects::default();
-        let input = Input::Entry(entry.sign(&key(seed)).unwrap());
+        let input = PeerUpdate::Entry(entry.sign(&key(seed)).unwrap());
         let _ = state.merge(input, NOW, &mut effects);
         effects.changes.iter().for_each(|change| groups.apply(change));
         effects.changes.iter().for_each(|change| streams.apply(change));
@@ -452,17 +453,17 @@ fn a_catalog_takes_no_more_bytes_than_it_may() {
     let size = entry_of(1, version(0, 0)).sign(&key(1)).unwrap().encoded_len();
     let local = entry_of(100, version(0, 0)).sign(&key(100)).unwrap();
     let rules = Rules::new(network(), PURGE_AFTER, DRIFT).with_max_bytes(2 * size + 16);
-    let mut state = State::new(rules, local);
-    assert_eq!(merge(&mut state, entry(1, version(0, 0))), Ok(Merged::New));
-    assert_eq!(merge(&mut state, entry(2, version(0, 0))), Ok(Merged::New));
+    let mut state = CatalogState::new(rules, local);
+    assert_eq!(merge(&mut state, entry(1, version(0, 0))), Ok(CatalogMergeOutcome::New));
+    assert_eq!(merge(&mut state, entry(2, version(0, 0))), Ok(CatalogMergeOutcome::New));
     assert_eq!(merge(&mut state, entry(3, version(0, 0))), Err(Refusal::Full));
     // What replaces something takes its place, and a departure makes room.
-    assert_eq!(merge(&mut state, entry(2, version(0, 1))), Ok(Merged::New));
-    assert_eq!(merge(&mut state, departure(1, version(0, 0))), Ok(Merged::New));
-    assert_eq!(merge(&mut state, entry(3, version(0, 0))), Ok(Merged::New));
+    assert_eq!(merge(&mut state, entry(2, version(0, 1))), Ok(CatalogMergeOutcome::New));
+    assert_eq!(merge(&mut state, departure(1, version(0, 0))), Ok(CatalogMergeOutcome::New));
+    assert_eq!(merge(&mut state, entry(3, version(0, 0))), Ok(CatalogMergeOutcome::New));
     assert_eq!(merge(&mut state, entry(4, version(0, 0))), Err(Refusal::Full));
     // So does the purge.
     state.purge(NOW + 1000 * SECOND, &mut Effects::default());
     assert_eq!(state.known().len(), 0);
-    assert_eq!(merge(&mut state, entry(4, version(0, 0))), Ok(Merged::New));
+    assert_eq!(merge(&mut state, entry(4, version(0, 0))), Ok(CatalogMergeOutcome::New));
 }

@@ -1,4 +1,4 @@
-//! The labels of an entry, each of which is a tag as well.
+//! The labels of a record, each of which is a tag as well.
 
 use std::collections::BTreeMap;
 
@@ -19,9 +19,9 @@ impl PeerEntry {
         self.labels().get(name).map(String::as_str)
     }
 
-    /// The entry with these labels as well, each in place of one with its name, and with their tags; a
-    /// new version if any was missing. Whether a peer can have them is checked when the entry is
-    /// [signed](PeerEntry::sign).
+    /// The record with these labels as well, each in place of one with its name, and with their
+    /// tags; a new version if any was missing. Whether a peer can have them is checked when the
+    /// record is [signed](PeerEntry::sign).
     #[must_use]
     pub fn add_labels<V>(self, labels: impl IntoIterOrSingle<Label, V>) -> Self {
         self.edit(|body| {
@@ -40,8 +40,8 @@ impl PeerEntry {
         })
     }
 
-    /// The entry without the labels of these names, and without their tags; a new version if any was
-    /// there.
+    /// The record without the labels of these names, and without their tags; a new version if any
+    /// was there.
     #[must_use]
     pub fn remove_labels<V>(self, names: impl IntoIterOrSingle<String, V>) -> Self {
         self.edit(|body| {

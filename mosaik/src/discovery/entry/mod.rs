@@ -1,4 +1,4 @@
-//! What a node tells about itself.
+//! The record in which a node describes itself.
 
 mod labels;
 mod signed;
@@ -31,18 +31,19 @@ use crate::{
     ticket::{Ticket, TicketDigest},
 };
 
-/// The largest encoded entry, in bytes.
+/// The largest encoded record, in bytes. An edit beyond it fails with [`Error::TooLarge`].
 pub(crate) const MAX_ENTRY_BYTES: usize = 256 * 1024;
 
-/// The most addresses of one peer: whoever wants the peer sends packets to each.
+/// The most addresses of one peer, since a dial sends packets to each. A record with more is
+/// refused and counted.
 pub(crate) const MAX_ADDRESSES: usize = 64;
 
 /// The version of the discovery protocol that this build speaks.
 const PROTOCOL_VERSION: Version = Version::new(1, 0, 0);
 
-/// What a peer tells about itself: where it is, what it offers, how it is tagged and labelled.
+/// A peer's record: its addresses, streams, functions, groups, tags and labels.
 ///
-/// Cloning is cheap: clones share their content until one is edited. Two entries are equal when
+/// Cloning is cheap: clones share their content until one is edited. Two records are equal when
 /// everything that is signed is.
 ///
 /// ```
@@ -54,7 +55,7 @@ const PROTOCOL_VERSION: Version = Version::new(1, 0, 0);
 /// assert_eq!(entry.tags().len(), 2);
 /// ```
 #[derive(Clone)]
-pub struct PeerEntry(Arc<Content>);
+pub struct PeerEntry(Arc<PeerEntryContent>);
 
 impl fmt::Debug for PeerEntry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -73,16 +74,16 @@ impl fmt::Debug for PeerEntry {
 }
 
 #[derive(Clone, Debug)]
-struct Content {
-    /// What [`PeerEntry::network_id`] answers; not part of the signed content.
+struct PeerEntryContent {
+    /// The value of [`PeerEntry::network_id`]. It is not signed.
     network_id: NetworkId,
     body: Body,
-    /// The bodies of tickets that `body` names, as far as they are here.
+    /// The bodies received so far of the tickets that `body` names.
     tickets: BTreeMap<UniqueId, Ticket>,
 }
 
-/// What is encoded, signed and compared. Later versions append fields; an older decoder skips
-/// what it does not know, because the signature covers the bytes as they came.
+/// The part of a record that is encoded, signed and compared. Later versions append fields. An
+/// older decoder can skip them, because the signature covers the bytes as received.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct Body {
     network: Tag,
@@ -93,20 +94,19 @@ struct Body {
     streams: BTreeSet<StreamId>,
     tickets: BTreeSet<TicketDigest>,
     groups: BTreeSet<GroupId>,
-    /// Entries of the first release end before this, and what follows.
+    /// Records of the first release lack this field and those after it.
     #[serde(default)]
     labels: BTreeMap<String, String>,
     #[serde(default)]
     functions: BTreeSet<FunctionId>,
 }
 
-/// A peer's public key as it travels. Whether it is one is not looked at: a key that is none belongs to
-/// nobody.
+/// A peer's public key as sent on the wire. It is not validated: an invalid key matches no peer.
 pub(crate) type RawPeerId = [u8; 32];
 
-/// The first fields of a [`Body`], which say whose it is.
+/// The first fields of a [`Body`], enough to identify the peer.
 #[derive(Deserialize)]
-struct Head {
+struct PeerEntryPrefix {
     _network: Tag,
     _version: PeerEntryVersion,
     _protocol: Version,
@@ -115,10 +115,10 @@ struct Head {
 }
 
 impl PeerEntry {
-    /// The entry of a peer at this address (or at an address yet unknown, if only its id is
+    /// The record of a peer at this address (or at an address yet unknown, if only its id is
     /// given), with no tags, streams and groups, at the lowest version.
     ///
-    /// Nodes make and sign their own entries themselves; this is for entries to be
+    /// Nodes make and sign their own records themselves; this is for records to be
     /// [inserted](crate::discovery::Discovery::insert) by hand.
     pub fn new(network: impl Into<NetworkId>, address: impl Into<EndpointAddr>) -> Self {
         Self::starting(network.into(), address.into(), PeerEntryVersion::default())
@@ -141,23 +141,27 @@ impl PeerEntry {
             labels: BTreeMap::new(),
             functions: BTreeSet::new(),
         };
-        Self(Arc::new(Content { network_id, body, tickets: BTreeMap::new() }))
+        Self(Arc::new(PeerEntryContent { network_id, body, tickets: BTreeMap::new() }))
     }
 
     fn from_body(body: Body) -> Self {
-        Self(Arc::new(Content { network_id: body.network, body, tickets: BTreeMap::new() }))
+        Self(Arc::new(PeerEntryContent {
+            network_id: body.network,
+            body,
+            tickets: BTreeMap::new(),
+        }))
     }
 
-    /// The peer that the entry is about.
+    /// The peer that the record is about.
     pub fn id(&self) -> &PeerId {
         &self.0.body.address.id
     }
 
-    /// The network that the peer belongs to.
+    /// Returns the network that the peer belongs to.
     ///
-    /// Entries do not carry the id of their network but a tag derived from it. An entry in a
-    /// [`Catalog`](crate::discovery::Catalog) answers the id; one that was only decoded answers
-    /// the tag, which is the id of no network.
+    /// Records carry a tag derived from the network id, not the id. A record in a
+    /// [`Catalog`](crate::discovery::Catalog) returns the id. One that was only decoded returns the
+    /// tag, which is not the id of any network.
     pub fn network_id(&self) -> &NetworkId {
         &self.0.network_id
     }
@@ -167,7 +171,7 @@ impl PeerEntry {
         &self.0.body.protocol
     }
 
-    /// Where the peer can be reached.
+    /// Returns the addresses of the peer.
     pub fn address(&self) -> &EndpointAddr {
         &self.0.body.address
     }
@@ -192,12 +196,12 @@ impl PeerEntry {
         &self.0.body.groups
     }
 
-    /// The version of this entry.
+    /// The version of this record.
     pub fn update_version(&self) -> PeerEntryVersion {
         self.0.body.version
     }
 
-    /// When the peer last changed its entry, by its own clock.
+    /// When the peer last changed its record, by its own clock.
     pub fn updated_at(&self) -> DateTime<Utc> {
         self.update_version().updated_at()
     }
@@ -207,23 +211,23 @@ impl PeerEntry {
         self.update_version().started_at()
     }
 
-    /// How long ago the peer started; zero if its clock is ahead of this one. In simulated tests it
-    /// goes by the date of the simulation.
+    /// Returns the time since the peer started, or zero if its start is in the future by this
+    /// node's clock. Simulated tests use the date of the simulation.
     pub fn uptime(&self) -> Duration {
         (clock::now() - self.started_at()).to_std().unwrap_or_default()
     }
 
-    /// The blake3 digest of the encoded entry.
+    /// The blake3 digest of the encoded record.
     pub fn digest(&self) -> blake3::Hash {
         blake3::hash(&self.encode())
     }
 
-    /// Whether this entry's version is later than the other's.
+    /// Returns true if this record's version is later than the other's.
     pub fn is_newer_than(&self, other: &Self) -> bool {
         self.update_version() > other.update_version()
     }
 
-    /// The entry with another address; always a new version.
+    /// The record with another address; always a new version.
     ///
     /// # Errors
     /// [`Error::PeerIdChanged`] if the address is that of another peer.
@@ -237,59 +241,59 @@ impl PeerEntry {
         }))
     }
 
-    /// The entry with these tags as well; a new version if any was missing.
+    /// The record with these tags as well; a new version if any was missing.
     #[must_use]
     pub fn add_tags<V>(self, tags: impl IntoIterOrSingle<Tag, V>) -> Self {
         self.edit(|body| insert_all(&mut body.tags, tags.into_many()))
     }
 
-    /// The entry without these tags; a new version if any was there.
+    /// The record without these tags; a new version if any was there.
     #[must_use]
     pub fn remove_tags<V>(self, tags: impl IntoIterOrSingle<Tag, V>) -> Self {
         self.edit(|body| remove_all(&mut body.tags, tags.into_many()))
     }
 
-    /// The entry with these streams as well; a new version if any was missing.
+    /// The record with these streams as well; a new version if any was missing.
     #[must_use]
     pub fn add_streams<V>(self, streams: impl IntoIterOrSingle<StreamId, V>) -> Self {
         self.edit(|body| insert_all(&mut body.streams, streams.into_many()))
     }
 
-    /// The entry without these streams; a new version if any was there.
+    /// The record without these streams; a new version if any was there.
     #[must_use]
     pub fn remove_streams<V>(self, streams: impl IntoIterOrSingle<StreamId, V>) -> Self {
         self.edit(|body| remove_all(&mut body.streams, streams.into_many()))
     }
 
-    /// The entry with these functions as well; a new version if any was missing.
+    /// The record with these functions as well; a new version if any was missing.
     #[must_use]
     pub fn add_functions<V>(self, functions: impl IntoIterOrSingle<FunctionId, V>) -> Self {
         self.edit(|body| insert_all(&mut body.functions, functions.into_many()))
     }
 
-    /// The entry without these functions; a new version if any was there.
+    /// The record without these functions; a new version if any was there.
     #[must_use]
     pub fn remove_functions<V>(self, functions: impl IntoIterOrSingle<FunctionId, V>) -> Self {
         self.edit(|body| remove_all(&mut body.functions, functions.into_many()))
     }
 
-    /// The entry with these groups as well; a new version if any was missing.
+    /// The record with these groups as well; a new version if any was missing.
     #[must_use]
     pub fn add_groups<V>(self, groups: impl IntoIterOrSingle<GroupId, V>) -> Self {
         self.edit(|body| insert_all(&mut body.groups, groups.into_many()))
     }
 
-    /// The entry without these groups; a new version if any was there.
+    /// The record without these groups; a new version if any was there.
     #[must_use]
     pub fn remove_groups<V>(self, groups: impl IntoIterOrSingle<GroupId, V>) -> Self {
         self.edit(|body| remove_all(&mut body.groups, groups.into_many()))
     }
 
-    /// Signs the entry.
+    /// Signs the record.
     ///
     /// # Errors
-    /// [`Error::InvalidSecretKey`] if the key is not that of the entry's peer, and
-    /// [`Error::TooLarge`] if the entry is larger than 256 KiB, or [`Error::TicketsTooLarge`] if
+    /// [`Error::InvalidSecretKey`] if the key is not that of the record's peer, and
+    /// [`Error::TooLarge`] if the record is larger than 256 KiB, or [`Error::TicketsTooLarge`] if
     /// its tickets are larger than 64 KiB together; [`Error::InvalidLabel`] and
     /// [`Error::TooManyLabels`] by its labels.
     pub fn sign(self, key: &SecretKey) -> Result<SignedPeerEntry, Error> {
@@ -302,17 +306,17 @@ impl PeerEntry {
         self
     }
 
-    /// What stands for the network in the entry.
+    /// Returns the tag derived from the network id.
     pub(crate) fn network_tag(&self) -> &Tag {
         &self.0.body.network
     }
 
-    /// Whether the entry belongs to the network with this tag.
+    /// Returns true if the record belongs to the network with this tag.
     pub(crate) fn is_of(&self, tag: &NetworkTag) -> bool {
         self.network_tag() == tag.digest()
     }
 
-    /// Lets [`PeerEntry::network_id`] answer the id, once the tag has been compared.
+    /// Sets the id that [`PeerEntry::network_id`] returns. The caller has checked the tag.
     pub(crate) fn with_network_id(mut self, network_id: NetworkId) -> Self {
         if self.0.network_id != network_id {
             Arc::make_mut(&mut self.0).network_id = network_id;
@@ -320,7 +324,7 @@ impl PeerEntry {
         self
     }
 
-    /// Applies an edit that says whether it changed anything, and if so, counts the version up.
+    /// Applies an edit, and increments the version if the edit returns true.
     fn edit(mut self, edit: impl FnOnce(&mut Body) -> bool) -> Self {
         let content = Arc::make_mut(&mut self.0);
         if edit(&mut content.body) {

@@ -1,4 +1,4 @@
-//! An entry with its owner's signature, as it travels and as it is kept.
+//! Signed records, in their wire form and their verified form.
 
 use std::ops::Deref;
 
@@ -6,7 +6,7 @@ use bytes::Bytes;
 use iroh::{SecretKey, Signature};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-use super::{Body, Head, MAX_ADDRESSES, MAX_ENTRY_BYTES, PeerEntry, RawPeerId};
+use super::{Body, MAX_ADDRESSES, MAX_ENTRY_BYTES, PeerEntry, PeerEntryPrefix, RawPeerId};
 use crate::{
     discovery::{
         beat::{Beat, Raw},
@@ -20,18 +20,18 @@ use crate::{
     ticket::{MAX_TICKETS_BYTES, Ticket},
 };
 
-/// The largest entry that neighbours tell each other, encoded, in bytes. Of a larger one its beat
-/// tells, and whoever lacks it fetches it.
+/// The largest encoded record that is gossiped, in bytes. For a larger one only the heartbeat is
+/// gossiped, and nodes that lack the record fetch it.
 const GOSSIPED_ENTRY_BYTES: usize = 3 * 1024;
 
-/// Keeps a signature of an entry from passing for one of anything else.
+/// The domain separator of record signatures.
 const CONTEXT: &[u8] = b"mosaik discovery entry 1";
 
 /// A [`PeerEntry`] signed by the peer that it is about.
 ///
-/// The signature has been verified: by signing, or when the entry was decoded. Beside the signed
-/// part travel the peer's last sign of life and the bodies of its tickets, as far as they are
-/// known; they do not count for equality.
+/// The signature has been verified: by signing, or when the record was decoded. Beside the signed
+/// part travel the peer's last heartbeat and the bodies of its tickets, as far as they are known;
+/// they do not count for equality.
 #[derive(Clone, derive_more::Debug)]
 pub struct SignedPeerEntry {
     entry: PeerEntry,
@@ -65,7 +65,7 @@ impl SignedPeerEntry {
         Ok(Self { entry, bytes, digest, signature, beat: None })
     }
 
-    /// The entry without its signature.
+    /// The record without its signature.
     pub fn into_unsigned(self) -> PeerEntry {
         self.entry
     }
@@ -75,7 +75,7 @@ impl SignedPeerEntry {
         self.digest
     }
 
-    /// Returns true if the entry is small enough to be told by gossip.
+    /// Returns true if the record is small enough to be gossiped.
     pub(crate) fn is_gossiped(&self) -> bool {
         self.bytes.len() <= GOSSIPED_ENTRY_BYTES
     }
@@ -103,7 +103,7 @@ impl SignedPeerEntry {
         self
     }
 
-    /// As it travels, without the bodies of its tickets.
+    /// Returns the wire form, without ticket bodies.
     pub(crate) fn to_raw(&self) -> RawEntry {
         RawEntry {
             bytes: self.bytes.clone(),
@@ -113,7 +113,7 @@ impl SignedPeerEntry {
         }
     }
 
-    /// As it travels, with the bodies of its tickets that are here.
+    /// Returns the wire form, with the attached ticket bodies.
     pub(crate) fn to_raw_with_tickets(&self) -> RawEntry {
         RawEntry { tickets: self.tickets().values().cloned().collect(), ..self.to_raw() }
     }
@@ -123,13 +123,13 @@ impl SignedPeerEntry {
         self.entry.attach_tickets(tickets)
     }
 
-    /// Whether both are the same, with the same bodies of tickets attached.
+    /// Returns true if both records are equal and have the same ticket bodies attached.
     pub(crate) fn shows_the_same_as(&self, other: &Self) -> bool {
         self == other && self.entry.shows_the_same_as(&other.entry)
     }
 
-    /// Which of two is kept: the newer, and of two at one version (its owner signed twice) the
-    /// one with the greater digest, so that all nodes choose alike.
+    /// Returns true if this record replaces `other`. The newer version wins. If the peer signed one
+    /// version twice, the greater digest wins, so that all nodes agree.
     pub(crate) fn supersedes(&self, other: &Self) -> bool {
         let rank = |entry: &Self| (entry.update_version(), *entry.digest.as_bytes());
         rank(self) > rank(other)
@@ -140,13 +140,13 @@ fn signed_message(digest: &blake3::Hash) -> Vec<u8> {
     [CONTEXT, digest.as_bytes()].concat()
 }
 
-/// A signed entry as it came from elsewhere: nothing in it is verified.
+/// A received record whose content and signature are not verified yet.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct RawEntry {
     pub(super) bytes: Bytes,
     pub(super) signature: Signature,
     pub(super) beat: Option<Raw<Beat>>,
-    /// Bodies of tickets, which nobody signed: the signed part names those that are genuine.
+    /// Ticket bodies. They are unsigned, but the signed part has the digests of the genuine ones.
     pub(super) tickets: Vec<Ticket>,
 }
 
@@ -164,7 +164,7 @@ impl RawEntry {
         std::mem::take(&mut self.tickets)
     }
 
-    /// Decodes and verifies an entry of the network with this tag.
+    /// Decodes and verifies a record of the network with this tag.
     ///
     /// If it equals `known`, its signature is not verified again.
     pub(crate) fn verify(
@@ -201,13 +201,13 @@ impl RawEntry {
         Ok(SignedPeerEntry { entry, bytes: self.bytes, digest, signature: self.signature, beat })
     }
 
-    /// The peer that it says it is about.
+    /// Returns the peer that the record claims to describe.
     pub(crate) fn peer(&self) -> Option<RawPeerId> {
-        // The rest can be large, and is decoded when the entry is verified.
-        schema::decode_prefix::<Head>(&self.bytes).ok().map(|head| head.peer)
+        // The rest can be large, and is decoded when the record is verified.
+        schema::decode_prefix::<PeerEntryPrefix>(&self.bytes).ok().map(|head| head.peer)
     }
 
-    /// Returns true if the entry was verified before and nothing in this is newer.
+    /// Returns true if the record was verified before and nothing in this is newer.
     pub(crate) fn is_known_as(&self, known: &SignedPeerEntry) -> bool {
         let is_known =
             |beat: &Raw<Beat>| known.beat().is_some_and(|known| !beat.record().supersedes(known));
@@ -220,7 +220,7 @@ impl RawEntry {
         if self.bytes.len() > MAX_ENTRY_BYTES {
             return Err(Refusal::Oversized);
         }
-        // Bytes beyond the known fields are those of a later version. An entry of the first release
+        // Bytes beyond the known fields are those of a later version. A record of the first release
         // ends before the labels: the zeros read as no labels, and no functions.
         let bytes = [&self.bytes[..], &[0, 0]].concat();
         let entry = schema::decode_prefix::<Body>(&bytes)

@@ -1,4 +1,4 @@
-//! The tickets of an entry: digests in its signed part, bodies beside it.
+//! The tickets of a record: digests in its signed part, bodies beside it.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -11,18 +11,18 @@ use crate::{
 impl PeerEntry {
     /// The tickets of the peer whose bodies have arrived, by their ids.
     ///
-    /// The signed part of an entry only names its tickets. Their bodies travel beside it and may
-    /// come later; equality, digest and serde's form of an entry do not cover them.
+    /// The signed part of a record only names its tickets. Their bodies travel beside it and may
+    /// come later; equality, digest and serde's form of a record do not cover them.
     pub fn tickets(&self) -> &BTreeMap<UniqueId, Ticket> {
         &self.0.tickets
     }
 
-    /// Those of a class.
+    /// Returns the tickets of a class.
     pub fn tickets_of(&self, class: TicketClass) -> impl Iterator<Item = &Ticket> {
         self.tickets().values().filter(move |ticket| ticket.class == class)
     }
 
-    /// Those of a class whose data pass this check.
+    /// Returns the tickets of a class whose data pass `is_valid`.
     pub fn valid_tickets(
         &self,
         class: TicketClass,
@@ -31,13 +31,13 @@ impl PeerEntry {
         self.tickets_of(class).filter(move |ticket| is_valid(ticket.data()))
     }
 
-    /// Whether there is one of a class whose data pass this check.
+    /// Returns true if a ticket of this class passes `is_valid`.
     pub fn has_valid_ticket(&self, class: TicketClass, is_valid: impl Fn(&[u8]) -> bool) -> bool {
         self.valid_tickets(class, is_valid).next().is_some()
     }
 
-    /// The entry with this ticket as well; a new version if it was missing. What all tickets may
-    /// take together is checked when the entry is [signed](PeerEntry::sign).
+    /// Adds a ticket, and increments the version if it is new. The total size of the tickets is
+    /// checked when the record is [signed](PeerEntry::sign).
     #[must_use]
     pub fn add_ticket(self, ticket: Ticket) -> Self {
         let digest = ticket.digest();
@@ -46,13 +46,13 @@ impl PeerEntry {
         entry
     }
 
-    /// The entry without this ticket; a new version if it was there.
+    /// The record without this ticket; a new version if it was there.
     #[must_use]
     pub fn remove_ticket(self, id: UniqueId) -> Self {
         self.retain_tickets(|digest| digest.id != id)
     }
 
-    /// The entry without its tickets of a class; a new version if there were any.
+    /// The record without its tickets of a class; a new version if there were any.
     #[must_use]
     pub fn remove_tickets_of(self, class: TicketClass) -> Self {
         self.retain_tickets(|digest| digest.class != class)
@@ -85,30 +85,30 @@ impl PeerEntry {
         all_named
     }
 
-    /// The ids of the tickets whose bodies are not here.
+    /// The ids of the tickets whose bodies are missing.
     pub(crate) fn lacking_tickets(&self) -> impl Iterator<Item = UniqueId> {
         let digests = self.0.body.tickets.iter().map(|digest| digest.id);
         digests.filter(|id| !self.tickets().contains_key(id))
     }
 
-    /// Whether the body of a ticket is not here.
+    /// Returns true if a ticket body is missing.
     pub(crate) fn lacks_tickets(&self) -> bool {
         self.lacking_tickets().next().is_some()
     }
 
-    /// Whether the body of a ticket of this class is not here.
+    /// Returns true if a ticket body of this class is missing.
     pub(crate) fn lacks_tickets_of(&self, class: TicketClass) -> bool {
         let mut of_class = self.0.body.tickets.iter().filter(|digest| digest.class == class);
         of_class.any(|digest| !self.tickets().contains_key(&digest.id))
     }
 
-    /// Whether both are the same, with the same bodies attached. For one version bodies are only
-    /// ever added.
+    /// Returns true if both records are equal and have the same ticket bodies. Comparing counts
+    /// suffices, because bodies are only added within one version.
     pub(crate) fn shows_the_same_as(&self, other: &Self) -> bool {
         self == other && self.tickets().len() == other.tickets().len()
     }
 
-    /// What the tickets named in the signed part count towards the limit of a peer.
+    /// Returns the size that the named tickets count towards a peer's limit.
     pub(crate) fn tickets_weight(&self) -> usize {
         let weights = self.0.body.tickets.iter().map(TicketDigest::weight);
         weights.fold(0, usize::saturating_add)
@@ -118,7 +118,7 @@ impl PeerEntry {
         self.tickets_weight() > MAX_TICKETS_BYTES
     }
 
-    /// What the bodies that are here take, in bytes.
+    /// Returns the size of the attached ticket bodies, in bytes.
     pub(crate) fn held_tickets_bytes(&self) -> usize {
         self.tickets().values().map(Ticket::weight).sum()
     }

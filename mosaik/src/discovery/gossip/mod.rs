@@ -1,13 +1,12 @@
-//! Gossip: neighbours tell each other what is new in the catalog, and pass it on.
+//! Gossip: neighbours send each other catalog updates and forward them.
 //!
 //! Each node chooses a few neighbours at random among the peers that it knows, and is chosen by
-//! others. That makes a random graph, in which news reach every node after a few hops. Two
-//! neighbours share one stream; what travels on it are the signed records of the catalog, as they
-//! are.
+//! others. This forms a random graph, in which an update reaches every node in a few hops. Two
+//! neighbours share one stream, which carries signed records, heartbeats and departures unchanged.
 //!
-//! What a neighbour is still to be told is a set of peers and no queue of messages, see [`Outbox`]:
-//! it holds a peer once, however often its record changes, and the newest record is what goes out.
-//! A new neighbour is brought up to date by a catalog sync.
+//! A neighbour's [`Outbox`] is a set of peers, not a queue of messages: it holds a peer once,
+//! however often its record changes, and the newest record is sent. A catalog sync brings a new
+//! neighbour up to date.
 
 mod neighbor;
 mod neighbors;
@@ -17,11 +16,10 @@ mod shares;
 
 pub(super) use neighbor::{Gossip, say_goodbye};
 pub(super) use neighbors::Neighbors;
-pub(super) use schedule::{Due, Schedule};
+pub(super) use schedule::{AnnounceSchedule, DueAnnouncement};
 
 #[cfg(any(test, feature = "fuzzing"))]
-pub(super) use neighbor::{Message, samples};
+pub(super) use neighbor::{GossipMessage, samples};
 
-/// The version of the wire protocol from which on nodes gossip in this way. Catalogs of older ones
-/// are compared instead.
+/// The first wire protocol version with this gossip. Older peers get catalog syncs instead.
 pub(super) const SINCE_VERSION: u32 = 2;

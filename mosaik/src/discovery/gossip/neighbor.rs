@@ -1,9 +1,8 @@
-//! The conversation with one neighbour, on one stream.
+//! The gossip protocol with one neighbour, on one stream.
 //!
-//! Whoever opens the stream asks first, and the other agrees with the same word or resets the
-//! stream. From then on both tell news, until one of them ends the stream or is gone. A node that
-//! leaves the network says so on a stream of its own to everybody it is connected with, without
-//! asking.
+//! The opener sends `Join`; the other side responds with `Join` or resets the stream. Both then
+//! send updates until the stream ends. A departing node sends its departure to every connected peer
+//! on a separate stream, without a `Join`.
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,14 +10,14 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tokio::{sync::mpsc, time::timeout};
 
-use super::{Neighbors, SINCE_VERSION, outbox::Outbox, shares::Taken};
+use super::{Neighbors, SINCE_VERSION, outbox::Outbox, shares::GossipQuotaStatus};
 use crate::{
     discovery::{
         beat::{Departure, Raw},
-        catalog::{Merged, News, SyncItem},
-        reach::Reach,
+        catalog::{CatalogMergeOutcome, News, SyncItem},
+        reach::PeerConnector,
         refusal::Refusal,
-        shared::{Heard, Shared},
+        shared::{DiscoveryState, GossipOutcome},
         worker::Command,
     },
     id::PeerId,
@@ -29,27 +28,27 @@ use crate::{
     },
 };
 
-/// The largest message, in bytes.
+/// The largest message, in bytes. A larger one drops the neighbour and counts as a refusal.
 const MAX_MESSAGE_BYTES: usize = 64 * 1024;
-/// The size from which on a message is sent, in bytes.
+/// The size at which a batch of updates is sent, in bytes.
 const PAGE_BYTES: usize = 32 * 1024;
-/// How long a peer may take to agree.
+/// The timeout for the response to `Join`. After it, another peer is chosen.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a neighbour may leave unread what it is told, and a new stream say nothing.
+/// The time that a neighbour may leave a message unread, or a new stream stay silent, before it is
+/// dropped.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
-/// Records that are taken in before others get a turn: verifying so many takes a millisecond.
+/// The number of updates merged before the task yields. Verifying them takes a millisecond.
 const TAKEN_TOGETHER: usize = 16;
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(in crate::discovery) enum Message {
-    /// Shall we be neighbours? The answer is the same.
+pub(in crate::discovery) enum GossipMessage {
+    /// Requests to become neighbours, or accepts that request.
     Join,
-    /// Records, each encoded by itself, so that later versions can append to them and have more
-    /// kinds.
+    /// Updates, each encoded separately so that later versions can add fields and kinds.
     News(Vec<Bytes>),
 }
 
-/// Why a peer has not become a neighbour.
+/// The reason why a chosen peer did not become a neighbour.
 #[derive(Debug, thiserror::Error)]
 pub(in crate::discovery) enum ChooseError {
     #[error("it cannot be reached: {0}")]
@@ -66,10 +65,10 @@ pub(in crate::discovery) enum ChooseError {
     TimedOut,
 }
 
-/// What it takes to talk to neighbours. Clones share it.
+/// Runs the gossip streams to neighbours. Clones share their state.
 #[derive(Clone, Debug)]
 pub(in crate::discovery) struct Gossip {
-    pub(in crate::discovery) shared: Arc<Shared>,
+    pub(in crate::discovery) shared: Arc<DiscoveryState>,
     pub(in crate::discovery) neighbors: Arc<Neighbors>,
     pub(in crate::discovery) commands: mpsc::Sender<Command>,
 }
@@ -78,7 +77,7 @@ impl Gossip {
     /// Asks a peer to become a neighbour, and talks to it for as long as it is one.
     pub(in crate::discovery) async fn choose(
         &self,
-        reach: &Reach,
+        reach: &PeerConnector,
         peer: PeerId,
     ) -> Result<(), ChooseError> {
         let Some(place) = self.neighbors.ask(peer) else { return Ok(()) };
@@ -90,15 +89,15 @@ impl Gossip {
             let (send, recv) = link.open(StreamKind::Gossip).await?;
             let mut writer = MessageWriter::new(send);
             let mut reader = MessageReader::new(recv, MAX_MESSAGE_BYTES);
-            writer.send(&Message::Join).await?;
-            match reader.next::<Message>().await? {
-                Some(Message::Join) => Ok((writer, reader)),
+            writer.send(&GossipMessage::Join).await?;
+            match reader.next::<GossipMessage>().await? {
+                Some(GossipMessage::Join) => Ok((writer, reader)),
                 _ => Err(ChooseError::OtherAnswer),
             }
         };
         let (writer, reader) =
             timeout(ANSWER_TIMEOUT, asking).await.unwrap_or(Err(ChooseError::TimedOut))?;
-        // If the peer has asked meanwhile, the two talk on its stream.
+        // If the peer has sent its own `Join` meanwhile, its stream is used instead.
         if let Some(outbox) = place.agreed() {
             // When the worker is gone, the node is shutting down.
             let _ = self.commands.send(Command::NeighborUp(peer)).await;
@@ -107,7 +106,7 @@ impl Gossip {
         Ok(())
     }
 
-    /// Answers a peer that asks this node to become a neighbour, or that has a last word to say.
+    /// Serves an incoming gossip stream, which starts with `Join` or a departure.
     pub(in crate::discovery) async fn answer(
         &self,
         link: Link,
@@ -120,19 +119,19 @@ impl Gossip {
         if link.version() < SINCE_VERSION {
             return writer.reset(CloseReason::UnsupportedVersion);
         }
-        let Ok(first) = timeout(READ_TIMEOUT, reader.next::<Message>()).await else {
+        let Ok(first) = timeout(READ_TIMEOUT, reader.next::<GossipMessage>()).await else {
             return writer.reset(CloseReason::Timeout);
         };
         match first {
-            Ok(Some(Message::Join)) => match self.neighbors.accept(peer) {
+            Ok(Some(GossipMessage::Join)) => match self.neighbors.accept(peer) {
                 Ok((_place, outbox)) => {
-                    if writer.send(&Message::Join).await.is_ok() {
+                    if writer.send(&GossipMessage::Join).await.is_ok() {
                         self.talk(peer, &outbox, writer, reader).await;
                     }
                 }
                 Err(reason) => writer.reset(reason),
             },
-            Ok(Some(Message::News(items))) => {
+            Ok(Some(GossipMessage::News(items))) => {
                 self.take(peer, None, items).await;
                 writer.finish();
             }
@@ -141,7 +140,7 @@ impl Gossip {
         }
     }
 
-    /// Tells and hears news until one of the two ends it.
+    /// Sends and receives updates until either side ends the stream.
     async fn talk(
         &self,
         peer: PeerId,
@@ -166,12 +165,12 @@ impl Gossip {
         mut reader: MessageReader,
     ) -> Result<(), MessageError> {
         loop {
-            match reader.next::<Message>().await {
-                Ok(Some(Message::News(items))) => self.take(peer, Some(outbox), items).await,
-                // Of a later version.
+            match reader.next::<GossipMessage>().await {
+                Ok(Some(GossipMessage::News(items))) => self.take(peer, Some(outbox), items).await,
+                // Skip messages of a later version.
                 Err(MessageError::Unknown) if self.is_within_share(peer) => {}
-                Ok(Some(Message::Join)) if self.is_within_share(peer) => {}
-                Ok(Some(Message::Join)) => return Err(MessageError::Malformed),
+                Ok(Some(GossipMessage::Join)) if self.is_within_share(peer) => {}
+                Ok(Some(GossipMessage::Join)) => return Err(MessageError::Malformed),
                 Ok(None) => return Ok(()),
                 Err(error) => return Err(error),
             }
@@ -184,7 +183,7 @@ impl Gossip {
             let mut page = Vec::new();
             let mut weight = 0;
             for (peer, news) in news {
-                // As it is now; what has been forgotten meanwhile is no news.
+                // Send the current state, and skip peers that were dropped meanwhile.
                 let Some(item) = self.shared.read(|state| state.news(&peer, news)) else {
                     continue;
                 };
@@ -202,14 +201,14 @@ impl Gossip {
         }
     }
 
-    /// Takes in what a peer tells, and has the other neighbours told of what is new.
+    /// Merges a peer's updates and queues the new ones for the other neighbours.
     async fn take(&self, from: PeerId, outbox: Option<&Outbox>, items: Vec<Bytes>) {
         for (count, item) in items.into_iter().enumerate() {
             let taken = self.neighbors.take_share(from);
-            if taken == Taken::First {
+            if taken == GossipQuotaStatus::First {
                 let _ = self.commands.send(Command::TooMuchTold(from)).await;
             }
-            if taken != Taken::Within {
+            if taken != GossipQuotaStatus::Within {
                 self.shared.refusals().count(Refusal::Flooded);
                 continue;
             }
@@ -228,21 +227,21 @@ impl Gossip {
             SyncItem::Beat(_) => News::Beat,
             SyncItem::Entry(_) | SyncItem::Departure(_) => News::Record,
         };
-        // What is refused was counted.
-        let Ok(Heard { peer, merged, news }) = self.shared.hear(item) else { return };
+        // `hear` has counted the refusal.
+        let Ok(GossipOutcome { peer, merged, news }) = self.shared.hear(item) else { return };
         if let Some(outbox) = outbox {
             outbox.remove(&peer, shown);
         }
         if let Some(news) = news {
             self.neighbors.spread(peer, news, Some(from));
         }
-        if let Merged::Missing(peer) = merged {
+        if let CatalogMergeOutcome::Missing(peer) = merged {
             let _ = self.commands.send(Command::Missing { peer, from }).await;
         }
     }
 
     fn is_within_share(&self, peer: PeerId) -> bool {
-        self.neighbors.take_share(peer) == Taken::Within
+        self.neighbors.take_share(peer) == GossipQuotaStatus::Within
     }
 
     fn count(&self, error: &MessageError) {
@@ -252,20 +251,20 @@ impl Gossip {
 }
 
 async fn send(writer: &mut MessageWriter, page: Vec<Bytes>) -> Result<(), MessageError> {
-    let sent = timeout(READ_TIMEOUT, writer.send(&Message::News(page))).await;
-    // A neighbour that does not read is none.
+    let sent = timeout(READ_TIMEOUT, writer.send(&GossipMessage::News(page))).await;
+    // Drop a neighbour that does not read.
     sent.unwrap_or(Err(MessageError::Stream(StreamError::Lost(CloseReason::Timeout))))
 }
 
-/// Tells a connected peer that this node leaves; returns when it has heard that, or is gone.
+/// Sends this node's departure to a peer, and waits until it acknowledges or disconnects.
 pub(in crate::discovery) async fn say_goodbye(link: Link, departure: Departure) {
     let goodbye = async {
         let (send, recv) = link.open(StreamKind::Gossip).await.ok()?;
         let item = schema::encode(&SyncItem::Departure(Raw::from(departure))).ok()?;
         let mut writer = MessageWriter::new(send);
-        writer.send(&Message::News(vec![item])).await.ok()?;
+        writer.send(&GossipMessage::News(vec![item])).await.ok()?;
         writer.finish();
-        // The peer ends its side when it has taken that in.
+        // The peer ends its side once it has merged the departure.
         MessageReader::new(recv, MAX_MESSAGE_BYTES).next_bytes().await.ok()
     };
     let _ = goodbye.await;
@@ -273,7 +272,7 @@ pub(in crate::discovery) async fn say_goodbye(link: Link, departure: Departure) 
 
 /// One of each message.
 #[cfg(any(test, feature = "fuzzing"))]
-pub(in crate::discovery) fn samples(items: &[SyncItem]) -> Vec<Message> {
+pub(in crate::discovery) fn samples(items: &[SyncItem]) -> Vec<GossipMessage> {
     let items = items.iter().map(schema::fuzzing::encoded).map(Bytes::from).collect();
-    vec![Message::Join, Message::News(items)]
+    vec![GossipMessage::Join, GossipMessage::News(items)]
 }

@@ -10,32 +10,32 @@ use tokio::{sync::Notify, time::Instant};
 
 use super::{
     outbox::Outbox,
-    shares::{Shares, Taken},
+    shares::{GossipQuotaStatus, GossipQuotas},
 };
 use crate::{discovery::catalog::News, id::PeerId, transport::CloseReason};
 
 /// The most neighbours that a node has. Further peers choose somebody else.
 const MAX_NEIGHBORS: usize = 12;
-/// The longest time that signs of life wait for others.
+/// The longest time that heartbeats are delayed for batching.
 const BEATS_PAUSE: Duration = Duration::from_secs(5);
-/// Where signs of life are frequent, they wait for this part of their interval.
+/// Frequent heartbeats are delayed by at most their interval divided by this.
 const BEATS_PAUSE_PART: u32 = 16;
 
 /// The neighbours of one node, shared by the tasks that talk to them.
 #[derive(Debug)]
 pub(in crate::discovery) struct Neighbors {
     me: PeerId,
-    table: Mutex<Table>,
+    table: Mutex<NeighborTable>,
     beats_pause: Duration,
-    /// Told when a neighbour is lost.
+    /// Notified when a neighbour is lost.
     pub(in crate::discovery) lost: Notify,
 }
 
 #[derive(Debug, Default)]
-struct Table {
+struct NeighborTable {
     neighbors: BTreeMap<PeerId, Neighbor>,
     streams: u64,
-    shares: Shares,
+    shares: GossipQuotas,
 }
 
 #[derive(Debug)]
@@ -53,7 +53,6 @@ impl Neighbors {
         Self { me, table: Mutex::default(), beats_pause, lost: Notify::new() }
     }
 
-    /// How many neighbours there are.
     pub(in crate::discovery) fn count(&self) -> usize {
         let table = self.lock();
         table.neighbors.values().filter(|neighbor| neighbor.outbox.is_some()).count()
@@ -66,7 +65,7 @@ impl Neighbors {
         agreed.map(|(peer, _)| *peer).collect()
     }
 
-    /// How many neighbours this node has chosen, including those that have not answered yet.
+    /// Returns the number of neighbours that this node chose, including those yet to respond.
     pub(in crate::discovery) fn chosen(&self) -> usize {
         self.lock().neighbors.values().filter(|neighbor| neighbor.is_chosen).count()
     }
@@ -76,10 +75,10 @@ impl Neighbors {
         self.lock().neighbors.contains_key(peer)
     }
 
-    /// Has all neighbours told of a peer, but for the one that has told this node.
+    /// Queues an update about `peer` for all neighbours except its sender, `from`.
     pub(in crate::discovery) fn spread(&self, peer: PeerId, news: News, from: Option<PeerId>) {
         for (neighbor, Neighbor { outbox, .. }) in &self.lock().neighbors {
-            // Its own record it knows best.
+            // A peer needs no update about itself.
             if *neighbor != peer
                 && Some(*neighbor) != from
                 && let Some(outbox) = outbox
@@ -89,33 +88,33 @@ impl Neighbors {
         }
     }
 
-    /// Takes one record out of what a peer may tell.
-    pub(super) fn take_share(&self, peer: PeerId) -> Taken {
+    /// Charges one update to a peer's quota.
+    pub(super) fn take_share(&self, peer: PeerId) -> GossipQuotaStatus {
         let now = Instant::now();
         let shares = &mut self.lock().shares;
         shares.expire(now);
         shares.take(peer, now)
     }
 
-    /// This node is about to ask a peer; `None` if the two are neighbours already.
-    pub(super) fn ask(self: &Arc<Self>, peer: PeerId) -> Option<Place> {
+    /// Registers an outgoing `Join`. Returns `None` if the peer is in the table already.
+    pub(super) fn ask(self: &Arc<Self>, peer: PeerId) -> Option<NeighborGuard> {
         let mut table = self.lock();
         let is_new = !table.neighbors.contains_key(&peer);
         is_new.then(|| self.enter(&mut table, peer, true, None))
     }
 
-    /// A peer asks this node.
+    /// Accepts or refuses a peer's `Join`.
     pub(super) fn accept(
         self: &Arc<Self>,
         peer: PeerId,
-    ) -> Result<(Place, Arc<Outbox>), CloseReason> {
+    ) -> Result<(NeighborGuard, Arc<Outbox>), CloseReason> {
         let mut table = self.lock();
         match table.neighbors.get(&peer) {
-            // Both ask: the question of the smaller id counts.
+            // Both sent `Join`: the request from the smaller id wins.
             Some(Neighbor { outbox: None, .. }) if self.me < peer => {
                 return Err(CloseReason::Duplicate);
             }
-            // It knows nothing of the stream before.
+            // The peer no longer uses the earlier stream, so replace it.
             Some(_) => {}
             None if table.neighbors.len() >= MAX_NEIGHBORS => return Err(CloseReason::NoCapacity),
             None => {}
@@ -126,32 +125,32 @@ impl Neighbors {
 
     fn enter(
         self: &Arc<Self>,
-        table: &mut Table,
+        table: &mut NeighborTable,
         peer: PeerId,
         is_chosen: bool,
         outbox: Option<Arc<Outbox>>,
-    ) -> Place {
+    ) -> NeighborGuard {
         table.streams += 1;
         let stream = table.streams;
         table.neighbors.insert(peer, Neighbor { stream, is_chosen, outbox });
-        Place { neighbors: self.clone(), peer, stream }
+        NeighborGuard { neighbors: self.clone(), peer, stream }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Table> {
+    fn lock(&self) -> MutexGuard<'_, NeighborTable> {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// A peer's place in the table, for as long as this value lives.
+/// Keeps a peer in the neighbour table until dropped.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(super) struct NeighborGuard {
     neighbors: Arc<Neighbors>,
     peer: PeerId,
     stream: u64,
 }
 
-impl Place {
-    /// The peer has agreed; `None` if it has asked meanwhile, and that counts.
+impl NeighborGuard {
+    /// Marks the `Join` as accepted. Returns `None` if the peer's own `Join` has replaced it.
     pub(super) fn agreed(&self) -> Option<Arc<Outbox>> {
         let mut table = self.neighbors.lock();
         let neighbor = table.neighbors.get_mut(&self.peer)?;
@@ -162,13 +161,13 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for NeighborGuard {
     fn drop(&mut self) {
         let mut table = self.neighbors.lock();
         let is_current = |neighbor: &Neighbor| neighbor.stream == self.stream;
         if table.neighbors.get(&self.peer).is_some_and(is_current) {
             let removed = table.neighbors.remove(&self.peer);
-            // One that never agreed is told of with the reason, and not asked again at once.
+            // A failed `Join` is reported separately, so that it is retried with backoff.
             if removed.is_some_and(|neighbor| neighbor.outbox.is_some()) {
                 self.neighbors.lost.notify_one();
             }

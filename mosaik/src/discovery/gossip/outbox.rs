@@ -1,4 +1,4 @@
-//! What one neighbour is still to be told.
+//! The updates waiting to be sent to one neighbour.
 
 use std::{
     collections::BTreeSet,
@@ -13,35 +13,35 @@ use tokio::{
 
 use crate::{discovery::catalog::News, id::PeerId};
 
-/// New records go out at once, and then at most once in this time: what many peers have to say at
-/// the same moment travels together.
+/// The shortest interval between batches of records. The first record is sent at once; simultaneous
+/// changes of many peers share a message.
 const RECORDS_PAUSE: Duration = Duration::from_millis(10);
 
-/// The peers of which a neighbour is to be told, for the task that writes to it.
+/// The set of peers with updates pending for one neighbour. Its writer task drains it.
 #[derive(Debug)]
 pub(super) struct Outbox {
-    pending: Mutex<Pending>,
+    pending: Mutex<PendingGossip>,
     added: Notify,
 }
 
 impl Outbox {
-    /// `beats_pause` is how long signs of life wait for others.
+    /// Creates an outbox that delays heartbeats by `beats_pause` to batch them.
     pub(super) fn new(beats_pause: Duration) -> Self {
-        Self { pending: Mutex::new(Pending::new(beats_pause)), added: Notify::new() }
+        Self { pending: Mutex::new(PendingGossip::new(beats_pause)), added: Notify::new() }
     }
 
-    /// There is news of a peer.
+    /// Queues an update about a peer.
     pub(super) fn add(&self, peer: PeerId, news: News) {
         self.lock().add(peer, news, Instant::now());
         self.added.notify_one();
     }
 
-    /// The neighbour has shown that it knows the newest of a peer.
+    /// Cancels an update that the neighbour already has.
     pub(super) fn remove(&self, peer: &PeerId, news: News) {
         self.lock().remove(peer, news);
     }
 
-    /// Waits until something is to be told, and takes it out.
+    /// Waits until updates are due, then removes and returns them.
     pub(super) async fn next(&self) -> Vec<(PeerId, News)> {
         loop {
             let now = Instant::now();
@@ -57,14 +57,14 @@ impl Outbox {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Pending> {
+    fn lock(&self) -> MutexGuard<'_, PendingGossip> {
         self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// The same as a value: whoever drives it tells the time.
+/// The state of an [`Outbox`]. The caller supplies the time.
 #[derive(Debug)]
-struct Pending {
+struct PendingGossip {
     records: BTreeSet<PeerId>,
     records_at: Instant,
     beats: BTreeSet<PeerId>,
@@ -72,7 +72,7 @@ struct Pending {
     beats_pause: Duration,
 }
 
-impl Pending {
+impl PendingGossip {
     fn new(beats_pause: Duration) -> Self {
         let now = Instant::now();
         let (records, beats) = (BTreeSet::new(), BTreeSet::new());
@@ -102,7 +102,7 @@ impl Pending {
         }
     }
 
-    /// When something is to go out next.
+    /// Returns the time at which the next update is due.
     fn due(&self) -> Option<Instant> {
         let records = (!self.records.is_empty()).then_some(self.records_at);
         let beats = (!self.beats.is_empty()).then_some(self.beats_at);
@@ -139,7 +139,7 @@ mod tests {
 
     #[test]
     fn a_record_goes_out_at_once_and_those_of_the_next_moment_together() {
-        let mut pending = Pending::new(PAUSE);
+        let mut pending = PendingGossip::new(PAUSE);
         let now = Instant::now();
         pending.add(peer(1), News::Record, now);
         assert!(pending.due().is_some_and(|at| at <= now));
@@ -155,7 +155,7 @@ mod tests {
 
     #[test]
     fn signs_of_life_wait_for_others_and_a_record_says_as_much() {
-        let mut pending = Pending::new(PAUSE);
+        let mut pending = PendingGossip::new(PAUSE);
         let now = Instant::now();
         pending.add(peer(1), News::Beat, now);
         pending.add(peer(2), News::Beat, now + PAUSE / 2);
@@ -172,7 +172,7 @@ mod tests {
 
     #[test]
     fn what_the_neighbour_has_shown_is_not_told_to_it() {
-        let mut pending = Pending::new(PAUSE);
+        let mut pending = PendingGossip::new(PAUSE);
         let now = Instant::now();
         pending.add(peer(1), News::Record, now);
         pending.add(peer(2), News::Beat, now);

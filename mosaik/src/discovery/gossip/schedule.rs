@@ -1,4 +1,4 @@
-//! When a node announces what.
+//! The schedule of a node's own announcements.
 
 use std::time::Duration;
 
@@ -6,53 +6,53 @@ use tokio::time::Instant;
 
 /// Changes that come within this time go out as one.
 const COALESCE: Duration = Duration::from_millis(20);
-/// Changes that go out without a pause. Others do not pass on more than three times as many of one
-/// peer.
+/// The largest burst of record changes that is announced. After it, the newest record is sent every
+/// [`CHANGES_PAUSE`]. Peers forward bursts of up to three times this size.
 const CHANGES_AT_ONCE: u32 = 10;
-/// The pause between changes after that.
+/// The interval between announced changes after a burst.
 const CHANGES_PAUSE: Duration = Duration::from_millis(500);
 
-/// What is to be announced now.
+/// The kind of announcement that is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Due {
-    /// The entry as it is now.
+pub(crate) enum DueAnnouncement {
+    /// The record as it is now.
     Entry,
-    /// That this node is alive.
+    /// A heartbeat.
     Beat,
 }
 
-/// Decides when the node announces what, as a value: whoever drives it tells the time.
+/// Schedules this node's record announcements and heartbeats. The caller supplies the time.
 #[derive(Debug)]
-pub(crate) struct Schedule {
+pub(crate) struct AnnounceSchedule {
     /// When waiting changes go out.
     changes_at: Option<Instant>,
-    /// When the next periodic beat goes out.
+    /// When the next periodic heartbeat goes out.
     beat_at: Instant,
-    /// Until when this node's share of announcements is used up by those that went out.
+    /// The time until which past announcements have used up the rate limit.
     spent_until: Option<Instant>,
 }
 
-impl Schedule {
+impl AnnounceSchedule {
     pub(crate) fn new(first_beat: Instant) -> Self {
         Self { changes_at: None, beat_at: first_beat, spent_until: None }
     }
 
-    /// The entry changed.
+    /// Schedules an announcement of the changed record.
     pub(crate) fn prompt(&mut self, now: Instant) {
         self.changes_at.get_or_insert(now + COALESCE);
     }
 
-    /// When [`Schedule::due`] has something to say.
+    /// Returns the time at which to call [`AnnounceSchedule::due`] next.
     pub(crate) fn next(&self) -> Instant {
         self.changes_at.map_or(self.beat_at, |at| at.min(self.beat_at))
     }
 
-    /// What is to be announced at this time.
+    /// Returns the announcement due at `now`, and marks it as sent.
     pub(crate) fn due(
         &mut self,
         now: Instant,
         beat_interval: impl FnOnce() -> Duration,
-    ) -> Option<Due> {
+    ) -> Option<DueAnnouncement> {
         let is_beat_due = self.beat_at <= now;
         if is_beat_due {
             self.beat_at = now + beat_interval();
@@ -64,12 +64,12 @@ impl Schedule {
             }
             let spent = self.spent_until.unwrap_or(now).max(now);
             self.spent_until = Some(spent + CHANGES_PAUSE);
-            return Some(Due::Entry);
+            return Some(DueAnnouncement::Entry);
         }
-        is_beat_due.then_some(Due::Beat)
+        is_beat_due.then_some(DueAnnouncement::Beat)
     }
 
-    /// When the entry may go out, if that is not now.
+    /// Returns the time at which the rate limit allows the next change, or `None` if it does now.
     fn next_change(&self, now: Instant) -> Option<Instant> {
         let ahead = self.spent_until?.saturating_duration_since(now);
         let wait = ahead.saturating_sub(CHANGES_PAUSE * (CHANGES_AT_ONCE - 1));
@@ -86,13 +86,13 @@ mod tests {
     #[test]
     fn changes_within_20_ms_go_out_as_one() {
         let start = Instant::now();
-        let mut schedule = Schedule::new(start + MINUTE);
+        let mut schedule = AnnounceSchedule::new(start + MINUTE);
         schedule.prompt(start);
         schedule.prompt(start + COALESCE / 2);
         assert_eq!(schedule.next(), start + COALESCE);
         assert_eq!(schedule.due(start + COALESCE / 2, || MINUTE), None);
         let now = start + COALESCE;
-        assert_eq!(schedule.due(now, || MINUTE), Some(Due::Entry));
+        assert_eq!(schedule.due(now, || MINUTE), Some(DueAnnouncement::Entry));
         assert_eq!(schedule.due(now, || MINUTE), None);
         assert_eq!(schedule.next(), start + MINUTE);
     }
@@ -100,7 +100,7 @@ mod tests {
     #[test]
     fn many_changes_go_out_at_a_limited_rate_and_the_last_one_does() {
         let start = Instant::now();
-        let mut schedule = Schedule::new(start + 2 * MINUTE);
+        let mut schedule = AnnounceSchedule::new(start + 2 * MINUTE);
         let mut sent = Vec::new();
         let changes = 1000_u64;
         for ms in 0..20_000 {
@@ -109,7 +109,9 @@ mod tests {
             if ms % 10 == 0 && ms / 10 < changes {
                 schedule.prompt(now);
             }
-            if schedule.next() <= now && schedule.due(now, || MINUTE) == Some(Due::Entry) {
+            if schedule.next() <= now
+                && schedule.due(now, || MINUTE) == Some(DueAnnouncement::Entry)
+            {
                 sent.push((ms, last));
             }
         }
@@ -125,8 +127,8 @@ mod tests {
     #[test]
     fn beats_are_periodic() {
         let start = Instant::now();
-        let mut schedule = Schedule::new(start + MINUTE);
-        assert_eq!(schedule.due(start + MINUTE, || MINUTE), Some(Due::Beat));
+        let mut schedule = AnnounceSchedule::new(start + MINUTE);
+        assert_eq!(schedule.due(start + MINUTE, || MINUTE), Some(DueAnnouncement::Beat));
         assert_eq!(schedule.next(), start + 2 * MINUTE);
     }
 }

@@ -1,4 +1,4 @@
-//! How much one neighbour may tell.
+//! Per-neighbour quotas on incoming gossip.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -6,47 +6,48 @@ use tokio::time::Instant;
 
 use crate::id::PeerId;
 
-/// The time over which a neighbour's share is counted.
+/// The period over which a quota is counted.
 const WINDOW: Duration = Duration::from_secs(10);
-/// Records that a neighbour may tell in one window.
+/// The most updates accepted from a neighbour in one window. Further ones are dropped and counted;
+/// a catalog sync recovers them.
 const MAX_RECORDS: usize = 1000;
 
-/// Where a record stands in the share of who told it.
+/// The result of charging an update to its sender's quota.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Taken {
+pub(super) enum GossipQuotaStatus {
     Within,
-    /// The first one beyond it, in this window.
+    /// The first update over the quota in this window.
     First,
     Beyond,
 }
 
-/// The shares of all neighbours.
+/// The quotas of all neighbours.
 #[derive(Debug, Default)]
-pub(super) struct Shares(HashMap<PeerId, Share>);
+pub(super) struct GossipQuotas(HashMap<PeerId, GossipQuota>);
 
 #[derive(Debug)]
-struct Share {
+struct GossipQuota {
     since: Instant,
     used: usize,
 }
 
-impl Shares {
-    /// Takes one record out of a neighbour's share.
-    pub(super) fn take(&mut self, from: PeerId, now: Instant) -> Taken {
-        let share = self.0.entry(from).or_insert(Share { since: now, used: 0 });
+impl GossipQuotas {
+    /// Charges one update to a neighbour's quota.
+    pub(super) fn take(&mut self, from: PeerId, now: Instant) -> GossipQuotaStatus {
+        let share = self.0.entry(from).or_insert(GossipQuota { since: now, used: 0 });
         if share.since + WINDOW <= now {
-            *share = Share { since: now, used: 0 };
+            *share = GossipQuota { since: now, used: 0 };
         }
         share.used += 1;
         match share.used {
-            ..=MAX_RECORDS => Taken::Within,
-            used if used == MAX_RECORDS + 1 => Taken::First,
-            _ => Taken::Beyond,
+            ..=MAX_RECORDS => GossipQuotaStatus::Within,
+            used if used == MAX_RECORDS + 1 => GossipQuotaStatus::First,
+            _ => GossipQuotaStatus::Beyond,
         }
     }
 
-    /// Forgets neighbours that have told nothing for a while. Who left is not forgotten at once: a
-    /// share does not come back by leaving.
+    /// Removes quotas whose window has ended. A quota outlives its neighbour's stream, so
+    /// reconnecting does not reset it.
     pub(super) fn expire(&mut self, now: Instant) {
         self.0.retain(|_, share| share.since + WINDOW > now);
     }
@@ -61,13 +62,13 @@ mod tests {
     #[test]
     fn a_neighbour_has_a_share_of_its_own_that_comes_back_with_time() {
         let [loud, quiet] = [1, 2].map(|seed| SecretKey::from_bytes(&[seed; 32]).public());
-        let (mut shares, now) = (Shares::default(), Instant::now());
-        assert!((0..MAX_RECORDS).all(|_| shares.take(loud, now) == Taken::Within));
-        assert_eq!(shares.take(loud, now), Taken::First);
-        assert_eq!(shares.take(quiet, now), Taken::Within);
+        let (mut shares, now) = (GossipQuotas::default(), Instant::now());
+        assert!((0..MAX_RECORDS).all(|_| shares.take(loud, now) == GossipQuotaStatus::Within));
+        assert_eq!(shares.take(loud, now), GossipQuotaStatus::First);
+        assert_eq!(shares.take(quiet, now), GossipQuotaStatus::Within);
         shares.expire(now + WINDOW / 2);
-        assert_eq!(shares.take(loud, now + WINDOW / 2), Taken::Beyond);
-        assert_eq!(shares.take(loud, now + WINDOW), Taken::Within);
+        assert_eq!(shares.take(loud, now + WINDOW / 2), GossipQuotaStatus::Beyond);
+        assert_eq!(shares.take(loud, now + WINDOW), GossipQuotaStatus::Within);
         shares.expire(now + 3 * WINDOW);
         assert!(shares.0.is_empty());
     }

@@ -1,13 +1,13 @@
-//! The part of tickets in what is shared: who is let in, and what is to be fetched for that.
+//! Validates the tickets of peers and tracks the ones to fetch.
 
 use std::{collections::BTreeSet, sync::PoisonError};
 
 use tokio::sync::Notify;
 
-use super::{Events, Guarded, Shared};
+use super::{DiscoveryState, EventMode, IndexedCatalog};
 use crate::{
     discovery::{
-        catalog::{Change, Claim},
+        catalog::{CatalogChange, RetentionHints},
         entry::{PeerEntry, SignedPeerEntry},
         gate::Gate,
         refusal::Refusal,
@@ -17,19 +17,19 @@ use crate::{
     ticket::{Denial, Ticket},
 };
 
-/// What is to be fetched from peers themselves.
+/// The records and tickets to fetch directly from their peers.
 #[derive(Debug, Default)]
-pub(in crate::discovery) struct Wanted {
-    /// Peers that say that there is a newer version of their entries.
+pub(in crate::discovery) struct PeerFetchRequests {
+    /// Peers that say that there is a newer version of their records.
     pub(in crate::discovery) entries: BTreeSet<PeerId>,
-    /// Peers whose tickets somebody reads and that are not here.
+    /// Peers whose tickets are needed but missing.
     pub(in crate::discovery) tickets: BTreeSet<PeerId>,
 }
 
-impl Guarded {
-    /// Has tickets fetched that connected peers name in new entries. A hello brings all tickets of a
-    /// peer: whoever reads them then is to see those that come later, too.
-    pub(super) fn want_tickets_of_met(&mut self, changes: &[Change], wanted: &Notify) {
+impl IndexedCatalog {
+    /// Schedules fetches of the tickets that connected peers name in new records. A hello delivers
+    /// all of a peer's tickets, so readers expect later ones as well.
+    pub(super) fn want_tickets_of_met(&mut self, changes: &[CatalogChange], wanted: &Notify) {
         let lacking = changes.iter().filter(|change| {
             let lacks_tickets = change.new.as_ref().is_some_and(PeerEntry::lacks_tickets);
             lacks_tickets && self.state.is_met(&change.peer)
@@ -42,16 +42,16 @@ impl Guarded {
     }
 }
 
-impl Shared {
-    /// Lets in only peers that pass this gate, if there is one.
+impl DiscoveryState {
+    /// Admits only peers that pass this gate, if there is one.
     pub(in crate::discovery) fn with_gate(mut self, gate: Option<Box<dyn Gate>>) -> Self {
         let guarded = self.state.get_mut().unwrap_or_else(PoisonError::into_inner);
         guarded.state.set_gated(gate.is_some());
         Self { gate, ..self }
     }
 
-    /// Puts a peer to the gate; without the lock, since validators are users' code.
-    pub(super) fn judge(&self, peer: &PeerId, events: Events) {
+    /// Validates a peer's tickets. The lock is not held, because validators are user code.
+    pub(super) fn judge(&self, peer: &PeerId, events: EventMode) {
         let Some(gate) = &self.gate else { return };
         let Some(entry) = self.read(|state| state.record(peer)) else { return };
         let now = self.date();
@@ -62,19 +62,19 @@ impl Shared {
         }
     }
 
-    /// Whether the gate lets a peer in now.
+    /// Checks that the gate admits a peer now.
     pub(in crate::discovery) fn admits(&self, peer: &PeerId) -> Result<(), Denial> {
         let now = self.date();
         self.read(|state| state.admits(peer, now))
     }
 
-    /// Has the tickets of a peer fetched that are not here.
+    /// Schedules a fetch of a peer's missing tickets.
     pub(in crate::discovery) fn want_tickets(&self, peer: PeerId) {
         self.lock().wanted.tickets.insert(peer);
         self.wanted.notify_one();
     }
 
-    /// A peer says that it has an entry of this version now, with other tickets.
+    /// Schedules a fetch of a peer's record if `version`, which changed its tickets, is new.
     pub(in crate::discovery) fn want_newer(&self, peer: PeerId, version: PeerEntryVersion) {
         let known = self.read(|state| state.record(&peer).map(|entry| entry.update_version()));
         if known < Some(version) {
@@ -83,23 +83,23 @@ impl Shared {
         }
     }
 
-    /// What is wanted since this was last asked.
-    pub(in crate::discovery) fn take_wanted(&self) -> Wanted {
+    /// Takes the fetches requested since the last call.
+    pub(in crate::discovery) fn take_wanted(&self) -> PeerFetchRequests {
         std::mem::take(&mut self.lock().wanted)
     }
 
-    /// The ids of a peer's tickets that are not here.
+    /// The ids of a peer's tickets that are missing.
     pub(in crate::discovery) fn lacking_tickets(&self, peer: &PeerId) -> BTreeSet<UniqueId> {
         let entry = self.read(|state| state.record(peer));
         entry.iter().flat_map(|entry| entry.lacking_tickets()).collect()
     }
 
-    /// Takes in tickets that a peer has sent beside its entry; those that the entry does not name
+    /// Merges tickets that a peer has sent beside its record; those that the record does not name
     /// are counted as forged.
     pub(in crate::discovery) fn attach_tickets(&self, peer: &PeerId, tickets: Vec<Ticket>) {
         let attach = |is_let_in, tickets| {
             // Only the peer itself is asked for the bodies of its tickets.
-            let claim = Claim { is_met: true, is_let_in };
+            let claim = RetentionHints { is_met: true, is_let_in };
             self.change(|state, effects| state.attach_tickets(claim, peer, tickets, effects))
         };
         let mut attached = attach(false, tickets.clone());
@@ -114,8 +114,8 @@ impl Shared {
         let _ = self.counted(attached);
     }
 
-    /// What the gate would say of an entry that there is no room for: who is let in has more of a
-    /// claim than all who are not.
+    /// Returns true if the gate would admit a record that did not fit in the catalog. Admitted
+    /// peers have priority over all that are not.
     pub(super) fn would_let_in(&self, entry: &SignedPeerEntry) -> bool {
         let Some(gate) = &self.gate else { return false };
         let mut entry = entry.clone();

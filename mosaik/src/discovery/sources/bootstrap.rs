@@ -1,4 +1,4 @@
-//! The nodes that were named to begin with.
+//! The peer source that dials the configured bootstrap nodes.
 
 use std::{io, time::Duration};
 
@@ -10,7 +10,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{Reach, Source};
+use super::{PeerConnector, PeerSource};
 use crate::{
     discovery::{
         bootstrap::{Bootstrap, BootstrapHost},
@@ -22,18 +22,19 @@ use crate::{
 };
 
 const DELAY_MIN: Duration = Duration::from_millis(250);
+/// The longest delay between dials of a bootstrap node, before jitter.
 const DELAY_MAX: Duration = Duration::from_secs(30);
-/// What a restart takes at the least.
+/// The shortest time that a restart takes.
 const RESTART: Duration = Duration::from_secs(2);
 const JITTER: f64 = 0.5;
-/// How long a name may take to be resolved.
+/// The timeout for resolving a host name. After it, the attempt fails and is retried.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The most addresses taken from one name.
+/// The most addresses taken from one name. Further ones are ignored.
 const MAX_ADDRESSES: usize = 16;
-/// After so many attempts in a row that fail, the log says so once: that is after 10 s to 30 s.
+/// The number of consecutive failures after which one warning is logged. They take 10 s to 30 s.
 const TOLD_AFTER: u32 = 5;
 
-/// Why a node was not reached.
+/// The reason why a bootstrap node was not reached.
 #[derive(Debug, thiserror::Error)]
 enum ContactError {
     #[error("its name is not resolved: {0}")]
@@ -49,8 +50,8 @@ impl ContactError {
     }
 }
 
-/// Keeps in touch with the nodes that were named to begin with: each is dialled until it answers,
-/// and again whenever it has fallen silent, because one that restarts knows nobody.
+/// Dials each bootstrap node until it responds, and again whenever it falls silent, because a
+/// restarted node knows no peers.
 pub(in crate::discovery) struct BootstrapSource {
     nodes: Vec<Bootstrap>,
     random: Random,
@@ -65,8 +66,8 @@ impl BootstrapSource {
         (!nodes.is_empty()).then_some(Self { nodes, random })
     }
 
-    /// Keeps in touch with one of them.
-    async fn keep_in_touch(&self, node: &Bootstrap, reach: &Reach) {
+    /// Runs the dial loop for one bootstrap node.
+    async fn keep_in_touch(&self, node: &Bootstrap, reach: &PeerConnector) {
         let id = id_of(node);
         if id == reach.shared().me() {
             return;
@@ -89,7 +90,7 @@ impl BootstrapSource {
                 }
                 Err(error) if failures.are_told(&error) => {
                     let peer = id.fmt_short();
-                    tracing::warn!("the bootstrap node {peer} is not reached: {error}; trying on");
+                    tracing::warn!("the bootstrap node {peer} is not reached: {error}; retrying");
                 }
                 Err(error) => {
                     tracing::debug!(peer = %id.fmt_short(), %error, "a bootstrap node was not reached");
@@ -101,11 +102,11 @@ impl BootstrapSource {
         }
     }
 
-    /// Waits until the node gives no sign of life any more, by whatever way.
-    async fn wait_for_silence(&self, id: &PeerId, reach: &Reach) {
+    /// Waits until the node is disconnected and its heartbeat is overdue.
+    async fn wait_for_silence(&self, id: &PeerId, reach: &PeerConnector) {
         loop {
             sleep(self.random.jittered(DELAY_MAX, JITTER)).await;
-            // In a large network it tells only now and then that it lives.
+            // Heartbeats are infrequent in a large network.
             let missed_at = reach.shared().read(|state| state.missed_at(id));
             let is_linked = reach.transport.link(id).is_some();
             if !is_linked && missed_at.is_none_or(|at| at < reach.shared().now()) {
@@ -115,12 +116,12 @@ impl BootstrapSource {
     }
 }
 
-impl Source for BootstrapSource {
+impl PeerSource for BootstrapSource {
     fn name(&self) -> &'static str {
         "discovery.bootstrap"
     }
 
-    fn run(self: Box<Self>, reach: Reach) -> BoxFuture<'static, ()> {
+    fn run(self: Box<Self>, reach: PeerConnector) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             join_all(self.nodes.iter().map(|node| self.keep_in_touch(node, &reach))).await;
         })
@@ -150,7 +151,7 @@ struct Failures {
 }
 
 impl Failures {
-    /// Counts one more; returns true if the log is to say so now, which it does once.
+    /// Counts a failure. Returns true if a warning is due, which happens once.
     fn are_told(&mut self, error: &ContactError) -> bool {
         self.count += 1;
         let are_told = !self.are_known && (error.is_lasting() || self.count >= TOLD_AFTER);
@@ -159,7 +160,7 @@ impl Failures {
     }
 }
 
-async fn contact(node: &Bootstrap, reach: &Reach) -> Result<Link, ContactError> {
+async fn contact(node: &Bootstrap, reach: &PeerConnector) -> Result<Link, ContactError> {
     let address = match node {
         Bootstrap::Address(address) => address.clone(),
         Bootstrap::Host(host) => resolve(host).await?,

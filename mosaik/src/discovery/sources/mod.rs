@@ -1,5 +1,5 @@
-//! How peers are found in the first place. All sources run at once, and none of them ever stops:
-//! what they find is united, so that one that is isolated or hostile cannot hide the rest.
+//! The sources of a node's first peers. All run concurrently and never stop. Their results are
+//! combined, so an isolated or hostile source cannot hide the rest.
 
 mod bootstrap;
 #[cfg(feature = "dht")]
@@ -29,13 +29,13 @@ pub(super) use mdns::MdnsSource;
 #[cfg(all(feature = "mdns", any(test, feature = "fuzzing")))]
 pub(super) use mdns::fuzzing as mdns_packets;
 
-use super::reach::Reach;
+use super::reach::PeerConnector;
 
 /// One way of finding peers, and of being found.
-pub(super) trait Source: Send + 'static {
-    /// What its task is called.
+pub(super) trait PeerSource: Send + 'static {
+    /// Returns the name of the source's task.
     fn name(&self) -> &'static str;
 
-    /// Looks for peers and tells [`Reach`] of them, until it is dropped.
-    fn run(self: Box<Self>, reach: Reach) -> BoxFuture<'static, ()>;
+    /// Finds peers and reports them to [`PeerConnector`] until the future is dropped.
+    fn run(self: Box<Self>, reach: PeerConnector) -> BoxFuture<'static, ()>;
 }

@@ -1,13 +1,13 @@
-//! The local directory on systems that have none: what makes it private to a user is that of Unix.
-//! Nodes on one machine find each other by the other sources there.
+//! A stub of the local directory for systems without the Unix permissions that keep it private.
+//! There, nodes on one machine find each other through the other sources.
 
 use std::{io, path::Path, sync::Arc};
 
 use futures::future::BoxFuture;
 
-use super::{Reach, Source};
+use super::{PeerConnector, PeerSource};
 use crate::{
-    discovery::{entry::SignedPeerEntry, shared::Shared},
+    discovery::{entry::SignedPeerEntry, shared::DiscoveryState},
     id::{NetworkId, PeerId},
     random::Random,
 };
@@ -24,11 +24,15 @@ impl LocalDirectory {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    pub(in crate::discovery) fn entry_of(&self, _: &PeerId, _: &Shared) -> Option<SignedPeerEntry> {
+    pub(in crate::discovery) fn entry_of(
+        &self,
+        _: &PeerId,
+        _: &DiscoveryState,
+    ) -> Option<SignedPeerEntry> {
         None
     }
 
-    pub(in crate::discovery) fn died(&self, _: &PeerId, _: &Shared) -> Option<u64> {
+    pub(in crate::discovery) fn died(&self, _: &PeerId, _: &DiscoveryState) -> Option<u64> {
         None
     }
 
@@ -43,12 +47,12 @@ impl LocalSource {
     }
 }
 
-impl Source for LocalSource {
+impl PeerSource for LocalSource {
     fn name(&self) -> &'static str {
         "discovery.local"
     }
 
-    fn run(self: Box<Self>, _: Reach) -> BoxFuture<'static, ()> {
+    fn run(self: Box<Self>, _: PeerConnector) -> BoxFuture<'static, ()> {
         Box::pin(std::future::ready(()))
     }
 }

@@ -6,11 +6,11 @@ use std::{
 };
 
 use super::{
-    super::sources::{DhtClient, DhtError, DhtSource, Source, StoredValue},
+    super::sources::{DhtClient, DhtError, DhtSource, PeerSource, StoredValue},
     *,
 };
 
-/// What a look-up takes on the internet.
+/// The duration of a lookup on the internet.
 const LOOKUP: Duration = Duration::from_secs(2);
 /// So many nodes of the DHT store each value. One of three does not answer.
 const COPIES: usize = 6;

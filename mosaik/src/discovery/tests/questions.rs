@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{
-    discovery::ask::{Answer, AskError, Question, ask},
+    discovery::ask::{AskError, DiscoveryRequest, DiscoveryResponse, ask},
     transport::{MessageReader, MessageWriter},
 };
 
@@ -100,7 +100,7 @@ async fn a_large_entry_is_fetched_without_a_sync() {
 }
 
 /// Answers every question with this.
-fn answer_all(node: &Node, answer: Answer) {
+fn answer_all(node: &Node, answer: DiscoveryResponse) {
     node.transport.serve(StreamKind::Ask, move |_, send, recv| {
         let answer = answer.clone();
         async move {
@@ -120,18 +120,18 @@ async fn an_answer_to_another_question_is_refused_and_counted() {
     let shared = nodes[0].discovery.shared();
     let link = nodes[0].transport.connect(nodes[1].id().into()).await.unwrap();
     let malformed = || shared.refusals().of(Refusal::Malformed);
-    answer_all(&nodes[1], Answer::Description(Some(Description::new("weather"))));
-    let answer = ask(shared, &link, &Question::Ping).await;
+    answer_all(&nodes[1], DiscoveryResponse::Description(Some(Description::new("weather"))));
+    let answer = ask(shared, &link, &DiscoveryRequest::Ping).await;
     assert!(matches!(answer, Err(AskError::Mismatch)), "{answer:?}");
     assert_eq!(malformed(), 1);
     // Another peer's entry than was asked for.
-    answer_all(&nodes[1], Answer::Entry(Some(nodes[2].discovery.me().to_raw())));
-    let answer = ask(shared, &link, &Question::Fetch(nodes[1].id())).await;
+    answer_all(&nodes[1], DiscoveryResponse::Entry(Some(nodes[2].discovery.me().to_raw())));
+    let answer = ask(shared, &link, &DiscoveryRequest::Fetch(nodes[1].id())).await;
     assert!(matches!(answer, Err(AskError::Mismatch)), "{answer:?}");
     assert_eq!(malformed(), 2);
-    assert!(ask(shared, &link, &Question::Fetch(nodes[2].id())).await.is_ok());
-    answer_all(&nodes[1], Answer::Description(Some(Description::new("w".repeat(1024)))));
-    let answer = ask(shared, &link, &Question::Ping).await;
+    assert!(ask(shared, &link, &DiscoveryRequest::Fetch(nodes[2].id())).await.is_ok());
+    answer_all(&nodes[1], DiscoveryResponse::Description(Some(Description::new("w".repeat(1024)))));
+    let answer = ask(shared, &link, &DiscoveryRequest::Ping).await;
     assert!(matches!(answer, Err(AskError::Message(_))), "{answer:?}");
     assert_eq!((malformed(), shared.refusals().of(Refusal::Oversized)), (2, 1));
 }

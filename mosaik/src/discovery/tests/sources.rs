@@ -1,4 +1,4 @@
-//! What comes of the addresses that sources find.
+//! Tests of the handling of addresses that sources find.
 
 use super::*;
 

@@ -1,5 +1,5 @@
-//! Whom sources have found: remembered, and dialled, apart for each source, so that one that is
-//! hostile or floods takes nothing from the others.
+//! The peers that sources have found. They are stored and dialled separately for each source, so a
+//! hostile or flooding source cannot crowd out the others.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -7,46 +7,46 @@ use iroh::EndpointAddr;
 
 use crate::{id::PeerId, random::Random};
 
-/// What a source is called.
 pub(in crate::discovery) type SourceName = &'static str;
 
-/// Addresses from one source that are remembered.
+/// The most addresses kept for one source. Beyond it, a random one is dropped.
 const MAX_CANDIDATES: usize = 512;
-/// How many of those that one source finds are contacted at once.
+/// The most concurrent dials for one source. Further peers wait.
 const MAX_CONTACTS: usize = 2;
-/// Who was not reached so often in a row is forgotten, until a source finds it again.
+/// The number of consecutive failed dials after which a peer is forgotten, until a source finds it
+/// again.
 const MAX_FAILURES: u32 = 3;
 
-/// Whom sources have named, and where; and who is being contacted.
+/// The addresses found by each source, and the dials in progress.
 #[derive(Debug, Default)]
 pub(super) struct Candidates {
-    found: BTreeMap<SourceName, BTreeMap<PeerId, Candidate>>,
-    /// The source on whose account it is; none if the peer was known before.
+    found: BTreeMap<SourceName, BTreeMap<PeerId, DialCandidate>>,
+    /// The source that each dial is charged to; `None` for a previously known peer.
     contacting: HashMap<PeerId, Option<SourceName>>,
 }
 
 #[derive(Debug)]
-struct Candidate {
+struct DialCandidate {
     address: EndpointAddr,
     failures: u32,
 }
 
 impl Candidates {
-    /// A source found a peer. If it has found too many, one of its own gives way.
+    /// Adds a peer that a source found. At the limit, another peer of that source is dropped.
     pub(super) fn add(&mut self, source: SourceName, address: EndpointAddr, random: &Random) {
         let found = self.found.entry(source).or_default();
         let peer = address.id;
         if found.get(&peer).is_some_and(|known| known.address == address) {
             return;
         }
-        // Any: whoever chooses its id chooses its place among the others.
+        // Drop a random one: a peer could choose its id to exploit any fixed order.
         if found.len() >= MAX_CANDIDATES
             && !found.contains_key(&peer)
             && let Some(any) = found.keys().nth(random.below(found.len())).copied()
         {
             found.remove(&any);
         }
-        found.insert(peer, Candidate { address, failures: 0 });
+        found.insert(peer, DialCandidate { address, failures: 0 });
     }
 
     /// The sources that have found anybody.
@@ -54,7 +54,7 @@ impl Candidates {
         self.found.keys().copied().collect()
     }
 
-    /// One of those that a source has found and that is wanted, of those that failed least often.
+    /// Picks a random wanted peer of a source, among those with the fewest failures.
     pub(super) fn pick(
         &self,
         source: SourceName,
@@ -72,12 +72,12 @@ impl Candidates {
         best.get(random.below(best.len())).map(|candidate| candidate.address.clone())
     }
 
-    /// How many of a source's peers are being contacted.
+    /// Returns the number of dials in progress for a source.
     pub(super) fn contacts(&self, source: SourceName) -> usize {
         self.contacting.values().filter(|by| **by == Some(source)).count()
     }
 
-    /// Whether one more of a source's peers may be contacted.
+    /// Returns true if a source may start another dial.
     pub(super) fn has_room(&self, source: SourceName) -> bool {
         self.contacts(source) < MAX_CONTACTS
     }

@@ -1,4 +1,4 @@
-//! Getting the entries of which only a sign of life has come: large ones are not gossiped.
+//! Fetches records that are known only from a heartbeat, since large records are not gossiped.
 
 use std::{collections::HashSet, time::Duration};
 
@@ -7,25 +7,26 @@ use tokio::time::{Instant, sleep};
 use super::{Command, Worker};
 use crate::{
     discovery::{
-        ask::{Question, ask},
-        reach::Reach,
+        ask::{DiscoveryRequest, ask},
+        reach::PeerConnector,
     },
     id::PeerId,
 };
 
-/// How soon an entry is asked for that a beat told of; one that is under way comes sooner.
+/// The delay before a fetch, which lets a record already in transit arrive first.
 const DELAY: Duration = Duration::from_millis(200);
-/// How often a neighbour is asked that does not have it yet itself; each pause is twice as long.
+/// The number of requests to a neighbour that lacks the record too, with a doubling delay. A
+/// catalog sync follows if all fail.
 const ATTEMPTS: u32 = 4;
-/// Entries that are fetched at once; beyond that, catalogs are compared as a whole.
+/// Records that are fetched at once; beyond that, catalogs are compared as a whole.
 const MAX_AT_ONCE: usize = 16;
 
-/// The peers whose entries are being fetched.
+/// The peers whose records are being fetched.
 #[derive(Debug, Default)]
 pub(super) struct Fetches(HashSet<PeerId>);
 
 impl Worker {
-    /// A neighbour told of an entry that is not here.
+    /// Starts to fetch the missing record of `peer` from the neighbour `from`.
     pub(super) fn fetch(&mut self, peer: PeerId, from: PeerId) {
         if self.fetches.0.contains(&peer) {
             return;
@@ -50,8 +51,8 @@ impl Worker {
     }
 }
 
-/// Asks a neighbour until the entry that belongs to the peer's last sign of life is here.
-async fn fetch(reach: &Reach, peer: PeerId, from: PeerId) -> bool {
+/// Requests the record that the peer's last heartbeat names. Returns true once it has arrived.
+async fn fetch(reach: &PeerConnector, peer: PeerId, from: PeerId) -> bool {
     let shared = reach.shared();
     let mut pause = DELAY;
     for _ in 0..ATTEMPTS {
@@ -61,7 +62,7 @@ async fn fetch(reach: &Reach, peer: PeerId, from: PeerId) -> bool {
             return true;
         }
         let Some(link) = reach.transport.link(&from) else { return false };
-        match ask(shared, &link, &Question::Fetch(peer)).await {
+        match ask(shared, &link, &DiscoveryRequest::Fetch(peer)).await {
             Ok((answer, _)) => {
                 shared.take_fetched(answer);
             }

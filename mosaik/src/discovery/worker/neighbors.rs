@@ -10,55 +10,54 @@ use crate::{
     id::PeerId,
 };
 
-/// So many neighbours each node chooses, if there are enough peers. Others choose it: on average it
-/// has twice as many.
+/// The number of neighbours that a node chooses, given enough peers. Others choose it too, so it
+/// has twice as many on average.
 const CHOSEN: usize = 3;
-/// So many are enough at first: while many nodes start at once, each dial costs, and all that is known are
-/// those that came early.
+/// The number chosen at startup. When many nodes start together, dials are costly and only the
+/// earliest nodes are known.
 const CHOSEN_AT_FIRST: usize = 2;
-/// How long a peer is not asked again that did not become a neighbour; the pause doubles each time.
+/// The first retry delay for a peer that did not become a neighbour. It doubles each time.
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
 /// The longest pause.
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
-/// How often the catalog is compared with that of a connected peer that cannot gossip with this node.
+/// The interval between syncs with a connected peer that cannot gossip with this node.
 const COMPARE_PAUSE: Duration = Duration::from_secs(2);
 
 /// Peers that did not become neighbours when they were asked last.
 #[derive(Debug, Default)]
-pub(super) struct Refusing(BTreeMap<PeerId, Pause>);
+pub(super) struct NeighborBackoffs(BTreeMap<PeerId, NeighborBackoff>);
 
 #[derive(Clone, Copy, Debug)]
-struct Pause {
+struct NeighborBackoff {
     until: Instant,
     length: Duration,
 }
 
-impl Refusing {
+impl NeighborBackoffs {
     fn add(&mut self, peer: PeerId, now: Instant) {
         let last = self.0.get(&peer);
         let length = last.map_or(FIRST_PAUSE, |last| LONGEST_PAUSE.min(last.length * 2));
-        self.0.insert(peer, Pause { until: now + length, length });
+        self.0.insert(peer, NeighborBackoff { until: now + length, length });
     }
 
     fn contains(&self, peer: &PeerId, now: Instant) -> bool {
         self.0.get(peer).is_some_and(|pause| pause.until > now)
     }
 
-    /// When the next of them may be asked again.
+    /// Returns the time at which the next backoff ends.
     fn next(&self, now: Instant) -> Option<Instant> {
         self.0.values().map(|pause| pause.until).filter(|until| *until > now).min()
     }
 
-    /// Forgets those that have not been asked again for long.
+    /// Removes backoffs that ended long ago.
     fn expire(&mut self, now: Instant) {
         self.0.retain(|_, pause| pause.until + LONGEST_PAUSE > now);
     }
 }
 
 impl Worker {
-    /// Asks random peers to become neighbours, if there are too few. They are chosen from all that are
-    /// known, and not by who is connected: groups of nodes that have much to do with each other would
-    /// hear of nobody else.
+    /// Asks random peers to become neighbours, if there are too few. It chooses among all known
+    /// peers, not only connected ones, so that tightly connected clusters do not become isolated.
     pub(super) fn choose_neighbors(&mut self, now: Instant) {
         let wanted = if self.healing.is_steady() { CHOSEN } else { CHOSEN_AT_FIRST };
         let missing = wanted.saturating_sub(self.gossip.neighbors.chosen());
@@ -77,7 +76,7 @@ impl Worker {
             let (gossip, reach) = (self.gossip.clone(), self.reach.clone());
             self.tasks.spawn("discovery.gossip", async move {
                 if let Err(error) = gossip.choose(&reach, peer).await {
-                    tracing::debug!(peer = %peer.fmt_short(), %error, "a peer is no neighbour");
+                    tracing::debug!(peer = %peer.fmt_short(), %error, "peer did not become a neighbour");
                     // When the worker is gone, the node is shutting down.
                     let _ = gossip.commands.send(Command::NotNeighbor(peer)).await;
                 }
@@ -85,26 +84,26 @@ impl Worker {
         }
     }
 
-    /// A peer that this node has chosen has agreed.
+    /// Handles a chosen peer that has become a neighbour.
     pub(super) fn neighbor_up(&mut self, peer: PeerId, now: Instant) {
         self.refusing.0.remove(&peer);
-        // What passed before is in the catalogs.
+        // A sync delivers the updates that were gossiped earlier.
         self.syncs.want(peer, now);
     }
 
-    /// A peer that this node has chosen is no neighbour.
+    /// Backs off from a chosen peer that did not become a neighbour, and chooses another.
     pub(super) fn not_neighbor(&mut self, peer: PeerId, now: Instant) {
         self.refusing.add(peer, now);
         self.choose_neighbors(now);
     }
 
-    /// This node is somewhere else: whom it did not reach it may reach now.
+    /// Clears all backoffs after an address change, which may have made peers reachable.
     pub(super) fn choose_neighbors_anew(&mut self, now: Instant) {
-        self.refusing = Refusing::default();
+        self.refusing = NeighborBackoffs::default();
         self.choose_neighbors(now);
     }
 
-    /// Some of what a neighbour told was dropped: another one knows it as well, if it is worth knowing.
+    /// Schedules a sync with another neighbour to recover the updates dropped from `loud`.
     pub(super) fn compare_with_another(&mut self, loud: &PeerId, now: Instant) {
         let mut others = self.gossip.neighbors.peers();
         others.retain(|peer| peer != loud);
@@ -120,7 +119,7 @@ impl Worker {
         self.choose_neighbors(now);
     }
 
-    /// A sync with a peer was completed, and brought news of these.
+    /// Handles a completed sync that delivered new records of the `learned` peers.
     pub(super) fn compared(&mut self, peer: PeerId, learned: &[PeerId], now: Instant) {
         self.syncs.compared(peer, self.start_of(&peer), now);
         // The peer may have led to a part of the network that the neighbours know nothing of.
@@ -147,7 +146,7 @@ mod tests {
     #[test]
     fn who_is_no_neighbour_is_asked_again_ever_more_seldom() {
         let [a, b] = [1, 2].map(|seed| SecretKey::from_bytes(&[seed; 32]).public());
-        let (mut refusing, mut now) = (Refusing::default(), Instant::now());
+        let (mut refusing, mut now) = (NeighborBackoffs::default(), Instant::now());
         refusing.add(a, now);
         assert!(refusing.contains(&a, now) && !refusing.contains(&b, now));
         for _ in 0..20 {

@@ -1,5 +1,4 @@
-//! What the catalog makes the worker see to: newer runs, of peers and of the own id, and clocks
-//! that differ.
+//! Handles the catalog's notices: newer runs of peers or of this node's id, and clock skew.
 
 use iroh::EndpointAddr;
 use tokio::time::Instant;
@@ -7,8 +6,8 @@ use tokio::time::Instant;
 use super::Worker;
 use crate::{
     discovery::{
-        ask::{Question, ask},
-        incarnation::Meeting,
+        ask::{DiscoveryRequest, ask},
+        incarnation::RunConflictAction,
         shared::Notice,
         skew::ClockSkew,
         version::{micros, span_micros},
@@ -18,7 +17,7 @@ use crate::{
 };
 
 impl Worker {
-    /// False if this node stops.
+    /// Handles a notice. Returns false if this node must stop.
     pub(super) fn notice(&mut self, notice: Notice) -> bool {
         match notice {
             Notice::NewStart(peer, start) if peer == self.shared.me() => self.newer_self(start),
@@ -33,15 +32,15 @@ impl Worker {
         }
     }
 
-    /// Somebody has this node's key, or had it before: see [`Meeting`].
+    /// Handles a later-dated run with this node's key; see [`RunConflictAction`].
     fn newer_self(&mut self, theirs: u64) -> bool {
         let ours = self.reach.transport.start();
         match self.incarnation.meet(ours, theirs, Instant::now()) {
-            Meeting::Nothing => true,
-            Meeting::Renew(start) => {
+            RunConflictAction::Nothing => true,
+            RunConflictAction::Renew(start) => {
                 tracing::info!(
                     start,
-                    "a past life of this node was dated later: its time is taken"
+                    "a previous run of this node has a later start date; redating this run"
                 );
                 if let Err(error) = self.shared.renew(start) {
                     tracing::warn!(%error, "the entry of this node was not changed");
@@ -49,7 +48,7 @@ impl Worker {
                 self.reach.transport.renew(start);
                 true
             }
-            Meeting::Stop => {
+            RunConflictAction::Stop => {
                 tracing::error!(
                     "another node with this node's key has started later: this one stops"
                 );
@@ -59,8 +58,8 @@ impl Worker {
         }
     }
 
-    /// Tells the peer, who may not know it: its hello was before, or to somebody else. If there is
-    /// no link, the hello of a new one tells both.
+    /// Reports skew to the peer, which may not have seen it in a hello. If there is no connection,
+    /// the hello of the new one shows it to both sides.
     fn answer_skew(&self, skew: ClockSkew) {
         let reach = self.reach.clone();
         self.tasks.spawn("discovery.skew", async move {
@@ -68,7 +67,7 @@ impl Worker {
             let told = async {
                 let link =
                     reach.connect(EndpointAddr::new(peer)).await.map_err(|e| e.to_string())?;
-                let question = Question::Skew { ours: micros(ours), yours: micros(theirs) };
+                let question = DiscoveryRequest::Skew { ours: micros(ours), yours: micros(theirs) };
                 ask(reach.shared(), &link, &question).await.map_err(|error| error.to_string())
             };
             if let Err(error) = told.await {
@@ -77,8 +76,8 @@ impl Worker {
         });
     }
 
-    /// Notices that the clock was set back by more than peers forgive: they do not believe what was
-    /// signed before.
+    /// Detects a backward clock jump of more than `max_time_drift` and signs the record again,
+    /// because peers refuse the earlier one.
     pub(super) fn look_at_clock(&mut self, now: Instant) {
         let (at, before) = std::mem::replace(&mut self.dated, (now, self.shared.now()));
         let expected = before.saturating_add(span_micros(now.saturating_duration_since(at)));
@@ -98,16 +97,16 @@ impl Worker {
         }
     }
 
-    /// A link is up: its hello showed both clocks. If they agree, and this run is dated in the future,
-    /// it was the clock of the run before that was wrong.
+    /// Checks the clocks in a new connection's hello. If they agree but this run is dated in the
+    /// future, the previous run's clock was wrong, and the record is signed again.
     pub(super) fn compare_clocks(&self, link: &Link) {
         if !self.shared.compare_clocks(ClockSkew::between(link)) && self.shared.is_ahead() {
             self.sign_again();
         }
     }
 
-    /// A peer does not want this run of the node any more. That is no proof of anything; what it
-    /// knows is asked for.
+    /// Schedules a sync with a peer that claims this run is superseded. The claim alone is no
+    /// proof.
     pub(super) fn doubted_by(&mut self, peer: PeerId) {
         let now = Instant::now();
         self.syncs.want(peer, now);

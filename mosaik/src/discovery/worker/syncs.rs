@@ -1,4 +1,4 @@
-//! With whom catalogs are to be compared, and when.
+//! Schedules and serves catalog syncs.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -8,14 +8,14 @@ use std::{
 use iroh::EndpointAddr;
 use tokio::{sync::mpsc, time::Instant};
 
-use super::{Command, Turns, Worker};
+use super::{CatalogSyncLimiter, Command, Worker};
 use crate::{
-    discovery::{refusal::Refusal, shared::Shared, sync},
+    discovery::{refusal::Refusal, shared::DiscoveryState, sync},
     id::PeerId,
     transport::{CloseReason, Link, RecvStream, SendStream},
 };
 
-/// How often, on average, catalogs are compared with a random peer.
+/// The average interval between syncs with a random peer.
 pub(super) const INTERVAL: Duration = Duration::from_secs(30);
 /// Two syncs with the same peer are at least this far apart.
 pub(super) const PAUSE: Duration = Duration::from_secs(1);
@@ -28,21 +28,19 @@ pub(super) struct Syncs {
     under_way: BTreeSet<PeerId>,
     /// When the last sync with a peer ended, if that was a moment ago.
     ended: BTreeMap<PeerId, Instant>,
-    /// When catalogs were last compared with a peer, if that was lately, and with which run of it,
-    /// by its start.
+    /// The time of each recently completed sync, and the start of the peer's run at that time.
     compared: BTreeMap<PeerId, (Instant, u64)>,
 }
 
 impl Syncs {
-    /// A sync with this peer is wanted by then.
+    /// Schedules a sync with a peer for `at`.
     pub(super) fn want(&mut self, peer: PeerId, at: Instant) {
         let at = self.ended.get(&peer).map_or(at, |last| at.max(*last + PAUSE));
         let due = self.due.entry(peer).or_insert(at);
         *due = at.min(*due);
     }
 
-    /// A link to a peer is up: a sync is wanted by then, unless there was one lately with the same
-    /// run of the peer.
+    /// Schedules a sync with a newly connected peer, unless the same run of it was synced recently.
     pub(super) fn meet(&mut self, peer: PeerId, start: Option<u64>, at: Instant, now: Instant) {
         let is_as_before =
             |&(last, run): &(Instant, u64)| last + INTERVAL > now && start == Some(run);
@@ -51,7 +49,7 @@ impl Syncs {
         }
     }
 
-    /// A sync with this run of a peer was completed, whoever began it.
+    /// Notes a completed sync with this run of a peer, initiated by either side.
     pub(super) fn compared(&mut self, peer: PeerId, start: Option<u64>, now: Instant) {
         if let Some(start) = start {
             self.compared.insert(peer, (now, start));
@@ -64,7 +62,7 @@ impl Syncs {
         self.ended.insert(peer, now);
     }
 
-    /// A sync that the peer began is over: it does for ours.
+    /// Notes the end of an incoming sync, which replaces a scheduled one.
     pub(super) fn ended_by(&mut self, peer: PeerId, now: Instant) {
         self.due.remove(&peer);
         self.ended.insert(peer, now);
@@ -101,10 +99,10 @@ impl Worker {
     }
 }
 
-/// Answers a sync that a peer began, when it is its turn, and tells the worker.
+/// Serves an incoming sync once the limiter allows it, and reports to the worker.
 pub(in crate::discovery) async fn answer_sync(
-    shared: &Shared,
-    turns: &Turns,
+    shared: &DiscoveryState,
+    turns: &CatalogSyncLimiter,
     commands: &mpsc::Sender<Command>,
     link: Link,
     mut send: SendStream,

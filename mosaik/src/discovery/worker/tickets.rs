@@ -1,4 +1,4 @@
-//! Whose tickets are to be fetched, and when; and who is told that this node's have changed.
+//! Fetches the tickets of peers, and notifies peers when this node's tickets change.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,100 +11,111 @@ use tokio::time::Instant;
 use super::{Command, Worker};
 use crate::{
     discovery::{
-        ask::{Answer, AskError, Question, ask},
-        reach::Reach,
+        ask::{AskError, DiscoveryRequest, DiscoveryResponse, ask},
+        reach::PeerConnector,
         version::PeerEntryVersion,
     },
     id::{PeerId, UniqueId},
     transport::Link,
 };
 
-/// The pause after the first attempt that did not bring all; it doubles.
+/// The delay after the first incomplete fetch. It doubles with each attempt.
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
-/// The longest pause.
+/// The longest delay between attempts.
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
-/// TicketFetches at once.
+/// The most concurrent ticket fetches. The others wait.
 const MAX_AT_ONCE: usize = 16;
 
 /// A hello takes no longer than this.
 const HELLO_AT_MOST: Duration = Duration::from_secs(10);
 
-/// This node's tickets, as the peers that are connected were told.
+/// This node's tickets as last reported to connected peers.
 #[derive(Debug, Default)]
 pub(super) struct OwnTickets {
     shown: BTreeSet<UniqueId>,
     changed_at: Option<Instant>,
 }
 
-/// What is to be fetched from a peer.
+/// The data to fetch from a peer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Wanted {
-    /// Its entry, of which there is a newer version.
+struct TicketFetchScope {
+    /// Its record, of which there is a newer version.
     entry: bool,
-    /// Those of its tickets that are not here, since somebody reads them.
+    /// Its missing ticket bodies, which this node needs.
     tickets: bool,
 }
 
 /// The fetches that are due and under way; one at a time from each peer.
 #[derive(Debug, Default)]
 pub(super) struct TicketFetches {
-    due: BTreeMap<PeerId, Due>,
-    under_way: BTreeMap<PeerId, Attempt>,
+    due: BTreeMap<PeerId, ScheduledTicketFetch>,
+    under_way: BTreeMap<PeerId, TicketFetchAttempt>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Due {
+struct ScheduledTicketFetch {
     at: Instant,
-    wanted: Wanted,
-    /// The version of the peer's entry whose tickets are wanted.
+    wanted: TicketFetchScope,
+    /// The version of the peer's record whose tickets are wanted.
     version: Option<PeerEntryVersion>,
-    /// The pause before the next attempt, if this one does not bring all.
+    /// The delay before the next attempt, if this one is incomplete.
     pause: Duration,
 }
 
-/// As it was when it was due.
-type Attempt = Due;
+/// A fetch in progress, with the values that it was scheduled with.
+type TicketFetchAttempt = ScheduledTicketFetch;
 
 impl TicketFetches {
-    /// A newer entry of this peer is wanted now.
+    /// Schedules an immediate fetch of a peer's newer record.
     fn want_entry(&mut self, peer: PeerId, now: Instant) {
-        let new = Due { at: now, wanted: Wanted::default(), version: None, pause: FIRST_PAUSE };
+        let new = ScheduledTicketFetch {
+            at: now,
+            wanted: TicketFetchScope::default(),
+            version: None,
+            pause: FIRST_PAUSE,
+        };
         let due = self.due.entry(peer).or_insert(new);
         due.at = now.min(due.at);
         due.wanted.entry = true;
     }
 
-    /// The tickets that an entry of this version names are wanted: now, unless they were wanted
-    /// before and did not come. However often they are wanted, a peer that does not give them is
-    /// asked no more often.
+    /// Schedules a fetch of the tickets that this record version names. It is immediate the first
+    /// time; repeated calls do not shorten the backoff.
     fn want_tickets(&mut self, peer: PeerId, version: Option<PeerEntryVersion>, now: Instant) {
-        let is_same = |due: &Due| due.wanted.tickets && due.version == version;
+        let is_same = |due: &ScheduledTicketFetch| due.wanted.tickets && due.version == version;
         let is_retried = self.due.get(&peer).is_some_and(is_same);
         let is_asked = self.under_way.get(&peer).is_some_and(is_same);
         if !is_retried && !is_asked {
             let entry = self.due.get(&peer).is_some_and(|due| due.wanted.entry);
-            let wanted = Wanted { entry, tickets: true };
-            self.due.insert(peer, Due { at: now, wanted, version, pause: FIRST_PAUSE });
+            let wanted = TicketFetchScope { entry, tickets: true };
+            self.due.insert(
+                peer,
+                ScheduledTicketFetch { at: now, wanted, version, pause: FIRST_PAUSE },
+            );
         }
     }
 
-    /// An attempt is over; tickets may still be lacking.
+    /// Ends an attempt, and schedules a retry if tickets are still missing.
     fn ended(&mut self, peer: PeerId, is_lacking: bool, now: Instant) {
         let Some(attempt) = self.under_way.remove(&peer) else { return };
         if !attempt.wanted.tickets || !is_lacking {
             return;
         }
-        let again = Due {
+        let again = ScheduledTicketFetch {
             at: now + attempt.pause,
-            wanted: Wanted { entry: false, tickets: true },
+            wanted: TicketFetchScope { entry: false, tickets: true },
             version: attempt.version,
             pause: LONGEST_PAUSE.min(attempt.pause * 2),
         };
         let due = self.due.entry(peer).or_insert(again);
-        // What has been wanted since is due already; if it was only the entry, its tickets are
-        // still asked for as seldom as before.
+        // A fetch requested meanwhile is scheduled already. If it is only for the record, add the
+        // tickets and keep their backoff.
         if !due.wanted.tickets {
-            *due = Due { at: due.at, wanted: Wanted { entry: true, tickets: true }, ..again };
+            *due = ScheduledTicketFetch {
+                at: due.at,
+                wanted: TicketFetchScope { entry: true, tickets: true },
+                ..again
+            };
         }
     }
 
@@ -118,13 +129,14 @@ impl TicketFetches {
     }
 
     /// Takes those that are due.
-    fn begin(&mut self, now: Instant) -> Vec<(PeerId, Wanted)> {
+    fn begin(&mut self, now: Instant) -> Vec<(PeerId, TicketFetchScope)> {
         let room = MAX_AT_ONCE.saturating_sub(self.under_way.len());
-        let is_due =
-            |(peer, due): &(&PeerId, &Due)| due.at <= now && !self.under_way.contains_key(*peer);
+        let is_due = |(peer, due): &(&PeerId, &ScheduledTicketFetch)| {
+            due.at <= now && !self.under_way.contains_key(*peer)
+        };
         let due = self.due.iter().filter(is_due);
         let mut due: Vec<_> = due.map(|(peer, due)| (due.pause, due.at, *peer)).collect();
-        // Peers that did not answer often before do not keep others waiting.
+        // Shortest backoff first, so that unresponsive peers do not delay the others.
         due.sort_unstable();
         let mut begun = Vec::new();
         for (_, _, peer) in due.into_iter().take(room) {
@@ -138,7 +150,7 @@ impl TicketFetches {
 }
 
 impl Worker {
-    /// Notes whose tickets are wanted.
+    /// Schedules the fetches requested since the last call.
     pub(super) fn take_wanted(&mut self, now: Instant) {
         let wanted = self.shared.take_wanted();
         for peer in wanted.entries {
@@ -155,7 +167,7 @@ impl Worker {
         for (peer, wanted) in self.tickets.begin(now) {
             let reach = self.reach.clone();
             self.tasks.spawn("discovery.tickets", async move {
-                // Where there was no link yet, the hello brings all.
+                // The hello of a new connection delivers the record and all tickets.
                 match reach.connect(EndpointAddr::new(peer)).await {
                     Ok(link) => {
                         if let Err(error) = fetch(&reach, &link, wanted).await {
@@ -175,8 +187,8 @@ impl Worker {
         self.tickets.ended(peer, is_lacking, now);
     }
 
-    /// This node's entry has changed: if its tickets have, all that are connected are told at
-    /// once. Whoever reads them is connected, and is not to wait for the gossip.
+    /// Notifies all connected peers at once if this node's tickets changed. The peers that check
+    /// them are connected and should not wait for gossip.
     pub(super) fn tell_tickets(&mut self, now: Instant) {
         let local = self.shared.read(|state| state.local().clone());
         let shown: BTreeSet<_> = local.tickets().keys().copied().collect();
@@ -186,7 +198,7 @@ impl Worker {
         }
     }
 
-    /// A link is up: its hello may have begun before this node's tickets changed.
+    /// Notifies a newly connected peer if its hello may predate a change of this node's tickets.
     pub(super) fn tell_tickets_to(&self, link: Link, now: Instant) {
         let changed_at = self.own_tickets.changed_at;
         if changed_at.is_some_and(|at| now.duration_since(at) < HELLO_AT_MOST) {
@@ -198,24 +210,30 @@ impl Worker {
         let shared = self.shared.clone();
         let version = shared.read(|state| state.local().update_version());
         self.tasks.spawn("discovery.tell_tickets", async move {
-            if let Err(error) = ask(&shared, &link, &Question::TicketsChanged(version)).await {
-                tracing::debug!(peer = %link.peer().fmt_short(), %error, "a peer was not told of tickets");
+            let request = DiscoveryRequest::TicketsChanged(version);
+            if let Err(error) = ask(&shared, &link, &request).await {
+                tracing::debug!(peer = %link.peer().fmt_short(), %error, "failed to report changed tickets");
             }
         });
     }
 }
 
-/// Asks a peer for its entry and its tickets.
-async fn fetch(reach: &Reach, link: &Link, wanted: Wanted) -> Result<(), AskError> {
+/// Asks a peer for its record and its tickets.
+async fn fetch(
+    reach: &PeerConnector,
+    link: &Link,
+    wanted: TicketFetchScope,
+) -> Result<(), AskError> {
     let (peer, shared) = (link.peer(), reach.shared());
     if wanted.entry {
-        let (answer, _) = ask(shared, link, &Question::Fetch(peer)).await?;
+        let (answer, _) = ask(shared, link, &DiscoveryRequest::Fetch(peer)).await?;
         shared.take_fetched(answer);
     }
     let ids = shared.lacking_tickets(&peer);
     if wanted.tickets
         && !ids.is_empty()
-        && let (Answer::Tickets(tickets), _) = ask(shared, link, &Question::Tickets(ids)).await?
+        && let (DiscoveryResponse::Tickets(tickets), _) =
+            ask(shared, link, &DiscoveryRequest::Tickets(ids)).await?
     {
         shared.attach_tickets(&peer, tickets);
     }
@@ -228,8 +246,8 @@ mod tests {
 
     use super::*;
 
-    const ENTRY: Wanted = Wanted { entry: true, tickets: false };
-    const TICKETS: Wanted = Wanted { entry: false, tickets: true };
+    const ENTRY: TicketFetchScope = TicketFetchScope { entry: true, tickets: false };
+    const TICKETS: TicketFetchScope = TicketFetchScope { entry: false, tickets: true };
     const VERSION: Option<PeerEntryVersion> = Some(PeerEntryVersion::new(1, 1));
     const NEWER: Option<PeerEntryVersion> = Some(PeerEntryVersion::new(1, 2));
 
@@ -275,7 +293,10 @@ mod tests {
         // A newer entry is asked for at once, and its absence changes nothing.
         let now = begun + Duration::from_secs(300);
         fetches.want_entry(peer(1), now);
-        assert_eq!(fetches.begin(now), [(peer(1), Wanted { entry: true, tickets: true })]);
+        assert_eq!(
+            fetches.begin(now),
+            [(peer(1), TicketFetchScope { entry: true, tickets: true })]
+        );
         fetches.ended(peer(1), true, now);
         assert_eq!(fetches.next(), Some(now + LONGEST_PAUSE));
     }
@@ -308,7 +329,10 @@ mod tests {
         fetches.want_entry(peer(1), now);
         assert_eq!(fetches.next(), None);
         fetches.ended(peer(1), true, now);
-        assert_eq!(fetches.begin(now), [(peer(1), Wanted { entry: true, tickets: true })]);
+        assert_eq!(
+            fetches.begin(now),
+            [(peer(1), TicketFetchScope { entry: true, tickets: true })]
+        );
         fetches.ended(peer(1), false, now);
         assert_eq!(fetches.next(), None);
     }

@@ -1,5 +1,5 @@
-//! Whose sync is answered when: each peer's one after the other and about one in a second, and few
-//! of all peers at once. The others wait.
+//! Rate limits for incoming syncs: one at a time and about one a second for each peer, and a few at
+//! once in total. The others wait.
 
 use std::{
     collections::HashMap,
@@ -15,48 +15,48 @@ use tokio::{
 use super::syncs::PAUSE;
 use crate::id::PeerId;
 
-/// How many syncs that peers began are answered at once.
+/// The most incoming syncs served at once, one for each peer. The others wait.
 const MAX_AT_ONCE: usize = 8;
-/// How many syncs with one peer may follow each other before it has to wait.
+/// The largest burst of syncs from one peer. Further ones wait and are served one a second.
 const BURST: u32 = 4;
-/// The longest time that a sync waits to be answered.
+/// The longest time that an incoming sync waits. After it, the sync is refused and counted.
 const MAX_WAIT: Duration = Duration::from_secs(30);
 
-/// For each moment that is spent on what peers sent in their syncs, so many are left to others.
+/// The idle time after merging a page, as a multiple of the merge time. The next page waits.
 const REST: u32 = 3;
 
-/// The turns of all peers.
+/// Limits the rate and concurrency of incoming syncs.
 #[derive(Debug)]
-pub(in crate::discovery) struct Turns {
-    /// Whoever has it merges a page.
+pub(in crate::discovery) struct CatalogSyncLimiter {
+    /// Held while a page is merged.
     merging: Semaphore,
     slots: Arc<Semaphore>,
-    peers: Mutex<HashMap<PeerId, Share>>,
+    peers: Mutex<HashMap<PeerId, CatalogSyncQuota>>,
 }
 
-/// What a sync holds while it is answered.
+/// The permits that a sync holds while it is served.
 #[derive(Debug)]
-pub(super) struct Turn {
+pub(super) struct CatalogSyncPermit {
     _of_peer: OwnedSemaphorePermit,
     _slot: OwnedSemaphorePermit,
 }
 
-/// One peer's share.
+/// The rate limit state of one peer.
 #[derive(Debug)]
-struct Share {
+struct CatalogSyncQuota {
     one: Arc<Semaphore>,
-    /// When all that it has had is paid for.
+    /// The time at which the peer's full burst is available again.
     paid_at: Instant,
 }
 
-impl Turns {
+impl CatalogSyncLimiter {
     pub(in crate::discovery) fn new() -> Self {
         let slots = Arc::new(Semaphore::new(MAX_AT_ONCE));
         Self { merging: Semaphore::new(1), slots, peers: Mutex::default() }
     }
 
-    /// Merges a page of what a peer sent, when all that came before it are merged: verifying what
-    /// peers send takes at most a quarter of one core, however many send.
+    /// Merges a page after all earlier ones, then idles. Verification thus takes at most a quarter
+    /// of one core, however many peers send.
     pub(in crate::discovery) async fn merge<T>(&self, merge: impl FnOnce() -> T) -> T {
         // The semaphore is never closed.
         let _one = self.merging.acquire().await.ok();
@@ -66,34 +66,34 @@ impl Turns {
         merged
     }
 
-    /// Waits for a peer's turn; `None` if that takes too long. Cancel safe.
-    pub(super) async fn turn(&self, peer: PeerId) -> Option<Turn> {
+    /// Waits for a permit to serve a peer. Returns `None` after [`MAX_WAIT`]. Cancel safe.
+    pub(super) async fn turn(&self, peer: PeerId) -> Option<CatalogSyncPermit> {
         let turn = async {
             // The semaphores are never closed.
             let of_peer = self.with(|peers| share(peers, peer).one.clone());
             let of_peer = of_peer.acquire_owned().await.ok()?;
             sleep_until(self.with(|peers| pay(peers, peer, Instant::now()))).await;
             let slot = self.slots.clone().acquire_owned().await.ok()?;
-            Some(Turn { _of_peer: of_peer, _slot: slot })
+            Some(CatalogSyncPermit { _of_peer: of_peer, _slot: slot })
         };
         timeout(MAX_WAIT, turn).await.ok().flatten()
     }
 
-    fn with<T>(&self, f: impl FnOnce(&mut HashMap<PeerId, Share>) -> T) -> T {
+    fn with<T>(&self, f: impl FnOnce(&mut HashMap<PeerId, CatalogSyncQuota>) -> T) -> T {
         f(&mut self.peers.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
-fn share(peers: &mut HashMap<PeerId, Share>, peer: PeerId) -> &Share {
+fn share(peers: &mut HashMap<PeerId, CatalogSyncQuota>, peer: PeerId) -> &CatalogSyncQuota {
     let now = Instant::now();
-    // Those that have nothing under way and nothing to pay are as if they had never come.
+    // Forget peers with no sync in progress and a full quota.
     peers.retain(|_, share| share.paid_at > now || Arc::strong_count(&share.one) > 1);
-    let new = || Share { one: Arc::new(Semaphore::new(1)), paid_at: now };
+    let new = || CatalogSyncQuota { one: Arc::new(Semaphore::new(1)), paid_at: now };
     peers.entry(peer).or_insert_with(new)
 }
 
-/// Takes one sync off a peer's share; says when it may begin.
-fn pay(peers: &mut HashMap<PeerId, Share>, peer: PeerId, now: Instant) -> Instant {
+/// Charges one sync to a peer's quota. Returns the time at which it may begin.
+fn pay(peers: &mut HashMap<PeerId, CatalogSyncQuota>, peer: PeerId, now: Instant) -> Instant {
     let Some(share) = peers.get_mut(&peer) else { return now };
     share.paid_at = share.paid_at.max(now) + PAUSE;
     share.paid_at.checked_sub(PAUSE * BURST).map_or(now, |at| at.max(now))
@@ -112,7 +112,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn pages_are_merged_one_after_the_other_and_others_get_most_of_the_time() {
-        let (turns, begun) = (Turns::new(), Instant::now());
+        let (turns, begun) = (CatalogSyncLimiter::new(), Instant::now());
         let spend = || {
             let _ = tokio::time::advance(Duration::from_millis(10)).now_or_never();
         };
@@ -122,7 +122,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_peer_gets_a_few_turns_at_once_and_then_one_in_a_second() {
-        let (turns, begun) = (Turns::new(), Instant::now());
+        let (turns, begun) = (CatalogSyncLimiter::new(), Instant::now());
         let mut ends = Vec::new();
         for _ in 0..BURST + 3 {
             drop(turns.turn(peer(1)).await);
@@ -138,7 +138,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_peer_has_one_turn_at_a_time_and_the_next_one_waits_for_its_end() {
-        let turns = Turns::new();
+        let turns = CatalogSyncLimiter::new();
         let first = turns.turn(peer(1)).await.unwrap();
         let ten = Duration::from_secs(10);
         let ends = async {
@@ -155,7 +155,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn all_peers_together_have_so_many_turns_at_once() {
-        let turns = Turns::new();
+        let turns = CatalogSyncLimiter::new();
         let mut held = join_all((0..MAX_AT_ONCE as u8).map(|seed| turns.turn(peer(seed)))).await;
         assert!(held.iter().all(Option::is_some));
         let late = peer(100);

@@ -1,4 +1,4 @@
-//! Keeping a place in the overlay: contacting whom sources find, and healing.
+//! Keeps the node in the gossip overlay: dials the peers that sources find, and heals partitions.
 
 use std::time::Duration;
 
@@ -15,18 +15,18 @@ use crate::{
     random::Random,
 };
 
-/// Fewer neighbours than this are too few, if there are more peers.
+/// The neighbour count below which healing dials the peers that sources found.
 const NEIGHBORS_MIN: usize = 3;
-/// With fewer neighbours than this, whom a source finds is contacted at once.
+/// The neighbour count below which a newly found peer is dialled at once.
 const FIRST_NEIGHBORS: usize = 2;
-/// How often too few neighbours are noticed.
+/// The interval between checks for too few neighbours.
 pub(super) const HEAL_INTERVAL: Duration = Duration::from_secs(5);
-/// Healing and random syncs begin this short and double, at the start and after a node has lost all
-/// its neighbours.
+/// The first interval of healing and of random syncs, at startup and after the loss of all
+/// neighbours. It then doubles.
 const INTERVALS_FIRST: Duration = Duration::from_millis(250);
-/// The part by which these intervals vary at random.
+/// The fraction by which these intervals vary at random.
 const INTERVALS_JITTER: f64 = 0.5;
-/// The part by which the pauses vary at random after which purged peers are dialled.
+/// The fraction by which the redial delays of purged peers vary at random.
 const RETRIES_JITTER: f64 = 0.2;
 
 impl Worker {
@@ -42,7 +42,7 @@ impl Worker {
         }
     }
 
-    /// Dials a peer, on a source's account if it was not known before.
+    /// Dials a peer. The dial is charged to `source` if the peer was not known before.
     fn contact(&mut self, source: Option<SourceName>, address: EndpointAddr) {
         let peer = address.id;
         if self.gossip.neighbors.contains(&peer) || !self.candidates.begin(peer, source) {
@@ -65,7 +65,7 @@ impl Worker {
         }
     }
 
-    /// Contacts one that is not in the catalog of those that each source has found.
+    /// Dials, for each source, one found peer that is not in the catalog.
     pub(super) fn contact_candidates(&mut self) {
         let catalog = self.shared.catalog();
         for source in self.candidates.sources() {
@@ -89,7 +89,7 @@ impl Worker {
         silent.into_iter().for_each(|address| self.purged.add(address, now));
     }
 
-    /// Dials peers that were purged and whose turn it is.
+    /// Dials the purged peers that are due.
     pub(super) fn retry_purged(&mut self, now: Instant) {
         let catalog = self.shared.catalog();
         let is_back = |peer: &PeerId| catalog.get_signed(peer).is_some();
@@ -111,14 +111,14 @@ impl Worker {
     }
 }
 
-/// Something that recurs at intervals that double up to a longest one, with jitter.
-pub(super) struct Recurring {
+/// A jittered timer whose interval doubles up to a maximum.
+pub(super) struct UpkeepTimer {
     pub(super) at: Instant,
     next: Duration,
     longest: Duration,
 }
 
-impl Recurring {
+impl UpkeepTimer {
     pub(super) fn new(now: Instant, longest: Duration) -> Self {
         Self { at: now + INTERVALS_FIRST, next: INTERVALS_FIRST * 2, longest }
     }
@@ -127,12 +127,12 @@ impl Recurring {
         *self = Self::new(now, self.longest);
     }
 
-    /// Whether the intervals have reached their full length.
+    /// Returns true if the interval has reached its maximum.
     pub(super) fn is_steady(&self) -> bool {
         self.next == self.longest
     }
 
-    /// Whether it is due; if so, its next time is set.
+    /// Returns true if the timer is due, and then schedules its next tick.
     pub(super) fn is_due(&mut self, now: Instant, random: &Random) -> bool {
         if self.at > now {
             return false;

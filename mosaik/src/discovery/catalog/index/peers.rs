@@ -5,44 +5,44 @@ use imbl::OrdMap;
 
 use crate::{discovery::entry::PeerEntry, id::PeerId};
 
-/// So many are kept in a list; a persistent map takes 3 KB for the first.
+/// The most peers kept in a list. More go into a persistent map, which takes at least 3 KB.
 const FEW: usize = 8;
 
 #[derive(Clone, Debug)]
-pub(super) enum Peers {
+pub(super) enum IndexedPeers {
     /// In no order.
-    Few(Vec<(PeerId, Listed)>),
-    Many(OrdMap<PeerId, Listed>),
+    Few(Vec<(PeerId, IndexedRecord)>),
+    Many(OrdMap<PeerId, IndexedRecord>),
 }
 
-/// A peer's entry. It has changed when the body of a ticket has come, too.
+/// A peer's record in an index. The arrival of a ticket body also counts as a change.
 #[derive(Clone, Debug)]
-pub(super) struct Listed {
+pub(super) struct IndexedRecord {
     pub(super) entry: PeerEntry,
-    /// How often something was measured of the peer.
+    /// The number of round-trip time changes reported for the peer.
     pub(super) measured: u32,
 }
 
-impl Listed {
+impl IndexedRecord {
     pub(super) fn new(entry: PeerEntry) -> Self {
         Self { entry, measured: 0 }
     }
 }
 
-impl PartialEq for Listed {
+impl PartialEq for IndexedRecord {
     fn eq(&self, other: &Self) -> bool {
         self.measured == other.measured && self.entry.shows_the_same_as(&other.entry)
     }
 }
 
-impl Default for Peers {
+impl Default for IndexedPeers {
     fn default() -> Self {
         Self::Few(Vec::new())
     }
 }
 
-impl Peers {
-    pub(super) fn get(&self, peer: &PeerId) -> Option<&Listed> {
+impl IndexedPeers {
+    pub(super) fn get(&self, peer: &PeerId) -> Option<&IndexedRecord> {
         match self {
             Self::Few(peers) => {
                 peers.iter().find(|(known, _)| known == peer).map(|(_, listed)| listed)
@@ -51,7 +51,7 @@ impl Peers {
         }
     }
 
-    pub(super) fn insert(&mut self, peer: PeerId, listed: Listed) {
+    pub(super) fn insert(&mut self, peer: PeerId, listed: IndexedRecord) {
         match self {
             Self::Few(peers) => {
                 if let Some((_, known)) = peers.iter_mut().find(|(known, _)| *known == peer) {
@@ -80,8 +80,8 @@ impl Peers {
         }
     }
 
-    /// All of them, to be compared with others.
-    pub(super) fn to_map(&self) -> OrdMap<PeerId, Listed> {
+    /// Returns the peers as a map, for diffing.
+    pub(super) fn to_map(&self) -> OrdMap<PeerId, IndexedRecord> {
         match self {
             Self::Few(peers) => peers.iter().cloned().collect(),
             Self::Many(peers) => peers.clone(),
@@ -103,12 +103,12 @@ mod tests {
         fn they_are_the_same_as_a_map(
             steps in prop::collection::vec((0u8..20, any::<bool>(), any::<u32>()), 0..80),
         ) {
-            let (mut peers, mut map) = (Peers::default(), OrdMap::new());
+            let (mut peers, mut map) = (IndexedPeers::default(), OrdMap::new());
             for (seed, is_there, measured) in steps {
                 let peer = SecretKey::from_bytes(&[seed; 32]).public();
                 let version = PeerEntryVersion::default();
                 let entry = PeerEntry::starting("network".into(), peer.into(), version);
-                let listed = Listed { entry, measured };
+                let listed = IndexedRecord { entry, measured };
                 if is_there {
                     peers.insert(peer, listed.clone());
                     map.insert(peer, listed);

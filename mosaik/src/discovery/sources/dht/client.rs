@@ -11,7 +11,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const LOCAL_REQUEST_TIMEOUT: Duration = Duration::from_millis(300);
 /// The time that other nodes of the DHT have to answer once one has. Some never do.
 const MORE_VALUES: Duration = Duration::from_millis(500);
-/// The number of DHT nodes that are kept for the next time.
+/// The number of DHT nodes kept to bootstrap the next session.
 const KNOWN_NODES: usize = 32;
 /// The most values of one key that are read.
 const MAX_VALUES: usize = 16;
@@ -48,17 +48,17 @@ pub(in crate::discovery) trait DhtClient: Send + 'static {
         expected: Option<i64>,
     ) -> impl Future<Output = bool> + Send;
 
-    /// Gives socket and thread back until the next request.
+    /// Releases the socket and the thread until the next request.
     fn close(&mut self) -> impl Future<Output = ()> + Send;
 
-    /// The same, and forgets what was known of the DHT.
+    /// Closes the client and forgets the known DHT nodes.
     fn reset(&mut self);
 }
 
 /// A client of the Mainline DHT. It answers no requests of others.
 #[derive(Debug, Default)]
 pub(in crate::discovery) struct MainlineClient {
-    /// Nodes to begin with, as `host:port`; empty for the public ones.
+    /// Bootstrap nodes as `host:port`; empty for the public ones.
     bootstrap: Vec<String>,
     /// Nodes that answered the last time.
     known: Vec<String>,
@@ -76,8 +76,7 @@ impl MainlineClient {
         }
         let begin_with = if self.known.is_empty() { &self.bootstrap } else { &self.known }.clone();
         let (opened, opens) = oneshot::channel();
-        // Names are resolved meanwhile, which may hang: a thread of the runtime would keep the program from
-        // ending.
+        // Name resolution may hang, which on a runtime thread would keep the program from exiting.
         thread::Builder::new().name("mosaik-dht-open".into()).spawn(move || {
             let mut builder = Dht::builder();
             // Not the DHT's own port, which other programs may want.
@@ -134,7 +133,7 @@ impl DhtClient for MainlineClient {
         let written = dht.put_mutable(item, expected).await;
         if let Err(error) = &written {
             // Mostly, another node was quicker.
-            tracing::debug!(%error, "this node's address was not left in the DHT");
+            tracing::debug!(%error, "failed to publish this node's address in the DHT");
         }
         written.is_ok()
     }

@@ -1,9 +1,11 @@
-//! Nodes anywhere on the internet, found by nothing but the network's name: through the Mainline DHT.
+//! The peer source that finds nodes anywhere on the internet through the Mainline DHT, by the
+//! network's name alone.
 //!
-//! The nodes of a network leave their addresses in a [slot](slot) of the DHT, which has a key of its own in each
-//! hour. Whoever is alone reads it, dials those whom it finds, and writes itself in. A few nodes in the slot are
-//! enough: the others are met by gossip. Somebody who knows the network's id may spoil a slot, with a value that is
-//! none or a sequence number that cannot be exceeded: all nodes then use the next one, until the hour is over.
+//! Nodes publish their addresses in a [slot](slot) of the DHT, whose key changes every hour. A node
+//! without peers reads the slot, dials the nodes in it and adds itself. A few nodes in the slot
+//! suffice, since gossip finds the rest. Anyone who knows the network id can corrupt a slot with an
+//! invalid value or a sequence number that cannot be exceeded. All nodes then use the next slot
+//! until the hour ends.
 
 mod client;
 mod slot;
@@ -22,38 +24,40 @@ use self::{
     client::MainlineClient,
     slot::{DhtRecord, DhtSlot, SLOTS, has_room, merge},
 };
-use super::{Reach, Source};
+use super::{PeerConnector, PeerSource};
 use crate::{discovery::catalog::Catalog, random::Random, tasks::panic_text};
 
 const NAME: &str = "discovery.dht";
-/// Others on this machine and on the LAN are found sooner.
+/// The delay before the first lookup. Peers on this machine and the LAN are found sooner.
 const FIRST: Duration = Duration::from_millis(500);
-/// A node looks again after this time, and each time half as much later. So do nodes that have just met others:
-/// of many that start together, several groups may form.
+/// The first interval between lookups; each later one is 1.5 times as long. Nodes that have just
+/// found peers also repeat lookups, because nodes that start together may form separate clusters.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
-/// The more nodes there are, the more rarely each looks: together they ask every 10 s.
+/// The time that each peer adds to the longest interval, so that the whole network does one lookup
+/// every 10 s.
 const PAUSE_EACH: Duration = Duration::from_secs(10);
+/// The longest interval between lookups in a large network. With up to 6 peers it is a minute.
 const PAUSE_OF_MANY: Duration = Duration::from_secs(15 * 60);
-/// Without an answer from the DHT, it is tried again after this time, and each time twice as much later.
+/// The first retry delay when the DHT does not respond. It doubles with each failure.
 const SILENCE_MIN: Duration = Duration::from_secs(5);
 const SILENCE_MAX: Duration = Duration::from_secs(10 * 60);
 const JITTER: f64 = 0.25;
 /// For longer pauses the socket is closed.
 const CLOSED_PAUSE: Duration = Duration::from_secs(10);
-/// The address of a node may change several times in a row.
+/// The delay after an address change, since several may come in a row.
 const SETTLING: Duration = Duration::from_secs(1);
-/// A record is written anew when it is so old.
+/// The age at which a node publishes its record again.
 const REFRESH: Duration = Duration::from_secs(15 * 60);
-/// A sequence number further in the future was chosen to spoil the slot.
+/// A sequence number further in the future than this marks the slot as corrupted.
 const SPOILT: TimeDelta = TimeDelta::hours(1);
 
-/// Looks for nodes in the DHT, and leaves this node's address there.
+/// Looks up peers in the DHT and publishes this node's address there.
 pub(in crate::discovery) struct DhtSource<C = MainlineClient> {
     client: C,
     random: Random,
     pauses: LookPauses,
-    /// The DHT is one of the user's own: it may be on this machine only.
+    /// True for a user-configured DHT, which may run on this machine only.
     is_own: bool,
 }
 
@@ -67,23 +71,23 @@ impl DhtSource {
 
 #[cfg(test)]
 impl<C: DhtClient> DhtSource<C> {
-    /// The same over another DHT.
+    /// Creates a source that uses the given client.
     pub(in crate::discovery) fn over(client: C, random: Random) -> Self {
         Self { client, random, pauses: LookPauses::FIRST, is_own: true }
     }
 }
 
-impl<C: DhtClient> Source for DhtSource<C> {
+impl<C: DhtClient> PeerSource for DhtSource<C> {
     fn name(&self) -> &'static str {
         NAME
     }
 
-    fn run(self: Box<Self>, reach: Reach) -> BoxFuture<'static, ()> {
+    fn run(self: Box<Self>, reach: PeerConnector) -> BoxFuture<'static, ()> {
         Box::pin(async move { self.look_for_ever(&reach).await })
     }
 }
 
-/// The times between two looks: they grow.
+/// The growing intervals between lookups.
 #[derive(Debug)]
 struct LookPauses {
     answered: Duration,
@@ -93,7 +97,7 @@ struct LookPauses {
 impl LookPauses {
     const FIRST: Self = Self { answered: PAUSE_MIN, unanswered: SILENCE_MIN };
 
-    /// After a look that was answered, by a node that knows so many others.
+    /// Returns the delay after a successful lookup, given the number of known peers.
     fn after_answer(&mut self, peers: usize) -> Duration {
         let each = PAUSE_EACH.saturating_mul(u32::try_from(peers).unwrap_or(u32::MAX));
         let longest = each.clamp(PAUSE_MAX, PAUSE_OF_MANY);
@@ -115,12 +119,12 @@ impl LookPauses {
 }
 
 impl<C: DhtClient> DhtSource<C> {
-    async fn look_for_ever(mut self, reach: &Reach) {
+    async fn look_for_ever(mut self, reach: &PeerConnector) {
         let mut addresses = reach.transport.addr();
         let mut catalog = reach.shared().catalog_watch();
         sleep(self.random.jittered(FIRST, JITTER)).await;
         loop {
-            // A node that only this machine can reach has nothing to tell the internet.
+            // A node reachable only from this machine does not use the public DHT.
             let is_own = self.is_own;
             let is_of_use = |address: &EndpointAddr| is_own || is_beyond_machine(address);
             if !is_of_use(&addresses.borrow()) {
@@ -145,11 +149,11 @@ impl<C: DhtClient> DhtSource<C> {
         }
     }
 
-    /// Returns the time until the next look. Sockets are closed meanwhile, unless it is short.
-    async fn pause_after(&mut self, look: Result<(), DhtError>, reach: &Reach) -> Duration {
+    /// Returns the delay until the next lookup, and closes the sockets unless it is short.
+    async fn pause_after(&mut self, look: Result<(), DhtError>, reach: &PeerConnector) -> Duration {
         if let Err(error) = look {
             tracing::debug!(%error, "nodes are not found through the DHT for now");
-            // It may know no node that lives, or have ended.
+            // The client may know no live node, or its thread may have ended.
             self.client.reset();
             return self.pauses.after_silence();
         }
@@ -162,11 +166,15 @@ impl<C: DhtClient> DhtSource<C> {
         pause
     }
 
-    /// Reads what others have left, and leaves this node's address if it is of use.
-    async fn look(&mut self, reach: &Reach, address: &EndpointAddr) -> Result<(), DhtError> {
+    /// Reads the current slots, and publishes this node's address if needed.
+    async fn look(
+        &mut self,
+        reach: &PeerConnector,
+        address: &EndpointAddr,
+    ) -> Result<(), DhtError> {
         let now = reach.shared().date();
         let mut places = vec![SlotNumber { hour: now, number: 0 }];
-        // Nodes write themselves into the slot of a new hour one after the other.
+        // Nodes move to a new hour's slot gradually, so read the previous one too.
         let an_hour_ago = now - TimeDelta::hours(1);
         if DhtRecord::can_be_from(an_hour_ago, now) {
             places.push(SlotNumber { hour: an_hour_ago, number: 0 });
@@ -198,10 +206,10 @@ impl<C: DhtClient> DhtSource<C> {
         Ok(())
     }
 
-    /// Writes this node into a slot if it is alone, or there is room.
+    /// Adds this node to a slot if it has no peers or the slot has capacity.
     async fn leave(
         &mut self,
-        reach: &Reach,
+        reach: &PeerConnector,
         address: &EndpointAddr,
         slot: &DhtSlot,
         values: &[StoredValue],
@@ -234,8 +242,13 @@ struct SlotNumber {
     number: u8,
 }
 
-/// Tells of the nodes in a slot. Returns false if somebody has spoilt it.
-async fn tell(reach: &Reach, slot: &DhtSlot, values: &[StoredValue], now: DateTime<Utc>) -> bool {
+/// Reports the nodes in a slot to the worker. Returns false if the slot is corrupted.
+async fn tell(
+    reach: &PeerConnector,
+    slot: &DhtSlot,
+    values: &[StoredValue],
+    now: DateTime<Utc>,
+) -> bool {
     for record in others(reach, slot, values, now) {
         reach.found(NAME, record.address()).await;
     }
@@ -244,13 +257,13 @@ async fn tell(reach: &Reach, slot: &DhtSlot, values: &[StoredValue], now: DateTi
 }
 
 /// The number of other nodes that this one knows.
-fn company(reach: &Reach) -> usize {
+fn company(reach: &PeerConnector) -> usize {
     reach.shared().catalog().signed_peers_count()
 }
 
-/// Returns the other nodes of which a slot tells.
+/// Returns the records of the other nodes in a slot.
 fn others(
-    reach: &Reach,
+    reach: &PeerConnector,
     slot: &DhtSlot,
     values: &[StoredValue],
     now: DateTime<Utc>,
@@ -275,7 +288,7 @@ async fn lonely(catalog: &mut watch::Receiver<Catalog>) {
     }
 }
 
-/// The DHT's thread has ended, by whatever it has received.
+/// Converts a panic into an error. The client panics if some input has ended the DHT's thread.
 fn broken(panic: &(dyn Any + Send)) -> DhtError {
     DhtError::Socket(std::io::Error::other(panic_text(panic).to_owned()))
 }

@@ -1,13 +1,12 @@
-//! What nodes leave for each other in the DHT: a few records under a key that only members of the network can
-//! derive.
+//! DHT slots: a few address records under a key that only members of the network can derive.
 //!
-//! A slot is one mutable item. Its key pair follows from the network's id, the hour and the slot's number, and so
-//! does the key that encrypts its value: a node of the DHT that stores it, and anybody who knows the network's name
-//! but not its secret, can read neither ids nor addresses. Each record is signed by its node, because every
-//! member can write to the slot.
+//! A slot is one mutable item. Its key pair follows from the network's id, the hour and the slot's
+//! number, and so does the key that encrypts its value: a node of the DHT that stores it, and
+//! anybody who knows the network's name but not its secret, can read neither ids nor addresses.
+//! Each record is signed by its node, because every member can write to the slot.
 //!
-//! Value: nonce (12 bytes), then under AES-256-GCM one record after the other: length of the body (1), body
-//! (postcard), node id (32), signature (64).
+//! Value: nonce (12 bytes), then under AES-256-GCM one record after the other: length of the body
+//! (1), body (postcard), node id (32), signature (64).
 
 use std::{
     cmp::Reverse,
@@ -32,15 +31,16 @@ use crate::{
 
 /// The number of slots in each hour.
 pub(super) const SLOTS: u8 = 16;
-/// The longest value that DHT nodes store: with its length in front it has 1,000 bytes.
+/// The longest value that DHT nodes store: 1,000 bytes with its length prefix. It holds five to
+/// eight nodes; gossip finds the others.
 pub(super) const MAX_VALUE_BYTES: usize = 996;
-/// A record that is older is not believed any more.
+/// The age beyond which a record is ignored. A live node publishes again after 15 minutes.
 pub(super) const EXPIRY: Duration = Duration::from_secs(45 * 60);
-/// The most addresses of one node.
+/// The most addresses of one node. Those with the narrowest scope are left out.
 const MAX_ADDRESSES: usize = 4;
 /// A relay with a longer URL is left out.
 const MAX_URL_BYTES: usize = 120;
-/// A record may be so many minutes ahead, by clocks that differ.
+/// The tolerated clock skew, in minutes. A record dated further ahead is ignored.
 const AHEAD: u32 = 15;
 
 const NONCE_BYTES: usize = 12;
@@ -77,7 +77,8 @@ impl DhtSlot {
         }
     }
 
-    /// The records in a value, as far as they are genuine and not expired. `None` if no member has written it.
+    /// The records in a value, as far as they are genuine and not expired. `None` if no member has
+    /// written it.
     pub(super) fn open(&self, value: &[u8], now: DateTime<Utc>) -> Option<Vec<DhtRecord>> {
         let (nonce, sealed) = value.split_at_checked(NONCE_BYTES)?;
         let cipher = Aes256Gcm::new(GenericArray::from_slice(&self.cipher));
@@ -91,7 +92,7 @@ impl DhtSlot {
         Some(records)
     }
 
-    /// The value with these records, as many as there is room for.
+    /// Encrypts as many of the records as fit in one value.
     pub(super) fn seal(&self, records: &[DhtRecord], random: &Random) -> Vec<u8> {
         let mut plain = Vec::with_capacity(MAX_VALUE_BYTES);
         for record in records {
@@ -113,7 +114,7 @@ impl DhtSlot {
 pub(super) struct DhtRecord {
     id: PeerId,
     content: RecordBody,
-    /// The same as it was signed.
+    /// The encoded `content`, as signed.
     body: Vec<u8>,
     signature: [u8; SIGNATURE_BYTES],
 }
@@ -172,7 +173,7 @@ impl DhtRecord {
         to.extend_from_slice(&self.signature);
     }
 
-    /// The first record in `bytes`, `None` if it cannot be read, and what follows.
+    /// Splits off the first record, which is `None` if it is invalid, from the remaining bytes.
     fn split(bytes: &[u8]) -> Option<(Option<Self>, &[u8])> {
         let (length, rest) = bytes.split_first()?;
         let (body, rest) = rest.split_at_checked(usize::from(*length))?;
@@ -192,13 +193,13 @@ impl DhtRecord {
         self.id.verify(&message, &Signature::from_bytes(&self.signature)).is_ok()
     }
 
-    /// Returns true if a record from the hour of `date` may still be believed.
+    /// Returns true if a record from the hour of `date` may not have expired yet.
     pub(super) fn can_be_from(date: DateTime<Utc>, now: DateTime<Utc>) -> bool {
         let end = (date.timestamp().div_euclid(3600) + 1) * 3600;
         now.timestamp() - end <= EXPIRY.as_secs() as i64
     }
 
-    /// Neither expired nor from a future that no skew of clocks explains.
+    /// Returns true if the record is neither expired nor dated too far ahead.
     fn is_current(&self, now: DateTime<Utc>) -> bool {
         self.age(now) <= EXPIRY && self.content.minute <= minute(now).saturating_add(AHEAD)
     }
@@ -210,7 +211,7 @@ impl RecordBody {
         let scope = |address: &SocketAddr| AddressScope::of(address.ip());
         addresses.sort_by_key(scope);
         if addresses.first().is_some_and(|widest| scope(widest) != AddressScope::Machine) {
-            // Elsewhere, the address of this machine means another one.
+            // On another machine, a loopback address would point to the wrong host.
             addresses.retain(|address| scope(address) != AddressScope::Machine);
         }
         addresses.truncate(MAX_ADDRESSES);
@@ -228,7 +229,7 @@ pub(super) fn merge(mut records: Vec<DhtRecord>, me: PeerId) -> Vec<DhtRecord> {
     records
 }
 
-/// Returns true if one more record would find room beside these.
+/// Returns true if `own` fits in a slot beside `records`.
 pub(super) fn has_room(records: &[DhtRecord], own: &DhtRecord) -> bool {
     let taken: usize = records.iter().map(DhtRecord::size).sum();
     taken + own.size() <= MAX_VALUE_BYTES - NONCE_BYTES - TAG_BYTES

@@ -1,10 +1,10 @@
 //! Nodes of the same user on the same machine: found through a directory, offline, at once.
 
 mod directory;
-mod grave;
 mod place;
 #[cfg(test)]
 mod tests;
+mod tombstone;
 mod watcher;
 
 use std::{collections::VecDeque, future::pending, io, sync::Arc, time::Duration};
@@ -20,21 +20,21 @@ pub(in crate::discovery) use self::directory::LocalDirectory;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(in crate::discovery) use self::place::peer_of_entry;
 use self::watcher::DirectoryWatcher;
-use super::{Reach, Source};
+use super::{PeerConnector, PeerSource};
 use crate::{discovery::entry::SignedPeerEntry, id::PeerId, random::Random};
 
 const NAME: &str = "discovery.local";
-/// How often the directory is read when its changes cannot be watched.
+/// The interval between scans of a directory that cannot be watched.
 const POLL: Duration = Duration::from_millis(500);
-/// How often it is read all the same when they can: a dead node leaves no event. It is also how long
-/// this node may be missing in a directory that somebody has removed.
+/// The interval between scans of a watched directory, since a node's death causes no event. It also
+/// bounds the time until this node registers again after its files were removed.
 const RESCAN: Duration = Duration::from_secs(30);
-/// How long a node that has just come is left to dial us before we dial it.
+/// The time that a new peer gets to dial this node before this node dials it.
 const NEWCOMER: Duration = Duration::from_millis(200);
-/// Changes that may wait; beyond that, the next pass over the directory finds them.
+/// The most queued directory changes. The next scan finds further ones, within [`RESCAN`].
 const BACKLOG: usize = 1024;
 
-/// Watches the directory for other nodes, and keeps this node's entry in it current.
+/// Watches the directory for other nodes, and keeps this node's record in it current.
 pub(in crate::discovery) struct LocalSource {
     directory: Arc<LocalDirectory>,
     rng: StdRng,
@@ -46,17 +46,17 @@ impl LocalSource {
     }
 }
 
-impl Source for LocalSource {
+impl PeerSource for LocalSource {
     fn name(&self) -> &'static str {
         NAME
     }
 
-    fn run(self: Box<Self>, reach: Reach) -> BoxFuture<'static, ()> {
+    fn run(self: Box<Self>, reach: PeerConnector) -> BoxFuture<'static, ()> {
         Box::pin(run(self.directory, self.rng, reach))
     }
 }
 
-async fn run(directory: Arc<LocalDirectory>, mut rng: StdRng, reach: Reach) {
+async fn run(directory: Arc<LocalDirectory>, mut rng: StdRng, reach: PeerConnector) {
     let (sender, mut changed) = mpsc::channel(BACKLOG);
     let mut watcher = DirectoryWatcher::new(sender);
     let mut next_pass = Instant::now();
@@ -67,7 +67,7 @@ async fn run(directory: Arc<LocalDirectory>, mut rng: StdRng, reach: Reach) {
         tokio::select! {
             () = sleep_until(next_pass) => {
                 keep(&directory, &reach).await;
-                // It is watched before the pass, so that nobody slips through between.
+                // Watch before scanning, so that no node is missed in between.
                 let is_watched = watcher.follow(directory.held());
                 match entries(&directory, &reach).await {
                     Ok(mut entries) => {
@@ -100,19 +100,19 @@ async fn run(directory: Arc<LocalDirectory>, mut rng: StdRng, reach: Reach) {
     }
 }
 
-/// Keeps this node's entry where others find it, as it is now.
-async fn keep(directory: &Arc<LocalDirectory>, reach: &Reach) {
+/// Publishes this node's current record in the local directories.
+async fn keep(directory: &Arc<LocalDirectory>, reach: &PeerConnector) {
     let (directory, shared) = (directory.clone(), reach.shared().clone());
     let keep = move || directory.keep(&shared.local());
     if let Some(Err(error)) = reach.book.tasks.blocking("discovery.local.keep", keep).await {
-        tracing::debug!(%error, "nodes on this machine do not find this one by the local directory");
+        tracing::debug!(%error, "failed to register in the local discovery directory");
     }
 }
 
-/// The entries of all living nodes, read on a thread that may block.
+/// The records of all living nodes, read on a thread that may block.
 async fn entries(
     directory: &Arc<LocalDirectory>,
-    reach: &Reach,
+    reach: &PeerConnector,
 ) -> io::Result<Vec<SignedPeerEntry>> {
     let (directory, shared) = (directory.clone(), reach.shared().clone());
     let read = move || directory.entries(&shared);
@@ -120,7 +120,7 @@ async fn entries(
     entries.unwrap_or_else(|| Ok(Vec::new()))
 }
 
-/// Waits for the first newcomer's time to come. Cancel safe.
+/// Waits until the first new peer is due to be dialled. Cancel safe.
 async fn next_due(newcomers: &mut VecDeque<(Instant, PeerId)>) -> PeerId {
     match newcomers.front() {
         None => pending().await,
@@ -133,6 +133,6 @@ async fn next_due(newcomers: &mut VecDeque<(Instant, PeerId)>) -> PeerId {
     }
 }
 
-async fn tell(reach: &Reach, entry: &SignedPeerEntry) {
+async fn tell(reach: &PeerConnector, entry: &SignedPeerEntry) {
     reach.found(NAME, entry.address().clone()).await;
 }

@@ -1,9 +1,10 @@
-//! A node's place in a directory through which nodes of one user on one machine find each other.
+//! A node's registration in a directory through which one user's nodes on a machine find each
+//! other.
 //!
-//! `<id>.lock` is locked for as long as the node lives, `<id>.entry` holds its signed entry. An
-//! entry whose lock can be taken belongs to a node that has died: the entry is removed, and the lock
-//! file says for a while that it has. Only what belongs to this user, and to nobody else, is ever
-//! opened; links are not followed; sizes are bounded.
+//! `<id>.lock` is locked while the node runs, and `<id>.entry` holds its signed record. If the lock
+//! can be taken, the node has died: its record is removed, and the lock file stays for a while as a
+//! tombstone. Only files that belong to this user alone are opened, links are not followed, and
+//! sizes are bounded.
 
 use std::{
     fs::{File, FileTimes},
@@ -26,32 +27,34 @@ use rustix::{
     process::geteuid,
 };
 
-use super::grave;
+use super::tombstone;
 use crate::{
     discovery::{
         entry::{MAX_ENTRY_BYTES, RawEntry, SignedPeerEntry},
         refusal::Refusal,
-        shared::Shared,
+        shared::DiscoveryState,
     },
     id::PeerId,
     schema,
     ticket::MAX_TICKETS_BYTES,
 };
 
-/// The largest file that is read, in bytes: an entry with its signature, beat and tickets.
+/// The largest file that is read, in bytes: a record with its signature, heartbeat and tickets. A
+/// larger one is refused and counted.
 const MAX_FILE_BYTES: usize = MAX_ENTRY_BYTES + MAX_TICKETS_BYTES + 1024;
-/// The most files that are looked at in one pass.
+/// The most files examined in one scan. Further ones are ignored.
 const MAX_FILES: usize = 8192;
-/// How often a lock is tried that somebody holds for a moment, to see whether its owner lives.
+/// The number of attempts to take the lock, which a peer's liveness check may hold briefly. After
+/// them, another process is assumed to run under this id.
 const LOCK_TRIES: usize = 5;
-/// How often the directory is made again that somebody removes: where nodes come and go without a
-/// pause, every second try may be in vain.
+/// The number of attempts to recreate a removed directory before opening fails. If nodes start and
+/// stop constantly, every second attempt may fail.
 const OPEN_TRIES: usize = 128;
-/// After so many tries in vain, a pause of a millisecond is made before each.
+/// The number of failed attempts after which each further one waits a millisecond.
 const OPEN_TRIES_AT_ONCE: usize = 16;
 
-/// Files are marked as used when they were not for so long: what nobody has used for some days is
-/// cleaned out of temporary directories.
+/// The age at which file timestamps are refreshed, because systems delete temporary files that were
+/// unused for some days.
 const FRESH: Duration = Duration::from_secs(3600);
 
 const PRIVATE_DIRECTORY: Mode = Mode::RWXU;
@@ -61,7 +64,7 @@ const LOCK: &str = ".lock";
 
 /// The open directory of a network, with this node's files in it.
 #[derive(Debug)]
-pub(in crate::discovery) struct Place {
+pub(in crate::discovery) struct LocalRegistration {
     path: PathBuf,
     name: String,
     parent: OwnedFd,
@@ -69,24 +72,24 @@ pub(in crate::discovery) struct Place {
     me: PeerId,
     /// Held for its lock; unset as long as another process holds it under the same id.
     lock: OnceLock<File>,
-    /// The address in this node's entry, as it was written last.
+    /// The address in this node's record, as it was written last.
     published: Mutex<Option<EndpointAddr>>,
 }
 
-/// What became of a place.
+/// The status of a registration after a refresh.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kept {
-    /// This node is there.
+pub(super) enum RegistrationStatus {
+    /// This node is registered.
     Held,
-    /// Another process is there under the same id.
+    /// Another process is registered under the same id.
     Doubled,
-    /// Somebody has removed it.
+    /// The lock file or the directory was removed.
     Gone,
 }
 
-impl Place {
-    /// Opens, or makes, the directory of this name in a base directory, and takes this node's lock in
-    /// it.
+impl LocalRegistration {
+    /// Opens, or makes, the directory of this name in a base directory, and takes this node's lock
+    /// in it.
     ///
     /// Fails if one of the two is not this user's alone.
     pub(super) fn open(base: &Path, name: &str, me: PeerId) -> io::Result<Self> {
@@ -97,7 +100,7 @@ impl Place {
         let mut this = Self { path, name, parent, directory, me, lock, published };
         for attempt in 0..OPEN_TRIES {
             match this.take_own_lock() {
-                // The last node in it has left just now and taken the directory along.
+                // The last node in the directory has just left and removed it.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {
                     if attempt >= OPEN_TRIES_AT_ONCE {
                         thread::sleep(Duration::from_millis(1));
@@ -110,17 +113,19 @@ impl Place {
         Err(io::ErrorKind::NotFound.into())
     }
 
-    /// Sees to it that this node's entry is there and is not cleaned away.
-    pub(super) fn keep(&self, entry: &SignedPeerEntry) -> io::Result<Kept> {
+    /// Publishes this node's record if needed, and protects its files from cleanup.
+    pub(super) fn keep(&self, entry: &SignedPeerEntry) -> io::Result<RegistrationStatus> {
         if self.lock.get().is_none() {
             match self.take_own_lock() {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Kept::Gone),
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                    return Ok(RegistrationStatus::Gone);
+                }
                 taken => taken?,
             }
         }
-        let Some(lock) = self.lock.get() else { return Ok(Kept::Doubled) };
+        let Some(lock) = self.lock.get() else { return Ok(RegistrationStatus::Doubled) };
         if !self.is_at(lock, &lock_name(&self.me)) {
-            return Ok(Kept::Gone);
+            return Ok(RegistrationStatus::Gone);
         }
         let is_published = {
             let published = self.published.lock().unwrap_or_else(PoisonError::into_inner);
@@ -130,7 +135,7 @@ impl Place {
             Ok(file) if is_published => self.freshen(lock, &file)?,
             _ => self.publish(entry)?,
         }
-        Ok(Kept::Held)
+        Ok(RegistrationStatus::Held)
     }
 
     fn freshen(&self, lock: &File, entry: &File) -> io::Result<()> {
@@ -152,7 +157,7 @@ impl Place {
         &self.path
     }
 
-    /// Writes this node's entry, to be seen as a whole or not at all.
+    /// Writes this node's record atomically.
     pub(super) fn publish(&self, entry: &SignedPeerEntry) -> io::Result<()> {
         if !self.is_held() {
             return Ok(());
@@ -172,16 +177,20 @@ impl Place {
         written
     }
 
-    /// The entries of all living nodes but this one; those of dead ones are removed.
-    pub(super) fn entries(&self, shared: &Shared) -> io::Result<Vec<SignedPeerEntry>> {
-        self.clear_graves();
+    /// The records of all living nodes but this one; those of dead ones are removed.
+    pub(super) fn entries(&self, shared: &DiscoveryState) -> io::Result<Vec<SignedPeerEntry>> {
+        self.clear_tombstones();
         let names = Dir::read_from(&self.directory)?.take(MAX_FILES);
         let peers = names.filter_map(|file| peer_of_entry(file.ok()?.file_name().to_str().ok()?));
         Ok(peers.filter_map(|peer| self.entry_of(&peer, shared)).collect())
     }
 
-    /// The entry of a node, if it lives.
-    pub(super) fn entry_of(&self, peer: &PeerId, shared: &Shared) -> Option<SignedPeerEntry> {
+    /// The record of a node, if it lives.
+    pub(super) fn entry_of(
+        &self,
+        peer: &PeerId,
+        shared: &DiscoveryState,
+    ) -> Option<SignedPeerEntry> {
         if *peer == self.me {
             return None;
         }
@@ -203,16 +212,16 @@ impl Place {
         shared.counted(entry).ok()
     }
 
-    /// When the last life of a node began, in microseconds since 1970, if that has ended here.
+    /// Returns the start of a node's last run if it died here, in microseconds since 1970.
     pub(super) fn died(&self, peer: &PeerId) -> Option<u64> {
         let name = lock_name(peer);
         let lock = self.open_file(&name, OFlags::RDWR).ok()?;
         flock(&lock, FlockOperation::NonBlockingLockExclusive).ok()?;
-        if self.is_at(&lock, &name) { grave::start(&lock) } else { None }
+        if self.is_at(&lock, &name) { tombstone::start(&lock) } else { None }
     }
 
     /// Removes the lock files of nodes that died long ago.
-    fn clear_graves(&self) {
+    fn clear_tombstones(&self) {
         let Ok(files) = Dir::read_from(&self.directory) else { return };
         for file in files.take(MAX_FILES).flatten() {
             let Some(name) = file.file_name().to_str().ok().filter(|name| name.ends_with(LOCK))
@@ -222,9 +231,9 @@ impl Place {
             let Ok(lock) = self.open_file(name, OFlags::RDWR) else { continue };
             let modified = lock.metadata().and_then(|metadata| metadata.modified());
             let age = modified.ok().and_then(|modified| modified.elapsed().ok());
-            if age.is_some_and(|age| age > grave::KEPT)
+            if age.is_some_and(|age| age > tombstone::KEPT)
                 && flock(&lock, FlockOperation::NonBlockingLockExclusive).is_ok()
-                && grave::start(&lock).is_some()
+                && tombstone::start(&lock).is_some()
                 && self.is_at(&lock, name)
             {
                 self.remove(name);
@@ -232,15 +241,15 @@ impl Place {
         }
     }
 
-    /// The start of the life that an entry is of.
-    fn start_of(&self, peer: &PeerId, shared: &Shared) -> Option<u64> {
+    /// Returns the start of the run that wrote a peer's record.
+    fn start_of(&self, peer: &PeerId, shared: &DiscoveryState) -> Option<u64> {
         let bytes = self.read(&entry_name(peer)).ok()??;
         let entry = shared.verify(schema::decode_prefix::<RawEntry>(&bytes).ok()?).ok()?;
         (entry.id() == peer).then(|| entry.update_version().start())
     }
 
-    /// Whether the owner of an entry lives. If not, the entry is removed, under the owner's lock.
-    fn is_alive(&self, peer: &PeerId, shared: &Shared) -> bool {
+    /// Returns true if the peer is alive. Otherwise removes its record, under its lock.
+    fn is_alive(&self, peer: &PeerId, shared: &DiscoveryState) -> bool {
         let name = lock_name(peer);
         let lock = match self.open_file(&name, OFlags::RDWR) {
             Ok(lock) => lock,
@@ -256,11 +265,11 @@ impl Place {
         match flock(&lock, FlockOperation::NonBlockingLockExclusive) {
             Err(_) => true,
             Ok(()) => {
-                // A lock file that was replaced meanwhile is somebody's new one.
-                if self.is_at(&lock, &name) && grave::start(&lock).is_none() {
+                // A lock file that was replaced meanwhile belongs to a new run.
+                if self.is_at(&lock, &name) && tombstone::start(&lock).is_none() {
                     let start = self.start_of(peer, shared);
                     self.remove(&entry_name(peer));
-                    if !start.is_some_and(|start| grave::close(&lock, start)) {
+                    if !start.is_some_and(|start| tombstone::close(&lock, start)) {
                         self.remove(&name);
                     }
                 }
@@ -282,7 +291,7 @@ impl Place {
         }
     }
 
-    /// Whether this node has a lock, and has not left.
+    /// Returns true if this node holds its lock and has not left.
     fn is_held(&self) -> bool {
         self.lock.get().is_some_and(|lock| self.is_at(lock, &lock_name(&self.me)))
     }
@@ -294,8 +303,8 @@ impl Place {
             let lock = self.open_file(&name, OFlags::RDWR | OFlags::CREATE)?;
             match flock(&lock, FlockOperation::NonBlockingLockExclusive) {
                 Ok(()) if self.is_at(&lock, &name) => {
-                    grave::prepare(&lock);
-                    // Only whoever has the lock sets it.
+                    tombstone::prepare(&lock);
+                    // Only the lock holder sets it.
                     let _ = self.lock.set(lock);
                     return Ok(());
                 }
@@ -337,7 +346,7 @@ impl Place {
         Ok(file.into())
     }
 
-    /// Whether the open file is still the one of that name.
+    /// Returns true if `name` still refers to the open file.
     fn is_at(&self, file: &File, name: &str) -> bool {
         let place = |stat: Stat| (stat.st_dev, stat.st_ino);
         match (fstat(file), statat(&self.directory, name, AtFlags::SYMLINK_NOFOLLOW)) {
@@ -355,14 +364,15 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for LocalRegistration {
     fn drop(&mut self) {
         self.leave();
     }
 }
 
-/// Counts a file that is none that a node has written: a link, a pipe, somebody else's, a large one.
-fn count(shared: &Shared, error: &io::Error) {
+/// Counts a refusal for a file that no node wrote: a link, a pipe, another user's file or an
+/// oversized one.
+fn count(shared: &DiscoveryState, error: &io::Error) {
     let is_link = error.raw_os_error() == Some(Errno::LOOP.raw_os_error());
     match error.kind() {
         io::ErrorKind::FileTooLarge => shared.refusals().count(Refusal::Oversized),
@@ -372,7 +382,7 @@ fn count(shared: &Shared, error: &io::Error) {
     }
 }
 
-/// Which node's entry a file of this name holds.
+/// Parses the peer id from the name of a record file.
 pub(in crate::discovery) fn peer_of_entry(name: &str) -> Option<PeerId> {
     let id = name.strip_suffix(ENTRY)?;
     if id.len() == 64 { id.parse().ok() } else { None }

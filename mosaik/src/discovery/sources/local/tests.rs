@@ -12,49 +12,51 @@ use iroh::{EndpointAddr, SecretKey};
 use tempfile::TempDir;
 
 use super::{
-    place::{Kept, Place},
+    place::{LocalRegistration, RegistrationStatus},
     *,
 };
 use crate::{
     clock::Clock,
     discovery::{
-        config::Config, derived::directory_name, refusal::Refusal, shared::Shared, version::micros,
+        config::Config, derived::directory_name, refusal::Refusal, shared::DiscoveryState,
+        version::micros,
     },
     id::NetworkId,
 };
 
-fn node(seed: u8, base: &Path) -> (Arc<Shared>, Place) {
+fn node(seed: u8, base: &Path) -> (Arc<DiscoveryState>, LocalRegistration) {
     let shared = shared(seed, "net");
     let directory = open(&shared, base).unwrap();
     directory.publish(&shared.local()).unwrap();
     (shared, directory)
 }
 
-fn shared(seed: u8, network: &str) -> Arc<Shared> {
+fn shared(seed: u8, network: &str) -> Arc<DiscoveryState> {
     let key = SecretKey::from_bytes(&[seed; 32]);
     let clock = Clock::system();
     let start = micros(clock.now());
     let address = EndpointAddr::new(key.public()).with_ip_addr(([127, 0, 0, 1], 7).into());
     let config = Config::default();
     Arc::new(
-        Shared::new(NetworkId::from(network), key, clock, &config, start, address, |_| {}).unwrap(),
+        DiscoveryState::new(NetworkId::from(network), key, clock, &config, start, address, |_| {})
+            .unwrap(),
     )
 }
 
-fn open(shared: &Shared, base: &Path) -> std::io::Result<Place> {
-    Place::open(base, &directory_name(shared.network_id()), shared.me())
+fn open(shared: &DiscoveryState, base: &Path) -> std::io::Result<LocalRegistration> {
+    LocalRegistration::open(base, &directory_name(shared.network_id()), shared.me())
 }
 
 /// A node with places in all directories of its network that it can use.
-fn beside(seed: u8, bases: &[&Path]) -> (Arc<Shared>, LocalDirectory) {
+fn beside(seed: u8, bases: &[&Path]) -> (Arc<DiscoveryState>, LocalDirectory) {
     let shared = shared(seed, "net");
     let bases = bases.iter().map(|base| base.to_path_buf()).collect();
     let directory = LocalDirectory::with_bases(bases, shared.network_id(), shared.me());
     (shared, directory)
 }
 
-/// Whom a node finds.
-fn found(directory: &LocalDirectory, shared: &Shared) -> BTreeSet<PeerId> {
+/// Returns the peers that a node finds.
+fn found(directory: &LocalDirectory, shared: &DiscoveryState) -> BTreeSet<PeerId> {
     directory.entries(shared).unwrap().iter().map(|entry| *entry.id()).collect()
 }
 
@@ -292,7 +294,7 @@ async fn a_node_that_meets_its_former_process_takes_the_place_when_that_has_ende
     let (a, directory) = beside(1, &[base.path()]);
     directory.keep(&a.local()).unwrap();
     let (b, dir_b) = node(2, base.path());
-    assert_eq!(directory.held()[0].keep(&a.local()).unwrap(), Kept::Doubled);
+    assert_eq!(directory.held()[0].keep(&a.local()).unwrap(), RegistrationStatus::Doubled);
     drop((former, place));
     directory.keep(&a.local()).unwrap();
     let entry = dir_b.entry_of(&a.me(), &b).unwrap();

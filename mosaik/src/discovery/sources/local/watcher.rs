@@ -1,17 +1,17 @@
-//! Who comes to the local directory, as the operating system tells it.
+//! Detects new nodes in the local directory through file system notifications.
 
 use std::sync::Arc;
 
 use notify::{Event, EventKind, RecommendedWatcher, RecursiveMode, Watcher, event::ModifyKind};
 use tokio::sync::mpsc;
 
-use super::place::{Place, peer_of_entry};
+use super::place::{LocalRegistration, peer_of_entry};
 use crate::id::PeerId;
 
-/// Tells of entries that are written.
+/// Reports the peers whose record files are written.
 pub(super) struct DirectoryWatcher {
     watcher: Option<RecommendedWatcher>,
-    watched: Vec<Arc<Place>>,
+    watched: Vec<Arc<LocalRegistration>>,
 }
 
 impl DirectoryWatcher {
@@ -19,7 +19,7 @@ impl DirectoryWatcher {
         let handler = move |event: notify::Result<Event>| {
             let Ok(event) = event else { return };
             let is_written = match event.kind {
-                // Files are marked as used now and then.
+                // Ignore the periodic timestamp refresh.
                 EventKind::Modify(ModifyKind::Metadata(_)) => false,
                 EventKind::Create(_) | EventKind::Modify(_) => true,
                 _ => false,
@@ -29,7 +29,7 @@ impl DirectoryWatcher {
             }
             let names = event.paths.iter().filter_map(|path| path.file_name()?.to_str());
             for peer in names.filter_map(peer_of_entry) {
-                // Full: the next pass finds it.
+                // If the queue is full, the next scan finds the peer.
                 let _ = changed.try_send(peer);
             }
         };
@@ -40,10 +40,10 @@ impl DirectoryWatcher {
         Self { watcher, watched: Vec::new() }
     }
 
-    /// Watches these places and no others; false if the system cannot.
-    pub(super) fn follow(&mut self, places: Vec<Arc<Place>>) -> bool {
+    /// Watches exactly these directories. Returns false if one cannot be watched.
+    pub(super) fn follow(&mut self, places: Vec<Arc<LocalRegistration>>) -> bool {
         let Some(watcher) = &mut self.watcher else { return false };
-        let is_in = |place: &Arc<Place>, places: &[Arc<Place>]| {
+        let is_in = |place: &Arc<LocalRegistration>, places: &[Arc<LocalRegistration>]| {
             places.iter().any(|other| Arc::ptr_eq(other, place))
         };
         for gone in self.watched.extract_if(.., |place| !is_in(place, &places)) {

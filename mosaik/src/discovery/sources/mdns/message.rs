@@ -1,5 +1,5 @@
-//! The packets: the question who is in a network, and the answer that says where a node is. They are
-//! those of DNS service discovery (RFC 6763), so that other programs on the LAN understand them.
+//! The mDNS packets: a query for a network's nodes, and a response with a node's addresses. They
+//! follow DNS service discovery (RFC 6763), so other programs on the LAN understand them.
 
 use std::{collections::BTreeMap, iter, net::IpAddr};
 
@@ -16,30 +16,31 @@ use crate::{discovery::node_ticket::to_base32, id::PeerId};
 
 /// The largest packet that is read, in bytes: there are no larger ones.
 pub(super) const MAX_BYTES: usize = 9000;
-/// The largest packet that is sent, in bytes, so that it goes in one piece over any LAN.
+/// The largest packet sent, in bytes, so that no LAN fragments it. Addresses that do not fit are
+/// left out.
 const MAX_SENT_BYTES: usize = 1400;
-/// For how long others may believe what a node has said, in seconds.
+/// The time for which a response may be cached, in seconds.
 const TTL: u32 = 120;
 /// The attribute that names a node's relay.
 const RELAY: &str = "relay=";
 
-/// What a packet says of the service that it was read for.
+/// The content of a packet that concerns this network's service.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Message {
-    /// Who is there?
+pub(super) enum MdnsMessage {
+    /// A query for the network's nodes.
     Question,
-    /// These nodes are.
+    /// A response with the addresses of nodes.
     Answer(Vec<EndpointAddr>),
 }
 
-/// The service that the nodes of one network are.
+/// The DNS service under which the nodes of one network advertise themselves.
 #[derive(Debug)]
-pub(super) struct Service {
+pub(super) struct MdnsService {
     name: Name,
     question: Vec<u8>,
 }
 
-impl Service {
+impl MdnsService {
     /// The service of this label, which has at most 62 letters and digits.
     pub(super) fn new(label: &str) -> Self {
         let name = name(&[&format!("_{label}"), "_udp", "local"]);
@@ -54,7 +55,7 @@ impl Service {
         &self.question
     }
 
-    /// Says where a node is, as far as that has room in one packet.
+    /// Encodes a response with as many of the node's addresses as fit in one packet.
     pub(super) fn answer(&self, node: &EndpointAddr) -> Vec<u8> {
         let mut node = node.clone();
         node.addrs.retain(|address| !is_loopback(address));
@@ -97,18 +98,18 @@ impl Service {
         packet
     }
 
-    /// What a packet says of this service; `None` if that is nothing.
-    pub(super) fn read(&self, packet: &[u8]) -> Option<Message> {
+    /// Decodes a packet. Returns `None` if it has nothing about this service.
+    pub(super) fn read(&self, packet: &[u8]) -> Option<MdnsMessage> {
         let packet = Packet::from_vec(packet).ok()?;
         let is_asked = |query: &Query| {
             let is_any = matches!(query.query_type(), RecordType::PTR | RecordType::ANY);
             is_any && is_internet(query.query_class()) && *query.name() == self.name
         };
         if packet.queries.iter().any(is_asked) {
-            return Some(Message::Question);
+            return Some(MdnsMessage::Question);
         }
         let nodes = self.nodes(&packet);
-        (!nodes.is_empty()).then_some(Message::Answer(nodes))
+        (!nodes.is_empty()).then_some(MdnsMessage::Answer(nodes))
     }
 
     fn nodes(&self, packet: &Packet) -> Vec<EndpointAddr> {
@@ -116,7 +117,7 @@ impl Service {
             let records = packet.answers.iter().chain(&packet.additionals);
             records.filter(|record| is_internet(record.dns_class))
         };
-        // Each host is one node's, however often it is named.
+        // Each host name maps to one node, however often it appears.
         let mut hosts: BTreeMap<&Name, (PeerId, u16)> = BTreeMap::new();
         let mut nodes: BTreeMap<PeerId, EndpointAddr> = BTreeMap::new();
         for record in records() {
@@ -151,7 +152,7 @@ impl Service {
         nodes.into_values().filter(|node| !node.is_empty()).collect()
     }
 
-    /// The node that a name of this service is that of.
+    /// Parses the peer id from an instance name of this service.
     fn node_of(&self, name: &Name) -> Option<PeerId> {
         if name.base_name() != self.name {
             return None;
@@ -191,13 +192,13 @@ pub(in crate::discovery) mod fuzzing {
 
     const LABEL: &str = "0123456789abcdef";
 
-    /// Whether a packet says something of a service.
+    /// Returns true if a packet decodes to a message about the service.
     pub(in crate::discovery) fn is_read(packet: &[u8]) -> bool {
-        Service::new(LABEL).read(packet).is_some()
+        MdnsService::new(LABEL).read(packet).is_some()
     }
 
     pub(in crate::discovery) fn samples(node: &EndpointAddr) -> Vec<Vec<u8>> {
-        let service = Service::new(LABEL);
+        let service = MdnsService::new(LABEL);
         vec![service.question().to_vec(), service.answer(node)]
     }
 }
@@ -217,8 +218,8 @@ mod tests {
         addresses.fold(node, EndpointAddr::with_ip_addr)
     }
 
-    fn service() -> Service {
-        Service::new("0123456789abcdef")
+    fn service() -> MdnsService {
+        MdnsService::new("0123456789abcdef")
     }
 
     #[test]
@@ -228,9 +229,9 @@ mod tests {
         let told = told.with_relay_url(relay);
         let with_loopback = at(told.clone(), &["127.0.0.1:4433"]);
         let answer = service().answer(&with_loopback);
-        assert_eq!(service().read(&answer), Some(Message::Answer(vec![told])));
-        assert_eq!(service().read(service().question()), Some(Message::Question));
-        let other = Service::new("fedcba9876543210");
+        assert_eq!(service().read(&answer), Some(MdnsMessage::Answer(vec![told])));
+        assert_eq!(service().read(service().question()), Some(MdnsMessage::Question));
+        let other = MdnsService::new("fedcba9876543210");
         assert_eq!((other.read(&answer), other.read(service().question())), (None, None));
     }
 
@@ -245,7 +246,7 @@ mod tests {
         let records = packet.answers.iter().chain(&packet.additionals);
         let longest = records.flat_map(|record| record.name.iter().map(<[u8]>::len)).max();
         assert_eq!(longest, Some("-65535".len() + 52), "RFC 1035 allows 63");
-        let Some(Message::Answer(nodes)) = service().read(&answer) else { panic!("no answer") };
+        let Some(MdnsMessage::Answer(nodes)) = service().read(&answer) else { panic!("no answer") };
         assert!(nodes[0].addrs.len() > 5);
     }
 

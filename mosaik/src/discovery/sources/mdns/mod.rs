@@ -17,20 +17,20 @@ use tokio::{
 #[cfg(any(test, feature = "fuzzing"))]
 pub(in crate::discovery) use self::message::fuzzing;
 use self::{
-    message::{Message, Service},
-    schedule::Schedule,
+    message::{MdnsMessage, MdnsService},
+    schedule::MdnsSchedule,
     sockets::Sockets,
 };
-use super::{Reach, Source};
+use super::{PeerConnector, PeerSource};
 use crate::{discovery::derived::mdns_label, random::Random};
 
 const NAME: &str = "discovery.mdns";
-/// How often this node looks whether multicast can be used on an interface where it could not.
+/// The interval between retries on interfaces where multicast was unavailable.
 const RETRY: Duration = Duration::from_secs(15);
 
-/// Tells the LAN where this node is, and hears of others.
+/// Advertises this node on the LAN and finds peers there.
 ///
-/// A node that is reached on this machine only has nothing to tell and sends nothing.
+/// A node that listens on loopback only sends nothing.
 pub(in crate::discovery) struct MdnsSource(StdRng);
 
 impl MdnsSource {
@@ -39,20 +39,22 @@ impl MdnsSource {
     }
 }
 
-impl Source for MdnsSource {
+impl PeerSource for MdnsSource {
     fn name(&self) -> &'static str {
         NAME
     }
 
-    fn run(self: Box<Self>, reach: Reach) -> BoxFuture<'static, ()> {
+    fn run(self: Box<Self>, reach: PeerConnector) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            let service = Service::new(&mdns_label(reach.shared().network_id()));
+            let service = MdnsService::new(&mdns_label(reach.shared().network_id()));
             let (mut rng, mut addresses) = (self.0, reach.transport.addr());
             while let Some(lan) = next_lan(&mut addresses).await {
                 let served = match Sockets::open() {
                     Ok(sockets) => {
                         let (service, reach, rng) = (&service, &reach, &mut rng);
-                        Node { service, reach, sockets, lan, rng }.run(&mut addresses).await
+                        MdnsResponder { service, reach, sockets, lan, rng }
+                            .run(&mut addresses)
+                            .await
                     }
                     Err(error) => Err(error),
                 };
@@ -65,27 +67,27 @@ impl Source for MdnsSource {
     }
 }
 
-/// This node on the LANs that it is in.
-struct Node<'a> {
-    service: &'a Service,
-    reach: &'a Reach,
+/// Runs multicast DNS for one set of LAN addresses.
+struct MdnsResponder<'a> {
+    service: &'a MdnsService,
+    reach: &'a PeerConnector,
     sockets: Sockets,
     lan: BTreeSet<IpAddr>,
     rng: &'a mut StdRng,
 }
 
-impl Node<'_> {
-    /// Asks and answers, until the node has other addresses.
+impl MdnsResponder<'_> {
+    /// Sends queries and responses until the node's LAN addresses change.
     async fn run(mut self, addresses: &mut watch::Receiver<EndpointAddr>) -> io::Result<()> {
         self.sockets.join(&self.lan);
-        let mut schedule = Schedule::new(Instant::now(), self.delay());
+        let mut schedule = MdnsSchedule::new(Instant::now(), self.delay());
         let mut look_again = Instant::now() + RETRY;
         let mut buffer = vec![0; message::MAX_BYTES];
         loop {
             tokio::select! {
                 received = self.sockets.receive(&mut buffer) => {
                     let length = received?;
-                    if self.hear(&buffer[..length]).await == Some(Message::Question) {
+                    if self.hear(&buffer[..length]).await == Some(MdnsMessage::Question) {
                         schedule.asked(Instant::now(), self.delay());
                     }
                 }
@@ -109,22 +111,22 @@ impl Node<'_> {
                     look_again = Instant::now() + RETRY;
                     // An interface may have come up, or come back, with the address that it had.
                     if self.sockets.join(&self.lan) {
-                        schedule = Schedule::new(Instant::now(), self.delay());
+                        schedule = MdnsSchedule::new(Instant::now(), self.delay());
                     }
                 }
             }
         }
     }
 
-    /// Nodes that hear the same at the same time do not all send at once.
+    /// Returns a random delay, so that nodes do not all respond to a packet at once.
     fn delay(&mut self) -> Duration {
         Duration::from_millis(self.rng.random_range(20..=120))
     }
 
-    /// Reads a packet, and tells of the nodes in it.
-    async fn hear(&self, packet: &[u8]) -> Option<Message> {
+    /// Decodes a packet and reports the peers in it to the worker.
+    async fn hear(&self, packet: &[u8]) -> Option<MdnsMessage> {
         let mut message = self.service.read(packet)?;
-        if let Message::Answer(nodes) = &mut message {
+        if let MdnsMessage::Answer(nodes) = &mut message {
             let me = self.reach.shared().me();
             for node in nodes.drain(..).filter(|node| node.id != me) {
                 self.reach.found(NAME, node).await;
@@ -134,7 +136,7 @@ impl Node<'_> {
     }
 }
 
-/// Waits until others on a LAN could reach the node; says where. `None` without a transport.
+/// Waits until the node has LAN addresses and returns them. `None` if the transport is gone.
 async fn next_lan(addresses: &mut watch::Receiver<EndpointAddr>) -> Option<BTreeSet<IpAddr>> {
     let address = addresses.wait_for(|address| !on_lan(address).is_empty()).await;
     address.ok().map(|address| on_lan(&address))

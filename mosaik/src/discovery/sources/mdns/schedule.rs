@@ -1,27 +1,27 @@
-//! When to ask and when to answer, as RFC 6762 allows it: a value without a clock of its own.
+//! The timing of queries and responses, following RFC 6762. The caller supplies the time.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The pause after the first question; each one is twice as long as that before it.
+/// The interval after the first query. It doubles with each query.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
-/// The longest pause between two questions.
+/// The longest interval between two queries.
 const LONGEST_PAUSE: Duration = Duration::from_secs(3600);
-/// The shortest pause between two answers.
+/// The shortest interval between two responses. An earlier one is delayed.
 const ANSWER_PAUSE: Duration = Duration::from_secs(1);
-/// How often a node says where it is without being asked, when that is new.
+/// The number of unsolicited responses that announce a new address.
 const ANNOUNCEMENTS: u32 = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Due {
+pub(super) struct DueMdnsPackets {
     pub(super) question: bool,
     pub(super) answer: bool,
 }
 
-/// The next question and the next answer.
+/// The times of the next query and the next response.
 #[derive(Debug)]
-pub(super) struct Schedule {
+pub(super) struct MdnsSchedule {
     question_at: Instant,
     pause: Duration,
     answer_at: Option<Instant>,
@@ -29,8 +29,8 @@ pub(super) struct Schedule {
     announcements: u32,
 }
 
-impl Schedule {
-    /// The node has just come to a LAN; it asks, and says where it is, after this delay.
+impl MdnsSchedule {
+    /// Creates the schedule for a newly joined LAN: a query and an announcement after `delay`.
     pub(super) fn new(now: Instant, delay: Duration) -> Self {
         Self {
             question_at: now + delay,
@@ -41,18 +41,18 @@ impl Schedule {
         }
     }
 
-    /// When something is due.
+    /// Returns the time at which the next packet is due.
     pub(super) fn next(&self) -> Instant {
         self.answer_at.map_or(self.question_at, |at| at.min(self.question_at))
     }
 
-    /// Where the node is has changed.
+    /// Schedules announcements after an address change.
     pub(super) fn announce(&mut self, now: Instant) {
         self.announcements = ANNOUNCEMENTS;
         self.answer_by(now);
     }
 
-    /// Somebody has asked; he is answered after this delay.
+    /// Schedules the response to a query after `delay`.
     pub(super) fn asked(&mut self, now: Instant, delay: Duration) {
         self.answer_by(now + delay);
     }
@@ -62,9 +62,9 @@ impl Schedule {
         self.answer_at = Some(self.answer_at.map_or(at, |before| before.min(at)));
     }
 
-    /// What is to be sent now; it counts as sent.
-    pub(super) fn take_due(&mut self, now: Instant) -> Due {
-        let due = Due {
+    /// Returns the packets due now and marks them as sent.
+    pub(super) fn take_due(&mut self, now: Instant) -> DueMdnsPackets {
+        let due = DueMdnsPackets {
             question: self.question_at <= now,
             answer: self.answer_at.is_some_and(|at| at <= now),
         };
@@ -91,7 +91,7 @@ mod tests {
     /// that often.
     fn sent(within: Duration, others_ask_every: Option<Duration>) -> (Vec<u128>, Vec<u128>) {
         let begun = Instant::now();
-        let mut schedule = Schedule::new(begun, DELAY);
+        let mut schedule = MdnsSchedule::new(begun, DELAY);
         let (mut questions, mut answers) = (Vec::new(), Vec::new());
         let mut asked = others_ask_every.map(|every| begun + every);
         loop {
@@ -133,7 +133,7 @@ mod tests {
     #[test]
     fn a_question_is_answered_soon_and_a_new_address_told_at_once() {
         let begun = Instant::now();
-        let mut schedule = Schedule::new(begun, DELAY);
+        let mut schedule = MdnsSchedule::new(begun, DELAY);
         while schedule.next() < begun + Duration::from_secs(4) {
             schedule.take_due(schedule.next());
         }
@@ -143,7 +143,7 @@ mod tests {
         assert!(schedule.take_due(now + DELAY).answer);
         let later = now + Duration::from_secs(2);
         schedule.announce(later);
-        assert_eq!(schedule.take_due(later), Due { question: false, answer: true });
+        assert_eq!(schedule.take_due(later), DueMdnsPackets { question: false, answer: true });
         assert_eq!(schedule.next(), later + ANSWER_PAUSE);
     }
 }

@@ -13,7 +13,7 @@ const PORT: u16 = 5353;
 const GROUP_V4: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 251);
 const GROUP_V6: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 0xfb);
 
-/// At least one of the two is there.
+/// The IPv4 and IPv6 sockets, of which at least one is open.
 #[derive(Debug)]
 pub(super) struct Sockets {
     v4: Option<UdpSocket>,
@@ -21,7 +21,7 @@ pub(super) struct Sockets {
 }
 
 impl Sockets {
-    /// Opens what the system has. Other programs on the machine may use the port, too.
+    /// Opens a socket for each available IP version. Other programs may share the port.
     pub(super) fn open() -> io::Result<Self> {
         let v4 = open(Domain::IPV4, (Ipv4Addr::UNSPECIFIED, PORT).into());
         let v6 = open(Domain::IPV6, (Ipv6Addr::UNSPECIFIED, PORT).into());
@@ -31,9 +31,9 @@ impl Sockets {
         }
     }
 
-    /// Listens on the interfaces that have these addresses, and on those that the system prefers for
-    /// multicast. Says whether one of them is new: those that are down, or gone, cannot be joined,
-    /// and those that were joined before are refused.
+    /// Joins the multicast group on the interfaces with these addresses and on the default ones.
+    /// Returns true if any was newly joined: a join fails on an interface that is down, gone or
+    /// already joined.
     pub(super) fn join(&self, lan: &BTreeSet<IpAddr>) -> bool {
         let mut is_news = false;
         if let Some(v4) = &self.v4 {
@@ -61,7 +61,7 @@ impl Sockets {
         }
     }
 
-    /// Sends a packet to the LANs of these addresses. Where that fails there is nobody to hear it.
+    /// Sends a packet to the LANs of these addresses, skipping those that are unreachable.
     pub(super) async fn send(&self, packet: &[u8], lan: &BTreeSet<IpAddr>) {
         if let Some(v4) = &self.v4 {
             for address in v4_of(lan) {
@@ -101,7 +101,7 @@ async fn readable(socket: Option<&UdpSocket>) -> io::Result<&UdpSocket> {
 fn open(domain: Domain, address: SocketAddr) -> io::Result<UdpSocket> {
     let socket = Socket::new(domain, Type::DGRAM, Some(Protocol::UDP))?;
     socket.set_reuse_address(true)?;
-    // Of the others on the port, some set only the one and some both.
+    // Some programs on this port set only `SO_REUSEADDR`, and some set both options.
     #[cfg(unix)]
     socket.set_reuse_port(true)?;
     if domain == Domain::IPV6 {

@@ -1,8 +1,8 @@
-//! What the lock file of a node says after its death, for those who come later.
+//! Tombstones: lock files that mark a node as dead.
 //!
-//! A node notes in its lock file on which machine it runs, since that was started. Who finds the lock
-//! free adds when that life of the node began. The file stays for a while: whoever else is on the
-//! machine then knows as well that the node has died.
+//! A node writes the machine's boot id to its lock file. A peer that finds the lock free appends
+//! the start of the dead run. The file stays for a while, so that other nodes on the machine also
+//! learn of the death.
 
 use std::{
     fs::{self, File},
@@ -10,12 +10,12 @@ use std::{
     time::Duration,
 };
 
-/// How long it stays: longer than others remember a node that is silent.
+/// The time after which a tombstone is removed: longer than peers keep a silent node.
 pub(super) const KEPT: Duration = Duration::from_secs(600);
-/// More than there is in such a file.
+/// The size of the read buffer, larger than any valid lock file.
 const MAX_BYTES: usize = 128;
 
-/// Notes in a lock file, under its lock, that a node of this machine begins a life.
+/// Writes the boot id to a lock file at the start of a run. The caller holds the lock.
 pub(super) fn prepare(lock: &File) {
     let machine = machine().unwrap_or_default();
     let written = lock.set_len(0).and_then(|()| lock.write_all_at(machine.as_bytes(), 0));
@@ -24,8 +24,8 @@ pub(super) fn prepare(lock: &File) {
     }
 }
 
-/// Notes, under its lock, that the life has ended that began then. False if that is not known: it may
-/// be a life on another machine, whose locks are not seen here.
+/// Marks the run that began at `start` as dead. The caller holds the lock. Returns false if the
+/// death is uncertain: the run may be on another machine, whose locks are not visible here.
 pub(super) fn close(lock: &File, start: u64) -> bool {
     let Some(machine) = machine().filter(|machine| read(lock).as_ref() == Some(machine)) else {
         return false;
@@ -33,7 +33,7 @@ pub(super) fn close(lock: &File, start: u64) -> bool {
     lock.write_all_at(format!("{start}\n").as_bytes(), machine.len() as u64).is_ok()
 }
 
-/// When the life began that has ended.
+/// Returns the start of the dead run, if the file is a tombstone.
 pub(super) fn start(lock: &File) -> Option<u64> {
     let text = read(lock)?;
     text.strip_prefix(&machine()?)?.strip_suffix('\n')?.parse().ok()
@@ -45,7 +45,7 @@ fn read(lock: &File) -> Option<String> {
     String::from_utf8(bytes[..len].to_vec()).ok()
 }
 
-/// This machine since its start, as a line; `None` where the system does not say.
+/// Returns the boot id as a line, or `None` if the system has none.
 fn machine() -> Option<String> {
     fs::read_to_string("/proc/sys/kernel/random/boot_id").ok().filter(|id| id.ends_with('\n'))
 }
