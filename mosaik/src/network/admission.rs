@@ -1,5 +1,4 @@
-//! What the transport asks in each hello, answered by discovery; and who is let into the network at
-//! all.
+//! Admission of peers: connects the transport's hello to discovery and to the node's validators.
 
 #[cfg(test)]
 mod tests;
@@ -18,22 +17,22 @@ use crate::{
     transport::{Admission, CloseReason, Transport},
 };
 
-/// Admits every peer that has proved that it is of this network and passes discovery's gate, and
-/// takes its entry in.
+/// Admits a peer that proves that it belongs to this network and passes discovery's gate, and adds
+/// its record to the catalog.
 #[derive(Debug)]
-pub(super) struct Gate {
+pub(super) struct NetworkAdmission {
     sections: HelloSections,
-    /// Who has refused this node for want of a ticket, and is named in the log.
+    /// The peer last logged as refusing this node for lack of a ticket.
     closed: Mutex<Option<PeerId>>,
 }
 
-impl Gate {
+impl NetworkAdmission {
     pub(super) fn new(sections: HelloSections) -> Self {
         Self { sections, closed: Mutex::default() }
     }
 }
 
-impl Admission for Gate {
+impl Admission for NetworkAdmission {
     fn offer(&self, peer: PeerId) -> Bytes {
         self.sections.offer(&peer)
     }
@@ -54,8 +53,8 @@ impl Admission for Gate {
         self.sections.admit(&peer, offer, bodies)
     }
 
-    /// A refusal for want of a ticket is logged once, and again only if the same peer had let this node in
-    /// meanwhile.
+    /// Logs a refusal for lack of a ticket once. Another is logged only after that peer has
+    /// admitted this node.
     fn judged(&self, by: PeerId, outcome: Result<(), CloseReason>) {
         let mut closed = self.closed.lock().unwrap_or_else(PoisonError::into_inner);
         match outcome {
@@ -73,11 +72,11 @@ impl Admission for Gate {
     }
 }
 
-/// What a whole node requires of everybody.
+/// The ticket validators that a node applies to every peer.
 pub(super) struct TicketGate(Vec<Arc<dyn TicketValidator>>);
 
 impl TicketGate {
-    /// None if nothing is required.
+    /// Returns `None` if there are no validators.
     pub(super) fn of(validators: &[Arc<dyn TicketValidator>]) -> Option<Box<dyn discovery::Gate>> {
         let is_needed = !validators.is_empty();
         is_needed.then(|| Box::new(Self(validators.to_vec())) as Box<dyn discovery::Gate>)
@@ -94,7 +93,7 @@ impl discovery::Gate for TicketGate {
     }
 }
 
-/// Closes the links to peers that the gate does not let in any more, as soon as that is so.
+/// Spawns a task that closes the link to a peer as soon as the gate stops admitting it.
 pub(super) fn watch_gate(tasks: &Tasks, discovery: &Discovery, transport: &Transport) {
     let (discovery, transport) = (discovery.clone(), transport.clone());
     tasks.spawn("network.gate", async move {
@@ -113,7 +112,7 @@ pub(super) fn watch_gate(tasks: &Tasks, discovery: &Discovery, transport: &Trans
                 changed = catalog.changed() => if changed.is_err() {
                     return;
                 },
-                // Even after having missed some: all links are looked at.
+                // Missed events are harmless: each pass checks all links.
                 _ = links.recv() => {}
             }
         }

@@ -7,13 +7,13 @@ use tokio::time::timeout;
 
 use super::{
     Network,
-    admission::{Gate, TicketGate, watch_gate},
+    admission::{NetworkAdmission, TicketGate, watch_gate},
     config::NetworkConfig,
     error::Error,
-    greeting::{Addresses, Ways},
     identity::DataDir,
     local::LocalNode,
-    simulated::Simulated,
+    simulated::SimulatedNode,
+    startup_log::{AddressSummary, DiscoveryMethods},
 };
 #[cfg(feature = "prometheus")]
 use crate::telemetry::Exporter;
@@ -34,15 +34,15 @@ use crate::{
     },
 };
 
-/// Gathers what a [`Network`] is built with; see its methods for the defaults.
+/// Configures and starts a [`Network`]. Each method states its default.
 #[derive(Clone, Debug, Default)]
 #[must_use = "a builder does nothing until `build` is called"]
 pub struct NetworkBuilder {
     config: NetworkConfig,
-    /// What logs call the network.
+    /// The network's name in logs.
     name: Option<Arc<str>>,
     secret: Option<Vec<u8>>,
-    sim: Option<Simulated>,
+    sim: Option<SimulatedNode>,
 }
 
 impl NetworkBuilder {
@@ -61,18 +61,17 @@ impl NetworkBuilder {
         self
     }
 
-    /// A secret that all nodes of the network share: the name alone lets nobody in then.
+    /// Sets a secret that all nodes of the network share, so that the name alone admits no peer.
     ///
-    /// The network's id becomes `blake3(id ‖ secret)`. Without a secret, whoever guesses the name
-    /// can take part. It should be random and at least 16 bytes long: who knows the name can test
-    /// guesses of it.
+    /// The network's id becomes `blake3(id ‖ secret)`. Without a secret, anyone who guesses the
+    /// name can join. Use at least 16 random bytes: anyone who knows the name can test guesses.
     pub fn secret(mut self, secret: impl AsRef<[u8]>) -> Self {
         self.secret = Some(secret.as_ref().to_vec());
         self
     }
 
-    /// Nothing that needs the internet: no relays, no address services, no DHT, whatever else is said of
-    /// them. Nodes on one machine or one LAN find each other all the same. Default: off.
+    /// Disables relays, address services and the DHT, overriding their own settings. Nodes on one
+    /// machine or LAN still find each other. Default: off.
     pub fn offline(mut self) -> Self {
         self.config.offline = true;
         self
@@ -80,17 +79,17 @@ impl NetworkBuilder {
 
     /// Relays for nodes that cannot reach each other directly. Default: those of iroh.
     ///
-    /// Which servers are told where this node's relay is, is chosen by
-    /// [`with_address_services`](Self::with_address_services). [What is sent to
-    /// whom](crate::guide::networks#what-is-sent-to-whom) stands in one table.
+    /// [`with_address_services`](Self::with_address_services) selects the servers to which this
+    /// node publishes its relay. The guide lists
+    /// [what is sent to whom](crate::guide::networks#what-is-sent-to-whom).
     pub fn with_relay_mode(mut self, mode: RelayMode) -> Self {
         self.config.relay_mode = mode;
         self
     }
 
-    /// Servers on the internet at which this node leaves the address of its relay, and asks for that
-    /// of every peer that it dials. Default: those of iroh, also for a node with relays of its own;
-    /// none for a node without relays.
+    /// Sets the internet services to which this node publishes its relay, and at which it looks up
+    /// the relay of every peer that it dials. Default: those of iroh, even with custom relays; none
+    /// for a node without relays.
     ///
     /// Without them a peer behind a relay is found by discovery: by its ticket, or through any node
     /// that knows it.
@@ -111,8 +110,8 @@ impl NetworkBuilder {
 
     /// An address server of your own, in place of those of iroh; several are used together. Default: none.
     ///
-    /// It is told this node's relay and, other than those of iroh, its IP addresses: so nodes without
-    /// relays find each other by their ids, too. [`AddressServices::Disabled`] and
+    /// The node publishes its relay there and, unlike at iroh's servers, its IP addresses, so nodes
+    /// without relays also find each other by id. [`AddressServices::Disabled`] and
     /// [`offline`](Self::offline) turn it off.
     ///
     /// ```
@@ -128,8 +127,8 @@ impl NetworkBuilder {
         self
     }
 
-    /// Where to listen: at one port of each address, or of all of a family (`0.0.0.0`, `[::]`).
-    /// Default: all interfaces, a random port.
+    /// Sets the listen addresses: one port for each IP address, or for a whole family (`0.0.0.0`,
+    /// `[::]`). Default: all interfaces, a random port.
     pub fn with_addresses(mut self, addresses: impl Into<BTreeSet<SocketAddr>>) -> Self {
         self.config.addresses = addresses.into();
         self
@@ -155,16 +154,17 @@ impl NetworkBuilder {
         self
     }
 
-    /// Where the node keeps what outlives it: its key, with mode 0600, and when it last started. The directory is created if
-    /// it is missing, and belongs to one running node at a time.
+    /// Sets the directory for persistent state: the node's key (mode 0600) and its last start time.
+    /// The directory is created if it is missing. Only one running node can use it at a time.
     pub fn data_dir(mut self, path: impl Into<PathBuf>) -> Self {
         self.config.data_dir = Some(path.into());
         self
     }
 
-    /// Deals only with nodes one of whose tickets this validator passes; several must all be
-    /// passed. Others are refused when they connect, disconnected when their tickets expire or are
-    /// removed, and what they announce is not used. All nodes of a network should require the same.
+    /// Admits only peers with a ticket that passes this validator. With several validators, a peer
+    /// must pass all. Other peers are refused when they connect, or disconnected when their tickets
+    /// expire or are removed, and their announcements are ignored. All nodes of a network should
+    /// have the same requirements.
     ///
     /// A node that has to show a ticket starts with it: see
     /// [`with_tickets`](crate::discovery::ConfigBuilder::with_tickets).
@@ -173,31 +173,31 @@ impl NetworkBuilder {
         self
     }
 
-    /// How other nodes are found.
+    /// Sets the configuration of peer discovery.
     pub fn with_discovery(mut self, discovery: discovery::ConfigBuilder) -> Self {
         self.config.discovery = discovery;
         self
     }
 
-    /// How functions are called unless a builder says otherwise.
+    /// Sets the defaults for functions, which individual builders can override.
     pub fn with_functions(mut self, functions: functions::ConfigBuilder) -> Self {
         self.config.functions = functions;
         self
     }
 
-    /// How streams behave unless a builder says otherwise.
+    /// Sets the defaults for streams, which individual builders can override.
     pub fn with_streams(mut self, streams: streams::ConfigBuilder) -> Self {
         self.config.streams = streams;
         self
     }
 
-    /// How groups behave.
+    /// Sets the configuration of groups.
     pub fn with_groups(mut self, groups: groups::ConfigBuilder) -> Self {
         self.config.groups = groups;
         self
     }
 
-    /// Times and limits of connections. [`build`](Self::build) refuses those that cannot work.
+    /// Sets the timeouts and limits of connections. [`build`](Self::build) refuses invalid ones.
     pub fn with_transport(mut self, transport: transport::Config) -> Self {
         self.config.transport = transport;
         self
@@ -208,7 +208,7 @@ impl NetworkBuilder {
     ///
     /// Networks of one process that are given the same address share it, and `/metrics` shows all
     /// networks of the process. Port 0 means a random one, see [`Network::prometheus_addr`]. There
-    /// is no authentication: choose an address that only those reach who may know.
+    /// is no authentication: choose an address that only trusted clients can reach.
     ///
     /// ```
     /// # fn example() -> Result<(), std::net::AddrParseError> {
@@ -223,7 +223,7 @@ impl NetworkBuilder {
         self
     }
 
-    /// What has been gathered so far.
+    /// Returns the configuration set so far.
     #[must_use]
     pub fn config(&self) -> &NetworkConfig {
         &self.config
@@ -231,16 +231,16 @@ impl NetworkBuilder {
 
     /// Puts the node on a simulated network.
     pub(crate) fn simulated(self, net: &SimNet, date: Clock) -> Self {
-        self.at(Simulated::new(net, date))
+        self.at(SimulatedNode::new(net, date))
     }
 
-    /// Gives the node its place in a simulation.
-    pub(super) fn at(mut self, place: Simulated) -> Self {
+    /// Sets the node's simulation state.
+    pub(super) fn at(mut self, place: SimulatedNode) -> Self {
         self.sim = Some(place);
         self
     }
 
-    /// Adds nodes to begin with.
+    /// Adds bootstrap peers.
     pub(super) fn with_acquaintances(mut self, others: Vec<PeerId>) -> Self {
         self.config.discovery = self.config.discovery.with_bootstrap(others);
         self
@@ -258,7 +258,7 @@ impl NetworkBuilder {
         let Self { config, name: network_name, secret, sim } = self;
         let network_name = network_name.unwrap_or_default();
         let is_secret = secret.is_some();
-        let sim = sim.map(Simulated::taken);
+        let sim = sim.map(SimulatedNode::taken);
         let name = config.network_id.ok_or(Error::MissingNetworkId)?;
         let network_id = secret.map_or(name, |secret| name.derive(secret));
         let is_nowhere =
@@ -285,7 +285,7 @@ impl NetworkBuilder {
             Some(sim) => sim.net().node_random(secret_key.public()),
             None => keys,
         };
-        let clock = sim.as_ref().map_or_else(Clock::system, Simulated::clock);
+        let clock = sim.as_ref().map_or_else(Clock::system, SimulatedNode::clock);
         let (tasks, leaving) = (Tasks::new(), Tasks::new());
         #[cfg(feature = "prometheus")]
         let exporter = exporter(&config, &network_id, &leaving)?;
@@ -304,7 +304,7 @@ impl NetworkBuilder {
             Some(sim) => Transport::simulated(parts, sim.net()),
             None => Transport::bind(parts, options(&config, &secret_key)).await?,
         };
-        let ways = Ways::of(&config, &discovery_config);
+        let ways = DiscoveryMethods::of(&config, &discovery_config);
         let discovery = Discovery::start(DiscoveryParts {
             network_id,
             network_name: network_name.clone(),
@@ -324,7 +324,7 @@ impl NetworkBuilder {
                 return Err(error.into());
             }
         };
-        transport.set_admission(Arc::new(Gate::new(discovery.hello())));
+        transport.set_admission(Arc::new(NetworkAdmission::new(discovery.hello())));
         let upper_tasks = tasks.child();
         let zones = Zones::default();
         let streams = Streams::start(StreamsParts {
@@ -364,7 +364,11 @@ impl NetworkBuilder {
         }
         transport.listen();
         discovery.look_for_peers(&random);
-        let upper = Upper { tasks: upper_tasks, groups: groups.clone(), streams: streams.clone() };
+        let upper = UpperSubsystems {
+            tasks: upper_tasks,
+            groups: groups.clone(),
+            streams: streams.clone(),
+        };
         say_goodbye(&tasks, &leaving, upper, discovery.clone(), transport.clone(), data_dir);
         if sim.is_none() {
             sampler.add(transport.meter());
@@ -381,12 +385,12 @@ impl NetworkBuilder {
             "node {} is up in \"{network_name}\" ({}), {}; others are found {ways}",
             local.id().fmt_short(),
             if is_secret { "with a secret" } else { "no secret" },
-            Addresses(&local.addr()),
+            AddressSummary(&local.addr()),
         );
         if ways.by_public_dht && !is_secret {
             tracing::info!(
-                "whoever guesses the name \"{network_name}\" can join from anywhere: give the network a secret, or \
-                 turn the DHT off"
+                "anyone who guesses the name \"{network_name}\" can join from anywhere: give the \
+                 network a secret, or turn the DHT off"
             );
         }
         Ok(Network {
@@ -408,7 +412,7 @@ impl NetworkBuilder {
     }
 }
 
-/// Takes the address for metrics, if there is to be one.
+/// Binds the metrics address, if one is configured.
 #[cfg(feature = "prometheus")]
 fn exporter(
     config: &NetworkConfig,
@@ -423,15 +427,15 @@ fn exporter(
     config.prometheus_addr.map(open).transpose()
 }
 
-/// What stands above discovery, and ends before it.
-struct Upper {
+/// The subsystems that depend on discovery and shut down before it.
+struct UpperSubsystems {
     tasks: Tasks,
     groups: Groups,
     streams: Streams,
 }
 
-impl Upper {
-    /// Groups are left in good order, and what was sent reaches its consumers; then all ends.
+impl UpperSubsystems {
+    /// Leaves all groups gracefully, flushes streams to their consumers, then cancels the tasks.
     async fn depart(self, window: Duration) {
         let groups = timeout(window, self.groups.depart());
         let (groups, ()) = tokio::join!(groups, self.streams.depart(window));
@@ -442,12 +446,12 @@ impl Upper {
     }
 }
 
-/// Spawns the task that ends the node once it is told to leave: groups and streams first, then the
-/// other nodes are told, then the connections are closed.
+/// Spawns the shutdown task. When `leaving` is cancelled, it stops groups and streams, announces
+/// the departure to peers, and closes the connections.
 fn say_goodbye(
     tasks: &Tasks,
     leaving: &Tasks,
-    upper: Upper,
+    upper: UpperSubsystems,
     discovery: Discovery,
     transport: Transport,
     data_dir: Option<DataDir>,
@@ -456,7 +460,7 @@ fn say_goodbye(
     tasks.spawn_uncancelled("network.goodbye", async move {
         let data_dir = data_dir.map(Arc::new);
         tokio::select! {
-            // Cancelled without having been told to leave, it has crashed.
+            // Cancellation without a shutdown request is a crash.
             () = all.token().cancelled() => return,
             () = leaving.cancelled() => {
                 let window = transport.departure_window(discovery.departure_window());
@@ -464,7 +468,7 @@ fn say_goodbye(
                 discovery.depart(window).await;
             }
             () = discovery.superseded().cancelled() => {
-                // Not a word to anybody: another one speaks under this id.
+                // Announce nothing: another node now uses this id.
                 upper.tasks.cancel();
                 transport.close_links(CloseReason::Superseded);
             }
@@ -472,12 +476,12 @@ fn say_goodbye(
         }
         transport.close().await;
         all.cancel();
-        // The directory is free for the next run once nothing of this one is left to say.
+        // Unlock the directory only when this run can no longer send anything.
         drop(data_dir);
     });
 }
 
-/// Writes down every further start that the node takes; never ends.
+/// Persists each new start time that the node adopts. Never returns.
 async fn keep_starts(tasks: &Tasks, transport: &Transport, data_dir: Option<&Arc<DataDir>>) {
     let mut starts = transport.starts();
     if let Some(data_dir) = data_dir {
@@ -485,15 +489,14 @@ async fn keep_starts(tasks: &Tasks, transport: &Transport, data_dir: Option<&Arc
             let (start, data_dir) = (*starts.borrow_and_update(), data_dir.clone());
             let kept = tasks.blocking("network.start", move || data_dir.keep_start(start)).await;
             if let Some(Err(error)) = kept {
-                tracing::warn!(%error, "the node's start is not kept");
+                tracing::warn!(%error, "cannot save the start time; check the data directory");
             }
         }
     }
     std::future::pending().await
 }
 
-/// Nothing of the machine may show in a simulation: no directory, no multicast, no names that are
-/// resolved.
+/// Isolates a simulated node from the machine: no local directory, multicast, DHT or DNS.
 fn keep_to_the_simulation(discovery: &mut discovery::Config) {
     discovery.local = false;
     discovery.mdns = false;

@@ -12,8 +12,7 @@ use crate::{
     transport::{self, AddressServer, AddressServices},
 };
 
-/// What a [`NetworkBuilder`](super::NetworkBuilder) has gathered: one field for each of its
-/// setters.
+/// The settings of a [`NetworkBuilder`](super::NetworkBuilder), with one field for each setter.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct NetworkConfig {
@@ -21,35 +20,35 @@ pub struct NetworkConfig {
     pub network_id: Option<NetworkId>,
     /// Relays for nodes that cannot reach each other directly. Default: those of iroh.
     pub relay_mode: RelayMode,
-    /// Whether servers are asked for the addresses of nodes by their ids. Default: those in
-    /// `address_servers`, else those of iroh.
+    /// The use of servers that resolve node ids to addresses. Default: those in `address_servers`,
+    /// else those of iroh.
     pub address_services: AddressServices,
     /// Address servers in place of those of iroh. Default: none.
     pub address_servers: Vec<AddressServer>,
     /// No relays, no address services, nothing that needs the internet. Default false.
     pub offline: bool,
-    /// Where to listen. Default: all interfaces, a random port.
+    /// The listen addresses. Default: all interfaces, a random port.
     pub addresses: BTreeSet<SocketAddr>,
     /// Addresses at which others reach this node, beside those that it finds itself.
     pub advertise: BTreeSet<SocketAddr>,
     /// The node's key. Default: the one in `data_dir`, else a random one for this run.
     pub secret_key: Option<SecretKey>,
-    /// Where the node keeps what outlives it. Default: nowhere.
+    /// The directory for the node's persistent state. Default: none.
     pub data_dir: Option<PathBuf>,
-    /// What the tickets of every other node must pass: all of these. Default: none.
+    /// The validators that every peer must pass, all of them. Default: none.
     pub ticket_validators: Vec<Arc<dyn TicketValidator>>,
-    /// How other nodes are found.
+    /// The configuration of peer discovery.
     pub discovery: discovery::ConfigBuilder,
-    /// How functions are called unless a builder says otherwise.
+    /// The defaults for functions, which individual builders can override.
     pub functions: functions::ConfigBuilder,
-    /// How streams behave unless a builder says otherwise.
+    /// The defaults for streams, which individual builders can override.
     pub streams: streams::ConfigBuilder,
-    /// How groups behave.
+    /// The configuration of groups.
     pub groups: groups::ConfigBuilder,
-    /// Where metrics are served for Prometheus. None by default: nowhere.
+    /// The address of the Prometheus exporter. Default: no exporter.
     #[cfg(feature = "prometheus")]
     pub prometheus_addr: Option<SocketAddr>,
-    /// Times and limits of connections.
+    /// The timeouts and limits of connections.
     pub transport: transport::Config,
 }
 

@@ -1,4 +1,4 @@
-//! What can keep a node from starting.
+//! Errors of starting and running a node.
 
 use std::{io, net::SocketAddr, path::PathBuf};
 
@@ -9,7 +9,7 @@ use crate::{
     transport::{self, BindError},
 };
 
-/// What keeps a node from starting, in which case nothing was started, or from going on.
+/// An error that stops a node or prevents its start. A failed start leaves nothing running.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -59,12 +59,12 @@ pub enum Error {
     DataDir {
         /// The directory or file.
         path: PathBuf,
-        /// What the operating system says of it.
+        /// The operating system's error.
         reason: io::Error,
     },
-    /// Another node with this node's key has started later, and this one has stopped: it has told
-    /// nobody anything since. Give each node its own key. After a restart this is not met: a node
-    /// takes its past life's place.
+    /// This node has stopped because another node with the same key started later. It has announced
+    /// nothing since. Give each node its own key. A restart does not cause this error: the new run
+    /// replaces the previous one.
     #[error("another node with the same key has started later, and has taken this one's place")]
     Superseded,
     /// The node's key cannot be used: its file must hold 64 hex digits and be readable by its
@@ -73,15 +73,15 @@ pub enum Error {
     Key {
         /// The key's file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The reason for refusing the file.
         reason: &'static str,
     },
 }
 
-/// The same under the name that the published API has beside it.
+/// An alias of the error type, which the published API also has.
 pub type NetworkError = Error;
 
-/// What to do about a data directory that cannot be used.
+/// Returns advice to append to a data directory error.
 fn way_out(reason: &io::Error) -> &'static str {
     match reason.kind() {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {

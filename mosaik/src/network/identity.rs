@@ -15,18 +15,19 @@ use super::{error::Error, private};
 const KEY_FILE: &str = "node.key";
 const START_FILE: &str = "node.start";
 const LOCK_FILE: &str = "node.lock";
-/// How long a node that starts waits for its former process to end.
+/// The time that a starting node waits for its previous process to unlock the data directory. After
+/// it, the start fails with `Error::DataDirInUse`.
 const FORMER_RUN: Duration = Duration::from_secs(3);
 /// The pause between two attempts to lock the directory.
 const LOCK_PAUSE: Duration = Duration::from_millis(20);
-/// 64 hex digits and the line's end, with room for Windows'.
+/// The bytes read from a key file: 64 hex digits and a line ending, which may be CRLF.
 const KEY_FILE_MAX: u64 = 66;
 
 /// A data directory that belongs to this node as long as it runs.
 #[derive(Debug)]
 pub(super) struct DataDir {
     path: PathBuf,
-    /// Locked; the lock ends with the file.
+    /// Holds the lock until it is closed.
     _lock: File,
 }
 
@@ -44,8 +45,8 @@ impl DataDir {
         }
     }
 
-    /// As [`DataDir::open`], but waits for a node that is about to end: one that is started again at
-    /// once may meet its former process.
+    /// Like [`DataDir::open`], but waits for the lock: after a quick restart, the previous process
+    /// may still hold it.
     pub(super) async fn open_when_free(path: &Path) -> Result<Self, Error> {
         let deadline = Instant::now() + FORMER_RUN;
         loop {
@@ -72,8 +73,8 @@ impl DataDir {
         }
     }
 
-    /// When this run of the node began, in microseconds since 1970: later than any earlier run
-    /// said, whatever the clock says now.
+    /// Persists and returns this run's start time, in microseconds since 1970. It is later than
+    /// that of every earlier run, even if the clock was set back.
     pub(super) fn start(&self, now: u64) -> Result<u64, Error> {
         let path = self.path.join(START_FILE);
         let failed = |reason| Error::DataDir { path: path.clone(), reason };
@@ -91,7 +92,7 @@ impl DataDir {
         Ok(start)
     }
 
-    /// Keeps the start for the next run to be later than.
+    /// Persists the start time, so that the next run can choose a later one.
     pub(super) fn keep_start(&self, start: u64) -> Result<(), Error> {
         let path = self.path.join(START_FILE);
         let written = private::write_line(&path, &start.to_string());
@@ -99,8 +100,8 @@ impl DataDir {
     }
 }
 
-/// Reads a key as 64 hex digits from a file that not everybody may read. A group may: service managers
-/// hand secrets to a service that way.
+/// Reads a key of 64 hex digits from a file that is not world-accessible. Group access is allowed
+/// because service managers pass secrets that way.
 #[cfg(feature = "main")]
 pub(crate) fn read_key_file(path: &Path) -> Result<SecretKey, Error> {
     read_key(path, 0o007)
@@ -119,7 +120,7 @@ fn read_key(path: &Path, forbidden: u32) -> Result<SecretKey, Error> {
     parse_key(&text).ok_or_else(|| wrong("it does not hold 64 hex digits"))
 }
 
-/// When a run began, as its file says.
+/// Parses the contents of the start time file.
 pub(crate) fn parse_start(text: &str) -> Option<u64> {
     text.trim_end().parse().ok()
 }

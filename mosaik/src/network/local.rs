@@ -11,11 +11,11 @@ use crate::{
     transport::Transport,
 };
 
-/// This node as others see it, and its key.
+/// The id, addresses and key of this node.
 #[derive(Clone)]
-pub struct LocalNode(Arc<Inner>);
+pub struct LocalNode(Arc<LocalNodeState>);
 
-struct Inner {
+struct LocalNodeState {
     network_id: NetworkId,
     secret_key: SecretKey,
     transport: Transport,
@@ -23,7 +23,7 @@ struct Inner {
 
 impl LocalNode {
     pub(super) fn new(network_id: NetworkId, secret_key: SecretKey, transport: Transport) -> Self {
-        Self(Arc::new(Inner { network_id, secret_key, transport }))
+        Self(Arc::new(LocalNodeState { network_id, secret_key, transport }))
     }
 
     /// The network that this node is in.
@@ -44,14 +44,14 @@ impl LocalNode {
         self.0.transport.addr().borrow().clone()
     }
 
-    /// The same as one line of text, for another node's `--bootstrap`. It lets nobody in who does
-    /// not know the network.
+    /// Returns the id and addresses as one line of text, for another node's `--bootstrap`. It does
+    /// not itself grant access to the network.
     #[must_use]
     pub fn ticket(&self) -> NodeTicket {
         NodeTicket::from(self.addr())
     }
 
-    /// The node's key. Whoever has it can pose as this node.
+    /// Returns the node's secret key. Anyone who has it can impersonate this node.
     #[must_use]
     pub fn secret_key(&self) -> &SecretKey {
         &self.0.secret_key
@@ -66,7 +66,7 @@ impl LocalNode {
         self.0.transport.iroh_endpoint().expect("a simulated node has no iroh endpoint")
     }
 
-    /// Waits until the node is bound and serves, which it does from the start.
+    /// Returns immediately: a node is online as soon as it is built.
     pub async fn online(&self) {}
 }
 

@@ -1,4 +1,4 @@
-//! The entry point: a node's place in a network, from which everything else is reached.
+//! The entry point: a running node, which gives access to all subsystems.
 
 mod admission;
 mod builder;
@@ -6,11 +6,11 @@ mod config;
 pub mod error;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
-mod greeting;
 mod identity;
 mod local;
 mod private;
 mod simulated;
+mod startup_log;
 #[cfg(feature = "tdx")]
 pub(crate) mod tdx;
 #[cfg(feature = "tee")]
@@ -19,7 +19,7 @@ mod topology;
 
 use std::{fmt, sync::Arc};
 
-pub(crate) use self::simulated::Simulated;
+pub(crate) use self::simulated::SimulatedNode;
 pub use self::{
     builder::NetworkBuilder,
     config::NetworkConfig,
@@ -73,11 +73,11 @@ pub struct Network {
     functions: Functions,
     groups: Groups,
     zones: Zones,
-    /// All of the node's tasks; the goodbye task cancels them when it is done.
+    /// All of the node's tasks. The shutdown task cancels them when it finishes.
     tasks: Tasks,
-    /// Cancelled to begin the goodbye.
+    /// Cancelled to begin a graceful shutdown.
     leaving: Tasks,
-    sim: Option<Simulated>,
+    sim: Option<SimulatedNode>,
     #[cfg(feature = "tee")]
     tee: tee::Tee,
     #[cfg(feature = "prometheus")]
@@ -120,10 +120,10 @@ impl Network {
         &self.local
     }
 
-    /// Waits until the node is bound and serves, which it does from the start.
+    /// Returns immediately: a node is online as soon as it is built.
     pub async fn online(&self) {}
 
-    /// Who else is there.
+    /// Peer discovery and the catalog of known peers.
     #[must_use]
     pub fn discovery(&self) -> &Discovery {
         &self.discovery
@@ -163,8 +163,8 @@ impl Network {
         &self.zones
     }
 
-    /// Where metrics are served, if [`NetworkBuilder::with_prometheus_addr`] asked for that; with the
-    /// port that was chosen if that was 0.
+    /// Returns the exporter's address, if [`NetworkBuilder::with_prometheus_addr`] set one. Port 0
+    /// is replaced by the port that was bound.
     #[cfg(feature = "prometheus")]
     #[must_use]
     pub fn prometheus_addr(&self) -> Option<std::net::SocketAddr> {
@@ -175,12 +175,12 @@ impl Network {
     /// created from this node, tells the other nodes, and returns when no task of it is left. Takes a
     /// few milliseconds, and about a second at most; up to 3 s more while consumers still receive.
     ///
-    /// Everything whose `send` has returned arrives at the consumers that are connected, also if they
-    /// read it later: their nodes keep up to 32 MiB for each consumer. It is given up for a consumer
-    /// whose node gives no sign of life for 500 ms (`graceful_departure_window`; eight round trips, if that
-    /// is longer).
+    /// Every datum whose `send` has returned reaches the connected consumers, even if they read it
+    /// later: their nodes buffer up to 32 MiB for each consumer. Delivery to a consumer is
+    /// abandoned if its node is unresponsive for 500 ms (`graceful_departure_window`; eight round
+    /// trips, if that is longer).
     ///
-    /// Cancel safe: if dropped, the goodbye goes on without being waited for.
+    /// Cancel safe: if the future is dropped, the shutdown continues in the background.
     pub async fn shutdown(self) {
         self.leave().await;
     }
@@ -201,8 +201,7 @@ impl Network {
         }
     }
 
-    /// What [`Network::shutdown`] does, for whoever does not own the node; it begins when the
-    /// future is first polled.
+    /// Like [`Network::shutdown`], but by reference. It begins when the future is first polled.
     pub(crate) fn leave(&self) -> impl Future<Output = ()> + use<> {
         let (leaving, tasks) = (self.leaving.clone(), self.tasks.clone());
         async move {
@@ -211,7 +210,7 @@ impl Network {
         }
     }
 
-    /// Ends all tasks at once: nobody is told.
+    /// Cancels all tasks at once, without notifying peers.
     pub(crate) fn die(&self) {
         self.tasks.cancel();
     }
@@ -223,14 +222,14 @@ impl Network {
 
     #[cfg(test)]
     pub(crate) fn sim(&self) -> Option<&crate::transport::sim::SimNet> {
-        self.sim.as_ref().map(Simulated::net)
+        self.sim.as_ref().map(SimulatedNode::net)
     }
 
-    pub(crate) fn simulated(&self) -> Option<&Simulated> {
+    pub(crate) fn simulated(&self) -> Option<&SimulatedNode> {
         self.sim.as_ref()
     }
 
-    /// How many tasks the node runs.
+    /// Returns the number of the node's running tasks.
     #[doc(hidden)]
     #[must_use]
     pub fn running_tasks(&self) -> usize {

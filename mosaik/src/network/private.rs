@@ -35,7 +35,7 @@ mod system {
         Ok(file.metadata()?.mode() & bits == 0)
     }
 
-    /// Makes sure that what was renamed in a directory is so after a crash, too.
+    /// Syncs a directory, so that renames in it survive a crash.
     pub(in crate::network) fn sync_dir(path: &Path) -> io::Result<()> {
         File::open(path)?.sync_all()
     }
@@ -74,20 +74,20 @@ pub(super) fn create_dir(path: &Path) -> io::Result<()> {
     builder.recursive(true).create(path)
 }
 
-/// Writes a file of one line: aside, synced and renamed, so that after a crash there is the whole line
-/// or none.
+/// Writes a one-line file atomically, by syncing and renaming a temporary file. A crash leaves the
+/// whole line or none of it.
 pub(crate) fn write_line(path: &Path, line: &str) -> io::Result<()> {
     let aside = path.with_extension("tmp");
     let written = options().create(true).truncate(true).write(true).open(&aside);
     let written = written.and_then(|mut file| {
-        // The mode counts at creation only; an aside that was left over may have another.
+        // The mode applies only at creation; a leftover temporary file may have another.
         restrict(&file)?;
         writeln!(file, "{line}")?;
         file.sync_all()?;
         fs::rename(&aside, path)
     });
     if written.is_err() {
-        // It takes room on a disk that may be full.
+        // Free the space: the disk may be full.
         let _ = fs::remove_file(&aside);
     }
     written?;

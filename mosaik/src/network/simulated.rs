@@ -1,4 +1,4 @@
-//! What a node on a simulated network keeps, so that it can crash, come back, and be off in time.
+//! The state that lets a simulated node crash, restart and have a skewed clock.
 
 use std::{
     fmt,
@@ -8,19 +8,19 @@ use std::{
 use super::NetworkBuilder;
 use crate::{clock::Clock, id::PeerId, transport::sim::SimNet};
 
-/// A node's place in a simulation.
+/// The simulation state of one node, which survives its restarts.
 #[derive(Clone)]
-pub(crate) struct Simulated {
+pub(crate) struct SimulatedNode {
     net: SimNet,
-    /// The right date.
+    /// The simulation's clock, without skew.
     date: Clock,
-    /// How far the node's own clock is ahead of it, in microseconds.
+    /// The offset of the node's clock, in microseconds; positive is ahead.
     skew: Arc<AtomicI64>,
-    /// How the node is built, without its place, once that is known.
+    /// The builder for restarts, without simulation state. It is set at the first start.
     builder: Option<Box<NetworkBuilder>>,
 }
 
-impl Simulated {
+impl SimulatedNode {
     pub(crate) fn new(net: &SimNet, date: Clock) -> Self {
         Self { net: net.clone(), date, skew: Arc::default(), builder: None }
     }
@@ -33,8 +33,8 @@ impl Simulated {
         &self.skew
     }
 
-    /// The place of a node that is about to start. One that starts for the first time shares its
-    /// clock with no other, whatever its builder was cloned from.
+    /// Prepares the state for a start. At its first start a node gets its own clock skew, so that
+    /// nodes from cloned builders do not share one.
     pub(super) fn taken(mut self) -> Self {
         if self.builder.is_none() {
             self.skew = Arc::default();
@@ -52,15 +52,15 @@ impl Simulated {
         self
     }
 
-    /// The node once more, with these others to begin with.
+    /// Returns a builder that restarts the node with `others` as bootstrap peers.
     pub(crate) fn builder(&self, others: impl Iterator<Item = PeerId>) -> NetworkBuilder {
         let builder = self.builder.as_deref().cloned().unwrap_or_default();
         builder.with_acquaintances(others.collect()).at(self.clone())
     }
 }
 
-impl fmt::Debug for Simulated {
+impl fmt::Debug for SimulatedNode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Simulated").field("net", &self.net).finish_non_exhaustive()
+        f.debug_struct("SimulatedNode").field("net", &self.net).finish_non_exhaustive()
     }
 }

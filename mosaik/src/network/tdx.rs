@@ -82,7 +82,7 @@ impl NetworkTdxOps<'_> {
     /// Makes a ticket and shows it to the others; it is renewed before it expires.
     ///
     /// # Errors
-    /// [`NetworkTdxError`] if the machine makes no quote, or the node has no room for the ticket.
+    /// [`NetworkTdxError`] if the machine makes no quote, or the node's tickets would be too large.
     pub fn install_own_ticket(&self) -> Result<(), NetworkTdxError> {
         Ok(self.0.install(self.tee()?.issue()?)?)
     }

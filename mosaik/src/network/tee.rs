@@ -22,7 +22,7 @@ use crate::{
 
 /// The default lifetime of a ticket.
 const LIFETIME: Duration = Duration::from_secs(24 * 3600);
-/// The longest wait for evidence.
+/// The longest wait for evidence. After it, the request fails with `EvidenceError::TimedOut`.
 const EVIDENCE_TIMEOUT: Duration = Duration::from_secs(90);
 /// The longest pause between two checks of whether a renewal is due. One long sleep would miss new
 /// endorsements and a clock that was set.

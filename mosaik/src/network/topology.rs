@@ -1,4 +1,4 @@
-//! Who sends what to whom and who belongs together, as far as one node can tell.
+//! The stream flows and group memberships of a network, as one node sees them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,29 +11,29 @@ use crate::{
     id::{GroupId, PeerId, StreamId},
 };
 
-/// The data-flow graph of a network as one node infers it: from the catalog, which says who
-/// produces what and takes part in which groups, from its own subscriptions in both directions, and
-/// from its own groups. What two others send each other, and whom they follow, it cannot know.
+/// The data-flow graph of a network as one node infers it. Its sources are the catalog (each peer's
+/// produced streams and groups), the node's own subscriptions in both directions, and its own
+/// groups. Flows between two peers and the leaders of other groups are not visible.
 #[derive(Clone, derive_more::Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Topology {
     /// All nodes that are known, the local one included, and what they do.
     #[debug("{:?}", nodes.iter().map(|(node, roles)| (Short(node), roles)).collect::<Vec<_>>())]
     pub nodes: BTreeMap<PeerId, NodeRoles>,
-    /// Which node's datums reach which other node.
+    /// The subscriptions from and to the local node.
     pub flows: BTreeSet<Flow>,
-    /// Who leads the groups that the local node takes part in.
+    /// The leader of each group that the local node takes part in.
     #[debug("{:?}", leaders.iter().map(|(group, node)| (group, Short(node))).collect::<Vec<_>>())]
     pub leaders: BTreeMap<GroupId, PeerId>,
 }
 
-/// What a node does.
+/// The streams and groups that a node takes part in.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct NodeRoles {
     /// The streams that it produces.
     pub produces: BTreeSet<StreamId>,
-    /// The streams that it consumes: of the local node all, of others those from the local node.
+    /// The streams that it consumes. For a peer, only those it receives from the local node.
     pub consumes: BTreeSet<StreamId>,
     /// The groups that it takes part in.
     pub groups: BTreeSet<GroupId>,
@@ -55,8 +55,8 @@ pub struct Flow {
 }
 
 impl Topology {
-    /// `followed` are the streams that the local node consumes, whether anybody sends them to it;
-    /// `received` what it gets from whom, and `sent` what it sends to whom.
+    /// Builds the graph. `followed` lists the streams that the local node consumes, with or without
+    /// a producer. `received` and `sent` list its inbound and outbound subscriptions.
     fn infer(
         catalog: &Catalog,
         followed: &BTreeSet<StreamId>,
@@ -84,7 +84,7 @@ impl Topology {
 }
 
 impl Network {
-    /// Who sends what to whom, and who leads whom, as far as this node can tell at this moment.
+    /// Returns the stream flows and group leaders that this node currently knows of.
     #[must_use]
     pub fn topology(&self) -> Topology {
         let (received, sent) = (self.streams.producers_of_all(), self.streams.consumers_of_all());

@@ -1,4 +1,4 @@
-//! Ends a program whose body blocks its thread, and so never hears a signal.
+//! Ends a program whose body blocks its thread and therefore cannot handle a signal.
 
 use std::{future::Future, io, process, thread, time::Duration};
 
@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{nodes::LEAVE_WITHIN, signals::Signals};
 
-/// How long the body's thread may take to hear a signal.
+/// The time that the body's thread has to handle a signal before the watchdog takes over.
 const HEARD_WITHIN: Duration = Duration::from_millis(500);
 
 /// Listens for signals on a thread of its own until `heard` is cancelled. If that does not happen soon

@@ -1,4 +1,4 @@
-//! The network of a program whose body did not take it for itself.
+//! The process-wide network of a program whose body does not take ownership of it.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -6,19 +6,19 @@ use crate::Network;
 
 static CURRENT: Mutex<Option<Arc<Network>>> = Mutex::new(None);
 
-/// While this lives, the network can be asked for.
-pub(super) struct Current(());
+/// A guard that keeps a network available through `Network::current`.
+pub(super) struct CurrentNetworkGuard(());
 
-impl Current {
+impl CurrentNetworkGuard {
     pub(super) fn set(network: Arc<Network>) -> Self {
         *lock() = Some(network);
         Self(())
     }
 }
 
-impl Drop for Current {
+impl Drop for CurrentNetworkGuard {
     fn drop(&mut self) {
-        // Taken out first: a network that ends here must not do so under the lock.
+        // Release the lock first: this may drop the last reference to the network.
         let network = lock().take();
         drop(network);
     }

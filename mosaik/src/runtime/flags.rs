@@ -17,7 +17,7 @@ use crate::{
 // A doc comment on the struct would replace what the program says about itself in `--help`.
 #[derive(clap::Args, Debug, Clone, Default, PartialEq, Eq)]
 #[command(next_help_heading = "Network")]
-pub(crate) struct Flags {
+pub(crate) struct MosaikFlags {
     /// Name of the network to join [env: MOSAIK_NETWORK]
     #[arg(long, id = "mosaik-network", value_name = "NAME", action = ArgAction::Set)]
     pub(crate) network: Vec<String>,
@@ -75,13 +75,13 @@ pub(crate) struct Flags {
     #[arg(long, id = "mosaik-relay", value_name = "URL", action = ArgAction::Append)]
     pub(crate) relay: Vec<Relay>,
 
-    /// Address server, in place of those of iroh: it is told this node's addresses, and asked for those
-    /// of others; may be repeated [env: MOSAIK_ADDRESS_SERVER, separated by commas]
+    /// Address server that replaces those of iroh: this node publishes its addresses there and
+    /// looks up peers; may be repeated [env: MOSAIK_ADDRESS_SERVER, separated by commas]
     #[arg(long, id = "mosaik-address-server", value_name = "URL", action = ArgAction::Append)]
     pub(crate) address_server: Vec<AddressServer>,
 
-    /// Whether address servers are told where this node is, and asked for others;
-    /// `--address-services=false` leaves them alone [env: MOSAIK_ADDRESS_SERVICES=false]
+    /// Publish this node's address to address servers and look up peers there;
+    /// `--address-services=false` disables both [env: MOSAIK_ADDRESS_SERVICES=false]
     #[arg(
         long,
         id = "mosaik-address-services",
@@ -92,8 +92,7 @@ pub(crate) struct Flags {
     )]
     pub(crate) address_services: Option<bool>,
 
-    /// Whether nodes on the same LAN find each other by multicast; `--mdns=false` sends none [env:
-    /// MOSAIK_MDNS=false]
+    /// Find nodes on the same LAN by multicast; `--mdns=false` sends none [env: MOSAIK_MDNS=false]
     #[cfg(feature = "mdns")]
     #[arg(
         long,
@@ -105,8 +104,8 @@ pub(crate) struct Flags {
     )]
     pub(crate) mdns: Option<bool>,
 
-    /// Whether nodes find each other through the public Mainline DHT; `--dht=false` leaves it alone [env:
-    /// MOSAIK_DHT=false]
+    /// Find nodes through the public Mainline DHT; `--dht=false` disables it
+    /// [env: MOSAIK_DHT=false]
     #[cfg(feature = "dht")]
     #[arg(
         long,
@@ -147,10 +146,11 @@ pub(super) fn parse(
     program: Command,
     networks: NetworkCount,
     argv: impl IntoIterator<Item = OsString>,
-) -> Result<(Flags, ArgMatches), clap::Error> {
+) -> Result<(MosaikFlags, ArgMatches), clap::Error> {
     let mut command = merge(program, networks);
     let matches = command.try_get_matches_from_mut(argv)?;
-    let flags = Flags::from_arg_matches(&matches).map_err(|error| error.format(&mut command))?;
+    let flags =
+        MosaikFlags::from_arg_matches(&matches).map_err(|error| error.format(&mut command))?;
     Ok((flags, matches))
 }
 
@@ -159,7 +159,7 @@ fn merge(program: Command, networks: NetworkCount) -> Command {
     let longs = longs.collect::<Vec<_>>();
     let shorts = program.get_arguments().filter_map(|arg| arg.get_short()).collect::<Vec<_>>();
     let has_subcommands = program.has_subcommands();
-    let merged = Flags::augment_args(program);
+    let merged = MosaikFlags::augment_args(program);
     merged.mut_args(|arg| {
         if !arg.get_id().as_str().starts_with("mosaik-") {
             return arg;

@@ -1,4 +1,4 @@
-//! The log of a program: to standard error, for people.
+//! Human-readable logging to standard error.
 
 use std::io::{self, IsTerminal};
 
@@ -20,8 +20,8 @@ pub(super) fn start(filter: &str) {
     }
 }
 
-/// The filter for so many `-v`. Parts below mosaik speak later: they are many and chatty, and without internet
-/// they warn of every address service that does not answer.
+/// Returns the filter for a count of `-v` flags. Dependencies get a stricter level: they are
+/// verbose, and without internet they warn about every unreachable address service.
 pub(super) fn filter(verbose: u8) -> String {
     let (ours, below) = match verbose {
         0 => ("info", "error"),
@@ -35,8 +35,8 @@ pub(super) fn filter(verbose: u8) -> String {
     format!("{ours},{below},mainline={dht}")
 }
 
-/// A filter that somebody wrote. It is taken as it is, but for the DHT, which reports an error every few
-/// seconds where it is blocked: that is shown only if the filter names it.
+/// Returns a user's filter with the DHT silenced, unless the filter names it. A blocked DHT reports
+/// an error every few seconds.
 pub(super) fn written(filter: String) -> String {
     if filter.contains("mainline") { filter } else { format!("{filter},mainline=off") }
 }

@@ -1,4 +1,4 @@
-//! What `#[mosaik::main]` and `#[mosaik::network_test]` need around a node: flags, environment,
+//! Runtime support for `#[mosaik::main]` and `#[mosaik::network_test]`: flags, environment,
 //! signals, logging, and nodes for tests.
 //!
 //! Expansions call this through [`crate::private`]; programs that build their `Network` themselves
@@ -30,7 +30,7 @@ mod signals;
 mod start;
 pub mod testing;
 
-/// What the expansion of `#[mosaik::main]` calls.
+/// The entry points for the expansion of `#[mosaik::main]`.
 #[cfg(feature = "main")]
 pub mod main {
     pub use super::{

@@ -8,14 +8,14 @@ use futures::{
 };
 use tokio::time::timeout;
 
-use super::settings::{Folder, Settings};
+use super::settings::{Folder, ProgramSettings};
 use crate::{Network, network::NetworkError};
 
-/// How long the nodes may take to leave once the body has ended or a signal has come.
-/// The process must end within 5 s, its runtime included.
+/// The timeout for leaving after the body ends or a signal arrives. After it, the program logs a
+/// warning and exits. The process must end within 5 s, including its runtime.
 pub(super) const LEAVE_WITHIN: Duration = Duration::from_millis(4700);
 
-/// A node did not start. Those that had are gone again.
+/// A node failed to start. The nodes started before it have been shut down.
 #[derive(Debug, thiserror::Error)]
 #[error("the node of `{network}` could not be started")]
 pub(super) struct NodeStartError {
@@ -24,7 +24,7 @@ pub(super) struct NodeStartError {
 }
 
 /// Starts a node in each network.
-pub(super) async fn start(mut settings: Settings) -> Result<Vec<Network>, NodeStartError> {
+pub(super) async fn start(mut settings: ProgramSettings) -> Result<Vec<Network>, NodeStartError> {
     let mut networks = Vec::with_capacity(settings.networks.len());
     for own in mem::take(&mut settings.networks) {
         let started = settings.builder(&own).build().await.and_then(|network| {
@@ -100,7 +100,7 @@ mod tests {
     use crate::{
         discovery,
         network::NetworkBuilder,
-        runtime::{flags::Flags, parameters::NetworkCount, program::Program},
+        runtime::{flags::MosaikFlags, parameters::NetworkCount, program::Program},
     };
 
     fn node(name: &str) -> NetworkBuilder {
@@ -108,15 +108,15 @@ mod tests {
     }
 
     async fn start_in(directory: &Path) -> Result<Vec<Network>, NodeStartError> {
-        let flags = Flags {
+        let flags = MosaikFlags {
             network: vec!["several-a".to_owned(), "several-b".to_owned()],
             bind: vec!["127.0.0.1:0".parse().unwrap()],
             data_dir: Some(directory.to_owned()),
-            ..Flags::default()
+            ..MosaikFlags::default()
         };
         let program = Program::new("app").offline(true);
         let env = |_: &str| None::<OsString>;
-        start(Settings::resolve(&program, flags, NetworkCount::Several, env).unwrap()).await
+        start(ProgramSettings::resolve(&program, flags, NetworkCount::Several, env).unwrap()).await
     }
 
     #[tokio::test]

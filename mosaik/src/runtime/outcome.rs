@@ -1,4 +1,4 @@
-//! How a program ends: what its body returned, printed for people, and as an exit code.
+//! Converts the result of a program's body to an error message and an exit code.
 
 use std::{
     cell::Cell,
@@ -8,35 +8,35 @@ use std::{
     process::{ExitCode, Termination},
 };
 
-/// What a body returned, or the code of a program whose body did not run to its end.
+/// The return value of a program's body, or the exit code if the body did not finish.
 ///
-/// `exit_code` is found by method lookup on one of three levels, the first whose bounds hold: an
-/// error that may be sent, one that may not, anything that the standard library can report. Only
-/// so can the expansion print an error's causes without knowing its type.
+/// Method lookup resolves `exit_code` through `Deref` to the first of three levels whose bounds
+/// hold: a `Send` error, any other error, or any `Termination`. This lets the expansion print an
+/// error's causes without knowing its type.
 pub struct Outcome<R>(LocalOutcome<R>);
 
-/// The second level: an error that is no `Send`.
+/// The second level: an error that is not `Send`.
 pub struct LocalOutcome<R>(AnyOutcome<R>);
 
 /// The third level: anything else.
-pub struct AnyOutcome<R>(Cell<Option<Ended<R>>>);
+pub struct AnyOutcome<R>(Cell<Option<ProgramEnd<R>>>);
 
-enum Ended<R> {
+enum ProgramEnd<R> {
     Returned(R),
     Stopped(ExitCode),
 }
 
 impl<R> Outcome<R> {
     pub(super) fn returned(value: R) -> Self {
-        Self::new(Ended::Returned(value))
+        Self::new(ProgramEnd::Returned(value))
     }
 
-    /// The body did not run, or not to its end; what there was to say has been said.
+    /// The outcome of a body that did not start or finish. Any error has already been printed.
     pub(super) fn stopped(code: ExitCode) -> Self {
-        Self::new(Ended::Stopped(code))
+        Self::new(ProgramEnd::Stopped(code))
     }
 
-    fn new(ended: Ended<R>) -> Self {
+    fn new(ended: ProgramEnd<R>) -> Self {
         Self(LocalOutcome(AnyOutcome(Cell::new(Some(ended)))))
     }
 }
@@ -66,8 +66,8 @@ impl<R> AnyOutcome<R> {
 
     fn end(&self, report: impl FnOnce(R) -> ExitCode) -> ExitCode {
         match self.0.take() {
-            Some(Ended::Returned(value)) => report(value),
-            Some(Ended::Stopped(code)) => code,
+            Some(ProgramEnd::Returned(value)) => report(value),
+            Some(ProgramEnd::Stopped(code)) => code,
             None => ExitCode::SUCCESS,
         }
     }
@@ -100,7 +100,7 @@ macro_rules! opaque {
 }
 opaque!(Outcome, LocalOutcome, AnyOutcome);
 
-/// What a `#[mosaik::main]` function may return.
+/// A valid return type of a `#[mosaik::main]` function.
 #[diagnostic::on_unimplemented(
     message = "`#[mosaik::main]` cannot return `{Self}`",
     label = "expected `()`, `ExitCode` or a `Result` of those with an error that is `Debug`"
@@ -114,16 +114,16 @@ fn report<T: Termination>(result: Result<T, Box<dyn Error>>) -> ExitCode {
     match result {
         Ok(value) => value.report(),
         Err(error) => {
-            eprintln!("{}", Chain(&*error));
+            eprintln!("{}", ErrorChain(&*error));
             ExitCode::FAILURE
         }
     }
 }
 
-/// An error and what caused it, a line each.
-pub(super) struct Chain<'e>(pub(super) &'e (dyn Error + 'static));
+/// Prints an error and its causes, one on each line.
+pub(super) struct ErrorChain<'e>(pub(super) &'e (dyn Error + 'static));
 
-impl fmt::Display for Chain<'_> {
+impl fmt::Display for ErrorChain<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "error: {}", self.0)?;
         let mut cause = self.0.source();
@@ -175,7 +175,7 @@ mod tests {
     #[test]
     fn a_chain_names_every_cause() {
         let error = Outer("x".parse::<u8>().unwrap_err());
-        let text = Chain(&error).to_string();
+        let text = ErrorChain(&error).to_string();
         assert_eq!(text, "error: outer\n  caused by: invalid digit found in string");
     }
 }

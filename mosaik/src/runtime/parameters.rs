@@ -1,4 +1,4 @@
-//! What the function of `#[mosaik::main]` may take.
+//! The valid parameter types of a `#[mosaik::main]` function.
 
 use std::sync::Arc;
 
@@ -26,10 +26,10 @@ pub trait MainNetwork: Sized {
     /// The number of networks that flags may name.
     const NETWORKS: NetworkCount = NetworkCount::One;
 
-    /// The networks as the body wants them: at least one, and just one for [`NetworkCount::One`].
+    /// Builds the parameter from at least one network; exactly one for [`NetworkCount::One`].
     fn from_networks(networks: Vec<Network>) -> Self;
 
-    /// The network for others who ask, if the body has to share it.
+    /// Returns the network for `Network::current`, if this parameter type shares it.
     fn shared(&self) -> Option<Arc<Network>> {
         None
     }
@@ -66,10 +66,10 @@ impl MainNetwork for Vec<Network> {
     note = "write `use mosaik::clap;` and `#[derive(clap::Parser)]` on it; a `Parser` derived with another version of clap is a different trait"
 )]
 pub trait MainArgs: Sized {
-    /// What clap knows of the arguments.
+    /// Returns the clap definition of the arguments.
     fn command() -> Command;
 
-    /// The arguments on a command line.
+    /// Builds the arguments from a parsed command line.
     fn from_matches(matches: &ArgMatches) -> Result<Self, clap::Error>;
 }
 

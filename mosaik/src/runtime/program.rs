@@ -1,4 +1,4 @@
-//! What `#[mosaik::main(…)]` says about a program.
+//! The options of the `#[mosaik::main(…)]` attribute.
 
 use std::path::PathBuf;
 
@@ -60,22 +60,21 @@ impl Program {
         self
     }
 
-    /// Whether services on the internet are left alone, unless a flag or the environment says
-    /// otherwise.
+    /// Disables internet services if true. A flag or the environment overrides it.
     #[must_use]
     pub fn offline(mut self, offline: bool) -> Self {
         self.offline = offline;
         self
     }
 
-    /// Where the node keeps what outlives it, unless a flag says otherwise.
+    /// Sets the directory for the node's persistent state. A flag or the environment overrides it.
     #[must_use]
     pub fn data_dir(mut self, path: impl Into<Option<PathBuf>>) -> Self {
         self.data_dir = path.into();
         self
     }
 
-    /// What is logged unless a flag or the environment says otherwise.
+    /// Sets the log filter. A flag or the environment overrides it.
     #[must_use]
     pub fn log(mut self, filter: &'static str) -> Self {
         self.log = Some(filter);

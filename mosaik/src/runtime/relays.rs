@@ -1,4 +1,4 @@
-//! The choice of servers on the internet, as flags and variables say it.
+//! Parses the relay and address service settings from flags and environment variables.
 
 use std::str::FromStr;
 
@@ -23,14 +23,14 @@ impl FromStr for Relay {
         if text == "none" {
             return Ok(Self(None));
         }
-        // Without a scheme, the host would be taken for one.
+        // In `host:port`, the URL parser would read the host as the scheme.
         let url = text.parse::<RelayUrl>().ok();
         let url = url.filter(|url| matches!(url.scheme(), "http" | "https") && url.has_host());
         url.map(|url| Self(Some(url))).ok_or(RelayError)
     }
 }
 
-/// The relays that are meant by all values together.
+/// Combines all `--relay` values into one mode.
 pub(super) fn mode(relays: Vec<Relay>) -> RelayMode {
     if relays.is_empty() {
         return RelayMode::Default;

@@ -8,7 +8,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 #[cfg(windows)]
 use tokio::signal::windows::{CtrlBreak, CtrlC, ctrl_break, ctrl_c};
 
-/// Ctrl-C, and SIGTERM or else Ctrl-Break, from when this was made on.
+/// Receives Ctrl-C and SIGTERM (Ctrl-Break on Windows) from the moment it is created.
 pub(super) struct Signals {
     #[cfg(unix)]
     interrupt: Signal,

@@ -1,4 +1,4 @@
-//! Runs a program: from the command line to the last goodbye.
+//! Runs a program, from parsing the command line to shutdown.
 
 use std::{env, future::Future, io, process::ExitCode, sync::Arc, time::Duration};
 
@@ -10,25 +10,26 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     blocked,
-    current::Current,
-    flags::{self, Flags},
+    current::CurrentNetworkGuard,
+    flags::{self, MosaikFlags},
     logging, nodes,
-    outcome::{Chain, Outcome},
+    outcome::{ErrorChain, Outcome},
     parameters::{MainArgs, MainNetwork},
     program::Program,
-    settings::{Settings, SettingsError},
+    settings::{ProgramSettings, SettingsError},
     signals::Signals,
 };
 use crate::{Network, network::NetworkError};
 
-/// How long threads may take that wait for something outside, such as a line of input.
+/// The time that shutdown waits for blocked threads, such as one reading input, before it abandons
+/// them.
 const BLOCKED_WITHIN: Duration = Duration::from_millis(100);
 
-/// The exit code of a program whose place another node with the same key has taken: who starts it again
-/// takes the place of that one.
+/// The exit code of a program superseded by another node with the same key. Restarting the program
+/// would supersede that node.
 const SUPERSEDED: u8 = 3;
 
-/// What keeps a program from running its body.
+/// An error that prevents a program's body from starting or continuing.
 #[derive(Debug, thiserror::Error)]
 enum StartError {
     #[error(transparent)]
@@ -74,8 +75,8 @@ pub fn run_with_args<N: MainNetwork, A: MainArgs, Fut: Future>(
     let (flags, args) = match read {
         Ok(read) => read,
         Err(error) => {
-            // Help and version go to standard output, mistakes to standard error. If neither can
-            // be written there is nobody to tell.
+            // Help and version go to standard output, usage errors to standard error. A failed
+            // write cannot be reported anywhere.
             let _ = error.print();
             return Outcome::stopped(u8::try_from(error.exit_code()).unwrap_or(2).into());
         }
@@ -83,7 +84,7 @@ pub fn run_with_args<N: MainNetwork, A: MainArgs, Fut: Future>(
     match start(&program, flags, |network| body(network, args)) {
         Ok(outcome) => outcome,
         Err(error) => {
-            eprintln!("{}", Chain(&error));
+            eprintln!("{}", ErrorChain(&error));
             Outcome::stopped(match error {
                 StartError::Stopped(NetworkError::Superseded) => SUPERSEDED.into(),
                 _ => ExitCode::FAILURE,
@@ -94,10 +95,10 @@ pub fn run_with_args<N: MainNetwork, A: MainArgs, Fut: Future>(
 
 fn start<N: MainNetwork, Fut: Future>(
     program: &Program,
-    flags: Flags,
+    flags: MosaikFlags,
     body: impl FnOnce(N) -> Fut,
 ) -> Result<Outcome<Fut::Output>, StartError> {
-    let settings = Settings::resolve(program, flags, N::NETWORKS, |name| env::var_os(name))?;
+    let settings = ProgramSettings::resolve(program, flags, N::NETWORKS, |name| env::var_os(name))?;
     logging::start(&settings.log);
     let runtime = build(program).map_err(StartError::Runtime)?;
     let outcome = runtime.block_on(serve(settings, body));
@@ -118,7 +119,7 @@ fn build(program: &Program) -> io::Result<Runtime> {
 
 /// Runs the body until it ends or a signal comes, then leaves all networks.
 async fn serve<N: MainNetwork, Fut: Future>(
-    settings: Settings,
+    settings: ProgramSettings,
     body: impl FnOnce(N) -> Fut,
 ) -> Result<Outcome<Fut::Output>, StartError> {
     let mut signals = Signals::listen().map_err(StartError::Signals)?;
@@ -131,13 +132,13 @@ async fn serve<N: MainNetwork, Fut: Future>(
     let _heard_at_last = heard.clone().drop_guard();
     blocked::watch(nodes::leave(&networks), heard.clone()).map_err(StartError::Signals)?;
     let networks = N::from_networks(networks);
-    let current = networks.shared().map(Current::set);
+    let current = networks.shared().map(CurrentNetworkGuard::set);
     let outcome = select! {
         value = body(networks) => Outcome::returned(value),
         Err(error) = closed => return Err(StartError::Stopped(error)),
         () = signals.next() => {
             heard.cancel();
-            tracing::info!("leaving the network; once more to leave at once");
+            tracing::info!("leaving the network; a second signal exits immediately");
             Outcome::stopped(ExitCode::SUCCESS)
         }
     };
@@ -157,18 +158,18 @@ mod tests {
     use super::*;
     use crate::{discovery, discovery::Bootstrap};
 
-    /// A program that runs until it is told to end.
+    /// Runs a program until `end` is cancelled.
     fn run_until(
         end: &CancellationToken,
         key: &std::path::Path,
         meeting: Bootstrap,
     ) -> thread::JoinHandle<Result<(), StartError>> {
         let end = end.clone();
-        let flags = Flags {
+        let flags = MosaikFlags {
             secret_key_file: vec![key.to_owned()],
             bind: vec!["127.0.0.1:0".parse().unwrap()],
             bootstrap: vec![meeting],
-            ..Flags::default()
+            ..MosaikFlags::default()
         };
         thread::spawn(move || {
             let program = Program::new("superseded-program").offline(true).log("off");

@@ -1,8 +1,8 @@
-//! The flags of a program that joins several networks, as far as they differ.
+//! The flags that differ in a program that joins several networks.
 
 use clap::{Arg, ArgAction};
 
-/// Flags that may be repeated there.
+/// The flags that become repeatable, with their help texts.
 const REPEATED: [(&str, &str); 3] = [
     (
         "mosaik-network",
@@ -21,7 +21,7 @@ const REPEATED: [(&str, &str); 3] = [
     ),
 ];
 
-/// Flags with another meaning there.
+/// The flags whose meaning changes, with their help texts.
 const REWORDED: [(&str, &str); 4] = [
     (
         "mosaik-bootstrap",
@@ -44,7 +44,7 @@ const REWORDED: [(&str, &str); 4] = [
     ),
 ];
 
-/// The flag as such a program has it.
+/// Adapts a flag to a program that joins several networks.
 pub(super) fn adapt(arg: Arg) -> Arg {
     let id = arg.get_id().clone();
     let help = |flags: &[(&str, &'static str)]| {

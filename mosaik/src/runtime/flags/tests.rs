@@ -27,7 +27,7 @@ enum Action {
     Go { times: u8 },
 }
 
-fn parse_as<A: Parser>(line: &str) -> Result<(Flags, A), clap::Error> {
+fn parse_as<A: Parser>(line: &str) -> Result<(MosaikFlags, A), clap::Error> {
     let (flags, matches) = parse(A::command(), NetworkCount::One, argv(line))?;
     Ok((flags, A::from_arg_matches(&matches)?))
 }

@@ -42,7 +42,7 @@ impl<F: Fn(&str) -> Option<OsString>> Env<F> {
             .collect()
     }
 
-    /// The names of networks. A program that joins one network takes a comma for a part of its name.
+    /// Reads network names. Commas separate them only in a program that joins several networks.
     pub(super) fn names(&self, name: &'static str) -> Result<Vec<String>, SettingsError> {
         match self.networks {
             NetworkCount::One => Ok(self.text(name)?.into_iter().collect()),
@@ -50,7 +50,7 @@ impl<F: Fn(&str) -> Option<OsString>> Env<F> {
         }
     }
 
-    /// The files of networks. A program that joins one network takes a comma for a part of the path.
+    /// Reads file paths. Commas separate them only in a program that joins several networks.
     pub(super) fn paths(&self, name: &'static str) -> Result<Vec<PathBuf>, SettingsError> {
         match self.networks {
             NetworkCount::One => Ok(self.path(name).into_iter().collect()),

@@ -17,14 +17,14 @@ use crate::{
 
 const OWNER_FILE: &str = "network.name";
 const OTHERS: &str = "networks";
-/// So much of a network's name is in that of its folder.
+/// The number of characters of a network's name that its folder name keeps.
 const NAME_MAX: usize = 24;
 
 /// The directory of one node, which keeps its key and its last start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Folder {
     pub(crate) path: PathBuf,
-    /// What the file with the owner has to say, and does not yet.
+    /// The name to write to the owner file, if the file does not hold it yet.
     owner: Option<String>,
 }
 
@@ -35,7 +35,7 @@ impl From<PathBuf> for Folder {
 }
 
 impl Folder {
-    /// Writes down whose the data directory is. Only its node may do so, which has locked it.
+    /// Records the network that owns the data directory. Its node must hold the directory's lock.
     pub(in crate::runtime) fn keep_owner(&self) -> Result<(), NetworkError> {
         let Some(owner) = &self.owner else { return Ok(()) };
         let path = self.path.join(OWNER_FILE);
@@ -45,7 +45,7 @@ impl Folder {
 
 /// The folders of these networks.
 ///
-/// A directory that never had several networks is that of its only one, whatever it is called now.
+/// A directory that has only ever held one network stays with it, even if the network is renamed.
 pub(super) fn assign(data_dir: &Path, networks: &[&str]) -> Result<Vec<Folder>, SettingsError> {
     let names: Vec<_> = networks.iter().copied().map(folder_name).collect();
     let owner = read_owner(data_dir)?;
@@ -75,7 +75,7 @@ fn read_owner(data_dir: &Path) -> Result<Option<String>, SettingsError> {
     }
 }
 
-/// Digits that tell networks apart, and the name as far as every file system takes it.
+/// Returns a short hash of the network's name, followed by a form of it that is safe in file names.
 fn folder_name(network: &str) -> String {
     let readable = network.chars().take(NAME_MAX).map(|letter| match letter {
         'a'..='z' | '0'..='9' => letter,
@@ -90,7 +90,7 @@ fn folder_name(network: &str) -> String {
 mod tests {
     use super::*;
 
-    /// Which networks have the directory itself, and all folders, after a run with these networks.
+    /// Simulates a run with these networks and returns their folders.
     fn run(data_dir: &Path, networks: &[&str]) -> Vec<PathBuf> {
         let folders = assign(data_dir, networks).unwrap();
         for folder in &folders {

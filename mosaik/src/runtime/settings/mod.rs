@@ -1,5 +1,4 @@
-//! What flags, environment and program say together: flags win over the environment, and both over
-//! the program.
+//! Resolves a program's settings. Flags override the environment, and both override the attribute.
 
 mod env;
 mod error;
@@ -19,7 +18,7 @@ use self::{
     networks::NetworkSettings,
 };
 pub(super) use self::{error::SettingsError, folders::Folder};
-use super::{flags::Flags, logging, parameters::NetworkCount, program::Program, relays};
+use super::{flags::MosaikFlags, logging, parameters::NetworkCount, program::Program, relays};
 use crate::{
     Network,
     discovery::{self, Bootstrap, Label},
@@ -28,8 +27,8 @@ use crate::{
 };
 
 /// The settings of a program's nodes, and of its log.
-pub(crate) struct Settings {
-    /// Those that differ from network to network; there is at least one network.
+pub(crate) struct ProgramSettings {
+    /// The per-network settings. There is at least one network.
     pub(crate) networks: Vec<NetworkSettings>,
     pub(crate) bootstrap: Vec<Bootstrap>,
     pub(crate) tags: Vec<Tag>,
@@ -46,15 +45,15 @@ pub(crate) struct Settings {
     pub(crate) dht_nodes: Vec<String>,
     #[cfg(feature = "prometheus")]
     pub(crate) prometheus_addr: Option<SocketAddr>,
-    /// What is logged, in the syntax of tracing's `EnvFilter`.
+    /// The log filter, in the syntax of tracing's `EnvFilter`.
     pub(crate) log: String,
 }
 
-impl Settings {
+impl ProgramSettings {
     /// `env` looks a variable up; a variable that is set to nothing counts as not set.
     pub(super) fn resolve(
         program: &Program,
-        flags: Flags,
+        flags: MosaikFlags,
         networks: NetworkCount,
         env: impl Fn(&str) -> Option<OsString>,
     ) -> Result<Self, SettingsError> {
@@ -110,7 +109,7 @@ impl Settings {
         })
     }
 
-    /// The node of one of the networks.
+    /// Returns the builder for the node of one network.
     pub(super) fn builder(&self, network: &NetworkSettings) -> NetworkBuilder {
         let discovery = discovery::Config::builder()
             .with_tags(self.tags.clone())
@@ -139,9 +138,9 @@ impl Settings {
     }
 }
 
-impl fmt::Debug for Settings {
+impl fmt::Debug for ProgramSettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Settings")
+        f.debug_struct("ProgramSettings")
             .field("networks", &self.networks)
             .field("bootstrap", &self.bootstrap)
             .field("tags", &self.tags)

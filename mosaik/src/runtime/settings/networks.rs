@@ -21,7 +21,7 @@ use super::{
 use crate::{
     id::NetworkId,
     network::{NetworkBuilder, read_key_file},
-    runtime::{flags::Flags, parameters::NetworkCount, program::Program},
+    runtime::{flags::MosaikFlags, parameters::NetworkCount, program::Program},
 };
 
 /// A network to join, and the settings of the program's node in it.
@@ -38,7 +38,7 @@ pub(crate) struct NetworkSettings {
 /// One value for each network, in the order in which they are named.
 pub(super) fn resolve<F: Fn(&str) -> Option<OsString>>(
     program: &Program,
-    flags: &Flags,
+    flags: &MosaikFlags,
     env: &Env<F>,
 ) -> Result<Vec<NetworkSettings>, SettingsError> {
     let mut names = or_else(flags.network.clone(), || env.names("MOSAIK_NETWORK"))?;
@@ -83,7 +83,7 @@ impl NetworkSettings {
     }
 }
 
-/// The addresses of the network at this place: each port is as many further. Port 0 stays.
+/// Returns the addresses with each port increased by the network's index, `place`. Port 0 stays 0.
 fn following(
     addresses: &[SocketAddr],
     place: usize,
@@ -104,7 +104,7 @@ fn following(
     addresses.iter().map(follow).collect()
 }
 
-/// Two networks have neither one name nor one address.
+/// Checks that no two networks share a name or a listen address.
 fn check(networks: &[NetworkSettings]) -> Result<(), SettingsError> {
     let (mut ids, mut addresses) = (HashMap::new(), HashMap::new());
     for (place, network) in networks.iter().enumerate() {
@@ -128,7 +128,7 @@ fn check(networks: &[NetworkSettings]) -> Result<(), SettingsError> {
 /// One secret for all networks, or one for each.
 fn assign_secrets<F: Fn(&str) -> Option<OsString>>(
     networks: &mut [NetworkSettings],
-    flags: &Flags,
+    flags: &MosaikFlags,
     env: &Env<F>,
 ) -> Result<(), SettingsError> {
     let files =
@@ -149,11 +149,11 @@ fn assign_secrets<F: Fn(&str) -> Option<OsString>>(
     Ok(())
 }
 
-/// A key for each network: relays and address services know a node by its key alone, and would take two
-/// nodes for one.
+/// Assigns a distinct key to each network. Relays and address services identify a node by its key
+/// alone, and would confuse two nodes that share one.
 fn assign_keys<F: Fn(&str) -> Option<OsString>>(
     networks: &mut [NetworkSettings],
-    flags: &Flags,
+    flags: &MosaikFlags,
     env: &Env<F>,
 ) -> Result<(), SettingsError> {
     let files = or_else(flags.secret_key_file.clone(), || env.paths("MOSAIK_SECRET_KEY_FILE"))?;

@@ -10,9 +10,9 @@ fn node(host: &str) -> Bootstrap {
     format!("{ID}{host}").parse().unwrap()
 }
 
-fn resolve(flags: Flags, env: &[(&str, &str)]) -> Result<Settings, SettingsError> {
+fn resolve(flags: MosaikFlags, env: &[(&str, &str)]) -> Result<ProgramSettings, SettingsError> {
     let program = Program::new("app").tag("built-in").label(("zone", "eu"));
-    Settings::resolve(&program, flags, NetworkCount::One, |name| {
+    ProgramSettings::resolve(&program, flags, NetworkCount::One, |name| {
         env.iter().find(|(key, _)| *key == name).map(|(_, value)| OsString::from(value))
     })
 }
@@ -25,7 +25,7 @@ fn file(content: &str) -> tempfile::NamedTempFile {
 
 #[test]
 fn nothing_said_leaves_the_programs_own() {
-    let settings = resolve(Flags::default(), &[("MOSAIK_NETWORK", "")]).unwrap();
+    let settings = resolve(MosaikFlags::default(), &[("MOSAIK_NETWORK", "")]).unwrap();
     assert_eq!(settings.networks[0].name, "app");
     assert_eq!(settings.tags, [Tag::from("built-in")]);
     assert_eq!(settings.labels, [("zone", "eu").into()]);
@@ -40,21 +40,21 @@ fn what_the_program_says_gives_way_to_flags_and_environment() {
         let value = |name: &str| {
             env.iter().find(|(key, _)| *key == name).map(|(_, value)| OsString::from(value))
         };
-        Settings::resolve(&program(), flags, NetworkCount::One, value).unwrap()
+        ProgramSettings::resolve(&program(), flags, NetworkCount::One, value).unwrap()
     };
-    let folder = |settings: &Settings| settings.networks[0].folder.clone().unwrap().path;
-    let its_own = resolve(Flags::default(), &[]);
+    let folder = |settings: &ProgramSettings| settings.networks[0].folder.clone().unwrap().path;
+    let its_own = resolve(MosaikFlags::default(), &[]);
     assert_eq!(folder(&its_own), Path::new("/its-own"));
     assert_eq!((its_own.log.as_str(), its_own.offline), ("warn,mainline=off", true));
     let env = [("MOSAIK_DATA_DIR", "/from-env"), ("MOSAIK_LOG", "error"), ("MOSAIK_OFFLINE", "no")];
-    let from_env = resolve(Flags::default(), &env);
+    let from_env = resolve(MosaikFlags::default(), &env);
     assert_eq!(folder(&from_env), Path::new("/from-env"));
     assert_eq!((from_env.log.as_str(), from_env.offline), ("error,mainline=off", false));
-    let flags = Flags {
+    let flags = MosaikFlags {
         data_dir: Some("/from-flag".into()),
         offline: Some(true),
         verbose: 1,
-        ..Flags::default()
+        ..MosaikFlags::default()
     };
     let from_flags = resolve(flags, &env);
     assert_eq!(folder(&from_flags), Path::new("/from-flag"));
@@ -64,7 +64,7 @@ fn what_the_program_says_gives_way_to_flags_and_environment() {
 #[test]
 fn the_environment_is_read() {
     let settings = resolve(
-        Flags::default(),
+        MosaikFlags::default(),
         &[
             ("MOSAIK_NETWORK", "net"),
             ("MOSAIK_NETWORK_SECRET", "hush"),
@@ -91,12 +91,12 @@ fn the_environment_is_read() {
 #[test]
 fn flags_win_over_the_environment() {
     let secret = file("from the file\n");
-    let flags = Flags {
+    let flags = MosaikFlags {
         network: vec!["flag".to_owned()],
         network_secret_file: vec![secret.path().to_owned()],
         bootstrap: vec![node("@c:3")],
         verbose: 1,
-        ..Flags::default()
+        ..MosaikFlags::default()
     };
     let env = [
         ("MOSAIK_NETWORK", "net"),
@@ -120,20 +120,20 @@ fn relays_and_address_services_are_chosen_apart() {
         (settings.relays, settings.address_services)
     };
     let custom = RelayMode::custom([own.parse().unwrap()]);
-    let flags = || Flags {
+    let flags = || MosaikFlags {
         relay: vec![own.parse().unwrap()],
         address_services: Some(false),
-        ..Flags::default()
+        ..MosaikFlags::default()
     };
     let (iroh, nobody) = (AddressServices::Default, AddressServices::Disabled);
-    assert_eq!(chosen(Flags::default(), &[]), (RelayMode::Default, iroh));
+    assert_eq!(chosen(MosaikFlags::default(), &[]), (RelayMode::Default, iroh));
     assert_eq!(chosen(flags(), &[]), (custom.clone(), nobody));
     let env = [("MOSAIK_RELAY", "none"), ("MOSAIK_ADDRESS_SERVICES", "true")];
-    assert_eq!(chosen(Flags::default(), &env), (RelayMode::Disabled, iroh));
+    assert_eq!(chosen(MosaikFlags::default(), &env), (RelayMode::Disabled, iroh));
     assert_eq!(chosen(flags(), &env), (custom.clone(), nobody));
     let env = [("MOSAIK_RELAY", own), ("MOSAIK_ADDRESS_SERVICES", "false")];
-    assert_eq!(chosen(Flags::default(), &env), (custom, nobody));
-    assert!(resolve(Flags::default(), &[("MOSAIK_RELAY", "nowhere")]).is_err());
+    assert_eq!(chosen(MosaikFlags::default(), &env), (custom, nobody));
+    assert!(resolve(MosaikFlags::default(), &[("MOSAIK_RELAY", "nowhere")]).is_err());
 }
 
 #[test]
@@ -142,11 +142,12 @@ fn address_servers_are_named_by_flags_or_environment() {
     let server = |text: &str| text.parse::<AddressServer>().unwrap();
     let env = [("MOSAIK_ADDRESS_SERVER", "http://a.example/pkarr, https://b.example/")];
     let both = [server("http://a.example/pkarr"), server("https://b.example/")];
-    assert_eq!(chosen(Flags::default(), &[]), []);
-    assert_eq!(chosen(Flags::default(), &env), both);
-    let flags = Flags { address_server: vec![server("http://c.example")], ..Flags::default() };
+    assert_eq!(chosen(MosaikFlags::default(), &[]), []);
+    assert_eq!(chosen(MosaikFlags::default(), &env), both);
+    let flags =
+        MosaikFlags { address_server: vec![server("http://c.example")], ..MosaikFlags::default() };
     assert_eq!(chosen(flags, &env), [server("http://c.example")]);
-    let error = resolve(Flags::default(), &[("MOSAIK_ADDRESS_SERVER", "c.example:1")]);
+    let error = resolve(MosaikFlags::default(), &[("MOSAIK_ADDRESS_SERVER", "c.example:1")]);
     assert!(error.unwrap_err().to_string().ends_with("which is no URL of an address server"));
 }
 
@@ -154,7 +155,7 @@ fn address_servers_are_named_by_flags_or_environment() {
 #[test]
 fn multicast_can_be_turned_off() {
     let mdns = |flag, env: &[(&str, &str)]| {
-        resolve(Flags { mdns: flag, ..Flags::default() }, env).unwrap().mdns
+        resolve(MosaikFlags { mdns: flag, ..MosaikFlags::default() }, env).unwrap().mdns
     };
     assert!(mdns(None, &[]));
     assert!(!mdns(None, &[("MOSAIK_MDNS", "false")]));
@@ -169,19 +170,22 @@ fn the_dht_can_be_turned_off_or_replaced() {
         let settings = resolve(flags, env).unwrap();
         (settings.dht, settings.dht_nodes)
     };
-    let off = Flags { dht: Some(false), ..Flags::default() };
-    assert_eq!(dht(Flags::default(), &[]), (true, vec![]));
-    assert_eq!(dht(Flags::default(), &[("MOSAIK_DHT", "false")]), (false, vec![]));
+    let off = MosaikFlags { dht: Some(false), ..MosaikFlags::default() };
+    assert_eq!(dht(MosaikFlags::default(), &[]), (true, vec![]));
+    assert_eq!(dht(MosaikFlags::default(), &[("MOSAIK_DHT", "false")]), (false, vec![]));
     assert_eq!(dht(off, &[("MOSAIK_DHT", "true")]), (false, vec![]));
     let nodes = vec!["a:1".to_owned(), "b:2".to_owned()];
-    assert_eq!(dht(Flags::default(), &[("MOSAIK_DHT_NODE", "a:1,b:2")]), (true, nodes));
+    assert_eq!(dht(MosaikFlags::default(), &[("MOSAIK_DHT_NODE", "a:1,b:2")]), (true, nodes));
 }
 
 #[test]
 fn a_key_is_64_hex_digits() {
     let key = SecretKey::from_bytes(&[7; 32]);
     let good = file(&format!("{}\n", "07".repeat(32)));
-    let flags = |path: &Path| Flags { secret_key_file: vec![path.to_owned()], ..Flags::default() };
+    let flags = |path: &Path| MosaikFlags {
+        secret_key_file: vec![path.to_owned()],
+        ..MosaikFlags::default()
+    };
     let settings = resolve(flags(good.path()), &[]).unwrap();
     assert_eq!(settings.networks[0].secret_key.clone().unwrap().to_bytes(), key.to_bytes());
 
@@ -196,22 +200,22 @@ fn a_key_is_64_hex_digits() {
 fn the_flag_for_metrics_wins_over_the_environment() {
     let addr = |text: &str| text.parse::<SocketAddr>().ok();
     let env = [("MOSAIK_PROMETHEUS_ADDR", "[::1]:9100")];
-    assert_eq!(resolve(Flags::default(), &[]).unwrap().prometheus_addr, None);
-    let from_env = resolve(Flags::default(), &env).unwrap();
+    assert_eq!(resolve(MosaikFlags::default(), &[]).unwrap().prometheus_addr, None);
+    let from_env = resolve(MosaikFlags::default(), &env).unwrap();
     assert_eq!(from_env.prometheus_addr, addr("[::1]:9100"));
-    let flags = Flags { prometheus_addr: addr("127.0.0.1:9000"), ..Flags::default() };
+    let flags = MosaikFlags { prometheus_addr: addr("127.0.0.1:9000"), ..MosaikFlags::default() };
     assert_eq!(resolve(flags, &env).unwrap().prometheus_addr, addr("127.0.0.1:9000"));
-    let error = resolve(Flags::default(), &[("MOSAIK_PROMETHEUS_ADDR", "9000")]).unwrap_err();
+    let error = resolve(MosaikFlags::default(), &[("MOSAIK_PROMETHEUS_ADDR", "9000")]).unwrap_err();
     assert!(error.to_string().ends_with("`9000`, which is no socket address"), "{error}");
 }
 
 #[test]
 fn a_wrong_variable_is_named() {
-    let error = resolve(Flags::default(), &[("MOSAIK_BIND", "nowhere")]).unwrap_err();
+    let error = resolve(MosaikFlags::default(), &[("MOSAIK_BIND", "nowhere")]).unwrap_err();
     assert_eq!(
         error.to_string(),
         "the environment variable MOSAIK_BIND is `nowhere`, which is no socket address"
     );
-    assert!(resolve(Flags::default(), &[("MOSAIK_OFFLINE", "maybe")]).is_err());
-    assert!(resolve(Flags::default(), &[("MOSAIK_LABEL", "eu")]).is_err());
+    assert!(resolve(MosaikFlags::default(), &[("MOSAIK_OFFLINE", "maybe")]).is_err());
+    assert!(resolve(MosaikFlags::default(), &[("MOSAIK_LABEL", "eu")]).is_err());
 }

@@ -5,22 +5,22 @@ use std::{future::Future, sync::atomic::Ordering::Relaxed, time::Duration};
 use crate::{
     Network,
     id::PeerId,
-    network::Simulated,
+    network::SimulatedNode,
     transport::sim::{LinkQuality, SimNet},
 };
 
-/// How many of the others a node that was restarted is given to begin with.
+/// The maximum number of bootstrap peers given to a restarted node.
 const ACQUAINTANCES: usize = 8;
 
-/// What can be done to simulated nodes while they run: `nodes.partition(..)`, `nodes.crash(1)`.
+/// Injects faults into running simulated nodes: `nodes.partition(..)`, `nodes.crash(1)`.
 ///
-/// Nodes are named by their place in the list. In a function with `#[mosaik::network_test(sim)]`
-/// the trait is in scope; elsewhere import it.
+/// Nodes are identified by their index in the list. In a function with
+/// `#[mosaik::network_test(sim)]` the trait is in scope; elsewhere import it.
 ///
 /// ```no_run
 /// use mosaik::{Network, testing::Faults};
 ///
-/// /// Nobody hears the first node any more.
+/// /// Drops all traffic from the first node.
 /// fn mute_first(nodes: &[Network]) {
 ///     for other in 1..nodes.len() {
 ///         nodes.cut(0, other);
@@ -29,43 +29,43 @@ const ACQUAINTANCES: usize = 8;
 /// ```
 ///
 /// # Panics
-/// All of them: without `sim`, and when there is no node of such a place.
+/// Every method panics if the nodes are not simulated (`sim`) or an index is out of bounds.
 pub trait Faults {
     /// Cuts every link between nodes of different groups, both ways; a node in no group keeps all
     /// of its links. What was cut before stays cut.
     fn partition(&self, groups: &[&[usize]]);
 
-    /// Lets nothing pass from one node to the other; the way back stays as it is.
+    /// Drops all traffic from one node to the other. The reverse direction is unchanged.
     fn cut(&self, from: usize, to: usize);
 
     /// Undoes [`Faults::cut`], and a partition for this direction.
     fn mend(&self, from: usize, to: usize);
 
-    /// Undoes every cut. Links stay as good or bad as they were set.
+    /// Undoes every cut. Link qualities are unchanged.
     fn heal(&self);
 
-    /// Sets how good the link is from one node to the other; the way back stays as it is.
+    /// Sets the link quality from one node to the other. The reverse direction is unchanged.
     fn set_link(&self, from: usize, to: usize, quality: LinkQuality);
 
-    /// Sets how good all links are, those of nodes to come as well.
+    /// Sets the quality of all links, including those of nodes that start later.
     fn set_links(&self, quality: LinkQuality);
 
-    /// How good the link is from one node to the other.
+    /// Returns the link quality from one node to the other.
     fn link(&self, from: usize, to: usize) -> LinkQuality;
 
-    /// Ends a node at once and without a goodbye, as when its machine loses power. What was
-    /// created from it ends; the others notice when their connections to it time out.
+    /// Stops a node at once without notifying peers, as a power loss would. Everything created from
+    /// it ends; peers notice when their connections time out.
     fn crash(&self, node: usize);
 
-    /// Ends a node as [`Faults::crash`] does if it still runs, and starts it again: with the same
-    /// key, directory and configuration, and knowing others of the list to begin with. Streams
-    /// have to be opened anew. Not cancel safe: call it again.
+    /// Stops a node as [`Faults::crash`] does if it still runs, and restarts it with the same key,
+    /// directory and configuration. Other nodes of the list are its bootstrap peers. Streams must
+    /// be reopened. Not cancel safe: if cancelled, call it again.
     fn restart(&mut self, node: usize) -> impl Future<Output = ()> + Send;
 
-    /// Puts a node's clock ahead of the right date by so much from now on. Default 0.
+    /// Sets a node's clock ahead of the simulation's by this offset. Default: 0.
     fn set_clock_ahead(&self, node: usize, by: Duration);
 
-    /// Puts a node's clock behind the right date by so much from now on. Default 0.
+    /// Sets a node's clock behind the simulation's by this offset. Default: 0.
     fn set_clock_behind(&self, node: usize, by: Duration);
 }
 
@@ -141,6 +141,6 @@ fn net(nodes: &[Network]) -> &SimNet {
     simulated(nodes.first().expect("faults need nodes")).net()
 }
 
-fn simulated(node: &Network) -> &Simulated {
+fn simulated(node: &Network) -> &SimulatedNode {
     node.simulated().expect("faults need simulated nodes: `#[mosaik::network_test(sim)]`")
 }

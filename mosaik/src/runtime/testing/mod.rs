@@ -1,4 +1,4 @@
-//! What `#[mosaik::network_test]` runs: connected nodes, a time limit, simulated faults.
+//! Runtime support for `#[mosaik::network_test]`: connected nodes, a timeout, simulated faults.
 
 mod faults;
 mod nodes;

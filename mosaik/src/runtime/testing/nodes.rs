@@ -11,7 +11,7 @@ use crate::{Network, clock::ClockScope, discovery, id::NetworkId, network::Netwo
 #[derive(Debug)]
 pub struct Nodes {
     nodes: vec::IntoIter<Network>,
-    /// In a simulation, the test's own thread goes by its date.
+    /// In a simulation, keeps the test's thread on the simulated clock.
     _date: Option<ClockScope>,
 }
 
@@ -60,7 +60,7 @@ pub(super) async fn connected(builders: Vec<NetworkBuilder>) -> Vec<Network> {
     }
     let expected = nodes.len().saturating_sub(1);
     join_all(nodes.iter().map(|node| async move {
-        // The watch ends with its node only, and that is held here.
+        // Cannot fail: the watch closes only with its node, which is borrowed here.
         let mut catalog = node.discovery().catalog_watch();
         let _ = catalog.wait_for(|catalog| catalog.peers_count() >= expected).await;
     }))
@@ -68,14 +68,14 @@ pub(super) async fn connected(builders: Vec<NetworkBuilder>) -> Vec<Network> {
     nodes
 }
 
-/// What the parameter of a network test may be: chosen by type, so that aliases work.
+/// A valid parameter type of a network test. It is resolved by trait, so that type aliases work.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be the parameter of a `#[mosaik::network_test]`",
     label = "expected `Network` or `[Network; N]`",
     note = "write `async fn name(nodes: [Network; 3])` for three connected nodes, or `async fn name(network: Network)` for one"
 )]
 pub trait FromNodes: Sized {
-    /// How many nodes it holds.
+    /// The number of nodes in the parameter.
     const COUNT: usize;
 
     /// Takes as many nodes as it holds.
@@ -108,7 +108,7 @@ mod tests {
         runtime::testing::{Scenario, run},
     };
 
-    /// Which network the nodes of a run are in, and who they are.
+    /// Returns the network id and peer id of each node of a run.
     fn identities(seed: u64) -> Vec<(NetworkId, PeerId)> {
         let identities = Mutex::default();
         let written: &Mutex<Vec<_>> = &identities;

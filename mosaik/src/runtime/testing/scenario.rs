@@ -17,27 +17,27 @@ use super::{
     simulation::paused_runtime,
 };
 
-/// How long a test on loopback may take, times `TIME_FACTOR`.
+/// The timeout of a test on loopback, multiplied by `TIME_FACTOR`. A slower test fails.
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// How long a simulated test may take, in simulated time.
+/// The timeout of a simulated test, in virtual time. A slower test fails.
 const SIMULATED_LIMIT: Duration = Duration::from_secs(600);
 
-/// Runs simulated tests with this seed alone.
+/// The environment variable that restricts simulated tests to one seed.
 const SEED: &str = "MOSAIK_SEED";
 
-/// What a test asks for.
+/// The options of a network test.
 #[derive(Debug, Clone, Default)]
 pub struct Scenario {
     /// The package and the path of the test, which begins with the name of its crate.
     test: Option<(&'static str, &'static str)>,
     nodes: usize,
     limit: Option<Duration>,
-    simulation: Option<Simulation>,
+    simulation: Option<SeedRange>,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Simulation {
+struct SeedRange {
     first_seed: u64,
     runs: u64,
 }
@@ -48,7 +48,7 @@ impl Scenario {
         Self::default()
     }
 
-    /// Which test of which package it is, so that a failure can say how to run it again.
+    /// Sets the test's package and path, so that a failure can print the command to rerun it.
     #[must_use]
     pub fn of(mut self, package: Option<&'static str>, path: &'static str) -> Self {
         self.test = package.map(|package| (package, path));
@@ -58,11 +58,11 @@ impl Scenario {
     /// On the simulated transport instead, once for each seed from `first_seed` on.
     #[must_use]
     pub fn simulated(mut self, first_seed: u64, runs: u64) -> Self {
-        self.simulation = Some(Simulation { first_seed, runs });
+        self.simulation = Some(SeedRange { first_seed, runs });
         self
     }
 
-    /// How long the test may take. Default: 30 s, or 10 minutes of simulated time.
+    /// Sets the test's timeout. Default: 30 s, or 10 minutes of simulated time.
     #[must_use]
     pub fn timeout(mut self, limit: Duration) -> Self {
         self.limit = Some(limit);
@@ -79,7 +79,7 @@ impl Scenario {
     /// The command that runs the test with this seed alone.
     fn command(&self, seed: u64) -> String {
         let (package, path) = self.test.unwrap_or_default();
-        // Filters know the path within the crate.
+        // Test filters match the path without the crate's name.
         let (_, path) = path.split_once("::").unwrap_or_default();
         match path {
             "" => format!("{SEED}={seed} cargo test"),
@@ -96,7 +96,7 @@ pub fn run<Fut>(scenario: Scenario, body: impl Fn(&mut Nodes) -> Fut) -> Fut::Ou
 where
     Fut: Future<Output: TestReturn>,
 {
-    let Some(Simulation { first_seed, runs }) = scenario.simulation else {
+    let Some(SeedRange { first_seed, runs }) = scenario.simulation else {
         let factor = time_factor(env::var("TIME_FACTOR").ok().as_deref());
         let limit = scenario.limit.unwrap_or(LIMIT).mul_f64(factor);
         let runtime = build(Builder::new_multi_thread().worker_threads(2));
@@ -157,7 +157,7 @@ fn run_once<Fut: Future>(
             .await
             .unwrap_or_else(|_| panic!("the test took longer than {limit:?}"))
     });
-    // A test that blocks a thread has ended all the same.
+    // Do not wait for threads that the test left blocked.
     runtime.shutdown_background();
     output
 }
@@ -169,13 +169,13 @@ fn time_factor(text: Option<&str>) -> f64 {
         .unwrap_or(1.0)
 }
 
-/// What a network test may return.
+/// A valid return type of a network test.
 #[diagnostic::on_unimplemented(
     message = "a `#[mosaik::network_test]` cannot return `{Self}`",
     label = "expected `()` or a `Result` with an error that is `Debug`"
 )]
 pub trait TestReturn {
-    /// Whether no further seed is to be tried.
+    /// Returns true if the test failed, in which case the remaining seeds are skipped.
     fn failed(&self) -> bool;
 }
 

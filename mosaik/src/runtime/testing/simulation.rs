@@ -32,8 +32,8 @@ pub struct Simulation {
     begun: Instant,
 }
 
-/// Runs `body` on a simulated network, in one thread and in virtual time, which passes as fast as
-/// nothing is left to do.
+/// Runs `body` on a simulated network, on one thread and in virtual time. The time jumps forward
+/// whenever all tasks are idle.
 ///
 /// ```
 /// use mosaik::testing::{Faults, simulate};
@@ -51,7 +51,7 @@ pub struct Simulation {
 /// ```
 ///
 /// # Panics
-/// When `body` does, and within a tokio runtime.
+/// If `body` panics, or if called within a tokio runtime.
 pub fn simulate<F, Fut>(seed: u64, body: F) -> Fut::Output
 where
     F: FnOnce(Simulation) -> Fut,
@@ -63,7 +63,7 @@ where
         let _date = simulation.set_date();
         body(simulation).await
     });
-    // A body that blocks a thread has ended all the same.
+    // Do not wait for threads that the body left blocked.
     runtime.shutdown_background();
     output
 }
@@ -84,37 +84,37 @@ impl Simulation {
         }
     }
 
-    /// Code on this thread that is not a node's goes by the date of the simulation.
+    /// Makes code outside the nodes use the simulated clock on this thread.
     pub(super) fn set_date(&self) -> ClockScope {
         self.date.set_for_thread()
     }
 
-    /// A node on this network. Clone it for several that are alike; each has a key of its own.
+    /// Returns a builder for a node on this network. Each clone builds a node with its own key.
     pub fn builder(&self) -> NetworkBuilder {
-        // By the seed alone: the id goes into every hash and signature of the run.
+        // The id depends only on the seed, because it enters every hash and signature of the run.
         let id = NetworkId::from(format!("simulated {}", self.seed).as_str());
         Network::builder(id).simulated(&self.net, self.date.clone())
     }
 
-    /// Starts so many nodes, and waits until each knows all others.
+    /// Starts `count` nodes and waits until each has discovered all others.
     pub async fn nodes(&self, count: usize) -> Vec<Network> {
         connected(vec![self.builder(); count]).await
     }
 
-    /// How much virtual time has passed since the simulation began.
+    /// Returns the virtual time since the simulation began.
     #[must_use]
     pub fn elapsed(&self) -> Duration {
         self.begun.elapsed()
     }
 
-    /// What a node has sent so far.
+    /// Returns the traffic that a node has sent so far.
     #[must_use]
     pub fn traffic(&self, node: &Network) -> Traffic {
         self.net.traffic(&node.local().id())
     }
 
-    /// A hash of everything that was sent so far, between whom, and when: two runs that have the
-    /// same one went the same way.
+    /// Returns a hash of all traffic so far, including senders, receivers and times. Runs with
+    /// equal digests behaved identically.
     #[must_use]
     pub fn digest(&self) -> u64 {
         self.net.digest()

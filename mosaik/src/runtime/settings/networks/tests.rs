@@ -3,19 +3,26 @@ use std::io::Write;
 use tempfile::NamedTempFile;
 
 use super::*;
-use crate::runtime::settings::Settings;
+use crate::runtime::settings::ProgramSettings;
 
-fn resolve(flags: Flags, env: &[(&str, &str)]) -> Result<Vec<NetworkSettings>, SettingsError> {
+fn resolve(
+    flags: MosaikFlags,
+    env: &[(&str, &str)],
+) -> Result<Vec<NetworkSettings>, SettingsError> {
     let look_up = |name: &str| {
         env.iter().find(|(key, _)| *key == name).map(|(_, value)| OsString::from(value))
     };
-    let settings = Settings::resolve(&Program::new("app"), flags, NetworkCount::Several, look_up);
+    let settings =
+        ProgramSettings::resolve(&Program::new("app"), flags, NetworkCount::Several, look_up);
     settings.map(|settings| settings.networks)
 }
 
 /// Flags that name these networks.
-fn join(networks: &[&str]) -> Flags {
-    Flags { network: networks.iter().copied().map(String::from).collect(), ..Flags::default() }
+fn join(networks: &[&str]) -> MosaikFlags {
+    MosaikFlags {
+        network: networks.iter().copied().map(String::from).collect(),
+        ..MosaikFlags::default()
+    }
 }
 
 fn addresses(texts: &[&str]) -> Vec<SocketAddr> {
@@ -41,16 +48,20 @@ fn names(networks: &[NetworkSettings]) -> Vec<&str> {
 fn networks_are_named_by_flags_or_a_variable_or_the_program() {
     let env = [("MOSAIK_NETWORK", "x, y,")];
     assert_eq!(names(&resolve(join(&["a", "b,c"]), &env).unwrap()), ["a", "b,c"]);
-    assert_eq!(names(&resolve(Flags::default(), &env).unwrap()), ["x", "y"]);
-    assert_eq!(names(&resolve(Flags::default(), &[]).unwrap()), ["app"]);
+    assert_eq!(names(&resolve(MosaikFlags::default(), &env).unwrap()), ["x", "y"]);
+    assert_eq!(names(&resolve(MosaikFlags::default(), &[]).unwrap()), ["app"]);
 }
 
 #[test]
 fn a_comma_belongs_to_the_name_where_there_is_one_network() {
     let look_up = |name: &str| (name == "MOSAIK_NETWORK").then(|| OsString::from("x, y"));
-    let settings =
-        Settings::resolve(&Program::new("app"), Flags::default(), NetworkCount::One, look_up)
-            .unwrap();
+    let settings = ProgramSettings::resolve(
+        &Program::new("app"),
+        MosaikFlags::default(),
+        NetworkCount::One,
+        look_up,
+    )
+    .unwrap();
     assert_eq!(names(&settings.networks), ["x, y"]);
 }
 
@@ -65,7 +76,7 @@ fn a_network_that_is_named_twice_is_refused() {
 
 #[test]
 fn each_network_has_the_next_port() {
-    let flags = Flags {
+    let flags = MosaikFlags {
         bind: addresses(&["0.0.0.0:4700", "[::]:0"]),
         advertise: addresses(&["203.0.113.5:80"]),
         ..join(&["a", "b", "c"])
@@ -79,7 +90,7 @@ fn each_network_has_the_next_port() {
 #[test]
 fn ports_that_are_missing_or_taken_are_refused() {
     let bind = |texts: &[&str], networks: &[&str]| {
-        resolve(Flags { bind: addresses(texts), ..join(networks) }, &[])
+        resolve(MosaikFlags { bind: addresses(texts), ..join(networks) }, &[])
     };
     let error = bind(&["127.0.0.1:65535"], &["a", "b"]).unwrap_err();
     assert!(matches!(error, SettingsError::NoPort { place: 1, .. }), "{error}");
@@ -93,7 +104,7 @@ fn ports_that_are_missing_or_taken_are_refused() {
 fn a_secret_is_that_of_all_networks_or_each_has_its_own() {
     let (_files, paths) = files(&["first", "second"]);
     let secrets = |networks: &[&str], paths: &[PathBuf], env: &[(&str, &str)]| {
-        let flags = Flags { network_secret_file: paths.to_vec(), ..join(networks) };
+        let flags = MosaikFlags { network_secret_file: paths.to_vec(), ..join(networks) };
         let networks = resolve(flags, env)?;
         Ok::<_, SettingsError>(networks.into_iter().filter_map(|it| it.secret).collect::<Vec<_>>())
     };
@@ -114,7 +125,7 @@ fn a_secret_is_that_of_all_networks_or_each_has_its_own() {
 fn each_node_has_a_key_of_its_own() {
     let (_files, paths) = files(&[&"07".repeat(32), &"08".repeat(32)]);
     let resolve = |paths: &[PathBuf]| {
-        resolve(Flags { secret_key_file: paths.to_vec(), ..join(&["a", "b"]) }, &[])
+        resolve(MosaikFlags { secret_key_file: paths.to_vec(), ..join(&["a", "b"]) }, &[])
     };
     let keys = resolve(&paths).unwrap().into_iter().map(|it| it.secret_key.unwrap().to_bytes());
     assert_eq!(keys.collect::<Vec<_>>(), [[7; 32], [8; 32]]);
@@ -127,7 +138,7 @@ fn each_node_has_a_key_of_its_own() {
 #[test]
 fn each_node_has_a_folder_of_its_own() {
     let directory = tempfile::tempdir().unwrap();
-    let flags = Flags { data_dir: Some(directory.path().to_owned()), ..join(&["a", "b"]) };
+    let flags = MosaikFlags { data_dir: Some(directory.path().to_owned()), ..join(&["a", "b"]) };
     let networks = resolve(flags, &[]).unwrap();
     let folders: Vec<_> = networks.into_iter().map(|it| it.folder.unwrap().path).collect();
     assert_eq!(folders[0], directory.path());

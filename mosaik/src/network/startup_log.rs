@@ -1,4 +1,4 @@
-//! What the first line of a node says: where it is, and how it finds others.
+//! Formats a node's first log line: its addresses and discovery methods.
 
 use std::fmt;
 
@@ -7,13 +7,13 @@ use iroh::{EndpointAddr, RelayMode};
 use super::config::NetworkConfig;
 use crate::discovery;
 
-/// So many addresses are named.
+/// The maximum number of addresses printed. The rest are only counted.
 const SHOWN: usize = 4;
 
 /// The addresses at which a node is reached.
-pub(super) struct Addresses<'a>(pub(super) &'a EndpointAddr);
+pub(super) struct AddressSummary<'a>(pub(super) &'a EndpointAddr);
 
-impl fmt::Display for Addresses<'_> {
+impl fmt::Display for AddressSummary<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let addresses: Vec<_> = self.0.ip_addrs().collect();
         if addresses.is_empty() {
@@ -29,18 +29,18 @@ impl fmt::Display for Addresses<'_> {
     }
 }
 
-/// How other nodes are found.
-pub(super) struct Ways {
+/// The discovery methods that are enabled.
+pub(super) struct DiscoveryMethods {
     on_this_machine: bool,
     on_the_lan: bool,
     bootstrap_nodes: usize,
     by_dht: bool,
-    /// Anybody can look there.
+    /// True if the node uses the public DHT, which anyone can query.
     pub(super) by_public_dht: bool,
     relays: bool,
 }
 
-impl Ways {
+impl DiscoveryMethods {
     pub(super) fn of(config: &NetworkConfig, discovery: &discovery::Config) -> Self {
         let is_loopback =
             !config.addresses.is_empty() && config.addresses.iter().all(|it| it.ip().is_loopback());
@@ -57,7 +57,7 @@ impl Ways {
     }
 }
 
-impl fmt::Display for Ways {
+impl fmt::Display for DiscoveryMethods {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut ways = Vec::new();
         ways.extend(self.on_this_machine.then(|| "on this machine".to_owned()));
@@ -86,7 +86,7 @@ mod tests {
         let id = SecretKey::from_bytes(&[1; 32]).public();
         let with = |ports: std::ops::Range<u16>| {
             let address = |port| TransportAddr::Ip(SocketAddr::from(([10, 0, 0, 1], port)));
-            Addresses(&EndpointAddr::from_parts(id, ports.map(address))).to_string()
+            AddressSummary(&EndpointAddr::from_parts(id, ports.map(address))).to_string()
         };
         assert_eq!(with(0..0), "without an address of its own yet");
         assert_eq!(with(1..3), "at 10.0.0.1:1, 10.0.0.1:2");
@@ -100,7 +100,7 @@ mod tests {
     fn only_the_ways_that_are_on_are_named() {
         let mut config = NetworkConfig::default();
         let mut discovery = discovery::Config::default();
-        let ways = |config: &_, discovery: &_| Ways::of(config, discovery).to_string();
+        let ways = |config: &_, discovery: &_| DiscoveryMethods::of(config, discovery).to_string();
         let all = ways(&config, &discovery);
         assert!(all.ends_with("through no bootstrap node; relays are on"), "{all}");
         assert_eq!(all.contains("on this LAN"), cfg!(feature = "mdns"));
