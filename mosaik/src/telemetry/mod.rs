@@ -1,8 +1,7 @@
-//! Every metric and span of mosaik by name, in one place, and how the values get from the parts
-//! that have them to the `metrics` facade.
+//! The names of all metrics and spans, and the export of their values to the `metrics` facade.
 //!
-//! Nothing on a hot path calls the facade: parts count in plain atomics and are [`Metered`]; one
-//! [`Sampler`] a node publishes what they hold, every second.
+//! Hot paths never call the facade. Components count in plain atomics and implement [`Metered`];
+//! each node's [`Sampler`] publishes their values every second.
 
 #[cfg(feature = "prometheus")]
 mod prometheus;
@@ -26,22 +25,21 @@ pub(crate) use self::{
 pub(crate) mod spans {
     /// Around every task of a node; its field `name` says which task it is.
     pub(crate) const TASK: &str = "task";
-    /// Around what a member of a group does; its field `name` says which group or collection it is.
+    /// Around the work of a group member; its field `name` identifies the group or collection.
     pub(crate) const GROUP: &str = "group";
     /// Around a call that belongs to a trace, where it is served; its fields are `function` and `trace`.
     pub(crate) const CALL: &str = "call";
 }
 
-/// How a metric moves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
-    /// Only upwards, from the start of the node.
+pub(crate) enum MetricType {
+    /// Only increases, from the start of the node.
     Counter,
-    /// Up and down.
+    /// Increases and decreases.
     Gauge,
 }
 
-/// What a metric is labelled with beside `network`, which all have.
+/// The labels of a metric. Every set includes `network`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Labels {
     Network,
@@ -68,23 +66,23 @@ impl Labels {
     }
 }
 
-/// One line of the table.
+/// The definition of one metric.
 #[derive(Debug)]
 pub(crate) struct Metric {
     pub(crate) name: &'static str,
-    pub(crate) kind: Kind,
+    pub(crate) kind: MetricType,
     pub(crate) unit: Unit,
     pub(crate) labels: Labels,
     pub(crate) description: &'static str,
 }
 
 impl Metric {
-    /// Says what the metric is to a recorder, which may show it to people.
+    /// Registers the metric's unit and description with a recorder.
     pub(crate) fn describe(&self, recorder: &dyn Recorder) {
         let (name, unit) = (self.name.into(), Some(self.unit));
         match self.kind {
-            Kind::Counter => recorder.describe_counter(name, unit, self.description.into()),
-            Kind::Gauge => recorder.describe_gauge(name, unit, self.description.into()),
+            MetricType::Counter => recorder.describe_counter(name, unit, self.description.into()),
+            MetricType::Gauge => recorder.describe_gauge(name, unit, self.description.into()),
         }
     }
 }
@@ -108,7 +106,7 @@ macro_rules! metrics {
         $(
             pub(crate) static $id: Metric = Metric {
                 name: $name,
-                kind: Kind::$kind,
+                kind: MetricType::$kind,
                 unit: Unit::$unit,
                 labels: Labels::$labels,
                 description: $description,

@@ -1,4 +1,4 @@
-//! What the parts of a node count, as a sampler reads it.
+//! The interface between a node's components and its metrics sampler.
 
 use std::{
     borrow::Cow,
@@ -10,13 +10,13 @@ use std::{
 use super::Metric;
 use crate::id::{StreamId, UniqueId};
 
-/// A part of a node that has values to publish, a source. Its counters never go down.
+/// A source of metrics. Its counters never decrease.
 pub(crate) trait Metered: Send + Sync {
-    /// Writes down all values of this moment.
+    /// Adds all current values to `sample`.
     fn sample(&self, sample: &mut Sample);
 }
 
-/// What a value stands for: a metric and its labels, but for the network.
+/// Identifies a time series: a metric and its labels, except the network.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Series {
     pub(super) metric: &'static Metric,
@@ -41,7 +41,7 @@ impl Sample {
         self.values.push((Series { metric, subject: Some(subject), reason: None }, value));
     }
 
-    /// How often something happened for one reason, which is given as its type names it.
+    /// Adds the count for one reason. `reason` may be a variant name; the label is in snake case.
     pub(crate) fn of_reason(
         &mut self,
         stream: Option<StreamId>,
@@ -64,8 +64,7 @@ impl Sample {
     }
 }
 
-/// Counts by reason of what happens rarely. Reasons come from a fixed set in the code, never from
-/// the wire.
+/// Counts rare events by reason. Reasons come from a fixed set in the code, never from the wire.
 #[derive(Default)]
 pub(crate) struct Reasons(Mutex<BTreeMap<&'static str, u64>>);
 

@@ -1,4 +1,4 @@
-//! The task that publishes what a node's parts count.
+//! The task that publishes a node's metrics.
 
 use std::{
     collections::HashMap,
@@ -14,42 +14,41 @@ use tokio::{
 };
 
 use super::{
-    ALL, Kind,
+    ALL, MetricType,
     sample::{Metered, Sample, Series},
 };
 use crate::{fmt::ShortFmtExt, id::NetworkId};
 
-/// How often values are published.
+/// The interval between sampling rounds.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// At every so many rounds all values are published, in between those that changed: a recorder
-/// that was installed late sees all of them after this.
+/// The number of rounds between publications of all values; other rounds publish only changes. A
+/// recorder that is installed late has all values after this many rounds.
 const ROUNDS_TO_ALL: u64 = 10;
 
-/// By this a recorder can tell what mosaik publishes.
+/// The metadata target by which a recorder recognizes mosaik's metrics.
 pub(super) const TARGET: &str = "mosaik";
 
 static METADATA: Metadata<'static> = Metadata::new(TARGET, Level::INFO, Some("mosaik"));
 
-/// What the process shows of each gauge: the sum over its nodes, since nodes of one network have
-/// the same labels.
-static GAUGES: LazyLock<Mutex<HashMap<Key, Total>>> = LazyLock::new(Mutex::default);
+/// The sum of each gauge over the nodes of this process. Nodes of one network have the same labels.
+static GAUGES: LazyLock<Mutex<HashMap<Key, GaugeTotal>>> = LazyLock::new(Mutex::default);
 
 #[derive(Debug, Default)]
-struct Total {
+struct GaugeTotal {
     value: u64,
-    /// How many sources are part of it.
+    /// The number of sources in the sum.
     sources: usize,
 }
 
-/// Where parts that come and go make themselves known.
+/// Registers short-lived metric sources with the node's sampler.
 #[derive(Clone)]
 pub(crate) struct Meters(mpsc::UnboundedSender<Arc<dyn Metered>>);
 
 impl Meters {
-    /// Has a part sampled for as long as somebody else holds it, and one last time after that.
-    /// Unbounded, but drained every second.
+    /// Samples `source` while another reference to it exists, and once more after that. The channel
+    /// is unbounded, but drained every second.
     pub(crate) fn add(&self, source: Arc<dyn Metered>) {
-        // Without a sampler, or when it has ended, nobody asks.
+        // Without a running sampler, the source is not needed.
         let _ = self.0.send(source);
     }
 }
@@ -64,21 +63,22 @@ impl fmt::Debug for Meters {
 pub(crate) struct Sampler {
     labels: Vec<Label>,
     added: mpsc::UnboundedReceiver<Arc<dyn Metered>>,
-    sampled: Vec<Sampled>,
+    sampled: Vec<SampledSource>,
     rounds: u64,
 }
 
-/// A source, and what was published of it.
-struct Sampled {
+/// A source and its last published values.
+struct SampledSource {
     source: Arc<dyn Metered>,
-    /// Sampled as long as the node lives, whoever else holds it.
+    /// True if the source is sampled for the node's lifetime, regardless of other references.
     is_permanent: bool,
     /// In the order in which the source gives its values: that seldom changes.
-    published: Vec<Published>,
+    published: Vec<PublishedSeries>,
 }
 
-/// There are several for each subscription: keys are made when they are needed.
-struct Published {
+/// The last published value of a series. Each subscription has several, so keys are built on demand
+/// instead of being stored.
+struct PublishedSeries {
     series: Series,
     value: u64,
     round: u64,
@@ -95,7 +95,7 @@ impl Sampler {
 
     /// Adds a source for as long as the node lives.
     pub(crate) fn add(&mut self, source: Arc<dyn Metered>) {
-        self.sampled.push(Sampled { source, is_permanent: true, published: Vec::new() });
+        self.sampled.push(SampledSource { source, is_permanent: true, published: Vec::new() });
     }
 
     /// Publishes until it is dropped; then once more. One that never ran publishes nothing.
@@ -119,11 +119,11 @@ impl Sampler {
         #[cfg(feature = "prometheus")]
         super::prometheus::tidy();
         while let Ok(source) = self.added.try_recv() {
-            self.sampled.push(Sampled { source, is_permanent: false, published: Vec::new() });
+            self.sampled.push(SampledSource { source, is_permanent: false, published: Vec::new() });
         }
         let (labels, round) = (&self.labels, self.rounds);
         self.sampled.retain_mut(|sampled| {
-            // Looked at first: what the part counts before it is let go is sampled yet.
+            // Check before sampling, so that the last sample includes the source's final counts.
             let ended = !sampled.is_permanent && Arc::strong_count(&sampled.source) == 1;
             sampled.publish(labels, round, whole);
             if ended {
@@ -136,7 +136,7 @@ impl Sampler {
 
 impl Drop for Sampler {
     fn drop(&mut self) {
-        // That of a simulated node never runs.
+        // The sampler of a simulated node never runs.
         if self.rounds == 0 {
             return;
         }
@@ -152,14 +152,14 @@ impl fmt::Debug for Sampler {
     }
 }
 
-impl Sampled {
+impl SampledSource {
     fn publish(&mut self, labels: &[Label], round: u64, whole: bool) {
         let mut sample = Sample::default();
         self.source.sample(&mut sample);
         let more = sample.values.len().saturating_sub(self.published.len());
         self.published.reserve_exact(more);
         for (at, (series, value)) in sample.values.into_iter().enumerate() {
-            let is_same = |published: &Published| published.series == series;
+            let is_same = |published: &PublishedSeries| published.series == series;
             let known = match self.published.get(at) {
                 Some(published) if is_same(published) => Some(at),
                 _ => self.published.iter().position(is_same),
@@ -167,7 +167,7 @@ impl Sampled {
             let is_new = known.is_none();
             let at = known.unwrap_or(self.published.len());
             if is_new {
-                self.published.push(Published { series, value: 0, round });
+                self.published.push(PublishedSeries { series, value: 0, round });
             }
             let published = &mut self.published[at];
             published.round = round;
@@ -178,25 +178,25 @@ impl Sampled {
         self.retire(labels, |published| published.round != round);
     }
 
-    /// Takes back what was published of some series: their gauges. Counters stay as they are.
-    fn retire(&mut self, labels: &[Label], is_gone: impl Fn(&Published) -> bool) {
+    /// Removes the matching series and subtracts their gauges from the totals. Counters stay.
+    fn retire(&mut self, labels: &[Label], is_gone: impl Fn(&PublishedSeries) -> bool) {
         for gone in self.published.extract_if(.., |published| is_gone(published)) {
-            if gone.series.metric.kind == Kind::Gauge {
+            if gone.series.metric.kind == MetricType::Gauge {
                 take_from_total(&key(labels, &gone.series), gone.value);
             }
         }
     }
 }
 
-impl Published {
+impl PublishedSeries {
     fn publish(&mut self, labels: &[Label], value: u64, is_new: bool) {
         let key = key(labels, &self.series);
         match self.series.metric.kind {
-            Kind::Counter => {
+            MetricType::Counter => {
                 let more = value.saturating_sub(self.value);
                 to_recorders(&|to| to.register_counter(&key, &METADATA).increment(more));
             }
-            Kind::Gauge => {
+            MetricType::Gauge => {
                 let mut gauges = GAUGES.lock().unwrap_or_else(PoisonError::into_inner);
                 let total = gauges.entry(key.clone()).or_default();
                 total.sources += usize::from(is_new);
@@ -224,14 +224,14 @@ fn set_gauge(key: &Key, value: u64) {
     to_recorders(&|to| to.register_gauge(key, &METADATA).set(value as f64));
 }
 
-/// The recorder that the process has installed, and the exporter's own.
+/// Calls `publish` with the exporter's own recorder and with the installed one.
 fn to_recorders(publish: &dyn Fn(&dyn Recorder)) {
     #[cfg(feature = "prometheus")]
     super::prometheus::publish(publish);
     metrics::with_recorder(publish);
 }
 
-/// How a network is named in labels.
+/// Returns the value of the `network` label.
 pub(super) fn network_label(network: &NetworkId) -> String {
     network.short().to_string()
 }
@@ -250,7 +250,7 @@ fn key(labels: &[Label], series: &Series) -> Key {
     Key::from_parts(metric.name, labels)
 }
 
-/// `OwnId` as `own_id`.
+/// Converts `OwnId` to `own_id`.
 fn snake_case(name: &str) -> SharedString {
     let mut snake = String::with_capacity(name.len() + 2);
     for (at, letter) in name.char_indices() {

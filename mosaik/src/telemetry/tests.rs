@@ -215,8 +215,8 @@ fn every_name_stands_once_in_the_table() {
 fn row(metric: &Metric) -> String {
     let Metric { name, kind, labels, description, .. } = metric;
     let kind = match kind {
-        Kind::Counter => "counter",
-        Kind::Gauge => "gauge",
+        MetricType::Counter => "counter",
+        MetricType::Gauge => "gauge",
     };
     format!("| `{name}` | {kind} | {} | {description} |", labels.names().join(", "))
 }

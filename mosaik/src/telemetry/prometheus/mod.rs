@@ -21,37 +21,37 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 pub(super) use self::recorders::{publish, tidy};
-use self::{recorders::Exporting, server::Limits};
+use self::{recorders::ExporterGuard, server::ExporterLimits};
 use super::sampler::network_label;
 use crate::{id::NetworkId, tasks::Tasks};
 
-/// The addresses that are served, and for whom.
-static SITES: LazyLock<Mutex<HashMap<SocketAddr, Arc<Site>>>> = LazyLock::new(Mutex::default);
+/// The exporter sockets of this process, by address.
+static SITES: LazyLock<Mutex<HashMap<SocketAddr, Arc<ExporterSocket>>>> =
+    LazyLock::new(Mutex::default);
 
-/// One address. Every network that asked for it accepts clients of it in a task of its own, each
-/// on its own runtime, so that it does not matter which of them ends first; the socket is closed
-/// with the last one.
+/// A listening socket shared by several networks. Each accepts clients in its own task on its own
+/// runtime, so they can end in any order. The socket closes with the last one.
 #[derive(Debug)]
-struct Site {
+struct ExporterSocket {
     address: SocketAddr,
     socket: StdTcpListener,
-    networks: Mutex<BTreeMap<u64, Arc<Member>>>,
+    networks: Mutex<BTreeMap<u64, Arc<NetworkReadiness>>>,
 }
 
-/// A network at an address.
+/// The readiness of one network, as `/readyz` reports it.
 #[derive(Debug)]
-struct Member {
+struct NetworkReadiness {
     label: String,
     is_up: AtomicBool,
     leaving: CancellationToken,
 }
 
-impl Site {
-    fn networks(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Member>>> {
+impl ExporterSocket {
+    fn networks(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<NetworkReadiness>>> {
         self.networks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Why not every network is ready; `None` if all are.
+    /// Returns one line for each network that is not ready, or `None` if all are.
     fn unready(&self) -> Option<String> {
         let networks = self.networks();
         let reasons: String = networks.values().filter_map(|member| member.unready()).collect();
@@ -59,7 +59,7 @@ impl Site {
     }
 }
 
-impl Member {
+impl NetworkReadiness {
     fn unready(&self) -> Option<String> {
         let reason = match (self.leaving.is_cancelled(), self.is_up.load(Ordering::Acquire)) {
             (true, _) => "is leaving",
@@ -70,19 +70,19 @@ impl Member {
     }
 }
 
-/// A network's part in the exporter; it takes its leave when dropped.
+/// One network's registration at an exporter socket. Dropping it unregisters the network.
 pub(crate) struct Exporter {
-    site: Arc<Site>,
+    site: Arc<ExporterSocket>,
     number: u64,
-    member: Arc<Member>,
-    /// Its own, on the runtime that it was made on.
+    member: Arc<NetworkReadiness>,
+    /// A clone of the shared socket, registered with this network's runtime.
     listener: TcpListener,
-    _exporting: Exporting,
+    _exporting: ExporterGuard,
 }
 
 impl Exporter {
-    /// Takes the address, or a share in it if another network of this process has it. Clients that
-    /// come before [`Exporter::serve`] wait, or are told that the network is starting.
+    /// Binds the address, or shares the socket of another network of this process. Clients that
+    /// connect before [`Exporter::serve`] wait, or get the response that the network is starting.
     ///
     /// `leaving` is cancelled when the network begins to leave.
     pub(crate) fn open(
@@ -91,7 +91,7 @@ impl Exporter {
         leaving: CancellationToken,
     ) -> io::Result<Self> {
         let label = network_label(network);
-        let member = Arc::new(Member { label, is_up: AtomicBool::new(false), leaving });
+        let member = Arc::new(NetworkReadiness { label, is_up: AtomicBool::new(false), leaving });
         let mut sites = sites();
         let site = match sites.get(&address) {
             Some(site) => site.clone(),
@@ -99,7 +99,7 @@ impl Exporter {
                 let socket = StdTcpListener::bind(address)?;
                 socket.set_nonblocking(true)?;
                 let address = socket.local_addr()?;
-                Arc::new(Site { address, socket, networks: Mutex::default() })
+                Arc::new(ExporterSocket { address, socket, networks: Mutex::default() })
             }
         };
         let listener = TcpListener::from_std(site.socket.try_clone()?)?;
@@ -110,16 +110,16 @@ impl Exporter {
             networks.insert(number, member.clone());
             number
         };
-        Ok(Self { site, number, member, listener, _exporting: Exporting::begin() })
+        Ok(Self { site, number, member, listener, _exporting: ExporterGuard::begin() })
     }
 
-    /// The network is up: from now on clients are answered, until its tasks end. Says where.
+    /// Marks the network as ready and serves clients until its tasks end. Returns the address.
     pub(crate) fn serve(self, tasks: &Tasks) -> SocketAddr {
         self.member.is_up.store(true, Ordering::Release);
         let (clients, address) = (tasks.clone(), self.site.address);
         tracing::info!("metrics are served at http://{address}/metrics");
         tasks.spawn("telemetry.exporter", async move {
-            server::run(&self.listener, &self.site, &clients, Limits::default()).await;
+            server::run(&self.listener, &self.site, &clients, ExporterLimits::default()).await;
         });
         address
     }
@@ -142,6 +142,6 @@ impl fmt::Debug for Exporter {
     }
 }
 
-fn sites() -> MutexGuard<'static, HashMap<SocketAddr, Arc<Site>>> {
+fn sites() -> MutexGuard<'static, HashMap<SocketAddr, Arc<ExporterSocket>>> {
     SITES.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,4 +1,5 @@
-//! Where values are kept between scrapes. For the whole process: a recorder cannot be uninstalled.
+//! The recorders that store values between scrapes. They are process-wide because a recorder cannot
+//! be uninstalled.
 
 use std::{
     sync::{
@@ -15,39 +16,41 @@ use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle, Prometheu
 use metrics_util::MetricKindMask;
 use tokio::time::Instant;
 
-use super::suffix::Suffixed;
+use super::suffix::SuffixRecorder;
 use crate::telemetry::sampler::TARGET;
 
-/// Series of mosaik that have not been published for so long are dropped: those of streams that
-/// this node has ended with.
+/// The time for which a series of mosaik is still exported after its last update, for example that
+/// of a closed stream. After it, the next scrape or cleanup drops the series.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
-/// How often they are looked for: the recorder itself does so only when it is scraped.
+/// The interval between cleanups of idle series. The recorder itself cleans up only when scraped.
 const TIDY_INTERVAL: Duration = Duration::from_secs(60);
 
 static RECORDERS: OnceLock<Recorders> = OnceLock::new();
-/// How many exporters there are.
+/// The number of live exporters.
 static EXPORTING: AtomicUsize = AtomicUsize::new(0);
 
 struct Recorders {
-    /// What mosaik itself publishes.
-    own: Suffixed,
-    /// What the application publishes, if the process's recorder is ours.
+    /// Stores mosaik's own metrics.
+    own: SuffixRecorder,
+    /// The application's metrics, if mosaik installed the global recorder.
     installed: Option<PrometheusHandle>,
 }
 
 fn recorders() -> &'static Recorders {
     RECORDERS.get_or_init(|| {
-        let own = Suffixed(forgetful(IDLE_TIMEOUT));
+        let own = SuffixRecorder(forgetful(IDLE_TIMEOUT));
         let application = PrometheusBuilder::new().build_recorder();
         let handle = application.handle();
         // The application may have a recorder of its own, which stays: then only what mosaik
         // publishes is exported here.
-        let installed = metrics::set_global_recorder(Gated(application)).is_ok().then_some(handle);
+        let installed = metrics::set_global_recorder(ApplicationRecorder(application))
+            .is_ok()
+            .then_some(handle);
         Recorders { own, installed }
     })
 }
 
-/// A recorder that drops series which have not changed for so long.
+/// Returns a recorder that drops a series once it has been idle for `after`.
 fn forgetful(after: Duration) -> PrometheusRecorder {
     PrometheusBuilder::new().idle_timeout(MetricKindMask::ALL, Some(after)).build_recorder()
 }
@@ -59,8 +62,8 @@ pub(in crate::telemetry) fn publish(publish: &dyn Fn(&dyn Recorder)) {
     }
 }
 
-/// Has the exporter let go of what is idle, now and then. Whoever publishes calls this: there may
-/// be nobody who scrapes, and no exporter any more.
+/// Drops idle series, at most once per `TIDY_INTERVAL`. Samplers call it because there may be no
+/// scraper, or no exporter any more.
 pub(in crate::telemetry) fn tidy() {
     static LAST: Mutex<Option<Instant>> = Mutex::new(None);
     let Some(recorders) = RECORDERS.get() else { return };
@@ -78,7 +81,7 @@ fn is_due(last: &mut Option<Instant>, now: Instant) -> bool {
     due
 }
 
-/// The recorder looks for idle series only while it writes a text.
+/// Renders and discards the output: the recorder drops idle series only while rendering.
 fn forget_idle(recorder: &PrometheusRecorder) {
     drop(recorder.handle().render());
 }
@@ -93,18 +96,18 @@ pub(super) fn render() -> String {
     text
 }
 
-/// Works off what the application's histograms have gathered since the last time.
+/// Drains the samples that the application's histograms have buffered.
 pub(super) fn upkeep() {
     if let Some(installed) = &recorders().installed {
         installed.run_upkeep();
     }
 }
 
-/// As long as this lives somebody may scrape.
+/// A guard that counts one live exporter.
 #[derive(Debug)]
-pub(super) struct Exporting(());
+pub(super) struct ExporterGuard(());
 
-impl Exporting {
+impl ExporterGuard {
     pub(super) fn begin() -> Self {
         EXPORTING.fetch_add(1, Ordering::Relaxed);
         recorders();
@@ -112,16 +115,16 @@ impl Exporting {
     }
 }
 
-impl Drop for Exporting {
+impl Drop for ExporterGuard {
     fn drop(&mut self) {
         EXPORTING.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-/// The recorder for the application: it leaves out what mosaik publishes, which is kept elsewhere.
-/// It outlives the last exporter; from then on nobody would work off what histograms gather, so
-/// they gather nothing.
-struct Gated(PrometheusRecorder);
+/// The global recorder for the application's metrics. It ignores mosaik's, which are stored
+/// separately. It outlives the last exporter; histograms then stop recording, because nothing would
+/// drain them.
+struct ApplicationRecorder(PrometheusRecorder);
 
 struct GatedHistogram(Histogram);
 
@@ -133,7 +136,7 @@ impl HistogramFn for GatedHistogram {
     }
 }
 
-impl Recorder for Gated {
+impl Recorder for ApplicationRecorder {
     fn describe_counter(&self, name: KeyName, unit: Option<Unit>, description: SharedString) {
         self.0.describe_counter(name, unit, description);
     }

@@ -1,4 +1,5 @@
-//! The three paths over HTTP/1.1, for clients that may be slow, many or hostile.
+//! Serves `/metrics`, `/healthz` and `/readyz` over HTTP/1.1, with limits against slow, numerous or
+//! hostile clients.
 
 use std::{convert::Infallible, future::ready, sync::Arc, time::Duration};
 
@@ -17,43 +18,48 @@ use tokio::{
     time::{MissedTickBehavior, interval, sleep, timeout},
 };
 
-use super::{Site, recorders};
+use super::{ExporterSocket, recorders};
 use crate::tasks::Tasks;
 
-/// Clients at once; a further one is disconnected.
+/// The maximum number of concurrent clients. Further ones are disconnected.
 const MAX_CLIENTS: usize = 32;
-/// How long a client may take to send its request's head.
+/// The timeout for sending the request head. A slower client is disconnected.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a client may take in all, with reading the answer.
+/// The timeout for the whole exchange, including the response. A slower client is disconnected.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
-/// The largest head of a request, in bytes.
+/// The maximum size of a request head, in bytes. A client that sends more is disconnected.
 const MAX_HEAD_BYTES: usize = 16 * 1024;
-/// The most header fields of a request.
+/// The maximum number of header fields. A request with more gets status 431.
 const MAX_HEADERS: usize = 64;
-/// How often histograms are worked off if nobody scrapes.
+/// The interval at which histograms are drained, even without scrapes.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
-/// After a failure to accept, such as too many open files.
+/// The pause after a failed accept, for example with too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 const TEXT: &str = "text/plain; charset=utf-8";
 const EXPOSITION: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// What clients may take; shorter in tests.
+/// The limits on HTTP clients. Tests lower them.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Limits {
+pub(super) struct ExporterLimits {
     pub(super) clients: usize,
     pub(super) head_timeout: Duration,
     pub(super) client_timeout: Duration,
 }
 
-impl Default for Limits {
+impl Default for ExporterLimits {
     fn default() -> Self {
         Self { clients: MAX_CLIENTS, head_timeout: HEAD_TIMEOUT, client_timeout: CLIENT_TIMEOUT }
     }
 }
 
 /// Answers clients, each in a task of its own, for ever.
-pub(super) async fn run(listener: &TcpListener, site: &Arc<Site>, tasks: &Tasks, limits: Limits) {
+pub(super) async fn run(
+    listener: &TcpListener,
+    site: &Arc<ExporterSocket>,
+    tasks: &Tasks,
+    limits: ExporterLimits,
+) {
     let slots = Arc::new(Semaphore::new(limits.clients));
     let mut upkeep = interval(UPKEEP_INTERVAL);
     upkeep.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -75,14 +81,14 @@ pub(super) async fn run(listener: &TcpListener, site: &Arc<Site>, tasks: &Tasks,
                 });
             }
             Err(error) => {
-                tracing::debug!(%error, "a client of the metrics was not accepted");
+                tracing::debug!(%error, "cannot accept a metrics client");
                 sleep(ACCEPT_PAUSE).await;
             }
         }
     }
 }
 
-async fn answer(stream: TcpStream, site: &Site, limits: Limits) {
+async fn answer(stream: TcpStream, site: &ExporterSocket, limits: ExporterLimits) {
     let service = service_fn(|request| ready(Ok::<_, Infallible>(respond(&request, site))));
     let served = http1::Builder::new()
         .timer(TokioTimer::new())
@@ -93,11 +99,11 @@ async fn answer(stream: TcpStream, site: &Site, limits: Limits) {
         .serve_connection(TokioIo::new(stream), service)
         .await;
     if let Err(error) = served {
-        tracing::debug!(%error, "a client of the metrics was not answered");
+        tracing::debug!(%error, "cannot respond to a metrics client");
     }
 }
 
-fn respond(request: &Request<Incoming>, site: &Site) -> Response<Full<bytes::Bytes>> {
+fn respond(request: &Request<Incoming>, site: &ExporterSocket) -> Response<Full<bytes::Bytes>> {
     let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
     let (status, content_type, body) = match request.uri().path() {
         "/metrics" | "/healthz" | "/readyz" if !is_read => {

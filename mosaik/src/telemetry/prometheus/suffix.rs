@@ -9,7 +9,7 @@ use metrics_exporter_prometheus::PrometheusRecorder;
 
 /// Keeps each counter under its name with `_total`, and also under the name without, which is
 /// deprecated: dashboards have one release to change. Names that end in `total` are kept once.
-pub(super) struct Suffixed(pub(super) PrometheusRecorder);
+pub(super) struct SuffixRecorder(pub(super) PrometheusRecorder);
 
 /// The name with `_total`, unless it has that already.
 fn suffixed(name: &str) -> Option<String> {
@@ -17,9 +17,9 @@ fn suffixed(name: &str) -> Option<String> {
     (!has_suffix).then(|| format!("{name}_total"))
 }
 
-struct Twice([Counter; 2]);
+struct CounterPair([Counter; 2]);
 
-impl CounterFn for Twice {
+impl CounterFn for CounterPair {
     fn increment(&self, value: u64) {
         self.0.iter().for_each(|counter| counter.increment(value));
     }
@@ -29,7 +29,7 @@ impl CounterFn for Twice {
     }
 }
 
-impl Recorder for Suffixed {
+impl Recorder for SuffixRecorder {
     fn describe_counter(&self, name: KeyName, unit: Option<Unit>, description: SharedString) {
         let Some(with_suffix) = suffixed(name.as_str()) else {
             return self.0.describe_counter(name, unit, description);
@@ -52,7 +52,7 @@ impl Recorder for Suffixed {
         let Some(name) = suffixed(key.name()) else { return counter };
         let with_suffix = Key::from_parts(name, key.labels().cloned().collect::<Vec<_>>());
         let with_suffix = self.0.register_counter(&with_suffix, metadata);
-        Counter::from_arc(Arc::new(Twice([with_suffix, counter])))
+        Counter::from_arc(Arc::new(CounterPair([with_suffix, counter])))
     }
 
     fn register_gauge(&self, key: &Key, metadata: &Metadata<'_>) -> Gauge {
@@ -73,7 +73,7 @@ mod tests {
 
     #[test]
     fn counters_end_in_total_and_keep_their_old_names_beside() {
-        let recorder = Suffixed(PrometheusBuilder::new().build_recorder());
+        let recorder = SuffixRecorder(PrometheusBuilder::new().build_recorder());
         let metadata = Metadata::new("test", Level::INFO, None);
         for name in ["a.sent", "a.total"] {
             recorder.describe_counter(name.into(), None, "What was sent".into());

@@ -8,7 +8,7 @@ use tokio::{
 
 use super::*;
 
-const LIMITS: Limits = Limits {
+const LIMITS: ExporterLimits = ExporterLimits {
     clients: 2,
     head_timeout: Duration::from_millis(100),
     client_timeout: Duration::from_millis(400),
@@ -23,7 +23,7 @@ fn open(address: SocketAddr) -> Exporter {
 }
 
 /// An exporter that is served within `limits`.
-fn serve(tasks: &Tasks, limits: Limits) -> SocketAddr {
+fn serve(tasks: &Tasks, limits: ExporterLimits) -> SocketAddr {
     let exporter = open(loopback());
     let (address, clients) = (exporter.site.address, tasks.clone());
     exporter.member.is_up.store(true, Ordering::Release);
@@ -53,7 +53,7 @@ async fn get(address: SocketAddr, path: &str) -> String {
 #[tokio::test]
 async fn only_the_three_paths_can_be_read() {
     let tasks = Tasks::new();
-    let address = serve(&tasks, Limits::default());
+    let address = serve(&tasks, ExporterLimits::default());
     for (request, answer) in [
         ("GET /metrics", "200 OK"),
         ("HEAD /metrics", "200 OK"),
@@ -140,7 +140,7 @@ async fn silent_and_slow_clients_are_cut_and_do_not_keep_others_out() {
 #[tokio::test]
 async fn what_is_no_request_is_refused() {
     let tasks = Tasks::new();
-    let address = serve(&tasks, Limits::default());
+    let address = serve(&tasks, ExporterLimits::default());
     let field = format!("X: {}\r\n", "y".repeat(32 * 1024));
     let fields = "X: y\r\n".repeat(100);
     for text in [
