@@ -19,8 +19,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser, ser::Seri
 
 use crate::id::UniqueId;
 
-/// A zone, as all values of it in this process know it. There is one for each digest, for good: zones are
-/// written in the program, and few.
+/// The identity of a zone, shared by all its sealed values in this process. One label is leaked for
+/// each digest: zones are defined in the program, and there are few.
 #[derive(Debug)]
 pub(crate) struct ZoneLabel {
     pub(crate) name: String,
@@ -61,7 +61,7 @@ thread_local! {
     static AUDIENCE: Cell<Audience> = const { Cell::new(Audience::Anybody) };
 }
 
-/// Puts the scope back that was there before, also after a panic.
+/// Restores the previous audience when dropped, also after a panic.
 struct AudienceGuard(Audience, PhantomData<*const ()>);
 
 impl Drop for AudienceGuard {
@@ -152,7 +152,7 @@ impl<T> Sealed<T> {
     }
 }
 
-/// Without the content.
+/// Omits the content.
 impl<T> fmt::Debug for Sealed<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Sealed").field(&self.zone.name).finish()
@@ -191,7 +191,7 @@ impl<T: Hash> Hash for Sealed<T> {
     }
 }
 
-/// As a tuple of one: its type is not the same as that of an open value, at both ends.
+/// Serializes as a one-element tuple, so that its schema differs from that of an unsealed value.
 impl<T: Serialize> Serialize for Sealed<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let is_for_its_zone = match AUDIENCE.get() {
@@ -231,7 +231,7 @@ impl<'de, T: Deserialize<'de>> Deserialize<'de> for Sealed<T> {
 
         let zone = match AUDIENCE.get() {
             Audience::Zone(zone) => zone,
-            // Nobody sees it.
+            // A placeholder zone: this value is never exposed.
             Audience::Nobody => ZoneLabel::of("", UniqueId::zero()),
             Audience::Anybody => {
                 return Err(de::Error::custom(

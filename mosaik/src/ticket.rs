@@ -1,4 +1,4 @@
-//! Tickets as plain data: what entries carry, and until when it is good.
+//! Tickets and their expiration, as plain data.
 
 use std::{fmt, time::Duration};
 
@@ -15,17 +15,17 @@ use crate::{
 /// The kind of a ticket: a validator looks at tickets of its own class only.
 pub type TicketClass = UniqueId;
 
-/// The most that the tickets of one peer take together, in bytes.
+/// The maximum total size of one peer's tickets, in bytes. Beyond it, adding a ticket fails with
+/// `Error::TicketsTooLarge`, and a record that lists more is refused and counted.
 pub(crate) const MAX_TICKETS_BYTES: usize = 64 * 1024;
-/// What each ticket counts beside its data, in bytes.
+/// The bytes that each ticket counts towards the limit in addition to its data.
 const TICKET_OVERHEAD: usize = 64;
 
-/// Something that a peer shows to prove that it may do something: bytes of a class, which only the
-/// [validators](crate::tickets::TicketValidator) of that class understand.
+/// A credential that a peer presents: a class, and bytes that only the
+/// [validators](crate::tickets::TicketValidator) of that class interpret.
 ///
-/// The tickets of a node travel to the others beside its entry, which is signed and names them by
-/// their digests. They are no secrets: whoever takes part in the network can see them, so a ticket
-/// has to say itself for which peer it was made.
+/// A node's tickets are sent alongside its signed record, which lists their digests. Every node in
+/// the network can read them, so a ticket must itself name the peer that it was issued for.
 ///
 /// ```
 /// use mosaik::{Bytes, unique_id, tickets::Ticket};
@@ -37,7 +37,7 @@ const TICKET_OVERHEAD: usize = 64;
 pub struct Ticket {
     /// The kind of ticket.
     pub class: TicketClass,
-    /// What its validators read.
+    /// The payload that validators read.
     pub data: Bytes,
 }
 
@@ -54,31 +54,31 @@ impl Ticket {
         self.class.derive(&self.data)
     }
 
-    /// What its validators read.
+    /// Returns the payload that validators read.
     #[must_use]
     pub fn data(&self) -> &[u8] {
         &self.data
     }
 
-    /// What the entry says of it.
+    /// Returns the digest by which a record lists this ticket.
     pub(crate) fn digest(&self) -> TicketDigest {
         TicketDigest { id: self.id(), class: self.class, size: self.data.len() as u64 }
     }
 
-    /// What it counts towards the limit of a peer.
+    /// Returns the bytes that the ticket counts towards the per-peer limit.
     pub(crate) fn weight(&self) -> usize {
         self.data.len().saturating_add(TICKET_OVERHEAD)
     }
 }
 
-/// The beginnings of class and id.
+/// Prints the short forms of the class and the id.
 impl fmt::Display for Ticket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}", self.class.short(), self.id().short())
     }
 }
 
-/// Without the data, which may be long and is nothing for a log.
+/// Omits the data, which may be long and does not belong in logs.
 impl fmt::Debug for Short<&Ticket> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Ticket({})", self.0)
@@ -95,7 +95,7 @@ impl fmt::Debug for Ticket {
     }
 }
 
-/// What the signed part of an entry says of a ticket; its body travels beside it.
+/// Identifies a ticket in the signed part of a record. The ticket's body is sent separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct TicketDigest {
     pub(crate) id: UniqueId,
@@ -105,39 +105,39 @@ pub(crate) struct TicketDigest {
 }
 
 impl TicketDigest {
-    /// What the ticket counts towards the limit of a peer.
+    /// Returns the bytes that the ticket counts towards the per-peer limit.
     pub(crate) fn weight(&self) -> usize {
         usize::try_from(self.size).unwrap_or(usize::MAX).saturating_add(TICKET_OVERHEAD)
     }
 }
 
-/// Until when something is good; `Never` is later than any date.
+/// The end of a validity period. `Never` is later than any date.
 ///
-/// "Now" is the date of this machine; inside a
-/// [validator](crate::tickets::TicketValidator::validate) it is the date of the node that asks, and
-/// in a [simulated test](crate::network_test) that of the simulation.
+/// "Now" is the date of this machine. Inside a
+/// [validator](crate::tickets::TicketValidator::validate) it is the date of the validating node,
+/// and in a [simulated test](crate::network_test) that of the simulation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Expiration {
-    /// Good until just before this date.
+    /// Valid until just before this date.
     At(DateTime<Utc>),
-    /// Good for ever.
+    /// Never expires.
     Never,
 }
 
 impl Expiration {
-    /// Good for ever.
+    /// Never expires.
     #[must_use]
     pub const fn never() -> Self {
         Self::Never
     }
 
-    /// Not good any more.
+    /// Returns an expiration in the past.
     #[must_use]
     pub const fn already_expired() -> Self {
         Self::At(DateTime::UNIX_EPOCH)
     }
 
-    /// Good for this span from now on; a span that leads beyond the calendar is cut to it.
+    /// Expires `span` from now, clamped to the range of representable dates.
     #[must_use]
     pub fn after(span: impl Into<TimeDelta>) -> Self {
         let span = span.into();
@@ -149,44 +149,44 @@ impl Expiration {
         Self::At(clock::now().checked_add_signed(span).unwrap_or(beyond))
     }
 
-    /// Good for so many hours from now on.
+    /// Expires `hours` hours from now.
     #[must_use]
     pub fn in_n_hours(hours: i64) -> Self {
         let cut = if hours < 0 { TimeDelta::MIN } else { TimeDelta::MAX };
         Self::after(TimeDelta::try_hours(hours).unwrap_or(cut))
     }
 
-    /// Good for an hour from now on.
+    /// Expires in one hour.
     #[must_use]
     pub fn in_1h() -> Self {
         Self::in_n_hours(1)
     }
 
-    /// Good for three hours from now on.
+    /// Expires in three hours.
     #[must_use]
     pub fn in_3h() -> Self {
         Self::in_n_hours(3)
     }
 
-    /// Good for six hours from now on.
+    /// Expires in six hours.
     #[must_use]
     pub fn in_6h() -> Self {
         Self::in_n_hours(6)
     }
 
-    /// Good for a day from now on.
+    /// Expires in 24 hours.
     #[must_use]
     pub fn in_24h() -> Self {
         Self::in_n_hours(24)
     }
 
-    /// Whether the date has come.
+    /// Returns true if the expiration date has been reached.
     #[must_use]
     pub fn is_expired(&self) -> bool {
         self.is_expired_at(clock::now())
     }
 
-    /// How long it is still good: zero once it has expired, `None` if it never does.
+    /// Returns the time left: zero once it has expired, `None` if it never expires.
     #[must_use]
     pub fn remaining(&self) -> Option<Duration> {
         self.remaining_at(clock::now())
@@ -223,18 +223,18 @@ impl fmt::Display for Expiration {
 /// same: a key is revoked, or the clock is set.
 pub(crate) const REVIEW_INTERVAL: Duration = Duration::from_secs(60);
 
-/// What the tickets of a peer come to, when all that they have to pass is put to them.
+/// The result of checking a peer's tickets against all required validators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// They pass until then.
+    /// The tickets pass until this expiration.
     Valid(Expiration),
-    /// A body is not here yet that may decide it.
+    /// A ticket that may decide the result has not arrived yet.
     Pending,
-    /// One is missing, or does not pass.
+    /// A required ticket is missing or does not pass.
     Invalid,
 }
 
-/// Why a peer is not given what its tickets are to give it.
+/// The reason why a ticket check denies a peer access.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Denial {
     /// Its tickets are not here yet.
@@ -244,9 +244,9 @@ pub(crate) enum Denial {
 }
 
 impl Verdict {
-    /// Until when the peer has access that it was given before until `held`: while new tickets are
-    /// on their way, what was granted stands, so that a refresh never interrupts. That lasts for one
-    /// review interval: a revoked peer could announce a ticket and withhold it.
+    /// Returns the new expiration of a peer's access, given the previous one, `held`. While new
+    /// tickets are pending, earlier access continues, so that a refresh never interrupts it. That
+    /// lasts at most one review interval: a revoked peer could announce a ticket and withhold it.
     pub(crate) fn renew(
         self,
         held: Option<Expiration>,

@@ -1,5 +1,5 @@
-//! The cache of what tickets say. Peers are judged again and again, and a signature takes as long as a
-//! thousand comparisons.
+//! The cache of verified ticket contents. Peers are validated repeatedly, and a signature check
+//! takes as long as a thousand comparisons.
 
 use std::{
     collections::HashMap,
@@ -7,7 +7,8 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-/// The size of one generation of the cache, in bytes.
+/// The size of one generation of the cache, in bytes. Beyond it, the least recently used tickets
+/// are evicted, and verified again at their next use.
 const MAX_BYTES: usize = 8 * 1024 * 1024;
 /// The bytes that each ticket counts beside its length.
 const OVERHEAD: usize = 256;
@@ -28,8 +29,8 @@ struct Generations<T> {
 }
 
 impl<T> Cache<T> {
-    /// Returns what is known of a ticket if it still `holds`, or else reads it. All is forgotten when
-    /// `changes` is another number than before.
+    /// Returns the cached result for a ticket if it still `holds`, and otherwise calls `read`. A
+    /// new value of `changes` clears the cache.
     pub(super) fn read(
         &self,
         ticket: &[u8],

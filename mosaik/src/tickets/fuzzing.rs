@@ -1,4 +1,4 @@
-//! The decoders of tickets that are ready-made: tokens, and sets of keys.
+//! The decoders of the built-in ticket types and of JWK sets.
 
 use chrono::DateTime;
 use iroh::SecretKey;

@@ -1,4 +1,4 @@
-//! What validators say of a peer.
+//! Checks a peer's tickets against validators.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -14,8 +14,8 @@ use crate::{
     ticket::{Expiration, Verdict},
 };
 
-/// Puts all validators to the tickets of a peer, at this date: all must pass, and what they say
-/// holds until the earliest of them expires. With no validators everybody passes.
+/// Checks a peer's tickets at the date `now`. All validators must pass, and the verdict holds until
+/// the earliest expiration. With no validators, every peer passes.
 pub(crate) fn judge(
     validators: &[Arc<dyn TicketValidator>],
     peer: &PeerEntry,
@@ -42,7 +42,7 @@ pub(crate) fn judge(
     verdict
 }
 
-/// Whether tickets of a peer that these validators read are not here.
+/// Returns true if the peer has announced tickets for these validators that have not arrived.
 pub(crate) fn are_lacking(validators: &[Arc<dyn TicketValidator>], peer: &PeerEntry) -> bool {
     validators.iter().any(|validator| match validator.alternatives() {
         Some(alternatives) => are_lacking(alternatives, peer),
@@ -75,10 +75,10 @@ fn judge_any(
     })
 }
 
-/// Why the last of a peer's tickets does not pass.
+/// Returns the reason why the peer's last ticket of the validator's class does not pass.
 fn reason(validator: &dyn TicketValidator, peer: &PeerEntry) -> &'static str {
     if let Some(alternatives) = validator.alternatives() {
-        // That of the validator whose ticket the peer shows.
+        // Prefer the reason from a validator for which the peer has a ticket.
         let reasons = alternatives.iter().map(|validator| reason(&**validator, peer));
         return reasons
             .reduce(|one, other| if one == "missing" { other } else { one })
@@ -92,7 +92,7 @@ fn reason(validator: &dyn TicketValidator, peer: &PeerEntry) -> &'static str {
     catch_unwind(reason).unwrap_or("panicked")
 }
 
-/// Until when the best of a peer's tickets is good, of those that pass.
+/// Returns the latest expiration among the peer's tickets that pass.
 fn latest(validator: &dyn TicketValidator, peer: &PeerEntry) -> Option<Expiration> {
     if let Some(alternatives) = validator.alternatives() {
         return alternatives.iter().filter_map(|validator| latest(&**validator, peer)).max();
@@ -113,11 +113,10 @@ fn guarded(
 }
 
 impl PeerEntry {
-    /// Whether one of the tickets that are here passes, and until when: the latest date of those
-    /// that pass.
+    /// Validates the tickets received so far, and returns the latest expiration of those that pass.
     ///
     /// # Errors
-    /// [`InvalidTicket`] if none passes, or those that would have expired.
+    /// [`InvalidTicket`] if no unexpired ticket passes.
     pub fn validate_ticket(
         &self,
         validator: &dyn TicketValidator,
@@ -126,8 +125,8 @@ impl PeerEntry {
         if until.is_expired() { Err(InvalidTicket) } else { Ok(until) }
     }
 
-    /// Whether the tickets that are here pass all validators, and until when: the earliest date of
-    /// them all, or `None` without validators.
+    /// Checks the tickets received so far against all validators. Returns the earliest of the
+    /// validators' expirations, or `None` without validators.
     ///
     /// # Errors
     /// [`InvalidTicket`] if one of the validators is not passed.

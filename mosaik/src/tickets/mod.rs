@@ -1,9 +1,9 @@
-//! Who may talk to whom: tickets that peers show, and validators that judge them.
+//! Access control: tickets that peers present, and validators that check them.
 //!
-//! A node shows [`Ticket`]s beside its entry. A producer, a consumer or a whole node that is
-//! built with `require_ticket(validator)` deals only with peers one of whose tickets passes; with
-//! several validators, all have to be passed. The [guide](crate::guide::tickets) says what is
-//! judged when, and how to write a [`TicketValidator`].
+//! A node presents [`Ticket`]s alongside its record. A producer, a consumer or a whole node built
+//! with `require_ticket(validator)` admits only peers with a ticket that passes; with several
+//! validators, a peer must pass all. The [guide](crate::guide::tickets) explains when tickets are
+//! checked, and how to write a [`TicketValidator`].
 
 #[cfg(any(feature = "jwt", feature = "tee"))]
 mod cache;

@@ -1,4 +1,4 @@
-//! Tickets of those who know a secret.
+//! Tickets authenticated by a shared secret.
 
 use chrono::DateTime;
 
@@ -9,15 +9,15 @@ use crate::{
 };
 
 const CLASS: TicketClass = UniqueId::hash_str("mosaik shared key");
-/// A ticket is its form, its expiry in microseconds since 1970, and the seal.
+/// The format version. A ticket is this byte, its expiry in microseconds since 1970, and a MAC.
 const FORM: u8 = 1;
 /// The expiry of a ticket that has none.
 const NEVER: i64 = i64::MAX;
 
-/// A secret that several nodes share: whoever knows it issues tickets, and verifies them.
+/// A secret that several nodes share. Any holder can both issue and verify tickets.
 ///
-/// A ticket is for one peer, and good until its expiry: the others see it and have nothing from it. They
-/// can try secrets on it, though, as fast as their machines allow: take 16 random bytes or more, and no
+/// A ticket is valid for one peer until it expires. Other peers can read it but not use it. They
+/// can test guesses of the secret against it offline, so use at least 16 random bytes, not a
 /// password.
 ///
 /// ```
@@ -50,7 +50,7 @@ impl SharedKey {
         Self(blake3::derive_key("mosaik 2026-12 shared key", secret.as_ref()))
     }
 
-    /// A ticket for this peer, good until then.
+    /// Issues a ticket for `peer` that expires at `until`.
     #[must_use]
     pub fn issue(&self, peer: &PeerId, until: Expiration) -> Ticket {
         let until = match until {
@@ -75,7 +75,7 @@ impl TicketValidator for SharedKey {
         CLASS
     }
 
-    /// Says nothing of the secret that a ticket does not.
+    /// Reveals no more about the secret than a ticket does.
     fn signature(&self) -> UniqueId {
         CLASS.derive(blake3::keyed_hash(&self.0, b"signature").as_bytes())
     }
@@ -97,7 +97,7 @@ impl TicketValidator for SharedKey {
     }
 }
 
-/// Without the key.
+/// Omits the key.
 impl std::fmt::Debug for SharedKey {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("SharedKey").finish_non_exhaustive()

@@ -1,4 +1,4 @@
-//! What judges tickets.
+//! The trait for ticket validators.
 
 use std::{borrow::Cow, fmt, sync::Arc};
 
@@ -16,9 +16,9 @@ pub struct InvalidTicket;
 
 /// Judges tickets of one class.
 ///
-/// A peer passes if one of its tickets of that class does, for as long as the one that is good for
-/// longest. Implementations must be quick and must not block: they are asked whenever a peer's
-/// entry changes, and again when what they said expires.
+/// A peer passes if any of its tickets of that class does, until the latest of their expirations.
+/// Implementations must be fast and must not block: they are called whenever a peer's record
+/// changes, and again when their result expires.
 ///
 /// ```
 /// use mosaik::{
@@ -28,7 +28,7 @@ pub struct InvalidTicket;
 ///     unique_id,
 /// };
 ///
-/// /// Whoever shows the id of its own node followed by the password may come in.
+/// /// Admits a peer that presents its own id followed by the password.
 /// struct Password(&'static str);
 ///
 /// impl TicketValidator for Password {
@@ -57,22 +57,22 @@ pub trait TicketValidator: Send + Sync + 'static {
     /// The class of the tickets that this validator understands.
     fn class(&self) -> TicketClass;
 
-    /// Names the validator's type and configuration: two that judge alike have the same, on every
-    /// node.
+    /// Identifies the validator's type and configuration. Equivalent validators have the same
+    /// signature on every node.
     fn signature(&self) -> UniqueId;
 
-    /// Judges one ticket of this validator's class, shown by `peer`: says until when it is good.
+    /// Validates one ticket of this class, presented by `peer`, and returns its expiration.
     ///
-    /// During the call, [`Expiration`] takes the date of the node that asks for "now". A validator
-    /// that panics has refused.
+    /// During the call, [`Expiration`] uses the validating node's clock. A panic counts as a
+    /// refusal.
     ///
     /// # Errors
-    /// [`InvalidTicket`] if it does not pass. A ticket that has expired does not pass either,
-    /// whether this says so or returns its date.
+    /// [`InvalidTicket`] if it does not pass. For an expired ticket, returning its past expiration
+    /// has the same effect.
     fn validate(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Expiration, InvalidTicket>;
 
-    /// Why a ticket does not pass, in a word for logs and metrics. It is asked of tickets that were refused
-    /// a moment ago. Default `invalid`.
+    /// Returns a one-word reason for logs and metrics. It is called right after a ticket is
+    /// refused. Default: `invalid`.
     fn reason(&self, _ticket: &[u8], _peer: &PeerEntry) -> &'static str {
         "invalid"
     }
@@ -89,14 +89,13 @@ pub trait TicketValidator: Send + Sync + 'static {
         None
     }
 
-    /// What logs call the validator. Default: the beginning of its signature.
+    /// Returns the validator's name in logs. Default: the first digits of its signature.
     fn name(&self) -> Cow<'_, str> {
         self.signature().short().to_string().into()
     }
 
-    /// The same validator under a name of your choice, which takes the place of its signature:
-    /// nodes whose validators have the same name are taken to require the same, so that keys can
-    /// be changed on one node after the other.
+    /// Wraps the validator so that its signature derives from `name`. Validators with the same name
+    /// count as equivalent, so keys can be rotated one node at a time.
     fn named(self, name: impl Into<String>) -> Named<Self>
     where
         Self: Sized,
@@ -216,7 +215,7 @@ impl<V: TicketValidator + ?Sized> TicketValidator for Arc<V> {
     }
 }
 
-/// The name alone: what a validator knows may be secret.
+/// Prints only the name: a validator may hold secrets.
 impl fmt::Debug for dyn TicketValidator {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "TicketValidator({})", self.name())

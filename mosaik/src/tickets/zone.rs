@@ -49,7 +49,7 @@ use crate::{
 #[derive(Clone)]
 pub struct TrustZone {
     name: Arc<str>,
-    /// Of each, one validator must pass.
+    /// The requirements, each a list of alternatives of which one must pass.
     requirements: Vec<Vec<Arc<dyn TicketValidator>>>,
     /// Computed once: each sealed value needs it.
     label: OnceLock<&'static ZoneLabel>,
@@ -62,7 +62,7 @@ impl TrustZone {
         Self { name: name.into(), requirements: Vec::new(), label: OnceLock::new() }
     }
 
-    /// Lets only peers in one of whose tickets this validator passes. Called again, it requires that as well.
+    /// Admits only peers with a ticket that passes this validator. Each call adds a requirement.
     #[must_use]
     pub fn require(mut self, validator: impl TicketValidator) -> Self {
         self.requirements.push(vec![required(validator)]);
@@ -87,7 +87,7 @@ impl TrustZone {
         &self.name
     }
 
-    /// Names the zone with all that it requires: zones with the same digest are one.
+    /// Returns a hash of the name and all requirements. Zones with equal digests are the same zone.
     #[must_use]
     pub fn digest(&self) -> UniqueId {
         let requirement = |alternatives: &Vec<Arc<dyn TicketValidator>>| {
@@ -95,7 +95,7 @@ impl TrustZone {
             signatures.sort_unstable();
             UniqueId::from_parts(&signatures)
         };
-        // The order in which they were given says nothing.
+        // The order of configuration must not affect the digest.
         let mut requirements: Vec<_> = self.requirements.iter().map(requirement).collect();
         requirements.sort_unstable();
         let name = UniqueId::hash_str("mosaik trust zone").derive(&*self.name);
@@ -145,7 +145,7 @@ struct ZoneRequirement {
 }
 
 impl TicketValidator for ZoneRequirement {
-    /// That of no ticket: the alternatives are asked.
+    /// A placeholder that matches no ticket: the alternatives are checked instead.
     fn class(&self) -> TicketClass {
         UniqueId::hash_str("mosaik trust zone")
     }
@@ -224,7 +224,8 @@ struct ZoneTable {
 }
 
 impl Zones {
-    /// Defines a zone: what names it from now on is in it. A zone that had the name before is replaced.
+    /// Defines a zone for everything that is built with its name from now on. It replaces an
+    /// earlier zone of that name.
     pub fn define(&self, zone: TrustZone) {
         let (label, mut table) = (zone.label(), self.table());
         table.labels.insert(label.digest, label);
@@ -246,7 +247,7 @@ impl Zones {
         self.0.clone()
     }
 
-    /// The zone that something is built in. One that is not defined lets nobody in, and the log says so.
+    /// Resolves a zone reference. An undefined zone admits no peer, and an error is logged.
     pub(crate) fn enter(&self, zone: &ZoneRef) -> TrustZone {
         let zone = match &zone.0 {
             ZoneOrName::Zone(zone) => zone.clone(),

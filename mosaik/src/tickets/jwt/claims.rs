@@ -1,4 +1,4 @@
-//! What a token says.
+//! Parses the claims of a token.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -9,21 +9,21 @@ use serde::{
 };
 use serde_json::Value;
 
-use super::refusal::Refusal;
+use super::refusal::JwtRefusal;
 
-/// The claims of a token, each of which stands in it once.
+/// The claims of a token, without duplicate names.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Claims(BTreeMap<String, Value>);
 
-/// All claims, in the order in which they stand there.
-struct Listed(Vec<(String, Value)>);
+/// The claims in the token's order, including duplicates.
+struct ClaimList(Vec<(String, Value)>);
 
 impl Claims {
-    pub(super) fn read(json: &[u8]) -> Result<Self, Refusal> {
-        let Listed(listed) = serde_json::from_slice(json).map_err(|_| Refusal::Malformed)?;
+    pub(super) fn read(json: &[u8]) -> Result<Self, JwtRefusal> {
+        let ClaimList(listed) = serde_json::from_slice(json).map_err(|_| JwtRefusal::Malformed)?;
         let count = listed.len();
         let claims: BTreeMap<_, _> = listed.into_iter().collect();
-        if claims.len() == count { Ok(Self(claims)) } else { Err(Refusal::DuplicateClaim) }
+        if claims.len() == count { Ok(Self(claims)) } else { Err(JwtRefusal::DuplicateClaim) }
     }
 
     pub(super) fn get(&self, name: &str) -> Option<&Value> {
@@ -38,7 +38,7 @@ impl Claims {
         self.get(name)?.as_str()
     }
 
-    /// The texts of a claim that is one, or a list of them.
+    /// Returns the values of a claim that is a string or an array of strings.
     pub(super) fn texts<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a str> + use<'a> {
         let (one, many) = match self.get(name) {
             Some(Value::String(one)) => (Some(one.as_str()), [].as_slice()),
@@ -49,35 +49,35 @@ impl Claims {
     }
 
     /// A date, which is written as seconds since 1970.
-    pub(super) fn date(&self, name: &str) -> Result<Option<DateTime<Utc>>, Refusal> {
+    pub(super) fn date(&self, name: &str) -> Result<Option<DateTime<Utc>>, JwtRefusal> {
         let Some(value) = self.get(name) else { return Ok(None) };
-        let seconds = value.as_f64().ok_or(Refusal::Date)?;
-        // The calendar ends long before whole milliseconds are lost.
+        let seconds = value.as_f64().ok_or(JwtRefusal::Date)?;
+        // An `f64` has millisecond precision over the whole range of dates.
         let date = DateTime::from_timestamp_millis((seconds * 1000.0) as i64);
-        date.map(Some).ok_or(Refusal::Date)
+        date.map(Some).ok_or(JwtRefusal::Date)
     }
 }
 
-impl<'de> Deserialize<'de> for Listed {
+impl<'de> Deserialize<'de> for ClaimList {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Lister;
+        struct ClaimListVisitor;
 
-        impl<'de> Visitor<'de> for Lister {
-            type Value = Listed;
+        impl<'de> Visitor<'de> for ClaimListVisitor {
+            type Value = ClaimList;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str("the claims of a token")
             }
 
-            fn visit_map<M: MapAccess<'de>>(self, mut map: M) -> Result<Listed, M::Error> {
+            fn visit_map<M: MapAccess<'de>>(self, mut map: M) -> Result<ClaimList, M::Error> {
                 let mut listed = Vec::new();
                 while let Some(claim) = map.next_entry()? {
                     listed.push(claim);
                 }
-                Ok(Listed(listed))
+                Ok(ClaimList(listed))
             }
         }
 
-        deserializer.deserialize_map(Lister)
+        deserializer.deserialize_map(ClaimListVisitor)
     }
 }

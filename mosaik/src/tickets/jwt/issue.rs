@@ -11,15 +11,15 @@ use crate::{
     ticket::{Expiration, Ticket},
 };
 
-/// Issues tickets that a [`Jwt`] passes. One is good for any number of peers.
+/// Issues tickets for a [`Jwt`] validator. One builder can serve any number of peers.
 ///
-/// Unless it is told otherwise, a ticket has the claims `sub`, which is the id of its peer, and `iat`. Give
-/// it an end: without one only validators with [`Jwt::allow_non_expiring`] pass it.
+/// By default a ticket has the claims `sub` (the peer's id) and `iat`. Set an expiration: without
+/// one, only validators with [`Jwt::allow_non_expiring`] accept it.
 #[derive(Clone, Debug)]
 pub struct JwtTicketBuilder {
     key: SigningKey,
     claims: Map<String, Value>,
-    /// From the time on at which a ticket is made.
+    /// Measured from the time at which each ticket is built.
     lifetime: Option<TimeDelta>,
 }
 
@@ -30,20 +30,20 @@ impl JwtTicketBuilder {
         Self { key: key.into(), claims: Map::new(), lifetime: None }
     }
 
-    /// Who issues the ticket: `iss`.
+    /// Sets the issuer, `iss`.
     #[must_use]
     pub fn issuer(self, issuer: impl Into<String>) -> Self {
         self.claim("iss", issuer.into())
     }
 
-    /// Who may use it, in the place of the peer's id: `sub`. Validators have to
+    /// Sets the subject, `sub`, replacing the peer's id. Validators must
     /// [require](Jwt::require_subject) it.
     #[must_use]
     pub fn subject(self, subject: impl Into<String>) -> Self {
         self.claim("sub", subject.into())
     }
 
-    /// For whom it is made: `aud`. Several times for several.
+    /// Adds an audience to `aud`. May be called repeatedly.
     #[must_use]
     pub fn audience(mut self, audience: impl Into<String>) -> Self {
         let audience = Value::from(audience.into());
@@ -58,13 +58,13 @@ impl JwtTicketBuilder {
         self.claim("aud", all)
     }
 
-    /// Names the ticket: `jti`.
+    /// Sets the token's id, `jti`.
     #[must_use]
     pub fn token_id(self, id: impl Into<String>) -> Self {
         self.claim("jti", id.into())
     }
 
-    /// Until when it is good: `exp`, in whole seconds.
+    /// Sets the expiration, `exp`, in whole seconds.
     #[must_use]
     pub fn expires_at(mut self, until: Expiration) -> Self {
         self.lifetime = None;
@@ -77,7 +77,7 @@ impl JwtTicketBuilder {
         }
     }
 
-    /// How long it is good from the time on at which it is made.
+    /// Sets the lifetime, measured from the time at which each ticket is built.
     #[must_use]
     pub fn expires_in(mut self, span: impl Into<TimeDelta>) -> Self {
         self.claims.remove("exp");
@@ -85,19 +85,19 @@ impl JwtTicketBuilder {
         self
     }
 
-    /// When it was issued: `iat`.
+    /// Sets the time of issue, `iat`.
     #[must_use]
     pub fn issued_at(self, date: DateTime<Utc>) -> Self {
         self.dated("iat", date)
     }
 
-    /// From when on it is good: `nbf`.
+    /// Sets the start of validity, `nbf`.
     #[must_use]
     pub fn not_before(self, date: DateTime<Utc>) -> Self {
         self.dated("nbf", date)
     }
 
-    /// Any claim.
+    /// Sets an arbitrary claim.
     #[must_use]
     pub fn claim(mut self, name: impl Into<String>, value: impl Into<Value>) -> Self {
         self.claims.insert(name.into(), value.into());
@@ -108,7 +108,7 @@ impl JwtTicketBuilder {
         self.claim(name, date.timestamp())
     }
 
-    /// The ticket of a peer.
+    /// Signs a ticket for `peer`.
     #[must_use]
     pub fn build(&self, peer: &PeerId) -> Ticket {
         let now = clock::now();

@@ -20,26 +20,26 @@ use jsonwebtoken::{
 use super::keys::{JwtAlgorithm, JwtKeyError, VerifyingKey};
 use crate::id::UniqueId;
 
-/// How often a file is looked at.
+/// The interval at which a key file is checked for changes.
 const LOOK: Duration = Duration::from_secs(2);
 
 /// A JWK set: several keys, which tokens name by their `kid`.
 ///
-/// Keys that do not sign, or by an algorithm that is not known, are passed over. An RSA key that does not
-/// name its algorithm is one for `RS256`.
+/// Encryption keys and keys for unknown algorithms are ignored. An RSA key that names no algorithm
+/// is used for `RS256`.
 ///
 /// A set [from a file](JwkSet::from_file) follows it, so that keys can be changed without a restart: put
 /// the new one in, then issue tickets by it, then take the old one out. Access that was given by a key ends
 /// with the ticket, not with the key. Clones share the keys.
 #[derive(Clone)]
-pub struct JwkSet(Arc<Inner>);
+pub struct JwkSet(Arc<JwkSetState>);
 
-struct Inner {
+struct JwkSetState {
     keys: ArcSwap<Vec<VerifyingKey>>,
-    /// How often they have changed.
+    /// The number of times that the keys have changed.
     changes: AtomicU64,
     file: Option<PathBuf>,
-    /// What stood in the file when the keys were read.
+    /// The file's contents at the last successful load.
     text: Mutex<String>,
 }
 
@@ -47,14 +47,15 @@ impl JwkSet {
     /// The keys of this text: `{"keys": [..]}`.
     ///
     /// # Errors
-    /// [`JwtKeyError::NoSet`] if it is another text, [`JwtKeyError::Unusable`] if a key is damaged, and
-    /// [`JwtKeyError::Empty`] if none can be used.
+    /// [`JwtKeyError::NoSet`] if the text is not a JWK set, [`JwtKeyError::Unusable`] if a key is
+    /// damaged, and [`JwtKeyError::Empty`] if none can be used.
     pub fn from_json(json: &str) -> Result<Self, JwtKeyError> {
         Ok(Self::of(read(json)?, None, String::new()))
     }
 
-    /// The keys of this file, now and when it has changed: within seconds, or at once by
-    /// [`JwkSet::reload`]. While it cannot be read, the keys stay as they were, and the log says why.
+    /// Loads the keys from a file, and reloads them within seconds of a change, or at once on
+    /// [`JwkSet::reload`]. While the file is unreadable, the previous keys stay in use and the
+    /// error is logged.
     ///
     /// # Errors
     /// [`JwtKeyError::File`] if it cannot be read; else as [`JwkSet::from_json`].
@@ -72,7 +73,7 @@ impl JwkSet {
     }
 
     fn of(keys: Vec<VerifyingKey>, file: Option<PathBuf>, text: String) -> Self {
-        Self(Arc::new(Inner {
+        Self(Arc::new(JwkSetState {
             keys: ArcSwap::from_pointee(keys),
             changes: AtomicU64::new(0),
             file,
@@ -96,7 +97,8 @@ impl JwkSet {
         self.0.changes.load(Ordering::Acquire)
     }
 
-    /// Names the set for validators that are to be told apart: by its keys, unless they may change.
+    /// Returns the set's id for validator signatures. It is derived from the keys, unless they come
+    /// from a file and can change.
     pub(super) fn id(&self) -> UniqueId {
         let file = UniqueId::hash(b"keys in a file");
         let keys =
@@ -105,8 +107,8 @@ impl JwkSet {
     }
 }
 
-impl Inner {
-    /// Says whether the keys have changed.
+impl JwkSetState {
+    /// Reads the file again, and returns true if it has changed.
     fn reload(&self) -> Result<bool, JwtKeyError> {
         let Some(path) = &self.file else { return Ok(false) };
         let mut known = self.text.lock().unwrap_or_else(PoisonError::into_inner);
@@ -131,8 +133,8 @@ fn text_of(path: &Path) -> Result<String, JwtKeyError> {
     fs::read_to_string(path).map_err(|source| JwtKeyError::File { path: path.to_owned(), source })
 }
 
-/// Looks at the file as long as somebody has the set.
-fn follow(set: &Weak<Inner>) {
+/// Polls the file until the last clone of the set is dropped.
+fn follow(set: &Weak<JwkSetState>) {
     let mut is_told = false;
     loop {
         thread::sleep(LOOK);
@@ -146,7 +148,7 @@ fn follow(set: &Weak<Inner>) {
             }
             Err(error) if !is_told => {
                 is_told = true;
-                tracing::warn!("the keys stay as they were: {error}");
+                tracing::warn!("cannot reload the JWK set, keeping the previous keys: {error}");
             }
             Err(_) => {}
         }
@@ -154,7 +156,7 @@ fn follow(set: &Weak<Inner>) {
 }
 
 fn read(json: &str) -> Result<Vec<VerifyingKey>, JwtKeyError> {
-    // Editors put it in front of a text.
+    // Some editors prepend a byte order mark.
     let json = json.trim_start_matches('\u{feff}');
     let set: RawSet =
         serde_json::from_str(json).map_err(|error| JwtKeyError::NoSet(error.to_string()))?;

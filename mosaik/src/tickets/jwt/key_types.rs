@@ -43,10 +43,11 @@ macro_rules! key_types {
                 Self(bytes)
             }
 
-            /// The same in hexadecimal digits.
+            /// Creates the key from hexadecimal digits.
             ///
             /// # Panics
-            /// If there is another number of them; in a constant that is a compile error.
+            /// If the text has the wrong length or other characters; in a constant, a compile
+            /// error.
             #[must_use]
             pub const fn hex(text: &str) -> Self {
                 Self(from_hex(text))
@@ -68,11 +69,11 @@ macro_rules! key_types {
 }
 
 key_types! {
-    /// A secret that signs and verifies: HMAC with SHA-256. Whoever can verify can issue as well.
+    /// A shared secret for HMAC with SHA-256. Every verifier can also issue tokens.
     Hs256[32];
-    /// A secret that signs and verifies: HMAC with SHA-384. Whoever can verify can issue as well.
+    /// A shared secret for HMAC with SHA-384. Every verifier can also issue tokens.
     Hs384[48];
-    /// A secret that signs and verifies: HMAC with SHA-512. Whoever can verify can issue as well.
+    /// A shared secret for HMAC with SHA-512. Every verifier can also issue tokens.
     Hs512[64];
     /// A public key of the curve P-256: its point in compressed form (SEC1).
     Es256[33];
@@ -148,7 +149,7 @@ impl EdDsaSigningKey {
 
 impl From<EdDsaSigningKey> for SigningKey {
     fn from(key: EdDsaSigningKey) -> Self {
-        // PKCS #8 of a seed: what stands before it is always the same.
+        // The PKCS #8 encoding is a fixed prefix followed by the seed.
         let prefix = from_hex::<16>("302e020100300506032b657004220420");
         let der = [&prefix[..], &key.0.to_bytes()].concat();
         Self::checked(JwtAlgorithm::EdDsa, Ok(EncodingKey::from_ed_der(&der)))
@@ -163,7 +164,7 @@ macro_rules! elliptic_keys {
         pub struct $name([u8; $length]);
 
         impl $name {
-            /// The key that is this number, the most significant byte first.
+            /// Creates the key from a big-endian scalar.
             ///
             /// # Panics
             /// If the number is zero or not below the order of the curve. Numbers that are chosen at
@@ -195,13 +196,13 @@ macro_rules! elliptic_keys {
                 let (_, x, y) =
                     components(&self.der(), algorithm).expect("the key was checked when it was made");
                 let mut point = [0; $length + 1];
-                // Of the two points with this x, the one whose y is even or odd.
+                // The SEC1 tag encodes the parity of y.
                 point[0] = 2 + (y[y.len() - 1] & 1);
                 point[1..].copy_from_slice(&x);
                 $public::new(point)
             }
 
-            /// PKCS #8: what stands before the number is always the same.
+            /// Returns the PKCS #8 encoding: a fixed prefix followed by the scalar.
             fn der(&self) -> Vec<u8> {
                 const PREFIX: &str = $prefix;
                 let prefix = from_hex::<{ PREFIX.len() / 2 }>(PREFIX);

@@ -9,7 +9,7 @@ use jsonwebtoken::{
 
 use crate::id::UniqueId;
 
-/// What a token is signed by (RFC 7518).
+/// The signature algorithm of a token (RFC 7518).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 #[allow(missing_docs, reason = "they are called what they are")]
@@ -29,7 +29,7 @@ pub enum JwtAlgorithm {
 }
 
 impl JwtAlgorithm {
-    /// Whether a signature by it can have so many bytes.
+    /// Returns true if `bytes` is a possible signature length for this algorithm.
     pub(super) const fn may_sign_with(self, bytes: usize) -> bool {
         match self {
             Self::Hs256 => bytes == 32,
@@ -41,7 +41,7 @@ impl JwtAlgorithm {
         }
     }
 
-    /// What tokens call it.
+    /// Returns the name used in a token's `alg` header.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -82,15 +82,15 @@ impl JwtAlgorithm {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum JwtKeyError {
-    /// It is no key for this algorithm, or damaged.
+    /// The key is damaged or does not fit the algorithm.
     #[error("this is no key for {}: {reason}", .algorithm.name())]
     Unusable {
-        /// What it was to be used for.
+        /// The intended algorithm.
         algorithm: JwtAlgorithm,
-        /// What is wrong with it.
+        /// The reason for refusing the key.
         reason: String,
     },
-    /// The text is no set of keys.
+    /// The text is not a JWK set.
     #[error("this is no JWK set: {0}")]
     NoSet(String),
     /// None of the keys in a set can be used.
@@ -101,7 +101,7 @@ pub enum JwtKeyError {
     File {
         /// The file.
         path: std::path::PathBuf,
-        /// Why.
+        /// The operating system's error.
         source: std::io::Error,
     },
 }
@@ -120,7 +120,8 @@ impl VerifyingKey {
     /// A public key in PEM form: `-----BEGIN PUBLIC KEY-----`.
     ///
     /// # Errors
-    /// [`JwtKeyError::Unusable`] if it is none for this algorithm; a shared secret has no PEM form.
+    /// [`JwtKeyError::Unusable`] if it is not a key for this algorithm. A shared secret has no PEM
+    /// form.
     pub fn from_pem(algorithm: JwtAlgorithm, pem: impl AsRef<[u8]>) -> Result<Self, JwtKeyError> {
         let pem = pem.as_ref();
         let key = match algorithm.inner().family() {
@@ -143,7 +144,7 @@ impl VerifyingKey {
         let key = key.map_err(|error| unusable(&error))?;
         let content = content(&key).map_err(|error| unusable(&error))?;
         match algorithm {
-            // The library counts on it.
+            // `jsonwebtoken` assumes this length.
             JwtAlgorithm::EdDsa if content.len() != 32 => {
                 return Err(unusable(&"a public key of Ed25519 has 32 bytes"));
             }
@@ -154,13 +155,13 @@ impl VerifyingKey {
             _ => {}
         }
         (CRYPTO.verifier_factory)(&algorithm.inner(), &key).map_err(|error| unusable(&error))?;
-        // Shared secrets must not follow from what is shown of a validator.
+        // A validator's signature is public, and must not reveal a shared secret.
         let id = UniqueId::from_bytes(blake3::derive_key("mosaik 2026-12 jwt key", &content));
         let id = id.derive(algorithm.name());
         Ok(Self { algorithm, kid: None, key: Arc::new(key), id })
     }
 
-    /// Names the key: tokens that name another one are not its own.
+    /// Sets the key id. The key is not tried on tokens with a different `kid`.
     #[must_use]
     pub fn with_kid(self, kid: impl Into<Arc<str>>) -> Self {
         Self { kid: Some(kid.into()), ..self }
@@ -176,7 +177,7 @@ impl VerifyingKey {
         self.id
     }
 
-    /// Whether it may be the key that a token names.
+    /// Returns true if the token's `kid` matches this key's, or either is absent.
     pub(super) fn may_be(&self, kid: Option<&str>) -> bool {
         kid.is_none() || self.kid.is_none() || self.kid.as_deref() == kid
     }
@@ -187,7 +188,7 @@ impl VerifyingKey {
     }
 }
 
-/// Without the key, which may be a secret.
+/// Omits the key, which may be a secret.
 impl fmt::Debug for VerifyingKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}({})", self.algorithm.name(), self.kid.as_deref().unwrap_or("-"))
@@ -207,7 +208,8 @@ impl SigningKey {
     /// A private key in PEM form: `-----BEGIN PRIVATE KEY-----`.
     ///
     /// # Errors
-    /// [`JwtKeyError::Unusable`] if it is none for this algorithm; a shared secret has no PEM form.
+    /// [`JwtKeyError::Unusable`] if it is not a key for this algorithm. A shared secret has no PEM
+    /// form.
     pub fn from_pem(algorithm: JwtAlgorithm, pem: impl AsRef<[u8]>) -> Result<Self, JwtKeyError> {
         let pem = pem.as_ref();
         let key = match algorithm.inner().family() {
@@ -235,7 +237,7 @@ impl SigningKey {
         Ok(Self { algorithm, kid: None, key: Arc::new(key) })
     }
 
-    /// Names the key in each token, so that whoever verifies it need not try others.
+    /// Sets the `kid` header of each token, so that verifiers need not try other keys.
     #[must_use]
     pub fn with_kid(self, kid: impl Into<Arc<str>>) -> Self {
         Self { kid: Some(kid.into()), ..self }
@@ -258,7 +260,7 @@ impl SigningKey {
     }
 }
 
-/// Without the key.
+/// Omits the key.
 impl fmt::Debug for SigningKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}({})", self.algorithm.name(), self.kid().unwrap_or("-"))
@@ -267,7 +269,7 @@ impl fmt::Debug for SigningKey {
 
 const SHORT: &str = "a shared secret must be as long as the hash, or anybody can find it";
 
-/// What a key consists of, however it was given: by its bytes, in a file or in a set.
+/// Returns the canonical bytes of a key, which are the same for its raw, PEM and JWK forms.
 fn content(key: &DecodingKey) -> Result<Vec<u8>, jsonwebtoken::errors::Error> {
     let joined = |n: &[u8], e: &[u8]| [n, b"/", e].concat();
     match (key.family(), key.kind()) {

@@ -15,7 +15,7 @@ use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 use chrono::{DateTime, TimeDelta, Utc};
 use serde_json::Value;
 
-use self::{claims::Claims, refusal::Refusal};
+use self::{claims::Claims, refusal::JwtRefusal};
 pub use self::{
     issue::JwtTicketBuilder,
     key_set::JwkSet,
@@ -27,7 +27,8 @@ pub use self::{
 use super::{Expiration, InvalidTicket, TicketClass, TicketValidator, cache::Cache};
 use crate::{clock, discovery::PeerEntry, id::UniqueId};
 
-/// How far the clock of whoever issues tokens may be ahead of this node's.
+/// The time by which an issuer's clock may be ahead of this node's. Beyond it, a token is refused
+/// as `not_yet_valid`.
 const LEEWAY: TimeDelta = TimeDelta::seconds(5);
 
 /// The claims that [`Jwt::require_spec_claims`] asks for.
@@ -35,8 +36,8 @@ const SPEC_CLAIMS: [&str; 5] = ["iss", "sub", "aud", "exp", "nbf"];
 
 /// Passes peers that show a JSON Web Token (RFC 7519) which one of its keys has signed.
 ///
-/// A token is good for the peer that its claim `sub` names, until its claim `exp`: so who copies it has
-/// nothing from it. Everything else is checked only when it is asked for.
+/// A token is valid for the peer named in its `sub` claim until its `exp` claim, so a copy is
+/// useless to other peers. Further checks are opt-in.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -47,7 +48,7 @@ const SPEC_CLAIMS: [&str; 5] = ["iss", "sub", "aud", "exp", "nbf"];
 /// #     Network::builder("jwt-docs").offline().build().await?,
 /// #     Network::builder("jwt-docs").offline().build().await?,
 /// # );
-/// // Whoever issues tickets has the signing key; the nodes know the other one.
+/// // The issuer holds the signing key; the nodes need only the verifying key.
 /// let key = EdDsaSigningKey::random();
 /// let members = Jwt::with_key(key.verifying_key()).allow_issuer("office");
 /// let producer = here.streams().producer::<String>().require_ticket(members).build()?;
@@ -72,8 +73,8 @@ pub struct Jwt {
     are_spec_claims_required: bool,
     max_lifetime: Option<Duration>,
     max_age: Option<Duration>,
-    /// What was found out about tokens, shared by clones.
-    cache: Arc<Cache<Result<Claims, Refusal>>>,
+    /// The results of signature checks, shared by clones.
+    cache: Arc<Cache<Result<Claims, JwtRefusal>>>,
 }
 
 impl Jwt {
@@ -124,8 +125,8 @@ impl Jwt {
         self
     }
 
-    /// The claim `sub` must be this, and not the id of the peer that shows the token: then whoever has
-    /// copied it can show it as well.
+    /// Requires this `sub` claim instead of the presenting peer's id. Any peer that copies such a
+    /// token can then use it.
     #[must_use]
     pub fn require_subject(mut self, subject: impl Into<String>) -> Self {
         self.subject = Some(subject.into());
@@ -153,21 +154,22 @@ impl Jwt {
         self
     }
 
-    /// The claim `iss` must be this, or another one that is allowed. Without any, it is not looked at.
+    /// Adds an accepted value of the `iss` claim. If none is added, the claim is not checked.
     #[must_use]
     pub fn allow_issuer(mut self, issuer: impl Into<String>) -> Self {
         self.issuers.push(issuer.into());
         self
     }
 
-    /// The claim `aud` must name this, or another one that is allowed. Without any, it is not looked at.
+    /// Adds an accepted audience; the `aud` claim must contain one. If none is added, the claim is
+    /// not checked.
     #[must_use]
     pub fn allow_audience(mut self, audience: impl Into<String>) -> Self {
         self.audiences.push(audience.into());
         self
     }
 
-    /// Tokens that are good for longer than this from now on do not pass.
+    /// Refuses tokens whose remaining lifetime exceeds `span`.
     #[must_use]
     pub const fn max_lifetime(mut self, span: Duration) -> Self {
         self.max_lifetime = Some(span);
@@ -181,13 +183,12 @@ impl Jwt {
         self
     }
 
-    /// All keys of this moment.
     fn current_keys(&self) -> Vec<VerifyingKey> {
         let sets = self.key_sets.iter().flat_map(|set| set.keys().to_vec());
         self.keys.iter().cloned().chain(sets).collect()
     }
 
-    fn judge(&self, token: &[u8], peer: &PeerEntry) -> Result<Expiration, Refusal> {
+    fn judge(&self, token: &[u8], peer: &PeerEntry) -> Result<Expiration, JwtRefusal> {
         let changes = self.key_sets.iter().map(JwkSet::changes).sum();
         let read = || token::read(token, &self.current_keys());
         let read = self.cache.read(token, changes, |_| true, read);
@@ -196,16 +197,16 @@ impl Jwt {
         self.judge_dates(claims, clock::now())
     }
 
-    fn judge_claims(&self, claims: &Claims, peer: &PeerEntry) -> Result<(), Refusal> {
+    fn judge_claims(&self, claims: &Claims, peer: &PeerEntry) -> Result<(), JwtRefusal> {
         if self.are_spec_claims_required && !SPEC_CLAIMS.iter().all(|name| claims.has(name)) {
-            return Err(Refusal::MissingClaim);
+            return Err(JwtRefusal::MissingClaim);
         }
         let subject = claims.text("sub");
         match &self.subject {
-            Some(expected) if subject != Some(expected) => return Err(Refusal::Subject),
+            Some(expected) if subject != Some(expected) => return Err(JwtRefusal::Subject),
             None if subject != Some(&peer.id().to_string()) => {
                 let is_peer = subject.is_some_and(|it| it.len() == 64);
-                return Err(if is_peer { Refusal::OtherPeer } else { Refusal::Subject });
+                return Err(if is_peer { JwtRefusal::OtherPeer } else { JwtRefusal::Subject });
             }
             _ => {}
         }
@@ -213,39 +214,39 @@ impl Jwt {
         // One issuer has signed it; audiences may be several.
         let issuer = claims.text("iss");
         if !self.issuers.is_empty() && !issuer.is_some_and(|it| allows(&self.issuers, it)) {
-            return Err(Refusal::Issuer);
+            return Err(JwtRefusal::Issuer);
         }
         let is_meant = || claims.texts("aud").any(|it| allows(&self.audiences, it));
         if !self.audiences.is_empty() && !is_meant() {
-            return Err(Refusal::Audience);
+            return Err(JwtRefusal::Audience);
         }
         let equals = |(name, value): (&String, &Value)| claims.get(name) == Some(value);
-        if self.claims.iter().all(equals) { Ok(()) } else { Err(Refusal::Claim) }
+        if self.claims.iter().all(equals) { Ok(()) } else { Err(JwtRefusal::Claim) }
     }
 
-    fn judge_dates(&self, claims: &Claims, now: DateTime<Utc>) -> Result<Expiration, Refusal> {
+    fn judge_dates(&self, claims: &Claims, now: DateTime<Utc>) -> Result<Expiration, JwtRefusal> {
         let mut until = match claims.date("exp")? {
-            Some(date) if date <= now => return Err(Refusal::Expired),
+            Some(date) if date <= now => return Err(JwtRefusal::Expired),
             Some(date) => Expiration::At(date),
             None if self.is_expiry_optional => Expiration::Never,
-            None => return Err(Refusal::NoExpiry),
+            None => return Err(JwtRefusal::NoExpiry),
         };
         let issued = claims.date("iat")?;
         let is_ahead = |date: Option<DateTime<Utc>>| date.is_some_and(|date| date > now + LEEWAY);
         if is_ahead(claims.date("nbf")?) || is_ahead(issued) {
-            return Err(Refusal::NotYetValid);
+            return Err(JwtRefusal::NotYetValid);
         }
         let after = |date: DateTime<Utc>, span: Duration| {
             let span = TimeDelta::from_std(span).unwrap_or(TimeDelta::MAX);
             date.checked_add_signed(span).unwrap_or(DateTime::<Utc>::MAX_UTC)
         };
         if self.max_lifetime.is_some_and(|span| until > Expiration::At(after(now, span))) {
-            return Err(Refusal::Lifetime);
+            return Err(JwtRefusal::Lifetime);
         }
         if let Some(age) = self.max_age {
-            let too_old = after(issued.ok_or(Refusal::MissingClaim)?, age);
+            let too_old = after(issued.ok_or(JwtRefusal::MissingClaim)?, age);
             if too_old <= now {
-                return Err(Refusal::TooOld);
+                return Err(JwtRefusal::TooOld);
             }
             until = until.min(Expiration::At(too_old));
         }
@@ -260,7 +261,7 @@ impl TicketValidator for Jwt {
 
     /// Follows from all keys and options. Keys in a file do not count: they may change.
     fn signature(&self) -> UniqueId {
-        // The order in which they were given says nothing.
+        // The order of configuration must not affect the signature.
         fn sorted<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
             let mut items: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
             items.sort_unstable();
@@ -290,11 +291,11 @@ impl TicketValidator for Jwt {
     }
 
     fn reason(&self, ticket: &[u8], peer: &PeerEntry) -> &'static str {
-        self.judge(ticket, peer).err().map_or("expired", Refusal::name)
+        self.judge(ticket, peer).err().map_or("expired", JwtRefusal::name)
     }
 }
 
-/// Without the keys.
+/// Omits the key material.
 impl fmt::Debug for Jwt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Jwt")

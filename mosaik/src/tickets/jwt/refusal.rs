@@ -1,8 +1,8 @@
-//! Why a token does not pass.
+//! The reasons for refusing a token.
 
-/// Why a token does not pass.
+/// The reason why a token does not pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Refusal {
+pub(super) enum JwtRefusal {
     /// Longer than 8 KiB.
     Oversized,
     NotText,
@@ -18,11 +18,11 @@ pub(super) enum Refusal {
     UnknownKey,
     /// None of the keys has signed it.
     Signature,
-    /// It asks for an extension that must be understood.
+    /// The header lists a critical extension (`crit`).
     Critical,
-    /// A claim stands in it twice.
+    /// A claim occurs twice.
     DuplicateClaim,
-    /// A date is no number.
+    /// A date is not a number, or is out of range.
     Date,
     MissingClaim,
     Subject,
@@ -35,13 +35,13 @@ pub(super) enum Refusal {
     NoExpiry,
     Expired,
     NotYetValid,
-    /// It is good for too long.
+    /// The remaining lifetime exceeds the limit.
     Lifetime,
     TooOld,
 }
 
-impl Refusal {
-    /// What logs and metrics call it.
+impl JwtRefusal {
+    /// Returns the name used in logs and metrics.
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::Oversized => "oversized",

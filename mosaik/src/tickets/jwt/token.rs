@@ -3,9 +3,10 @@
 use base64::{DecodeError, Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde::{Deserialize, de::IgnoredAny};
 
-use super::{claims::Claims, keys::VerifyingKey, refusal::Refusal};
+use super::{claims::Claims, keys::VerifyingKey, refusal::JwtRefusal};
 
-/// The longest token, in bytes: all of it is read before its signature is checked.
+/// The maximum size of a token, in bytes; a longer one is refused as `oversized`. The whole token
+/// is read before its signature is checked.
 pub(super) const MAX_BYTES: usize = 8 * 1024;
 
 #[derive(Deserialize)]
@@ -16,47 +17,47 @@ struct Header {
 }
 
 /// The claims of a token that one of these keys has signed.
-pub(super) fn read(token: &[u8], keys: &[VerifyingKey]) -> Result<Claims, Refusal> {
+pub(super) fn read(token: &[u8], keys: &[VerifyingKey]) -> Result<Claims, JwtRefusal> {
     if token.len() > MAX_BYTES {
-        return Err(Refusal::Oversized);
+        return Err(JwtRefusal::Oversized);
     }
-    let token = std::str::from_utf8(token).map_err(|_| Refusal::NotText)?;
+    let token = std::str::from_utf8(token).map_err(|_| JwtRefusal::NotText)?;
     let parts = token.rsplit_once('.').and_then(|(message, signature)| {
         let (header, claims) = message.split_once('.')?;
         Some((message, header, claims, signature))
     });
     let Some((message, header, claims, signature)) = parts else {
-        // Each header begins with these letters: a brace and a quotation mark.
+        // Every header begins with `{"`, which is `eyJ` in base64.
         let is_begun = token.starts_with("eyJ");
-        return Err(if is_begun { Refusal::Truncated } else { Refusal::Malformed });
+        return Err(if is_begun { JwtRefusal::Truncated } else { JwtRefusal::Malformed });
     };
-    let decoded = |part: &str| URL_SAFE_NO_PAD.decode(part).map_err(|_| Refusal::Malformed);
+    let decoded = |part: &str| URL_SAFE_NO_PAD.decode(part).map_err(|_| JwtRefusal::Malformed);
     let header: Header =
-        serde_json::from_slice(&decoded(header)?).map_err(|_| Refusal::Malformed)?;
+        serde_json::from_slice(&decoded(header)?).map_err(|_| JwtRefusal::Malformed)?;
     if header.alg.eq_ignore_ascii_case("none") {
-        return Err(Refusal::Unsigned);
+        return Err(JwtRefusal::Unsigned);
     }
     if header.crit.is_some() {
-        return Err(Refusal::Critical);
+        return Err(JwtRefusal::Critical);
     }
-    // The algorithm is that of a key: what the token says only chooses among them.
+    // Each key fixes its algorithm; the token's `alg` only selects among the keys.
     let mut keys = keys.iter().filter(|key| key.algorithm().name() == header.alg).peekable();
     if keys.peek().is_none() {
-        return Err(Refusal::Algorithm);
+        return Err(JwtRefusal::Algorithm);
     }
     let mut keys = keys.filter(|key| key.may_be(header.kid.as_deref())).peekable();
     if keys.peek().is_none() {
-        return Err(Refusal::UnknownKey);
+        return Err(JwtRefusal::UnknownKey);
     }
     let signature = match URL_SAFE_NO_PAD.decode(signature) {
         Ok(signature) => signature,
-        Err(DecodeError::InvalidByte(..)) => return Err(Refusal::Malformed),
-        Err(_) => return Err(Refusal::Truncated),
+        Err(DecodeError::InvalidByte(..)) => return Err(JwtRefusal::Malformed),
+        Err(_) => return Err(JwtRefusal::Truncated),
     };
     let algorithm = keys.peek().map(|key| key.algorithm());
     if !keys.any(|key| key.verifies(message.as_bytes(), &signature)) {
         let is_whole = algorithm.is_some_and(|it| it.may_sign_with(signature.len()));
-        return Err(if is_whole { Refusal::Signature } else { Refusal::Truncated });
+        return Err(if is_whole { JwtRefusal::Signature } else { JwtRefusal::Truncated });
     }
     Claims::read(&decoded(claims)?)
 }

@@ -18,6 +18,7 @@ use crate::id::UniqueId;
 /// The directory of the interface.
 const ROOT: &str = "/sys/kernel/config/tsm/report";
 /// The largest file that is read, in bytes; the kernel's own limit is half of it.
+/// A larger one fails with `EvidenceError::Io`.
 const MAX_FILE: usize = 64 * 1024;
 /// The time for which a request to a busy machine is repeated.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -222,11 +223,11 @@ mod tests {
     struct KernelState {
         provider: &'static str,
         generation: u64,
-        /// What each write adds to the generation.
+        /// The amount that each write adds to the generation.
         step: u64,
         input: Vec<u8>,
         certificates: Option<Vec<u8>>,
-        /// What fails first, and how.
+        /// The operations that fail first, with their errors.
         failures: VecDeque<(&'static str, io::Error)>,
         requests: usize,
     }

@@ -21,8 +21,10 @@ use crate::{
 };
 
 /// The time by which a peer's clock may be ahead of this node's.
+/// Beyond it, a ticket is refused as `not_yet_valid`.
 const LEEWAY: TimeDelta = TimeDelta::seconds(5);
 /// The most tickets of one platform that a peer may show. Each takes milliseconds to verify.
+/// A peer with more is refused as `too_many_tickets`.
 const MAX_TICKETS: usize = 4;
 /// The time for which a refusal is cached: it may depend on the date.
 const REFUSED_FOR: TimeDelta = TimeDelta::seconds(60);

@@ -18,6 +18,7 @@ pub use self::refresh::{EndorsementRequest, EndorsementSource};
 use crate::id::UniqueId;
 
 /// The largest endorsement, in bytes.
+/// A larger one fails with `EndorsementError::Unknown`.
 const MAX_BYTES: u64 = 1024 * 1024;
 
 /// The manufacturers' signed statements about their processors: Intel's collateral, and AMD's certificates

@@ -8,6 +8,7 @@ use super::{EndorsementError, Endorsements};
 use crate::{clock, tickets::tee::hex};
 
 /// The most requests that wait for a refresh. Peers can cause them with made-up evidence.
+/// Further ones are dropped, and recorded when the endorsement is next found missing.
 const MAX_MISSING: usize = 256;
 /// An endorsement is fetched again this long before it expires.
 const REFRESH_BEFORE: TimeDelta = TimeDelta::days(3);

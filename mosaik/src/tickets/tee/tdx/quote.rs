@@ -13,6 +13,7 @@ use super::{Measurements, TdxTicketError};
 use crate::tickets::tee::{Evidence, EvidenceError, Platform, der};
 
 /// The longest quote that is read, in bytes; that of a real machine takes 5,000.
+/// A longer one is refused as `malformed`.
 const MAX_QUOTE: usize = 16 * 1024;
 /// The header's `tee_type` of a trust domain.
 const TEE_TYPE: u32 = 0x81;
