@@ -1,4 +1,4 @@
-//! The node's view of the date: the system's, or a simulated one.
+//! The node's wall clock, real or simulated.
 
 use std::{
     cell::RefCell,
@@ -14,7 +14,7 @@ use std::{
 use chrono::{DateTime, TimeDelta, Utc};
 use tokio::time::Instant;
 
-/// Tells the date to everything that signs, judges or shows one.
+/// The source of wall-clock time for all code that signs, validates or displays a date.
 ///
 /// Intervals and deadlines do not come from here but from `tokio::time`.
 #[derive(Clone)]
@@ -37,13 +37,13 @@ impl Clock {
         Self(Arc::new(move || date))
     }
 
-    /// Any other one.
+    /// A clock that reads its date from a closure.
     #[cfg(test)]
     pub(crate) fn from_fn(date: impl Fn() -> DateTime<Utc> + Send + Sync + 'static) -> Self {
         Self(Arc::new(date))
     }
 
-    /// This clock, ahead of its date by what `skew` says, in microseconds, or behind it.
+    /// Returns this clock offset by `skew` microseconds; a positive skew runs ahead.
     pub(crate) fn skewed(&self, skew: Arc<AtomicI64>) -> Self {
         let right = self.clone();
         Self(Arc::new(move || {
@@ -76,7 +76,7 @@ pub(crate) fn now() -> DateTime<Utc> {
     clock.unwrap_or_else(Clock::system).now()
 }
 
-/// While it lives, [`now`] reads a certain clock on this thread.
+/// A guard that keeps a clock installed as this thread's source for [`now`].
 #[derive(Debug)]
 #[must_use = "the clock is read until this is dropped"]
 pub(crate) struct ClockScope {
@@ -90,7 +90,7 @@ impl Drop for ClockScope {
     }
 }
 
-/// A span beyond chrono's range (292 million years) is cut to it.
+/// Converts a duration, saturating at the end of chrono's range (292 million years).
 pub(crate) fn to_delta(span: Duration) -> TimeDelta {
     TimeDelta::from_std(span).unwrap_or(TimeDelta::MAX)
 }

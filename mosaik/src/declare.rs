@@ -1,6 +1,6 @@
-//! Declarations apart from types: the bang forms of the attributes.
+//! Function-like forms of the attribute macros, for types that already exist.
 //!
-//! The attributes own the names at the crate's root, since a module holds one macro of a name.
+//! The crate root exports the attributes, and a module can hold only one macro of each name.
 
 /// Declares a stream of an existing type under a name of its own.
 ///
@@ -48,7 +48,7 @@ pub use crate::__declare_stream as stream;
 
 pub use crate::collection;
 
-/// Declares a function of existing types under a name of its own, apart from what it does.
+/// Declares a named function over existing types, separately from its implementation.
 ///
 /// ```text
 /// function!(ATTR* VIS? (handler | caller)? NAME GENERICS? = REQUEST -> RESPONSE (, ID)? (, ENTRY)* ,?)

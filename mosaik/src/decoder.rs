@@ -1,14 +1,14 @@
-//! A decoder as it is put to the test: each layer lists its own.
+//! A decoder wrapped for fuzzing. Each subsystem lists its own.
 
 use std::fmt;
 
-/// One decoder, and valid inputs to begin with.
+/// A decoder and its seed inputs.
 pub struct Decoder {
-    /// Which one, as `subsystem/what`.
+    /// The name, as `subsystem/format`.
     pub name: &'static str,
     /// Inputs that it accepts.
     pub samples: Vec<Vec<u8>>,
-    /// Inputs that are right but for their size or depth, too large to be mutated.
+    /// Well-formed inputs that exceed a size or depth limit. They are too large to mutate.
     pub refused: Vec<Vec<u8>>,
     decode: fn(&[u8]) -> bool,
 }
@@ -26,7 +26,7 @@ impl Decoder {
         self
     }
 
-    /// Runs the decoder; says whether it took the bytes.
+    /// Runs the decoder and returns true if it accepts the bytes.
     pub fn run(&self, bytes: &[u8]) -> bool {
         (self.decode)(bytes)
     }
@@ -38,7 +38,7 @@ impl fmt::Debug for Decoder {
     }
 }
 
-/// A text decoder's part of the work: bytes that are no text are refused by whoever reads them.
+/// Returns true if the bytes are UTF-8 and parse as `T`.
 pub(crate) fn parses<T: std::str::FromStr>(bytes: &[u8]) -> bool {
     std::str::from_utf8(bytes).is_ok_and(|text| text.parse::<T>().is_ok())
 }

@@ -1,7 +1,7 @@
-//! Deliberate faults, so that the campaigns can be seen to find them.
+//! Deliberately injected bugs, which show that the test campaigns detect them.
 //!
-//! They exist only in tests and with the feature `faults`, and are of the thread that has switched
-//! one on: a simulation runs in one thread, and others beside it stay sound.
+//! They exist only in tests and with the feature `faults`. A fault affects only the thread that
+//! enabled it: a simulation runs on one thread, so concurrent simulations are unaffected.
 
 use std::{cell::Cell, fmt, str::FromStr};
 
@@ -9,22 +9,22 @@ thread_local! {
     static PRESENT: Cell<Option<Fault>> = const { Cell::new(None) };
 }
 
-/// Something that is done wrong on purpose.
+/// A bug that can be injected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     /// A leader counts what it has sent to a follower as stored there.
     AcknowledgesEarly,
     /// A leader answers strong reads without asking a quorum whether it still leads.
     ReadsUnchecked,
-    /// Snapshots are without the table of sessions.
+    /// Snapshots omit the table of client sessions.
     ForgetsSessions,
-    /// A founder that loses sight of its leader forgets what it has granted to it, and stored, and
-    /// founds again.
+    /// A founder that loses contact with its leader forgets its grants and what it stored, and
+    /// founds the group again.
     ForgetsGrants,
 }
 
 impl Fault {
-    /// All of them.
+    /// All faults.
     pub const ALL: [Self; 4] =
         [Self::AcknowledgesEarly, Self::ReadsUnchecked, Self::ForgetsSessions, Self::ForgetsGrants];
 
@@ -39,10 +39,10 @@ impl Fault {
         }
     }
 
-    /// Does it wrong on this thread from here on, until the result is dropped.
+    /// Enables the fault on this thread until the returned guard is dropped.
     #[must_use = "it ends when this is dropped"]
-    pub fn begin(self) -> Begun {
-        Begun(PRESENT.replace(Some(self)))
+    pub fn begin(self) -> InjectedFaultGuard {
+        InjectedFaultGuard(PRESENT.replace(Some(self)))
     }
 }
 
@@ -68,15 +68,15 @@ impl FromStr for Fault {
 
 /// Ends a fault when it is dropped.
 #[derive(Debug)]
-pub struct Begun(Option<Fault>);
+pub struct InjectedFaultGuard(Option<Fault>);
 
-impl Drop for Begun {
+impl Drop for InjectedFaultGuard {
     fn drop(&mut self) {
         PRESENT.set(self.0);
     }
 }
 
-/// Whether this is to be done wrong here.
+/// Returns true if the fault is enabled on this thread.
 pub(crate) fn is_present(fault: Fault) -> bool {
     PRESENT.get() == Some(fault)
 }

@@ -1,4 +1,4 @@
-//! Wrappers that print a value in another way than its own `Display` and `Debug`.
+//! Formatting wrappers that replace a value's own `Display` and `Debug` output.
 
 use std::fmt::{self, Debug, Display, Formatter};
 
@@ -87,8 +87,8 @@ pub trait PrettyFmtExt {
 
 impl<T: ?Sized> PrettyFmtExt for T {}
 
-/// Prints the first and the last `LEN` bytes in hexadecimal with two dots between; everything when
-/// that is no longer.
+/// Prints the first and last `LEN` bytes in hexadecimal, separated by two dots. A value of at most
+/// `2 * LEN` bytes is printed whole.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Abbreviated<const LEN: usize, T>(pub T);
 
@@ -138,7 +138,7 @@ impl<T: ?Sized> RedactedFmtExt for T {}
 
 /// Prints items as a bracketed list, each through the wrapper `W`: `[ab, cd]`.
 ///
-/// The items are gone through anew at each print, so `I` is best a reference to a collection or a
+/// Each print iterates over the items again, so `I` should be a reference to a collection or a
 /// cheap iterator.
 #[derive(Clone, Copy)]
 pub struct FmtIter<W, I> {

@@ -1,7 +1,7 @@
-//! How the parts work, chapter by chapter. Exists in the documentation only.
+//! The user guide, with one module for each chapter. It exists only in the documentation.
 
-// The chapters are read as files as well: there their links lead to files, here those of `links.md`,
-// which come first, to items. Their examples are tests: `tests/all/guide`.
+// The chapters are also read as plain files, where their links point to files. Here `links.md`
+// comes first and redirects them to items. Their examples are tested in `tests/all/guide`.
 
 #[doc = include_str!("../docs/links.md")]
 #[doc = include_str!("../docs/networks.md")]

@@ -1,4 +1,4 @@
-//! 32-byte ids: what networks, streams, tags and peers are told apart by.
+//! The 32-byte ids of networks, streams, tags and peers.
 
 mod const_hash;
 mod convert;
@@ -45,10 +45,10 @@ pub type Tag = UniqueId;
 /// Names a network; nodes of different networks never talk to each other.
 pub type NetworkId = Digest;
 
-/// Names a stream; producers and consumers of one id meet.
+/// Identifies a stream. Producers and consumers are matched by it.
 pub type StreamId = Digest;
 
-/// Names a function; its handlers and callers meet by it.
+/// Identifies a function. Handlers and callers are matched by it.
 pub type FunctionId = UniqueId;
 
 /// Names a consensus group: its key and the name of its state machine.
@@ -84,7 +84,7 @@ impl UniqueId {
         Self(blake3::hash(bytes))
     }
 
-    /// The blake3 digest of `text`, which constants can be made of: `hash_str(t)` equals
+    /// Returns the blake3 digest of `text`, also in constants. `hash_str(t)` equals
     /// `hash(t.as_bytes())`.
     ///
     /// # Panics
@@ -94,8 +94,8 @@ impl UniqueId {
         Self::from_bytes(const_hash::blake3(text.as_bytes()))
     }
 
-    /// The id that `text` stands for, which constants can be made of: 64 hexadecimal digits are the
-    /// id itself, other text is hashed. The same rule as `From<&str>`.
+    /// Converts text to an id, also in constants. As with `From<&str>`, 64 hexadecimal digits are
+    /// the id itself and other text is hashed.
     ///
     /// # Panics
     /// On text of more than 1,024 bytes; in a constant this is a compile error.
@@ -128,8 +128,8 @@ impl UniqueId {
         Self(hasher.finalize())
     }
 
-    /// The digest of the parts one after the other. Where one part ends and the next begins does
-    /// not count: `["ab", "c"]` and `["a", "bc"]` have the same digest.
+    /// Returns the digest of the concatenated parts. Boundaries are ignored: `["ab", "c"]` and
+    /// `["a", "bc"]` have the same digest.
     pub fn from_parts(parts: &[impl AsRef<[u8]>]) -> Self {
         let mut hasher = blake3::Hasher::new();
         for part in parts {
@@ -149,7 +149,7 @@ impl UniqueId {
         Self::from_parts(&[self.as_bytes().as_slice(), info.as_ref()])
     }
 
-    /// Its first digits, as logs show those of a [`PeerId`] too.
+    /// Formats the first digits, as logs do for a [`PeerId`].
     pub(crate) fn fmt_short(&self) -> Short<&Self> {
         Short(self)
     }

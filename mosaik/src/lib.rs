@@ -25,20 +25,21 @@
 //! # }
 //! ```
 //!
-//! - [`Network`] is a node's place in a network; everything is reached from it.
-//! - [`discovery`] knows who else is there.
+//! - [`Network`] is one running node, and the entry point to everything else.
+//! - [`discovery`] finds peers and keeps a catalog of them.
 //! - [`streams`] carry typed data from producers to consumers, without loss.
-//! - [`functions`] are called at whoever serves them: `#[mosaik::function]` makes one of an `async fn`.
-//! - [`groups`] hold a state together, and elect a leader: `#[mosaik::group_state]` makes one of a
-//!   struct and its methods.
+//! - [`functions`] are remote calls to any node that serves them: `#[mosaik::function]` defines one
+//!   from an `async fn`.
+//! - [`groups`] replicate a state machine and elect a leader: `#[mosaik::group_state]` defines one
+//!   from a struct and its methods.
 //! - [`collections`] are maps, vectors, sets and more that nodes share; `#[mosaik::replicated]` makes
 //!   structs of them.
-//! - [`tickets`] say who may talk to whom, also by [attestation](guide::attested) and in
+//! - [`tickets`] control access between peers, including by [attestation](guide::attested) and in
 //!   [trust zones](guide::zones).
-//! - `#[mosaik::main]` makes a program of it, `#[mosaik::network_test]` a test; [`testing`] has
-//!   faults for that.
+//! - `#[mosaik::main]` runs a program as a node, and `#[mosaik::network_test]` runs a test with
+//!   several; [`testing`] injects faults.
 //!
-//! The chapters of the [`guide`] go into each.
+//! The [`guide`] has a chapter on each.
 
 mod clock;
 pub mod collections;

@@ -23,8 +23,8 @@ macro_rules! id {
     ($($text:tt)*) => { $crate::private::__id!($crate, id, $($text)*) };
 }
 
-/// The [`Tag`](crate::Tag) of a string literal, hashed at compile time; or at run time, if variables
-/// stand in it as in `format!`.
+/// The [`Tag`](crate::Tag) of a string literal. It is hashed at compile time, or at run time if it
+/// interpolates variables as `format!` does.
 ///
 /// ```
 /// use mosaik::{Tag, tag};
@@ -81,7 +81,7 @@ macro_rules! __declare_collection {
 /// };
 ///
 /// collection!(
-///     /// Who has how many points.
+///     /// The score of each player.
 ///     pub Scores = Map<String, u64>, "game.scores"
 /// );
 ///

@@ -18,19 +18,19 @@ pub trait IntoIterOrSingle<X, V>: sealed::Sealed<X, V> {
 
 /// Marks the form with one value.
 #[derive(Debug)]
-pub struct Single;
+pub struct OneValue;
 
 /// Marks the form with a collection.
 #[derive(Debug)]
-pub struct Many;
+pub struct ManyValues;
 
-impl<X, T: Into<X>> IntoIterOrSingle<X, Single> for T {
+impl<X, T: Into<X>> IntoIterOrSingle<X, OneValue> for T {
     fn into_many(self) -> impl Iterator<Item = X> {
         iter::once(self.into())
     }
 }
 
-impl<X, I> IntoIterOrSingle<X, Many> for I
+impl<X, I> IntoIterOrSingle<X, ManyValues> for I
 where
     I: IntoIterator,
     I::Item: Into<X>,
@@ -41,13 +41,13 @@ where
 }
 
 mod sealed {
-    use super::{Many, Single};
+    use super::{ManyValues, OneValue};
 
     pub trait Sealed<X, V> {}
 
-    impl<X, T: Into<X>> Sealed<X, Single> for T {}
+    impl<X, T: Into<X>> Sealed<X, OneValue> for T {}
 
-    impl<X, I> Sealed<X, Many> for I
+    impl<X, I> Sealed<X, ManyValues> for I
     where
         I: IntoIterator,
         I::Item: Into<X>,

@@ -11,7 +11,7 @@ pub use crate::{
     streams::BackoffFactory,
 };
 
-/// What can travel, and what it looks like on the wire.
+/// The types that can be sent between nodes, and their wire schemas.
 pub mod datum {
     pub use crate::schema::{Datum, Encoded, Fingerprint, Identity, Payload, Schema, schema_of};
 }

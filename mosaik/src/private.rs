@@ -1,5 +1,5 @@
-//! What macro expansions call. Not part of the API: it changes with the macros, whose version is
-//! pinned to this crate's.
+//! Support items for macro expansions. Not part of the API: they change with the macros, whose
+//! version is pinned to this crate's.
 
 pub use ::{core, serde, std};
 pub use core::primitive::{bool, str, u8, u32, u128};
@@ -60,8 +60,8 @@ pub use crate::{
     fuzzing::{Mutator, decoders, thread_time},
 };
 
-/// Reads a variant that never travels, in place of serde's `skip`: with that, serde would count the
-/// variant when it writes the others and not when it reads them.
+/// Refuses to deserialize a skipped variant. It replaces serde's `skip`, which counts the variant
+/// in the indices when serializing but not when deserializing.
 pub fn skipped<'de, T, D: serde::Deserializer<'de>>(deserializer: D) -> Result<T, D::Error> {
     <() as serde::Deserialize>::deserialize(deserializer)?;
     Err(serde::de::Error::custom("this variant is skipped"))

@@ -31,7 +31,7 @@ impl Random {
         f(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// A generator of its own for a part that draws often.
+    /// Returns an independent generator for a component that draws many numbers.
     pub(crate) fn fork(&self) -> StdRng {
         self.with(StdRng::from_rng)
     }

@@ -27,13 +27,13 @@ use crate::telemetry::spans;
 /// A child is cancelled with its parent, never the other way round; all of a node's tasks are
 /// counted by one tracker, so that a shutdown can tell when the last one has ended.
 ///
-/// They run where the node was built, whoever spawns them: users open and drop handles on threads
-/// without a runtime, and in other runtimes, which may end earlier.
+/// Tasks always run on the runtime in which the node was built. Users open and drop handles on
+/// threads without a runtime, and in other runtimes, which may end earlier.
 #[derive(Clone, Debug)]
 pub(crate) struct Tasks {
     token: CancellationToken,
     tracker: TaskTracker,
-    /// None if they were made outside a runtime: then each runs where it is spawned.
+    /// `None` if created outside a runtime; each task then runs on the runtime that spawns it.
     runtime: Option<Handle>,
 }
 
@@ -44,7 +44,7 @@ impl Tasks {
         Self { token, tracker, runtime: Handle::try_current().ok() }
     }
 
-    /// Tasks that end with these or earlier.
+    /// Returns a child set, which is cancelled with this one or on its own.
     pub(crate) fn child(&self) -> Self {
         let (tracker, runtime) = (self.tracker.clone(), self.runtime.clone());
         Self { token: self.token.child_token(), tracker, runtime }
@@ -64,21 +64,21 @@ impl Tasks {
         });
     }
 
-    /// Begins with `future` at once, in the task that calls this, and spawns what cannot be done yet.
+    /// Polls `future` once in the calling task, and spawns it only if it is pending.
     pub(crate) fn begin<F>(&self, name: &'static str, future: F)
     where
         F: Future<Output = ()> + Send + 'static,
     {
         let mut future = Box::pin(AssertUnwindSafe(future).catch_unwind());
-        // Whatever it waits for, its task looks again when it begins.
+        // A no-op waker is enough: the spawned task polls again with its own.
         match future.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
             Poll::Ready(outcome) => report(name, outcome),
             Poll::Pending => self.spawn(name, async move { report(name, future.await) }),
         }
     }
 
-    /// Runs `future` to its end: it watches [`Tasks::token`] itself, because it has something to
-    /// say or to finish when the owner is cancelled.
+    /// Runs `future` to completion. It must watch [`Tasks::token`] itself, which lets it send final
+    /// messages or clean up when the owner is cancelled.
     pub(crate) fn spawn_uncancelled<F>(&self, name: &'static str, future: F)
     where
         F: Future<Output = ()> + Send + 'static,
@@ -118,7 +118,7 @@ impl Tasks {
         }
     }
 
-    /// Has `future` find the node's runtime, and so its timers, whoever awaits it.
+    /// Polls `future` in the context of the node's runtime, so that timers work on any executor.
     pub(crate) async fn entered<F: Future>(&self, future: F) -> F::Output {
         let mut future = pin!(future);
         poll_fn(|cx| {
@@ -141,7 +141,7 @@ impl Tasks {
         self.token.clone().drop_guard()
     }
 
-    /// How many tasks of the node are running.
+    /// Returns the number of the node's running tasks.
     pub(crate) fn running(&self) -> usize {
         self.tracker.len()
     }
@@ -153,8 +153,8 @@ impl Tasks {
     }
 }
 
-/// As tokio's `timeout`, for what is mostly done at once: a timer is made only if it is not. By reference, since
-/// the future would hold it twice.
+/// Like tokio's `timeout`, but creates a timer only if the first poll is pending. It takes `work`
+/// by reference because the returned future would otherwise store it twice.
 pub(crate) async fn timeout<F: Future>(
     time: Duration,
     mut work: Pin<&mut F>,
@@ -165,7 +165,7 @@ pub(crate) async fn timeout<F: Future>(
     }
 }
 
-/// The same up to a moment.
+/// Like `timeout`, with a deadline.
 pub(crate) async fn timeout_at<F: Future>(
     end: Instant,
     mut work: Pin<&mut F>,
@@ -182,7 +182,7 @@ fn report(task: &'static str, outcome: Result<(), Box<dyn Any + Send>>) {
     }
 }
 
-/// What a panic said.
+/// Returns the message of a panic payload.
 pub(crate) fn panic_text(panic: &(dyn Any + Send)) -> &str {
     panic
         .downcast_ref::<&'static str>()

@@ -1,4 +1,4 @@
-//! Nodes in memory and in virtual time, and what can be done to them.
+//! Simulated nodes, in memory and in virtual time, with fault injection.
 //!
 //! `#[mosaik::network_test(sim)]` gives a test such nodes; [`simulate`] runs a program of its own on
 //! them. [`Faults`] are methods of a list of nodes.

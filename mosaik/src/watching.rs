@@ -1,4 +1,4 @@
-//! A state seen through a closure, as a stream.
+//! A stream of values derived from a changing state.
 
 use std::{
     fmt,
@@ -11,16 +11,16 @@ use futures::{Stream, StreamExt, stream};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-/// What a closure makes of a state: now, and whenever that is another value.
+/// A stream that yields a closure's result for the current state, and again whenever it changes.
 ///
-/// The closure is called when the stream is polled. So whoever is slow gets the newest value, never one
-/// that has been replaced, and keeps nobody waiting. The stream ends with the state's last handle on this
-/// node, or with the network.
+/// The closure runs when the stream is polled, so a slow reader gets the newest value, never a
+/// stale one, and delays no writer. The stream ends with the state's last handle on this node, or
+/// with the network.
 #[must_use = "streams do nothing unless polled"]
 pub struct Watching<T>(Pin<Box<dyn Stream<Item = T> + Send>>);
 
 impl<T: Clone + PartialEq + Send + 'static> Watching<T> {
-    /// `changes` has something for each change of the state, after it is to be seen.
+    /// Creates the stream. `changes` must yield after each change of the state becomes visible.
     pub(crate) fn new(
         look: impl Fn() -> T + Send + 'static,
         changes: impl Stream<Item = ()> + Send + 'static,
@@ -40,7 +40,7 @@ impl<T: Clone + PartialEq + Send + 'static> Watching<T> {
     }
 }
 
-/// Something for each change from now on, or for several together.
+/// Returns a stream that yields after each future change. Several changes may be coalesced.
 pub(crate) fn changes<V: Send + Sync + 'static>(
     watched: watch::Receiver<V>,
 ) -> impl Stream<Item = ()> + Send + 'static {

@@ -1,5 +1,5 @@
-//! Every decoder of bytes that come from peers, files or command lines, with what it may be given
-//! rightly: for the property test here, the `mutate` command and the fuzz targets.
+//! Every decoder of input from peers, files or command lines, with valid samples. The property test
+//! here, the `mutate` command and the fuzz targets use them.
 
 mod mutator;
 #[cfg(test)]
@@ -12,13 +12,12 @@ use rustix::time::{ClockId, clock_gettime};
 use crate::decoder::Decoder;
 pub use mutator::Mutator;
 
-/// The processor's time that this thread has had: however busy the machine is, a decoder takes as
-/// much of it.
+/// Returns the CPU time of this thread, which does not depend on the machine's load.
 pub fn thread_time() -> Duration {
     clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
 }
 
-/// All of them.
+/// Returns the decoders of all subsystems.
 pub fn decoders() -> Vec<Decoder> {
     let parts = [
         crate::transport::fuzzing::decoders(),

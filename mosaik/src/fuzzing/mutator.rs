@@ -1,4 +1,4 @@
-//! Mutations of valid inputs: what a hostile peer would try, and what a faulty one sends.
+//! Mutations of valid inputs, which imitate hostile or faulty peers.
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
@@ -9,7 +9,7 @@ const MAX_STEPS: usize = 4;
 /// The most bytes that one mutation adds, except where a sample is spliced in.
 const MAX_ADDED: usize = 300;
 
-/// Makes wrong inputs of right ones; the same seed gives the same inputs.
+/// Derives malformed inputs from valid ones. The same seed gives the same inputs.
 #[derive(Debug)]
 pub struct Mutator(StdRng);
 
@@ -19,7 +19,7 @@ impl Mutator {
         Self(StdRng::seed_from_u64(seed))
     }
 
-    /// The next input for a decoder: one in 16 is mere noise, the others are near a valid one.
+    /// Returns the next input for a decoder: one in 16 is random, the others are mutated samples.
     pub fn next(&mut self, decoder: &Decoder) -> Vec<u8> {
         if decoder.samples.is_empty() || self.below(16) == 0 {
             let length = self.below(MAX_ADDED);
@@ -56,13 +56,13 @@ impl Mutator {
                 let from = self.below(other.len());
                 bytes.splice(at..end, other[from..].iter().copied());
             }
-            // A run of one byte: levels of nesting, or elements without end.
+            // A run of one byte imitates deep nesting or a very long sequence.
             8 => {
                 let byte = self.0.random::<u8>() % 4;
                 let times = self.below(MAX_ADDED);
                 bytes.splice(at..at, std::iter::repeat_n(byte, times));
             }
-            // Where a length or a number stands, a far larger one.
+            // Replace a possible length or number with a much larger one.
             _ => {
                 let length = self.varint();
                 bytes.splice(at..(at + 1).min(bytes.len()), length);

@@ -24,8 +24,7 @@ const IV: [u32; 8] = [
 
 const PERMUTATION: [usize; 16] = [2, 6, 3, 10, 7, 0, 4, 13, 1, 11, 12, 5, 9, 14, 15, 8];
 
-/// Which words of the state each of the eight mixing steps of a round works on: first the columns,
-/// then the diagonals.
+/// The state words for each of the eight mixing steps of a round: columns, then diagonals.
 const STEPS: [[usize; 4]; 8] = [
     [0, 4, 8, 12],
     [1, 5, 9, 13],

@@ -4,7 +4,7 @@ use iroh::SecretKey;
 
 use super::UniqueId;
 
-/// Integers stand, little-endian, in the last bytes of an otherwise zero id.
+/// Defines constructors that store an integer, little-endian, in the last bytes of a zero id.
 macro_rules! from_integer {
     ($($name:ident: $integer:ty),* $(,)?) => {$(
         #[doc = concat!(
@@ -71,8 +71,8 @@ impl From<&UniqueId> for [u8; 32] {
 }
 
 impl From<UniqueId> for SecretKey {
-    /// The key whose secret bytes are the id. Whoever knows the id knows the key: for tests and
-    /// for ids that are kept secret.
+    /// Uses the id's bytes as the secret key. The id reveals the key, so use this only in tests or
+    /// with secret ids.
     fn from(id: UniqueId) -> Self {
         Self::from_bytes(id.as_bytes())
     }

@@ -1,24 +1,25 @@
-//! The texts that ids were made of a moment ago, so that logs can name what was opened by them.
+//! A per-thread cache of the texts most recently hashed into ids, so that logs can show names.
 
 use std::{borrow::Cow, cell::Cell};
 
 use super::UniqueId;
 
-/// So many texts are remembered in each thread.
+/// The number of texts cached per thread. A further one replaces the oldest.
 const TEXTS: usize = 8;
-/// Longer ones are not.
+/// The maximum length of a cached text, in bytes. Longer texts are not cached.
 const LENGTH: usize = 64;
 
 #[derive(Clone, Copy)]
-struct Text {
+struct IdSourceText {
     id: UniqueId,
     length: usize,
     bytes: [u8; LENGTH],
 }
 
 thread_local! {
-    static RECENT: [Cell<Option<Text>>; TEXTS] = const { [const { Cell::new(None) }; TEXTS] };
-    /// Where the next one goes.
+    static RECENT: [Cell<Option<IdSourceText>>; TEXTS] =
+        const { [const { Cell::new(None) }; TEXTS] };
+    /// The next slot to overwrite.
     static NEXT: Cell<usize> = const { Cell::new(0) };
 }
 
@@ -30,18 +31,20 @@ impl UniqueId {
             start.copy_from_slice(text.as_bytes());
             let place = NEXT.get() % TEXTS;
             NEXT.set(place + 1);
-            RECENT.with(|all| all[place].set(Some(Text { id: self, length: text.len(), bytes })));
+            RECENT.with(|all| {
+                all[place].set(Some(IdSourceText { id: self, length: text.len(), bytes }))
+            });
         }
         self
     }
 
-    /// What to call it in logs: the text that this thread has made it of a moment ago, or its first
-    /// digits.
+    /// Returns the name for logs: the id's source text if this thread has it cached, otherwise its
+    /// first digits.
     pub(crate) fn name(&self) -> Cow<'static, str> {
         self.recent_text().unwrap_or_else(|| Cow::Owned(self.fmt_short().to_string()))
     }
 
-    /// The text that this thread has made the id of, if that was among the last ones.
+    /// Returns the id's source text if it is still in this thread's cache.
     pub(crate) fn recent_text(&self) -> Option<Cow<'static, str>> {
         let texts = RECENT.with(|all| all.clone().map(Cell::into_inner));
         let text = texts.into_iter().flatten().find(|text| text.id == *self)?;

@@ -63,7 +63,7 @@ impl fmt::Display for UniqueId {
     }
 }
 
-/// The first digits, so that what contains ids can be read.
+/// Prints only the first digits, to keep values that contain ids readable.
 impl fmt::Debug for UniqueId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(&self.fmt_short(), f)
