@@ -1,4 +1,4 @@
-//! The accept loop: a bounded number of strangers at a time, each to its lane.
+//! The accept loop: bounds concurrent handshakes and routes each connection to its lane.
 
 use tokio::time::{Instant, timeout};
 
@@ -6,19 +6,19 @@ use super::{
     Transport,
     close::CloseReason,
     config::Config,
-    connection::{Connection, Lane, Side},
-    hello::{Role, Tag},
+    connection::{Connection, LaneKind, SideLaneKind},
+    hello::{ConnectionTag, HelloRole},
     lock,
-    strangers::{Place, Strangers},
+    strangers::{HandshakeLimiter, HandshakePermit},
     stream::SendStream,
 };
 use crate::id::PeerId;
 
-/// After this part of `unused_after` a link gives way to a newcomer, if it must.
+/// A link that is unused for `unused_after` divided by this may be closed to admit a new peer.
 const GIVES_WAY: u32 = 30;
 
 impl Transport {
-    /// Starts to accept connections; the admission and the handlers are set by then.
+    /// Starts accepting connections. Set the admission and the handlers first.
     pub(crate) fn listen(&self) {
         if self.iroh_endpoint().is_some() {
             let changes = self.clone().follow_address_changes();
@@ -26,13 +26,12 @@ impl Transport {
         }
         let transport = self.clone();
         self.0.tasks.spawn("transport.accept", async move {
-            let strangers = Strangers::new(transport.0.config.max_handshakes);
+            let strangers = HandshakeLimiter::new(transport.0.config.max_handshakes);
             while let Some(incoming) = transport.0.endpoint.accept().await {
                 let begun = Instant::now();
                 if strangers.is_crowded() && !incoming.is_validated() {
-                    // An address that may be forged takes no place: it is asked to show that it is
-                    // there, which costs this node nothing to remember and an honest peer a
-                    // round trip.
+                    // A possibly spoofed address gets no permit until it passes a QUIC retry, which
+                    // costs this node no state and an honest peer one round trip.
                     incoming.retry();
                     continue;
                 }
@@ -54,17 +53,17 @@ impl Transport {
                     };
                     stranger.0.counts.opened();
                     match lane {
-                        Lane::Control => stranger.welcome(connection, begun, place).await,
-                        Lane::Side(side) => stranger.accept_side(side, connection, place).await,
+                        LaneKind::Control => stranger.welcome(connection, begun, place).await,
+                        LaneKind::Side(side) => stranger.accept_side(side, connection, place).await,
                     }
                 });
             }
         });
     }
 
-    async fn welcome(&self, connection: Connection, begun: Instant, place: Place) {
+    async fn welcome(&self, connection: Connection, begun: Instant, place: HandshakePermit) {
         let greeted = if self.make_room_for(&connection.remote_id()) {
-            let greeting = self.greet(&connection, Role::Acceptor, begun, None);
+            let greeting = self.greet(&connection, HelloRole::Acceptor, begun, None);
             place.during(greeting).await.unwrap_or(Err(CloseReason::Timeout))
         } else {
             Err(CloseReason::NoCapacity)
@@ -76,9 +75,10 @@ impl Transport {
         }
     }
 
-    /// Returns true if one more peer may come in; one that is here already may come anew. Where all
-    /// places are taken, the link that nothing has used for longest gives way: otherwise a crowd that
-    /// starts at once would wait until the first have been here for [`Config::unused_after`].
+    /// Returns true if there is capacity for the peer; a connected peer may always reconnect.
+    ///
+    /// At `max_peers`, closes the link that has been unused longest. Otherwise many peers that
+    /// start at once would wait until the first links reach [`Config::unused_after`].
     fn make_room_for(&self, peer: &PeerId) -> bool {
         let Config { max_peers, unused_after, .. } = self.0.config;
         let peers = lock(&self.0.peers);
@@ -90,7 +90,7 @@ impl Transport {
         }
         let links = peers.links();
         drop(peers);
-        // One that has given way already makes room for nobody else.
+        // Closing a link a second time frees no capacity.
         let open = links.iter().filter(|link| !link.is_closed());
         let unused = open.filter_map(|link| Some((link.unused_since()?, link)));
         let longest = unused.min_by_key(|(since, _)| *since);
@@ -98,8 +98,13 @@ impl Transport {
         gives_way.inspect(|(_, link)| link.close(CloseReason::Idle)).is_some()
     }
 
-    /// A lane beside control is admitted by the token that its control connection gave out.
-    async fn accept_side(&self, side: Side, connection: Connection, place: Place) {
+    /// Admits a side lane that presents the token issued on its control connection.
+    async fn accept_side(
+        &self,
+        side: SideLaneKind,
+        connection: Connection,
+        place: HandshakePermit,
+    ) {
         let reading = timeout(self.0.config.hello_timeout, read_token(&connection));
         let token = place.during(reading).await;
         let redeemed = token.and_then(Result::ok).flatten().and_then(|(token, confirm)| {
@@ -122,13 +127,13 @@ impl Transport {
     }
 }
 
-/// The token that the dialler shows, and where it is told that the token is good.
-async fn read_token(connection: &Connection) -> Option<(Tag, SendStream)> {
+/// Reads the dialler's token, and returns it with the stream on which to confirm it.
+async fn read_token(connection: &Connection) -> Option<(ConnectionTag, SendStream)> {
     let (confirm, mut recv) = connection.accept_bi().await.ok()?;
-    let mut bytes = Vec::with_capacity(Tag::default().len());
+    let mut bytes = Vec::with_capacity(ConnectionTag::default().len());
     while let Some(chunk) = recv.read_chunk().await.ok()? {
         bytes.extend_from_slice(&chunk);
-        if bytes.len() > Tag::default().len() {
+        if bytes.len() > ConnectionTag::default().len() {
             return None;
         }
     }

@@ -1,9 +1,9 @@
 //! Ends connections that a change of this node's addresses has cut off.
 //!
-//! A connection follows the side that has dialled it. The other side cannot take it along: its peer
-//! goes on sending to the address that it dialled, until it has heard nothing for long enough. So that
-//! side ends such a connection as soon as it has another address, and both dial anew. Connections that
-//! also have a path through a relay find the new address by that.
+//! A connection migrates only with the side that dialled it. If the accepting side changes its
+//! address, the peer keeps sending to the old one until the idle timeout. The accepting side
+//! therefore closes the connection as soon as it has a new address, and both redial. Connections
+//! that also have a relay path find the new address through the relay.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,7 +14,7 @@ use iroh::EndpointAddr;
 
 use super::{Transport, close::CloseReason, iroh::machine_addresses};
 
-/// So many addresses are remembered, at least while they are in use.
+/// Maximum addresses in the history. Beyond it, those no longer in use are forgotten.
 const REMEMBERED: usize = 256;
 
 /// The IP addresses that this node had, each with the number of the change that brought it.
@@ -26,7 +26,7 @@ struct AddressHistory {
 }
 
 impl AddressHistory {
-    /// Takes the addresses of the moment.
+    /// Records the current addresses.
     fn update(&mut self, address: &EndpointAddr) {
         let current = address.ip_addrs().map(|address| address.ip().to_canonical());
         self.current = current.filter(|ip| !ip.is_loopback()).collect();
@@ -39,8 +39,8 @@ impl AddressHistory {
         }
     }
 
-    /// Returns true if the node has got another address of that family since it got this one. An address that
-    /// is gone without that may come back, as when a cable is out for a moment.
+    /// Returns true if the node acquired another address of the same family after `ip`. An address
+    /// that vanished without a successor may return, as when a cable is briefly unplugged.
     fn has_successor(&self, ip: IpAddr) -> bool {
         let came = self.came.get(&ip).copied().unwrap_or_default();
         let successor =
@@ -57,14 +57,14 @@ impl Transport {
         history.update(&address.borrow_and_update());
         while address.changed().await.is_ok() {
             history.update(&address.borrow_and_update());
-            // The node does not tell of all addresses that it has.
+            // The endpoint does not report all of the machine's addresses.
             let present = machine_addresses().await;
             for link in self.links() {
                 let is_cut_off = |ip| !present.contains(&ip) && history.has_successor(ip);
                 if link.accepted_at().is_some_and(is_cut_off) {
                     tracing::debug!(
                         peer = %link.peer().fmt_short(),
-                        "a link ends: the peer had dialled an address that this node has no more"
+                        "closing a link: this node no longer has the address that the peer dialled"
                     );
                     link.close(CloseReason::UnexpectedClose);
                 }

@@ -1,4 +1,4 @@
-//! The bulk lane's streams: each goes one way, once, to a slot that the receiver reserved.
+//! Bulk lane streams: one unidirectional stream for each slot that the receiver reserved.
 
 use std::time::Duration;
 
@@ -6,10 +6,10 @@ use tokio::sync::oneshot;
 
 use super::{
     close::CloseReason,
-    connection::Side,
+    connection::SideLaneKind,
     error::OpenError,
     link::Link,
-    slots::{Reserved, Slot, write_header},
+    slots::{SlotReservation, SlotTarget, write_header},
     stream::{RecvStream, SendStream},
 };
 
@@ -17,12 +17,12 @@ use super::{
 /// peer may open as many streams as there are slots.
 #[derive(Debug)]
 pub(crate) struct BulkSlot {
-    reserved: Reserved,
+    reserved: SlotReservation,
     arrival: oneshot::Receiver<RecvStream>,
 }
 
 impl BulkSlot {
-    /// What the peer names the stream by.
+    /// The slot id, which the peer puts in the stream's header.
     pub(crate) fn id(&self) -> u64 {
         self.reserved.id()
     }
@@ -48,13 +48,13 @@ impl Link {
     /// Reserves an id for a stream that the peer is about to open towards us.
     pub(crate) fn reserve_bulk(&self) -> BulkSlot {
         let (sender, arrival) = oneshot::channel();
-        BulkSlot { reserved: self.reserve(Side::Bulk, Slot::Once(sender)), arrival }
+        BulkSlot { reserved: self.reserve(SideLaneKind::Bulk, SlotTarget::Once(sender)), arrival }
     }
 
     /// Opens a stream on the bulk lane for the id that the receiver reserved.
     pub(crate) async fn open_bulk(&self, id: u64) -> Result<SendStream, OpenError> {
         self.open_in_time(async {
-            let connection = self.lane(Side::Bulk).await?;
+            let connection = self.lane(SideLaneKind::Bulk).await?;
             let mut send = connection.open_uni().await?;
             write_header(&mut send, id).await?;
             Ok(send.holding(self.hold()))

@@ -1,4 +1,4 @@
-//! Why a connection or a stream ended: one table of codes for the whole of mosaik.
+//! Close reasons of connections and streams: one table of codes for all of mosaik.
 //!
 //! The same numbers are used in QUIC's `CONNECTION_CLOSE`, `RESET_STREAM` and `STOP_SENDING`.
 //! No code is zero: zero is what QUIC sends when a connection is merely dropped.
@@ -9,14 +9,14 @@ use iroh::endpoint::ApplicationClose;
 
 macro_rules! codes {
     ($($(#[$doc:meta])* $name:ident = $code:literal,)*) => {
-        /// Why a connection was closed, or a stream on it refused or reset.
+        /// The reason that a connection was closed, or a stream on it was refused or reset.
         ///
-        /// Shown to users where a peer said no; on the wire it is the number alone.
+        /// Errors carry it when a peer refuses something. On the wire it is only a number.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         #[non_exhaustive]
         pub enum CloseReason {
             $($(#[$doc])* $name,)*
-            /// The peer fell silent: nothing was heard from it for the idle time.
+            /// Nothing was received from the peer within the idle timeout.
             TimedOut,
             /// The connection failed below mosaik (QUIC or TLS).
             Failed,
@@ -35,7 +35,7 @@ macro_rules! codes {
                 }
             }
 
-            /// The reason behind a number from the wire.
+            /// Converts a wire code to its reason.
             #[must_use]
             pub const fn from_code(code: u32) -> Self {
                 match code {
@@ -45,7 +45,7 @@ macro_rules! codes {
                 }
             }
 
-            /// The name in this table.
+            /// The variant's name.
             pub(crate) fn name(self) -> &'static str {
                 match self {
                     $(Self::$name => stringify!($name),)*
@@ -66,17 +66,17 @@ codes! {
     InvalidAlpn = 100,
     /// The peer is in another network, or does not know this one's secret.
     DifferentNetwork = 101,
-    /// The other side gave the operation up.
+    /// The other side cancelled the operation.
     Cancelled = 102,
     /// The connection was dropped without a reason.
     UnexpectedClose = 103,
     /// Another connection between the same two peers is already in use.
     Duplicate = 104,
-    /// A newer run of the same peer has taken its place.
+    /// A newer run of the same peer has replaced this one.
     Superseded = 105,
     /// Nothing had used the connection for a while.
     Idle = 106,
-    /// All is done.
+    /// The operation completed.
     Success = 200,
     /// The peer is shutting down in an orderly way.
     GracefulShutdown = 204,
@@ -86,7 +86,7 @@ codes! {
     UnsupportedVersion = 402,
     /// The peer is not in the other's catalog.
     UnknownPeer = 401,
-    /// Whoever takes part in the other's network needs a valid ticket, and the peer showed none.
+    /// The network requires a valid ticket, and the peer presented none.
     NoTicket = 403,
     /// The peer did not answer in time.
     Timeout = 408,
@@ -100,18 +100,18 @@ codes! {
     SchemaMismatch = 10_409,
     /// The consumer could not keep up.
     TooSlow = 10_413,
-    /// The producer has as many consumers as it takes.
+    /// The producer has reached its consumer limit, or the node a connection or stream limit.
     NoCapacity = 10_509,
     /// The handler's conditions do not admit this caller.
     CallNotAllowed = 11_403,
     /// The function is not served there (any more).
     FunctionNotFound = 11_404,
-    /// The function has panicked, or its answer could not be sent.
+    /// The function panicked, or its response could not be sent.
     HandlerFailure = 11_500,
-    /// The handler has as many calls as it takes at once.
+    /// The handler has reached its limit of concurrent calls.
     HandlerBusy = 11_509,
-    /// There is no such group there, the key was not proved, or a ticket that the group requires
-    /// is missing: which of them is not told.
+    /// The peer has no such group, the key was not proved, or a ticket that the group requires is
+    /// missing. The peer does not reveal which.
     GroupRefused = 30_403,
     /// The two sides disagree on how the group is configured.
     GroupMismatch = 30_409,
@@ -130,14 +130,14 @@ impl fmt::Display for CloseReason {
 
 impl std::error::Error for CloseReason {}
 
-/// As it is on the wire, beside the name as text.
+/// Uses the wire code as the error code and the name as the reason text.
 impl From<CloseReason> for ApplicationClose {
     fn from(reason: CloseReason) -> Self {
         Self { error_code: reason.code().into(), reason: reason.name().into() }
     }
 }
 
-/// By the number alone.
+/// Uses only the error code.
 impl From<ApplicationClose> for CloseReason {
     fn from(close: ApplicationClose) -> Self {
         let code = u32::try_from(close.error_code.into_inner());

@@ -1,36 +1,44 @@
-//! The transport's times and limits.
+//! The transport's timeouts and limits.
 
 use std::time::Duration;
 
 use thiserror::Error;
 
-/// The shortest time that can be kept: QUIC counts in these.
+/// The shortest valid duration: QUIC counts in milliseconds.
 const SHORTEST: Duration = Duration::from_millis(1);
 
-/// Times and limits of the connections between peers.
+/// Timeouts and limits of the connections between peers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Config {
-    /// A peer that is silent for this long is gone. Default 5 s; at least 1 ms.
+    /// The connection to a peer ends after this much silence. Default 5 s; at least 1 ms.
     ///
     /// A killed process is noticed after this time and at most one `keep_alive` more.
     pub idle_timeout: Duration,
-    /// How often an idle connection is kept alive. Default 1 s; at least 1 ms and below
-    /// `idle_timeout`, better a quarter of it, because packets get lost. More than 5 s count as 5 s.
+    /// The keep-alive interval of an idle connection. Default 1 s; at least 1 ms and below
+    /// `idle_timeout`, preferably a quarter of it because packets get lost. Capped at 5 s.
     pub keep_alive: Duration,
-    /// How long a dial may take, handshake and hello included. Default 5 s; at least 1 ms.
+    /// The timeout of a dial, including handshake and hello. Default 5 s; at least 1 ms. A slower
+    /// dial fails with `DialError::TimedOut`.
     pub dial_timeout: Duration,
-    /// How long a peer may take for its part of the hello. Default 5 s; at least 1 ms.
+    /// The timeout for a peer's part of the hello. Default 5 s; at least 1 ms. After it the
+    /// connection is closed with `CloseReason::Timeout`.
     pub hello_timeout: Duration,
-    /// A connection that nothing uses is closed after this time. Default 30 s; at least 1 ms.
+    /// An unused connection is closed with `CloseReason::Idle` after this time. Default 30 s; at
+    /// least 1 ms.
     pub unused_after: Duration,
-    /// How many connections may be in their handshake at once. Default 128, at least 1; beyond that
-    /// the address that has the most of them gives one up, or whoever takes longest.
+    /// The maximum number of concurrent incoming handshakes. Default 128; at least 1.
+    ///
+    /// Beyond it, a handshake of the address (in IPv6, the /64) that has the most is cancelled, or
+    /// else the oldest if it has taken 500 ms; otherwise the new one is refused. From half the
+    /// limit on, diallers must first validate their address.
     pub max_handshakes: usize,
-    /// How many peers may be connected at once. Default 512. For more, connections give way that
-    /// nothing has used for a thirtieth of `unused_after`; if there are none, they are refused with
-    /// [`CloseReason::NoCapacity`](crate::network::CloseReason::NoCapacity), but this node may
-    /// still dial others. With 0 it does nothing else.
+    /// The maximum number of connected peers. Default 512.
+    ///
+    /// Beyond it, a connection that has been unused for a thirtieth of `unused_after` is closed. If
+    /// there is none, the new peer is refused with
+    /// [`CloseReason::NoCapacity`](crate::network::CloseReason::NoCapacity), and the refusal is
+    /// counted in the metrics. This node may still dial others; with 0 it only dials.
     pub max_peers: usize,
 }
 
@@ -48,7 +56,7 @@ impl Default for Config {
     }
 }
 
-/// A time or limit with which no connection works. Nothing was started.
+/// A timeout or limit with which no connection can work. Nothing was started.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ConfigError {
@@ -57,10 +65,10 @@ pub enum ConfigError {
     TooSmall {
         /// The field of [`TransportConfig`](crate::network::TransportConfig).
         name: &'static str,
-        /// What it must be at least.
+        /// The minimum value.
         least: &'static str,
     },
-    /// Every idle connection would end before it is kept alive.
+    /// Every idle connection would time out before its first keep-alive.
     #[error("keep_alive ({keep_alive:?}) must be shorter than idle_timeout ({idle_timeout:?})")]
     KeepAliveTooLate {
         /// The value of `keep_alive`.
@@ -71,7 +79,7 @@ pub enum ConfigError {
 }
 
 impl Config {
-    /// Whether connections can work with these values.
+    /// Checks that connections can work with these values.
     pub(crate) fn check(&self) -> Result<(), ConfigError> {
         let times = [
             ("idle_timeout", self.idle_timeout),
@@ -153,7 +161,7 @@ mod tests {
         let zero = Duration::ZERO;
         for (config, text) in [
             (config().with_idle_timeout(zero), "idle_timeout must be at least 1 ms"),
-            // In whole milliseconds it is none, which QUIC takes for no limit.
+            // This rounds to 0 ms, which QUIC treats as no timeout.
             (
                 config().with_idle_timeout(Duration::from_micros(999)),
                 "idle_timeout must be at least 1 ms",

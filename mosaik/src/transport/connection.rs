@@ -10,42 +10,43 @@ use super::{
 };
 use crate::id::PeerId;
 
-/// Bytes that one unread stream of a lane beside control may hold at the receiver. In full packets
-/// of 1,200 bytes some 800 pieces: noq closes a connection when more than 1,024 of one stream are
-/// unread, and short packets need some of them.
+/// The receive window of a side lane stream, in bytes. Beyond it the sender waits.
+///
+/// It is about 800 full packets of 1,200 bytes. noq closes a connection when more than 1,024 chunks
+/// of one stream are unread, and the margin is for short packets.
 pub(super) const SIDE_WINDOW: u32 = 896 * 1024;
 
 /// The lanes between two peers: separate connections, so that data never delay control.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Lane {
+pub(crate) enum LaneKind {
     /// Hello, gossip, sync, pings, subscriptions, bonds; nothing over 64 KiB in one message.
     Control,
-    /// One that is opened when first needed.
-    Side(Side),
+    /// A lane that is opened on first use.
+    Side(SideLaneKind),
 }
 
-/// The lanes beside control.
+/// The side lanes: all lanes other than control.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Side {
-    /// Stream data, and what else is large.
+pub(crate) enum SideLaneKind {
+    /// Stream data and other large messages.
     Bulk,
-    /// Replication of logs: not behind bulk data, and not in front of heartbeats.
+    /// Log replication, which must neither wait for bulk data nor delay heartbeats.
     Log,
 }
 
-impl Side {
+impl SideLaneKind {
     pub(crate) const ALL: [Self; 2] = [Self::Bulk, Self::Log];
 }
 
-impl Lane {
+impl LaneKind {
     pub(crate) const ALL: [Self; 3] =
-        [Self::Control, Self::Side(Side::Bulk), Self::Side(Side::Log)];
+        [Self::Control, Self::Side(SideLaneKind::Bulk), Self::Side(SideLaneKind::Log)];
 
     pub(crate) const fn alpn(self) -> &'static [u8] {
         match self {
             Self::Control => b"/mosaik/1",
-            Self::Side(Side::Bulk) => b"/mosaik/1/bulk",
-            Self::Side(Side::Log) => b"/mosaik/1/log",
+            Self::Side(SideLaneKind::Bulk) => b"/mosaik/1/bulk",
+            Self::Side(SideLaneKind::Log) => b"/mosaik/1/log",
         }
     }
 
@@ -62,9 +63,9 @@ impl Lane {
     }
 }
 
-/// What a peer may have in flight towards us on one connection.
+/// The flow-control limits granted to the peer on one connection. Beyond them the peer waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Allowance {
+pub(crate) struct FlowLimits {
     /// Bidirectional streams that the peer may have open.
     pub(crate) bi_streams: u32,
     /// Unidirectional streams that the peer may have open.
@@ -73,28 +74,28 @@ pub(crate) struct Allowance {
     pub(crate) window_bytes: Option<u32>,
 }
 
-impl Allowance {
+impl FlowLimits {
     /// Before the peer has proved that it belongs to the network.
     pub(crate) const STRANGER: Self =
         Self { bi_streams: 1, uni_streams: 0, window_bytes: Some(16 * 1024) };
-    /// Between the proof and the admission: room for the hello's bodies.
+    /// Between the proof and the admission: enough for the hello's bodies.
     pub(crate) const PROVEN: Self =
         Self { bi_streams: 4, uni_streams: 0, window_bytes: Some(512 * 1024) };
 }
 
-/// What a connection's secrets are for: each use has one of its own.
+/// The purpose of a channel binding. Each purpose has its own secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Binding {
     /// The proof in the hello that a peer knows the network.
     Hello,
-    /// The name that both ends call the connection by.
+    /// The tag by which both ends identify the connection.
     Name,
     /// The proof that a peer knows a group's key.
     Group,
 }
 
 impl Binding {
-    /// What the secret is derived with (RFC 5705); the same at both ends.
+    /// The exporter label (RFC 5705), the same at both ends.
     pub(crate) const fn label(self) -> &'static str {
         match self {
             Self::Hello => "EXPORTER-mosaik-hello",
@@ -107,8 +108,8 @@ impl Binding {
 /// One connection. Clones share it; when the last clone and stream are gone it closes.
 #[derive(Clone, Debug)]
 pub(crate) enum Connection {
-    Iroh(iroh::Connection),
-    Sim(sim::Connection),
+    Iroh(iroh::IrohConnection),
+    Sim(sim::SimConnection),
 }
 
 impl Connection {
@@ -128,7 +129,7 @@ impl Connection {
         }
     }
 
-    /// Opens a stream both ways; waits while the peer allows no more. Cancel safe.
+    /// Opens a bidirectional stream; waits at the peer's stream limit. Cancel safe.
     pub(crate) async fn open_bi(&self) -> Result<(SendStream, RecvStream), OpenError> {
         match self {
             Self::Iroh(conn) => conn.open_bi().await,
@@ -137,7 +138,7 @@ impl Connection {
         .map_err(OpenError::Lost)
     }
 
-    /// Opens a stream towards the peer; waits while the peer allows no more. Cancel safe.
+    /// Opens a unidirectional stream; waits at the peer's stream limit. Cancel safe.
     pub(crate) async fn open_uni(&self) -> Result<SendStream, OpenError> {
         match self {
             Self::Iroh(conn) => conn.open_uni().await,
@@ -146,7 +147,7 @@ impl Connection {
         .map_err(OpenError::Lost)
     }
 
-    /// The next stream both ways that the peer opened. Cancel safe.
+    /// Accepts the next bidirectional stream. Cancel safe.
     pub(crate) async fn accept_bi(&self) -> Result<(SendStream, RecvStream), CloseReason> {
         match self {
             Self::Iroh(conn) => conn.accept_bi().await,
@@ -154,7 +155,7 @@ impl Connection {
         }
     }
 
-    /// The next one-way stream that the peer opened. Cancel safe.
+    /// Accepts the next unidirectional stream. Cancel safe.
     pub(crate) async fn accept_uni(&self) -> Result<RecvStream, CloseReason> {
         match self {
             Self::Iroh(conn) => conn.accept_uni().await,
@@ -162,11 +163,11 @@ impl Connection {
         }
     }
 
-    /// Sets what the peer may have in flight from now on.
-    pub(crate) fn allow(&self, allowance: Allowance) {
+    /// Sets the peer's flow-control limits.
+    pub(crate) fn allow(&self, allowance: FlowLimits) {
         match self {
             Self::Iroh(conn) => conn.allow(allowance),
-            // Simulated peers run our own code and keep to the same shares.
+            // Simulated peers run our own code and observe the same quotas.
             Self::Sim(_) => {}
         }
     }
@@ -179,8 +180,8 @@ impl Connection {
         }
     }
 
-    /// The address of this node to which the peer sends. `None` if this node has dialled, or there is a path
-    /// through a relay.
+    /// The address of this node to which the peer sends. `None` if this node has dialled, or there
+    /// is a path through a relay.
     pub(super) fn accepted_at(&self) -> Option<IpAddr> {
         match self {
             Self::Iroh(conn) => conn.accepted_at(),
@@ -188,7 +189,7 @@ impl Connection {
         }
     }
 
-    /// Closes at once: what is unsent or unread on both sides is lost.
+    /// Closes immediately. Unsent and unread data is lost on both sides.
     pub(crate) fn close(&self, reason: CloseReason) {
         match self {
             Self::Iroh(conn) => conn.close(reason),
@@ -196,7 +197,7 @@ impl Connection {
         }
     }
 
-    /// Waits for the end of the connection, whoever ends it. Cancel safe.
+    /// Waits until either side closes the connection. Cancel safe.
     pub(crate) async fn closed(&self) -> CloseReason {
         match self {
             Self::Iroh(conn) => conn.closed().await,
@@ -204,17 +205,16 @@ impl Connection {
         }
     }
 
-    /// Waits until the peer has heard that this side closed the connection, or has closed it itself.
-    /// Never, if the peer is gone. Cancel safe.
+    /// Waits until the peer has acknowledged this side's close, or has closed the connection
+    /// itself. Never completes if the peer is gone. Cancel safe.
     pub(crate) async fn close_heard(&self) {
         match self {
             Self::Iroh(conn) => conn.close_heard().await,
-            // Word of it is under way, and nothing that follows can overtake it.
+            // The close is in flight, and nothing sent later can overtake it.
             Self::Sim(_) => {}
         }
     }
 
-    /// Whether the connection has ended.
     pub(crate) fn is_closed(&self) -> bool {
         match self {
             Self::Iroh(conn) => conn.is_closed(),

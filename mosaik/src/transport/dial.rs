@@ -1,4 +1,4 @@
-//! Dialling: one attempt a peer at a time, shared by all who want the peer.
+//! Dialling: one attempt per peer at a time, shared by all callers.
 
 use ::iroh::EndpointAddr;
 use tokio::{
@@ -9,18 +9,18 @@ use tokio::{
 use super::{
     LinkEvent, Transport,
     close::CloseReason,
-    connection::{Connection, Lane},
+    connection::{Connection, LaneKind},
     error::DialError,
-    hello::Role,
+    hello::HelloRole,
     link::Link,
     lock,
 };
 use crate::id::PeerId;
 
-/// The outcome of a dial that is going on.
-pub(super) type Dialling = watch::Receiver<Option<Result<Link, DialError>>>;
+/// Receives the outcome of a dial in progress.
+pub(super) type PendingDial = watch::Receiver<Option<Result<Link, DialError>>>;
 
-async fn outcome_of(mut dialling: Dialling) -> Result<Link, DialError> {
+async fn outcome_of(mut dialling: PendingDial) -> Result<Link, DialError> {
     match dialling.wait_for(Option::is_some).await {
         Ok(outcome) => outcome.clone().unwrap_or(Err(DialError::ShuttingDown)),
         // The dialling task ended without an outcome.
@@ -45,7 +45,8 @@ impl Transport {
         tokio::select! {
             biased;
             outcome = self.dialled(to) => outcome,
-            // The peer dialled us, and perhaps it can do that only: nobody waits for our dial then.
+            // The peer dialled us, which may be the only direction that works: stop waiting for our
+            // dial.
             link = self.link_up(&peer, &mut events) => Ok(link),
         }
     }
@@ -59,12 +60,12 @@ impl Transport {
             }
             outcome => outcome,
         };
-        // Whatever became of the dial: the peer may have dialled us meanwhile.
+        // Even if the dial failed, the peer may have dialled us meanwhile.
         outcome.or_else(|error| self.link(&to.id).ok_or(error))
     }
 
-    /// The dial to this peer that is going on, or a new one; and whether it is new.
-    fn dialling(&self, to: &EndpointAddr) -> (Dialling, bool) {
+    /// Joins the dial in progress to this peer, or starts one. The flag is true for a new dial.
+    fn dialling(&self, to: &EndpointAddr) -> (PendingDial, bool) {
         let mut dials = lock(&self.0.dials);
         if let Some(dialling) = dials.get(&to.id) {
             return (dialling.clone(), false);
@@ -93,8 +94,8 @@ impl Transport {
             {
                 to.addrs.extend(known.addrs);
             }
-            // Who begins has half of the time: when many wait, they must not all begin as theirs
-            // runs out. The semaphore is never closed.
+            // Wait at most half the timeout, so that queued dials do not all start just as their
+            // time runs out. The semaphore is never closed.
             let turn = timeout(limit / 2, self.0.dial_turns.acquire()).await;
             let Ok(_turn) = turn else { return Err(DialError::TimedOut) };
             self.dial_once(to).await
@@ -128,8 +129,8 @@ impl Transport {
 
     async fn dial_once(&self, to: EndpointAddr) -> Result<Link, DialError> {
         let begun = Instant::now();
-        let connection = self.dial_lane(to.clone(), Lane::Control).await?;
-        match self.greet(&connection, Role::Dialler, begun, Some(to)).await {
+        let connection = self.dial_lane(to.clone(), LaneKind::Control).await?;
+        match self.greet(&connection, HelloRole::Dialler, begun, Some(to)).await {
             Ok(session) => {
                 let link = session.link().clone();
                 self.0.tasks.spawn("transport.session", session.run());
@@ -145,7 +146,7 @@ impl Transport {
     pub(super) async fn dial_lane(
         &self,
         to: EndpointAddr,
-        lane: Lane,
+        lane: LaneKind,
     ) -> Result<Connection, DialError> {
         let peer: PeerId = to.id;
         let connection = self.0.endpoint.connect(to, lane).await?;

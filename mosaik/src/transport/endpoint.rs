@@ -6,15 +6,15 @@ use ::iroh::EndpointAddr;
 use tokio::sync::watch;
 
 use super::{
-    connection::{Connection, Lane},
+    connection::{Connection, LaneKind},
     error::DialError,
     iroh, sim,
 };
 
 #[derive(Debug)]
 pub(super) enum Endpoint {
-    Iroh(iroh::Endpoint),
-    Sim(sim::Endpoint),
+    Iroh(iroh::IrohEndpoint),
+    Sim(sim::SimEndpoint),
 }
 
 impl Endpoint {
@@ -25,11 +25,11 @@ impl Endpoint {
         }
     }
 
-    /// Dials; bounded by the caller.
+    /// Dials a peer. The caller applies the timeout.
     pub(super) async fn connect(
         &self,
         to: EndpointAddr,
-        lane: Lane,
+        lane: LaneKind,
     ) -> Result<Connection, DialError> {
         match self {
             Self::Iroh(endpoint) => endpoint.connect(to, lane).await.map(Connection::Iroh),
@@ -38,19 +38,19 @@ impl Endpoint {
     }
 
     /// The next connection attempt; `None` once the endpoint is closed.
-    pub(super) async fn accept(&self) -> Option<Incoming> {
+    pub(super) async fn accept(&self) -> Option<IncomingConnection> {
         match self {
             Self::Iroh(endpoint) => {
-                endpoint.accept().await.map(|incoming| Incoming::Iroh(Box::new(incoming)))
+                endpoint.accept().await.map(|incoming| IncomingConnection::Iroh(Box::new(incoming)))
             }
             Self::Sim(endpoint) => {
                 let (lane, connection) = endpoint.accept().await?;
-                Some(Incoming::Sim(lane, connection))
+                Some(IncomingConnection::Sim(lane, connection))
             }
         }
     }
 
-    /// Tells every peer, and frees the socket.
+    /// Closes all connections and frees the socket.
     pub(super) async fn close(&self) {
         match self {
             Self::Iroh(endpoint) => endpoint.close().await,
@@ -61,13 +61,13 @@ impl Endpoint {
 
 /// A connection attempt.
 #[derive(Debug)]
-pub(super) enum Incoming {
-    Iroh(Box<iroh::Incoming>),
-    Sim(Lane, sim::Connection),
+pub(super) enum IncomingConnection {
+    Iroh(Box<iroh::IrohIncoming>),
+    Sim(LaneKind, sim::SimConnection),
 }
 
-impl Incoming {
-    /// The address that it comes from, if it does so directly.
+impl IncomingConnection {
+    /// The dialler's IP address; `None` if the attempt is not direct.
     pub(super) fn source(&self) -> Option<IpAddr> {
         match self {
             Self::Iroh(incoming) => incoming.source(),
@@ -76,7 +76,7 @@ impl Incoming {
     }
 
     /// Completes the handshake. `None`: it failed.
-    pub(super) async fn establish(self) -> Option<(Lane, Connection)> {
+    pub(super) async fn establish(self) -> Option<(LaneKind, Connection)> {
         match self {
             Self::Iroh(incoming) => {
                 let (lane, connection) = incoming.establish().await?;
@@ -86,7 +86,7 @@ impl Incoming {
         }
     }
 
-    /// Whether the dialler has shown that it is where it seems to be.
+    /// Returns true if the dialler's address has been validated.
     pub(super) fn is_validated(&self) -> bool {
         match self {
             Self::Iroh(incoming) => incoming.is_validated(),
@@ -94,16 +94,16 @@ impl Incoming {
         }
     }
 
-    /// Lets the dialler show that it is where it seems to be; it comes again.
+    /// Sends a QUIC retry: the dialler validates its address by connecting again.
     pub(super) fn retry(self) {
         match self {
             Self::Iroh(incoming) => incoming.retry(),
-            // Its address is not in doubt, so that this is not asked.
+            // Not reached: simulated addresses are always validated.
             Self::Sim(_, connection) => drop(connection),
         }
     }
 
-    /// Turns the dialler away before any work is done for it.
+    /// Refuses the attempt before doing any work for it.
     pub(super) fn refuse(self) {
         match self {
             Self::Iroh(incoming) => incoming.refuse(),

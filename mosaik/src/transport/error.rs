@@ -1,10 +1,10 @@
-//! What can go wrong between two peers.
+//! Errors of dials, streams and messages.
 
 use thiserror::Error;
 
 use super::close::CloseReason;
 
-/// A peer could not be reached, or did not let us in. Nothing was changed.
+/// A peer could not be reached, or refused this node. Nothing was changed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum DialError {
@@ -20,7 +20,7 @@ pub enum DialError {
     /// Somebody answered, but the connection could not be made.
     #[error("the connection failed: {0}")]
     Failed(String),
-    /// The peer said no; the reason says why.
+    /// The peer refused the connection for this reason.
     #[error("the peer refused: {0}")]
     Refused(CloseReason),
     /// This node is shutting down.
@@ -35,7 +35,7 @@ pub(crate) enum OpenError {
     /// The link is gone; dial again.
     #[error("the connection is closed: {0}")]
     Lost(CloseReason),
-    /// A lane beside control could not be opened in time.
+    /// A side lane could not be opened in time.
     #[error("no such lane to the peer: {0}")]
     NoLane(String),
 }
@@ -44,7 +44,7 @@ pub(crate) enum OpenError {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub(crate) enum StreamError {
-    /// The sender gave the stream up.
+    /// The sender aborted the stream.
     #[error("the stream was reset by its sender: {0}")]
     Reset(CloseReason),
     /// The receiver does not want more.
@@ -93,7 +93,7 @@ pub(crate) enum MessageError {
 }
 
 impl MessageError {
-    /// Whether the peer broke the protocol, as opposed to having gone or lost interest.
+    /// Returns true if the peer violated the protocol, as opposed to disconnecting or cancelling.
     pub(crate) fn is_violation(&self) -> bool {
         matches!(self, Self::TooLarge { .. } | Self::Malformed | Self::Truncated)
     }

@@ -2,27 +2,27 @@
 
 use bytes::{Bytes, BytesMut};
 
-use super::{connection::Side, hello, message, slots};
+use super::{connection::SideLaneKind, hello, message, slots};
 use crate::{
     decoder::Decoder,
     schema::{self, fuzzing::encoded},
 };
 
-/// A limit that mutated lengths are on both sides of.
+/// A message limit chosen so that mutated lengths fall both below and above it.
 const LIMIT: usize = 4096;
 
 pub(crate) fn decoders() -> Vec<Decoder> {
     let mut hello = Decoder::new("transport/hello", |bytes| {
-        schema::decode_prefix::<hello::Hello>(bytes).is_ok()
+        schema::decode_prefix::<hello::HelloMessage>(bytes).is_ok()
     });
     hello.samples = hello::samples().iter().map(encoded).collect();
     let signals = Decoder::new("transport/signal", |bytes| {
-        schema::decode_prefix::<hello::Signal>(bytes).is_ok()
+        schema::decode_prefix::<hello::LaneSignal>(bytes).is_ok()
     })
-    .sample(encoded(&hello::Signal::ask(Side::Bulk)))
-    .sample(encoded(&hello::Signal::token(Side::Bulk, [7; 16])))
-    .sample(encoded(&hello::Signal::ask(Side::Log)))
-    .sample(encoded(&hello::Signal::token(Side::Log, [7; 16])));
+    .sample(encoded(&hello::LaneSignal::ask(SideLaneKind::Bulk)))
+    .sample(encoded(&hello::LaneSignal::token(SideLaneKind::Bulk, [7; 16])))
+    .sample(encoded(&hello::LaneSignal::ask(SideLaneKind::Log)))
+    .sample(encoded(&hello::LaneSignal::token(SideLaneKind::Log, [7; 16])));
     let whole: Vec<u8> = hello.samples.iter().flat_map(|body| framed(body)).collect();
     let messages = Decoder::new("transport/message", |bytes| messages(bytes).is_some())
         .sample(whole)
@@ -36,7 +36,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     vec![messages, hello, signals, headers]
 }
 
-/// A message as it stands on a stream.
+/// Prefixes a message with its length, as on a stream.
 pub(crate) fn framed(body: &[u8]) -> Vec<u8> {
     let mut buffer = BytesMut::new();
     message::put_length(&mut buffer, u32::try_from(body.len()).expect("samples are small"));

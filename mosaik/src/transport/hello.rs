@@ -1,14 +1,14 @@
-//! The first words on a control connection: who is there, whether both are of one network, which
-//! of two connections stays, and what each lacks of the other.
+//! The hello: the first exchange on a control connection. It proves that both peers belong to one
+//! network, resolves duplicate connections, and sends each peer the data it lacks about the other.
 //!
-//! The dialler opens one stream both ways:
-//! 1. dialler: [`Opening`];
-//! 2. acceptor, only after the dialler's MAC held: its own [`Opening`], and its verdict if it is
-//!    the one of the two that decides about duplicates;
-//! 3. both: the offer (and the dialler's verdict, if that one decides);
-//! 4. both: bodies, then [`Hello::Admitted`] or [`Hello::Refused`].
+//! The dialler opens one bidirectional stream:
+//! 1. dialler: [`HelloOpening`];
+//! 2. acceptor, only after verifying the dialler's MAC: its own [`HelloOpening`], and its verdict
+//!    if it is the side that decides about duplicates;
+//! 3. both: the offer (and the dialler's verdict, if that side decides);
+//! 4. both: bodies, then [`HelloMessage::Admitted`] or [`HelloMessage::Refused`].
 //!
-//! The stream stays open: the two ends arrange their other lanes on it.
+//! The stream stays open and carries the signals that set up the side lanes.
 
 use std::time::Duration;
 
@@ -19,29 +19,32 @@ use tokio::time::timeout;
 use super::{
     Admission,
     close::CloseReason,
-    connection::{Allowance, Binding, Connection, Side},
+    connection::{Binding, Connection, FlowLimits, SideLaneKind},
     error::MessageError,
     link::Clocks,
     message::{MessageReader, MessageWriter},
 };
 use crate::id::{NetworkId, PeerId};
 
-/// Version of the wire protocol as a whole. It is no reason to refuse a peer, but says what both ends
-/// speak: a protocol on top that changes takes the next number, for itself and for this one.
+/// The version of the wire protocol as a whole. It tells each end what the other supports; a
+/// mismatch does not refuse the peer. When a higher protocol changes, both its version and this one
+/// take the next number.
 pub(crate) const VERSION: u32 = 2;
 /// No optional part of the protocol exists yet.
 const CAPABILITIES: u64 = 0;
-/// A stranger's opening is about 100 bytes.
+/// Maximum size of an unauthenticated peer's opening, normally about 100 bytes. A larger one closes
+/// the connection with `ProtocolViolation`.
 const OPENING_LIMIT: usize = 4 * 1024;
-/// Offers and bodies: 256 KiB of entry, 64 KiB beside it, and their frames.
+/// Maximum size of an offer or of the bodies: a 256 KiB record, 64 KiB of other data, and framing.
+/// A larger one closes the connection with `ProtocolViolation`.
 const BODIES_LIMIT: usize = 328 * 1024;
-/// Bodies that take longer count as missing.
+/// Timeout for the peer's bodies. After it, admission is decided without them.
 const BODIES_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long it may take to show an older run of a peer that there is a newer one.
+/// Timeout for proving to an older run of a peer that a newer one exists.
 const PROOF_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Names one connection to both of its ends and to nobody else.
-pub(super) type Tag = [u8; 16];
+/// A connection id or lane token, known only to the two ends of a connection.
+pub(super) type ConnectionTag = [u8; 16];
 
 /// Proves knowledge of the network's id without showing it.
 #[derive(Clone)]
@@ -52,7 +55,7 @@ impl NetworkKey {
         Self(blake3::derive_key("mosaik 2026-11 hello", network.as_bytes()))
     }
 
-    fn mac(&self, binding: &[u8; 32], role: Role, from: &PeerId, to: &PeerId) -> blake3::Hash {
+    fn mac(&self, binding: &[u8; 32], role: HelloRole, from: &PeerId, to: &PeerId) -> blake3::Hash {
         let mut hasher = blake3::Hasher::new_keyed(&self.0);
         hasher.update(binding).update(&[role as u8]).update(from.as_bytes()).update(to.as_bytes());
         hasher.finalize()
@@ -60,143 +63,143 @@ impl NetworkKey {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Role {
+pub(super) enum HelloRole {
     Dialler = 0,
     Acceptor = 1,
 }
 
-/// What each end says first.
+/// The first message from each end.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Opening {
+pub(super) struct HelloOpening {
     version: u32,
     capabilities: u64,
-    /// When this run of the node began, in microseconds since 1970: newer runs replace older ones.
+    /// The start time of this run, in microseconds since 1970. Newer runs replace older ones.
     start: u64,
     /// The node's date in milliseconds since 1970, so that a wrong clock is noticed.
     clock_ms: i64,
     /// The control connection that this end already holds to the other.
-    holds: Option<Tag>,
+    holds: Option<ConnectionTag>,
     mac: [u8; 32],
 }
 
-/// Which of two connections between the same peers stays; the smaller id says so.
+/// The decision on a new connection between two peers, made by the one with the smaller id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Verdict {
+pub(super) enum ConnectionVerdict {
     Keep,
     Duplicate,
     Superseded,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Hello {
-    Opening(Opening, Option<Verdict>),
-    Offer(Option<Verdict>, Bytes),
+pub(super) enum HelloMessage {
+    Opening(HelloOpening, Option<ConnectionVerdict>),
+    Offer(Option<ConnectionVerdict>, Bytes),
     Bodies(Bytes),
     Admitted,
     Refused(u32),
-    /// A newer run of the hearer is known; this proves it. Nothing follows.
+    /// Proof that a newer run of the recipient exists. No message follows.
     NewerRun(Bytes),
 }
 
-/// What the two ends say on the hello's stream once both are admitted.
+/// A message that sets up a side lane, sent on the hello's stream after admission.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Signal {
-    /// To the acceptor of the control connection: a token for the bulk lane, please.
+pub(super) enum LaneSignal {
+    /// Asks the acceptor of the control connection for a bulk lane token.
     AskBulk,
-    /// To the dialler: dial the bulk lane and show this.
-    BulkToken(Tag),
-    /// The same for the log lane.
+    /// Gives the dialler the token with which to dial the bulk lane.
+    BulkToken(ConnectionTag),
+    /// Asks the acceptor of the control connection for a log lane token.
     AskLog,
-    /// The same for the log lane.
-    LogToken(Tag),
+    /// Gives the dialler the token with which to dial the log lane.
+    LogToken(ConnectionTag),
 }
 
-impl Signal {
-    /// To the acceptor: a token for this lane, please.
-    pub(super) fn ask(side: Side) -> Self {
+impl LaneSignal {
+    /// The signal that asks the acceptor for this lane's token.
+    pub(super) fn ask(side: SideLaneKind) -> Self {
         match side {
-            Side::Bulk => Self::AskBulk,
-            Side::Log => Self::AskLog,
+            SideLaneKind::Bulk => Self::AskBulk,
+            SideLaneKind::Log => Self::AskLog,
         }
     }
 
-    /// To the dialler: the token for this lane.
-    pub(super) fn token(side: Side, token: Tag) -> Self {
+    /// The signal that gives the dialler this lane's token.
+    pub(super) fn token(side: SideLaneKind, token: ConnectionTag) -> Self {
         match side {
-            Side::Bulk => Self::BulkToken(token),
-            Side::Log => Self::LogToken(token),
+            SideLaneKind::Bulk => Self::BulkToken(token),
+            SideLaneKind::Log => Self::LogToken(token),
         }
     }
 
-    /// Which lane it is about, with the token if it is not asked for but given.
-    pub(super) fn request(self) -> (Side, Option<Tag>) {
+    /// Returns the lane, and the token if this signal grants one.
+    pub(super) fn request(self) -> (SideLaneKind, Option<ConnectionTag>) {
         match self {
-            Self::AskBulk => (Side::Bulk, None),
-            Self::BulkToken(token) => (Side::Bulk, Some(token)),
-            Self::AskLog => (Side::Log, None),
-            Self::LogToken(token) => (Side::Log, Some(token)),
+            Self::AskBulk => (SideLaneKind::Bulk, None),
+            Self::BulkToken(token) => (SideLaneKind::Bulk, Some(token)),
+            Self::AskLog => (SideLaneKind::Log, None),
+            Self::LogToken(token) => (SideLaneKind::Log, Some(token)),
         }
     }
 }
 
-/// What the decision about duplicates needs to know of the peer's opening.
+/// The facts from the peer's opening, used to resolve duplicate connections.
 #[derive(Clone, Debug)]
-pub(super) struct Claim {
+pub(super) struct HelloClaim {
     pub(super) peer: PeerId,
     pub(super) version: u32,
-    pub(super) tag: Tag,
+    pub(super) tag: ConnectionTag,
     pub(super) start: u64,
-    pub(super) holds: Option<Tag>,
+    pub(super) holds: Option<ConnectionTag>,
     pub(super) clocks: Clocks,
 }
 
-/// The registry's part in a hello.
-pub(super) trait Registry: Sync {
+/// The operations that a hello needs from the connection table.
+pub(super) trait ConnectionRegistry: Sync {
     /// The connection that this node holds to the peer.
-    fn holds(&self, peer: &PeerId) -> Option<Tag>;
-    /// Decides, and on [`Verdict::Keep`] gives the new connection the peer's place.
-    fn decide(&self, claim: &Claim) -> Verdict;
-    /// The peer decided to keep the new connection.
-    fn obey(&self, claim: &Claim) -> Verdict;
+    fn holds(&self, peer: &PeerId) -> Option<ConnectionTag>;
+    /// Decides on a new connection, and registers it on [`ConnectionVerdict::Keep`].
+    fn decide(&self, claim: &HelloClaim) -> ConnectionVerdict;
+    /// Applies the peer's decision to keep the new connection.
+    fn obey(&self, claim: &HelloClaim) -> ConnectionVerdict;
 }
 
-/// What one end brings to a hello.
-pub(super) struct Party<'a> {
+/// This node's inputs to a hello.
+pub(super) struct HelloContext<'a> {
     pub(super) me: PeerId,
     pub(super) start: u64,
     pub(super) clock_ms: i64,
     pub(super) key: &'a NetworkKey,
-    pub(super) registry: &'a dyn Registry,
+    pub(super) registry: &'a dyn ConnectionRegistry,
     pub(super) admission: &'a dyn Admission,
 }
 
-/// A hello that went well.
+/// The result of a successful hello.
 #[derive(Debug)]
-pub(super) struct Greeted {
-    pub(super) claim: Claim,
+pub(super) struct CompletedHello {
+    pub(super) claim: HelloClaim,
     pub(super) reader: MessageReader,
     pub(super) writer: MessageWriter,
 }
 
 /// Runs one end of the hello. If it fails, the connection is closed with the reason.
 pub(super) async fn greet(
-    party: &Party<'_>,
+    party: &HelloContext<'_>,
     conn: &Connection,
-    role: Role,
-) -> Result<Greeted, CloseReason> {
+    role: HelloRole,
+) -> Result<CompletedHello, CloseReason> {
     let (send, recv) = match role {
-        Role::Dialler => conn.open_bi().await.map_err(|_| CloseReason::UnexpectedClose)?,
-        Role::Acceptor => conn.accept_bi().await?,
+        HelloRole::Dialler => conn.open_bi().await.map_err(|_| CloseReason::UnexpectedClose)?,
+        HelloRole::Acceptor => conn.accept_bi().await?,
     };
     let reader = MessageReader::new(recv, OPENING_LIMIT);
     let writer = MessageWriter::new(send);
-    let mut talk = Talk { party, conn, reader, writer, has_refused: false };
+    let mut talk = HelloExchange { party, conn, reader, writer, has_refused: false };
     let outcome = match role {
-        Role::Dialler => talk.dial().await,
-        Role::Acceptor => talk.accept().await,
+        HelloRole::Dialler => talk.dial().await,
+        HelloRole::Acceptor => talk.accept().await,
     };
     match outcome {
-        Ok(claim) => Ok(Greeted { claim, reader: talk.reader, writer: talk.writer }),
+        Ok(claim) => Ok(CompletedHello { claim, reader: talk.reader, writer: talk.writer }),
         Err(reason) => {
             // Before the streams are dropped, or the peer would see their reset first.
             conn.close(reason);
@@ -205,23 +208,23 @@ pub(super) async fn greet(
     }
 }
 
-struct Talk<'a> {
-    party: &'a Party<'a>,
+struct HelloExchange<'a> {
+    party: &'a HelloContext<'a>,
     conn: &'a Connection,
     reader: MessageReader,
     writer: MessageWriter,
-    /// This end does not take the other one in.
+    /// True if this end has refused the peer.
     has_refused: bool,
 }
 
-impl Talk<'_> {
-    async fn dial(&mut self) -> Result<Claim, CloseReason> {
-        self.say(&Hello::Opening(self.opening(Role::Dialler), None)).await?;
-        let (opening, verdict) = self.hear_opening(Role::Acceptor).await?;
-        self.conn.allow(Allowance::PROVEN);
+impl HelloExchange<'_> {
+    async fn dial(&mut self) -> Result<HelloClaim, CloseReason> {
+        self.say(&HelloMessage::Opening(self.opening(HelloRole::Dialler), None)).await?;
+        let (opening, verdict) = self.hear_opening(HelloRole::Acceptor).await?;
+        self.conn.allow(FlowLimits::PROVEN);
         let claim = self.claim(&opening);
         let (verdict, ours) = match verdict {
-            Some(Verdict::Keep) => (self.party.registry.obey(&claim), None),
+            Some(ConnectionVerdict::Keep) => (self.party.registry.obey(&claim), None),
             Some(no) => return Err(self.turned_away(no).await),
             None => {
                 let verdict = self.party.registry.decide(&claim);
@@ -234,12 +237,12 @@ impl Talk<'_> {
         Ok(claim)
     }
 
-    async fn accept(&mut self) -> Result<Claim, CloseReason> {
-        let (opening, _) = self.hear_opening(Role::Dialler).await?;
-        self.conn.allow(Allowance::PROVEN);
+    async fn accept(&mut self) -> Result<HelloClaim, CloseReason> {
+        let (opening, _) = self.hear_opening(HelloRole::Dialler).await?;
+        self.conn.allow(FlowLimits::PROVEN);
         let claim = self.claim(&opening);
         let verdict = self.decides().then(|| self.party.registry.decide(&claim));
-        self.say(&Hello::Opening(self.opening(Role::Acceptor), verdict)).await?;
+        self.say(&HelloMessage::Opening(self.opening(HelloRole::Acceptor), verdict)).await?;
         if let Some(verdict) = verdict {
             self.uphold(verdict, &claim).await?;
         }
@@ -249,37 +252,41 @@ impl Talk<'_> {
         Ok(claim)
     }
 
-    /// Acts on this end's own verdict. An older run of the peer is shown that there is a newer one:
-    /// two nodes with the same key must learn of each other.
-    async fn uphold(&mut self, verdict: Verdict, claim: &Claim) -> Result<(), CloseReason> {
-        if verdict == Verdict::Superseded {
+    /// Acts on this end's own verdict. Sends an older run of the peer proof of the newer one,
+    /// because two nodes with the same key must learn of each other.
+    async fn uphold(
+        &mut self,
+        verdict: ConnectionVerdict,
+        claim: &HelloClaim,
+    ) -> Result<(), CloseReason> {
+        if verdict == ConnectionVerdict::Superseded {
             let proof = self.party.admission.newer_run(claim.peer);
-            if !proof.is_empty() && self.say(&Hello::NewerRun(proof)).await.is_ok() {
-                // Closing discards what has not been read: the peer does it.
+            if !proof.is_empty() && self.say(&HelloMessage::NewerRun(proof)).await.is_ok() {
+                // Closing would discard the unread proof, so let the peer close.
                 let _ = timeout(PROOF_TIMEOUT, self.conn.closed()).await;
             }
         }
         check(verdict)
     }
 
-    /// The peer does not want this connection; if it knows a newer run of this node, it says so.
-    async fn turned_away(&mut self, verdict: Verdict) -> CloseReason {
-        if verdict == Verdict::Superseded {
+    /// Handles the peer's refusal, and reads the proof of a newer run of this node if one follows.
+    async fn turned_away(&mut self, verdict: ConnectionVerdict) -> CloseReason {
+        if verdict == ConnectionVerdict::Superseded {
             self.reader.set_limit(BODIES_LIMIT);
             let _ = timeout(PROOF_TIMEOUT, self.hear()).await;
         }
         check(verdict).err().unwrap_or(CloseReason::Cancelled)
     }
 
-    /// Of two peers the one with the smaller id decides about duplicates.
+    /// Returns true if this end has the smaller id and so decides about duplicates.
     fn decides(&self) -> bool {
         self.party.me < self.conn.remote_id()
     }
 
-    fn opening(&self, role: Role) -> Opening {
+    fn opening(&self, role: HelloRole) -> HelloOpening {
         let peer = self.conn.remote_id();
         let binding = self.conn.channel_binding(Binding::Hello);
-        Opening {
+        HelloOpening {
             version: VERSION,
             capabilities: CAPABILITIES,
             start: self.party.start,
@@ -291,9 +298,9 @@ impl Talk<'_> {
 
     async fn hear_opening(
         &mut self,
-        from: Role,
-    ) -> Result<(Opening, Option<Verdict>), CloseReason> {
-        let Hello::Opening(opening, verdict) = self.hear().await? else {
+        from: HelloRole,
+    ) -> Result<(HelloOpening, Option<ConnectionVerdict>), CloseReason> {
+        let HelloMessage::Opening(opening, verdict) = self.hear().await? else {
             return Err(CloseReason::ProtocolViolation);
         };
         let peer = self.conn.remote_id();
@@ -307,8 +314,8 @@ impl Talk<'_> {
         Ok((opening, verdict))
     }
 
-    fn claim(&self, opening: &Opening) -> Claim {
-        Claim {
+    fn claim(&self, opening: &HelloOpening) -> HelloClaim {
+        HelloClaim {
             peer: self.conn.remote_id(),
             version: opening.version,
             tag: tag_of(self.conn),
@@ -322,8 +329,8 @@ impl Talk<'_> {
     async fn offer_and_admit(
         &mut self,
         peer: PeerId,
-        verdict: Option<Verdict>,
-        undecided: Option<&Claim>,
+        verdict: Option<ConnectionVerdict>,
+        undecided: Option<&HelloClaim>,
     ) -> Result<(), CloseReason> {
         let outcome = self.admit_each_other(peer, verdict, undecided).await;
         if !self.has_refused {
@@ -335,17 +342,17 @@ impl Talk<'_> {
     async fn admit_each_other(
         &mut self,
         peer: PeerId,
-        verdict: Option<Verdict>,
-        undecided: Option<&Claim>,
+        verdict: Option<ConnectionVerdict>,
+        undecided: Option<&HelloClaim>,
     ) -> Result<(), CloseReason> {
         let admission = self.party.admission;
-        self.say(&Hello::Offer(verdict, admission.offer(peer))).await?;
-        let Hello::Offer(theirs, offer) = self.hear().await? else {
+        self.say(&HelloMessage::Offer(verdict, admission.offer(peer))).await?;
+        let HelloMessage::Offer(theirs, offer) = self.hear().await? else {
             return Err(CloseReason::ProtocolViolation);
         };
         if let Some(claim) = undecided {
             match theirs {
-                Some(Verdict::Keep) => {
+                Some(ConnectionVerdict::Keep) => {
                     let verdict = self.party.registry.obey(claim);
                     self.uphold(verdict, claim).await?;
                 }
@@ -353,49 +360,49 @@ impl Talk<'_> {
                 None => return Err(CloseReason::ProtocolViolation),
             }
         }
-        self.say(&Hello::Bodies(admission.bodies(peer, &offer)?)).await?;
+        self.say(&HelloMessage::Bodies(admission.bodies(peer, &offer)?)).await?;
         let bodies = match timeout(BODIES_TIMEOUT, self.hear()).await {
-            Ok(Ok(Hello::Bodies(bodies))) => bodies,
+            Ok(Ok(HelloMessage::Bodies(bodies))) => bodies,
             Ok(Ok(_)) => return Err(CloseReason::ProtocolViolation),
             Ok(Err(reason)) => return Err(reason),
             Err(_) => Bytes::new(),
         };
         if let Err(reason) = admission.admit(peer, &offer, &bodies) {
             self.has_refused = true;
-            self.say(&Hello::Refused(reason.code())).await?;
+            self.say(&HelloMessage::Refused(reason.code())).await?;
             return Err(reason);
         }
-        self.say(&Hello::Admitted).await?;
+        self.say(&HelloMessage::Admitted).await?;
         self.hear_admission().await
     }
 
     async fn hear_admission(&mut self) -> Result<(), CloseReason> {
         loop {
             match self.hear().await? {
-                Hello::Admitted => return Ok(()),
-                Hello::Refused(code) => return Err(CloseReason::from_code(code)),
-                // They came too late to be judged.
-                Hello::Bodies(_) => {}
-                Hello::Opening(..) | Hello::Offer(..) | Hello::NewerRun(_) => {
+                HelloMessage::Admitted => return Ok(()),
+                HelloMessage::Refused(code) => return Err(CloseReason::from_code(code)),
+                // The bodies arrived after their timeout.
+                HelloMessage::Bodies(_) => {}
+                HelloMessage::Opening(..) | HelloMessage::Offer(..) | HelloMessage::NewerRun(_) => {
                     return Err(CloseReason::ProtocolViolation);
                 }
             }
         }
     }
 
-    async fn say(&mut self, message: &Hello) -> Result<(), CloseReason> {
+    async fn say(&mut self, message: &HelloMessage) -> Result<(), CloseReason> {
         self.writer.send(message).await.map_err(|error| reason_of(&error))
     }
 
-    async fn hear(&mut self) -> Result<Hello, CloseReason> {
+    async fn hear(&mut self) -> Result<HelloMessage, CloseReason> {
         loop {
             return match self.reader.next().await {
-                Ok(Some(Hello::NewerRun(proof))) => {
+                Ok(Some(HelloMessage::NewerRun(proof))) => {
                     self.party.admission.hear_of_newer_run(&proof);
                     Err(CloseReason::Superseded)
                 }
                 Ok(Some(message)) => Ok(message),
-                // Of a later version; the time for the hello is limited.
+                // Skip a message of a later version. The hello timeout bounds this loop.
                 Err(MessageError::Unknown) => continue,
                 Ok(None) => Err(CloseReason::UnexpectedClose),
                 Err(error) => Err(reason_of(&error)),
@@ -404,11 +411,11 @@ impl Talk<'_> {
     }
 }
 
-fn check(verdict: Verdict) -> Result<(), CloseReason> {
+fn check(verdict: ConnectionVerdict) -> Result<(), CloseReason> {
     match verdict {
-        Verdict::Keep => Ok(()),
-        Verdict::Duplicate => Err(CloseReason::Duplicate),
-        Verdict::Superseded => Err(CloseReason::Superseded),
+        ConnectionVerdict::Keep => Ok(()),
+        ConnectionVerdict::Duplicate => Err(CloseReason::Duplicate),
+        ConnectionVerdict::Superseded => Err(CloseReason::Superseded),
     }
 }
 
@@ -419,18 +426,18 @@ fn reason_of(error: &MessageError) -> CloseReason {
     }
 }
 
-/// The connection's name, known to its two ends only.
-pub(super) fn tag_of(conn: &Connection) -> Tag {
+/// Derives the connection's id, which only its two ends know.
+pub(super) fn tag_of(conn: &Connection) -> ConnectionTag {
     let binding = conn.channel_binding(Binding::Name);
-    let mut tag = Tag::default();
+    let mut tag = ConnectionTag::default();
     tag.copy_from_slice(&binding[..16]);
     tag
 }
 
 /// One of each message.
 #[cfg(any(test, feature = "fuzzing"))]
-pub(super) fn samples() -> Vec<Hello> {
-    let opening = Opening {
+pub(super) fn samples() -> Vec<HelloMessage> {
+    let opening = HelloOpening {
         version: VERSION,
         capabilities: CAPABILITIES,
         start: 1_700_000_000_000_000,
@@ -438,16 +445,16 @@ pub(super) fn samples() -> Vec<Hello> {
         holds: Some([3; 16]),
         mac: [5; 32],
     };
-    let first = Opening { holds: None, ..opening.clone() };
+    let first = HelloOpening { holds: None, ..opening.clone() };
     vec![
-        Hello::Opening(first, None),
-        Hello::Opening(opening, Some(Verdict::Superseded)),
-        Hello::Offer(Some(Verdict::Keep), Bytes::from_static(&[1; 70])),
-        Hello::Offer(None, Bytes::new()),
-        Hello::Bodies(Bytes::from_static(&[2; 300])),
-        Hello::Admitted,
-        Hello::Refused(404),
-        Hello::NewerRun(Bytes::from_static(&[4; 90])),
+        HelloMessage::Opening(first, None),
+        HelloMessage::Opening(opening, Some(ConnectionVerdict::Superseded)),
+        HelloMessage::Offer(Some(ConnectionVerdict::Keep), Bytes::from_static(&[1; 70])),
+        HelloMessage::Offer(None, Bytes::new()),
+        HelloMessage::Bodies(Bytes::from_static(&[2; 300])),
+        HelloMessage::Admitted,
+        HelloMessage::Refused(404),
+        HelloMessage::NewerRun(Bytes::from_static(&[4; 90])),
     ]
 }
 

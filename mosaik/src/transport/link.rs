@@ -19,23 +19,23 @@ use tokio::{
 };
 
 use super::{
-    Shares, StreamKind,
+    StreamKind, StreamQuotas,
     batcher::PacketBatcher,
     close::CloseReason,
-    connection::{Binding, Connection, Side},
+    connection::{Binding, Connection, SideLaneKind},
     error::OpenError,
-    hello::{Claim, Signal, Tag},
+    hello::{ConnectionTag, HelloClaim, LaneSignal},
     side::SideLane,
     stream::{RecvStream, SendStream},
     tokens::Tokens,
 };
 use crate::{id::PeerId, tasks::timeout};
 
-/// A link is unused for at least so long before it is closed for that, whatever the configuration. Longer than a
-/// thread is away between two instructions.
+/// The minimum time that a link stays unused before it is closed, whatever the configuration. It
+/// exceeds the time for which a thread may be descheduled between two instructions.
 pub(crate) const LEAST_UNUSED: Duration = Duration::from_millis(100);
 
-/// What the clocks of the two ends showed when they met, in milliseconds since 1970.
+/// The wall clocks of both ends during the hello, in milliseconds since 1970.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Clocks {
     pub(crate) ours_ms: i64,
@@ -45,55 +45,55 @@ pub(crate) struct Clocks {
 /// One admitted peer. Clones share it; it lives until one side closes it, or nothing has used it
 /// for a while.
 #[derive(Clone)]
-pub(crate) struct Link(pub(super) Arc<Inner>);
+pub(crate) struct Link(pub(super) Arc<LinkState>);
 
-pub(super) struct Inner {
-    pub(super) claim: Claim,
+pub(super) struct LinkState {
+    pub(super) claim: HelloClaim,
     pub(super) connection: Connection,
-    /// Where the peer was reached, for the lanes that follow; none if it dialled us.
+    /// The address that was dialled, reused for side lanes; `None` if the peer dialled us.
     pub(super) dialled: Option<EndpointAddr>,
-    pub(super) signals: mpsc::Sender<Signal>,
+    pub(super) signals: mpsc::Sender<LaneSignal>,
     pub(super) tokens: Arc<Tokens>,
     bulk: SideLane,
     log: SideLane,
     closed_by_us: OnceLock<CloseReason>,
-    uses: Arc<Uses>,
+    uses: Arc<LinkUsage>,
     pub(super) batcher: PacketBatcher,
-    /// How many more streams of a kind this side may open.
-    pub(super) shares: Shares,
+    /// The quotas for streams that this side opens.
+    pub(super) shares: StreamQuotas,
     open_timeout: Duration,
 }
 
-impl Inner {
-    pub(super) fn side(&self, side: Side) -> &SideLane {
+impl LinkState {
+    pub(super) fn side(&self, side: SideLaneKind) -> &SideLane {
         match side {
-            Side::Bulk => &self.bulk,
-            Side::Log => &self.log,
+            SideLaneKind::Bulk => &self.bulk,
+            SideLaneKind::Log => &self.log,
         }
     }
 }
 
 impl Link {
     pub(super) fn new(
-        claim: Claim,
+        claim: HelloClaim,
         connection: Connection,
         dialled: Option<EndpointAddr>,
-        signals: mpsc::Sender<Signal>,
+        signals: mpsc::Sender<LaneSignal>,
         tokens: Arc<Tokens>,
         open_timeout: Duration,
     ) -> Self {
-        Self(Arc::new(Inner {
+        Self(Arc::new(LinkState {
             claim,
             connection,
             dialled,
             signals,
             tokens,
-            bulk: SideLane::new(Side::Bulk),
-            log: SideLane::new(Side::Log),
+            bulk: SideLane::new(SideLaneKind::Bulk),
+            log: SideLane::new(SideLaneKind::Log),
             closed_by_us: OnceLock::new(),
-            uses: Arc::new(Uses::new()),
+            uses: Arc::new(LinkUsage::new()),
             batcher: PacketBatcher::default(),
-            shares: Shares::new(),
+            shares: StreamQuotas::new(),
             open_timeout,
         }))
     }
@@ -107,12 +107,12 @@ impl Link {
         self.0.claim.version
     }
 
-    /// What the clocks of both ends showed in the hello.
+    /// The wall clocks of both ends during the hello.
     pub(crate) fn clocks(&self) -> Clocks {
         self.0.claim.clocks
     }
 
-    pub(super) fn tag(&self) -> Tag {
+    pub(super) fn tag(&self) -> ConnectionTag {
         self.0.claim.tag
     }
 
@@ -126,14 +126,14 @@ impl Link {
         self.0.connection.rtt()
     }
 
-    /// The address of this node to which the peer sends. `None` if this node has dialled, or there is a path
-    /// through a relay.
+    /// The address of this node to which the peer sends. `None` if this node has dialled, or there
+    /// is a path through a relay.
     pub(super) fn accepted_at(&self) -> Option<IpAddr> {
         self.0.connection.accepted_at()
     }
 
-    /// Opens a stream both ways on the control lane; waits while as many of its kind are open as
-    /// the peer takes. Cancel safe: a stream that was opened meanwhile is reset.
+    /// Opens a bidirectional stream on the control lane; waits while the kind's quota is used up.
+    /// Cancel safe: a stream that was opened meanwhile is reset.
     pub(crate) async fn open(
         &self,
         kind: StreamKind,
@@ -146,8 +146,7 @@ impl Link {
         Ok((send, recv))
     }
 
-    /// The same, without the byte that says what kind it is: the caller writes it, together with what comes
-    /// next.
+    /// As [`Link::open`], but the caller writes the kind byte together with its first data.
     pub(super) async fn open_unsaid(
         &self,
         kind: StreamKind,
@@ -170,11 +169,11 @@ impl Link {
         if !self.is_closed() {
             let _ = self.0.closed_by_us.set(reason);
         }
-        Side::ALL.into_iter().for_each(|side| self.0.side(side).close(reason));
+        SideLaneKind::ALL.into_iter().for_each(|side| self.0.side(side).close(reason));
         self.0.connection.close(reason);
     }
 
-    /// Waits until the link is closed, by either side or by silence. Cancel safe.
+    /// Waits until either side closes the link or it times out. Cancel safe.
     pub(crate) async fn closed(&self) -> CloseReason {
         let reason = self.0.connection.closed().await;
         self.0.closed_by_us.get().copied().unwrap_or(reason)
@@ -185,16 +184,16 @@ impl Link {
     }
 
     /// Keeps the link from being closed as unused.
-    pub(crate) fn hold(&self) -> Hold {
+    pub(crate) fn hold(&self) -> LinkGuard {
         self.hold_with(None)
     }
 
-    pub(super) fn hold_with(&self, permit: Option<OwnedSemaphorePermit>) -> Hold {
+    pub(super) fn hold_with(&self, permit: Option<OwnedSemaphorePermit>) -> LinkGuard {
         self.0.uses.count.fetch_add(1, Ordering::Relaxed);
-        Hold(Arc::new(Use { uses: self.0.uses.clone(), _permit: permit }))
+        LinkGuard(Arc::new(LinkUse { uses: self.0.uses.clone(), _permit: permit }))
     }
 
-    /// Since when nothing uses the link; `None` if something does.
+    /// The time at which the link became unused; `None` while it is in use.
     pub(super) fn unused_since(&self) -> Option<Instant> {
         self.0.uses.unused_since()
     }
@@ -204,7 +203,7 @@ impl Link {
         loop {
             match self.0.uses.unused_since() {
                 Some(since) if since.elapsed() >= span => {
-                    // The last use may have ended just now, and not have written down when.
+                    // The last use may have just ended without having recorded the time yet.
                     sleep(LEAST_UNUSED).await;
                     if self.0.uses.unused_since() == Some(since) {
                         return;
@@ -214,7 +213,7 @@ impl Link {
                     Some(end) => sleep_until(end).await,
                     None => std::future::pending().await,
                 },
-                // It is unused for so long at the earliest then.
+                // The link is in use, so it cannot expire sooner than this.
                 None => sleep(span).await,
             }
         }
@@ -227,19 +226,19 @@ impl fmt::Debug for Link {
     }
 }
 
-/// A use of a link; clones count as one.
+/// Marks a link as in use until its last clone is dropped.
 #[derive(Clone, Debug)]
-pub(crate) struct Hold(#[expect(dead_code, reason = "held for its Drop")] Arc<Use>);
+pub(crate) struct LinkGuard(#[expect(dead_code, reason = "held for its Drop")] Arc<LinkUse>);
 
 #[derive(Debug)]
-struct Use {
-    uses: Arc<Uses>,
+struct LinkUse {
+    uses: Arc<LinkUsage>,
     _permit: Option<OwnedSemaphorePermit>,
 }
 
-impl Drop for Use {
+impl Drop for LinkUse {
     fn drop(&mut self) {
-        let Uses { count, begun, last_end_ns } = &*self.uses;
+        let LinkUsage { count, begun, last_end_ns } = &*self.uses;
         if count.fetch_sub(1, Ordering::AcqRel) == 1 {
             let now_ns = u64::try_from(begun.elapsed().as_nanos()).unwrap_or(u64::MAX);
             last_end_ns.fetch_max(now_ns, Ordering::AcqRel);
@@ -247,21 +246,21 @@ impl Drop for Use {
     }
 }
 
-/// The uses of a link. Nobody is woken by them: there are many, and short ones.
+/// Counts the uses of a link. It is polled and wakes no task, because uses are many and short.
 #[derive(Debug)]
-struct Uses {
+struct LinkUsage {
     count: AtomicUsize,
     begun: Instant,
-    /// When the last one ended, from `begun` on.
+    /// The end of the last use, in nanoseconds since `begun`.
     last_end_ns: AtomicU64,
 }
 
-impl Uses {
+impl LinkUsage {
     fn new() -> Self {
         Self { count: AtomicUsize::new(0), begun: Instant::now(), last_end_ns: AtomicU64::new(0) }
     }
 
-    /// None: there are some.
+    /// The time at which the link became unused; `None` while it is in use.
     fn unused_since(&self) -> Option<Instant> {
         let is_unused = self.count.load(Ordering::Acquire) == 0;
         let last_end = || Duration::from_nanos(self.last_end_ns.load(Ordering::Acquire));

@@ -1,7 +1,7 @@
 //! Typed messages on a stream: a varint length, then postcard.
 //!
-//! Messages may grow in later versions: what follows the fields that are known here is ignored,
-//! and a variant that is not known is told apart from garbage.
+//! Later versions may extend messages: trailing fields are ignored, and an unknown variant is
+//! distinguished from malformed bytes.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -28,9 +28,8 @@ pub(crate) fn decode_message<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Mes
     })
 }
 
-/// Decodes the first message of a protocol, which begins with the protocol's version; says what to
-/// refuse it with if it is none that this node understands. Of the peers of another version, the log
-/// names the first of each run.
+/// Decodes a protocol's first message, which begins with the protocol's version. The error is the
+/// reason to refuse it with. Logs a version mismatch once per process.
 pub(crate) fn decode_opening<T: DeserializeOwned>(
     bytes: &[u8],
     protocol: &'static str,
@@ -54,8 +53,7 @@ pub(crate) fn decode_opening<T: DeserializeOwned>(
     Err(CloseReason::UnsupportedVersion)
 }
 
-/// The other end of [`decode_opening`]: if that is why a peer has refused this node, the log says so for
-/// the first such peer of each run.
+/// Logs, once per process, that a peer refused this node's version in [`decode_opening`].
 pub(crate) fn tell_refused(link: &Link, reason: CloseReason, protocol: &'static str, ours: u16) {
     static WARNED: AtomicBool = AtomicBool::new(false);
     if reason == CloseReason::UnsupportedVersion && !WARNED.swap(true, Ordering::Relaxed) {
@@ -113,13 +111,13 @@ impl MessageWriter {
 pub(crate) struct MessageReader {
     stream: RecvStream,
     limit: usize,
-    /// What has arrived and was not taken yet.
+    /// Bytes received and not yet consumed.
     arrived: Bytes,
 }
 
-/// A message, or how long it is if it comes another way.
+/// A whole message, or only its length if the body follows on the bulk lane.
 #[derive(Debug)]
-pub(super) enum Head {
+pub(super) enum MessageHead {
     Whole(Bytes),
     Length(usize),
 }
@@ -129,7 +127,7 @@ impl MessageReader {
         Self { stream, limit, arrived: Bytes::new() }
     }
 
-    /// From now on messages may be this long.
+    /// Sets the maximum length of subsequent messages, in bytes.
     pub(crate) fn set_limit(&mut self, limit: usize) {
         self.limit = limit;
     }
@@ -141,8 +139,8 @@ impl MessageReader {
         decode_message(&body).map(Some)
     }
 
-    /// The bytes of the next message; they may hold the memory of the packets that they came in. Cancel
-    /// safe.
+    /// The bytes of the next message; they may hold the memory of the packets that they came in.
+    /// Cancel safe.
     pub(crate) async fn next_bytes(&mut self) -> Result<Option<Bytes>, MessageError> {
         loop {
             if let Some(message) = take_message(&mut self.arrived, self.limit)? {
@@ -154,18 +152,22 @@ impl MessageReader {
         }
     }
 
-    /// As [`MessageReader::next_bytes`], where a message that is longer than `short` comes another way.
-    pub(super) async fn next_head(&mut self, short: usize) -> Result<Option<Head>, MessageError> {
+    /// As [`MessageReader::next_bytes`], but reads only the length of a message longer than
+    /// `short`.
+    pub(super) async fn next_head(
+        &mut self,
+        short: usize,
+    ) -> Result<Option<MessageHead>, MessageError> {
         loop {
             match read_length(&self.arrived)? {
                 Some((length, prefix)) if length > short as u64 => {
                     let length = within(length, self.limit)?;
                     self.arrived.advance(prefix);
-                    return Ok(Some(Head::Length(length)));
+                    return Ok(Some(MessageHead::Length(length)));
                 }
                 _ => {
                     if let Some(message) = take_message(&mut self.arrived, self.limit)? {
-                        return Ok(Some(Head::Whole(message)));
+                        return Ok(Some(MessageHead::Whole(message)));
                     }
                 }
             }
@@ -175,7 +177,7 @@ impl MessageReader {
         }
     }
 
-    /// False if the stream has ended between two messages.
+    /// Buffers the next chunk. Returns false if the stream ended between two messages.
     async fn read_more(&mut self) -> Result<bool, MessageError> {
         match self.stream.read_chunk().await? {
             Some(chunk) if self.arrived.is_empty() => self.arrived = chunk,
@@ -191,7 +193,7 @@ impl MessageReader {
         Ok(true)
     }
 
-    /// If the end of the stream is here, takes note of it: then the sender need not be told to stop.
+    /// Consumes the end of the stream if it has arrived, so that a drop sends no `STOP_SENDING`.
     pub(super) fn see_end(&mut self) {
         let _ = self.stream.read_chunk().now_or_never();
     }
@@ -233,7 +235,7 @@ fn within(length: u64, limit: usize) -> Result<usize, MessageError> {
     fits.ok_or(MessageError::TooLarge { length, limit })
 }
 
-/// The length and how many bytes it took, if it is complete.
+/// Parses a length prefix into its value and its size; `None` if it is incomplete.
 fn read_length(bytes: &[u8]) -> Result<Option<(u64, usize)>, MessageError> {
     let mut length = 0u64;
     for (i, byte) in bytes.iter().take(MAX_PREFIX).enumerate() {

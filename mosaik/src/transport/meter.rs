@@ -1,4 +1,4 @@
-//! What a transport counts for whoever watches the node.
+//! The transport's metrics.
 
 use std::sync::{
     Arc,
@@ -10,19 +10,19 @@ use crate::telemetry::{self, Metered, Reasons, Sample};
 
 /// Counts since the node started.
 #[derive(Debug, Default)]
-pub(super) struct Counts {
+pub(super) struct TransportCounters {
     opened: AtomicU64,
     refused: Reasons,
     streams_refused: Reasons,
 }
 
-impl Counts {
+impl TransportCounters {
     /// A connection was made, by either side.
     pub(super) fn opened(&self) {
         self.opened.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// A connection from outside was not admitted, or closed for what came over it.
+    /// Counts a connection that was refused, or closed for a protocol violation.
     pub(super) fn refused(&self, reason: CloseReason) {
         self.refused.count(reason.name());
     }
@@ -33,16 +33,16 @@ impl Counts {
     }
 }
 
-/// A transport, to be sampled. It does not hold the transport.
+/// Samples the transport's metrics without keeping the transport alive.
 #[derive(Debug)]
-pub(super) struct Meter {
-    counts: Arc<Counts>,
+pub(super) struct TransportMeter {
+    counts: Arc<TransportCounters>,
     /// None on a simulated network, where there is no socket.
     socket: Option<iroh::metrics::EndpointMetrics>,
 }
 
-impl Meter {
-    pub(super) fn new(counts: Arc<Counts>, endpoint: &Endpoint) -> Self {
+impl TransportMeter {
+    pub(super) fn new(counts: Arc<TransportCounters>, endpoint: &Endpoint) -> Self {
         let socket = match endpoint {
             Endpoint::Iroh(endpoint) => Some(endpoint.inner().metrics().clone()),
             Endpoint::Sim(_) => None,
@@ -51,7 +51,7 @@ impl Meter {
     }
 }
 
-impl Metered for Meter {
+impl Metered for TransportMeter {
     fn sample(&self, sample: &mut Sample) {
         let opened = self.counts.opened.load(Ordering::Relaxed);
         sample.add(&telemetry::CONNECTIONS_OPENED, opened);

@@ -1,4 +1,4 @@
-//! Lanes between peers: who may talk, over which connection, on which stream.
+//! Connections between peers: admission, lanes and streams.
 //!
 //! Everything above this module sees admitted peers ([`Link`]) and their streams; it neither
 //! knows nor can tell whether bytes travel by QUIC (`iroh`) or in memory (`sim`).
@@ -80,42 +80,43 @@ pub use self::{
 
 use self::{
     endpoint::Endpoint,
-    hello::{NetworkKey, Tag},
-    meter::{Counts, Meter},
-    peers::Peers,
+    hello::{ConnectionTag, NetworkKey},
+    meter::{TransportCounters, TransportMeter},
+    peers::ConnectionTable,
     tokens::Tokens,
 };
 
-/// Events that a slow listener may fall behind; it then looks at [`Transport::links`] again.
+/// Capacity of the link event channel. A receiver that lags must reread [`Transport::links`].
 const EVENTS_BACKLOG: usize = 1024;
-/// Dials to peers that are under way at once; more wait, as part of the time they may take.
+/// Maximum concurrent dials. Further dials wait, for at most half of their dial timeout.
 const MAX_DIALS: usize = 32;
-/// How many round trips to the farthest peer a step of leaving may take: that a member hands
-/// leadership on and is voted out takes most, about five.
+/// Round trips to the farthest peer that one departure step may take, if
+/// `graceful_departure_window` is shorter. After that, groups and streams are left as they are. The
+/// longest step, a leadership transfer followed by the member's removal, takes about five.
 const DEPARTURE_ROUND_TRIPS: u32 = 8;
-/// The longest that a peer can make it.
+/// The cap on how far slow links extend a departure step. After it the step is abandoned.
 const LONGEST_DEPARTURE: Duration = Duration::from_secs(5);
-/// How long saying goodbye to all peers may take.
+/// Timeout for closing all connections. The remaining ones time out at the peers.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
-/// How long after the peers have heard it the goodbye to those goes on who are not admitted yet, or
-/// do not answer a dial.
+/// Extra time, after the peers have acknowledged the close, for connections that are not yet
+/// admitted and for unanswered dials. The remaining ones time out at the peers.
 const LAST_WORDS: Duration = Duration::from_millis(10);
 
-/// What a stream on the control lane is for: its first byte.
+/// The purpose of a stream on the control lane, sent as its first byte.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[repr(u8)]
 pub(crate) enum StreamKind {
-    /// Announcements, from neighbour to neighbour.
+    /// Gossip announcements.
     Gossip = 1,
     /// Exchange of catalogs.
     Sync = 2,
-    /// A subscription: asked for, refused, ended here; its data flow on the bulk lane.
+    /// A subscription's request, refusal and end. Its data flows on the bulk lane.
     Subscribe = 3,
-    /// One question and its answer.
+    /// One discovery request and its response.
     Ask = 4,
-    /// Two members of a group.
+    /// A bond between two members of a group.
     Bond = 5,
-    /// Signs of life for all groups that two nodes have in common.
+    /// Heartbeats for all groups that two nodes share.
     Heartbeat = 6,
     /// A call of a function.
     Call = 7,
@@ -136,15 +137,15 @@ impl StreamKind {
         Self::ALL.into_iter().find(|kind| *kind as u8 == byte)
     }
 
-    /// How many streams of this kind a peer may have open towards us. QUIC's own limit is the sum
-    /// over the kinds that are served, so that many of one kind never keep another from opening.
+    /// The maximum number of streams of this kind that a peer may have open; its next one waits.
+    /// QUIC's limit is the sum over the served kinds, so one kind never starves another.
     const fn share(self) -> usize {
         match self {
             Self::Gossip | Self::Sync => 8,
             Self::Ask => 16,
             Self::Subscribe => 4096,
             Self::Call => 1024,
-            // One a group; another one while both sides open one, or open it again.
+            // One per group, and a second during a simultaneous open or a reopen.
             Self::Bond => 4096,
             // One, and its successor.
             Self::Heartbeat => 4,
@@ -152,11 +153,11 @@ impl StreamKind {
     }
 }
 
-/// How many more streams of each kind one side of a link may open.
+/// The remaining streams of each kind that one side of a link may open.
 #[derive(Clone, Debug)]
-struct Shares(Arc<[Arc<Semaphore>; StreamKind::ALL.len()]>);
+struct StreamQuotas(Arc<[Arc<Semaphore>; StreamKind::ALL.len()]>);
 
-impl Shares {
+impl StreamQuotas {
     fn new() -> Self {
         Self(Arc::new(StreamKind::ALL.map(|kind| Arc::new(Semaphore::new(kind.share())))))
     }
@@ -172,29 +173,29 @@ impl Shares {
     }
 }
 
-/// The hellos that are going on.
+/// Tracks the hellos in progress.
 #[derive(Debug, Default)]
-struct Hellos {
+struct HelloTracker {
     under_way: usize,
-    /// The node is about to leave: nobody new is taken in.
+    /// True once the node is leaving and refuses new peers.
     refused: bool,
 }
 
-/// What is decided about a peer in its hello; the transport carries the sections unread.
+/// Decides whether to admit a peer during the hello. Offers and bodies are opaque to the transport.
 pub(crate) trait Admission: Send + Sync + 'static {
-    /// What this node has to offer, and what it knows of the peer.
+    /// Builds the offer: a summary of this node's data and of its knowledge of the peer.
     fn offer(&self, peer: PeerId) -> Bytes;
-    /// What the peer lacks, by its offer.
+    /// Returns the data that the peer lacks, according to its offer.
     fn bodies(&self, peer: PeerId, offer: &[u8]) -> Result<Bytes, CloseReason>;
-    /// Takes the peer in, or says why not. No bodies: they did not come in time.
+    /// Admits or refuses the peer. `bodies` is empty if they did not arrive in time.
     fn admit(&self, peer: PeerId, offer: &[u8], bodies: &[u8]) -> Result<(), CloseReason>;
-    /// The peer has taken this node in, or refused it.
+    /// Reports that the peer has admitted or refused this node.
     fn judged(&self, _by: PeerId, _outcome: Result<(), CloseReason>) {}
-    /// What proves to an older run of the peer that there is a newer one; empty if nothing does.
+    /// Returns proof that a newer run of the peer exists; empty if there is none.
     fn newer_run(&self, _peer: PeerId) -> Bytes {
         Bytes::new()
     }
-    /// A peer says, with this proof, that there is a newer run of this node.
+    /// Handles a peer's proof that a newer run of this node exists.
     fn hear_of_newer_run(&self, _proof: &[u8]) {}
 }
 
@@ -205,10 +206,11 @@ pub(crate) enum LinkEvent {
     Down { peer: PeerId, reason: CloseReason },
 }
 
-type Handler = Arc<dyn Fn(Link, SendStream, RecvStream) -> BoxFuture<'static, ()> + Send + Sync>;
+type ControlStreamHandler =
+    Arc<dyn Fn(Link, SendStream, RecvStream) -> BoxFuture<'static, ()> + Send + Sync>;
 type Lookup = dyn Fn(PeerId) -> BoxFuture<'static, Option<EndpointAddr>> + Send + Sync;
 
-/// What a transport is made of.
+/// The inputs for creating a transport.
 #[derive(Debug)]
 pub(crate) struct Parts {
     pub(crate) network: NetworkId,
@@ -223,9 +225,9 @@ pub(crate) struct Parts {
 
 /// The node's connections. Clones share them.
 #[derive(Clone)]
-pub(crate) struct Transport(Arc<Inner>);
+pub(crate) struct Transport(Arc<TransportState>);
 
-struct Inner {
+struct TransportState {
     id: PeerId,
     start: watch::Sender<u64>,
     key: NetworkKey,
@@ -233,13 +235,13 @@ struct Inner {
     clock: Clock,
     tasks: Tasks,
     endpoint: Endpoint,
-    counts: Arc<Counts>,
-    peers: Mutex<Peers>,
-    dials: Mutex<HashMap<PeerId, dial::Dialling>>,
-    /// Whoever names peers that do not exist can make this node dial them, but not all at once.
+    counts: Arc<TransportCounters>,
+    peers: Mutex<ConnectionTable>,
+    dials: Mutex<HashMap<PeerId, dial::PendingDial>>,
+    /// Limits concurrent dials, because a peer can make this node dial peers that do not exist.
     dial_turns: Semaphore,
-    hellos: watch::Sender<Hellos>,
-    handlers: Mutex<HashMap<StreamKind, Handler>>,
+    hellos: watch::Sender<HelloTracker>,
+    handlers: Mutex<HashMap<StreamKind, ControlStreamHandler>>,
     admission: OnceLock<Arc<dyn Admission>>,
     lookup: OnceLock<Arc<Lookup>>,
     events: broadcast::Sender<LinkEvent>,
@@ -249,18 +251,18 @@ struct Inner {
 impl Transport {
     /// Binds a node's sockets; nothing is accepted before [`Transport::listen`].
     pub(crate) async fn bind(parts: Parts, options: Options) -> Result<Self, BindError> {
-        let endpoint = iroh::Endpoint::bind(options, &parts.config, &parts.tasks).await?;
+        let endpoint = iroh::IrohEndpoint::bind(options, &parts.config, &parts.tasks).await?;
         Ok(Self::new(parts, Endpoint::Iroh(endpoint)))
     }
 
     /// A node on a simulated network.
     pub(crate) fn simulated(parts: Parts, net: &sim::SimNet) -> Self {
-        let endpoint = sim::Endpoint::bind(parts.secret_key.public(), net.clone());
+        let endpoint = sim::SimEndpoint::bind(parts.secret_key.public(), net.clone());
         Self::new(parts, Endpoint::Sim(endpoint))
     }
 
     fn new(parts: Parts, endpoint: Endpoint) -> Self {
-        Self(Arc::new(Inner {
+        Self(Arc::new(TransportState {
             id: parts.secret_key.public(),
             start: watch::Sender::new(parts.start),
             key: NetworkKey::new(&parts.network),
@@ -281,13 +283,13 @@ impl Transport {
         }))
     }
 
-    /// Who judges hellos; must be set before [`Transport::listen`].
+    /// Sets the admission policy. Call it before [`Transport::listen`].
     pub(crate) fn set_admission(&self, admission: Arc<dyn Admission>) {
         // Set once, by the network that owns this transport.
         let _ = self.0.admission.set(admission);
     }
 
-    /// Where peers are found that are dialled by id alone.
+    /// Sets the address look-up for peers that are dialled by id alone.
     pub(crate) fn set_lookup(&self, lookup: Arc<Lookup>) {
         let _ = self.0.lookup.set(lookup);
     }
@@ -298,7 +300,7 @@ impl Transport {
         F: Fn(Link, SendStream, RecvStream) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = ()> + Send + 'static,
     {
-        let handler: Handler =
+        let handler: ControlStreamHandler =
             Arc::new(move |link, send, recv| Box::pin(handler(link, send, recv)));
         lock(&self.0.handlers).insert(kind, handler);
         for link in self.links() {
@@ -310,18 +312,17 @@ impl Transport {
         self.0.id
     }
 
-    /// When this run of the node began, in microseconds since 1970.
+    /// The start time of this run of the node, in microseconds since 1970.
     pub(crate) fn start(&self) -> u64 {
         *self.0.start.borrow()
     }
 
-    /// The same, as it changes.
+    /// Watches the start time.
     pub(crate) fn starts(&self) -> watch::Receiver<u64> {
         self.0.start.subscribe()
     }
 
-    /// From now on this node says that it began at `start`. All links are closed: they are those
-    /// of an earlier run, as the peers see it.
+    /// Changes the start time and closes all links, which peers attribute to the earlier run.
     pub(crate) fn renew(&self, start: u64) {
         self.0.start.send_replace(start);
         self.close_links(CloseReason::Superseded);
@@ -345,9 +346,9 @@ impl Transport {
         }
     }
 
-    /// What is counted here, for the node's metrics.
+    /// Returns the source of the transport's metrics.
     pub(crate) fn meter(&self) -> Arc<dyn Metered> {
-        Arc::new(Meter::new(self.0.counts.clone(), &self.0.endpoint))
+        Arc::new(TransportMeter::new(self.0.counts.clone(), &self.0.endpoint))
     }
 
     /// The link to a peer, if one is up.
@@ -360,7 +361,7 @@ impl Transport {
         lock(&self.0.peers).links()
     }
 
-    /// How long a step of leaving may take: `window`, or longer if peers are so far away.
+    /// The timeout of one departure step: `window`, extended if round trips are long.
     pub(crate) fn departure_window(&self, window: Duration) -> Duration {
         let farthest = self.links().iter().filter_map(Link::rtt).max().unwrap_or_default();
         window.max((farthest * DEPARTURE_ROUND_TRIPS).min(LONGEST_DEPARTURE))
@@ -371,14 +372,14 @@ impl Transport {
         self.0.events.subscribe()
     }
 
-    /// A newer run of the peer was heard of: connections to older ones are closed at once, since
-    /// nothing can be dialled under that id while one is open.
+    /// Closes connections to runs of the peer older than `start`. While one is open, the new run
+    /// cannot be dialled under the same id.
     pub(crate) fn saw_incarnation(&self, peer: &PeerId, start: u64) {
         lock(&self.0.peers).supersede(peer, start);
     }
 
-    /// Takes nobody new in from now on, and waits until the hellos that are under way are over:
-    /// whoever has admitted this node has a link then. Bounded by the hello timeout. Cancel safe.
+    /// Refuses new peers from now on and waits for the hellos in progress, so that there is a link
+    /// to every peer that admitted this node. Bounded by the hello timeout. Cancel safe.
     pub(crate) async fn settle(&self) {
         self.0.hellos.send_modify(|hellos| hellos.refused = true);
         let mut hellos = self.0.hellos.subscribe();
@@ -388,8 +389,8 @@ impl Transport {
 
     /// Tells all peers that this node leaves, and frees its sockets; bounded to half a second.
     ///
-    /// QUIC keeps a connection for a while after its end, above all one that nobody answered: that
-    /// is not waited for, and the sockets are free when it is over.
+    /// QUIC keeps a closed connection while it drains, especially an unanswered one. This does not
+    /// wait for draining; the sockets are freed when it ends.
     pub(crate) async fn close(&self) {
         let connections = lock(&self.0.peers).connections();
         self.close_links(CloseReason::GracefulShutdown);
@@ -402,11 +403,11 @@ impl Transport {
         tokio::select! {
             () = self.0.endpoint.close() => {}
             () = heard => {}
-            () = sleep(CLOSE_TIMEOUT) => tracing::debug!("some peers did not hear the goodbye"),
+            () = sleep(CLOSE_TIMEOUT) => tracing::debug!("not all peers acknowledged the close"),
         }
     }
 
-    fn holds(&self, peer: &PeerId) -> Option<Tag> {
+    fn holds(&self, peer: &PeerId) -> Option<ConnectionTag> {
         lock(&self.0.peers).holds(peer)
     }
 }

@@ -1,4 +1,4 @@
-//! Which connection stands for which peer: duplicates and new incarnations, decided as a value.
+//! The table of control connections, one per peer. Resolves duplicates and peer restarts.
 //!
 //! Two peers that dial each other at once, or redial after one of them lost a connection that the
 //! other still believes in, must end up with the same single connection. The peer with the
@@ -13,27 +13,27 @@ use tokio::time::Instant;
 use super::{
     close::CloseReason,
     connection::Connection,
-    hello::{Claim, Tag, Verdict},
+    hello::{ConnectionTag, ConnectionVerdict, HelloClaim},
     link::Link,
 };
 use crate::id::PeerId;
 
 /// The control connections of one node.
 #[derive(Debug, Default)]
-pub(super) struct Peers {
-    places: BTreeMap<PeerId, Place>,
+pub(super) struct ConnectionTable {
+    places: BTreeMap<PeerId, PeerConnection>,
 }
 
 #[derive(Debug)]
-struct Place {
-    tag: Tag,
+struct PeerConnection {
+    tag: ConnectionTag,
     start: u64,
-    /// When the connection was admitted, and what stands on it; none while its hello goes on.
+    /// The admission time and the link; `None` during the hello.
     admitted: Option<(Instant, Link)>,
     connection: Connection,
 }
 
-impl Place {
+impl PeerConnection {
     fn close(&self, reason: CloseReason) {
         match &self.admitted {
             Some((_, link)) => link.close(reason),
@@ -42,12 +42,12 @@ impl Place {
     }
 }
 
-impl Peers {
+impl ConnectionTable {
     pub(super) fn link(&self, peer: &PeerId) -> Option<Link> {
         self.places.get(peer)?.admitted.as_ref().map(|(_, link)| link.clone())
     }
 
-    /// How many there are, those in their hello included.
+    /// The number of peers, including those still in their hello.
     pub(super) fn len(&self) -> usize {
         self.places.len()
     }
@@ -62,54 +62,60 @@ impl Peers {
         self.places.values().map(|place| place.connection.clone()).collect()
     }
 
-    pub(super) fn holds(&self, peer: &PeerId) -> Option<Tag> {
+    pub(super) fn holds(&self, peer: &PeerId) -> Option<ConnectionTag> {
         self.places.get(peer).filter(|place| place.admitted.is_some()).map(|place| place.tag)
     }
 
-    /// The decision of the smaller id, about a connection whose handshake began at `begun`.
+    /// Decides, as the peer with the smaller id, on a connection whose handshake began at `begun`.
     pub(super) fn decide(
         &mut self,
-        claim: &Claim,
+        claim: &HelloClaim,
         connection: &Connection,
         begun: Instant,
-    ) -> Verdict {
+    ) -> ConnectionVerdict {
         let verdict = self.judge(claim, begun);
-        if verdict == Verdict::Keep {
+        if verdict == ConnectionVerdict::Keep {
             self.place(claim, connection);
         }
         verdict
     }
 
-    /// The larger id keeps what the smaller one chose, unless it comes from an older run.
-    pub(super) fn obey(&mut self, claim: &Claim, connection: &Connection) -> Verdict {
+    /// Registers the connection that the smaller id chose, unless it comes from an older run.
+    pub(super) fn obey(
+        &mut self,
+        claim: &HelloClaim,
+        connection: &Connection,
+    ) -> ConnectionVerdict {
         match self.places.get(&claim.peer) {
             Some(place) if place.start > claim.start && !place.connection.is_closed() => {
-                Verdict::Superseded
+                ConnectionVerdict::Superseded
             }
             _ => {
                 self.place(claim, connection);
-                Verdict::Keep
+                ConnectionVerdict::Keep
             }
         }
     }
 
-    fn judge(&self, claim: &Claim, begun: Instant) -> Verdict {
-        let Some(place) = self.places.get(&claim.peer) else { return Verdict::Keep };
+    fn judge(&self, claim: &HelloClaim, begun: Instant) -> ConnectionVerdict {
+        let Some(place) = self.places.get(&claim.peer) else { return ConnectionVerdict::Keep };
         if place.connection.is_closed() || place.start < claim.start {
-            return Verdict::Keep;
+            return ConnectionVerdict::Keep;
         }
         if place.start > claim.start {
-            return Verdict::Superseded;
+            return ConnectionVerdict::Superseded;
         }
         match &place.admitted {
             // The peer could not yet name a connection that was admitted after this one began.
-            Some((since, _)) if *since < begun && claim.holds != Some(place.tag) => Verdict::Keep,
-            _ => Verdict::Duplicate,
+            Some((since, _)) if *since < begun && claim.holds != Some(place.tag) => {
+                ConnectionVerdict::Keep
+            }
+            _ => ConnectionVerdict::Duplicate,
         }
     }
 
-    fn place(&mut self, claim: &Claim, connection: &Connection) {
-        let place = Place {
+    fn place(&mut self, claim: &HelloClaim, connection: &Connection) {
+        let place = PeerConnection {
             tag: claim.tag,
             start: claim.start,
             admitted: None,
@@ -122,8 +128,8 @@ impl Peers {
         }
     }
 
-    /// The hello went well; false if the place was given to another connection meanwhile.
-    pub(super) fn admit(&mut self, claim: &Claim, link: Link) -> bool {
+    /// Records a successful hello. Returns false if another connection has replaced this one.
+    pub(super) fn admit(&mut self, claim: &HelloClaim, link: Link) -> bool {
         match self.places.get_mut(&claim.peer) {
             Some(place) if place.tag == claim.tag => {
                 place.admitted = Some((Instant::now(), link));
@@ -133,19 +139,19 @@ impl Peers {
         }
     }
 
-    /// The connection has ended, or its hello has failed.
-    pub(super) fn vacate(&mut self, peer: &PeerId, tag: Tag) {
+    /// Removes a connection that has ended or whose hello failed.
+    pub(super) fn vacate(&mut self, peer: &PeerId, tag: ConnectionTag) {
         if self.places.get(peer).is_some_and(|place| place.tag == tag) {
             self.places.remove(peer);
         }
     }
 
-    /// Closes all connections, those included whose hello goes on.
+    /// Closes all connections, including those still in their hello.
     pub(super) fn close_all(&self, reason: CloseReason) {
         self.places.values().for_each(|place| place.close(reason));
     }
 
-    /// Connections to a run of the peer that began before `start` are of no use any more.
+    /// Closes and removes the connection to a run of the peer that began before `start`.
     pub(super) fn supersede(&mut self, peer: &PeerId, start: u64) {
         if self.places.get(peer).is_some_and(|place| place.start < start)
             && let Some(place) = self.places.remove(peer)

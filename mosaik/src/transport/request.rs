@@ -1,10 +1,10 @@
-//! One request and what answers it, on a stream of their own.
+//! A request and its response, on a stream of their own.
 //!
-//! The peer may refuse a request with a reason. Whoever gives a request up, by dropping the future, tells
-//! the peer so, which then stops working on it.
+//! The peer may refuse a request with a reason. Dropping the future cancels the request, and the
+//! peer stops working on it.
 //!
-//! A long message goes over the bulk lane, so that nothing on the control lane waits for it: its length
-//! stands on the exchange's stream, and the receiver answers that with the slot in which it takes the rest.
+//! A long message travels on the bulk lane so that it does not delay the control lane: the sender
+//! writes its length on the exchange's stream, and the receiver replies with a slot for the body.
 
 use std::{future::pending, pin::pin, time::Duration};
 
@@ -15,31 +15,31 @@ use super::{
     BulkSlot, Link, StreamKind,
     close::CloseReason,
     error::{MessageError, OpenError, StreamError},
-    message::{Head, MessageReader, put_length},
+    message::{MessageHead, MessageReader, put_length},
     stream::{RecvStream, SendStream},
 };
 use crate::tasks::{timeout, timeout_at};
 
-/// The longest message on the control lane, in bytes.
+/// Maximum message size on the control lane, in bytes. Longer messages use the bulk lane.
 const SHORT_BYTES: usize = 64 * 1024;
-/// Room for a small request.
+/// The initial buffer capacity, enough for a small request.
 const FIRST_BYTES: usize = 256;
-/// The longest message that names a slot.
+/// Maximum size of a message that carries a slot id. A longer one fails the request.
 const SLOT_BYTES: usize = 16;
 
-/// A request without a response, or one that could not be answered.
+/// A request got no response, or a response could not be sent.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum RequestError {
-    /// It was not sent.
+    /// The request was not sent.
     #[error(transparent)]
     Open(#[from] OpenError),
-    /// The other side gave it up.
+    /// The peer refused or cancelled the request.
     #[error("the peer gave the request up: {0}")]
     Refused(CloseReason),
     /// The connection is gone. The peer may have got the request.
     #[error("the connection is closed: {0}")]
     Lost(CloseReason),
-    /// What came is no message, or too long.
+    /// The message is malformed or too long.
     #[error(transparent)]
     Message(MessageError),
     #[error("the peer closed the stream without a response")]
@@ -66,17 +66,17 @@ impl From<StreamError> for RequestError {
     }
 }
 
-/// What one side takes of the other.
+/// The limits on receiving one message.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
     /// The longest message, in bytes.
     pub(crate) bytes: usize,
-    /// The longest time until it is here.
+    /// The timeout for its arrival.
     pub(crate) time: Duration,
 }
 
 impl Link {
-    /// Sends a request, and waits for the response; says how long that took.
+    /// Sends a request, and returns the response with the time spent waiting for it.
     pub(crate) async fn request(
         &self,
         kind: StreamKind,
@@ -94,8 +94,8 @@ impl Link {
         timeout(limits.time, pin!(exchange)).await.unwrap_or(Err(RequestError::TimedOut))
     }
 
-    /// Sends a request, perhaps behind a short message by which it can be refused before it is read. What answers
-    /// it is read from the exchange.
+    /// Sends a request, and returns the exchange to read the response from. The optional `head` is
+    /// a short message that lets the peer refuse the request before reading it.
     pub(crate) async fn send_request(
         &self,
         kind: StreamKind,
@@ -116,7 +116,7 @@ impl Link {
     }
 }
 
-/// A request and what answers it, as either side sees them.
+/// One side of a request and its response.
 #[derive(Debug)]
 pub(crate) struct Exchange {
     link: Link,
@@ -124,31 +124,31 @@ pub(crate) struct Exchange {
     short_bytes: usize,
     send: SendStream,
     reader: MessageReader,
-    /// Messages that go out together.
+    /// Messages buffered until the next flush.
     unsent: BytesMut,
 }
 
 impl Exchange {
-    /// The exchange that goes over these streams, whoever has opened them.
+    /// Wraps a bidirectional stream that either side opened.
     pub(crate) fn new(
         kind: StreamKind,
         link: Link,
         (send, recv): (SendStream, RecvStream),
     ) -> Self {
-        // Nodes of the first release ask as well, and know of no other way.
+        // Nodes of the first release also use `Ask`, and expect all of it on the control lane.
         let short_bytes = if kind == StreamKind::Ask { usize::MAX } else { SHORT_BYTES };
         let (reader, unsent) = (MessageReader::new(recv, 0), BytesMut::new());
         Self { link, short_bytes, send, reader, unsent }
     }
 
-    /// The next message of the other side, which is at most so many bytes long; `None` if it has said all.
+    /// Receives the next message, of at most `limit` bytes; `None` if the peer has finished.
     pub(crate) async fn receive(&mut self, limit: usize) -> Result<Option<Bytes>, RequestError> {
         self.reader.set_limit(limit);
         match self.reader.next_head(self.short_bytes).await? {
             None => Ok(None),
-            Some(Head::Whole(message)) => Ok(Some(message)),
+            Some(MessageHead::Whole(message)) => Ok(Some(message)),
             // Boxed, here and below: most exchanges are short, and the rare part is the larger one.
-            Some(Head::Length(length)) => {
+            Some(MessageHead::Length(length)) => {
                 let body = Box::pin(async {
                     let (_slot, mut bulk) = self.take_bulk().await?;
                     Ok(Some(bulk.read_all(length).await?))
@@ -158,27 +158,27 @@ impl Exchange {
         }
     }
 
-    /// Takes a stream of messages of at most so many bytes each, which the other side
+    /// Accepts a stream of messages, each of at most `limit` bytes, which the peer
     /// [sends](Self::send_stream) over the bulk lane.
     pub(crate) async fn receive_stream(&mut self, limit: usize) -> Result<Messages, RequestError> {
         let (slot, bulk) = self.take_bulk().await?;
         Ok(Messages { reader: MessageReader::new(bulk, limit), _slot: slot })
     }
 
-    /// Names a slot of the bulk lane to the other side, and waits for its stream.
+    /// Reserves a bulk slot, sends its id to the peer, and waits for the stream.
     async fn take_bulk(&mut self) -> Result<(BulkSlot, RecvStream), RequestError> {
         let mut slot = self.link.reserve_bulk();
         self.push_short(&slot.id().to_le_bytes());
         self.flush().await?;
         let bulk = tokio::select! {
             bulk = slot.stream() => bulk.map_err(lost)?,
-            // Who does not send it says why here.
+            // A peer that will not send the stream resets the exchange with a reason.
             error = given_up(&mut self.reader) => return Err(error),
         };
         Ok((slot, bulk))
     }
 
-    /// Opens a stream in the slot that the other side names.
+    /// Reads a slot id from the peer and opens a bulk stream for it.
     async fn open_bulk(&mut self) -> Result<SendStream, RequestError> {
         self.flush().await?;
         self.reader.set_limit(SLOT_BYTES);
@@ -187,13 +187,13 @@ impl Exchange {
         self.link.open_bulk(u64::from_le_bytes(slot)).await.map_err(lost)
     }
 
-    /// Begins a stream of messages over the bulk lane, once the other side
-    /// [takes](Self::receive_stream) it.
+    /// Opens a stream of messages on the bulk lane, once the peer [accepts](Self::receive_stream)
+    /// it.
     pub(crate) async fn send_stream(&mut self) -> Result<MessageSender, RequestError> {
         Ok(MessageSender { send: self.open_bulk().await?, unsent: BytesMut::new() })
     }
 
-    /// As [`Exchange::receive`], within a time.
+    /// As [`Exchange::receive`], with a timeout.
     pub(crate) async fn receive_within(
         &mut self,
         limits: Limits,
@@ -220,7 +220,7 @@ impl Exchange {
     }
 
     fn push_short(&mut self, message: &[u8]) {
-        // It is short, or an answer, and those have a limit.
+        // The cast is safe: the message is short, or an `Ask` response, which has a limit.
         put_length(&mut self.unsent, message.len() as u32);
         self.unsent.extend_from_slice(message);
     }
@@ -232,14 +232,14 @@ impl Exchange {
         }
         let unsent = self.unsent.split().freeze();
         let Err(error) = self.send.write_all_chunks(&mut [unsent]).await else { return Ok(()) };
-        // Refused before all of it was there: the reason may stand on the way back only.
+        // Refused before it was fully written: only the receiving half may carry the reason.
         Err(match self.reader.next_bytes().await {
             Err(why) => why.into(),
             Ok(_) => error.into(),
         })
     }
 
-    /// Works for the other side for as long as that waits.
+    /// Runs `work` until it completes or the peer cancels the request.
     pub(crate) async fn attended<T>(
         &mut self,
         work: impl Future<Output = T>,
@@ -251,7 +251,7 @@ impl Exchange {
         }
     }
 
-    /// Sends the response, or says why there is none. The peer has until then to take it.
+    /// Sends the response or a refusal. Times out if the peer has not taken the response by `end`.
     pub(crate) async fn respond(
         mut self,
         response: Result<Bytes, CloseReason>,
@@ -271,18 +271,18 @@ impl Exchange {
         Ok(())
     }
 
-    /// This side has said all.
+    /// Finishes this side's sending half.
     pub(crate) fn finish(mut self) {
         self.send.finish();
     }
 
-    /// Ends a request that is answered: until now its end would have said that nobody waits.
+    /// Finishes a request after its response. Dropping it earlier would signal cancellation.
     pub(crate) fn conclude(mut self) {
         self.send.finish();
         self.reader.see_end();
     }
 
-    /// Gives it up, and says why.
+    /// Aborts both directions with a reason.
     pub(crate) fn refuse(mut self, reason: CloseReason) {
         self.send.reset(reason);
         self.reader.stop(reason);
@@ -298,13 +298,13 @@ pub(crate) struct Messages {
 }
 
 impl Messages {
-    /// The next one; `None` if that was all. Cancel safe.
+    /// Reads the next message; `None` at the end of the stream. Cancel safe.
     pub(crate) async fn next_bytes(&mut self) -> Result<Option<Bytes>, RequestError> {
         Ok(self.reader.next_bytes().await?)
     }
 }
 
-/// Sends messages over the bulk lane. Dropped unfinished, it says that they are not all.
+/// Sends messages over the bulk lane. Dropping it unfinished resets the stream.
 #[derive(Debug)]
 pub(crate) struct MessageSender {
     send: SendStream,
@@ -333,27 +333,27 @@ impl MessageSender {
         Ok(self.send.write_all_chunks(&mut [unsent]).await?)
     }
 
-    /// That was all.
+    /// Ends the stream as complete.
     pub(crate) fn finish(mut self) {
         self.send.finish();
     }
 
-    /// That was not all, for this reason.
+    /// Aborts the stream with a reason.
     pub(crate) fn reset(mut self, reason: CloseReason) {
         self.send.reset(reason);
     }
 }
 
-/// Waits until the other side gives the exchange up.
+/// Waits until the peer cancels the exchange.
 async fn given_up(reader: &mut MessageReader) -> RequestError {
     match reader.next_bytes().await {
-        // The end of what it has to say, from those who say so at once.
+        // Not a cancellation: some peers finish their half right after the request.
         Ok(_) => pending().await,
         Err(error) => error.into(),
     }
 }
 
-/// The bulk lane is gone, or never came: what was to go over it did not arrive.
+/// Converts the loss of the bulk lane, or a failure to open it, into a lost request.
 fn lost(error: OpenError) -> RequestError {
     match error {
         OpenError::Lost(reason) => RequestError::Lost(reason),

@@ -1,8 +1,8 @@
-//! From how far away an address can be reached.
+//! Classifies IP addresses by reachability.
 
 use std::net::IpAddr;
 
-/// The part of the internet in which an address means this node; the widest comes first.
+/// The scope within which an address reaches this node, widest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum AddressScope {
     Internet,

@@ -1,4 +1,4 @@
-//! The life of an admitted control connection: its streams, its lanes, its end.
+//! Serves an admitted control connection: its streams, its side lanes and its close.
 
 use std::{pin::pin, time::Duration};
 
@@ -7,11 +7,14 @@ use bytes::Buf;
 use tokio::{sync::mpsc, task::yield_now, time::Instant};
 
 use super::{
-    LinkEvent, Shares, StreamKind, Transport,
+    LinkEvent, StreamKind, StreamQuotas, Transport,
     close::CloseReason,
-    connection::{Allowance, Connection, Side},
+    connection::{Connection, FlowLimits, SideLaneKind},
     error::MessageError,
-    hello::{self, Claim, Greeted, Party, Registry, Role, Signal, Tag, Verdict},
+    hello::{
+        self, CompletedHello, ConnectionRegistry, ConnectionTag, ConnectionVerdict, HelloClaim,
+        HelloContext, HelloRole, LaneSignal,
+    },
     link::Link,
     lock,
     message::{MessageReader, MessageWriter},
@@ -19,66 +22,68 @@ use super::{
 };
 use crate::{id::PeerId, tasks::timeout};
 
-/// How long a stream may take to say what it is for.
+/// Timeout for a stream's kind byte. After it the stream is refused with `ProtocolViolation` and
+/// counted.
 const KIND_TIMEOUT: Duration = Duration::from_secs(5);
-/// Lane signals under way; there are two lanes to arrange.
+/// Capacity of the queue of signals for the two side lanes. When it is full, senders wait.
 const SIGNALS: usize = 4;
-/// Signals are a few bytes long.
+/// Maximum size of a signal, normally a few bytes. A larger one closes the link with
+/// `ProtocolViolation` and is counted.
 const SIGNAL_LIMIT: usize = 256;
-/// Unread bytes over all streams of one peer. All its gossip and sync streams with their windows
-/// full are half of it, so that they never keep a subscription from being heard; streams that
-/// hold back their first byte are what it is for.
+/// Maximum unread bytes over all control streams of one peer; flow control holds back the rest.
+///
+/// It guards against streams that withhold their first byte. Full gossip and sync windows take only
+/// half of it, so they never block a subscription request.
 const UNREAD_BYTES: u32 = 8 * 1024 * 1024;
-/// So many streams of a peer are begun one after the other. Then what answers them goes out, while others are
-/// begun.
+/// The number of streams started before yielding, so that their responses go out meanwhile.
 const BEGUN_TOGETHER: usize = 16;
-/// Streams beyond the shares, so that one that closes and one that opens may overlap.
+/// Streams allowed beyond the quotas, so that a closing and an opening stream may overlap.
 const SPARE_STREAMS: u32 = 8;
 
 /// An admitted connection that is about to be served.
-pub(super) struct Session {
+pub(super) struct ControlSession {
     transport: Transport,
     link: Link,
     reader: MessageReader,
     writer: MessageWriter,
-    signals: mpsc::Receiver<Signal>,
+    signals: mpsc::Receiver<LaneSignal>,
 }
 
-/// The registry as one hello sees it.
-struct Candidate<'a> {
+/// The connection table as seen by the hello of one connection.
+struct CandidateConnection<'a> {
     transport: &'a Transport,
     connection: &'a Connection,
     begun: Instant,
 }
 
-impl Registry for Candidate<'_> {
-    fn holds(&self, peer: &PeerId) -> Option<Tag> {
+impl ConnectionRegistry for CandidateConnection<'_> {
+    fn holds(&self, peer: &PeerId) -> Option<ConnectionTag> {
         self.transport.holds(peer)
     }
 
-    fn decide(&self, claim: &Claim) -> Verdict {
+    fn decide(&self, claim: &HelloClaim) -> ConnectionVerdict {
         lock(&self.transport.0.peers).decide(claim, self.connection, self.begun)
     }
 
-    fn obey(&self, claim: &Claim) -> Verdict {
+    fn obey(&self, claim: &HelloClaim) -> ConnectionVerdict {
         lock(&self.transport.0.peers).obey(claim, self.connection)
     }
 }
 
-/// Gives the peer's place back if the hello fails, or is given up in the middle.
-struct Place<'a> {
+/// Removes the connection from the table if the hello fails or is cancelled.
+struct ConnectionTableGuard<'a> {
     transport: &'a Transport,
     connection: &'a Connection,
     kept: bool,
 }
 
-impl Place<'_> {
+impl ConnectionTableGuard<'_> {
     fn keep(mut self) {
         self.kept = true;
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for ConnectionTableGuard<'_> {
     fn drop(&mut self) {
         if !self.kept {
             let peer = self.connection.remote_id();
@@ -87,11 +92,11 @@ impl Drop for Place<'_> {
     }
 }
 
-/// Counts a hello for as long as it goes on.
-struct UnderWay<'a>(&'a Transport);
+/// Counts a hello as in progress until dropped.
+struct HelloGuard<'a>(&'a Transport);
 
-impl<'a> UnderWay<'a> {
-    /// `None` when nobody new is taken in.
+impl<'a> HelloGuard<'a> {
+    /// Returns `None` if the node refuses new peers.
     fn begin(transport: &'a Transport) -> Option<Self> {
         let begun = transport.0.hellos.send_if_modified(|hellos| {
             hellos.under_way += usize::from(!hellos.refused);
@@ -101,7 +106,7 @@ impl<'a> UnderWay<'a> {
     }
 }
 
-impl Drop for UnderWay<'_> {
+impl Drop for HelloGuard<'_> {
     fn drop(&mut self) {
         self.0.0.hellos.send_modify(|hellos| hellos.under_way -= 1);
     }
@@ -112,12 +117,12 @@ impl Transport {
     pub(super) async fn greet(
         &self,
         connection: &Connection,
-        role: Role,
+        role: HelloRole,
         begun: Instant,
         dialled: Option<EndpointAddr>,
-    ) -> Result<Session, CloseReason> {
-        let under_way = UnderWay::begin(self).ok_or(CloseReason::GracefulShutdown)?;
-        let place = Place { transport: self, connection, kept: false };
+    ) -> Result<ControlSession, CloseReason> {
+        let under_way = HelloGuard::begin(self).ok_or(CloseReason::GracefulShutdown)?;
+        let place = ConnectionTableGuard { transport: self, connection, kept: false };
         let greeted = self.greet_bounded(connection, role, begun).await?;
         let session = self.admit(connection, greeted, dialled)?;
         place.keep();
@@ -128,12 +133,12 @@ impl Transport {
     async fn greet_bounded(
         &self,
         connection: &Connection,
-        role: Role,
+        role: HelloRole,
         begun: Instant,
-    ) -> Result<Greeted, CloseReason> {
+    ) -> Result<CompletedHello, CloseReason> {
         let Some(admission) = self.0.admission.get() else { return Err(CloseReason::Cancelled) };
-        let candidate = Candidate { transport: self, connection, begun };
-        let party = Party {
+        let candidate = CandidateConnection { transport: self, connection, begun };
+        let party = HelloContext {
             me: self.id(),
             start: self.start(),
             clock_ms: self.0.clock.now().timestamp_millis(),
@@ -150,10 +155,10 @@ impl Transport {
     fn admit(
         &self,
         connection: &Connection,
-        greeted: Greeted,
+        greeted: CompletedHello,
         dialled: Option<EndpointAddr>,
-    ) -> Result<Session, CloseReason> {
-        let Greeted { claim, mut reader, writer } = greeted;
+    ) -> Result<ControlSession, CloseReason> {
+        let CompletedHello { claim, mut reader, writer } = greeted;
         reader.set_limit(SIGNAL_LIMIT);
         let (sender, signals) = mpsc::channel(SIGNALS);
         let link = Link::new(
@@ -170,13 +175,13 @@ impl Transport {
         self.allow_streams(&link);
         // Nobody listening is fine.
         let _ = self.0.events.send(LinkEvent::Up(link.clone()));
-        Ok(Session { transport: self.clone(), link, reader, writer, signals })
+        Ok(ControlSession { transport: self.clone(), link, reader, writer, signals })
     }
 
-    /// The peer may open as many streams as there are shares of what is served here.
+    /// Sets the peer's stream limit from the quotas of the stream kinds that are served.
     pub(super) fn allow_streams(&self, link: &Link) {
         let shares: usize = lock(&self.0.handlers).keys().map(|kind| kind.share()).sum();
-        link.0.connection.allow(Allowance {
+        link.0.connection.allow(FlowLimits {
             bi_streams: u32::try_from(shares).unwrap_or(u32::MAX / 2) + SPARE_STREAMS,
             uni_streams: 0,
             window_bytes: Some(UNREAD_BYTES),
@@ -184,16 +189,16 @@ impl Transport {
     }
 }
 
-impl Session {
+impl ControlSession {
     pub(super) fn link(&self) -> &Link {
         &self.link
     }
 
-    /// Serves the connection until it ends, and says so.
+    /// Serves the connection until it ends, then publishes [`LinkEvent::Down`].
     pub(super) async fn run(self) {
         let Self { transport, link, reader, writer, signals } = self;
         let unused_after = transport.0.config.unused_after;
-        // A task of its own: whoever waits for an answer does not wait until all the others were looked at.
+        // A separate task, so that a request does not wait while the futures below are polled.
         let accepting = accept_streams(transport.clone(), link.clone());
         transport.0.tasks.spawn("transport.streams", accepting);
         let batching = transport.0.tasks.child();
@@ -203,8 +208,8 @@ impl Session {
         tokio::select! {
             () = send_signals(writer, signals) => {}
             () = hear_signals(&transport, &link, reader) => {}
-            () = link.dial_granted(Side::Bulk, &transport) => {}
-            () = link.dial_granted(Side::Log, &transport) => {}
+            () = link.dial_granted(SideLaneKind::Bulk, &transport) => {}
+            () = link.dial_granted(SideLaneKind::Log, &transport) => {}
             () = link.unused(unused_after) => link.close(CloseReason::Idle),
         }
         // Whatever ended it: a link without its signals or streams is of no use.
@@ -217,12 +222,12 @@ impl Session {
 
 /// Serves the streams that the peer opens, until the connection ends.
 async fn accept_streams(transport: Transport, link: Link) {
-    let shares = Shares::new();
+    let shares = StreamQuotas::new();
     let mut begun = 0;
     while let Ok((send, recv)) = link.0.connection.accept_bi().await {
         let (tasks, transport) = (&transport.0.tasks, transport.clone());
         let (link, shares) = (link.clone(), shares.clone());
-        // What is short costs no task: that takes several times as long as a small request.
+        // Short requests finish inline: spawning a task costs several times as much as they do.
         tasks.begin("transport.stream", async move {
             serve_stream(&transport, link, send, recv, &shares).await;
         });
@@ -238,13 +243,13 @@ async fn serve_stream(
     link: Link,
     mut send: SendStream,
     mut recv: RecvStream,
-    shares: &Shares,
+    shares: &StreamQuotas,
 ) {
     let hold = link.hold();
     let kind = timeout(KIND_TIMEOUT, pin!(read_kind(&mut recv))).await.ok().flatten();
     let handler = kind.and_then(|kind| lock(&transport.0.handlers).get(&kind).cloned());
     let (Some(kind), Some(handler)) = (kind, handler) else {
-        // A newer peer may know more kinds of streams than we do: it is told, and no more.
+        // A newer peer may know more stream kinds: refuse the stream but keep the link.
         send.reset(CloseReason::ProtocolViolation);
         recv.stop(CloseReason::ProtocolViolation);
         return transport.0.counts.stream_refused(CloseReason::ProtocolViolation);
@@ -265,7 +270,7 @@ async fn read_kind(recv: &mut RecvStream) -> Option<StreamKind> {
     kind
 }
 
-async fn send_signals(mut writer: MessageWriter, mut signals: mpsc::Receiver<Signal>) {
+async fn send_signals(mut writer: MessageWriter, mut signals: mpsc::Receiver<LaneSignal>) {
     while let Some(signal) = signals.recv().await {
         if writer.send(&signal).await.is_err() {
             return;
@@ -281,7 +286,7 @@ async fn hear_signals(transport: &Transport, link: &Link, mut reader: MessageRea
     };
     let asked_by_dialler = link.0.dialled.is_none();
     loop {
-        match reader.next::<Signal>().await.map(|signal| signal.map(Signal::request)) {
+        match reader.next::<LaneSignal>().await.map(|signal| signal.map(LaneSignal::request)) {
             Ok(Some((side, None))) if asked_by_dialler => {
                 if link.lane_asked(side).await.is_err() {
                     return;
@@ -289,7 +294,7 @@ async fn hear_signals(transport: &Transport, link: &Link, mut reader: MessageRea
             }
             Ok(Some((side, Some(token)))) if !asked_by_dialler => link.lane_granted(side, token),
             Ok(Some(_)) => return violated(),
-            // A newer peer may have more to arrange; what it gets is what it asked for and we know.
+            // Ignore signals that only a newer version knows.
             Err(MessageError::Unknown) => {}
             Ok(None) => return link.close(CloseReason::UnexpectedClose),
             Err(error) if error.is_violation() => return violated(),

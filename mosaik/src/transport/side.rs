@@ -1,5 +1,4 @@
-//! A lane beside the control connection of a link: opened when first needed, and again when it
-//! broke.
+//! A side lane of a link: opened on first use, and reopened after a failure.
 //!
 //! It is dialled by the side that dialled the control connection, with a token that the other
 //! side gave out on the control connection: used once, bound to lane, peer and connection.
@@ -20,41 +19,41 @@ use tokio::{
 use super::{
     Transport,
     close::CloseReason,
-    connection::{Allowance, Connection, Lane, SIDE_WINDOW, Side},
+    connection::{Connection, FlowLimits, LaneKind, SIDE_WINDOW, SideLaneKind},
     error::OpenError,
-    hello::{Signal, Tag},
+    hello::{ConnectionTag, LaneSignal},
     link::Link,
-    meter::Counts,
-    slots::{Arrival, Slots},
+    meter::TransportCounters,
+    slots::{SideLaneStream, Slots},
 };
 
-/// How long opening the lane may take.
+/// Timeout for opening the lane. After it the operation that needed the lane is retried.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a stream may take to say which slot it is for.
+/// Timeout for a stream's slot header. After it the stream is refused with `Timeout` and counted.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long after asking for the lane it is asked for again.
+/// The interval between repeated requests for the lane.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 /// Streams that a peer may open beyond those that are expected, so that one that closes and one
 /// that opens may overlap.
 const SPARE_STREAMS: u32 = 16;
-/// Of these, so many may be full.
+/// Stream windows shared by the streams that have no slot. Flow control holds back the rest.
 const SPARE_WINDOWS: u32 = 2;
 
-/// One such lane of a link.
+/// The state of one side lane of a link.
 #[derive(Debug)]
 pub(super) struct SideLane {
-    side: Side,
+    side: SideLaneKind,
     /// The lane, while there is one.
     lane: watch::Sender<Option<Connection>>,
     /// The newest token that the peer has given us.
-    offered: watch::Sender<Option<Tag>>,
+    offered: watch::Sender<Option<ConnectionTag>>,
     /// When this side last asked for the lane.
     asked: Mutex<Option<Instant>>,
     pub(super) slots: Slots,
 }
 
 impl SideLane {
-    pub(super) fn new(side: Side) -> Self {
+    pub(super) fn new(side: SideLaneKind) -> Self {
         Self {
             side,
             lane: watch::Sender::default(),
@@ -68,8 +67,8 @@ impl SideLane {
         self.lane.borrow().clone().filter(|connection| !connection.is_closed())
     }
 
-    /// Lets the peer open as many streams as are reserved, if the lane is open. To be called
-    /// whenever their number has become a power of two: the grant lasts until the next one.
+    /// Raises the peer's stream limit to cover the reserved slots, if the lane is open. Call it
+    /// whenever their number reaches a power of two: the limit suffices until the next one.
     pub(super) fn allow_more(&self) {
         if let Some(connection) = self.connection() {
             self.allow(&connection);
@@ -81,14 +80,14 @@ impl SideLane {
         let expected = (reserved + 1).next_power_of_two();
         let streams = expected + SPARE_STREAMS;
         let (bi_streams, uni_streams) = match self.side {
-            Side::Bulk => (1, streams),
-            Side::Log => (streams, 0),
+            SideLaneKind::Bulk => (1, streams),
+            SideLaneKind::Log => (streams, 0),
         };
-        connection.allow(Allowance {
+        connection.allow(FlowLimits {
             bi_streams,
             uni_streams,
-            // Each stream that is expected may be full: one that is not read keeps no other from
-            // being read. Those for nobody share what is left.
+            // Each expected stream has a full window, so an unread one blocks no other. Streams
+            // without a slot share the rest.
             window_bytes: Some((expected + SPARE_WINDOWS).saturating_mul(SIDE_WINDOW)),
         });
     }
@@ -98,7 +97,7 @@ impl SideLane {
         if let Some(old) = self.lane.send_replace(Some(connection.clone())) {
             old.close(CloseReason::Duplicate);
         }
-        // What was reserved meanwhile did not find the lane yet.
+        // Cover slots that were reserved before the lane was published.
         self.allow(connection);
     }
 
@@ -108,7 +107,7 @@ impl SideLane {
         }
     }
 
-    /// Whether it is time to ask for the lane, for the first time or again.
+    /// Returns true, and records the time, if a request for the lane is due.
     fn is_time_to_ask(&self) -> bool {
         let now = Instant::now();
         let mut asked = self.asked.lock().unwrap_or_else(PoisonError::into_inner);
@@ -119,17 +118,17 @@ impl SideLane {
         is_time
     }
 
-    /// Takes the streams that the peer opens on the lane, until it ends.
-    async fn serve(&self, counts: &Counts, connection: Connection) {
+    /// Accepts the peer's streams until the lane closes.
+    async fn serve(&self, counts: &TransportCounters, connection: Connection) {
         self.open(&connection);
         let mut headers = FuturesUnordered::new();
-        let with_header = |mut arrival: Arrival| async move {
+        let with_header = |mut arrival: SideLaneStream| async move {
             let header = timeout(HEADER_TIMEOUT, arrival.read_header()).await;
             (header, arrival)
         };
         loop {
             tokio::select! {
-                accepted = Arrival::next(self.side, &connection) => match accepted {
+                accepted = SideLaneStream::next(self.side, &connection) => match accepted {
                     Ok(arrival) => headers.push(with_header(arrival)),
                     Err(_) => break,
                 },
@@ -155,7 +154,7 @@ impl SideLane {
 }
 
 impl Link {
-    /// Opens a stream on a lane beside control, as long as that may take.
+    /// Applies [`OPEN_TIMEOUT`] to the opening of a stream on a side lane.
     pub(super) async fn open_in_time<T>(
         &self,
         opening: impl Future<Output = Result<T, OpenError>>,
@@ -167,7 +166,7 @@ impl Link {
     }
 
     /// The open lane; asks for one if there is none. Cancel safe.
-    pub(super) async fn lane(&self, side: Side) -> Result<Connection, OpenError> {
+    pub(super) async fn lane(&self, side: SideLaneKind) -> Result<Connection, OpenError> {
         let this = self.0.side(side);
         let mut lane = this.lane.subscribe();
         loop {
@@ -177,14 +176,14 @@ impl Link {
             }
             if this.is_time_to_ask() {
                 match self.0.dialled {
-                    Some(_) => self.signal(Signal::ask(side)).await?,
+                    Some(_) => self.signal(LaneSignal::ask(side)).await?,
                     None => self.grant_lane(side).await?,
                 }
             }
             tokio::select! {
                 // The sender lives in this link.
                 _ = lane.changed() => {}
-                // Whoever asked may have been cancelled before the signal was sent.
+                // The requesting task may have been cancelled before it sent the signal.
                 () = sleep(ASK_AGAIN) => {}
                 reason = self.closed() => return Err(OpenError::Lost(reason)),
             }
@@ -192,32 +191,33 @@ impl Link {
     }
 
     /// Lets the peer dial the lane, once.
-    async fn grant_lane(&self, side: Side) -> Result<(), OpenError> {
+    async fn grant_lane(&self, side: SideLaneKind) -> Result<(), OpenError> {
         let token = self.0.tokens.issue(side, &self.0);
-        self.signal(Signal::token(side, token)).await
+        self.signal(LaneSignal::token(side, token)).await
     }
 
-    /// The peer wants the lane. If there is one, the peer will learn of it, or of its end, soon.
-    pub(super) async fn lane_asked(&self, side: Side) -> Result<(), OpenError> {
+    /// Handles the peer's request for the lane. If the lane is open, does nothing: the peer will
+    /// soon see it open or close.
+    pub(super) async fn lane_asked(&self, side: SideLaneKind) -> Result<(), OpenError> {
         match self.0.side(side).connection() {
             Some(_) => Ok(()),
             None => self.grant_lane(side).await,
         }
     }
 
-    /// The peer grants the lane: the newest grant is the one that counts.
-    pub(super) fn lane_granted(&self, side: Side, token: Tag) {
+    /// Stores a token from the peer, replacing any earlier one.
+    pub(super) fn lane_granted(&self, side: SideLaneKind, token: ConnectionTag) {
         self.0.side(side).offered.send_replace(Some(token));
     }
 
-    async fn signal(&self, signal: Signal) -> Result<(), OpenError> {
+    async fn signal(&self, signal: LaneSignal) -> Result<(), OpenError> {
         let closed = |_| OpenError::Lost(CloseReason::UnexpectedClose);
         self.0.signals.send(signal).await.map_err(closed)
     }
 
-    /// Dials the lane whenever the peer grants it, one at a time, and serves it; for ever. The
-    /// side that was dialled has nothing to do here.
-    pub(super) async fn dial_granted(&self, side: Side, transport: &Transport) {
+    /// Dials and serves the lane whenever the peer grants it, one connection at a time. Never
+    /// returns, and does nothing on the accepting side.
+    pub(super) async fn dial_granted(&self, side: SideLaneKind, transport: &Transport) {
         let Some(addr) = self.0.dialled.clone() else { return std::future::pending().await };
         let mut offered = self.0.side(side).offered.subscribe();
         // The sender lives in this link.
@@ -232,19 +232,24 @@ impl Link {
         }
     }
 
-    /// Takes the streams that the peer opens on a lane, until the lane ends.
-    pub(super) async fn serve_lane(&self, side: Side, transport: &Transport, lane: Connection) {
+    /// Accepts the peer's streams on a lane until it closes.
+    pub(super) async fn serve_lane(
+        &self,
+        side: SideLaneKind,
+        transport: &Transport,
+        lane: Connection,
+    ) {
         self.0.side(side).serve(&transport.0.counts, lane).await;
     }
 
     /// Ends a lane as a fault would.
     #[cfg(test)]
-    pub(super) fn break_lane(&self, side: Side) {
+    pub(super) fn break_lane(&self, side: SideLaneKind) {
         self.0.side(side).close(CloseReason::Failed);
     }
 
     #[cfg(test)]
-    pub(super) fn has_lane(&self, side: Side) -> bool {
+    pub(super) fn has_lane(&self, side: SideLaneKind) -> bool {
         self.0.side(side).connection().is_some()
     }
 }
@@ -253,14 +258,14 @@ impl Link {
 async fn dial_side(
     transport: &Transport,
     addr: EndpointAddr,
-    side: Side,
-    token: Tag,
+    side: SideLaneKind,
+    token: ConnectionTag,
 ) -> Option<Connection> {
-    let connection = transport.dial_lane(addr, Lane::Side(side)).await.ok()?;
+    let connection = transport.dial_lane(addr, LaneKind::Side(side)).await.ok()?;
     let (mut send, mut recv) = connection.open_bi().await.ok()?;
     send.write_all_chunks(&mut [Bytes::copy_from_slice(&token)]).await.ok()?;
     send.finish();
-    // The acceptor ends its half once the token is found good: no stream is opened before.
+    // The acceptor finishes its half to confirm the token. No stream is opened before that.
     match recv.read_chunk().await {
         Ok(None) => Some(connection),
         _ => None,

@@ -1,4 +1,4 @@
-//! Slots: the streams that this side expects on a lane beside control, by the ids that it chose.
+//! Slots: reservations, under locally chosen ids, for the streams expected on a side lane.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -13,36 +13,36 @@ use tokio::sync::{Notify, oneshot};
 
 use super::{
     close::CloseReason,
-    connection::{Connection, Side},
+    connection::{Connection, SideLaneKind},
     error::{OpenError, StreamError},
-    link::{Hold, Link},
+    link::{Link, LinkGuard},
     stream::{RecvStream, SendStream},
 };
 
 /// First byte of a stream that is for a slot.
 const DATA: u8 = 1;
 const HEADER: usize = 9;
-/// Streams for one slot that may wait to be taken; beyond that the oldest gives way, since whoever
-/// opens another one has given it up.
+/// Maximum streams queued for one slot. Beyond it the oldest is dropped, since a peer that opens a
+/// new stream has abandoned the old one.
 const MAX_WAITING: usize = 4;
 
-/// Where the streams of a slot go.
+/// The destination of a slot's streams.
 #[derive(Debug)]
-pub(super) enum Slot {
-    /// One stream, once.
+pub(super) enum SlotTarget {
+    /// A single unidirectional stream.
     Once(oneshot::Sender<RecvStream>),
-    /// A stream both ways, and others after it.
-    Again(Arc<Waiting>),
+    /// Successive bidirectional streams.
+    Again(Arc<SlotQueue>),
 }
 
-/// Streams both ways that have arrived and wait to be taken.
+/// Bidirectional streams that have arrived and are not yet accepted.
 #[derive(Debug, Default)]
-pub(super) struct Waiting {
+pub(super) struct SlotQueue {
     streams: Mutex<VecDeque<(SendStream, RecvStream)>>,
     arrived: Notify,
 }
 
-impl Waiting {
+impl SlotQueue {
     fn lock(&self) -> MutexGuard<'_, VecDeque<(SendStream, RecvStream)>> {
         self.streams.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -53,11 +53,11 @@ impl Waiting {
         waiting.push_back(streams);
         drop(waiting);
         self.arrived.notify_one();
-        // Outside of the lock: it tells the peer.
+        // Dropped outside the lock, because that resets the stream.
         drop(oldest);
     }
 
-    /// The stream that has waited longest. For one taker. Cancel safe.
+    /// Waits for the oldest queued stream. Supports a single receiver. Cancel safe.
     pub(super) async fn next(&self) -> (SendStream, RecvStream) {
         loop {
             let first = self.lock().pop_front();
@@ -72,9 +72,9 @@ impl Waiting {
 /// The slots of one lane.
 #[derive(Debug)]
 pub(super) struct Slots {
-    expected: Mutex<BTreeMap<u64, Slot>>,
+    expected: Mutex<BTreeMap<u64, SlotTarget>>,
     next: AtomicU64,
-    /// Slots that are expected or in use: so many streams the peer may open.
+    /// The number of slots expected or in use, which determines the peer's stream limit.
     reserved: AtomicU32,
 }
 
@@ -87,24 +87,28 @@ impl Slots {
         self.reserved.load(Ordering::Relaxed)
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Slot>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, SlotTarget>> {
         self.expected.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Gives a stream to whoever expects it.
-    pub(super) fn hand_over(&self, id: u64, mut arrival: Arrival) -> Result<(), CloseReason> {
+    /// Delivers a stream to its slot, or refuses it with `StreamNotFound`.
+    pub(super) fn hand_over(
+        &self,
+        id: u64,
+        mut arrival: SideLaneStream,
+    ) -> Result<(), CloseReason> {
         let mut expected = self.lock();
         match (expected.get(&id), arrival.send.take()) {
-            (Some(Slot::Again(waiting)), Some(send)) => {
+            (Some(SlotTarget::Again(waiting)), Some(send)) => {
                 let waiting = waiting.clone();
                 drop(expected);
                 waiting.push((send, arrival.recv));
                 Ok(())
             }
-            (Some(Slot::Once(_)), None) => {
+            (Some(SlotTarget::Once(_)), None) => {
                 let slot = expected.remove(&id);
                 drop(expected);
-                if let Some(Slot::Once(slot)) = slot {
+                if let Some(SlotTarget::Once(slot)) = slot {
                     // A slot that was dropped meanwhile stops the stream with it.
                     drop(slot.send(arrival.recv));
                 }
@@ -122,25 +126,28 @@ impl Slots {
 
 /// A stream that the peer has opened on a lane.
 #[derive(Debug)]
-pub(super) struct Arrival {
-    /// None if it goes one way.
+pub(super) struct SideLaneStream {
+    /// `None` for a unidirectional stream.
     send: Option<SendStream>,
     recv: RecvStream,
 }
 
-impl Arrival {
-    /// The next one. Cancel safe.
-    pub(super) async fn next(side: Side, connection: &Connection) -> Result<Self, CloseReason> {
+impl SideLaneStream {
+    /// Accepts the next stream. Cancel safe.
+    pub(super) async fn next(
+        side: SideLaneKind,
+        connection: &Connection,
+    ) -> Result<Self, CloseReason> {
         match side {
-            Side::Bulk => Ok(Self { send: None, recv: connection.accept_uni().await? }),
-            Side::Log => {
+            SideLaneKind::Bulk => Ok(Self { send: None, recv: connection.accept_uni().await? }),
+            SideLaneKind::Log => {
                 let (send, recv) = connection.accept_bi().await?;
                 Ok(Self { send: Some(send), recv })
             }
         }
     }
 
-    /// Reads what comes before the data: the slot's id. `None`: the stream is not one of ours.
+    /// Reads the slot id from the header; `None` if the header is incomplete or invalid.
     pub(super) async fn read_header(&mut self) -> Option<u64> {
         let mut header = [0; HEADER];
         let mut filled = 0;
@@ -162,7 +169,7 @@ impl Arrival {
     }
 }
 
-/// Says which slot a stream is for.
+/// Writes the header that names the stream's slot.
 pub(super) async fn write_header(send: &mut SendStream, id: u64) -> Result<(), OpenError> {
     let mut header = [DATA; HEADER];
     header[1..].copy_from_slice(&id.to_le_bytes());
@@ -172,21 +179,21 @@ pub(super) async fn write_header(send: &mut SendStream, id: u64) -> Result<(), O
     send.write_all_chunks(&mut [Bytes::copy_from_slice(&header)]).await.map_err(lost)
 }
 
-/// The slot that a stream is for.
+/// Parses the slot id from a header.
 pub(super) fn slot_of([kind, id @ ..]: [u8; HEADER]) -> Option<u64> {
     (kind == DATA).then(|| u64::from_le_bytes(id))
 }
 
-/// A slot, for as long as its streams are in use: the peer may open as many as there are slots.
+/// Keeps a slot reserved while its streams are in use. Each slot lets the peer open one stream.
 #[derive(Debug)]
-pub(super) struct Reserved {
+pub(super) struct SlotReservation {
     id: u64,
     link: Link,
-    side: Side,
-    hold: Hold,
+    side: SideLaneKind,
+    hold: LinkGuard,
 }
 
-impl Reserved {
+impl SlotReservation {
     pub(super) fn id(&self) -> u64 {
         self.id
     }
@@ -195,16 +202,16 @@ impl Reserved {
         &self.link
     }
 
-    pub(super) fn hold(&self) -> &Hold {
+    pub(super) fn hold(&self) -> &LinkGuard {
         &self.hold
     }
 }
 
-impl Drop for Reserved {
+impl Drop for SlotReservation {
     fn drop(&mut self) {
         let slots = &self.link.0.side(self.side).slots;
         let slot = slots.lock().remove(&self.id);
-        // Outside of the lock: streams that nobody took are given up.
+        // Dropped outside the lock, because that resets the streams still queued.
         drop(slot);
         slots.reserved.fetch_sub(1, Ordering::Relaxed);
     }
@@ -212,7 +219,7 @@ impl Drop for Reserved {
 
 impl Link {
     /// Reserves an id for streams that the peer is about to open towards us.
-    pub(super) fn reserve(&self, side: Side, slot: Slot) -> Reserved {
+    pub(super) fn reserve(&self, side: SideLaneKind, slot: SlotTarget) -> SlotReservation {
         let lane = self.0.side(side);
         let id = lane.slots.next.fetch_add(1, Ordering::Relaxed);
         lane.slots.lock().insert(id, slot);
@@ -220,6 +227,6 @@ impl Link {
         if reserved.is_power_of_two() {
             lane.allow_more();
         }
-        Reserved { id, link: self.clone(), side, hold: self.hold() }
+        SlotReservation { id, link: self.clone(), side, hold: self.hold() }
     }
 }

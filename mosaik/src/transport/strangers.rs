@@ -1,9 +1,9 @@
-//! Who is let in: a bounded number of strangers at a time.
+//! Limits concurrent handshakes with unauthenticated peers.
 //!
-//! A stranger costs memory for as long as it takes over its handshake and hello. When all places
-//! are taken, the address that has the most of them gives one to a newcomer from elsewhere, and
-//! whoever has taken long gives way to anybody: hundreds of connections that say nothing do not
-//! keep an honest peer out, which needs milliseconds.
+//! Each connection costs memory during its handshake and hello. When all permits are taken, the
+//! address that holds the most loses one to a new connection from elsewhere, and a slow handshake
+//! loses its permit to any new connection. Hundreds of silent connections therefore cannot keep out
+//! an honest peer, which needs milliseconds.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -15,45 +15,46 @@ use std::{
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// For so long a stranger keeps its place, however many from the same address wait for it.
+/// The time for which a handshake keeps its permit against others from the same address. After it,
+/// the handshake is cancelled if another needs the permit.
 const UNDISTURBED: Duration = Duration::from_millis(500);
 
-/// The strangers of one node. Clones share them.
+/// Issues a node's handshake permits. Clones share the state.
 #[derive(Clone, Debug)]
-pub(super) struct Strangers(Arc<Mutex<Inner>>);
+pub(super) struct HandshakeLimiter(Arc<Mutex<HandshakeTable>>);
 
 #[derive(Debug)]
-struct Inner {
+struct HandshakeTable {
     max: usize,
     next: u64,
-    /// In the order in which they came.
-    places: BTreeMap<u64, Taken>,
+    /// The handshakes in order of arrival.
+    places: BTreeMap<u64, PendingHandshake>,
 }
 
 #[derive(Debug)]
-struct Taken {
+struct PendingHandshake {
     since: Instant,
     /// None behind a relay.
     from: Option<IpAddr>,
     gives_way: CancellationToken,
 }
 
-/// A stranger's place, given back when dropped.
+/// A permit for one handshake, released on drop.
 #[derive(Debug)]
-pub(super) struct Place {
-    strangers: Strangers,
+pub(super) struct HandshakePermit {
+    strangers: HandshakeLimiter,
     number: u64,
     gives_way: CancellationToken,
 }
 
-impl Strangers {
+impl HandshakeLimiter {
     pub(super) fn new(max: usize) -> Self {
-        Self(Arc::new(Mutex::new(Inner { max, next: 0, places: BTreeMap::new() })))
+        Self(Arc::new(Mutex::new(HandshakeTable { max, next: 0, places: BTreeMap::new() })))
     }
 
-    /// A place for one more; none if all are taken by strangers who came just now, and from no
-    /// address that has more than its share.
-    pub(super) fn admit(&self, from: Option<IpAddr>, now: Instant) -> Option<Place> {
+    /// Issues a permit, cancelling another handshake if necessary. Returns `None` if recent
+    /// handshakes hold all permits and no address has more than its share.
+    pub(super) fn admit(&self, from: Option<IpAddr>, now: Instant) -> Option<HandshakePermit> {
         let from = from.map(site_of);
         let mut inner = self.lock();
         if inner.places.len() >= inner.max {
@@ -63,23 +64,23 @@ impl Strangers {
         let number = inner.next;
         inner.next += 1;
         let gives_way = CancellationToken::new();
-        let taken = Taken { since: now, from, gives_way: gives_way.clone() };
+        let taken = PendingHandshake { since: now, from, gives_way: gives_way.clone() };
         inner.places.insert(number, taken);
-        Some(Place { strangers: self.clone(), number, gives_way })
+        Some(HandshakePermit { strangers: self.clone(), number, gives_way })
     }
 
-    /// Whether half of the places are taken.
+    /// Returns true if at least half of the permits are taken.
     pub(super) fn is_crowded(&self) -> bool {
         let inner = self.lock();
         2 * inner.places.len() >= inner.max
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
+    fn lock(&self) -> MutexGuard<'_, HandshakeTable> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Inner {
+impl HandshakeTable {
     fn who_gives_way(&self, newcomer: Option<IpAddr>, now: Instant) -> Option<u64> {
         let mut held: HashMap<Option<IpAddr>, usize> = HashMap::new();
         for taken in self.places.values() {
@@ -95,7 +96,7 @@ impl Inner {
     }
 }
 
-/// What an address is counted under: in IPv6 whoever has one usually has a /64 of them.
+/// The key under which an address is counted: in IPv6 its /64, which usually has one owner.
 fn site_of(address: IpAddr) -> IpAddr {
     match address {
         IpAddr::V4(_) => address,
@@ -103,14 +104,14 @@ fn site_of(address: IpAddr) -> IpAddr {
     }
 }
 
-impl Place {
-    /// Does what the place is for, unless it has to give way: then `None`.
+impl HandshakePermit {
+    /// Runs `work`; returns `None` if the permit is revoked first.
     pub(super) async fn during<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         self.gives_way.run_until_cancelled(work).await
     }
 }
 
-impl Drop for Place {
+impl Drop for HandshakePermit {
     fn drop(&mut self) {
         self.strangers.lock().places.remove(&self.number);
     }
@@ -126,7 +127,7 @@ mod tests {
 
     #[tokio::test]
     async fn whoever_takes_longest_gives_way() {
-        let strangers = Strangers::new(2);
+        let strangers = HandshakeLimiter::new(2);
         let now = Instant::now();
         let slow = strangers.admit(None, now).expect("there is room");
         let other = strangers.admit(None, now).expect("there is room");
@@ -142,7 +143,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_crowd_from_one_address_gives_way_to_others_at_once() {
-        let strangers = Strangers::new(4);
+        let strangers = HandshakeLimiter::new(4);
         let now = Instant::now();
         let crowd: Vec<_> = (0..4).map(|_| strangers.admit(from(1), now)).collect();
         assert!(crowd.iter().all(Option::is_some));
@@ -160,7 +161,7 @@ mod tests {
     async fn the_addresses_of_one_ipv6_site_are_one_crowd() {
         let of_site =
             |site: u16, host: u16| Some(IpAddr::from([0x2001, 0xdb8, 0, site, 0, 0, 0, host]));
-        let strangers = Strangers::new(4);
+        let strangers = HandshakeLimiter::new(4);
         let now = Instant::now();
         let mut crowd = Vec::new();
         for host in 0..4 {
@@ -174,7 +175,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_place_is_given_back() {
-        let strangers = Strangers::new(1);
+        let strangers = HandshakeLimiter::new(1);
         let now = Instant::now();
         drop(strangers.admit(None, now));
         assert!(strangers.admit(None, now).is_some());

@@ -12,30 +12,30 @@ use super::{
     close::CloseReason,
     error::{MessageError, StreamError},
     iroh,
-    link::Hold,
+    link::LinkGuard,
     sim,
 };
 
-/// So many chunks are read at once.
+/// The number of chunks read at once.
 const READ_CHUNKS: usize = 32;
-/// So many bytes there is room for at first, where many are expected.
+/// The initial buffer capacity for a long message, in bytes.
 const GROWTH_BYTES: usize = 64 * 1024;
 
 /// The sending half of a stream.
 ///
-/// Dropped unfinished it is reset, so that an end of stream always means that it is complete.
+/// Dropping it unfinished resets it, so a normal end of stream always means complete data.
 #[derive(Debug)]
 pub(crate) struct SendStream {
     half: SendHalf,
     /// The link is in use while one of its streams is.
-    hold: Option<Hold>,
+    hold: Option<LinkGuard>,
     open: bool,
 }
 
 #[derive(Debug)]
 pub(super) enum SendHalf {
-    Iroh(iroh::SendStream),
-    Sim(sim::SendStream),
+    Iroh(iroh::IrohSendStream),
+    Sim(sim::SimSendStream),
 }
 
 impl SendStream {
@@ -43,7 +43,7 @@ impl SendStream {
         Self { half, hold: None, open: true }
     }
 
-    pub(super) fn holding(mut self, hold: Hold) -> Self {
+    pub(super) fn holding(mut self, hold: LinkGuard) -> Self {
         self.hold = Some(hold);
         self
     }
@@ -69,7 +69,7 @@ impl SendStream {
         Ok(())
     }
 
-    /// Nothing follows: the reader sees the end of the stream after what was written.
+    /// Ends the stream after the data already written.
     pub(crate) fn finish(&mut self) {
         if std::mem::take(&mut self.open) {
             match &mut self.half {
@@ -79,7 +79,7 @@ impl SendStream {
         }
     }
 
-    /// Gives the stream up; what the peer has not read yet is discarded.
+    /// Aborts the stream. Data that the peer has not read is discarded.
     pub(crate) fn reset(&mut self, reason: CloseReason) {
         if std::mem::take(&mut self.open) {
             match &mut self.half {
@@ -100,15 +100,15 @@ impl Drop for SendStream {
 #[derive(Debug)]
 pub(crate) struct RecvStream {
     half: RecvHalf,
-    /// What was read and put back.
+    /// Bytes that were read and put back.
     front: Bytes,
-    hold: Option<Hold>,
+    hold: Option<LinkGuard>,
 }
 
 #[derive(Debug)]
 pub(super) enum RecvHalf {
-    Iroh(iroh::RecvStream),
-    Sim(sim::RecvStream),
+    Iroh(iroh::IrohRecvStream),
+    Sim(sim::SimRecvStream),
 }
 
 impl RecvStream {
@@ -116,18 +116,18 @@ impl RecvStream {
         Self { half, front: Bytes::new(), hold: None }
     }
 
-    pub(super) fn holding(mut self, hold: Hold) -> Self {
+    pub(super) fn holding(mut self, hold: LinkGuard) -> Self {
         self.hold = Some(hold);
         self
     }
 
-    /// Puts back what was read too much: it is read next.
+    /// Puts bytes back, to be returned by the next read.
     pub(super) fn unread(&mut self, bytes: Bytes) {
         // Even an empty slice would keep the memory of the packets that came with it.
         self.front = if bytes.is_empty() { Bytes::new() } else { bytes };
     }
 
-    /// Fills `bufs` with the next chunks and says how many; `None` when the stream has ended.
+    /// Fills `bufs` with the next chunks and returns their number; `None` at the end of the stream.
     ///
     /// Chunks are slices of what arrived; their boundaries mean nothing.
     pub(crate) fn poll_read_chunks(
@@ -153,7 +153,7 @@ impl RecvStream {
         Ok(read.map(|_| chunk))
     }
 
-    /// Reads so many bytes, and the end of the stream. Memory is taken as they arrive.
+    /// Reads exactly `length` bytes and the end of the stream. Allocates as the bytes arrive.
     pub(super) async fn read_all(&mut self, length: usize) -> Result<Bytes, MessageError> {
         let mut body = BytesMut::new();
         loop {

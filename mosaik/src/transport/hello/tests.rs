@@ -5,7 +5,7 @@ use iroh::SecretKey;
 use super::{
     super::{
         Config, LinkEvent, Parts, Transport,
-        connection::Lane,
+        connection::LaneKind,
         sim::{SimConfig, SimNet},
     },
     *,
@@ -19,20 +19,20 @@ async fn say_newer<T: Serialize>(writer: &mut MessageWriter, message: &T) {
     writer.send_bytes(bytes.into()).await.expect("it is read");
 }
 
-async fn hear(reader: &mut MessageReader) -> Hello {
+async fn hear(reader: &mut MessageReader) -> HelloMessage {
     reader.next().await.expect("it is whole").expect("there is one")
 }
 
 /// Dials `to` as a node of a later version does; the streams of the hello, once admitted.
-async fn dial_as_newer(from: &Transport, to: &Transport) -> (Connection, Greeted) {
-    let connection = from.dial_lane(to.id().into(), Lane::Control).await.expect("reached");
+async fn dial_as_newer(from: &Transport, to: &Transport) -> (Connection, CompletedHello) {
+    let connection = from.dial_lane(to.id().into(), LaneKind::Control).await.expect("reached");
     let (send, recv) = connection.open_bi().await.expect("the first stream");
     let mut writer = MessageWriter::new(send);
     let mut reader = MessageReader::new(recv, BODIES_LIMIT);
     let binding = connection.channel_binding(Binding::Hello);
     let key = NetworkKey::new(&NetworkId::from("test"));
-    let mac = *key.mac(&binding, Role::Dialler, &from.id(), &to.id()).as_bytes();
-    let opening = Opening {
+    let mac = *key.mac(&binding, HelloRole::Dialler, &from.id(), &to.id()).as_bytes();
+    let opening = HelloOpening {
         version: VERSION + 6,
         capabilities: u64::MAX,
         start: 1,
@@ -40,23 +40,24 @@ async fn dial_as_newer(from: &Transport, to: &Transport) -> (Connection, Greeted
         holds: None,
         mac,
     };
-    say_newer(&mut writer, &Hello::Opening(opening, None)).await;
-    let Hello::Opening(answer, verdict) = hear(&mut reader).await else {
+    say_newer(&mut writer, &HelloMessage::Opening(opening, None)).await;
+    let HelloMessage::Opening(answer, verdict) = hear(&mut reader).await else {
         panic!("an opening is answered with one")
     };
     assert_eq!(answer.version, VERSION);
-    let ours = verdict.is_none().then_some(Verdict::Keep);
-    say_newer(&mut writer, &Hello::Offer(ours, Bytes::new())).await;
-    assert!(matches!(hear(&mut reader).await, Hello::Offer(..)));
-    say_newer(&mut writer, &Hello::Bodies(Bytes::new())).await;
-    assert!(matches!(hear(&mut reader).await, Hello::Bodies(_)));
-    say_newer(&mut writer, &Hello::Admitted).await;
-    assert!(matches!(hear(&mut reader).await, Hello::Admitted));
+    let ours = verdict.is_none().then_some(ConnectionVerdict::Keep);
+    say_newer(&mut writer, &HelloMessage::Offer(ours, Bytes::new())).await;
+    assert!(matches!(hear(&mut reader).await, HelloMessage::Offer(..)));
+    say_newer(&mut writer, &HelloMessage::Bodies(Bytes::new())).await;
+    assert!(matches!(hear(&mut reader).await, HelloMessage::Bodies(_)));
+    say_newer(&mut writer, &HelloMessage::Admitted).await;
+    assert!(matches!(hear(&mut reader).await, HelloMessage::Admitted));
     let tag = tag_of(&connection);
     let clocks = Clocks { ours_ms: 0, theirs_ms: answer.clock_ms };
     let version = answer.version;
-    let claim = Claim { peer: to.id(), version, tag, start: answer.start, holds: None, clocks };
-    (connection, Greeted { claim, reader, writer })
+    let claim =
+        HelloClaim { peer: to.id(), version, tag, start: answer.start, holds: None, clocks };
+    (connection, CompletedHello { claim, reader, writer })
 }
 
 #[tokio::test(start_paused = true)]
@@ -70,10 +71,10 @@ async fn a_peer_of_a_later_version_is_admitted_and_what_it_says_beyond_ours_is_i
         for unknown in [77u32, 78] {
             greeted.writer.send(&(unknown, "what?")).await.expect("it is read");
         }
-        greeted.writer.send(&Signal::AskBulk).await.expect("it is read");
+        greeted.writer.send(&LaneSignal::AskBulk).await.expect("it is read");
         // The one that is known is answered.
-        let answer = greeted.reader.next::<Signal>().await;
-        assert!(matches!(answer, Ok(Some(Signal::BulkToken(_)))), "{answer:?}");
+        let answer = greeted.reader.next::<LaneSignal>().await;
+        assert!(matches!(answer, Ok(Some(LaneSignal::BulkToken(_)))), "{answer:?}");
         let link = old.link(&new.id()).expect("it stays up");
         assert!(!connection.is_closed());
         assert_eq!(link.version(), VERSION + 6, "to be named where the two do not go together");
@@ -126,11 +127,11 @@ fn id(seed: u8) -> PeerId {
 #[test]
 fn the_mac_covers_network_connection_role_and_both_ends() {
     let key = NetworkKey::new(&NetworkId::from("a"));
-    let mac = key.mac(&[1; 32], Role::Dialler, &id(1), &id(2));
+    let mac = key.mac(&[1; 32], HelloRole::Dialler, &id(1), &id(2));
     let other = NetworkKey::new(&NetworkId::from("b"));
-    assert_eq!(mac, key.mac(&[1; 32], Role::Dialler, &id(1), &id(2)));
-    assert_ne!(mac, other.mac(&[1; 32], Role::Dialler, &id(1), &id(2)));
-    assert_ne!(mac, key.mac(&[2; 32], Role::Dialler, &id(1), &id(2)));
-    assert_ne!(mac, key.mac(&[1; 32], Role::Acceptor, &id(1), &id(2)));
-    assert_ne!(mac, key.mac(&[1; 32], Role::Dialler, &id(2), &id(1)));
+    assert_eq!(mac, key.mac(&[1; 32], HelloRole::Dialler, &id(1), &id(2)));
+    assert_ne!(mac, other.mac(&[1; 32], HelloRole::Dialler, &id(1), &id(2)));
+    assert_ne!(mac, key.mac(&[2; 32], HelloRole::Dialler, &id(1), &id(2)));
+    assert_ne!(mac, key.mac(&[1; 32], HelloRole::Acceptor, &id(1), &id(2)));
+    assert_ne!(mac, key.mac(&[1; 32], HelloRole::Dialler, &id(2), &id(1)));
 }

@@ -11,21 +11,22 @@ use thiserror::Error;
 
 use crate::transport::scope::AddressScope;
 
-/// How many IP addresses a server is told: a record holds 1,000 bytes, the relay's URL among them.
+/// Maximum IP addresses published; the rest are left out. A record holds 1,000 bytes, including the
+/// relay's URL.
 const MAX_IP_ADDRESSES: usize = 8;
-/// What stands before a domain.
+/// The prefix that marks a domain.
 const DNS: &str = "dns:";
-/// A name in DNS has 253 characters at most; before the domain stand the id of a node and `_iroh`.
+/// Maximum domain length: the 253 characters of a DNS name, less the node id and `_iroh`.
 const MAX_DOMAIN_LENGTH: usize = 253 - 59;
 
-/// A server at which nodes leave their addresses, and ask for those of others by their id.
+/// A server where nodes publish their addresses and look up those of peers by id.
 ///
 /// It is written as the URL under which it keeps a record for each node, and speaks the protocol of
 /// [pkarr relays](https://pkarr.org), as `iroh-dns-server` does at `/pkarr`.
 ///
-/// The same server may answer by DNS, too. `dns:` and the domain that it answers for is another way to
-/// write it: nodes look others up there, and leave nothing. Such answers are kept by the DNS servers on
-/// the way, so that many look-ups are one for the server.
+/// The same server may also serve DNS. Written as `dns:` followed by its domain, it is used only
+/// for look-ups and nothing is published. DNS resolvers cache the responses, so many look-ups cost
+/// the server one request.
 ///
 /// ```
 /// use mosaik::network::AddressServer;
@@ -40,7 +41,7 @@ pub struct AddressServer(Protocol);
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Protocol {
-    // The type of iroh that holds a URL; it asks no more of it than that.
+    // `RelayUrl` is only iroh's URL wrapper; the URL need not be a relay's.
     Pkarr(RelayUrl),
     /// The domain.
     Dns(String),
@@ -71,7 +72,7 @@ impl AddressServer {
     }
 }
 
-/// What is published: the relay and the IP addresses that reach furthest.
+/// Selects the addresses to publish: the relay and the IP addresses of the widest scope.
 fn published(addrs: &[TransportAddr]) -> Vec<TransportAddr> {
     let relays = addrs.iter().filter(|addr| addr.is_relay());
     let mut ips: Vec<_> = addrs.iter().filter(|addr| addr.is_ip()).collect();

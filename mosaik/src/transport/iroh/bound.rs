@@ -1,21 +1,21 @@
-//! An endpoint from its binding to its end, whoever holds it last.
+//! Owns an iroh endpoint from binding to drop.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use iroh::endpoint;
 use tracing::dispatcher::{self, DefaultGuard, Dispatch};
 
-/// A bound endpoint. Its last clone may be dropped anywhere: with a handle that outlived the node,
-/// or with the runtime, before a goodbye or in the middle of one.
+/// A bound endpoint. It may be dropped anywhere: with a handle that outlived the node or with the
+/// runtime, before or during shutdown.
 #[derive(Debug)]
-pub(super) struct Bound {
+pub(super) struct BoundEndpoint {
     // Dropped before the field that follows it.
     endpoint: endpoint::Endpoint,
     quiet: Option<DefaultGuard>,
     is_closing: AtomicBool,
 }
 
-impl Bound {
+impl BoundEndpoint {
     pub(super) fn new(endpoint: endpoint::Endpoint) -> Self {
         Self { endpoint, quiet: None, is_closing: AtomicBool::new(false) }
     }
@@ -24,15 +24,15 @@ impl Bound {
         &self.endpoint
     }
 
-    /// Closes all connections, waits until the peers know or three probe timeouts have passed, and
-    /// ends what runs below.
+    /// Closes all connections, waits until the peers acknowledge or three probe timeouts pass, and
+    /// stops iroh's tasks.
     pub(super) async fn close(&self) {
         self.is_closing.store(true, Ordering::Relaxed);
         self.endpoint.close().await;
     }
 }
 
-impl Drop for Bound {
+impl Drop for BoundEndpoint {
     fn drop(&mut self) {
         if !self.is_closing.load(Ordering::Relaxed) && !self.endpoint.is_closed() {
             tracing::info!(

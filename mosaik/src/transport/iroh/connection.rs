@@ -18,13 +18,13 @@ use crate::{
     id::PeerId,
     transport::{
         close::CloseReason,
-        connection::{Allowance, Binding},
+        connection::{Binding, FlowLimits},
         error::StreamError,
         stream::{self, RecvHalf, SendHalf},
     },
 };
 
-/// How often it is looked whether a peer has heard of a close.
+/// The interval at which to poll for the peer's acknowledgement of a close.
 const LOOK_AGAIN: Duration = Duration::from_millis(1);
 
 /// The peer's TLS messages have broken the session that the connection's secrets are derived from.
@@ -33,13 +33,13 @@ const LOOK_AGAIN: Duration = Duration::from_millis(1);
 pub(super) struct NoSecrets;
 
 #[derive(Clone)]
-pub(in crate::transport) struct Connection {
+pub(in crate::transport) struct IrohConnection {
     inner: endpoint::Connection,
     secrets: Secrets,
 }
 
-/// What the connection's TLS session exports. Taken while it can be: a peer may break the session
-/// at any time after the handshake.
+/// The secrets exported from the TLS session. They are exported up front, because a peer can break
+/// the session at any time after the handshake.
 #[derive(Clone, Copy)]
 struct Secrets {
     hello: [u8; 32],
@@ -63,14 +63,14 @@ impl Secrets {
     }
 }
 
-impl fmt::Debug for Connection {
+impl fmt::Debug for IrohConnection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // Without the secrets.
         f.debug_tuple("Connection").field(&self.inner).finish()
     }
 }
 
-impl Connection {
+impl IrohConnection {
     /// Fails if the peer has broken the TLS session already.
     pub(super) fn new(inner: endpoint::Connection) -> Result<Self, NoSecrets> {
         let secrets = Secrets::of(&inner)?;
@@ -109,7 +109,7 @@ impl Connection {
         self.inner.accept_uni().await.map(receiving).map_err(reason_of)
     }
 
-    pub(in crate::transport) fn allow(&self, allowance: Allowance) {
+    pub(in crate::transport) fn allow(&self, allowance: FlowLimits) {
         self.inner.set_max_concurrent_bi_streams(VarInt::from_u32(allowance.bi_streams));
         self.inner.set_max_concurrent_uni_streams(VarInt::from_u32(allowance.uni_streams));
         self.inner.set_receive_window(allowance.window_bytes.map_or(VarInt::MAX, VarInt::from_u32));
@@ -147,7 +147,7 @@ impl Connection {
     }
 
     pub(in crate::transport) async fn close_heard(&self) {
-        // A peer answers a close with one. QUIC tells nobody, but counts it.
+        // A peer responds to a close with its own close, which only the statistics reveal.
         while self.inner.stats().frame_rx.connection_close == 0 {
             sleep(LOOK_AGAIN).await;
         }
@@ -165,17 +165,17 @@ fn both(
 }
 
 fn sending(send: endpoint::SendStream) -> stream::SendStream {
-    stream::SendStream::new(SendHalf::Iroh(SendStream(send)))
+    stream::SendStream::new(SendHalf::Iroh(IrohSendStream(send)))
 }
 
 fn receiving(recv: endpoint::RecvStream) -> stream::RecvStream {
-    stream::RecvStream::new(RecvHalf::Iroh(RecvStream(recv)))
+    stream::RecvStream::new(RecvHalf::Iroh(IrohRecvStream(recv)))
 }
 
 #[derive(Debug)]
-pub(in crate::transport) struct SendStream(endpoint::SendStream);
+pub(in crate::transport) struct IrohSendStream(endpoint::SendStream);
 
-impl SendStream {
+impl IrohSendStream {
     pub(in crate::transport) fn poll_write_chunks(
         &mut self,
         cx: &mut Context<'_>,
@@ -196,9 +196,9 @@ impl SendStream {
 }
 
 #[derive(Debug)]
-pub(in crate::transport) struct RecvStream(endpoint::RecvStream);
+pub(in crate::transport) struct IrohRecvStream(endpoint::RecvStream);
 
-impl RecvStream {
+impl IrohRecvStream {
     pub(in crate::transport) fn poll_read_chunks(
         &mut self,
         cx: &mut Context<'_>,
@@ -238,7 +238,7 @@ pub(super) fn reason_of(error: ConnectionError) -> CloseReason {
         ConnectionError::TimedOut | ConnectionError::Reset => CloseReason::TimedOut,
         ConnectionError::LocallyClosed => CloseReason::Cancelled,
         fault => {
-            tracing::debug!(%fault, "a connection failed below mosaik");
+            tracing::debug!(%fault, "a connection failed in QUIC or TLS");
             CloseReason::Failed
         }
     }

@@ -13,8 +13,8 @@ use thiserror::Error;
 use tokio::sync::{oneshot, watch};
 
 use super::{
-    bound::Bound,
-    connection::{Connection, reason_of},
+    bound::BoundEndpoint,
+    connection::{IrohConnection, reason_of},
     options::{Options, builder, quic_config},
     sockets::sockets,
 };
@@ -22,7 +22,7 @@ use crate::{
     tasks::Tasks,
     transport::{
         config::Config,
-        connection::{Lane, Side},
+        connection::{LaneKind, SideLaneKind},
         error::DialError,
     },
 };
@@ -36,7 +36,7 @@ pub enum BindError {
     InvalidAddress {
         /// The address that was asked for.
         addr: SocketAddr,
-        /// What is wrong with it.
+        /// The reason that it cannot be bound.
         reason: String,
     },
     /// The operating system refused: most often the port is in use, or the address is not local.
@@ -45,14 +45,14 @@ pub enum BindError {
 }
 
 #[derive(Clone, Debug)]
-pub(in crate::transport) struct Endpoint {
-    bound: Arc<Bound>,
+pub(in crate::transport) struct IrohEndpoint {
+    bound: Arc<BoundEndpoint>,
     addr: watch::Receiver<EndpointAddr>,
-    sides: Arc<Sides>,
+    sides: Arc<SideLaneConfigs>,
     config: Arc<Config>,
 }
 
-impl Endpoint {
+impl IrohEndpoint {
     pub(in crate::transport) async fn bind(
         options: Options,
         config: &Config,
@@ -64,8 +64,8 @@ impl Endpoint {
             .await
             .map_err(|error| BindError::Bind(format!("{error:#}")))?;
         let addr = follow_addr(&inner, &options, tasks);
-        let sides = Arc::new(Sides::new(&inner, config));
-        let bound = Arc::new(Bound::new(inner));
+        let sides = Arc::new(SideLaneConfigs::new(&inner, config));
+        let bound = Arc::new(BoundEndpoint::new(inner));
         Ok(Self { bound, addr, sides, config: Arc::new(config.clone()) })
     }
 
@@ -80,8 +80,8 @@ impl Endpoint {
     pub(in crate::transport) async fn connect(
         &self,
         to: EndpointAddr,
-        lane: Lane,
-    ) -> Result<Connection, DialError> {
+        lane: LaneKind,
+    ) -> Result<IrohConnection, DialError> {
         let options = ConnectOptions::new().with_transport_config(quic_config(&self.config, lane));
         let connecting = self
             .inner()
@@ -89,63 +89,66 @@ impl Endpoint {
             .await
             .map_err(|error| dial_error(&error))?;
         let connection = connecting.await.map_err(|error| handshake_error(&error))?;
-        Connection::new(connection).map_err(|error| DialError::Failed(error.to_string()))
+        IrohConnection::new(connection).map_err(|error| DialError::Failed(error.to_string()))
     }
 
     /// The next connection attempt; `None` once the endpoint is closed.
-    pub(in crate::transport) async fn accept(&self) -> Option<Incoming> {
+    pub(in crate::transport) async fn accept(&self) -> Option<IrohIncoming> {
         let inner = self.inner().accept().await?;
-        Some(Incoming { inner, sides: self.sides.clone() })
+        Some(IrohIncoming { inner, sides: self.sides.clone() })
     }
 
-    /// Tells all peers, and frees the sockets. Whoever does not wait until that is done leaves it to
-    /// go on for as long as the runtime does: a connection to nobody takes its time to end.
+    /// Closes all connections and frees the sockets. If this future is dropped, closing continues
+    /// as long as the runtime lives: a connection to an unresponsive peer is slow to drain.
     pub(in crate::transport) async fn close(&self) {
         let (done, closed) = oneshot::channel::<()>();
         let bound = self.bound.clone();
-        // Not a task of the node, whose end does not wait for it.
+        // Not one of the node's tasks, so shutdown does not wait for it.
         Tasks::new().spawn_uncancelled("transport.close", async move {
             bound.close().await;
             drop((bound, done));
         });
-        // It ends by being dropped.
+        // Dropping the sender signals completion.
         let _ = closed.await;
     }
 }
 
-/// With what the lanes beside control are accepted.
+/// The QUIC server configurations for accepting side lanes.
 #[derive(Debug)]
-struct Sides {
+struct SideLaneConfigs {
     bulk: Arc<ServerConfig>,
     log: Arc<ServerConfig>,
 }
 
-impl Sides {
+impl SideLaneConfigs {
     fn new(inner: &endpoint::Endpoint, config: &Config) -> Self {
-        let accept = |lane: Lane| {
+        let accept = |lane: LaneKind| {
             let builder = inner.create_server_config_builder(vec![lane.alpn().to_vec()]);
             Arc::new(builder.set_transport_config(quic_config(config, lane)).build())
         };
-        Self { bulk: accept(Lane::Side(Side::Bulk)), log: accept(Lane::Side(Side::Log)) }
+        Self {
+            bulk: accept(LaneKind::Side(SideLaneKind::Bulk)),
+            log: accept(LaneKind::Side(SideLaneKind::Log)),
+        }
     }
 
-    fn config(&self, side: Side) -> Arc<ServerConfig> {
+    fn config(&self, side: SideLaneKind) -> Arc<ServerConfig> {
         match side {
-            Side::Bulk => self.bulk.clone(),
-            Side::Log => self.log.clone(),
+            SideLaneKind::Bulk => self.bulk.clone(),
+            SideLaneKind::Log => self.log.clone(),
         }
     }
 }
 
 /// A connection attempt whose handshake has not begun.
 #[derive(Debug)]
-pub(in crate::transport) struct Incoming {
+pub(in crate::transport) struct IrohIncoming {
     inner: endpoint::Incoming,
-    sides: Arc<Sides>,
+    sides: Arc<SideLaneConfigs>,
 }
 
-impl Incoming {
-    /// The address that it comes from, if it does so directly.
+impl IrohIncoming {
+    /// The dialler's IP address; `None` if the attempt is not direct.
     pub(in crate::transport) fn source(&self) -> Option<IpAddr> {
         match self.inner.remote_addr() {
             endpoint::IncomingAddr::Ip(addr) => Some(addr.ip().to_canonical()),
@@ -154,24 +157,24 @@ impl Incoming {
     }
 
     /// Completes the handshake. `None`: it failed, or asked for a lane we do not know.
-    pub(in crate::transport) async fn establish(self) -> Option<(Lane, Connection)> {
+    pub(in crate::transport) async fn establish(self) -> Option<(LaneKind, IrohConnection)> {
         let accepting = match asks_for(&self.inner) {
             Some(side) => self.inner.accept_with(self.sides.config(side)),
             None => self.inner.accept(),
         };
         let connection = accepting.ok()?.await.ok()?;
-        let lane = Lane::from_alpn(connection.alpn())?;
-        Some((lane, Connection::new(connection).ok()?))
+        let lane = LaneKind::from_alpn(connection.alpn())?;
+        Some((lane, IrohConnection::new(connection).ok()?))
     }
 
-    /// Whether the dialler has shown that it is where it seems to be.
+    /// Returns true if the dialler's address has been validated.
     pub(in crate::transport) fn is_validated(&self) -> bool {
         self.inner.remote_addr_validated()
     }
 
-    /// Lets the dialler show that it is where it seems to be.
+    /// Sends a QUIC retry: the dialler validates its address by connecting again.
     pub(in crate::transport) fn retry(self) {
-        // It fails only for those who have shown it.
+        // This fails only if the address is already validated.
         let _ = self.inner.retry();
     }
 
@@ -180,17 +183,17 @@ impl Incoming {
     }
 }
 
-/// The windows must be chosen before the handshake, by what the first packet asks for: a lane
-/// beside control, or `None`.
-fn asks_for(incoming: &endpoint::Incoming) -> Option<Side> {
+/// Returns the side lane that the first packet's ALPN names, if any. The lane determines the
+/// windows, which must be chosen before the handshake.
+fn asks_for(incoming: &endpoint::Incoming) -> Option<SideLaneKind> {
     let initial = incoming.decrypt()?;
-    initial.alpns()?.flatten().find_map(|alpn| match Lane::from_alpn(alpn.as_ref())? {
-        Lane::Side(side) => Some(side),
-        Lane::Control => None,
+    initial.alpns()?.flatten().find_map(|alpn| match LaneKind::from_alpn(alpn.as_ref())? {
+        LaneKind::Side(side) => Some(side),
+        LaneKind::Control => None,
     })
 }
 
-/// The endpoint's addresses as they change, with the ones that only the operator knows.
+/// Watches the endpoint's addresses, and adds those that the operator advertises.
 fn follow_addr(
     inner: &endpoint::Endpoint,
     options: &Options,

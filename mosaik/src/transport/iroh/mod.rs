@@ -8,9 +8,9 @@ mod options;
 mod sockets;
 
 pub use address_server::{AddressServer, AddressServerError};
-pub(super) use connection::{Connection, RecvStream, SendStream};
+pub(super) use connection::{IrohConnection, IrohRecvStream, IrohSendStream};
 pub use endpoint::BindError;
-pub(super) use endpoint::{Endpoint, Incoming};
+pub(super) use endpoint::{IrohEndpoint, IrohIncoming};
 pub use options::AddressServices;
 pub(crate) use options::{Internet, Options};
 pub(super) use sockets::machine_addresses;

@@ -1,4 +1,4 @@
-//! What an endpoint is bound with, in iroh's terms.
+//! Endpoint options and their translation to iroh's configuration.
 
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
@@ -10,18 +10,18 @@ use iroh::{
 use super::{address_server::AddressServer, endpoint::BindError, sockets::Socket};
 use crate::transport::{
     config::Config,
-    connection::{Allowance, Lane},
+    connection::{FlowLimits, LaneKind},
 };
 
-/// Bytes that one connection may have sent and not yet had acknowledged. Above any stream window,
-/// because at this limit QUIC blocks the writes of every stream.
+/// Maximum unacknowledged bytes on one connection. Beyond it the writes of every stream wait, so it
+/// is larger than any stream window.
 const SEND_WINDOW: u64 = 16 * 1024 * 1024;
 /// The first estimate of a round trip; iroh's 333 ms makes a lost first packet cost a second.
 const INITIAL_RTT: Duration = Duration::from_millis(100);
-/// iroh keeps each path of a connection alive at least this often, whatever it is told.
+/// The cap on the keep-alive interval: iroh keeps each path alive at least this often.
 const SLOWEST_KEEP_ALIVE: Duration = Duration::from_secs(5);
 
-/// What an endpoint is bound with.
+/// The options for binding an endpoint.
 #[derive(Clone, Debug)]
 pub(crate) struct Options {
     pub(crate) secret_key: SecretKey,
@@ -32,7 +32,7 @@ pub(crate) struct Options {
     pub(crate) internet: Internet,
 }
 
-/// Which services on the internet a node uses.
+/// The internet services that a node uses.
 #[derive(Clone, Debug)]
 pub(crate) enum Internet {
     /// None.
@@ -40,26 +40,26 @@ pub(crate) enum Internet {
     Used {
         relays: RelayMode,
         address_services: AddressServices,
-        /// In place of those of iroh.
+        /// These replace iroh's address servers.
         address_servers: Vec<AddressServer>,
     },
 }
 
-/// Whether a node leaves its address at servers, and asks them for those of others by their id.
+/// The servers, if any, where a node publishes its address and looks up peers by id.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum AddressServices {
-    /// Those that are named by
-    /// [`with_address_server`](crate::network::NetworkBuilder::with_address_server), else those of
-    /// iroh: `dns.iroh.link`. A node without relays does not use those of iroh, because it tells them of
-    /// nothing else.
+    /// The servers given to
+    /// [`with_address_server`](crate::network::NetworkBuilder::with_address_server), else iroh's:
+    /// `dns.iroh.link`. A node without relays does not use iroh's, because it publishes only its
+    /// relay there.
     #[default]
     Default,
     /// None: nodes are found by discovery alone.
     Disabled,
 }
 
-/// What iroh is told about everything but the sockets' use.
+/// Creates an iroh endpoint builder for these options and sockets.
 pub(super) fn builder(
     options: &Options,
     sockets: &[Socket],
@@ -80,8 +80,8 @@ pub(super) fn builder(
     Ok(advertised
         .fold(builder, endpoint::Builder::external_addr)
         .secret_key(options.secret_key.clone())
-        .transport_config(quic_config(config, Lane::Control))
-        .alpns(Lane::ALL.iter().map(|lane| lane.alpn().to_vec()).collect()))
+        .transport_config(quic_config(config, LaneKind::Control))
+        .alpns(LaneKind::ALL.iter().map(|lane| lane.alpn().to_vec()).collect()))
 }
 
 fn with_internet(internet: &Internet) -> endpoint::Builder {
@@ -104,9 +104,9 @@ fn with_internet(internet: &Internet) -> endpoint::Builder {
     }
 }
 
-/// What a peer may do before its hello: the rest is allowed as it proves itself.
-pub(super) fn quic_config(config: &Config, lane: Lane) -> QuicTransportConfig {
-    let stranger = Allowance::STRANGER;
+/// The initial QUIC configuration of a lane. The limits are raised as the peer authenticates.
+pub(super) fn quic_config(config: &Config, lane: LaneKind) -> QuicTransportConfig {
+    let stranger = FlowLimits::STRANGER;
     // A time-out beyond QUIC's range (146 years in ms) means none.
     let idle = IdleTimeout::try_from(config.idle_timeout).ok();
     let keep_alive = config.keep_alive.min(SLOWEST_KEEP_ALIVE);
@@ -128,7 +128,7 @@ pub(super) fn quic_config(config: &Config, lane: Lane) -> QuicTransportConfig {
 mod tests {
     use super::*;
 
-    /// What iroh is told, as text.
+    /// The `Debug` text of iroh's builder.
     fn told(relays: RelayMode, address_services: AddressServices, own: &[&str]) -> String {
         let address_servers = own.iter().map(|server| server.parse().unwrap()).collect();
         format!(

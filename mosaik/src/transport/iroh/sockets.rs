@@ -1,9 +1,8 @@
-//! Where an endpoint listens, and by which of its sockets a datagram leaves.
+//! Chooses the sockets that an endpoint binds, and the routing of datagrams among them.
 //!
-//! A datagram that answers another one leaves by the socket with the address that the other one
-//! came to. One that answers none goes to the socket in whose subnet its destination is, else to
-//! the family's default. So each socket needs an address of its own; the port does not tell them
-//! apart.
+//! A reply leaves by the socket whose address received the original datagram. Any other datagram
+//! leaves by the socket whose subnet contains its destination, else by the family's default socket.
+//! Each socket therefore needs its own IP address; a different port is not enough.
 
 use std::{
     collections::BTreeSet,
@@ -21,7 +20,6 @@ struct Subnet {
     /// The machine's own address there.
     address: IpAddr,
     prefix: u8,
-    /// Whether what is in no subnet is sent there.
     has_default_route: bool,
 }
 
@@ -107,7 +105,7 @@ fn of_family(addresses: &[SocketAddr], subnets: &[Subnet]) -> Result<Vec<Socket>
         }
         sockets.push(socket(*address, subnets));
     }
-    // Loopback leads nowhere else.
+    // Prefer a non-loopback socket as the default: loopback reaches no other machine.
     let rank = |socket: &Socket| (socket.is_default, !socket.address.ip().is_loopback());
     sockets.sort_by_key(rank);
     let last = sockets.len().saturating_sub(1);
@@ -117,14 +115,14 @@ fn of_family(addresses: &[SocketAddr], subnets: &[Subnet]) -> Result<Vec<Socket>
     Ok(sockets)
 }
 
-/// A socket of several: the default if its subnet has the default route.
+/// Describes one of several sockets. It is the default if its subnet has the default route.
 fn socket(address: SocketAddr, subnets: &[Subnet]) -> Socket {
     let own = subnets.iter().filter(|subnet| subnet.contains(address.ip()));
     let subnet = own.max_by_key(|subnet| (subnet.address == address.ip(), subnet.prefix));
     let host = if address.is_ipv4() { 32 } else { 128 };
     Socket {
         address,
-        // A prefix of 0 would take what belongs to the others.
+        // A prefix of 0 would capture the other sockets' traffic.
         prefix: subnet.map_or(host, |subnet| subnet.prefix.max(1)),
         is_default: subnet.is_some_and(|subnet| subnet.has_default_route),
     }

@@ -15,7 +15,7 @@ use super::{
     faults::with,
     net::SimNet,
     path::Path,
-    pipe::{Pipe, RecvStream, SendStream},
+    pipe::{Pipe, SimRecvStream, SimSendStream},
     queue::Arrivals,
     traffic::Event,
 };
@@ -28,36 +28,36 @@ use crate::{
     },
 };
 
-/// What both ends share. Side 0 dialled.
+/// The state shared by both ends. Side 0 is the dialler.
 #[derive(Debug)]
-pub(super) struct Shared {
+pub(super) struct SimConnectionState {
     net: SimNet,
     ids: [PeerId; 2],
     /// From each side to the other.
     paths: [Arc<Mutex<Path>>; 2],
     binding: [u8; 32],
-    /// Why each end sees the connection closed, once it does.
+    /// The close reason that each end has seen, if any.
     closed: [watch::Sender<Option<CloseReason>>; 2],
     /// Streams that each end is to accept.
-    queues: [Queues; 2],
-    /// Those that each side sends on.
+    queues: [AcceptQueues; 2],
+    /// The pipes that each side sends on.
     pipes: [Mutex<Vec<Weak<Pipe>>>; 2],
 }
 
 #[derive(Debug)]
-struct Queues {
+struct AcceptQueues {
     bi: Arrivals<(stream::SendStream, stream::RecvStream)>,
     uni: Arrivals<stream::RecvStream>,
 }
 
-impl Queues {
+impl AcceptQueues {
     fn new() -> Self {
         Self { bi: Arrivals::new(), uni: Arrivals::new() }
     }
 }
 
-impl Shared {
-    /// Which end is this node's, if one is.
+impl SimConnectionState {
+    /// The side that belongs to this node, if any.
     pub(super) fn side_of(&self, id: PeerId) -> Option<usize> {
         self.ids.iter().position(|end| *end == id)
     }
@@ -80,7 +80,7 @@ impl Shared {
         closed
     }
 
-    /// Whoever closed sends nothing again: what is not under way by now never arrives.
+    /// Drops data that is not yet in flight, because a closed end does not retransmit.
     fn forget_unsent(&self, side: usize) {
         let now = Instant::now();
         let limit = with(&self.paths[side], |path| match path.dead_since() {
@@ -102,17 +102,17 @@ impl Shared {
         self.queues[side].uni.wake();
     }
 
-    /// An end has heard nothing for the idle time; false if it was closed before.
+    /// Closes an end by idle timeout; false if it was already closed.
     pub(super) fn lapse(&self, side: usize) -> bool {
         self.close_side(side, CloseReason::TimedOut)
     }
 
-    /// An end's node is no more; the far end learns nothing of it.
+    /// Closes the end of a crashed node without notifying the far end.
     pub(super) fn die(&self, side: usize) {
         self.close_side(side, CloseReason::Cancelled);
     }
 
-    /// What `side` sent and should have arrived after `since` arrives `again` at the earliest.
+    /// Delays data from `side` that was due at or after `since` until at least `again`.
     pub(super) fn delay(&self, side: usize, since: Instant, again: Instant) {
         let pipes: Vec<_> = self.pipes(side).iter().filter_map(Weak::upgrade).collect();
         pipes.iter().for_each(|pipe| pipe.delay(since, again));
@@ -140,24 +140,24 @@ impl Shared {
 
 /// One end's view of the connection, for its streams.
 #[derive(Clone, Debug)]
-pub(super) struct End {
-    shared: Arc<Shared>,
+pub(super) struct ConnectionEnd {
+    shared: Arc<SimConnectionState>,
     side: usize,
 }
 
-impl End {
+impl ConnectionEnd {
     pub(super) fn closed_now(&self) -> Option<CloseReason> {
         *self.shared.closed[self.side].borrow()
     }
 
-    /// When a signal of a few bytes that is sent now arrives.
+    /// The arrival time of a small control frame that is sent now.
     pub(super) fn arrival(&self) -> Instant {
         with(self.way_out(), |path| path.arrival(Instant::now(), 0))
     }
 
-    /// Sends bytes: counted, and said when they arrive.
+    /// Counts `bytes` as sent and returns their arrival time.
     pub(super) fn send(&self, bytes: usize) -> Instant {
-        let End { shared, side } = self;
+        let ConnectionEnd { shared, side } = self;
         shared.net.record(&shared.ids[*side], &shared.ids[1 - side], Event::Sent(bytes));
         with(self.way_out(), |path| {
             path.counters.sent(bytes);
@@ -165,7 +165,7 @@ impl End {
         })
     }
 
-    /// Whether what was to arrive here `at` is held up.
+    /// Returns true if incoming data due `at` is blocked by a dead path.
     pub(super) fn holds(&self, at: Instant) -> bool {
         with(self.way_in(), |path| path.holds(at))
     }
@@ -181,12 +181,12 @@ impl End {
 
 /// One end; the connection closes when its last clone is dropped.
 #[derive(Clone, Debug)]
-pub(in crate::transport) struct Connection(Arc<Handle>);
+pub(in crate::transport) struct SimConnection(Arc<ConnectionEndGuard>);
 
 #[derive(Debug)]
-struct Handle(End);
+struct ConnectionEndGuard(ConnectionEnd);
 
-impl Drop for Handle {
+impl Drop for ConnectionEndGuard {
     fn drop(&mut self) {
         // Streams keep a QUIC connection alive too, but nothing above relies on it.
         close(&self.0, CloseReason::UnexpectedClose);
@@ -197,26 +197,28 @@ impl Drop for Handle {
     }
 }
 
-impl Connection {
+impl SimConnection {
     pub(super) fn pair(net: &SimNet, near: PeerId, far: PeerId) -> (Self, Self) {
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(SimConnectionState {
             net: net.clone(),
             ids: [near, far],
             paths: [net.path(near, far), net.path(far, near)],
             binding: net.binding(near, far),
             closed: [watch::Sender::new(None), watch::Sender::new(None)],
-            queues: [Queues::new(), Queues::new()],
+            queues: [AcceptQueues::new(), AcceptQueues::new()],
             pipes: Default::default(),
         });
-        let end = |side| Self(Arc::new(Handle(End { shared: shared.clone(), side })));
+        let end = |side| {
+            Self(Arc::new(ConnectionEndGuard(ConnectionEnd { shared: shared.clone(), side })))
+        };
         (end(0), end(1))
     }
 
-    fn end(&self) -> &End {
+    fn end(&self) -> &ConnectionEnd {
         &self.0.0
     }
 
-    pub(super) fn shared(&self) -> &Arc<Shared> {
+    pub(super) fn shared(&self) -> &Arc<SimConnectionState> {
         &self.end().shared
     }
 
@@ -232,16 +234,20 @@ impl Connection {
         self.shared().paths.iter().map(|path| with(path, |path| path.latency())).sum()
     }
 
-    fn far_end(&self) -> End {
-        let End { shared, side } = self.end().clone();
-        End { shared, side: 1 - side }
+    fn far_end(&self) -> ConnectionEnd {
+        let ConnectionEnd { shared, side } = self.end().clone();
+        ConnectionEnd { shared, side: 1 - side }
     }
 
-    fn half_pipe(&self, from: End, to: End) -> (stream::SendStream, stream::RecvStream) {
+    fn half_pipe(
+        &self,
+        from: ConnectionEnd,
+        to: ConnectionEnd,
+    ) -> (stream::SendStream, stream::RecvStream) {
         let pipe = self.shared().pipe(from.side);
         (
-            stream::SendStream::new(SendHalf::Sim(SendStream::new(pipe.clone(), from))),
-            stream::RecvStream::new(RecvHalf::Sim(RecvStream::new(pipe, to))),
+            stream::SendStream::new(SendHalf::Sim(SimSendStream::new(pipe.clone(), from))),
+            stream::RecvStream::new(RecvHalf::Sim(SimRecvStream::new(pipe, to))),
         )
     }
 
@@ -263,7 +269,7 @@ impl Connection {
         Ok(send)
     }
 
-    fn far_queues(&self) -> &Queues {
+    fn far_queues(&self) -> &AcceptQueues {
         &self.shared().queues[1 - self.end().side]
     }
 
@@ -308,26 +314,26 @@ impl Connection {
     }
 }
 
-/// Closes this end now, and the other when word has reached it.
-fn close(end: &End, reason: CloseReason) {
+/// Closes this end now, and the far end when the close frame arrives.
+fn close(end: &ConnectionEnd, reason: CloseReason) {
     if end.closed_now().is_some() {
         return;
     }
-    let End { shared, side } = end.clone();
+    let ConnectionEnd { shared, side } = end.clone();
     let word = end.arrival();
     shared.close_side(side, CloseReason::Cancelled);
     let net = shared.net.clone();
     net.record(&shared.ids[side], &shared.ids[1 - side], Event::Closed);
     if runtime::Handle::try_current().is_err() {
-        // Dropped where there is no time: nothing travels any more.
+        // Dropped outside a runtime, where no delay can be simulated.
         shared.close_side(1 - side, reason);
         return;
     }
     net.clone().tasks().spawn("sim.close", async move {
         let silent = Instant::now() + net.config().idle_timeout;
         sleep_until(word).await;
-        // Word of the close does not cross a cut link, and is not sent again when that heals: the
-        // far end hears nothing more until its idle time-out.
+        // The close frame does not cross a cut link and is not retransmitted after it heals, so the
+        // far end reaches its idle timeout.
         let mut seen = reason;
         if with(&shared.paths[side], |path| path.holds(word)) {
             sleep_until(silent).await;

@@ -1,4 +1,4 @@
-//! A node's place on the simulated network.
+//! A node's endpoint on the simulated network.
 
 use std::{
     sync::{Arc, Mutex as StdMutex},
@@ -11,27 +11,27 @@ use tokio::{
     time::{Instant, sleep, sleep_until, timeout},
 };
 
-use super::{connection::Connection, faults::with, net::SimNet, path::Path};
+use super::{connection::SimConnection, faults::with, net::SimNet, path::Path};
 use crate::{
     id::PeerId,
-    transport::{connection::Lane, error::DialError},
+    transport::{connection::LaneKind, error::DialError},
 };
 
-/// How often a packet of a handshake is sent that finds no way, or nobody.
+/// The retransmission interval of a handshake packet while the path is cut or the peer absent.
 const RESEND: Duration = Duration::from_millis(100);
 /// The bytes of a handshake from one side.
 const HANDSHAKE_BYTES: usize = 1200;
 
 #[derive(Debug)]
-pub(in crate::transport) struct Endpoint {
+pub(in crate::transport) struct SimEndpoint {
     id: PeerId,
     net: SimNet,
     number: u64,
     addr: watch::Sender<EndpointAddr>,
-    incoming: Mutex<mpsc::UnboundedReceiver<(Lane, Connection)>>,
+    incoming: Mutex<mpsc::UnboundedReceiver<(LaneKind, SimConnection)>>,
 }
 
-impl Endpoint {
+impl SimEndpoint {
     pub(in crate::transport) fn bind(id: PeerId, net: SimNet) -> Self {
         let (number, incoming) = net.join(id);
         let incoming = Mutex::new(incoming);
@@ -46,8 +46,8 @@ impl Endpoint {
     pub(in crate::transport) async fn connect(
         &self,
         to: EndpointAddr,
-        lane: Lane,
-    ) -> Result<Connection, DialError> {
+        lane: LaneKind,
+    ) -> Result<SimConnection, DialError> {
         if to.id == self.id {
             return Err(DialError::Myself);
         }
@@ -55,7 +55,7 @@ impl Endpoint {
         let attempt = async {
             loop {
                 travel(&there).await;
-                let (near, far) = Connection::pair(&self.net, self.id, to.id);
+                let (near, far) = SimConnection::pair(&self.net, self.id, to.id);
                 if self.net.deliver(to.id, lane, far) {
                     travel(&back).await;
                     return near;
@@ -67,7 +67,7 @@ impl Endpoint {
     }
 
     /// The next connection; `None` once this node has left the network.
-    pub(in crate::transport) async fn accept(&self) -> Option<(Lane, Connection)> {
+    pub(in crate::transport) async fn accept(&self) -> Option<(LaneKind, SimConnection)> {
         self.incoming.lock().await.recv().await
     }
 
@@ -76,7 +76,7 @@ impl Endpoint {
     }
 }
 
-/// Takes as long as a packet of the handshake does.
+/// Waits until a handshake packet has crossed the path.
 async fn travel(path: &Arc<StdMutex<Path>>) {
     loop {
         let now = Instant::now();

@@ -1,4 +1,4 @@
-//! What can be done to the simulated network while nodes run on it.
+//! Fault injection for the simulated network.
 
 use std::{
     collections::BTreeSet,
@@ -8,9 +8,9 @@ use std::{
 use tokio::time::{Instant, sleep};
 
 use super::{
-    connection::Shared,
+    connection::SimConnectionState,
     net::SimNet,
-    path::{Change, Path},
+    path::{Path, PathChange},
     quality::LinkQuality,
     traffic::Event,
 };
@@ -30,7 +30,7 @@ impl SimNet {
         }
     }
 
-    /// Nothing gets from one node to the other any more; the way back stays as it is.
+    /// Cuts the link from one node to the other. The reverse direction is unchanged.
     pub(crate) fn cut(&self, from: PeerId, to: PeerId) {
         self.change(from, to, |path, now| path.set_cut(true, now));
     }
@@ -40,19 +40,19 @@ impl SimNet {
         self.change(from, to, |path, now| path.set_cut(false, now));
     }
 
-    /// Undoes every cut; how good the links are stays as it is.
+    /// Undoes every cut. Link qualities are unchanged.
     pub(crate) fn heal(&self) {
         for (from, to) in self.known_paths() {
             self.mend(from, to);
         }
     }
 
-    /// Sets how good the link is from one node to the other.
+    /// Sets the quality of the link from one node to the other.
     pub(crate) fn set_link(&self, from: PeerId, to: PeerId, quality: &LinkQuality) {
         self.change(from, to, |path, now| path.set_quality(quality.clone(), now));
     }
 
-    /// Sets how good all links are, those to come as well.
+    /// Sets the quality of all current and future links.
     pub(crate) fn set_links(&self, quality: &LinkQuality) {
         self.lock().quality = quality.clone();
         for (from, to) in self.known_paths() {
@@ -60,12 +60,12 @@ impl SimNet {
         }
     }
 
-    /// How good the link is from one node to the other.
+    /// The quality of the link from one node to the other.
     pub(crate) fn link(&self, from: PeerId, to: PeerId) -> LinkQuality {
         with(&self.path(from, to), |path| path.quality().clone())
     }
 
-    /// A node falls silent: it says goodbye to nobody, and its connections time out at the peers.
+    /// Crashes a node: it sends no close, and its connections time out at the peers.
     pub(crate) fn crash(&self, id: PeerId) {
         if self.remove(&id, |_| true) {
             self.record(&id, &id, Event::Crashed);
@@ -83,10 +83,10 @@ impl SimNet {
         self.lock().paths.keys().copied().collect()
     }
 
-    fn change(&self, from: PeerId, to: PeerId, set: impl FnOnce(&mut Path, Instant) -> Change) {
+    fn change(&self, from: PeerId, to: PeerId, set: impl FnOnce(&mut Path, Instant) -> PathChange) {
         let path = self.path(from, to);
         let change = with(&path, |path| set(path, Instant::now()));
-        if change == Change::None {
+        if change == PathChange::None {
             return;
         }
         let connections = self.lock().connections();
@@ -96,18 +96,17 @@ impl SimNet {
                 continue;
             }
             match change {
-                Change::Died(since) => self.await_word(connection, side, path.clone(), since),
-                Change::Revived { since, again } => connection.delay(1 - side, since, again),
-                Change::None => {}
+                PathChange::Died(since) => self.await_word(connection, side, path.clone(), since),
+                PathChange::Revived { since, again } => connection.delay(1 - side, since, again),
+                PathChange::None => {}
             }
         }
     }
 
-    /// The end of a connection that hears nothing any more times out, unless the path works again
-    /// before.
+    /// Times out the receiving end of a dead path, unless the path recovers first.
     pub(super) fn await_word(
         &self,
-        connection: Arc<Shared>,
+        connection: Arc<SimConnectionState>,
         side: usize,
         path: Arc<Mutex<Path>>,
         since: Instant,
@@ -116,14 +115,14 @@ impl SimNet {
         self.tasks().spawn("sim.silence", async move {
             sleep(net.config().idle_timeout).await;
             if with(&path, |path| path.dead_since() == Some(since)) && connection.lapse(side) {
-                // From now on it says nothing: the other end hears nothing either.
+                // This end is now silent, so the far end times out too.
                 net.lapse_later(connection, 1 - side);
             }
         });
     }
 
-    /// An end times out whose far end is silent from now on.
-    fn lapse_later(&self, connection: Arc<Shared>, side: usize) {
+    /// Times out an end whose far end is silent from now on.
+    fn lapse_later(&self, connection: Arc<SimConnectionState>, side: usize) {
         if connection.is_closed(side) {
             return;
         }

@@ -1,4 +1,4 @@
-//! The simulated network: who is on it, over which paths, and what it counts.
+//! The simulated network: its nodes, paths and counters.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -11,19 +11,19 @@ use std::{
 use tokio::{sync::mpsc, time::Instant};
 
 use super::{
-    connection::{Connection, Shared},
+    connection::{SimConnection, SimConnectionState},
     path::Path,
     quality::LinkQuality,
-    traffic::{Counters, Digest, Event, Traffic},
+    traffic::{Event, EventDigest, Traffic, TrafficCounters},
 };
-use crate::{id::PeerId, random::Random, tasks::Tasks, transport::connection::Lane};
+use crate::{id::PeerId, random::Random, tasks::Tasks, transport::connection::LaneKind};
 
-/// How the simulated network behaves.
+/// The configuration of the simulated network.
 #[derive(Clone, Debug)]
 pub(crate) struct SimConfig {
     /// One-way latency; drawn once for each pair of nodes. Default 1 to 5 ms.
     pub(crate) latency: RangeInclusive<Duration>,
-    /// How long a connection outlives silence. Default 5 s.
+    /// A connection closes after this much silence. Default 5 s.
     pub(crate) idle_timeout: Duration,
 }
 
@@ -39,47 +39,47 @@ impl Default for SimConfig {
 /// One simulated network, shared by the nodes on it.
 #[derive(Clone)]
 pub(crate) struct SimNet {
-    world: Arc<Mutex<World>>,
-    digest: Arc<Mutex<Digest>>,
+    world: Arc<Mutex<SimNetState>>,
+    digest: Arc<Mutex<EventDigest>>,
     config: Arc<SimConfig>,
     seed: u64,
     begun: Instant,
-    /// For what is drawn before a node has an id: its key.
+    /// Randomness for a node's key, which is drawn before the node has an id.
     keys: Random,
     /// Delayed effects that outlive the node that caused them.
     tasks: Tasks,
 }
 
-/// A node's place on the network.
+/// A node's registration on the network.
 #[derive(Debug)]
-pub(super) struct Node {
-    /// Tells a node from one of the same id that took its place.
+pub(super) struct SimRegistration {
+    /// Distinguishes this node from a later one with the same id.
     number: u64,
-    incoming: mpsc::UnboundedSender<(Lane, Connection)>,
+    incoming: mpsc::UnboundedSender<(LaneKind, SimConnection)>,
 }
 
 #[derive(Default)]
-pub(super) struct World {
+pub(super) struct SimNetState {
     joined: u64,
-    /// How often each node has started, and dialled each other one.
+    /// The number of starts of each node. `dials` counts the dials of each pair.
     starts: BTreeMap<PeerId, u64>,
     dials: BTreeMap<(PeerId, PeerId), u64>,
-    nodes: BTreeMap<PeerId, Node>,
+    nodes: BTreeMap<PeerId, SimRegistration>,
     pub(super) paths: HashMap<(PeerId, PeerId), Arc<Mutex<Path>>>,
-    /// How good links are unless set otherwise.
+    /// The default link quality.
     pub(super) quality: LinkQuality,
-    counters: BTreeMap<PeerId, Arc<Counters>>,
-    connections: Vec<Weak<Shared>>,
+    counters: BTreeMap<PeerId, Arc<TrafficCounters>>,
+    connections: Vec<Weak<SimConnectionState>>,
 }
 
-impl World {
+impl SimNetState {
     /// The connections that are still in use by somebody.
-    pub(super) fn connections(&mut self) -> Vec<Arc<Shared>> {
+    pub(super) fn connections(&mut self) -> Vec<Arc<SimConnectionState>> {
         self.connections.retain(|connection| connection.strong_count() > 0);
         self.connections.iter().filter_map(Weak::upgrade).collect()
     }
 
-    pub(super) fn add(&mut self, connection: &Arc<Shared>) {
+    pub(super) fn add(&mut self, connection: &Arc<SimConnectionState>) {
         // Amortised: the list is swept each time it has doubled.
         if self.connections.len().is_power_of_two() {
             self.connections.retain(|connection| connection.strong_count() > 0);
@@ -101,25 +101,25 @@ impl SimNet {
         }
     }
 
-    /// What the keys of nodes are drawn from, in the order in which they are built.
+    /// The random source of node keys, drawn in the order in which nodes are built.
     pub(crate) fn keys(&self) -> &Random {
         &self.keys
     }
 
-    /// The randomness of a node that is about to start: its own, so that what it draws depends on
-    /// nothing that others do. Each start of it has another one.
+    /// Creates the random source of a starting node. It is independent of other nodes and differs
+    /// for each start.
     pub(crate) fn node_random(&self, id: PeerId) -> Random {
         let start = count(&mut self.lock().starts, id);
         Random::from_seed(self.seed_of(b"node", id, id).wrapping_add(start))
     }
 
-    /// What the two ends of a new connection have in common and nobody else knows.
+    /// Derives the shared secret of a new connection.
     pub(super) fn binding(&self, near: PeerId, far: PeerId) -> [u8; 32] {
         let dial = count(&mut self.lock().dials, (near, far));
         Random::from_seed(self.seed_of(b"binding", near, far).wrapping_add(dial)).bytes()
     }
 
-    /// What a node has sent so far, in all of its runs.
+    /// A node's outgoing traffic over all of its runs.
     pub(crate) fn traffic(&self, node: &PeerId) -> Traffic {
         self.lock().counters.get(node).map(|counters| counters.traffic()).unwrap_or_default()
     }
@@ -142,7 +142,7 @@ impl SimNet {
         &self.tasks
     }
 
-    /// The way from one node to another.
+    /// The path from one node to another, created on first use.
     pub(super) fn path(&self, from: PeerId, to: PeerId) -> Arc<Mutex<Path>> {
         let mut world = self.lock();
         if let Some(path) = world.paths.get(&(from, to)) {
@@ -161,7 +161,7 @@ impl SimNet {
         path
     }
 
-    /// The same both ways; by the seed alone, in whatever order nodes meet.
+    /// Draws a symmetric latency from the seed, independent of the order in which nodes connect.
     fn draw_latency(&self, a: PeerId, b: PeerId) -> Duration {
         let (a, b) = if a <= b { (a, b) } else { (b, a) };
         let (low, high) = (*self.config.latency.start(), *self.config.latency.end());
@@ -178,18 +178,21 @@ impl SimNet {
         u64::from_le_bytes(seed)
     }
 
-    /// Puts a node on the network, and names its place.
-    pub(super) fn join(&self, id: PeerId) -> (u64, mpsc::UnboundedReceiver<(Lane, Connection)>) {
+    /// Adds a node, and returns its registration number and its incoming connections.
+    pub(super) fn join(
+        &self,
+        id: PeerId,
+    ) -> (u64, mpsc::UnboundedReceiver<(LaneKind, SimConnection)>) {
         let (incoming, receiver) = mpsc::unbounded_channel();
         self.record(&id, &id, Event::Joined);
         let mut world = self.lock();
         world.joined += 1;
         let number = world.joined;
-        world.nodes.insert(id, Node { number, incoming });
+        world.nodes.insert(id, SimRegistration { number, incoming });
         (number, receiver)
     }
 
-    /// Takes a node off the network, unless another has taken its place.
+    /// Removes a node, unless a later one with the same id has replaced it.
     pub(super) fn leave(&self, id: PeerId, number: u64) {
         if self.remove(&id, |node| node.number == number) {
             self.record(&id, &id, Event::Left);
@@ -197,7 +200,7 @@ impl SimNet {
     }
 
     /// Takes a node off the network.
-    pub(super) fn remove(&self, id: &PeerId, is_meant: impl Fn(&Node) -> bool) -> bool {
+    pub(super) fn remove(&self, id: &PeerId, is_meant: impl Fn(&SimRegistration) -> bool) -> bool {
         let mut world = self.lock();
         let is_there = world.nodes.get(id).is_some_and(is_meant);
         // Dropped without the lock: connections in it close.
@@ -207,9 +210,8 @@ impl SimNet {
         is_there
     }
 
-    /// Hands the far end of a new connection to the node that it was dialled to; gives it back if
-    /// that is not there.
-    pub(super) fn deliver(&self, to: PeerId, lane: Lane, far: Connection) -> bool {
+    /// Hands the far end of a new connection to the dialled node; false if that node is absent.
+    pub(super) fn deliver(&self, to: PeerId, lane: LaneKind, far: SimConnection) -> bool {
         let mut world = self.lock();
         let Some(incoming) = world.nodes.get(&to).map(|node| node.incoming.clone()) else {
             return false;
@@ -222,12 +224,12 @@ impl SimNet {
         incoming.send((lane, far)).is_ok()
     }
 
-    pub(super) fn lock(&self) -> MutexGuard<'_, World> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, SimNetState> {
         self.world.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Counts one more, and says how many there were before.
+/// Increments a counter and returns its previous value.
 fn count<K: Ord>(counts: &mut BTreeMap<K, u64>, key: K) -> u64 {
     let count = counts.entry(key).or_default();
     *count += 1;

@@ -1,19 +1,19 @@
-//! One direction between two nodes, as a value: when does what is sent now arrive?
+//! Models one direction between two nodes and computes arrival times.
 
 use std::{sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 
-use super::{quality::LinkQuality, traffic::Counters};
+use super::{quality::LinkQuality, traffic::TrafficCounters};
 use crate::random::Random;
 
-/// What one packet carries.
+/// The payload size of one packet.
 const PACKET_BYTES: usize = 1200;
-/// How long a sender waits, beyond a round trip, before it takes a packet for lost.
+/// The time beyond a round trip after which a sender considers a packet lost.
 const LOSS_MARGIN: Duration = Duration::from_millis(25);
-/// The longest pause before a packet is sent once more.
+/// The cap on the retransmission backoff.
 const RESEND_MAX: Duration = Duration::from_secs(1);
-/// How often one packet is lost at most: the longest delay stays bounded.
+/// Maximum losses of one packet. The next attempt succeeds, which bounds the delay.
 const LOSSES_MAX: u32 = 16;
 
 /// One direction between two nodes.
@@ -22,14 +22,14 @@ pub(super) struct Path {
     /// The latency that the seed drew.
     drawn: Duration,
     quality: LinkQuality,
-    /// Cut by hand, whatever its quality.
+    /// True if the path was cut explicitly, regardless of its quality.
     cut: bool,
-    /// Since when nothing gets through.
+    /// The time at which the path stopped delivering; `None` while it works.
     dead_since: Option<Instant>,
-    /// When the last byte in line has left.
+    /// The time at which the last queued byte is sent.
     busy_until: Option<Instant>,
     random: Random,
-    pub(super) counters: Arc<Counters>,
+    pub(super) counters: Arc<TrafficCounters>,
 }
 
 impl Path {
@@ -37,7 +37,7 @@ impl Path {
         drawn: Duration,
         quality: LinkQuality,
         random: Random,
-        counters: Arc<Counters>,
+        counters: Arc<TrafficCounters>,
         now: Instant,
     ) -> Self {
         let mut path = Self {
@@ -57,7 +57,7 @@ impl Path {
         self.quality.latency.unwrap_or(self.drawn)
     }
 
-    /// When `bytes` that are sent now have arrived as a whole, if the path stays as it is.
+    /// The time at which all of `bytes` sent now arrive, if the path does not change.
     pub(super) fn arrival(&mut self, now: Instant, bytes: usize) -> Instant {
         let sent = match self.quality.bandwidth {
             Some(bandwidth) if bandwidth > 0 => {
@@ -79,7 +79,7 @@ impl Path {
         Duration::from_micros(self.random.below(most + 1) as u64)
     }
 
-    /// How much later the last of the packets arrives because some are lost.
+    /// The delay that retransmissions add to the last packet.
     fn resending(&self, bytes: usize) -> Duration {
         if self.quality.loss <= 0.0 || self.quality.is_dead() {
             return Duration::ZERO;
@@ -93,17 +93,17 @@ impl Path {
         (0..most.unwrap_or(0)).map(pause).sum()
     }
 
-    /// Since when nothing gets through, if that is so.
+    /// The time at which the path stopped delivering; `None` while it works.
     pub(super) fn dead_since(&self) -> Option<Instant> {
         self.dead_since
     }
 
-    /// Whether what was to arrive `at` has got through by `now`.
+    /// Returns true if data due `at` has arrived by `now`.
     pub(super) fn is_through(&self, at: Instant, now: Instant) -> bool {
         at <= now && !self.holds(at)
     }
 
-    /// Whether what was to arrive `at` is held up until the path works again.
+    /// Returns true if data due `at` is blocked until the path recovers.
     pub(super) fn holds(&self, at: Instant) -> bool {
         self.dead_since.is_some_and(|since| at >= since)
     }
@@ -112,43 +112,43 @@ impl Path {
         &self.quality
     }
 
-    /// Says what the change did to the path.
-    pub(super) fn set_quality(&mut self, quality: LinkQuality, now: Instant) -> Change {
+    /// Sets the quality and returns the effect on the path.
+    pub(super) fn set_quality(&mut self, quality: LinkQuality, now: Instant) -> PathChange {
         self.quality = quality;
         self.busy_until = None;
         self.settle(now)
     }
 
-    /// Says what the change did to the path.
-    pub(super) fn set_cut(&mut self, cut: bool, now: Instant) -> Change {
+    /// Cuts or restores the path and returns the effect.
+    pub(super) fn set_cut(&mut self, cut: bool, now: Instant) -> PathChange {
         self.cut = cut;
         self.settle(now)
     }
 
-    fn settle(&mut self, now: Instant) -> Change {
+    fn settle(&mut self, now: Instant) -> PathChange {
         match (self.cut || self.quality.is_dead(), self.dead_since) {
             (true, None) => {
                 self.dead_since = Some(now);
-                Change::Died(now)
+                PathChange::Died(now)
             }
             (false, Some(since)) => {
                 self.dead_since = None;
-                // What was lost meanwhile is sent again once the sender hears of the far end.
+                // Lost data is retransmitted once a packet from the far end reaches the sender.
                 let again = now + self.latency() * 2;
-                Change::Revived { since, again }
+                PathChange::Revived { since, again }
             }
-            _ => Change::None,
+            _ => PathChange::None,
         }
     }
 }
 
-/// What a change of its settings did to a path.
+/// The effect of a change of settings on a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Change {
+pub(super) enum PathChange {
     None,
     /// Nothing gets through from now on.
     Died(Instant),
-    /// What would have arrived after `since` arrives `again` at the earliest.
+    /// The path recovered: data due at or after `since` arrives no earlier than `again`.
     Revived {
         since: Instant,
         again: Instant,
@@ -210,13 +210,13 @@ mod tests {
         let mut path = path(LinkQuality::default(), now);
         let before = path.arrival(now, 1);
         let cut = now + 11 * MS;
-        assert_eq!(path.set_cut(true, cut), Change::Died(cut));
-        assert_eq!(path.set_cut(true, cut + MS), Change::None);
+        assert_eq!(path.set_cut(true, cut), PathChange::Died(cut));
+        assert_eq!(path.set_cut(true, cut + MS), PathChange::None);
         let during = path.arrival(now + 5 * MS, 1);
         assert!(path.is_through(before, cut));
         assert!(!path.is_through(during, now + 1000 * MS));
         let healed = now + 2000 * MS;
-        let revived = Change::Revived { since: cut, again: healed + 20 * MS };
+        let revived = PathChange::Revived { since: cut, again: healed + 20 * MS };
         assert_eq!(path.set_cut(false, healed), revived);
         assert!(path.is_through(during, healed + 20 * MS));
     }
@@ -225,7 +225,13 @@ mod tests {
     fn total_loss_is_a_cut() {
         let now = Instant::now();
         let mut path = path(LinkQuality::default(), now);
-        assert_eq!(path.set_quality(LinkQuality::default().with_loss(1.0), now), Change::Died(now));
-        assert!(matches!(path.set_quality(LinkQuality::default(), now), Change::Revived { .. }));
+        assert_eq!(
+            path.set_quality(LinkQuality::default().with_loss(1.0), now),
+            PathChange::Died(now)
+        );
+        assert!(matches!(
+            path.set_quality(LinkQuality::default(), now),
+            PathChange::Revived { .. }
+        ));
     }
 }

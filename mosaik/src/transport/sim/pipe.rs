@@ -11,18 +11,18 @@ use std::{
 use bytes::Bytes;
 use tokio::time::{Instant, Sleep, sleep_until};
 
-use super::connection::End;
+use super::connection::ConnectionEnd;
 use crate::transport::{close::CloseReason, error::StreamError};
 
 /// Bytes that a stream holds unread before its writer waits.
 const WINDOW: usize = 896 * 1024;
 
 #[derive(Debug, Default)]
-pub(super) struct Pipe(Mutex<State>);
+pub(super) struct Pipe(Mutex<PipeState>);
 
 #[derive(Debug, Default)]
-struct State {
-    /// What is under way, with the time at which it arrives.
+struct PipeState {
+    /// Chunks in flight, with their arrival times.
     chunks: VecDeque<(Instant, Bytes)>,
     unread: usize,
     /// The end of the stream: `None` inside is a finish, a reason is a reset.
@@ -32,7 +32,7 @@ struct State {
     writer: Option<Waker>,
 }
 
-impl State {
+impl PipeState {
     /// A stream keeps its order: nothing arrives before what was sent before it.
     fn in_order(&self, at: Instant) -> Instant {
         self.chunks.back().map_or(at, |(last, _)| at.max(*last))
@@ -40,11 +40,11 @@ impl State {
 }
 
 impl Pipe {
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, PipeState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The connection has changed: everybody looks again.
+    /// Wakes the reader and the writer after a change of state.
     pub(super) fn wake_all(&self) {
         let mut state = self.lock();
         let wakers = [state.reader.take(), state.writer.take()];
@@ -52,7 +52,7 @@ impl Pipe {
         wakers.into_iter().flatten().for_each(Waker::wake);
     }
 
-    /// What arrives later than `limit` never does.
+    /// Drops data due after `limit`.
     pub(super) fn lose_after(&self, limit: Instant) {
         let mut state = self.lock();
         let kept = state.chunks.partition_point(|(at, _)| *at <= limit);
@@ -60,7 +60,7 @@ impl Pipe {
         state.end.take_if(|(at, _)| *at > limit);
     }
 
-    /// What would have arrived after `since` arrives `again` at the earliest.
+    /// Delays data due at or after `since` until at least `again`.
     pub(super) fn delay(&self, since: Instant, again: Instant) {
         let mut state = self.lock();
         for (at, _) in state.chunks.iter_mut().filter(|(at, _)| *at >= since) {
@@ -73,7 +73,7 @@ impl Pipe {
         self.wake_all();
     }
 
-    /// [`Pipe::delay`] for the word that the reader stopped, which goes the other way.
+    /// As [`Pipe::delay`], for the reader's stop signal, which travels the other way.
     pub(super) fn delay_stop(&self, since: Instant, again: Instant) {
         if let Some((at, _)) = self.lock().stopped.as_mut().filter(|(at, _)| *at >= since) {
             *at = again.max(*at);
@@ -83,15 +83,15 @@ impl Pipe {
 }
 
 #[derive(Debug)]
-pub(in crate::transport) struct SendStream {
+pub(in crate::transport) struct SimSendStream {
     pipe: Arc<Pipe>,
-    end: End,
-    timer: Timer,
+    end: ConnectionEnd,
+    timer: ArrivalTimer,
 }
 
-impl SendStream {
-    pub(super) fn new(pipe: Arc<Pipe>, end: End) -> Self {
-        Self { pipe, end, timer: Timer::default() }
+impl SimSendStream {
+    pub(super) fn new(pipe: Arc<Pipe>, end: ConnectionEnd) -> Self {
+        Self { pipe, end, timer: ArrivalTimer::default() }
     }
 
     pub(in crate::transport) fn poll_write_chunks(
@@ -141,7 +141,7 @@ impl SendStream {
         }
         let mut state = self.pipe.lock();
         let arrival = self.end.arrival();
-        // A reset need not wait for the data that it gives up.
+        // A reset need not wait for the data that it discards.
         let arrival = if reason.is_none() { state.in_order(arrival) } else { arrival };
         state.end.get_or_insert((arrival, reason));
         drop(state);
@@ -169,17 +169,17 @@ fn take_up_to(bufs: &mut &mut [Bytes], mut room: usize) -> Vec<Bytes> {
 }
 
 #[derive(Debug)]
-pub(in crate::transport) struct RecvStream {
+pub(in crate::transport) struct SimRecvStream {
     pipe: Arc<Pipe>,
-    end: End,
-    timer: Timer,
+    end: ConnectionEnd,
+    timer: ArrivalTimer,
     /// The end was seen, or the stream was stopped here.
     done: bool,
 }
 
-impl RecvStream {
-    pub(super) fn new(pipe: Arc<Pipe>, end: End) -> Self {
-        Self { pipe, end, timer: Timer::default(), done: false }
+impl SimRecvStream {
+    pub(super) fn new(pipe: Arc<Pipe>, end: ConnectionEnd) -> Self {
+        Self { pipe, end, timer: ArrivalTimer::default(), done: false }
     }
 
     pub(in crate::transport) fn poll_read_chunks(
@@ -221,7 +221,7 @@ impl RecvStream {
             }
             state.reader = Some(cx.waker().clone());
             drop(state);
-            // Whatever is held up, somebody wakes the reader when it is not any more.
+            // Blocked data needs no timer: the path's recovery wakes the reader.
             let next = chunk.into_iter().chain(end).filter(|at| !self.end.holds(*at)).min();
             let Some(next) = next else { return Poll::Pending };
             std::task::ready!(self.timer.poll_until(next, cx));
@@ -240,17 +240,17 @@ impl RecvStream {
     }
 }
 
-impl Drop for RecvStream {
+impl Drop for SimRecvStream {
     fn drop(&mut self) {
         self.stop(CloseReason::UnexpectedClose);
     }
 }
 
-/// A timer that exists only while something is under way.
+/// A timer that is created on first use.
 #[derive(Debug, Default)]
-struct Timer(Option<Pin<Box<Sleep>>>);
+struct ArrivalTimer(Option<Pin<Box<Sleep>>>);
 
-impl Timer {
+impl ArrivalTimer {
     fn poll_until(&mut self, at: Instant, cx: &mut Context<'_>) -> Poll<()> {
         let sleep = self.0.get_or_insert_with(|| Box::pin(sleep_until(at)));
         if sleep.deadline() != at {
@@ -259,11 +259,11 @@ impl Timer {
         sleep.as_mut().poll(cx)
     }
 
-    /// Whether word has come that the reader stopped; else wakes the task when it does.
+    /// Returns the reader's stop reason if it has arrived; else wakes the task when it does.
     fn stopped(
         &mut self,
-        state: &mut State,
-        end: &End,
+        state: &mut PipeState,
+        end: &ConnectionEnd,
         cx: &mut Context<'_>,
     ) -> Option<CloseReason> {
         let (at, reason) = state.stopped?;

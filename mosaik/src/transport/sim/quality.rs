@@ -1,11 +1,11 @@
-//! How good a link is, as a user sets it.
+//! Link quality settings.
 
 use std::time::Duration;
 
-/// The share of packets that may be lost before it counts as all of them.
+/// The loss rate from which a link counts as cut.
 const LOSS_MAX: f64 = 0.95;
 
-/// How good the simulated link from one node to another is; each direction has its own.
+/// The quality of the simulated link from one node to another. Each direction has its own.
 ///
 /// ```
 /// use std::time::Duration;
@@ -17,16 +17,16 @@ const LOSS_MAX: f64 = 0.95;
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct LinkQuality {
-    /// How long a packet is under way at least. Default: what the seed drew for these two nodes,
-    /// from 1 to 5 ms.
+    /// The minimum one-way delay of a packet. Default: 1 to 5 ms, drawn from the seed for each pair
+    /// of nodes.
     pub latency: Option<Duration>,
-    /// Up to how much longer it is under way, at random. Default 0. Packets of one stream keep
-    /// their order, those of different streams and connections do not.
+    /// The maximum random extra delay. Default 0. Packets of one stream keep their order; those of
+    /// different streams and connections do not.
     pub jitter: Duration,
     /// The share of packets that is lost and sent again, from 0 to 1. Default 0. From 0.95 on it
     /// counts as 1, which cuts the link in this direction.
     pub loss: f64,
-    /// Bytes that pass in a second; what is sent faster waits in line. Default: without limit.
+    /// The bandwidth in bytes per second; excess data is queued. Default: unlimited.
     pub bandwidth: Option<u64>,
 }
 
@@ -59,7 +59,7 @@ impl LinkQuality {
         self
     }
 
-    /// Whether nothing gets through.
+    /// Returns true if the link delivers nothing.
     pub(super) fn is_dead(&self) -> bool {
         self.loss >= LOSS_MAX || self.bandwidth == Some(0)
     }

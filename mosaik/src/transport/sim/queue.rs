@@ -67,7 +67,7 @@ impl<T> Arrivals<T> {
         }
     }
 
-    /// What would have arrived after `since` arrives `again` at the earliest.
+    /// Delays items due at or after `since` until at least `again`.
     pub(super) fn delay(&self, since: Instant, again: Instant) {
         self.lock().iter_mut().filter(|(at, _)| *at >= since).for_each(|(at, _)| {
             *at = again.max(*at);
@@ -75,19 +75,18 @@ impl<T> Arrivals<T> {
         self.changed.notify_one();
     }
 
-    /// Somebody is to look again.
+    /// Wakes the receiver.
     pub(super) fn wake(&self) {
         self.changed.notify_one();
     }
 
-    /// What arrives later than `limit` never does.
+    /// Removes and returns the items due after `limit`.
     pub(super) fn lose_after(&self, limit: Instant) -> Vec<T> {
         let mut items = self.lock();
         let kept = items.partition_point(|(at, _)| *at <= limit);
         items.split_off(kept).into_iter().map(|(_, item)| item).collect()
     }
 
-    /// Takes everything out.
     pub(super) fn drain(&self) -> VecDeque<(Instant, T)> {
         std::mem::take(&mut *self.lock())
     }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use iroh::SecretKey;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Connection, LinkQuality, SimConfig, SimNet};
+use super::{LinkQuality, SimConfig, SimConnection, SimNet};
 use crate::{
     id::PeerId,
     transport::{CloseReason, StreamError},
@@ -17,10 +17,10 @@ fn ids() -> [PeerId; 2] {
     [1, 2].map(|seed| SecretKey::from_bytes(&[seed; 32]).public())
 }
 
-fn pair() -> (SimNet, Connection, Connection) {
+fn pair() -> (SimNet, SimConnection, SimConnection) {
     let [a, b] = ids();
     let net = SimNet::new(1, SimConfig::default());
-    let (near, far) = Connection::pair(&net, a, b);
+    let (near, far) = SimConnection::pair(&net, a, b);
     net.lock().add(near.shared());
     (net, near, far)
 }
@@ -215,7 +215,7 @@ async fn the_seed_alone_decides_latencies() {
     let [a, b] = ids();
     let latencies = |seed| {
         let net = SimNet::new(seed, SimConfig::default());
-        let (near, _far) = Connection::pair(&net, a, b);
+        let (near, _far) = SimConnection::pair(&net, a, b);
         near.rtt()
     };
     assert_eq!(latencies(1), latencies(1));
@@ -227,9 +227,9 @@ async fn delays(seed: u64, others_talk: bool) -> Vec<Duration> {
     let [a, b] = ids();
     let net = SimNet::new(seed, SimConfig::default());
     net.set_links(&LinkQuality::default().with_loss(0.3).with_jitter(30 * MS));
-    let (near, far) = Connection::pair(&net, a, b);
+    let (near, far) = SimConnection::pair(&net, a, b);
     let other = SecretKey::from_bytes(&[3; 32]).public();
-    let (elsewhere, _there) = Connection::pair(&net, a, other);
+    let (elsewhere, _there) = SimConnection::pair(&net, a, other);
     let mut delays = Vec::new();
     for _ in 0..200 {
         if others_talk {

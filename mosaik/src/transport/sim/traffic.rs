@@ -1,4 +1,4 @@
-//! What is sent over the simulated network: counted by node, and digested over all.
+//! Traffic counters per node, and a digest of all events on the simulated network.
 
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
@@ -8,7 +8,7 @@ use std::{
 
 use crate::id::PeerId;
 
-/// What a simulated node has sent so far.
+/// The outgoing traffic of a simulated node so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Traffic {
@@ -23,13 +23,13 @@ pub struct Traffic {
 
 /// Counts what one node sends.
 #[derive(Debug, Default)]
-pub(super) struct Counters {
+pub(super) struct TrafficCounters {
     messages: AtomicU64,
     bytes: AtomicU64,
     dials: AtomicU64,
 }
 
-impl Counters {
+impl TrafficCounters {
     pub(super) fn sent(&self, bytes: usize) {
         self.messages.fetch_add(1, Relaxed);
         self.bytes.fetch_add(bytes as u64, Relaxed);
@@ -48,7 +48,7 @@ impl Counters {
     }
 }
 
-/// What happened on the network.
+/// A network event that enters the digest.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(super) enum Event {
     Dialled,
@@ -61,9 +61,9 @@ pub(super) enum Event {
 
 /// A running hash of all events and their times: two runs are the same if theirs are.
 #[derive(Debug, Default)]
-pub(super) struct Digest(DefaultHasher);
+pub(super) struct EventDigest(DefaultHasher);
 
-impl Digest {
+impl EventDigest {
     pub(super) fn add(&mut self, at: Duration, from: &PeerId, to: &PeerId, event: Event) {
         at.as_micros().hash(&mut self.0);
         from.as_bytes().hash(&mut self.0);

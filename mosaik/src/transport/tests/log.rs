@@ -45,7 +45,7 @@ async fn talk((near, far): &mut (Streams, Streams)) -> Result<(), StreamError> {
     Ok(())
 }
 
-async fn until_gone(link: &Link, side: Side) {
+async fn until_gone(link: &Link, side: SideLaneKind) {
     while link.has_lane(side) {
         sleep(Duration::from_millis(1)).await;
     }
@@ -68,7 +68,7 @@ async fn both_sides_open_streams_for_slots_of_the_other() {
         let ended = hear(&mut streams.1.1, 1).await;
         assert_eq!(ended, Err(StreamError::Reset(CloseReason::Cancelled)));
     }
-    assert!(!there.has_lane(Side::Bulk), "lanes open when they are needed");
+    assert!(!there.has_lane(SideLaneKind::Bulk), "lanes open when they are needed");
 }
 
 #[tokio::test(start_paused = true)]
@@ -95,10 +95,10 @@ async fn a_log_lane_that_broke_is_opened_again_alone() {
         let (mut one, mut other) = timeout(5 * SECOND, both).await.expect("the lane opens");
         talk(&mut one).await.expect("it works");
         talk(&mut other).await.expect("it works");
-        there.break_lane(Side::Log);
+        there.break_lane(SideLaneKind::Log);
         assert!(talk(&mut one).await.is_err() && talk(&mut other).await.is_err());
-        tokio::join!(until_gone(&there, Side::Log), until_gone(&back, Side::Log));
-        assert!(there.has_lane(Side::Bulk) && back.has_lane(Side::Bulk));
+        tokio::join!(until_gone(&there, SideLaneKind::Log), until_gone(&back, SideLaneKind::Log));
+        assert!(there.has_lane(SideLaneKind::Bulk) && back.has_lane(SideLaneKind::Bulk));
         echo(&there).await.expect("control goes on");
     }
 }
@@ -164,16 +164,18 @@ async fn a_slot_keeps_the_link_and_ends_with_it() {
 async fn a_token_is_good_for_its_lane_and_once() {
     let net = net();
     let (a, _b, there, back) = pair(&net).await;
-    let tokens = || back.0.tokens.issue(Side::Bulk, &back.0);
+    let tokens = || back.0.tokens.issue(SideLaneKind::Bulk, &back.0);
     let token = tokens();
     assert_eq!(token, tokens(), "one that asks again is told the same");
-    assert_ne!(token, back.0.tokens.issue(Side::Log, &back.0));
+    assert_ne!(token, back.0.tokens.issue(SideLaneKind::Log, &back.0));
     let redeem = |token, side, peer: PeerId| back.0.tokens.redeem(&token, side, &peer).is_some();
-    assert!(!redeem(token, Side::Log, a.id()));
-    assert!(!redeem(token, Side::Bulk, a.id()), "it has been shown");
-    assert!(!redeem(tokens(), Side::Bulk, there.peer()), "it was given to another peer");
+    assert!(!redeem(token, SideLaneKind::Log, a.id()));
+    assert!(!redeem(token, SideLaneKind::Bulk, a.id()), "it has been shown");
+    assert!(!redeem(tokens(), SideLaneKind::Bulk, there.peer()), "it was given to another peer");
     let token = tokens();
-    assert!(redeem(token, Side::Bulk, a.id()) && !redeem(token, Side::Bulk, a.id()));
+    assert!(
+        redeem(token, SideLaneKind::Bulk, a.id()) && !redeem(token, SideLaneKind::Bulk, a.id())
+    );
 }
 
 #[tokio::test]
@@ -212,10 +214,10 @@ async fn unknown_slots_and_broken_lanes_over_quic() {
         let (_send, mut recv) = there.open_log(99).await.expect("the lane is open");
         let refused = timeout(5 * SECOND, recv.read_chunk()).await.expect("it is answered");
         assert_eq!(refused, Err(StreamError::Reset(CloseReason::StreamNotFound)));
-        back.break_lane(Side::Log);
+        back.break_lane(SideLaneKind::Log);
         let lost = timeout(5 * SECOND, streams.0.1.read_chunk()).await.expect("it is told");
         assert!(matches!(lost, Err(StreamError::Lost(_))), "{lost:?}");
-        until_gone(&there, Side::Log).await;
+        until_gone(&there, SideLaneKind::Log).await;
     }
     echo(&there).await.expect("control goes on");
     tokio::join!(a.close(), b.close());

@@ -162,7 +162,7 @@ fn talkative(seed: u8) -> noq::ClientConfig {
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(AnyServer))
         .with_client_cert_resolver(Arc::new(AlwaysResolvesClientRawPublicKeys::new(identity)));
-    tls.alpn_protocols = vec![Lane::Control.alpn().to_vec()];
+    tls.alpn_protocols = vec![LaneKind::Control.alpn().to_vec()];
     noq::ClientConfig::new(Arc::new(Talkative(tls.try_into().unwrap())))
 }
 
