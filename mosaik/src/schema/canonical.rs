@@ -1,5 +1,5 @@
-//! The encoding of keys and of values that are compared by their bytes: postcard's, in which equal
-//! hash maps and hash sets are equal bytes, though each tells its entries in an order of its own.
+//! The canonical encoding, for keys and for values compared by their bytes. It is postcard's
+//! format, except that equal hash maps and sets give equal bytes whatever their iteration order.
 
 use std::{any::type_name, fmt::Display, ops::Range};
 
@@ -10,8 +10,8 @@ use super::codec::{Append, EncodeError};
 
 /// Appends an encoded value to `buf`; on an error `buf` is as it was.
 ///
-/// What [`encode_into`](super::encode_into) writes, but for fields, elements and contents of an
-/// `Option` whose type is called `HashMap` or `HashSet`: their entries are in the order of their
+/// The output equals that of [`encode_into`](super::encode_into), except for fields, elements and
+/// `Option` contents whose type is named `HashMap` or `HashSet`: their entries are sorted by their
 /// bytes.
 pub(crate) fn encode_canonical_into<T: Serialize + ?Sized>(
     value: &T,
@@ -24,8 +24,8 @@ pub(crate) fn encode_canonical_into<T: Serialize + ?Sized>(
     })
 }
 
-/// What a type, or the one that it points to, is called without its path and its parameters. serde
-/// does not tell sets from lists, nor maps with an order from those without.
+/// Strips pointers, the module path and parameters from a type name. The name is needed because
+/// serde distinguishes neither sets from lists nor ordered from unordered maps.
 pub(crate) fn own_name(name: &str) -> &str {
     const POINTERS: [&str; 5] =
         ["&mut ", "&", "alloc::boxed::Box<", "alloc::sync::Arc<", "alloc::rc::Rc<"];
@@ -37,30 +37,30 @@ pub(crate) fn own_name(name: &str) -> &str {
     path.rsplit("::").next().unwrap_or_default()
 }
 
-/// Whether the order in which the type tells its entries means nothing. Others whose names only end
-/// like this, such as a `LinkedHashMap`, do have one. (imbl's are called `Generic..`.)
+/// Returns true if the type's iteration order is arbitrary. The whole name must match, because a
+/// `LinkedHashMap` is ordered. (imbl's types are named `Generic..`.)
 fn is_unordered(name: &str) -> bool {
     matches!(own_name(name), "HashMap" | "HashSet" | "GenericHashMap" | "GenericHashSet")
 }
 
 fn put<T: Serialize + ?Sized>(out: &mut BytesMut, value: &T) -> postcard::Result<()> {
-    value.serialize(Canonical { out, name: type_name::<T> })
+    value.serialize(CanonicalEncoder { out, name: type_name::<T> })
 }
 
 /// Writes one value.
-struct Canonical<'a> {
+struct CanonicalEncoder<'a> {
     out: &'a mut BytesMut,
-    /// What its type is called.
+    /// Returns the name of the value's type.
     name: fn() -> &'static str,
 }
 
-impl<'a> Canonical<'a> {
-    /// What has a count in front: the parts of a sequence, or the entries of a map.
-    fn counted(self, count: Option<usize>) -> postcard::Result<Parts<'a>> {
+impl<'a> CanonicalEncoder<'a> {
+    /// Begins a sequence or map by writing its length.
+    fn counted(self, count: Option<usize>) -> postcard::Result<CompoundEncoder<'a>> {
         let count = count.ok_or(postcard::Error::SerializeSeqLengthUnknown)?;
         let begun = is_unordered((self.name)()).then(Vec::new);
         put(self.out, &(count as u64))?;
-        Ok(Parts { out: self.out, begun })
+        Ok(CompoundEncoder { out: self.out, begun })
     }
 }
 
@@ -72,16 +72,16 @@ macro_rules! as_postcard {
     )*};
 }
 
-impl<'a> Serializer for Canonical<'a> {
+impl<'a> Serializer for CanonicalEncoder<'a> {
     type Ok = ();
     type Error = postcard::Error;
-    type SerializeSeq = Parts<'a>;
-    type SerializeTuple = Parts<'a>;
-    type SerializeTupleStruct = Parts<'a>;
-    type SerializeTupleVariant = Parts<'a>;
-    type SerializeMap = Parts<'a>;
-    type SerializeStruct = Parts<'a>;
-    type SerializeStructVariant = Parts<'a>;
+    type SerializeSeq = CompoundEncoder<'a>;
+    type SerializeTuple = CompoundEncoder<'a>;
+    type SerializeTupleStruct = CompoundEncoder<'a>;
+    type SerializeTupleVariant = CompoundEncoder<'a>;
+    type SerializeMap = CompoundEncoder<'a>;
+    type SerializeStruct = CompoundEncoder<'a>;
+    type SerializeStructVariant = CompoundEncoder<'a>;
 
     as_postcard! {
         serialize_bool: bool, serialize_i8: i8, serialize_i16: i16, serialize_i32: i32,
@@ -139,16 +139,20 @@ impl<'a> Serializer for Canonical<'a> {
         put(self.out, value)
     }
 
-    fn serialize_seq(self, len: Option<usize>) -> postcard::Result<Parts<'a>> {
+    fn serialize_seq(self, len: Option<usize>) -> postcard::Result<CompoundEncoder<'a>> {
         self.counted(len)
     }
 
-    fn serialize_tuple(self, _: usize) -> postcard::Result<Parts<'a>> {
-        Ok(Parts::in_order(self.out))
+    fn serialize_tuple(self, _: usize) -> postcard::Result<CompoundEncoder<'a>> {
+        Ok(CompoundEncoder::in_order(self.out))
     }
 
-    fn serialize_tuple_struct(self, _: &'static str, _: usize) -> postcard::Result<Parts<'a>> {
-        Ok(Parts::in_order(self.out))
+    fn serialize_tuple_struct(
+        self,
+        _: &'static str,
+        _: usize,
+    ) -> postcard::Result<CompoundEncoder<'a>> {
+        Ok(CompoundEncoder::in_order(self.out))
     }
 
     fn serialize_tuple_variant(
@@ -157,17 +161,17 @@ impl<'a> Serializer for Canonical<'a> {
         index: u32,
         _: &'static str,
         _: usize,
-    ) -> postcard::Result<Parts<'a>> {
+    ) -> postcard::Result<CompoundEncoder<'a>> {
         put(self.out, &index)?;
-        Ok(Parts::in_order(self.out))
+        Ok(CompoundEncoder::in_order(self.out))
     }
 
-    fn serialize_map(self, len: Option<usize>) -> postcard::Result<Parts<'a>> {
+    fn serialize_map(self, len: Option<usize>) -> postcard::Result<CompoundEncoder<'a>> {
         self.counted(len)
     }
 
-    fn serialize_struct(self, _: &'static str, _: usize) -> postcard::Result<Parts<'a>> {
-        Ok(Parts::in_order(self.out))
+    fn serialize_struct(self, _: &'static str, _: usize) -> postcard::Result<CompoundEncoder<'a>> {
+        Ok(CompoundEncoder::in_order(self.out))
     }
 
     fn serialize_struct_variant(
@@ -176,9 +180,9 @@ impl<'a> Serializer for Canonical<'a> {
         index: u32,
         _: &'static str,
         _: usize,
-    ) -> postcard::Result<Parts<'a>> {
+    ) -> postcard::Result<CompoundEncoder<'a>> {
         put(self.out, &index)?;
-        Ok(Parts::in_order(self.out))
+        Ok(CompoundEncoder::in_order(self.out))
     }
 
     fn is_human_readable(&self) -> bool {
@@ -186,14 +190,14 @@ impl<'a> Serializer for Canonical<'a> {
     }
 }
 
-/// Writes what consists of parts.
-struct Parts<'a> {
+/// Writes the parts of a compound value.
+struct CompoundEncoder<'a> {
     out: &'a mut BytesMut,
-    /// Where each part begins, if they are to be sorted.
+    /// The start offset of each part, if the parts must be sorted.
     begun: Option<Vec<usize>>,
 }
 
-impl<'a> Parts<'a> {
+impl<'a> CompoundEncoder<'a> {
     fn in_order(out: &'a mut BytesMut) -> Self {
         Self { out, begun: None }
     }
@@ -218,7 +222,7 @@ impl<'a> Parts<'a> {
 
 macro_rules! of_parts {
     ($($kind:ident: $name:ident($($key:ty)?)),* $(,)?) => {$(
-        impl ser::$kind for Parts<'_> {
+        impl ser::$kind for CompoundEncoder<'_> {
             type Ok = ();
             type Error = postcard::Error;
 
@@ -248,7 +252,7 @@ of_parts! {
 }
 
 /// A part is a key with its value.
-impl ser::SerializeMap for Parts<'_> {
+impl ser::SerializeMap for CompoundEncoder<'_> {
     type Ok = ();
     type Error = postcard::Error;
 

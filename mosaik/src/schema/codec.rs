@@ -4,13 +4,13 @@ use bytes::{Bytes, BytesMut};
 use postcard::ser_flavors::Flavor;
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::decode::{DecodeError, Decoder};
+use super::decode::{BoundedDecoder, DecodeError};
 
 /// A value that could not be encoded. Nothing was sent.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum EncodeError {
-    /// A sequence or map that does not tell its length beforehand. Collect it first.
+    /// A sequence or map whose length is not known in advance. Collect it first.
     #[error("a sequence or map of unknown length cannot be encoded")]
     LengthUnknown,
 
@@ -18,7 +18,7 @@ pub enum EncodeError {
     #[error("the type refused to be encoded")]
     Refused,
 
-    /// The value would be read as another one. The text says what to change in the type.
+    /// The value would decode as a different one. The text says what to change in the type.
     #[error("{0}")]
     Unreadable(String),
 }
@@ -49,26 +49,26 @@ pub fn encode_into<T: Serialize + ?Sized>(
     })
 }
 
-/// Decodes a value from postcard's format, whoever sent the bytes.
+/// Decodes a value from postcard's format. The bytes may be untrusted.
 ///
 /// All of `bytes` must be used. The work and the memory stay in proportion to the number of bytes:
 /// nesting is limited to 128 levels (each option, sequence, map, tuple, struct and enum is one), a
 /// length must be covered by the bytes that follow, and elements that take no bytes may be at most
 /// 4,096 more than there are bytes.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
-    let mut decoder = Decoder::new(bytes);
+    let mut decoder = BoundedDecoder::new(bytes);
     let value = T::deserialize(&mut decoder)?;
     decoder.finish()?;
     Ok(value)
 }
 
-/// Decodes a value that the bytes begin with, within the limits of [`decode`]: what follows are
-/// fields of a later version.
+/// Decodes a value from the start of `bytes`, within the limits of [`decode`]. Trailing bytes are
+/// ignored as fields of a later version.
 pub(crate) fn decode_prefix<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
-    T::deserialize(&mut Decoder::new(bytes))
+    T::deserialize(&mut BoundedDecoder::new(bytes))
 }
 
-/// Lets postcard write behind what a buffer holds already.
+/// Lets postcard append to an existing buffer.
 pub(super) struct Append<'a>(pub(super) &'a mut BytesMut);
 
 impl Flavor for Append<'_> {

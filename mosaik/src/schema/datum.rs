@@ -1,4 +1,4 @@
-//! What can travel on a stream.
+//! Traits for the types that a stream can carry.
 
 use std::{borrow::Cow, sync::Arc};
 
@@ -41,10 +41,10 @@ use crate::id::StreamId;
     note = "any other type with serde's `Serialize` and `Deserialize` can be streamed under an explicit name: `network.streams().producer::<{Self}>().with_stream_id(\"some.name\")`"
 )]
 pub trait Datum: Sized + Send + 'static {
-    /// Why a value could not be encoded.
+    /// The error returned when a value cannot be encoded.
     type EncodeError: core::error::Error + Send + Sync + 'static;
 
-    /// Why bytes are not a value of this type.
+    /// The error returned when bytes are not a valid value of this type.
     type DecodeError: core::error::Error + Send + Sync + 'static;
 
     /// The stream that values of this type travel on unless another is named.
@@ -72,13 +72,13 @@ pub trait Datum: Sized + Send + 'static {
         Ok(())
     }
 
-    /// Decodes the content of one message, which may come from anybody: any bytes whatsoever must
-    /// give a value or an error.
+    /// Decodes the content of one message. The bytes are untrusted: every input must give a value
+    /// or an error.
     fn decode(bytes: &[u8]) -> Result<Self, Self::DecodeError>;
 
-    /// What the type looks like on the wire; producer and consumer compare fingerprints of it.
+    /// Returns the type's wire schema. Producer and consumer compare its fingerprint.
     ///
-    /// Default: `None`, an opaque encoding that is told apart by its stream id only.
+    /// Default: `None`, an opaque encoding that only the stream id identifies.
     fn schema() -> Option<Arc<Schema>> {
         None
     }
@@ -90,7 +90,7 @@ pub trait Datum: Sized + Send + 'static {
     }
 }
 
-/// A type that can be streamed under an explicit name: everything that is serde's, owned and `Send`.
+/// A type that can be streamed under an explicit name: any owned serde type that is `Send`.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be streamed, not even under a name",
     label = "not serializable",

@@ -1,8 +1,7 @@
-//! Reads postcard's format from bytes that may come from anybody.
+//! Decodes postcard's format from untrusted bytes.
 //!
-//! postcard's own deserializer trusts its input: it recurses as deep as the bytes say and takes
-//! lengths as they come. This one reads the same format within limits, and takes only one encoding
-//! of each value.
+//! postcard's own deserializer trusts its input: it bounds neither recursion nor lengths. This one
+//! reads the same format within limits, and accepts only one encoding of each value.
 
 mod access;
 mod error;
@@ -16,77 +15,78 @@ use std::cell::Cell;
 
 use serde::de::{self, Visitor};
 
-use access::{Content, Elements};
+use access::{EnumDecoder, SequenceDecoder};
 
-/// How deep values may be nested.
+/// Maximum nesting depth of a value, including values encoded inside it. The receiver refuses a
+/// deeper one with [`DecodeError::TooDeep`].
 const MAX_DEPTH: u8 = 128;
 
-/// How many elements without bytes (such as `()`) may occur beyond the number of bytes consumed.
+/// Zero-byte elements (such as `()`) allowed beyond the number of bytes consumed. More fail with
+/// [`DecodeError::TooLong`].
 const SPARE_EMPTY_ELEMENTS: usize = 4096;
 
 type Result<T> = std::result::Result<T, DecodeError>;
 
-/// What is left for a value inside a byte string of the value that is being decoded.
+/// The limits inherited by a value that is encoded in a byte string of an outer value.
 #[derive(Clone, Copy, Debug)]
-struct Inner {
+struct DecodeBudget {
     levels_left: u8,
-    /// How many elements were announced outside that the bytes there cannot hold: they had room
-    /// made for them already.
+    /// The number of declared outer elements that the remaining outer bytes cannot hold. Memory has
+    /// already been reserved for them.
     owed: usize,
 }
 
-impl Inner {
+impl DecodeBudget {
     const OUTERMOST: Self = Self { levels_left: MAX_DEPTH, owed: 0 };
 }
 
 thread_local! {
-    // A datum's `decode` has no place for it in its arguments.
-    static INNER: Cell<Inner> = const { Cell::new(Inner::OUTERMOST) };
+    // A thread-local, because `Datum::decode` has no parameter for the budget.
+    static INNER: Cell<DecodeBudget> = const { Cell::new(DecodeBudget::OUTERMOST) };
 }
 
-/// Sets what is left, and back when dropped.
-struct Within(Inner);
+/// Sets the thread's budget, and restores the previous one on drop.
+struct DecodeBudgetGuard(DecodeBudget);
 
-impl Within {
+impl DecodeBudgetGuard {
     #[inline]
-    fn new(inner: Inner) -> Self {
+    fn new(inner: DecodeBudget) -> Self {
         Self(INNER.replace(inner))
     }
 }
 
-impl Drop for Within {
+impl Drop for DecodeBudgetGuard {
     #[inline]
     fn drop(&mut self) {
         INNER.set(self.0);
     }
 }
 
-/// Runs `decode` one level deeper than the value that is being decoded, for a value of its own
-/// within that one's byte string.
+/// Runs `decode` one nesting level deeper, for a value encoded in an outer value's byte string.
 pub(super) fn one_level_deeper<T>(decode: impl FnOnce() -> T) -> Result<T> {
     let inner = INNER.get();
     let levels_left = inner.levels_left.checked_sub(1).ok_or(DecodeError::TooDeep)?;
-    let _within = Within::new(Inner { levels_left, ..inner });
+    let _within = DecodeBudgetGuard::new(DecodeBudget { levels_left, ..inner });
     Ok(decode())
 }
 
 /// A serde deserializer over postcard's format.
-pub(super) struct Decoder<'de> {
-    /// What has not been read yet.
+pub(super) struct BoundedDecoder<'de> {
+    /// The unread input.
     input: &'de [u8],
     /// The length of the whole input.
     total: usize,
-    /// How many more levels of nesting are allowed.
+    /// The remaining levels of nesting.
     levels_left: u8,
-    /// How many elements of sequences and maps took no bytes.
+    /// The number of sequence and map elements that consumed no bytes.
     empty_elements: usize,
-    /// How many elements the sequences around the present position still have to come.
+    /// The number of elements still expected by the enclosing sequences.
     elements_to_come: usize,
 }
 
 macro_rules! varint {
     ($($name:ident: $integer:ty),* $(,)?) => {$(
-        /// Reads an integer of seven bits a byte, lowest first; only its shortest form is taken.
+        /// Reads a varint: seven bits per byte, lowest first. Accepts only the shortest form.
         #[inline]
         fn $name(&mut self) -> Result<$integer> {
             const MAX_BYTES: usize = <$integer>::BITS.div_ceil(7) as usize;
@@ -114,9 +114,9 @@ macro_rules! varint {
     )*};
 }
 
-impl<'de> Decoder<'de> {
+impl<'de> BoundedDecoder<'de> {
     pub(super) fn new(input: &'de [u8]) -> Self {
-        let Inner { levels_left, owed } = INNER.get();
+        let DecodeBudget { levels_left, owed } = INNER.get();
         Self { input, total: input.len(), levels_left, empty_elements: 0, elements_to_come: owed }
     }
 
@@ -144,7 +144,7 @@ impl<'de> Decoder<'de> {
         Ok(*head)
     }
 
-    /// Reads a length and as many bytes.
+    /// Reads a length-prefixed byte string.
     #[inline]
     fn byte_string(&mut self) -> Result<&'de [u8]> {
         let len = usize::try_from(self.varint_u64()?).map_err(|_| DecodeError::TooLong)?;
@@ -153,12 +153,12 @@ impl<'de> Decoder<'de> {
         Ok(head)
     }
 
-    /// Lets the visitor have a byte string, which may hold a value of its own.
+    /// Passes the visitor a byte string, which may contain an encoded value.
     #[inline]
     fn visit_byte_string<V: Visitor<'de>>(&mut self, visitor: V) -> Result<V::Value> {
         let bytes = self.byte_string()?;
         let owed = self.elements_to_come.saturating_sub(self.input.len());
-        let _within = Within::new(Inner { levels_left: self.levels_left, owed });
+        let _within = DecodeBudgetGuard::new(DecodeBudget { levels_left: self.levels_left, owed });
         visitor.visit_borrowed_bytes(bytes)
     }
 
@@ -181,7 +181,7 @@ impl<'de> Decoder<'de> {
         Ok(count)
     }
 
-    /// How many elements without bytes may still come at this position.
+    /// The number of zero-byte elements still allowed at this position.
     #[inline]
     fn spare_empty_elements(&self) -> usize {
         let consumed = self.total - self.input.len();
@@ -199,7 +199,7 @@ impl<'de> Decoder<'de> {
 
     #[inline]
     fn fixed<V: Visitor<'de>>(&mut self, count: usize, visitor: V) -> Result<V::Value> {
-        self.nested(|decoder| visitor.visit_seq(access::Fixed { decoder, left: count }))
+        self.nested(|decoder| visitor.visit_seq(access::TupleDecoder { decoder, left: count }))
     }
 }
 
@@ -232,7 +232,7 @@ macro_rules! self_describing {
     )*};
 }
 
-impl<'de> de::Deserializer<'de> for &mut Decoder<'de> {
+impl<'de> de::Deserializer<'de> for &mut BoundedDecoder<'de> {
     type Error = DecodeError;
 
     #[inline]
@@ -325,13 +325,13 @@ impl<'de> de::Deserializer<'de> for &mut Decoder<'de> {
     #[inline]
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
         let count = self.element_count()?;
-        self.nested(|decoder| visitor.visit_seq(Elements::new(decoder, count)))
+        self.nested(|decoder| visitor.visit_seq(SequenceDecoder::new(decoder, count)))
     }
 
     #[inline]
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
         let count = self.element_count()?;
-        self.nested(|decoder| visitor.visit_map(Elements::new(decoder, count)))
+        self.nested(|decoder| visitor.visit_map(SequenceDecoder::new(decoder, count)))
     }
 
     #[inline]
@@ -367,6 +367,6 @@ impl<'de> de::Deserializer<'de> for &mut Decoder<'de> {
         visitor: V,
     ) -> Result<V::Value> {
         let variants = variants.len();
-        self.nested(|decoder| visitor.visit_enum(Content { decoder, variants }))
+        self.nested(|decoder| visitor.visit_enum(EnumDecoder { decoder, variants }))
     }
 }

@@ -1,4 +1,4 @@
-//! Where two schemas differ, in words.
+//! Finds and describes the first difference between two schemas.
 
 use std::{collections::HashSet, fmt};
 
@@ -7,19 +7,20 @@ use super::{
     shape::{Content, Field, Leaf, Parts, Schema, Shape, Variant, VariantContent},
 };
 
-/// How many steps inwards from the outermost type are compared: values cannot be nested deeper.
+/// Maximum depth of the comparison, which equals the nesting limit of values. A deeper difference
+/// is not named.
 const MAX_DEPTH: usize = 128;
 
-/// The first place where two schemas differ.
+/// The first difference between two schemas.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Difference {
-    /// Where: names of fields, variants and elements, from the outside in, such as
+    /// The location: names of fields, variants and elements, outermost first, such as
     /// `` `Reading.position.0` ``.
     pub path: String,
-    /// What is there in the first schema, such as `u32` or `no field`.
+    /// The first schema's content at that location, such as `u32` or `no field`.
     pub left: String,
-    /// What is there in the second.
+    /// The second schema's content at that location.
     pub right: String,
 }
 
@@ -30,14 +31,14 @@ impl fmt::Display for Difference {
 }
 
 impl Schema {
-    /// The first place where this schema differs from another one in what matters for reading each
-    /// other's bytes. `None` if they look the same, or differ only more than 128 levels deep.
+    /// Returns the first difference from `other` that affects wire compatibility. Returns `None` if
+    /// there is none, or only more than 128 levels deep.
     pub fn difference(&self, other: &Self) -> Option<Difference> {
         difference(self.parts(), other.parts())
     }
 
-    /// The first place where an encoded schema, on the left, differs from this one. `None` also if
-    /// the bytes are no schema. The bytes may be anybody's.
+    /// Returns the first difference between an untrusted encoded schema (left) and this one
+    /// (right). Also returns `None` if the bytes are not a schema.
     pub(crate) fn difference_of(&self, encoded: &[u8]) -> Option<Difference> {
         difference(&codec::decode_prefix(encoded).ok()?, self.parts())
     }
@@ -49,11 +50,11 @@ fn difference(left: &Parts, right: &Parts) -> Option<Difference> {
         _ => None,
     };
     let path = vec![root.unwrap_or_else(|| "the type".into())];
-    Walk { left, right, path, seen: HashSet::new() }.shapes(&left.root, &right.root)
+    SchemaComparison { left, right, path, seen: HashSet::new() }.shapes(&left.root, &right.root)
 }
 
-/// Goes through both schemas at once.
-struct Walk<'a> {
+/// Traverses two schemas in lockstep.
+struct SchemaComparison<'a> {
     left: &'a Parts,
     right: &'a Parts,
     path: Vec<String>,
@@ -61,7 +62,7 @@ struct Walk<'a> {
     seen: HashSet<(u32, u32)>,
 }
 
-impl Walk<'_> {
+impl SchemaComparison<'_> {
     fn differ(&self, left: impl Into<String>, right: impl Into<String>) -> Option<Difference> {
         let path = format!("`{}`", self.path.join("."));
         Some(Difference { path, left: left.into(), right: right.into() })
@@ -72,7 +73,7 @@ impl Walk<'_> {
         name: impl Into<String>,
         compare: impl FnOnce(&mut Self) -> Option<Difference>,
     ) -> Option<Difference> {
-        // The other schema may be made to overflow the stack.
+        // The other schema may be crafted to overflow the stack.
         if self.path.len() > MAX_DEPTH {
             return None;
         }
@@ -89,7 +90,7 @@ impl Walk<'_> {
                     return None;
                 }
                 let types = (self.left.types.get(*a as usize), self.right.types.get(*b as usize));
-                // A schema from elsewhere may name a type that it does not have.
+                // A peer's schema may refer to a type that it does not list.
                 let (Some(a), Some(b)) = types else { return self.differ("unknown", "unknown") };
                 self.contents(&a.content, &b.content)
             }
@@ -332,7 +333,7 @@ mod tests {
     #[expect(dead_code, reason = "only its shape matters")]
     struct Chain(Option<Box<Self>>);
 
-    /// A chain of so many types that each hold the next one, and the last a number.
+    /// A chain of `types` types, each holding the next; the last holds a number.
     fn chain(types: u32) -> Parts {
         let link = |ty| match ty {
             0 => Shape::Leaf(Leaf::U8),

@@ -11,8 +11,8 @@ use super::{Datum, decode::one_level_deeper};
 
 /// Carries a [`Datum`] inside a serde type as an opaque byte string, in the datum's own encoding.
 ///
-/// With it a hand-written datum that is not serde's can be a field of a type that is. When it is
-/// decoded it counts as a level of nesting.
+/// It lets a hand-written datum without serde support be a field of a serde type. It counts as one
+/// level of nesting when decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Encoded<T>(pub T);
 

@@ -1,10 +1,10 @@
-//! The digest by which nodes see that they mean the same type.
+//! Schema fingerprints, which nodes compare to check that they use the same type.
 //!
 //! It is the blake3 digest of a canonical text of the schema, in which types are numbered in the
 //! order in which they are first mentioned and have no names. Types that look the same count as
 //! one type, so that neither their number nor the way in which a recursion is written down matters.
 //!
-//! The recipe is part of the protocol: golden digests in the tests keep it.
+//! The algorithm is part of the protocol; golden digests in the tests pin it.
 
 #[cfg(test)]
 mod tests;
@@ -16,7 +16,7 @@ use super::shape::{
 };
 use crate::id::UniqueId;
 
-/// Changed whenever the recipe is.
+/// The version of the fingerprint algorithm.
 const RECIPE: u8 = 1;
 
 pub(super) fn of(parts: &Parts) -> Fingerprint {
@@ -31,22 +31,24 @@ pub(super) fn of(parts: &Parts) -> Fingerprint {
         })
     };
 
-    Text { out: &mut out, number: &mut |ty| write_named(ty, &mut mentioned) }.shape(&parts.root);
+    ShapeWriter { out: &mut out, number: &mut |ty| write_named(ty, &mut mentioned) }
+        .shape(&parts.root);
     let mut next = 0;
     while let Some(&ty) = mentioned.get(next) {
         let content = &parts.types[ty as usize].content;
-        Text { out: &mut out, number: &mut |ty| write_named(ty, &mut mentioned) }.content(content);
+        ShapeWriter { out: &mut out, number: &mut |ty| write_named(ty, &mut mentioned) }
+            .content(content);
         next += 1;
     }
     UniqueId::hash(&out)
 }
 
-/// Gives types that look the same, at every depth, the same number.
+/// Assigns the same class number to types that are structurally equal at every depth.
 ///
-/// At first those are in one class that look the same but for the types they mention. When some of
-/// a class turn out to be others, those that mention them are looked at again. The largest part of
-/// a class keeps its number, so that a type is renumbered a logarithmic number of times: the schema
-/// may be somebody else's, and made to take long.
+/// This is partition refinement. Initial classes ignore the types that a type refers to. When a
+/// class splits, the types that refer to its moved members are rechecked. The largest part keeps
+/// its number, so a type is renumbered a logarithmic number of times, even in a schema that a peer
+/// crafted to be slow.
 fn classes(parts: &Parts) -> Vec<u32> {
     let (mut classes, mentions) = at_first_sight(parts);
     let mut mentioned_by = vec![BTreeSet::new(); classes.len()];
@@ -61,8 +63,7 @@ fn classes(parts: &Parts) -> Vec<u32> {
 
     let mut again: BTreeSet<u32> = (0..classes.len() as u32).collect();
     while !again.is_empty() {
-        // Those that are not looked at again mention no class that is new, the others do: they
-        // differ.
+        // Rechecked types refer to a new class and the others do not, so the two sets differ.
         let mut groups: BTreeMap<u32, BTreeMap<Vec<u32>, Vec<u32>>> = BTreeMap::new();
         for ty in std::mem::take(&mut again) {
             let class = classes[ty as usize];
@@ -86,7 +87,7 @@ fn classes(parts: &Parts) -> Vec<u32> {
     classes
 }
 
-/// Classes of types that look the same but for the types they mention; and those.
+/// Returns each type's initial class, which ignores the types it refers to, and those references.
 fn at_first_sight(parts: &Parts) -> (Vec<u32>, Vec<Vec<u32>>) {
     let mut texts = HashMap::new();
     let of_type = |ty: &NamedType| {
@@ -95,15 +96,15 @@ fn at_first_sight(parts: &Parts) -> (Vec<u32>, Vec<Vec<u32>>) {
             mentions.push(ty);
             0
         };
-        Text { out: &mut out, number: &mut number }.content(&ty.content);
+        ShapeWriter { out: &mut out, number: &mut number }.content(&ty.content);
         let next = texts.len() as u32;
         (*texts.entry(out).or_insert(next), mentions)
     };
     parts.types.iter().map(of_type).unzip()
 }
 
-/// Which of these groups, and of what is left of their class, do not keep its number: all but the
-/// largest.
+/// Returns the parts of a split class that need a new number: all but the largest of `groups` and
+/// the class's remainder.
 fn leaving(class: &BTreeSet<u32>, mut groups: Vec<Vec<u32>>) -> Vec<Vec<u32>> {
     groups.sort_by_key(Vec::len);
     let left = class.len() - groups.iter().map(Vec::len).sum::<usize>();
@@ -118,13 +119,13 @@ fn leaving(class: &BTreeSet<u32>, mut groups: Vec<Vec<u32>>) -> Vec<Vec<u32>> {
 }
 
 /// Writes shapes as bytes, each beginning with a letter that says what follows.
-struct Text<'a> {
+struct ShapeWriter<'a> {
     out: &'a mut Vec<u8>,
-    /// What stands for a type that is mentioned.
+    /// Maps a referenced type to the number written for it.
     number: &'a mut dyn FnMut(u32) -> u32,
 }
 
-impl Text<'_> {
+impl ShapeWriter<'_> {
     fn content(&mut self, content: &Content) {
         match content {
             Content::Newtype(shape) => {

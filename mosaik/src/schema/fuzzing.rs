@@ -1,4 +1,4 @@
-//! The decoder of datums, for types in which everything occurs, and that of schemas.
+//! Fuzz targets for decoding schemas, and datums that cover every kind of value.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,7 +20,7 @@ use crate::{
     id::UniqueId,
 };
 
-/// Nested as deep as the bytes say.
+/// A type whose nesting depth the input controls.
 #[derive(Debug, Serialize, Deserialize)]
 enum Tree {
     Leaf,
@@ -31,7 +31,7 @@ enum Tree {
     Pair(Box<(Tree, Tree)>),
 }
 
-/// As the chains of types are.
+/// A recursive type with the same shape as the chains built below.
 #[derive(Debug, Deserialize)]
 #[expect(dead_code, reason = "only its shape matters")]
 struct Linked(Option<Box<Linked>>);
@@ -91,7 +91,7 @@ fn tree(levels: usize) -> Tree {
     })
 }
 
-/// Holds itself in an encoding of its own.
+/// A type that contains itself in encoded form.
 #[derive(Debug, Serialize, Deserialize)]
 struct Nested(Vec<Encoded<Nested>>);
 
@@ -117,8 +117,7 @@ fn nested_bytes(levels: usize) -> Vec<u8> {
     (0..levels).fold(vec![0], |inner, _| [vec![1], encoded(&Bytes::from(inner))].concat())
 }
 
-/// The encoding of a schema that is a chain of so many types: each consists of the next one, as
-/// one of these shapes.
+/// Encodes a schema that is a chain of `types` types, each wrapping the next in `shape`.
 pub(super) fn chain(types: u32, shape: impl Fn(Shape) -> Shape) -> Vec<u8> {
     let next = (1..=types).map(|next| NamedType {
         name: String::new(),
@@ -130,7 +129,7 @@ pub(super) fn chain(types: u32, shape: impl Fn(Shape) -> Shape) -> Vec<u8> {
     encoded(&Parts { root: Shape::Named(0), types: next.collect() })
 }
 
-/// Says where schemas from elsewhere differ from one's own.
+/// Fuzz targets that decode untrusted schemas and compare them with local ones.
 fn schema_decoders() -> [Decoder; 2] {
     let option = |shape| Shape::Option(Box::new(shape));
     let samples = [
@@ -174,8 +173,8 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     vec![datum, nested_datum, own, empty, schemas, differences, ids]
 }
 
-/// Decodes, and encodes what came out: that must be possible, and be the same bytes, since every
-/// value has one encoding only. (Sets and maps may have been out of order.)
+/// Decodes a value, and asserts that it encodes and decodes again. The bytes are not compared: each
+/// value has one encoding, but sets and maps may have been out of order.
 fn again<T: Serialize + serde::de::DeserializeOwned>(bytes: &[u8]) -> bool {
     let Ok(value) = decode::<T>(bytes) else { return false };
     let encoded = encode(&value).expect("what was decoded can be encoded");
@@ -183,7 +182,7 @@ fn again<T: Serialize + serde::de::DeserializeOwned>(bytes: &[u8]) -> bool {
     true
 }
 
-/// A sample, as it travels.
+/// Encodes a sample.
 pub(crate) fn encoded<T: Serialize>(value: &T) -> Vec<u8> {
     encode(value).expect("samples can be encoded").to_vec()
 }

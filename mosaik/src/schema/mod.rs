@@ -1,4 +1,4 @@
-//! What travels: which types, in which encoding, and what they look like on the wire.
+//! Wire types: their traits, encoding and schemas.
 
 mod canonical;
 mod codec;

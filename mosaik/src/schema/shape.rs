@@ -8,25 +8,27 @@ use serde::{Deserialize, Serialize};
 use super::{codec, fingerprint};
 use crate::id::UniqueId;
 
-/// How many structs and enums a schema from elsewhere may list.
+/// Maximum structs and enums in a transmitted schema. A larger schema is not sent, and a receiver
+/// refuses it.
 const MAX_TYPES: usize = 1024;
-/// How long it may be, encoded.
+/// Maximum encoded size of a transmitted schema. A larger one is not sent, and a receiver refuses
+/// it.
 const MAX_BYTES: usize = 64 * 1024;
 
-/// Tells whether two types look the same on the wire, see [`Schema::fingerprint`].
+/// A digest that is equal for types with the same wire layout; see [`Schema::fingerprint`].
 pub type Fingerprint = UniqueId;
 
-/// What a type looks like on the wire: which values follow each other, and their names.
+/// The wire layout of a type: the order of its values, and their names.
 ///
-/// It is learnt from the type's serde `Deserialize` ([`schema_of`](super::schema_of)) and can be
-/// stored and sent: up to 64 KiB of it, encoded, and 1,024 structs and enums. Larger ones are not
-/// taken by others.
+/// It is traced from the type's serde `Deserialize` ([`schema_of`](super::schema_of)) and can be
+/// stored and sent. Peers refuse a schema of more than 64 KiB, encoded, or with more than 1,024
+/// structs and enums.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "Parts", into = "Parts")]
 pub struct Schema {
     parts: Parts,
     fingerprint: Fingerprint,
-    /// Why values are not read as they are written. Known of types of this node only.
+    /// The reason that values do not round-trip, if any. Known only for local types.
     fault: Option<Arc<str>>,
 }
 
@@ -36,13 +38,13 @@ impl Schema {
         Self { fingerprint: fingerprint::of(&parts), parts, fault: None }
     }
 
-    /// The same schema of a type whose values are not read as they are written.
+    /// Returns a copy that marks the type's values as failing to round-trip.
     pub(super) fn with_fault(&self, fault: String) -> Self {
         Self { fault: Some(fault.into()), ..self.clone() }
     }
 
-    /// Why values of the type are not read as they are written, if that is so; the text says what to
-    /// change. Whoever writes such values must be refused.
+    /// Returns the reason that the type's values do not round-trip, if any, with advice on what to
+    /// change. Callers must refuse to write such values.
     pub(crate) fn fault(&self) -> Option<&str> {
         self.fault.as_deref()
     }
@@ -61,20 +63,21 @@ impl Schema {
         self.fingerprint
     }
 
-    /// The schema as it is sent; none if others would not take it.
+    /// Encodes the schema for sending; `None` if it exceeds the size limits.
     pub(crate) fn to_send(&self) -> Option<Bytes> {
         self.parts.check_size().ok()?;
         codec::encode(&self.parts).ok()
     }
 
-    /// Whether every part of the type is known. The rest is either hidden behind values that the
-    /// type refused, or self-describing, and such types cannot be decoded at all.
+    /// Returns true if every part of the type is known. A part is unknown if it follows a value for
+    /// which the type refused all samples, or if it is self-describing, which cannot be decoded at
+    /// all.
     pub fn is_complete(&self) -> bool {
         self.parts.is_complete()
     }
 }
 
-/// What a schema consists of: the types that have names, and the outermost shape.
+/// The content of a schema: the named types and the outermost shape.
 ///
 /// A type is listed once however often it occurs, also within itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -86,7 +89,7 @@ pub(super) struct Parts {
 /// A struct or an enum.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct NamedType {
-    /// As serde calls it; for people only.
+    /// The type's serde name, for display only.
     pub(super) name: String,
     pub(super) content: Content,
 }
@@ -217,7 +220,7 @@ impl Shape {
     }
 }
 
-/// A schema from elsewhere that is none, or too large.
+/// A received schema is invalid or too large.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum BadSchema {
     #[error("the schema refers to type {index} of {count}")]
@@ -229,7 +232,7 @@ pub(super) enum BadSchema {
 }
 
 impl Parts {
-    /// Whether they can be told to others, who do not take more.
+    /// Checks the size limits that peers enforce.
     fn check_size(&self) -> Result<(), BadSchema> {
         let count = self.types.len();
         if count > MAX_TYPES {
@@ -240,8 +243,8 @@ impl Parts {
     }
 }
 
-// Schemas come from other nodes as well. Their depth is limited by the decoder; what is left to
-// check is their size, and that every reference leads somewhere.
+// Schemas also come from peers. The decoder limits their depth; this checks their size and that
+// every reference resolves.
 impl TryFrom<Parts> for Schema {
     type Error = BadSchema;
 

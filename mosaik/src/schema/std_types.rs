@@ -21,7 +21,7 @@ use super::{
 };
 use crate::id::{PeerId, StreamId, UniqueId};
 
-/// What every implementation for a serde type with an identity has inside.
+/// The body of `Datum` for a serde type that has an identity.
 macro_rules! datum_body {
     () => {
         type EncodeError = EncodeError;

@@ -1,18 +1,18 @@
-//! The insides of sequences, maps, structs and enums.
+//! The decoder's serde accessors for sequences, maps, structs and enums.
 
 use serde::de::{
     DeserializeSeed, EnumAccess, IntoDeserializer, MapAccess, SeqAccess, VariantAccess, Visitor,
 };
 
-use super::{DecodeError, Decoder, Result};
+use super::{BoundedDecoder, DecodeError, Result};
 
-/// Elements whose number the type fixes: tuples, structs.
-pub(super) struct Fixed<'a, 'de> {
-    pub(super) decoder: &'a mut Decoder<'de>,
+/// Reads the elements of a tuple or struct, whose number the type fixes.
+pub(super) struct TupleDecoder<'a, 'de> {
+    pub(super) decoder: &'a mut BoundedDecoder<'de>,
     pub(super) left: usize,
 }
 
-impl<'de> SeqAccess<'de> for Fixed<'_, 'de> {
+impl<'de> SeqAccess<'de> for TupleDecoder<'_, 'de> {
     type Error = DecodeError;
 
     #[inline]
@@ -30,19 +30,19 @@ impl<'de> SeqAccess<'de> for Fixed<'_, 'de> {
     }
 }
 
-/// Elements whose number the bytes told: sequences, maps.
-pub(super) struct Elements<'a, 'de> {
-    decoder: &'a mut Decoder<'de>,
+/// Reads the elements of a sequence or map, whose number the input declares.
+pub(super) struct SequenceDecoder<'a, 'de> {
+    decoder: &'a mut BoundedDecoder<'de>,
     left: usize,
-    /// How many elements are worth making room for, by the bytes that can belong to them.
+    /// The cap on the size hint: the number of elements that the remaining bytes can hold.
     room: usize,
 }
 
-impl<'a, 'de> Elements<'a, 'de> {
+impl<'a, 'de> SequenceDecoder<'a, 'de> {
     #[inline]
-    pub(super) fn new(decoder: &'a mut Decoder<'de>, count: usize) -> Self {
-        // The elements that enclosing sequences still have to come need bytes as well. Without
-        // this, each of 128 nested sequences could claim room for the whole rest of the input.
+    pub(super) fn new(decoder: &'a mut BoundedDecoder<'de>, count: usize) -> Self {
+        // The remaining elements of enclosing sequences need bytes too. Without this, each of 128
+        // nested sequences could preallocate for the whole rest of the input.
         let room = count.min(decoder.input.len().saturating_sub(decoder.elements_to_come));
         decoder.elements_to_come = decoder.elements_to_come.saturating_add(count);
         Self { decoder, left: count, room }
@@ -50,7 +50,10 @@ impl<'a, 'de> Elements<'a, 'de> {
 
     /// Reads one element by `read`, unless all have been read.
     #[inline]
-    fn next<T>(&mut self, read: impl FnOnce(&mut Decoder<'de>) -> Result<T>) -> Result<Option<T>> {
+    fn next<T>(
+        &mut self,
+        read: impl FnOnce(&mut BoundedDecoder<'de>) -> Result<T>,
+    ) -> Result<Option<T>> {
         if self.left == 0 {
             return Ok(None);
         }
@@ -59,7 +62,7 @@ impl<'a, 'de> Elements<'a, 'de> {
         read(self.decoder).map(Some)
     }
 
-    /// Counts an element that began when `before` bytes were left.
+    /// Counts an element that consumed no bytes. `before` is the input length at its start.
     #[inline]
     fn count_if_empty(&mut self, before: usize) -> Result<()> {
         if self.decoder.input.len() == before {
@@ -77,7 +80,7 @@ impl<'a, 'de> Elements<'a, 'de> {
     }
 }
 
-impl<'de> SeqAccess<'de> for Elements<'_, 'de> {
+impl<'de> SeqAccess<'de> for SequenceDecoder<'_, 'de> {
     type Error = DecodeError;
 
     #[inline]
@@ -96,7 +99,7 @@ impl<'de> SeqAccess<'de> for Elements<'_, 'de> {
     }
 }
 
-impl<'de> MapAccess<'de> for Elements<'_, 'de> {
+impl<'de> MapAccess<'de> for SequenceDecoder<'_, 'de> {
     type Error = DecodeError;
 
     #[inline]
@@ -121,14 +124,14 @@ impl<'de> MapAccess<'de> for Elements<'_, 'de> {
     }
 }
 
-/// The variant of an enum and what it holds.
-pub(super) struct Content<'a, 'de> {
-    pub(super) decoder: &'a mut Decoder<'de>,
-    /// How many variants the enum has.
+/// Reads an enum's variant and its content.
+pub(super) struct EnumDecoder<'a, 'de> {
+    pub(super) decoder: &'a mut BoundedDecoder<'de>,
+    /// The number of variants of the enum.
     pub(super) variants: usize,
 }
 
-impl<'de> EnumAccess<'de> for Content<'_, 'de> {
+impl<'de> EnumAccess<'de> for EnumDecoder<'_, 'de> {
     type Error = DecodeError;
     type Variant = Self;
 
@@ -144,7 +147,7 @@ impl<'de> EnumAccess<'de> for Content<'_, 'de> {
     }
 }
 
-impl<'de> VariantAccess<'de> for Content<'_, 'de> {
+impl<'de> VariantAccess<'de> for EnumDecoder<'_, 'de> {
     type Error = DecodeError;
 
     #[inline]
@@ -160,7 +163,7 @@ impl<'de> VariantAccess<'de> for Content<'_, 'de> {
     // The enum itself has been counted as a level of nesting.
     #[inline]
     fn tuple_variant<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value> {
-        visitor.visit_seq(Fixed { decoder: self.decoder, left: len })
+        visitor.visit_seq(TupleDecoder { decoder: self.decoder, left: len })
     }
 
     #[inline]
@@ -169,6 +172,6 @@ impl<'de> VariantAccess<'de> for Content<'_, 'de> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value> {
-        visitor.visit_seq(Fixed { decoder: self.decoder, left: fields.len() })
+        visitor.visit_seq(TupleDecoder { decoder: self.decoder, left: fields.len() })
     }
 }

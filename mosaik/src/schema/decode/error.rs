@@ -1,10 +1,10 @@
-//! Why bytes are not a value.
+//! Decoding errors.
 
 use std::fmt::{self, Display, Write};
 
 use serde::de;
 
-/// The longest text, in bytes, that is kept of a type's own complaint.
+/// Maximum length of a type's own error message, in bytes. Longer ones are truncated.
 const MAX_COMPLAINT: usize = 256;
 
 /// Bytes that are not a value of the wanted type.
@@ -18,10 +18,10 @@ pub enum DecodeError {
     #[error("the value is cut off")]
     UnexpectedEnd,
 
-    /// There are bytes behind the value.
+    /// Bytes remain after the value.
     #[error("{count} bytes too many")]
     TrailingBytes {
-        /// How many bytes were left.
+        /// The number of remaining bytes.
         count: usize,
     },
 
@@ -50,8 +50,8 @@ pub enum DecodeError {
     #[error("the value is nested too deeply")]
     TooDeep,
 
-    /// The type asks the format what comes next (`flatten`, `untagged`, tagged enums,
-    /// `serde_json::Value`), which this format does not tell. Use another type on the wire.
+    /// The type needs a self-describing format (`flatten`, `untagged`, tagged enums,
+    /// `serde_json::Value`), which this one is not. Use another type on the wire.
     #[error("the type can only be read from a self-describing format")]
     SelfDescribing,
 
@@ -62,8 +62,8 @@ pub enum DecodeError {
         index: u32,
     },
 
-    /// The type's own `Deserialize` refused what it was given, for example a name in a text.
-    /// Holds its complaint, at most 256 bytes of it.
+    /// The type's own `Deserialize` rejected its input, for example a name in a string. Holds the
+    /// first 256 bytes of its error message.
     #[error("{0}")]
     Refused(Box<str>),
 }
@@ -71,17 +71,17 @@ pub enum DecodeError {
 impl de::Error for DecodeError {
     #[cold]
     fn custom<T: Display>(complaint: T) -> Self {
-        let mut text = Limited(String::new());
+        let mut text = TruncatingWriter(String::new());
         // An error means that the limit was reached: what fits is kept.
         let _ = write!(text, "{complaint}");
         Self::Refused(text.0.into())
     }
 }
 
-/// Takes text up to a limit: complaints may quote the sender's bytes.
-struct Limited(String);
+/// Collects text up to a limit, because error messages may quote the sender's bytes.
+struct TruncatingWriter(String);
 
-impl Write for Limited {
+impl Write for TruncatingWriter {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         let room = MAX_COMPLAINT - self.0.len();
         if text.len() <= room {

@@ -271,7 +271,7 @@ fn classes_by_rounds(parts: &Parts) -> Vec<u32> {
         let refined = parts.types.iter().map(|ty| {
             let mut out = Vec::new();
             let mut number = |ty: u32| classes[ty as usize];
-            super::Text { out: &mut out, number: &mut number }.content(&ty.content);
+            super::ShapeWriter { out: &mut out, number: &mut number }.content(&ty.content);
             let next = seen.len() as u32;
             *seen.entry(out).or_insert(next)
         });

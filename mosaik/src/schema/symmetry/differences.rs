@@ -1,24 +1,24 @@
-//! What differs between writing and reading, in words that say what to change.
+//! Describes mismatches between serialization and deserialization, with advice on fixing them.
 
-use super::expected::Members;
+use super::expected::MemberShapes;
 use crate::schema::shape::Variant;
 
-/// What a difference is, by how much it says about the cause.
+/// The kind of a mismatch, ordered from least to most informative about the cause.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Kind {
+pub(super) enum AsymmetryKind {
     /// Names differ, which alone does no harm.
     OtherNames,
     OtherEncoding,
-    /// Variants or fields are not where they are read.
+    /// Variants or fields are written at other positions than they are read from.
     Shifted,
 }
 
-/// The first difference of those that say most.
+/// Keeps the first mismatch of the most informative kind.
 #[derive(Debug, Default)]
-pub(super) struct Found(Option<(Kind, String)>);
+pub(super) struct AsymmetryReport(Option<(AsymmetryKind, String)>);
 
-impl Found {
-    pub(super) fn add(&mut self, kind: Kind, text: String) {
+impl AsymmetryReport {
+    pub(super) fn add(&mut self, kind: AsymmetryKind, text: String) {
         if self.0.as_ref().is_none_or(|(known, _)| *known < kind) {
             self.0 = Some((kind, text));
         }
@@ -29,13 +29,13 @@ impl Found {
     }
 }
 
-/// A variant whose number is that of another one for the reader, or of none.
+/// Describes a variant whose written index is read as another variant, or as none.
 pub(super) fn variant(
     ty: &str,
     written: &str,
     read: Option<&Variant>,
     variants: &[Variant],
-) -> (Kind, String) {
+) -> (AsymmetryKind, String) {
     let read = match read {
         // The variants of an enum with aliases have numbers for names.
         Some(read) if read.name.parse::<u32>().is_ok() => "read as another variant".to_owned(),
@@ -43,7 +43,7 @@ pub(super) fn variant(
         None => "not read at all".to_owned(),
     };
     let is_elsewhere = variants.iter().any(|read| read.name == written);
-    let kind = if is_elsewhere { Kind::Shifted } else { Kind::OtherNames };
+    let kind = if is_elsewhere { AsymmetryKind::Shifted } else { AsymmetryKind::OtherNames };
     let text = format!(
         "`{ty}::{written}` is {read}: serde counts variants with `#[serde(skip)]` when it writes, \
          and not when it reads; put `#[mosaik::data]` on `{ty}`, or move them behind all others"
@@ -51,8 +51,12 @@ pub(super) fn variant(
     (kind, text)
 }
 
-/// Fields that are not those that are read, or not in that order.
-pub(super) fn fields(ty: &str, written: &[&str], read: Members<'_>) -> Option<(Kind, String)> {
+/// Describes how the written fields differ from those that are read, if they do.
+pub(super) fn fields(
+    ty: &str,
+    written: &[&str],
+    read: MemberShapes<'_>,
+) -> Option<(AsymmetryKind, String)> {
     let names: Vec<&str> = read.names().collect();
     if written.len() == read.len() && (names.is_empty() || written == names) {
         return None;
@@ -61,17 +65,19 @@ pub(super) fn fields(ty: &str, written: &[&str], read: Members<'_>) -> Option<(K
     let surplus = written.iter().find(|name| !names.contains(name));
     let (kind, how) = match (missing, surplus) {
         (Some(name), _) if written.len() < read.len() => {
-            (Kind::Shifted, format!("written without `{name}`, which is read"))
+            (AsymmetryKind::Shifted, format!("written without `{name}`, which is read"))
         }
         (_, Some(name)) if written.len() > read.len() => {
-            (Kind::Shifted, format!("written with `{name}`, which is not read"))
+            (AsymmetryKind::Shifted, format!("written with `{name}`, which is not read"))
         }
-        (None, None) => (Kind::Shifted, "written in another order than it is read".to_owned()),
+        (None, None) => {
+            (AsymmetryKind::Shifted, "written in another order than it is read".to_owned())
+        }
         _ if written.len() != read.len() => {
             let how = format!("written with {} fields and read with {}", written.len(), read.len());
-            (Kind::Shifted, how)
+            (AsymmetryKind::Shifted, how)
         }
-        _ => (Kind::OtherNames, "written with other names than it is read".to_owned()),
+        _ => (AsymmetryKind::OtherNames, "written with other names than it is read".to_owned()),
     };
     let text = format!(
         "`{ty}` is {how}: fields travel by their position, so both sides must have the same (no \

@@ -1,4 +1,4 @@
-//! What the type reads at some place, from the view of who writes there.
+//! The shape that deserialization expects at the position being serialized.
 
 use crate::schema::{
     difference::name,
@@ -7,28 +7,28 @@ use crate::schema::{
 
 static BYTE: Shape = Shape::Leaf(Leaf::U8);
 
-/// What is read at a place; newtypes are what they hold.
+/// The shape that is read at one position, with newtypes unwrapped.
 #[derive(Clone, Copy)]
-pub(super) enum Expected<'a> {
-    /// It is not known, or there is a difference around it already.
+pub(super) enum ExpectedShape<'a> {
+    /// The shape is unknown, or an enclosing value already mismatches.
     Anything,
     Leaf(Leaf),
     Option(&'a Shape),
     Seq(&'a Shape),
     Map(&'a Shape, &'a Shape),
-    Fixed(Members<'a>),
+    Fixed(MemberShapes<'a>),
     Enum(&'a [Variant]),
 }
 
-/// Values that follow each other, as many as the type says.
+/// The members of a tuple, array or struct, whose number the type fixes.
 #[derive(Clone, Copy)]
-pub(super) enum Members<'a> {
+pub(super) enum MemberShapes<'a> {
     Tuple(&'a [Shape]),
     Array(u32, &'a Shape),
     Fields(&'a [Field]),
 }
 
-impl<'a> Members<'a> {
+impl<'a> MemberShapes<'a> {
     pub(super) fn len(self) -> usize {
         match self {
             Self::Tuple(shapes) => shapes.len(),
@@ -62,37 +62,37 @@ impl<'a> Members<'a> {
     }
 }
 
-impl<'a> Expected<'a> {
+impl<'a> ExpectedShape<'a> {
     pub(super) fn at(parts: &'a Parts, mut shape: &'a Shape) -> Self {
         // A newtype may hold itself; it has no values then.
         for _ in 0..=parts.types.len() {
             let Shape::Named(ty) = shape else { break };
             match parts.types.get(*ty as usize).map(|ty| &ty.content) {
                 Some(Content::Newtype(inner)) => shape = inner,
-                Some(Content::Tuple(shapes)) => return Self::Fixed(Members::Tuple(shapes)),
-                Some(Content::Struct(fields)) => return Self::Fixed(Members::Fields(fields)),
+                Some(Content::Tuple(shapes)) => return Self::Fixed(MemberShapes::Tuple(shapes)),
+                Some(Content::Struct(fields)) => return Self::Fixed(MemberShapes::Fields(fields)),
                 Some(Content::Enum(variants)) => return Self::Enum(variants),
                 None => return Self::Anything,
             }
         }
         match shape {
             Shape::Unknown | Shape::Dynamic | Shape::Named(_) => Self::Anything,
-            Shape::Leaf(Leaf::Unit) => Self::Fixed(Members::Tuple(&[])),
+            Shape::Leaf(Leaf::Unit) => Self::Fixed(MemberShapes::Tuple(&[])),
             Shape::Leaf(leaf) => Self::Leaf(*leaf),
             Shape::Option(inner) => Self::Option(inner),
             Shape::Seq(inner) => Self::Seq(inner),
             Shape::Map(key, value) => Self::Map(key, value),
-            Shape::Tuple(shapes) => Self::Fixed(Members::Tuple(shapes)),
-            Shape::Array(len, shape) => Self::Fixed(Members::Array(*len, shape)),
+            Shape::Tuple(shapes) => Self::Fixed(MemberShapes::Tuple(shapes)),
+            Shape::Array(len, shape) => Self::Fixed(MemberShapes::Array(*len, shape)),
         }
     }
 
-    /// Whether a leaf of that kind is written as this is read.
+    /// Returns true if the `written` leaf has the encoding that is expected here.
     pub(super) fn takes(self, written: Leaf) -> bool {
         match self {
             Self::Anything => true,
             Self::Leaf(read) => encoding(read) == encoding(written),
-            // Bytes and text are their length and as many bytes.
+            // Bytes and strings are encoded like a sequence of `u8`.
             Self::Seq(Shape::Leaf(inner)) => {
                 encoding(*inner) == encoding(Leaf::U8) && encoding(written) == encoding(Leaf::Bytes)
             }
@@ -100,7 +100,7 @@ impl<'a> Expected<'a> {
         }
     }
 
-    /// What the elements of a sequence are read as, if this is read as one.
+    /// The expected element shape, if a sequence is read here.
     pub(super) fn elements(self) -> Option<&'a Shape> {
         match self {
             Self::Seq(inner) => Some(inner),
@@ -116,7 +116,7 @@ impl<'a> Expected<'a> {
             Self::Option(_) => "an option".into(),
             Self::Seq(_) => "a sequence".into(),
             Self::Map(..) => "a map".into(),
-            Self::Fixed(Members::Fields(_)) => "a struct".into(),
+            Self::Fixed(MemberShapes::Fields(_)) => "a struct".into(),
             Self::Fixed(members) => format!("a tuple of {}", members.len()),
             Self::Enum(_) => "an enum".into(),
         }

@@ -1,22 +1,22 @@
-//! Finds types that write one value and read another.
+//! Detects types whose values do not round-trip: they decode differently than they were encoded.
 //!
 //! Values travel without names: variants by number, fields by position. serde numbers variants with
 //! `#[serde(skip)]` when it writes and not when it reads, leaves out fields on one side only, and
 //! lets `with`, `into` and `from` name two encodings that have nothing in common. A self-describing
 //! format says so when it reads; this one gives another value, or an error far from the cause.
 //!
-//! The tracer builds values of the type. Each is written and compared with the schema, which is what
-//! the type reads ([`Witness`]). A difference alone is no fault, since many encodings are the same
-//! bytes; so the value is then encoded and decoded, and the type is refused only if it does not come
-//! back.
+//! The tracer builds sample values of the type. [`ShapeChecker`] serializes each and compares it
+//! with the schema, which describes what the type reads. A mismatch alone is not a fault, since
+//! many encodings give the same bytes. The type is refused only if the value also fails to
+//! round-trip.
 //!
-//! A type may refuse all values that the tracer has, as an id with a checksum does. What is beside it
-//! is then checked when it is sent ([`sent`]).
+//! A type may refuse all of the tracer's samples, as an id with a checksum does. Values that
+//! contain it are then checked when they are sent ([`sent`]).
 
+mod checker;
 mod differences;
 mod expected;
 mod sent;
-mod witness;
 
 #[cfg(test)]
 mod tests;
@@ -39,32 +39,32 @@ use super::{
     shape::Parts,
     trace,
 };
-use sent::Unseen;
+use checker::ShapeChecker;
+use sent::SendTimeCheck;
 pub(crate) use sent::check_sent;
 pub use sent::{Sent, encode_sent, encode_sent_into};
-use witness::Witness;
 
-/// How many bytes of a value are varied to see whether its parts come back where they were.
+/// The number of leading bytes of a value that are mutated to test that its parts round-trip.
 const MAX_VARIED: usize = 64;
 
-static CHECKED: LazyLock<RwLock<HashMap<TypeId, Checked>>> = LazyLock::new(RwLock::default);
+static CHECKED: LazyLock<RwLock<HashMap<TypeId, CheckedType>>> = LazyLock::new(RwLock::default);
 
-/// What is known of a type that is written and read.
+/// The cached result of checking a type.
 #[derive(Clone)]
-struct Checked {
+struct CheckedType {
     schema: Arc<Schema>,
-    /// Set if not all of its values could be made up.
-    unseen: Option<Arc<Unseen>>,
+    /// Set if the samples did not cover the whole type.
+    unseen: Option<Arc<SendTimeCheck>>,
 }
 
-/// As [`schema_of`], for a type that is written as well: the schema says if the two do not go together.
+/// As [`schema_of`], and records in the schema if `Serialize` and `Deserialize` disagree.
 ///
-/// It also runs the type's `Serialize`, on the made-up values; once in a process.
+/// It also runs the type's `Serialize` on the sample values, once per process.
 pub fn checked_schema_of<T: Sent>() -> Arc<Schema> {
     checked::<T>().schema
 }
 
-fn checked<T: Sent>() -> Checked {
+fn checked<T: Sent>() -> CheckedType {
     let id = TypeId::of::<T>();
     if let Some(checked) = CHECKED.read().unwrap_or_else(PoisonError::into_inner).get(&id) {
         return checked.clone();
@@ -75,50 +75,52 @@ fn checked<T: Sent>() -> Checked {
         false => Arc::new(trace::schema_by_all_samples::<T>()),
     };
     let new = match fault_of::<T>(read.parts()) {
-        Ok(()) => Checked { schema, unseen: None },
-        Err(Doubt::Fault(fault)) => {
-            Checked { schema: Arc::new(schema.with_fault(fault)), unseen: None }
+        Ok(()) => CheckedType { schema, unseen: None },
+        Err(SymmetryFailure::Fault(fault)) => {
+            CheckedType { schema: Arc::new(schema.with_fault(fault)), unseen: None }
         }
-        Err(Doubt::Unseen) => Checked { schema, unseen: Some(Unseen::new(read)) },
+        Err(SymmetryFailure::Unseen) => {
+            CheckedType { schema, unseen: Some(SendTimeCheck::new(read)) }
+        }
     };
     let mut known = CHECKED.write().unwrap_or_else(PoisonError::into_inner);
     known.entry(id).or_insert(new).clone()
 }
 
-/// Why it is not certain that values are read as they are written.
-enum Doubt {
-    /// They are not; for the people who can change the type.
+/// The reason that a type is not known to round-trip.
+enum SymmetryFailure {
+    /// A value failed to round-trip. The text is for the type's author.
     Fault(String),
-    /// Not all of them could be made up.
+    /// The samples did not cover the whole type.
     Unseen,
 }
 
-fn fault_of<T: Sent>(parts: &Parts) -> Result<(), Doubt> {
+fn fault_of<T: Sent>(parts: &Parts) -> Result<(), SymmetryFailure> {
     let mut found = None;
     let is_all = trace::each_value::<T>(&mut |value| {
-        // It runs the type's own code, which may panic on values that were made up.
+        // This runs the type's own code, which may panic on sample values.
         let examine = AssertUnwindSafe(|| examine(&value, parts));
         found = catch_unwind(examine).unwrap_or_default();
         found.is_none()
     });
     match found {
-        Some(fault) => Err(Doubt::Fault(fault)),
-        None if !is_all => Err(Doubt::Unseen),
+        Some(fault) => Err(SymmetryFailure::Fault(fault)),
+        None if !is_all => Err(SymmetryFailure::Unseen),
         None => Ok(()),
     }
 }
 
 fn examine<T: Serialize + DeserializeOwned>(value: &T, parts: &Parts) -> Option<String> {
-    let difference = Witness::examine(value, parts)?;
+    let difference = ShapeChecker::examine(value, parts)?;
     (!comes_back(value)).then_some(difference)
 }
 
-/// Whether a value, and others like it, are the same after a journey. Those that cannot be written
-/// never go on one.
+/// Returns true if the value and its mutations round-trip. A value that cannot be encoded passes,
+/// because it is never sent.
 fn comes_back<T: Serialize + DeserializeOwned>(value: &T) -> bool {
     let Ok(bytes) = written(value) else { return true };
     if written(value).as_ref() != Ok(&bytes) {
-        // It depends on the time: nothing can be compared.
+        // The encoding changes between calls, so nothing can be compared.
         return true;
     }
     let varied = (0..bytes.len().min(MAX_VARIED)).map(|at| {
@@ -133,12 +135,12 @@ fn comes_back<T: Serialize + DeserializeOwned>(value: &T) -> bool {
         })
 }
 
-/// Whether what is read from these bytes is written as the same bytes.
+/// Returns true if decoding and re-encoding gives the same bytes.
 fn is_stable<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> bool {
     decode::<T>(bytes).is_ok_and(|value| written(&value).is_ok_and(|again| again == bytes))
 }
 
-/// What a value is as bytes, in whichever order a `HashMap` has its entries.
+/// Encodes a value canonically, independent of `HashMap` order.
 fn written<T: Serialize>(value: &T) -> Result<BytesMut, EncodeError> {
     let mut bytes = BytesMut::new();
     encode_canonical_into(value, &mut bytes)?;

@@ -1,4 +1,4 @@
-//! Checks values when they are sent, for types of which not all could be made up.
+//! Checks values at send time, for types that the tracer's samples did not fully cover.
 
 use std::{
     collections::BTreeMap,
@@ -12,7 +12,7 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::{Witness, checked, comes_back};
+use super::{ShapeChecker, checked, comes_back};
 use crate::{
     schema::{
         Schema,
@@ -21,42 +21,44 @@ use crate::{
     sealed,
 };
 
-/// So many differences of one type are remembered; more cost time only.
+/// Maximum mismatches cached per type. Further ones are rechecked on every send.
 const MAX_DIFFERENCES: usize = 256;
 
-/// Whether this process has such types. While it has none, sending costs nothing more.
+/// True if any type in this process needs send-time checks. Until then sending skips them.
 static ANY: AtomicBool = AtomicBool::new(false);
 
-/// What is written here and read elsewhere.
+/// A serde type whose values are encoded on one node and decoded on another.
 pub trait Sent: Serialize + DeserializeOwned + 'static {}
 
 #[diagnostic::do_not_recommend]
 impl<T: Serialize + DeserializeOwned + 'static> Sent for T {}
 
-/// A type of which not all values could be made up.
-pub(super) struct Unseen {
-    /// What it reads.
+/// Checks the values of a type that the samples did not fully cover.
+pub(super) struct SendTimeCheck {
+    /// The schema that the type reads.
     schema: Arc<Schema>,
-    /// Differences between what it writes and what it reads, and whether they are the same bytes.
+    /// The known mismatches between writing and reading, each with true if it is harmless.
     differences: Mutex<BTreeMap<String, bool>>,
 }
 
-impl Unseen {
+impl SendTimeCheck {
     pub(super) fn new(schema: Arc<Schema>) -> Arc<Self> {
         ANY.store(true, Ordering::Relaxed);
         Arc::new(Self { schema, differences: Mutex::default() })
     }
 
     fn check<T: Sent>(&self, value: &T) -> Result<(), EncodeError> {
-        let Some(difference) = Witness::examine(value, self.schema.parts()) else { return Ok(()) };
+        let Some(difference) = ShapeChecker::examine(value, self.schema.parts()) else {
+            return Ok(());
+        };
         let known = || self.differences.lock().unwrap_or_else(PoisonError::into_inner);
         let before = known().get(&difference).copied();
         let is_harmless = before.unwrap_or_else(|| {
-            // It runs the type's own code, on changed values, too.
+            // This runs the type's own code, which may panic on mutated values.
             let journey = AssertUnwindSafe(|| comes_back(value));
             let is_harmless = catch_unwind(journey).unwrap_or(true);
             if !is_harmless {
-                tracing::error!("values are refused that would be read as others: {difference}");
+                tracing::error!("refusing to send values that would decode wrongly: {difference}");
             }
             let mut known = known();
             if known.len() < MAX_DIFFERENCES {
@@ -68,7 +70,8 @@ impl Unseen {
     }
 }
 
-/// Fails if a value would be read as another one, where that could not be seen from its type.
+/// Fails if the value would decode as a different one. Checks only types that samples did not
+/// cover.
 pub(crate) fn check_sent<T: Sent>(value: &T) -> Result<(), EncodeError> {
     if !ANY.load(Ordering::Relaxed) {
         return Ok(());
@@ -77,13 +80,13 @@ pub(crate) fn check_sent<T: Sent>(value: &T) -> Result<(), EncodeError> {
     checked.unseen.map_or(Ok(()), |unseen| sealed::locally(|| unseen.check(value)))
 }
 
-/// As [`encode`](codec::encode), for a value that others read.
+/// As [`encode`](codec::encode), with the send-time round-trip check.
 pub fn encode_sent<T: Sent>(value: &T) -> Result<Bytes, EncodeError> {
     check_sent(value)?;
     codec::encode(value)
 }
 
-/// As [`encode_into`](codec::encode_into), for a value that others read.
+/// As [`encode_into`](codec::encode_into), with the send-time round-trip check.
 pub fn encode_sent_into<T: Sent>(value: &T, buf: &mut BytesMut) -> Result<(), EncodeError> {
     check_sent(value)?;
     codec::encode_into(value, buf)

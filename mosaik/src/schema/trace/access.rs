@@ -1,32 +1,32 @@
-//! The insides of lists, maps, structs and enums, answered with samples.
+//! The tracer's serde accessors, which fill sequences, maps, structs and enums with samples.
 
 use serde::de::{
     DeserializeSeed, EnumAccess, IntoDeserializer, MapAccess, SeqAccess, VariantAccess, Visitor,
 };
 
 use super::{
-    answer::Scope,
-    plan::{Group, TypeId, VariantAsked},
-    stop::Stop,
+    plan::{PositionGroup, RequestedVariant, TypeId},
+    stop::TraceError,
+    tracer::Scope,
 };
 
-type Result<T> = std::result::Result<T, Stop>;
+type Result<T> = std::result::Result<T, TraceError>;
 
-/// The first `left` places of a scope, one after the other.
-pub(super) struct Elements<'a> {
+/// Yields samples for the first `end` positions of a scope, in order.
+pub(super) struct SampleElements<'a> {
     scope: Scope<'a>,
     next: u32,
     end: u32,
 }
 
-impl<'a> Elements<'a> {
+impl<'a> SampleElements<'a> {
     pub(super) fn new(scope: Scope<'a>, count: u32) -> Self {
         Self { scope, next: 0, end: count }
     }
 }
 
-impl<'de> SeqAccess<'de> for Elements<'_> {
-    type Error = Stop;
+impl<'de> SeqAccess<'de> for SampleElements<'_> {
+    type Error = TraceError;
 
     fn next_element_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
         if self.next == self.end {
@@ -42,21 +42,21 @@ impl<'de> SeqAccess<'de> for Elements<'_> {
 }
 
 /// A map of one pair, or of none.
-pub(super) struct Pairs<'a> {
+pub(super) struct SamplePairs<'a> {
     /// Taken by the key.
     ahead: Option<Scope<'a>>,
     /// Taken by the value.
     begun: Option<Scope<'a>>,
 }
 
-impl<'a> Pairs<'a> {
+impl<'a> SamplePairs<'a> {
     pub(super) fn new(pair: Option<Scope<'a>>) -> Self {
         Self { ahead: pair, begun: None }
     }
 }
 
-impl<'de> MapAccess<'de> for Pairs<'_> {
-    type Error = Stop;
+impl<'de> MapAccess<'de> for SamplePairs<'_> {
+    type Error = TraceError;
 
     fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
         let Some(scope) = self.ahead.take() else { return Ok(None) };
@@ -65,7 +65,7 @@ impl<'de> MapAccess<'de> for Pairs<'_> {
     }
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value> {
-        self.begun.take().ok_or(Stop::Incomplete)?.seed(1, seed)
+        self.begun.take().ok_or(TraceError::Incomplete)?.seed(1, seed)
     }
 
     fn size_hint(&self) -> Option<usize> {
@@ -86,14 +86,15 @@ pub(super) fn read_fields<'de, V: Visitor<'de>>(
         (fields.as_seq, fields.order(count))
     };
     if as_seq {
-        return visitor.visit_seq(Elements::new(scope, count));
+        return visitor.visit_seq(SampleElements::new(scope, count));
     }
-    let mut fields = Fields { scope, names, ahead: order.into_iter(), given: None, asked: false };
+    let mut fields =
+        SampleFields { scope, names, ahead: order.into_iter(), given: None, asked: false };
     let result = visitor.visit_map(&mut fields);
     let (given, asked) = (fields.given, fields.asked);
     let mut plan = scope.plan.borrow_mut();
     match (&result, given) {
-        (Err(Stop::DuplicateField(name)), Some(field)) => {
+        (Err(TraceError::DuplicateField(name)), Some(field)) => {
             plan.field_given_before(scope.group, field, names[field as usize] == *name);
         }
         (Err(_), _) if !asked => plan.feed_as_seq(scope.group),
@@ -103,29 +104,29 @@ pub(super) fn read_fields<'de, V: Visitor<'de>>(
 }
 
 /// The fields of a struct as a map from names.
-struct Fields<'a> {
+struct SampleFields<'a> {
     scope: Scope<'a>,
     names: &'static [&'static str],
     ahead: std::vec::IntoIter<u32>,
-    /// The field whose name has been given and whose value has not been asked for yet.
+    /// The field whose name was supplied and whose value has not been requested yet.
     given: Option<u32>,
-    /// Whether a name has been asked for.
+    /// True once the visitor has requested a name.
     asked: bool,
 }
 
-impl<'de> MapAccess<'de> for Fields<'_> {
-    type Error = Stop;
+impl<'de> MapAccess<'de> for SampleFields<'_> {
+    type Error = TraceError;
 
     fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
         self.asked = true;
         let Some(field) = self.ahead.next() else { return Ok(None) };
         self.given = Some(field);
         let name = self.names[field as usize];
-        seed.deserialize(IntoDeserializer::<Stop>::into_deserializer(name)).map(Some)
+        seed.deserialize(IntoDeserializer::<TraceError>::into_deserializer(name)).map(Some)
     }
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value> {
-        let field = self.given.take().ok_or(Stop::Incomplete)?;
+        let field = self.given.take().ok_or(TraceError::Incomplete)?;
         let result = self.scope.seed(field, seed);
         if result.is_err() && self.scope.explore {
             self.scope.plan.borrow_mut().field_refused(self.scope.group, field);
@@ -135,54 +136,54 @@ impl<'de> MapAccess<'de> for Fields<'_> {
 }
 
 /// A variant of an enum, given by its number.
-pub(super) struct Variant<'a> {
+pub(super) struct SampleVariant<'a> {
     scope: Scope<'a>,
     ty: TypeId,
     index: u32,
 }
 
-impl<'a> Variant<'a> {
+impl<'a> SampleVariant<'a> {
     pub(super) fn new(scope: Scope<'a>, ty: TypeId, index: u32) -> Self {
-        Self { scope: scope.with_group(Group::Variant(ty, index)), ty, index }
+        Self { scope: scope.with_group(PositionGroup::Variant(ty, index)), ty, index }
     }
 
-    fn note(&self, asked: VariantAsked) {
+    fn note(&self, asked: RequestedVariant) {
         self.scope.plan.borrow_mut().note_variant(self.ty, self.index, asked);
     }
 }
 
-impl<'de> EnumAccess<'de> for Variant<'_> {
-    type Error = Stop;
+impl<'de> EnumAccess<'de> for SampleVariant<'_> {
+    type Error = TraceError;
     type Variant = Self;
 
     fn variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<(S::Value, Self)> {
-        let index = IntoDeserializer::<Stop>::into_deserializer(self.index);
+        let index = IntoDeserializer::<TraceError>::into_deserializer(self.index);
         match seed.deserialize(index) {
             Ok(variant) => Ok((variant, self)),
             Err(_) => {
                 self.scope.plan.borrow_mut().variant_absent(self.ty, self.index);
-                Err(Stop::Incomplete)
+                Err(TraceError::Incomplete)
             }
         }
     }
 }
 
-impl<'de> VariantAccess<'de> for Variant<'_> {
-    type Error = Stop;
+impl<'de> VariantAccess<'de> for SampleVariant<'_> {
+    type Error = TraceError;
 
     fn unit_variant(self) -> Result<()> {
-        self.note(VariantAsked::Unit);
+        self.note(RequestedVariant::Unit);
         Ok(())
     }
 
     fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<S::Value> {
-        self.note(VariantAsked::Newtype);
+        self.note(RequestedVariant::Newtype);
         self.scope.seed(0, seed)
     }
 
     fn tuple_variant<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value> {
-        self.note(VariantAsked::Tuple(len as u32));
-        visitor.visit_seq(Elements::new(self.scope, len as u32))
+        self.note(RequestedVariant::Tuple(len as u32));
+        visitor.visit_seq(SampleElements::new(self.scope, len as u32))
     }
 
     fn struct_variant<V: Visitor<'de>>(
@@ -190,7 +191,7 @@ impl<'de> VariantAccess<'de> for Variant<'_> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value> {
-        self.note(VariantAsked::Struct(fields));
+        self.note(RequestedVariant::Struct(fields));
         read_fields(self.scope, fields, visitor)
     }
 }

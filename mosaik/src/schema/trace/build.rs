@@ -1,8 +1,10 @@
-//! From what was learnt to the schema.
+//! Builds the schema from a finished trace.
 
 use std::collections::HashMap;
 
-use super::plan::{Asked, Form, Group, PlaceId, Plan, TypeId, VariantAsked, VariantState};
+use super::plan::{
+    Form, Plan, PositionGroup, PositionId, RequestedShape, RequestedVariant, TypeId, VariantState,
+};
 use crate::schema::{
     Schema,
     shape::{Content, Field, NamedType, Parts, Shape, Variant, VariantContent},
@@ -10,7 +12,7 @@ use crate::schema::{
 
 pub(super) fn schema(plan: &Plan) -> Schema {
     let mut builder = Builder { plan, numbers: HashMap::new(), order: Vec::new() };
-    let root = builder.shape(Group::Root, 0);
+    let root = builder.shape(PositionGroup::Root, 0);
     let mut types = Vec::new();
     // Each type may mention further ones, which get the next numbers.
     while let Some(&ty) = builder.order.get(types.len()) {
@@ -37,7 +39,7 @@ impl Builder<'_> {
     }
 
     fn content(&mut self, ty: TypeId) -> Content {
-        let group = Group::Type(ty);
+        let group = PositionGroup::Type(ty);
         match self.plan.types[ty].key.form {
             Form::Newtype => Content::Newtype(self.shape(group, 0)),
             Form::Tuple(len) => Content::Tuple(self.shapes(group, len)),
@@ -56,22 +58,24 @@ impl Builder<'_> {
             .filter(|(_, (_, plan))| plan.state != VariantState::Absent)
             .map(|(index, (name, plan))| Variant {
                 name: if has_aliases { index.to_string() } else { (*name).to_owned() },
-                content: self.variant(Group::Variant(ty, index), plan.asked),
+                content: self.variant(PositionGroup::Variant(ty, index), plan.asked),
             })
             .collect()
     }
 
-    fn variant(&mut self, group: Group, asked: Option<VariantAsked>) -> VariantContent {
+    fn variant(&mut self, group: PositionGroup, asked: Option<RequestedVariant>) -> VariantContent {
         match asked {
             None => VariantContent::Unknown,
-            Some(VariantAsked::Unit) => VariantContent::Unit,
-            Some(VariantAsked::Newtype) => VariantContent::Newtype(self.shape(group, 0)),
-            Some(VariantAsked::Tuple(len)) => VariantContent::Tuple(self.shapes(group, len)),
-            Some(VariantAsked::Struct(names)) => VariantContent::Struct(self.fields(group, names)),
+            Some(RequestedVariant::Unit) => VariantContent::Unit,
+            Some(RequestedVariant::Newtype) => VariantContent::Newtype(self.shape(group, 0)),
+            Some(RequestedVariant::Tuple(len)) => VariantContent::Tuple(self.shapes(group, len)),
+            Some(RequestedVariant::Struct(names)) => {
+                VariantContent::Struct(self.fields(group, names))
+            }
         }
     }
 
-    fn fields(&mut self, group: Group, names: &[&str]) -> Vec<Field> {
+    fn fields(&mut self, group: PositionGroup, names: &[&str]) -> Vec<Field> {
         (0u32..)
             .zip(names)
             .filter(|&(index, _)| !self.plan.is_alias(group, index))
@@ -84,28 +88,28 @@ impl Builder<'_> {
             .collect()
     }
 
-    fn shapes(&mut self, group: Group, len: u32) -> Vec<Shape> {
+    fn shapes(&mut self, group: PositionGroup, len: u32) -> Vec<Shape> {
         (0..len).map(|index| self.shape(group, index)).collect()
     }
 
-    fn shape(&mut self, group: Group, index: u32) -> Shape {
+    fn shape(&mut self, group: PositionGroup, index: u32) -> Shape {
         let Some(place) = self.plan.find_place(group, index) else { return Shape::Unknown };
         self.shape_at(place)
     }
 
-    fn shape_at(&mut self, place: PlaceId) -> Shape {
-        let inside = Group::Inside(place);
+    fn shape_at(&mut self, place: PositionId) -> Shape {
+        let inside = PositionGroup::Inside(place);
         match self.plan.places[place].asked {
             None => Shape::Unknown,
-            Some(Asked::Dynamic) => Shape::Dynamic,
-            Some(Asked::Leaf(leaf)) => Shape::Leaf(leaf),
-            Some(Asked::Option) => Shape::Option(self.shape(inside, 0).into()),
-            Some(Asked::Seq) => Shape::Seq(self.shape(inside, 0).into()),
-            Some(Asked::Map) => {
+            Some(RequestedShape::Dynamic) => Shape::Dynamic,
+            Some(RequestedShape::Leaf(leaf)) => Shape::Leaf(leaf),
+            Some(RequestedShape::Option) => Shape::Option(self.shape(inside, 0).into()),
+            Some(RequestedShape::Seq) => Shape::Seq(self.shape(inside, 0).into()),
+            Some(RequestedShape::Map) => {
                 Shape::Map(self.shape(inside, 0).into(), self.shape(inside, 1).into())
             }
-            Some(Asked::Tuple(len)) => tuple(self.shapes(inside, len)),
-            Some(Asked::Named(ty)) => Shape::Named(self.number(ty)),
+            Some(RequestedShape::Tuple(len)) => tuple(self.shapes(inside, len)),
+            Some(RequestedShape::Named(ty)) => Shape::Named(self.number(ty)),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What has been learnt in the passes so far, and how the next one will answer.
+//! The tracer's state across passes: the shapes found and the samples to supply next.
 
 mod fields;
 mod variants;
@@ -8,38 +8,38 @@ use std::collections::HashMap;
 use fields::FieldsPlan;
 use variants::VariantPlan;
 
-pub(super) use variants::{VariantAsked, VariantState};
+pub(super) use variants::{RequestedVariant, VariantState};
 
 use crate::schema::shape::Leaf;
 
-/// More passes than any sensible type needs: an enum takes about one for each variant.
+/// Maximum passes; an enum takes about one per variant. Beyond it the trace ends incomplete.
 const MAX_PASSES: u32 = 4096;
 
-/// How many values are given in all passes together before the trace ends with what it has.
+/// Maximum values supplied over all passes. Beyond it the trace ends incomplete.
 const MAX_VALUES: u32 = 1 << 18;
 
-/// A place in a type where a value is asked for.
-pub(super) type PlaceId = usize;
+/// The index of a position in a type at which a value is requested.
+pub(super) type PositionId = usize;
 
-/// A struct or an enum.
+/// The index of a traced struct or enum.
 pub(super) type TypeId = usize;
 
-/// What places belong to.
+/// The parent of a group of positions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) enum Group {
-    /// The whole.
+pub(super) enum PositionGroup {
+    /// The outermost value.
     Root,
     /// The elements of an unnamed shape: an option, a sequence, a tuple ...
-    Inside(PlaceId),
+    Inside(PositionId),
     /// The fields of a struct.
     Type(TypeId),
-    /// What a variant of an enum holds.
+    /// The content of an enum variant.
     Variant(TypeId, u32),
 }
 
-/// What a place asked for.
+/// The shape that `Deserialize` requested at a position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Asked {
+pub(super) enum RequestedShape {
     Dynamic,
     Leaf(Leaf),
     Option,
@@ -50,18 +50,18 @@ pub(super) enum Asked {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Place {
-    pub(super) asked: Option<Asked>,
+pub(super) struct TracedPosition {
+    pub(super) asked: Option<RequestedShape>,
     /// An option or a list whose content cannot be built.
     left_empty: bool,
-    /// Whether a pass has given the other value here: none, an empty list, `true`.
+    /// True once a pass has supplied the alternative value: `None`, an empty list or `true`.
     was_other: bool,
-    /// Which sample to give, once the usual one was refused.
+    /// The index of the sample to supply, after the usual one was refused.
     sample: Option<usize>,
 }
 
-/// What makes a type the same type. Two impls may build one Rust type from different structs, hence
-/// more than its name.
+/// The identity of a traced type. The Rust name is not enough, because two impls may build one Rust
+/// type from different structs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct TypeKey {
     pub(super) rust_name: &'static str,
@@ -78,48 +78,48 @@ pub(super) enum Form {
 }
 
 #[derive(Debug)]
-pub(super) struct NamedType {
+pub(super) struct TracedType {
     pub(super) key: TypeKey,
     explored_in: u32,
     pub(super) variants: Vec<VariantPlan>,
-    /// The variant of which a value is known to be possible.
+    /// The first variant that was built successfully.
     base: Option<u32>,
 }
 
-/// The value given last, which is suspected first when something above refuses.
+/// The last sample supplied, which is blamed first when an enclosing type refuses.
 #[derive(Debug, Clone, Copy)]
-struct Given {
-    place: PlaceId,
+struct LastSample {
+    place: PositionId,
     time: u32,
     sample: usize,
     samples: usize,
 }
 
-/// Everything that outlives a pass.
+/// The state that is kept from pass to pass.
 #[derive(Debug, Default)]
 pub(super) struct Plan {
-    pub(super) places: Vec<Place>,
-    place_ids: HashMap<(Group, u32), PlaceId>,
-    pub(super) types: Vec<NamedType>,
+    pub(super) places: Vec<TracedPosition>,
+    place_ids: HashMap<(PositionGroup, u32), PositionId>,
+    pub(super) types: Vec<TracedType>,
     type_ids: HashMap<TypeKey, TypeId>,
-    fields: HashMap<Group, FieldsPlan>,
-    /// The sample that a Rust type took; it will do at other places too.
+    fields: HashMap<PositionGroup, FieldsPlan>,
+    /// The sample that each Rust type accepted, reused at other positions.
     accepted: HashMap<&'static str, usize>,
-    /// How many values have been given.
+    /// The number of values supplied.
     time: u32,
     pass: u32,
-    /// This pass has learnt something: another one is worth while.
+    /// True if this pass learnt something, so that another is worthwhile.
     progress: bool,
-    /// A failure of this pass has been answered by a change, so those above it must not react.
+    /// True if a failure in this pass has changed the plan, so enclosing values must not react.
     changed: bool,
-    given: Option<Given>,
-    /// Variants that were entered again in this pass for what is below them.
+    given: Option<LastSample>,
+    /// Variants that this pass revisited to explore their content.
     revisited: Vec<(TypeId, u32)>,
-    /// Whether to try also the samples that are not for schemas.
+    /// True to also try the extended samples, which schemas do not use.
     pub(super) takes_all_samples: bool,
-    /// Nothing new is learnt any more: each pass gives the other value at one place.
+    /// True once learning is over and each pass supplies the alternative value at one position.
     varies: bool,
-    /// Whether that of this pass has been found.
+    /// True once this pass has supplied its alternative value.
     has_varied: bool,
 }
 
@@ -129,8 +129,8 @@ impl Plan {
         Self { takes_all_samples: true, ..Self::default() }
     }
 
-    /// Whether there are values to be built yet; if so, a pass begins. Those that give the other value
-    /// at some place come last.
+    /// Begins a pass, and returns true if values remain to be built. Passes that supply an
+    /// alternative value come last.
     pub(super) fn begin_value(&mut self) -> bool {
         if self.begin_pass() {
             return true;
@@ -143,7 +143,7 @@ impl Plan {
         self.begin_pass()
     }
 
-    /// Whether another pass makes sense; if so, it begins.
+    /// Begins a pass, and returns true if it is worth running.
     pub(super) fn begin_pass(&mut self) -> bool {
         let revisited = std::mem::take(&mut self.revisited);
         if !self.progress {
@@ -168,7 +168,7 @@ impl Plan {
             && self.fields.values().all(FieldsPlan::has_all)
     }
 
-    /// Counts a value that is to be given; `false` when there have been too many.
+    /// Counts one supplied value. Returns false at [`MAX_VALUES`].
     pub(super) fn tick(&mut self) -> bool {
         self.time += 1;
         self.time < MAX_VALUES
@@ -178,18 +178,18 @@ impl Plan {
         self.time
     }
 
-    pub(super) fn place(&mut self, group: Group, index: u32) -> PlaceId {
+    pub(super) fn place(&mut self, group: PositionGroup, index: u32) -> PositionId {
         *self.place_ids.entry((group, index)).or_insert_with(|| {
-            self.places.push(Place::default());
+            self.places.push(TracedPosition::default());
             self.places.len() - 1
         })
     }
 
-    pub(super) fn find_place(&self, group: Group, index: u32) -> Option<PlaceId> {
+    pub(super) fn find_place(&self, group: PositionGroup, index: u32) -> Option<PositionId> {
         self.place_ids.get(&(group, index)).copied()
     }
 
-    pub(super) fn note(&mut self, place: PlaceId, asked: Asked) {
+    pub(super) fn note(&mut self, place: PositionId, asked: RequestedShape) {
         let known = &mut self.places[place].asked;
         if known.is_none() {
             *known = Some(asked);
@@ -197,7 +197,7 @@ impl Plan {
         }
     }
 
-    /// Reacts to a failure by `change`, unless something below has done so.
+    /// Applies `change` after a failure, unless a nested value has already changed the plan.
     fn change(&mut self, change: impl FnOnce(&mut Self)) {
         if !self.changed && !self.varies {
             self.changed = true;
@@ -206,25 +206,25 @@ impl Plan {
         }
     }
 
-    /// Gives something up, but only when passes bring nothing new as it is: what is below may fail
-    /// and yet show another variant each time.
+    /// Applies a change that abandons part of the type, but only once passes make no progress:
+    /// nested content may fail and still reveal a new variant each time.
     fn give_up(&mut self, change: impl FnOnce(&mut Self)) {
         if !self.progress && self.revisited.is_empty() {
             self.change(change);
         }
     }
 
-    pub(super) fn leave_empty(&mut self, place: PlaceId) {
+    pub(super) fn leave_empty(&mut self, place: PositionId) {
         self.give_up(|plan| plan.places[place].left_empty = true);
     }
 
-    /// Whether an option or a list is to have no content in this pass.
-    pub(super) fn is_empty_now(&mut self, place: PlaceId) -> bool {
+    /// Returns true if an option or list stays empty in this pass.
+    pub(super) fn is_empty_now(&mut self, place: PositionId) -> bool {
         self.is_other_now(place) || self.places[place].left_empty
     }
 
-    /// Whether to give the other value here in this pass.
-    pub(super) fn is_other_now(&mut self, place: PlaceId) -> bool {
+    /// Returns true, and records it, if this pass supplies the alternative value at this position.
+    pub(super) fn is_other_now(&mut self, place: PositionId) -> bool {
         let is_other = !self.has_varied && self.is_to_vary(place);
         if is_other {
             self.places[place].was_other = true;
@@ -234,21 +234,26 @@ impl Plan {
         is_other
     }
 
-    fn is_to_vary(&self, place: PlaceId) -> bool {
-        let Place { asked, left_empty, was_other, .. } = self.places[place];
+    fn is_to_vary(&self, place: PositionId) -> bool {
+        let TracedPosition { asked, left_empty, was_other, .. } = self.places[place];
         let has_other = matches!(
             asked,
-            Some(Asked::Option | Asked::Seq | Asked::Map | Asked::Leaf(Leaf::Bool))
+            Some(
+                RequestedShape::Option
+                    | RequestedShape::Seq
+                    | RequestedShape::Map
+                    | RequestedShape::Leaf(Leaf::Bool)
+            )
         );
         self.varies && has_other && !left_empty && !was_other
     }
 
     // Leaves.
 
-    /// Which of the samples to give here, if one is left.
+    /// Chooses the sample for this position; `None` if all were refused.
     pub(super) fn choose_sample(
         &mut self,
-        place: PlaceId,
+        place: PositionId,
         rust_name: &'static str,
         samples: usize,
     ) -> Option<usize> {
@@ -257,7 +262,7 @@ impl Plan {
         if sample >= samples {
             return None;
         }
-        self.given = Some(Given { place, time: self.time, sample, samples });
+        self.given = Some(LastSample { place, time: self.time, sample, samples });
         Some(sample)
     }
 
@@ -265,12 +270,12 @@ impl Plan {
         self.accepted.entry(rust_name).or_insert(sample);
     }
 
-    /// The type refused the sample: another one next time, or none.
-    pub(super) fn sample_refused(&mut self, place: PlaceId, sample: usize) {
+    /// Records a refused sample, so that the next pass tries the next one, if any.
+    pub(super) fn sample_refused(&mut self, place: PositionId, sample: usize) {
         self.change(|plan| plan.places[place].sample = Some(plan.sample_after(place, sample)));
     }
 
-    fn sample_after(&self, place: PlaceId, sample: usize) -> usize {
+    fn sample_after(&self, place: PositionId, sample: usize) -> usize {
         match self.places[place].sample {
             // The usual sample of the type was refused, which need not be the first.
             None if sample > 0 => 0,
@@ -278,8 +283,8 @@ impl Plan {
         }
     }
 
-    /// A value was refused above the one that was given last (as `try_from` does), at or after
-    /// `time`: that one is to be another next time, if there is another.
+    /// Blames an enclosing type's refusal (as by `try_from`) on the last sample, if that was
+    /// supplied at or after `time` and another remains to be tried.
     pub(super) fn blame_value_since(&mut self, time: u32) {
         let Some(given) = self.given.filter(|given| given.time >= time) else { return };
         if self.sample_after(given.place, given.sample) < given.samples {
@@ -287,7 +292,7 @@ impl Plan {
         }
     }
 
-    /// The type panicked over the value that was given last.
+    /// Treats a panic as a refusal of the last sample.
     pub(super) fn panicked(&mut self) {
         if let Some(given) = self.given {
             self.sample_refused(given.place, given.sample);
@@ -296,8 +301,7 @@ impl Plan {
 
     // Named types.
 
-    /// Enters a type. The second value tells whether it is to be explored: at its first place in a
-    /// pass.
+    /// Enters a type. The flag is true if it is to be explored, which happens once per pass.
     pub(super) fn enter_type(&mut self, key: TypeKey, explore: bool) -> (TypeId, bool) {
         let id = match self.type_ids.get(&key) {
             Some(&id) => id,
@@ -317,7 +321,7 @@ impl Plan {
             Form::Enum(names) => names.iter().map(|_| VariantPlan::default()).collect(),
             _ => Vec::new(),
         };
-        self.types.push(NamedType { key, explored_in: 0, variants, base: None });
+        self.types.push(TracedType { key, explored_in: 0, variants, base: None });
         self.type_ids.insert(key, id);
         id
     }

@@ -1,9 +1,9 @@
-//! The values that are tried one after the other.
+//! The sample values, in the order in which they are tried.
 
 use crate::schema::shape::Leaf;
 
-/// How many of the samples of a leaf are tried to learn a schema. Fingerprints depend on it: with more
-/// of them a type that refused all would look different to nodes of other versions.
+/// The number of a leaf's samples that schema tracing tries. Fingerprints depend on it: with more,
+/// a type that refused them all would look different to nodes of other versions.
 pub(super) fn count_for_schema(leaf: Leaf, all: usize) -> usize {
     match leaf {
         Leaf::Str => 15,
@@ -13,8 +13,8 @@ pub(super) fn count_for_schema(leaf: Leaf, all: usize) -> usize {
     }
 }
 
-/// What the common types that travel as text are read from; those after the first 15 are tried only
-/// where a value is needed.
+/// Sample strings for common types that are encoded as text. Those after the first 15 are used only
+/// to build values, not for schemas.
 pub(super) const TEXTS: &[&str] = &[
     "",
     "0",
@@ -64,8 +64,8 @@ pub(super) const TEXTS: &[&str] = &[
 /// Lengths of byte strings: empty, ids, keys, hashes, signatures.
 pub(super) const BYTE_STRINGS: &[usize] = &[0, 16, 32, 1, 2, 4, 8, 12, 20, 24, 33, 48, 64];
 
-/// Numbers, in every integer type. Those after the first five, such as a port and a year, are tried
-/// only where a value is needed.
+/// Sample integers. Those after the first five, such as a port and a year, are used only to build
+/// values, not for schemas.
 macro_rules! integers {
     () => {
         &[0, 1, 2, 10, 100]

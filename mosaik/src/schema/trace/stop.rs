@@ -4,9 +4,9 @@ use std::fmt::{self, Display};
 
 use serde::de;
 
-/// Why a value could not be built in this pass.
+/// The reason that a value could not be built in this pass.
 #[derive(Debug)]
-pub(super) enum Stop {
+pub(super) enum TraceError {
     /// The type refused a value that it was given.
     Refused,
     /// There is no value to give, or a part of one had to be left out.
@@ -15,15 +15,15 @@ pub(super) enum Stop {
     DuplicateField(&'static str),
 }
 
-impl Display for Stop {
+impl Display for TraceError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("no sample value could be built")
     }
 }
 
-impl std::error::Error for Stop {}
+impl std::error::Error for TraceError {}
 
-impl de::Error for Stop {
+impl de::Error for TraceError {
     fn custom<T: Display>(_complaint: T) -> Self {
         Self::Refused
     }

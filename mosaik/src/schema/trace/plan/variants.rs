@@ -1,24 +1,24 @@
-//! Enums: which variant to give next.
+//! Plans which enum variant the tracer supplies next.
 
 use std::collections::HashSet;
 
-use super::{Asked, Form, Group, PlaceId, Plan, TypeId};
+use super::{Form, Plan, PositionGroup, PositionId, RequestedShape, TypeId};
 
 #[derive(Debug, Default)]
 pub(crate) struct VariantPlan {
-    pub(crate) asked: Option<VariantAsked>,
+    pub(crate) asked: Option<RequestedVariant>,
     pub(crate) state: VariantState,
-    /// It was entered for what is below it, in vain.
+    /// True if revisiting the variant to explore its content made no progress.
     stuck: bool,
 }
 
 impl VariantPlan {
-    /// Returns true if a value of it was built, or there is none.
+    /// Returns true if the variant was built or does not exist.
     pub(super) fn is_settled(&self) -> bool {
         matches!(self.state, VariantState::Built | VariantState::Absent)
     }
 
-    /// What is below it may be worth another try.
+    /// Allows the variant to be revisited.
     pub(super) fn unstick(&mut self) {
         self.stuck = false;
     }
@@ -29,14 +29,14 @@ pub(crate) enum VariantState {
     #[default]
     Untried,
     Built,
-    /// Nothing that could be given built a value. It may yet once some enum has a base.
+    /// No sample built a value. The variant is retried when some enum gets its base variant.
     Failed,
     /// The type has no variant of this number: serde lists aliases among the names.
     Absent,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum VariantAsked {
+pub(crate) enum RequestedVariant {
     Unit,
     Newtype,
     Tuple(u32),
@@ -44,9 +44,9 @@ pub(crate) enum VariantAsked {
 }
 
 impl Plan {
-    /// Which variant to give: of a type that is explored one that has not been tried, or one that
-    /// leads to an enum with such a variant, or to a place that is to vary; else one that is known to
-    /// work.
+    /// Chooses the variant to supply. When exploring, prefers an untried variant, then one that
+    /// leads to an untried variant or to a position still to be varied. Otherwise chooses the base
+    /// variant, which is known to work.
     pub(crate) fn choose_variant(&mut self, ty: TypeId, explore: bool) -> Option<u32> {
         let variants = &self.types[ty].variants;
         if explore {
@@ -57,7 +57,8 @@ impl Plan {
             let leading = (0..variants.len() as u32).find(|&variant| {
                 !variants[variant as usize].stuck
                     && (!self.varies || variants[variant as usize].state == VariantState::Built)
-                    && self.leads_to_untried(Group::Variant(ty, variant), &mut HashSet::new())
+                    && self
+                        .leads_to_untried(PositionGroup::Variant(ty, variant), &mut HashSet::new())
             });
             if let Some(variant) = leading {
                 self.revisited.push((ty, variant));
@@ -67,67 +68,73 @@ impl Plan {
         self.types[ty].base
     }
 
-    /// Whether exploring the group would come to an enum with an untried variant, or to a place that
-    /// is yet to vary.
-    fn leads_to_untried(&self, group: Group, seen: &mut HashSet<TypeId>) -> bool {
+    /// Returns true if the group leads to an untried variant or to a position still to be varied.
+    fn leads_to_untried(&self, group: PositionGroup, seen: &mut HashSet<TypeId>) -> bool {
         self.places_of(group).any(|place| match self.places[place].asked {
-            Some(Asked::Named(ty)) => {
+            Some(RequestedShape::Named(ty)) => {
                 self.types[ty].explored_in != self.pass
                     && seen.insert(ty)
                     && self.type_leads_to_untried(ty, seen)
             }
-            Some(Asked::Option | Asked::Seq | Asked::Map | Asked::Tuple(_)) => {
+            Some(
+                RequestedShape::Option
+                | RequestedShape::Seq
+                | RequestedShape::Map
+                | RequestedShape::Tuple(_),
+            ) => {
                 !self.places[place].left_empty
-                    && (self.is_to_vary(place) || self.leads_to_untried(Group::Inside(place), seen))
+                    && (self.is_to_vary(place)
+                        || self.leads_to_untried(PositionGroup::Inside(place), seen))
             }
-            Some(Asked::Leaf(_)) => self.is_to_vary(place),
-            Some(Asked::Dynamic) | None => false,
+            Some(RequestedShape::Leaf(_)) => self.is_to_vary(place),
+            Some(RequestedShape::Dynamic) | None => false,
         })
     }
 
     fn type_leads_to_untried(&self, ty: TypeId, seen: &mut HashSet<TypeId>) -> bool {
         let variants = &self.types[ty].variants;
         variants.iter().any(|variant| variant.state == VariantState::Untried)
-            || self.leads_to_untried(Group::Type(ty), seen)
+            || self.leads_to_untried(PositionGroup::Type(ty), seen)
             || (0..variants.len() as u32)
-                .any(|variant| self.leads_to_untried(Group::Variant(ty, variant), seen))
+                .any(|variant| self.leads_to_untried(PositionGroup::Variant(ty, variant), seen))
     }
 
-    /// The places of a group come into being in order, one after the other or with gaps where
-    /// fields are left out.
-    fn places_of(&self, group: Group) -> impl Iterator<Item = PlaceId> {
+    /// The group's known positions, in order. Fields that were left out leave gaps.
+    fn places_of(&self, group: PositionGroup) -> impl Iterator<Item = PositionId> {
         (0..self.group_len(group)).filter_map(move |index| self.find_place(group, index))
     }
 
-    fn group_len(&self, group: Group) -> u32 {
+    fn group_len(&self, group: PositionGroup) -> u32 {
         let of_fields = |names: &[&str]| names.len() as u32;
         match group {
-            Group::Root => 1,
-            Group::Inside(place) => match self.places[place].asked {
-                Some(Asked::Tuple(len)) => len,
+            PositionGroup::Root => 1,
+            PositionGroup::Inside(place) => match self.places[place].asked {
+                Some(RequestedShape::Tuple(len)) => len,
                 _ => 2,
             },
-            Group::Type(ty) => match self.types[ty].key.form {
+            PositionGroup::Type(ty) => match self.types[ty].key.form {
                 Form::Newtype => 1,
                 Form::Tuple(len) => len,
                 Form::Struct(names) => of_fields(names),
                 Form::Enum(_) => 0,
             },
-            Group::Variant(ty, variant) => match self.types[ty].variants[variant as usize].asked {
-                Some(VariantAsked::Newtype) => 1,
-                Some(VariantAsked::Tuple(len)) => len,
-                Some(VariantAsked::Struct(names)) => of_fields(names),
-                Some(VariantAsked::Unit) | None => 0,
-            },
+            PositionGroup::Variant(ty, variant) => {
+                match self.types[ty].variants[variant as usize].asked {
+                    Some(RequestedVariant::Newtype) => 1,
+                    Some(RequestedVariant::Tuple(len)) => len,
+                    Some(RequestedVariant::Struct(names)) => of_fields(names),
+                    Some(RequestedVariant::Unit) | None => 0,
+                }
+            }
         }
     }
 
-    /// Nothing came of entering the variant once more for the enums below it.
+    /// Records that revisiting the variant made no progress.
     pub(super) fn variant_stuck(&mut self, ty: TypeId, variant: u32) {
         self.types[ty].variants[variant as usize].stuck = true;
     }
 
-    pub(crate) fn note_variant(&mut self, ty: TypeId, variant: u32, asked: VariantAsked) {
+    pub(crate) fn note_variant(&mut self, ty: TypeId, variant: u32, asked: RequestedVariant) {
         let known = &mut self.types[ty].variants[variant as usize].asked;
         if known.is_none() {
             *known = Some(asked);
@@ -161,7 +168,7 @@ impl Plan {
         }
     }
 
-    /// An enum has its first value: what failed for want of it gets another chance.
+    /// Retries everything that failed, after an enum has got its first value.
     fn retry_all(&mut self) {
         for variant in self.types.iter_mut().flat_map(|ty| &mut ty.variants) {
             if variant.state == VariantState::Failed {

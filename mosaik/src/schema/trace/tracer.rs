@@ -1,37 +1,37 @@
-//! The deserializer that answers with samples.
+//! The deserializer that supplies sample values and records the shapes requested.
 
 use std::{any::type_name, cell::RefCell};
 
 use serde::de::{DeserializeSeed, Deserializer, Visitor};
 
 use super::{
-    access::{Elements, Pairs, Variant, read_fields},
-    plan::{Asked, Form, Group, PlaceId, Plan, TypeId, TypeKey},
+    access::{SampleElements, SamplePairs, SampleVariant, read_fields},
+    plan::{Form, Plan, PositionGroup, PositionId, RequestedShape, TypeId, TypeKey},
     samples::{BYTE_STRINGS, TEXTS, count_for_schema, integers},
-    stop::Stop,
+    stop::TraceError,
 };
 use crate::schema::shape::Leaf;
 
-/// How deep values may be nested; types that can only be deeper have no finite values.
+/// Maximum nesting depth of a sample. A type that needs more is treated as having no finite value.
 const MAX_DEPTH: u8 = 64;
 
-type Result<T> = std::result::Result<T, Stop>;
+type Result<T> = std::result::Result<T, TraceError>;
 
-/// Answers what is asked at one place.
+/// The deserializer for one position in a type.
 #[derive(Clone, Copy)]
 pub(super) struct Tracer<'a> {
     plan: &'a RefCell<Plan>,
-    place: PlaceId,
+    place: PositionId,
     explore: bool,
     depth: u8,
 }
 
-/// The places inside a shape, from the view of one pass.
+/// The positions inside a shape during one pass.
 #[derive(Clone, Copy)]
 pub(super) struct Scope<'a> {
     pub(super) plan: &'a RefCell<Plan>,
-    pub(super) group: Group,
-    /// Whether to look everywhere, or to give the smallest value.
+    pub(super) group: PositionGroup,
+    /// True to explore all content, false to supply the smallest value.
     pub(super) explore: bool,
     depth: u8,
 }
@@ -40,13 +40,13 @@ impl<'a> Scope<'a> {
     pub(super) fn child(&self, index: u32) -> Result<Tracer<'a>> {
         let mut plan = self.plan.borrow_mut();
         if self.depth >= MAX_DEPTH || !plan.tick() {
-            return Err(Stop::Incomplete);
+            return Err(TraceError::Incomplete);
         }
         let place = plan.place(self.group, index);
         Ok(Tracer { plan: self.plan, place, explore: self.explore, depth: self.depth + 1 })
     }
 
-    /// Lets `read` build what is at a place. If it fails, the value given last is suspected.
+    /// Builds the value at `index` with `read`. A refusal is blamed on the last sample supplied.
     pub(super) fn read<T>(
         &self,
         index: u32,
@@ -54,7 +54,7 @@ impl<'a> Scope<'a> {
     ) -> Result<T> {
         let since = self.plan.borrow().now();
         let result = read(self.child(index)?);
-        if let Err(Stop::Refused) = result {
+        if let Err(TraceError::Refused) = result {
             self.plan.borrow_mut().blame_value_since(since);
         }
         result
@@ -68,23 +68,23 @@ impl<'a> Scope<'a> {
         self.read(index, |tracer| seed.deserialize(tracer))
     }
 
-    pub(super) fn with_group(&self, group: Group) -> Self {
+    pub(super) fn with_group(&self, group: PositionGroup) -> Self {
         Self { group, ..*self }
     }
 }
 
 impl<'a> Tracer<'a> {
     pub(super) fn at_root(plan: &'a RefCell<Plan>) -> Self {
-        let place = plan.borrow_mut().place(Group::Root, 0);
+        let place = plan.borrow_mut().place(PositionGroup::Root, 0);
         Self { plan, place, explore: true, depth: 0 }
     }
 
-    fn note(&self, asked: Asked) {
+    fn note(&self, asked: RequestedShape) {
         self.plan.borrow_mut().note(self.place, asked);
     }
 
     fn inside(&self) -> Scope<'a> {
-        let group = Group::Inside(self.place);
+        let group = PositionGroup::Inside(self.place);
         Scope { plan: self.plan, group, explore: self.explore, depth: self.depth }
     }
 
@@ -95,14 +95,14 @@ impl<'a> Tracer<'a> {
         visitor: V,
         visit: impl FnOnce(V, S) -> Result<V::Value>,
     ) -> Result<V::Value> {
-        self.note(Asked::Leaf(leaf));
+        self.note(RequestedShape::Leaf(leaf));
         let rust_name = type_name::<V::Value>();
         let count = match self.plan.borrow().takes_all_samples {
             true => samples.len(),
             false => count_for_schema(leaf, samples.len()),
         };
         let chosen = self.plan.borrow_mut().choose_sample(self.place, rust_name, count);
-        let mut sample = chosen.ok_or(Stop::Incomplete)?;
+        let mut sample = chosen.ok_or(TraceError::Incomplete)?;
         if leaf == Leaf::Bool && self.explore && self.plan.borrow_mut().is_other_now(self.place) {
             sample = 1;
         }
@@ -124,15 +124,15 @@ impl<'a> Tracer<'a> {
     ) -> Result<V::Value> {
         let key = TypeKey { rust_name: type_name::<V::Value>(), name, form };
         let (ty, explore) = self.plan.borrow_mut().enter_type(key, self.explore);
-        self.note(Asked::Named(ty));
-        let group = Group::Type(ty);
+        self.note(RequestedShape::Named(ty));
+        let group = PositionGroup::Type(ty);
         read(Scope { plan: self.plan, group, explore, depth: self.depth }, ty)
     }
 
-    /// Builds an option or a list with content, or without where there is none to be had.
+    /// Builds an option, sequence or map: with content if the plan allows it, else empty.
     fn optional<T>(
         self,
-        asked: Asked,
+        asked: RequestedShape,
         read: impl FnOnce(Option<Scope<'a>>) -> Result<T>,
     ) -> Result<T> {
         self.note(asked);
@@ -158,14 +158,14 @@ macro_rules! leaves {
 macro_rules! self_describing {
     ($($method:ident)*) => {$(
         fn $method<V: Visitor<'de>>(self, _visitor: V) -> Result<V::Value> {
-            self.note(Asked::Dynamic);
-            Err(Stop::Incomplete)
+            self.note(RequestedShape::Dynamic);
+            Err(TraceError::Incomplete)
         }
     )*};
 }
 
 impl<'de> Deserializer<'de> for Tracer<'_> {
-    type Error = Stop;
+    type Error = TraceError;
 
     fn is_human_readable(&self) -> bool {
         false
@@ -203,7 +203,7 @@ impl<'de> Deserializer<'de> for Tracer<'_> {
     }
 
     fn deserialize_unit<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        self.note(Asked::Leaf(Leaf::Unit));
+        self.note(RequestedShape::Leaf(Leaf::Unit));
         visitor.visit_unit()
     }
 
@@ -216,26 +216,26 @@ impl<'de> Deserializer<'de> for Tracer<'_> {
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        self.optional(Asked::Option, |content| match content {
+        self.optional(RequestedShape::Option, |content| match content {
             Some(scope) => scope.read(0, |tracer| visitor.visit_some(tracer)),
             None => visitor.visit_none(),
         })
     }
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        let empty = Elements::new(self.inside(), 0);
-        self.optional(Asked::Seq, |content| {
-            visitor.visit_seq(content.map_or(empty, |scope| Elements::new(scope, 1)))
+        let empty = SampleElements::new(self.inside(), 0);
+        self.optional(RequestedShape::Seq, |content| {
+            visitor.visit_seq(content.map_or(empty, |scope| SampleElements::new(scope, 1)))
         })
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        self.optional(Asked::Map, |content| visitor.visit_map(Pairs::new(content)))
+        self.optional(RequestedShape::Map, |content| visitor.visit_map(SamplePairs::new(content)))
     }
 
     fn deserialize_tuple<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value> {
-        self.note(Asked::Tuple(len as u32));
-        visitor.visit_seq(Elements::new(self.inside(), len as u32))
+        self.note(RequestedShape::Tuple(len as u32));
+        visitor.visit_seq(SampleElements::new(self.inside(), len as u32))
     }
 
     fn deserialize_newtype_struct<V: Visitor<'de>>(
@@ -255,7 +255,7 @@ impl<'de> Deserializer<'de> for Tracer<'_> {
         visitor: V,
     ) -> Result<V::Value> {
         self.named::<V>(name, Form::Tuple(len as u32), |scope, _| {
-            visitor.visit_seq(Elements::new(scope, len as u32))
+            visitor.visit_seq(SampleElements::new(scope, len as u32))
         })
     }
 
@@ -276,8 +276,8 @@ impl<'de> Deserializer<'de> for Tracer<'_> {
     ) -> Result<V::Value> {
         self.named::<V>(name, Form::Enum(variants), |scope, ty| {
             let chosen = scope.plan.borrow_mut().choose_variant(ty, scope.explore);
-            let index = chosen.ok_or(Stop::Incomplete)?;
-            let result = visitor.visit_enum(Variant::new(scope, ty, index));
+            let index = chosen.ok_or(TraceError::Incomplete)?;
+            let result = visitor.visit_enum(SampleVariant::new(scope, ty, index));
             if scope.explore {
                 let mut plan = scope.plan.borrow_mut();
                 match &result {
