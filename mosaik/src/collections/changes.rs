@@ -11,55 +11,55 @@ use tokio::sync::watch;
 use tokio_util::sync::ReusableBoxFuture;
 
 use super::{
-    store::{Kind, Listener, Port},
+    store::{CollectionKind, Listener, Port},
     version::Version,
 };
 use crate::groups::Index;
 
-/// A change, and the version that it is part of: a write may make several.
+/// A change and the version it belongs to. One write can make several changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Change<T> {
-    /// What is read here at this version, or a later one, has the change.
+    /// The version of the write. Local reads at this version or later include the change.
     pub version: Version,
-    /// What has changed.
+    /// The change itself.
     pub change: T,
 }
 
-/// Changes were missed: the listener was slower than they came (4,096 changes or 4 MiB are kept for
-/// it), or this node got the whole state anew, from another member or because another group's state
-/// counts. What follows are the changes after this version; what was changed before is in what is
-/// read now.
+/// The listener has missed changes. Either it fell too far behind (4,096 changes or 4 MiB are
+/// buffered), or this node's whole state was replaced, by a snapshot from another member or by the
+/// state of a rival group that won. The stream continues with the changes after this version; reads
+/// already include the earlier ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("changes before version {version} were missed")]
 #[non_exhaustive]
 pub struct Lagged {
-    /// The version after which the changes are heard again.
+    /// The version after which the stream resumes.
     pub version: Version,
 }
 
-/// What a kind's events are to those who listen.
-pub trait Shown: Kind {
-    /// A change, as it is told.
+/// Converts the internal events of a collection kind into the changes that listeners receive.
+pub trait ChangeSource: CollectionKind {
+    /// The change type that listeners receive.
     type Change: Send + 'static;
 
-    /// Tells an event.
+    /// Converts an event into a change.
     fn show(event: Self::Event) -> Self::Change;
 }
 
-/// Changes of a collection, in the order in which they were committed. A listener that is slow keeps
-/// nobody waiting: it misses changes, and hears [`Lagged`].
+/// A stream of a collection's changes, in commit order. A slow listener blocks nothing: it misses
+/// changes and receives [`Lagged`].
 ///
-/// To follow a collection from its contents on, take a snapshot (`iter()`), whose `version()` is
-/// where the changes begin: `changes_since(iter.version())`.
+/// To read the current contents and then every later change, take a snapshot with `iter()` and call
+/// `changes_since(iter.version())`.
 #[must_use = "streams do nothing unless polled"]
-pub struct Changes<K: Shown> {
+pub struct Changes<K: ChangeSource> {
     listener: Listener<K>,
-    /// Waits for the next version; gives false when there will be none.
+    /// Waits for the next version. Yields false once no more versions can come.
     waiting: ReusableBoxFuture<'static, (bool, watch::Receiver<Index>)>,
 }
 
-impl<K: Shown> Changes<K> {
+impl<K: ChangeSource> Changes<K> {
     pub(crate) fn new(port: Port<K>, version: Version) -> Self {
         let ended = port.store().core().tasks().token().clone();
         let watched = port.store().published().watch();
@@ -79,7 +79,7 @@ async fn next_version(
     (changed, watched)
 }
 
-impl<K: Shown> Stream for Changes<K> {
+impl<K: ChangeSource> Stream for Changes<K> {
     type Item = Result<Change<K::Change>, Lagged>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
@@ -102,7 +102,7 @@ impl<K: Shown> Stream for Changes<K> {
     }
 }
 
-impl<K: Shown> fmt::Debug for Changes<K> {
+impl<K: ChangeSource> fmt::Debug for Changes<K> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Changes").field("of", self.listener.port()).finish_non_exhaustive()
     }

@@ -1,10 +1,12 @@
-//! What can be a field of a replicated struct.
+//! The fields of a replicated struct, and the support code for its macro.
 
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
     CollectionConfig, CollectionEvents, Command, Error, Version, When,
-    store::{FieldKind, FieldSpec, Kind, Part, Port, Store, StoreSpec, Transaction, TxCore},
+    store::{
+        CollectionKind, FieldKind, FieldSpec, Part, Port, Store, StoreSpec, Transaction, TxCore,
+    },
 };
 use crate::{
     Network,
@@ -23,31 +25,31 @@ use std::sync::Arc;
             `Cell`; `#[mosaik::data]` adds the serde part"
 )]
 pub trait Collection {
-    /// What it is.
-    type Kind: Kind;
+    /// The collection kind that implements the field.
+    type Kind: CollectionKind;
     /// The handle that writes.
     type Writer;
     /// The handle that reads.
     type Reader;
-    /// What a transaction sees of it.
+    /// The view of the field within a transaction.
     type Tx<'a>;
-    /// A write of it as a value.
+    /// The type that represents a write to the field.
     type Command: Command + Clone + Serialize + DeserializeOwned + Send + Sync + 'static;
 
-    /// A handle of a field.
+    /// Creates the writing handle of a field.
     fn writer_on(port: Port<Self::Kind>) -> Self::Writer;
 
-    /// A handle of a field.
+    /// Creates the reading handle of a field.
     fn reader_on(port: Port<Self::Kind>) -> Self::Reader;
 
     /// The field in a transaction.
     fn tx(core: &TxCore, field: u32) -> Self::Tx<'_>;
 }
 
-/// What a field's plain state is.
-pub type StateOf<C> = <<C as Collection>::Kind as Kind>::State;
+/// The state type of a field.
+pub type StateOf<C> = <<C as Collection>::Kind as CollectionKind>::State;
 
-/// A field, as a replicated struct is opened with it.
+/// The name and kind of a field, used to open a replicated struct.
 #[derive(Clone, Copy)]
 #[allow(missing_debug_implementations, reason = "it consists of functions")]
 pub struct Field(FieldSpec);
@@ -96,7 +98,8 @@ impl Replicated {
         Snapshot(self.0.published().root())
     }
 
-    /// What a closure makes of all fields at one version: now, and whenever that is another value.
+    /// Watches a value that `look` derives from a snapshot of all fields. Yields it now and
+    /// whenever it changes.
     pub fn watch<T: Clone + PartialEq + Send + 'static>(
         &self,
         look: impl Fn(&Snapshot) -> T + Send + 'static,
@@ -115,7 +118,7 @@ impl Replicated {
         Transaction::new(self.0.clone(), run)
     }
 
-    /// Carries out a write; `part` says which field it is of.
+    /// Executes a write. `part` returns its field and that field's command.
     pub fn execute<C: Sent + Send + Sync>(
         &self,
         command: C,
@@ -124,7 +127,7 @@ impl Replicated {
         self.0.execute(command, part)
     }
 
-    /// Carries out writes together.
+    /// Executes several writes atomically.
     pub fn execute_many<C: Sent + Send + Sync>(
         &self,
         commands: Vec<C>,
@@ -133,25 +136,25 @@ impl Replicated {
         self.0.execute_many(commands, part)
     }
 
-    /// What can be awaited.
+    /// Returns the conditions that can be awaited.
     #[must_use]
     pub fn when(&self) -> &When {
         self.0.when()
     }
 
-    /// What happens to it from now on.
+    /// Subscribes to lifecycle events from now on.
     #[must_use]
     pub fn events(&self) -> CollectionEvents {
         self.0.events()
     }
 
-    /// The version of what is read now.
+    /// Returns the version that local reads currently see.
     #[must_use]
     pub fn version(&self) -> Version {
         Version(self.0.published().look().version())
     }
 
-    /// The group.
+    /// Returns the id of the consensus group.
     #[must_use]
     pub fn group_id(&self) -> &GroupId {
         self.0.id()
@@ -170,8 +173,7 @@ impl Snapshot {
     }
 }
 
-/// Writes what is the same for the fields of all kinds: the type that a transaction sees, and which
-/// handles go with it.
+/// Defines the transaction view of a collection type and implements `Collection` for that type.
 macro_rules! in_transactions {
     (
         $(#[$doc:meta])*
@@ -180,9 +182,9 @@ macro_rules! in_transactions {
     ) => {
         $(#[$doc])*
         ///
-        /// It is as it was when the transaction began, with what the transaction has written.
-        /// Whatever is asked of it must be the same when the transaction is carried out, or it is
-        /// run again; what is only written need not.
+        /// The view shows the state at the start of the transaction plus the transaction's own
+        /// writes. If anything read through it has changed by the time the transaction is applied,
+        /// the transaction runs again. Data that is only written causes no conflict.
         #[derive(Clone, Copy)]
         pub struct $tx<'t, $($params),*>(
             crate::collections::store::FieldTx<'t>,

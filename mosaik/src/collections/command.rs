@@ -4,17 +4,17 @@ use bytes::BytesMut;
 
 use crate::schema::EncodeError;
 
-/// Together with the number of an operation: what was there before is answered.
+/// Opcode flag that requests the previous value in the response.
 pub(super) const ANSWER: u8 = 0x80;
 
-/// A write as a value: it can be kept, sent to a node that writes, and carried out together with
-/// others.
+/// A write as a value. It can be stored, sent to a writer node, and executed atomically with other
+/// commands.
 ///
-/// Each kind of collection has its own type, with a variant for each method that writes; a replicated
-/// struct has one with a variant for each field.
+/// Each kind of collection has its own type, with a variant for each method that writes; a
+/// replicated struct has one with a variant for each field.
 pub trait Command {
-    /// Appends the number of the operation, and what belongs to it. `life` says in which of its
-    /// lives the node is that writes.
+    /// Appends the opcode and its arguments. `life` is the start time of the writing node, which
+    /// distinguishes its restarts.
     #[doc(hidden)]
     fn put(&self, out: &mut BytesMut, life: u64) -> Result<(), EncodeError>;
 }

@@ -1,4 +1,4 @@
-//! What a collection is opened with.
+//! Options for opening a collection.
 
 use std::{fmt, ops::RangeInclusive, sync::Arc, time::Duration};
 
@@ -7,14 +7,15 @@ use crate::{
     tickets::{self, TicketValidator, ZoneRef},
 };
 
-/// The shortest and the longest [`CollectionConfig::with_member_timeout`].
+/// The valid range of [`CollectionConfig::with_member_timeout`]. With a value outside it, the
+/// collection is not opened and an error is logged.
 const MEMBER_TIMEOUT: RangeInclusive<Duration> = Duration::from_secs(2)..=Duration::from_secs(3600);
 
-/// What a collection is opened with. All members must have the same tickets and quorum: those that
-/// differ do not take each other in, and say so.
+/// Options for opening a collection. All members must require the same tickets and quorum; nodes
+/// that differ refuse each other and report the mismatch.
 ///
-/// What is impossible, such as an even quorum, is logged as an error when the collection is opened;
-/// nothing can be written to it then: see [`Error::NetworkDown`](super::Error::NetworkDown).
+/// An invalid option, such as an even quorum, is logged as an error when the collection is opened.
+/// Every write then fails with [`Error::NetworkDown`](super::Error::NetworkDown).
 ///
 /// ```
 /// use mosaik::{collections::CollectionConfig, groups::Quorum};
@@ -50,65 +51,69 @@ impl Default for CollectionConfig {
 }
 
 impl CollectionConfig {
-    /// Takes in only nodes one of whose tickets this validator passes; several must all be passed,
-    /// in the same order everywhere.
+    /// Admits only nodes that hold a ticket this validator accepts. A node must pass every
+    /// validator, and all nodes must add them in the same order.
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
         self.validators.push(tickets::required(validator));
         self
     }
 
-    /// Puts the collection into a trust zone: a [`TrustZone`](crate::tickets::TrustZone), or the name of one
-    /// that is [defined](crate::Network::zones). It is a collection of that zone then, apart from those of the
-    /// same name elsewhere, and takes in only nodes that pass what the zone requires.
+    /// Puts the collection into a trust zone: a [`TrustZone`](crate::tickets::TrustZone), or the
+    /// name of one that is [defined](crate::Network::zones). The collection is then separate from
+    /// those of the same name outside the zone, and admits only nodes that meet the zone's
+    /// requirements.
     pub fn zone(mut self, zone: impl Into<ZoneRef>) -> Self {
         self.zone = Some(zone.into());
         self
     }
 
-    /// How many writers it takes to decide. Default: [`Quorum::Elastic`], one is enough.
+    /// Sets the number of writers needed to commit. Default: [`Quorum::Elastic`], which can work
+    /// with a single writer.
     pub fn with_quorum(mut self, quorum: Quorum) -> Self {
         self.quorum = quorum;
         self
     }
 
-    /// The times of consensus. Default: [`ConsensusConfig::default`].
+    /// Sets the consensus timeouts and intervals. Default: [`ConsensusConfig::default`].
     pub fn with_consensus_config(mut self, consensus: ConsensusConfig) -> Self {
         self.consensus = consensus;
         self
     }
 
-    /// The most writers that vote; others are kept up to date. From 1 to 31; default 5.
+    /// Sets the maximum number of writers that vote; the others are learners. From 1 to 31;
+    /// default 5.
     pub fn with_max_voters(mut self, voters: usize) -> Self {
         self.max_voters = voters;
         self
     }
 
-    /// After how many writes a snapshot is taken, and the log before it dropped. At least 1; default
-    /// 20,000.
+    /// Sets the number of writes after which a snapshot is taken and the log before it is dropped.
+    /// At least 1; default 20,000.
     pub fn snapshot_every(mut self, writes: u64) -> Self {
         self.snapshot_every = writes.max(1);
         self
     }
 
-    /// How long a node may be silent before the entries are removed that it has written by
-    /// `insert_while_member`. From 2 s to an hour; default 10 s.
+    /// Sets how long a node may be silent before the entries it wrote with `insert_while_member`
+    /// are removed. From 2 s to an hour; default 10 s.
     ///
-    /// The leader removes them, by its own setting: give all writers the same. It notices within half
-    /// a second; if the silent node led, the next leader begins to count when it is elected. A node
-    /// whose heartbeats are slow is given four of them in any case.
+    /// The leader removes them according to its own setting, so give all writers the same value. It
+    /// notices a timeout within half a second. If the silent node was the leader, the timeout
+    /// starts when the next leader is elected. The timeout is never shorter than four heartbeat
+    /// intervals.
     pub const fn with_member_timeout(mut self, silence: Duration) -> Self {
         self.member_timeout = silence;
         self
     }
 
-    /// What the collection is called in logs. Default: the text that it is opened by, or the beginning of
-    /// its id if that is not known, as with [`unique_id!`](crate::unique_id).
+    /// Sets the collection's name in logs. Default: the string it was opened with, or a prefix of
+    /// its id if that string is unknown, as with [`unique_id!`](crate::unique_id).
     pub fn with_name(mut self, name: impl Into<Arc<str>>) -> Self {
         self.name = Some(name.into());
         self
     }
 
-    /// Whether the values that only collections have are possible.
+    /// Validates the options that are specific to collections.
     pub(crate) fn check(&self) -> Result<(), String> {
         if MEMBER_TIMEOUT.contains(&self.member_timeout) {
             return Ok(());
@@ -137,8 +142,8 @@ impl From<SyncConfig> for CollectionConfig {
     }
 }
 
-/// How a member that comes late was brought up to date in mosaik 0.4. Accepted for compatibility and
-/// without effect: the group's log and snapshots do that, see [`crate::groups`].
+/// The catch-up settings of mosaik 0.4 for members that join late. Accepted for compatibility and
+/// without effect: members catch up from the group's log and snapshots, see [`crate::groups`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub struct SyncConfig {

@@ -1,11 +1,11 @@
-//! Definitions of collections: what they are, apart from any network.
+//! Collection definitions, which are independent of any network.
 
 use std::{fmt, marker::PhantomData};
 
 use super::{config::CollectionConfig, handle::Handle};
 use crate::{Network, id::UniqueId};
 
-/// A collection type that can be opened by a definition: every one.
+/// A collection type that can be opened from a definition. All collections implement it.
 pub trait CollectionFromDef {
     /// The handle that only reads.
     type Reader: Handle;
@@ -37,7 +37,8 @@ pub trait CollectionFromDef {
     }
 }
 
-/// Something that a collection can be read by: what [`collection!`](crate::collection) defines.
+/// A definition that opens a collection for reading. Implemented by
+/// [`collection!`](crate::collection).
 pub trait CollectionReader {
     /// The handle.
     type Reader;
@@ -45,13 +46,14 @@ pub trait CollectionReader {
     /// Opens the collection for reading.
     fn reader(network: &Network) -> Self::Reader;
 
-    /// The same, once it is online.
+    /// Opens the collection for reading and waits until it is online.
     fn online_reader(
         network: &Network,
     ) -> impl Future<Output = Self::Reader> + Send + Sync + 'static;
 }
 
-/// Something that a collection can be written by: what [`collection!`](crate::collection) defines.
+/// A definition that opens a collection for writing. Implemented by
+/// [`collection!`](crate::collection).
 pub trait CollectionWriter {
     /// The handle.
     type Writer;
@@ -59,7 +61,7 @@ pub trait CollectionWriter {
     /// Opens the collection for writing.
     fn writer(network: &Network) -> Self::Writer;
 
-    /// The same, once it is online.
+    /// Opens the collection for writing and waits until it is online.
     fn online_writer(
         network: &Network,
     ) -> impl Future<Output = Self::Writer> + Send + Sync + 'static;
@@ -87,7 +89,7 @@ macro_rules! definition {
                 Self { store_id, config: CollectionConfig::default, collection: PhantomData }
             }
 
-            /// Opened with what this function returns each time.
+            /// Sets the function that supplies the options each time the collection is opened.
             #[must_use]
             pub const fn with_config(mut self, config: fn() -> CollectionConfig) -> Self {
                 self.config = config;
@@ -127,7 +129,7 @@ definition! {
 }
 
 definition! {
-    /// A collection that can be opened for reading: what is given to those who may not write.
+    /// A collection that can only be opened for reading. Give it to code that must not write.
     ReaderDef
 }
 
@@ -137,13 +139,13 @@ definition! {
 }
 
 impl<C> CollectionDef<C> {
-    /// The collection of which this is the reading side.
+    /// Creates the full definition from its reading side.
     #[must_use]
     pub const fn from_reader(reader: &ReaderDef<C>) -> Self {
         Self { store_id: reader.store_id, config: reader.config, collection: PhantomData }
     }
 
-    /// The collection of which this is the writing side.
+    /// Creates the full definition from its writing side.
     #[must_use]
     pub const fn from_writer(writer: &WriterDef<C>) -> Self {
         Self { store_id: writer.store_id, config: writer.config, collection: PhantomData }

@@ -1,61 +1,61 @@
-//! Values as they are kept: decoded once, beside the bytes they came as.
+//! Stored values: decoded once and kept with their original encoding.
 
 use std::{fmt, sync::Arc};
 
 use bytes::BytesMut;
 
-use super::{slot::Encoded, value::Value, wire::Malformed};
+use super::{slot::StoredEncoding, value::Value, wire::Malformed};
 use crate::schema;
 
-/// A value: decoded, and as it came.
+/// A decoded value and its original encoding.
 pub struct Element<T> {
     pub(super) value: T,
-    encoded: Encoded,
+    encoded: StoredEncoding,
 }
 
 impl<T> Element<T> {
-    /// As it came.
+    /// Returns the original encoding.
     pub(super) fn encoded(&self) -> &[u8] {
         &self.encoded
     }
 
-    /// How long it is as a byte string, with its length in front.
+    /// Returns the encoded length, including the length prefix.
     pub(super) fn framed_len(&self) -> usize {
         let len = self.encoded.len();
         (usize::BITS - (len | 1).leading_zeros()).div_ceil(7) as usize + len
     }
 
-    /// What it takes in memory, about.
+    /// Returns the approximate memory use in bytes.
     pub(super) fn bytes(&self) -> usize {
         size_of::<Self>() + 2 * self.encoded.len()
     }
 }
 
 impl<T: Value> Element<T> {
-    /// Decodes an element that a snapshot has.
+    /// Decodes an element from a snapshot.
     pub(super) fn decode(encoded: &[u8]) -> Result<Arc<Self>, Malformed> {
         let value = schema::decode(encoded).map_err(|_| Malformed)?;
         Ok(Arc::new(Self { value, encoded: encoded.into() }))
     }
 
-    /// Decodes an element that a command brings. See [`take`].
+    /// Decodes an element from a command. See [`take`].
     pub(super) fn take(encoded: &[u8]) -> Result<Arc<Self>, Malformed> {
         let value = take(encoded)?;
         Ok(Arc::new(Self { value, encoded: encoded.into() }))
     }
 }
 
-/// Decodes a value that a command brings, and copies it once.
+/// Decodes a value from a command and clones it once as a check.
 ///
-/// Every read copies. A value whose `Clone` panics would do so at all readers from then on; here it
-/// does so on every member, for the command alone, before anything has changed.
+/// Every read clones, so a stored value whose `Clone` panics would make all later reads panic.
+/// Cloning here fails only this command, on every member, before anything has changed.
 pub(super) fn take<T: Value>(encoded: &[u8]) -> Result<T, Malformed> {
     let value: T = schema::decode(encoded).map_err(|_| Malformed)?;
     drop(value.clone());
     Ok(value)
 }
 
-/// Appends an element, or none, as postcard has an `Option`.
+/// Appends an element in postcard's `Option` encoding.
 pub(super) fn tell<T>(out: &mut BytesMut, element: Option<&Arc<Element<T>>>) {
     match element {
         None => out.extend_from_slice(&[0]),
@@ -66,12 +66,12 @@ pub(super) fn tell<T>(out: &mut BytesMut, element: Option<&Arc<Element<T>>>) {
     }
 }
 
-/// Appends a truth.
+/// Appends a boolean.
 pub(super) fn tell_flag(out: &mut BytesMut, flag: bool) {
     out.extend_from_slice(&[u8::from(flag)]);
 }
 
-/// Values need not be `PartialEq`: they are the same if they came as the same bytes.
+/// Elements are compared by their encodings, so values need not be `PartialEq`.
 impl<T> PartialEq for Element<T> {
     fn eq(&self, other: &Self) -> bool {
         self.encoded == other.encoded

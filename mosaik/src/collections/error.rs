@@ -1,4 +1,4 @@
-//! Why something was not written.
+//! Write errors.
 
 use std::fmt;
 
@@ -6,49 +6,49 @@ use thiserror::Error;
 
 use crate::schema::EncodeError;
 
-/// A write of which it is not certain that it was done. `T` is what was to be written, given back;
-/// of an `extend` those of it that were not.
+/// A write failed, or its outcome is unknown. `T` returns the data to the caller; for `extend`,
+/// only the elements that were not written.
 #[derive(Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum Error<T> {
-    /// There was no leader for as long as a write may wait: 2 s, if
-    /// [`ConsensusConfig`](crate::groups::ConsensusConfig) says nothing else. Nothing was written: try
+    /// There was no leader within the write timeout: 2 s, unless
+    /// [`ConsensusConfig`](crate::groups::ConsensusConfig) changes it. Nothing was written: try
     /// again when the collection is [online](super::When::online).
     #[error("the collection is offline; nothing was written")]
     Offline(T),
-    /// It could not be encoded. Nothing was written.
+    /// The value could not be encoded. Nothing was written.
     #[error("it could not be encoded: {1}")]
     Encoding(T, EncodeError),
-    /// It is larger than what can be written at once. Nothing was written.
+    /// The value exceeds the size limit of one write. Nothing was written.
     #[error("{size} bytes are over the limit of {limit}")]
     TooLarge {
-        /// What was to be written.
+        /// The value that was not written.
         value: T,
         /// Its encoded length, in bytes.
         size: usize,
-        /// The largest length.
+        /// The maximum length, in bytes.
         limit: usize,
     },
-    /// It is under way and was not answered in time: it is written once, or not at all.
+    /// The write was submitted but got no response in time. It is applied at most once.
     #[error("the collection did not answer in time; it may still be written")]
     Timeout(T),
-    /// Nobody can say any more whether it was written: the others had forgotten this node before it
-    /// was answered.
+    /// The outcome of the write is unknown: the group dropped this node's client session before the
+    /// response arrived.
     #[error("the collection has forgotten this node; whether it was written is not known")]
     Lost(T),
-    /// The members could not make anything of it, or it was passed by: a value cannot be decoded, or
-    /// its `Deserialize`, `Clone` or `Ord` panics. Nothing was written.
+    /// The members refused or skipped the write: a value cannot be decoded, or its `Deserialize`,
+    /// `Clone` or `Ord` panics. Nothing was written.
     #[error("the members refused it; nothing was written")]
     Refused(T),
-    /// The index was beyond the end. Nothing was changed: look at the length again.
+    /// The index was beyond the end. Nothing was changed: check the length again.
     #[error("the index is out of range; nothing was written")]
     OutOfRange(T),
-    /// Others changed the value each of 8 times that it was tried. Nothing was written.
+    /// Concurrent writes changed the value during each of 8 attempts. Nothing was written.
     #[error("others changed it each of 8 times; nothing was written")]
     Conflict(T),
-    /// The collection has ended on this node, or never began: the network is gone, the options are
-    /// impossible, or the collection is open here with another type or other options. The last two
-    /// were logged as an error when it was opened. What was under way may be written or not.
+    /// The collection has ended on this node or never started: the network is gone, the options are
+    /// invalid, or the collection is already open here with another type or other options. The last
+    /// two are logged as an error on opening. Pending writes may or may not be applied.
     #[error("the collection has ended on this node")]
     NetworkDown,
 }
@@ -73,7 +73,7 @@ impl<T> fmt::Debug for Error<T> {
 }
 
 impl<T> Error<T> {
-    /// The same reason, with something else given back.
+    /// Maps the returned value and keeps the variant.
     pub(crate) fn map<U>(self, map: impl FnOnce(T) -> U) -> Error<U> {
         match self {
             Self::Offline(value) => Error::Offline(map(value)),

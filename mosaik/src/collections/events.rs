@@ -1,4 +1,4 @@
-//! What a collection tells of its life, beside the changes of what it holds.
+//! Lifecycle events of a collection, as opposed to changes of its contents.
 
 use std::fmt;
 
@@ -12,71 +12,72 @@ use crate::{
     id::PeerId,
 };
 
-/// What happened to a collection, as this node sees it. See [`CollectionEvents`].
+/// A lifecycle event of a collection, as seen by this node. See [`CollectionEvents`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum CollectionEvent {
-    /// It can be written from this node, and what is read here is kept up to date.
+    /// This node can write the collection, and its replica is kept up to date.
     Online,
-    /// It is not so any more, for now: the others may choose another leader.
+    /// The collection is temporarily not online, for example during a leader election.
     Offline,
-    /// So few of the writers that vote can be reached that nothing can be written until more return.
+    /// Too few voting writers are reachable. Nothing can be written until more return.
     ///
-    /// Told about 2 s after their connections have timed out, at a writer that is left as well as at a
-    /// node that would join; after 10 s or more where no writer is left. Told once until the collection
-    /// was online again, and logged as a warning with the way out. What is read stays as it is.
+    /// Emitted about 2 s after their connections time out, both on remaining writers and on nodes
+    /// that try to join; after 10 s or more if no writer remains. It is not repeated until the
+    /// collection has been online again, and is logged as a warning that says how to recover. Reads
+    /// keep returning the last state.
     #[non_exhaustive]
     QuorumLost {
-        /// How many can be reached, this node included if it votes.
+        /// The number of reachable voters, including this node if it votes.
         left: usize,
-        /// How many vote.
+        /// The total number of voting writers.
         writers: usize,
-        /// How many it takes.
+        /// The number of voters needed for a quorum.
         needed: usize,
     },
-    /// This node only reads, and has met no writer for 10 s. Logged as a warning.
+    /// This node only reads and has found no writer for 10 s. Logged as a warning.
     NoWriters,
-    /// A collection with [`Quorum::Strict`](crate::groups::Quorum::Strict) has not begun, since fewer
-    /// writers than that were there for 10 s. Logged as a warning.
+    /// A collection with [`Quorum::Strict`](crate::groups::Quorum::Strict) has not been founded,
+    /// because it has had too few writers for 10 s. Logged as a warning.
     #[non_exhaustive]
     TooFewWriters {
-        /// How many there are, this node included.
+        /// The number of writers found, including this node.
         writers: usize,
-        /// How many it takes.
+        /// The number of writers needed.
         needed: usize,
     },
-    /// A strict collection does not begin, since there are so many writers that two halves of them
-    /// might. Logged as a warning.
+    /// A strict collection is not founded, because there are enough writers for two halves to found
+    /// it separately. Logged as a warning.
     #[non_exhaustive]
     TooManyWriters {
-        /// How many there are.
+        /// The number of writers found.
         writers: usize,
-        /// The most that there may be.
+        /// The maximum number of writers at founding.
         limit: usize,
     },
-    /// So many of the writers that vote have no valid tickets any more that the rest cannot write.
+    /// So many voting writers lack valid tickets that the rest cannot write.
     TicketsExpired,
-    /// Another node has opened it with something else that all must agree on, and the two do not
-    /// deal with each other. Logged as a warning.
+    /// A peer has opened the collection with a different value of a setting that all members must
+    /// share, so the two nodes refuse each other. Logged as a warning.
     #[non_exhaustive]
     ConfigMismatch {
         /// The other node.
         peer: PeerId,
-        /// What they differ in: `"schema"` stands for the types of the elements. See
+        /// The setting that differs; `"schema"` means the element types. See
         /// [`GroupEvent::ConfigMismatch`].
         field: &'static str,
-        /// What this node has.
+        /// This node's value.
         ours: String,
-        /// What the other has.
+        /// The peer's value.
         theirs: String,
     },
-    /// What this node had of it is given up: it takes what the others have. What was written on this
-    /// side only is lost, which is logged.
+    /// This node has discarded its state and adopts that of the other members. Writes made only on
+    /// this side are lost, which is logged.
     Replaced,
 }
 
 impl CollectionEvent {
-    /// What a group's event is to who uses the collection; most are nothing.
+    /// Converts a group event. Most do not concern a collection's user and yield `None`.
     fn of(event: GroupEvent) -> Option<Self> {
         Some(match event {
             GroupEvent::Online => Self::Online,
@@ -103,8 +104,8 @@ impl CollectionEvent {
     }
 }
 
-/// Receives the events of a collection: as a [`broadcast::Receiver`] does. Got by `events()` of every
-/// collection, and of a replicated struct.
+/// Receives the events of a collection, like a [`broadcast::Receiver`]. Returned by `events()` on
+/// every collection and replicated struct.
 ///
 /// ```
 /// use mosaik::collections::{CollectionEvent, Map};
@@ -125,12 +126,12 @@ impl CollectionEvents {
         Self(events)
     }
 
-    /// The next event. Cancel safe.
+    /// Waits for the next event. Cancel safe.
     ///
     /// # Errors
-    /// [`RecvError::Lagged`] if more than 64 events of the collection's group came meanwhile: the
-    /// oldest are lost, and the next call goes on with the others. [`RecvError::Closed`] when the last
-    /// handle of the collection on this node is gone.
+    /// [`RecvError::Lagged`] if the receiver is more than 64 group events behind: the oldest are
+    /// lost, and the next call continues with the rest. [`RecvError::Closed`] once the collection's
+    /// last handle on this node is dropped.
     pub async fn recv(&mut self) -> Result<CollectionEvent, RecvError> {
         loop {
             if let Some(event) = CollectionEvent::of(self.0.recv().await?) {
@@ -139,10 +140,10 @@ impl CollectionEvents {
         }
     }
 
-    /// The next event, if it is there.
+    /// Returns the next event without waiting.
     ///
     /// # Errors
-    /// [`TryRecvError::Empty`] if it is not; the others as [`CollectionEvents::recv`].
+    /// [`TryRecvError::Empty`] if no event is ready; otherwise as [`CollectionEvents::recv`].
     pub fn try_recv(&mut self) -> Result<CollectionEvent, TryRecvError> {
         loop {
             if let Some(event) = CollectionEvent::of(self.0.try_recv()?) {

@@ -1,4 +1,4 @@
-//! Many elements in one write, or in a few.
+//! Bulk writes, split into batches if they are large.
 
 use std::{
     fmt,
@@ -12,7 +12,7 @@ use futures::{FutureExt, future::BoxFuture};
 
 use super::{
     error::Error,
-    store::{Kind, Port},
+    store::{CollectionKind, Port},
     version::Version,
 };
 use crate::{
@@ -20,26 +20,27 @@ use crate::{
     schema::{EncodeError, Sent, check_sent},
 };
 
-/// A write is ended once it has so many bytes.
+/// The size at which a write of `extend` or `remove_many` is full. The remaining elements go into
+/// the next write.
 const WRITE_BYTES: usize = 4 << 20;
-/// More than what is put around a write: the numbers of its field and of its bytes.
+/// An upper bound on the framing of a write: its field number and its length.
 const FRAME_BYTES: usize = 64;
 
 /// The future of an `extend` or `remove_many`; see [`Map::extend`](super::Map::extend).
 ///
-/// The first write is handed over before it is polled. Dropping it gives up on the answers, and on
-/// writes that were not handed over.
+/// The first write is submitted before the future is polled. Dropping the future discards the
+/// responses and cancels the writes that have not been submitted.
 #[must_use = "futures do nothing unless polled"]
 pub struct Extending<T>(Mutex<BoxFuture<'static, Result<Version, Error<Vec<T>>>>>);
 
-/// Elements that go together: encoded, and how many.
-struct Part {
+/// The encoded command of one write, and the number of elements in it.
+struct ExtendBatch {
     command: BytesMut,
     elements: usize,
 }
 
-/// Hands elements over as commands of this operation.
-pub(super) fn extend<K: Kind, T, I>(
+/// Submits the elements as commands with the opcode `op`.
+pub(super) fn extend<K: CollectionKind, T, I>(
     port: &Port<K>,
     op: u8,
     elements: I,
@@ -52,8 +53,8 @@ where
     extend_with(port, |out| out.put_u8(op), elements, encode)
 }
 
-/// Hands elements over as commands that begin so.
-pub(super) fn extend_with<K: Kind, T, I>(
+/// Submits the elements as commands whose prefix is written by `begin`.
+pub(super) fn extend_with<K: CollectionKind, T, I>(
     port: &Port<K>,
     begin: impl Fn(&mut BytesMut),
     elements: I,
@@ -75,25 +76,25 @@ fn parts<T: Sent>(
     begin: impl Fn(&mut BytesMut),
     elements: &[T],
     encode: impl Fn(&mut BytesMut, &T) -> Result<(), EncodeError>,
-) -> Result<Vec<Part>, EncodeError> {
-    let mut parts: Vec<Part> = Vec::new();
+) -> Result<Vec<ExtendBatch>, EncodeError> {
+    let mut parts: Vec<ExtendBatch> = Vec::new();
     for element in elements {
-        let is_full = |part: &Part| part.command.len() >= WRITE_BYTES;
+        let is_full = |part: &ExtendBatch| part.command.len() >= WRITE_BYTES;
         if parts.last().is_none_or(is_full) {
             let mut command = BytesMut::new();
             begin(&mut command);
-            parts.push(Part { command, elements: 0 });
+            parts.push(ExtendBatch { command, elements: 0 });
         }
         let Some(part) = parts.last_mut() else { continue };
         let before = part.command.len();
         check_sent(element)?;
         encode(&mut part.command, element)?;
         if part.elements > 0 && part.command.len() > MAX_COMMAND_BYTES - FRAME_BYTES {
-            // It is large itself, and may be too large only together with those before it.
+            // This large element overflows the batch, but may fit into a batch of its own.
             let mut command = BytesMut::new();
             begin(&mut command);
             command.unsplit(part.command.split_off(before));
-            parts.push(Part { command, elements: 1 });
+            parts.push(ExtendBatch { command, elements: 1 });
         } else {
             part.elements += 1;
         }
@@ -101,12 +102,12 @@ fn parts<T: Sent>(
     Ok(parts)
 }
 
-fn all<K: Kind, T: Send + Sync + 'static>(
+fn all<K: CollectionKind, T: Send + Sync + 'static>(
     port: &Port<K>,
-    parts: Vec<Part>,
+    parts: Vec<ExtendBatch>,
     mut elements: Vec<T>,
 ) -> BoxFuture<'static, Result<Version, Error<Vec<T>>>> {
-    let send = |port: &Port<K>, part: Part| {
+    let send = |port: &Port<K>, part: ExtendBatch| {
         let command = port.encode(|out| {
             out.extend_from_slice(&part.command);
             Ok(())
@@ -140,7 +141,7 @@ impl<T> Future for Extending<T> {
     type Output = Result<Version, Error<Vec<T>>>;
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        // Nobody can poll it by a shared reference: the lock is never taken.
+        // Polling has exclusive access, so the mutex is never locked.
         let future = self.get_mut().0.get_mut().unwrap_or_else(PoisonError::into_inner);
         future.as_mut().poll(cx)
     }

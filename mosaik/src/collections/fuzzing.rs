@@ -1,5 +1,5 @@
-//! The decoders of collections: commands of each kind, and states in snapshots; in `store` what
-//! goes around them.
+//! Fuzz targets for the commands and snapshot states of each collection kind. Those for the framing
+//! around them are in `store`.
 
 use std::sync::OnceLock;
 
@@ -11,30 +11,30 @@ use super::{
     map::MapKind,
     once::OnceKind,
     queue::QueueKind,
+    raw_command::RawCommand,
     set::SetKind,
-    store::{self, At, Ending, Kind, Step},
+    store::{self, CollectionKind, CommandContext, CommandOrigin, ExpiryTrigger},
     vec::VecKind,
-    wire::{Input, Malformed},
-    words::Words,
+    wire::{CommandReader, Malformed},
     work::WorkKind,
 };
 use crate::{decoder::Decoder, id::PeerId};
 
-/// A kind of which there are samples.
-pub(super) trait Sampled: Kind {
-    /// A command that leaves a state on which the others have an effect.
-    fn begin() -> Words;
+/// A collection kind that provides sample commands.
+pub(super) trait CommandSamples: CollectionKind {
+    /// Returns a command that sets up a state on which the samples have an effect.
+    fn begin() -> RawCommand;
 
     /// One command of each sort.
-    fn samples() -> Vec<Words>;
+    fn samples() -> Vec<RawCommand>;
 
-    /// Commands that are right but for their size or depth.
-    fn refused() -> Vec<Words> {
+    /// Returns well-formed commands that are too large or too deeply nested.
+    fn refused() -> Vec<RawCommand> {
         Vec::new()
     }
 }
 
-/// Nested as deep as the bytes say.
+/// A value whose nesting depth is controlled by the input.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Tree {
     Leaf,
@@ -43,38 +43,39 @@ pub(super) enum Tree {
 
 impl Tree {
     pub(super) fn of(levels: usize) -> Self {
-        // Each level is two for the decoder, which takes 128: the variant and its sequence.
+        // Each tree level uses two of the decoder's 128 levels: the variant and its sequence.
         (0..levels / 2).fold(Self::Leaf, |inner, _| Self::Many(vec![inner, Self::Leaf]))
     }
 
-    /// The encoding of one that is nested too deep to be decoded, or dropped.
+    /// Returns the encoding of a tree that is too deep to decode or drop.
     pub(super) fn too_deep() -> Vec<u8> {
         [[1; 200_000].as_slice(), &[0]].concat()
     }
 }
 
-/// What stands in the log at the place of each command.
-pub(super) fn place() -> At {
-    // It takes longer than what is tried.
+/// Returns the log metadata used for every fuzzed command.
+pub(super) fn place() -> CommandOrigin {
+    // Cached, because deriving the key takes longer than the code under test.
     static CALLER: OnceLock<PeerId> = OnceLock::new();
     let caller = *CALLER.get_or_init(|| iroh::SecretKey::from_bytes(&[7; 32]).public());
-    At { index: u64::MAX, time_us: u64::MAX - 1, caller }
+    CommandOrigin { index: u64::MAX, time_us: u64::MAX - 1, caller }
 }
 
-/// A state as a snapshot has it.
-fn encoded<K: Kind>(state: &K::State) -> BytesMut {
+/// Returns the snapshot encoding of a state.
+fn encoded<K: CollectionKind>(state: &K::State) -> BytesMut {
     let mut out = BytesMut::new();
     K::encode(state, &mut out);
     assert_eq!(out.len(), K::size(state), "a state is as long as it says");
     out
 }
 
-/// Carries a command out. What is none has changed nothing, answered nothing, told nobody.
-fn step<K: Kind>(state: &mut K::State, command: &[u8]) -> bool {
+/// Applies a command, and checks that a malformed one causes no change, response or event.
+fn step<K: CollectionKind>(state: &mut K::State, command: &[u8]) -> bool {
     let before = encoded::<K>(state);
     let (mut answer, mut told) = (BytesMut::new(), 0);
     let events = &mut |event| told += K::event_bytes(&event).max(1);
-    let step = Step { input: Input(command), at: &place(), answer: &mut answer, events };
+    let step =
+        CommandContext { input: CommandReader(command), at: &place(), answer: &mut answer, events };
     let done = K::step(state, step);
     if let Err(Malformed) = done {
         assert_eq!((told, answer.len()), (0, 0), "nothing was said");
@@ -83,16 +84,16 @@ fn step<K: Kind>(state: &mut K::State, command: &[u8]) -> bool {
     done.is_ok()
 }
 
-/// Who gets a state as a snapshot has the same one, and goes on in the same way.
-fn compare<K: Sampled>(mut state: K::State) {
+/// Checks that a state restored from a snapshot equals the original and expires the same entries.
+fn compare<K: CommandSamples>(mut state: K::State) {
     let mut copy = K::decode(&encoded::<K>(&state)).expect("it was encoded");
-    K::end(&mut state, &Ending::Until(u64::MAX - 1), &mut |_| {});
-    K::end(&mut copy, &Ending::Until(u64::MAX - 1), &mut |_| {});
+    K::end(&mut state, &ExpiryTrigger::Until(u64::MAX - 1), &mut |_| {});
+    K::end(&mut copy, &ExpiryTrigger::Until(u64::MAX - 1), &mut |_| {});
     assert_eq!(encoded::<K>(&copy), encoded::<K>(&state), "both end the same entries");
     assert_eq!((K::len(&copy), K::lives(&copy)), (K::len(&state), K::lives(&state)));
 }
 
-fn take_command<K: Sampled>(bytes: &[u8]) -> bool {
+fn take_command<K: CommandSamples>(bytes: &[u8]) -> bool {
     let mut state = K::State::default();
     step::<K>(&mut state, K::begin().bytes());
     let done = step::<K>(&mut state, bytes);
@@ -102,13 +103,13 @@ fn take_command<K: Sampled>(bytes: &[u8]) -> bool {
     done
 }
 
-fn take_state<K: Sampled>(bytes: &[u8]) -> bool {
+fn take_state<K: CommandSamples>(bytes: &[u8]) -> bool {
     let Ok(state) = K::decode(bytes) else { return false };
     compare::<K>(state);
     true
 }
 
-fn of<K: Sampled>(commands: &'static str, states: &'static str) -> [Decoder; 2] {
+fn of<K: CommandSamples>(commands: &'static str, states: &'static str) -> [Decoder; 2] {
     let mut commands = Decoder::new(commands, take_command::<K>);
     commands.refused = K::refused().iter().map(|command| command.bytes().to_vec()).collect();
     let mut state = K::State::default();

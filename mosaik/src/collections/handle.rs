@@ -1,16 +1,16 @@
-//! What the handles of all collections have in common.
+//! Methods shared by the handles of all collections.
 
-/// Writes it for a collection: its generics in brackets, their names in brackets, its kind, its
-/// commands.
+/// Implements the shared methods for a collection. Takes its generics in brackets, their names in
+/// brackets, its kind and its command type.
 macro_rules! handle {
     ([$($generics:tt)*] $name:ident [$($args:ident),*] of $kind:ty, $command:ty) => {
         impl<$($generics)*> $name<$($args,)* true> {
-            /// Opens the collection for reading and writing. Returns at once: what was written
-            /// before is here when it is [online](crate::collections::When::online).
+            /// Opens the collection for reading and writing. Returns at once; earlier writes are
+            /// visible when it is [online](crate::collections::When::online).
             ///
-            /// All nodes that open a collection of this kind under the same id share it; on one node
-            /// all handles share one replica. It is opened with
-            /// [the defaults](crate::collections::CollectionConfig).
+            /// All nodes that open a collection of this kind under the same id share it; on one
+            /// node all handles share one replica. It is opened with [the
+            /// defaults](crate::collections::CollectionConfig).
             #[must_use]
             pub fn writer(network: &crate::Network, store_id: impl Into<crate::id::UniqueId>) -> Self {
                 Self::writer_with_config(network, store_id, crate::collections::CollectionConfig::default())
@@ -22,8 +22,9 @@ macro_rules! handle {
                 Self::writer(network, store_id)
             }
 
-            /// As `writer`, with tickets, a quorum or other times. Of several handles on one node the
-            /// first one's count, and the others must require the same tickets and quorum.
+            /// Like `writer`, with custom tickets, quorum or timeouts. If a node opens several
+            /// handles, the options of the first apply, and the others must require the same
+            /// tickets and quorum.
             #[must_use]
             pub fn writer_with_config(
                 network: &crate::Network,
@@ -53,7 +54,7 @@ macro_rules! handle {
                 Self::reader_with_config(network, store_id, crate::collections::CollectionConfig::default())
             }
 
-            /// As `reader`, with what the writers are opened with.
+            /// Like `reader`, with options. Pass those that the writers use.
             #[must_use]
             pub fn reader_with_config(
                 network: &crate::Network,
@@ -63,8 +64,7 @@ macro_rules! handle {
                 $name { port: crate::collections::handle::open(network, store_id.into(), config.into(), true) }
             }
 
-            /// Carries out a write that is a value: as the method of the same name, whatever that
-            /// answers.
+            /// Executes a command like the method of the same name, but returns only the version.
             ///
             /// # Errors
             /// See [`Error`](crate::collections::Error).
@@ -77,12 +77,11 @@ macro_rules! handle {
                 self.port.execute(command)
             }
 
-            /// Carries out writes together, in order: nobody sees some of them without the others,
-            /// and all have one version. If there are none the present version is returned, and
-            /// nothing is logged.
+            /// Executes commands atomically and in order: they become visible together, with one
+            /// version. An empty list returns the current version and creates no log entry.
             ///
             /// # Errors
-            /// See [`Error`](crate::collections::Error). None or all were carried out.
+            /// See [`Error`](crate::collections::Error). Either all commands are applied or none.
             pub fn execute_many(
                 &self,
                 commands: std::vec::Vec<$command>,
@@ -97,28 +96,29 @@ macro_rules! handle {
         }
 
         impl<$($generics)*, const IS_WRITER: bool> $name<$($args,)* IS_WRITER> {
-            /// What of the collection's life can be awaited.
+            /// Returns the conditions that can be awaited, such as being online.
             #[must_use]
             pub fn when(&self) -> &crate::collections::When {
                 self.port.store().when()
             }
 
-            /// What happens to the collection from now on, such as the loss of too many writers. What
-            /// changes in it is told by `changes`.
+            /// Subscribes to lifecycle events from now on, such as the loss of quorum. Use
+            /// `changes` for changes of the contents.
             ///
-            /// A listener that falls more than 64 events behind loses the oldest and is told so.
+            /// A listener that falls more than 64 events behind loses the oldest and receives a
+            /// `Lagged` error.
             #[must_use]
             pub fn events(&self) -> crate::collections::CollectionEvents {
                 self.port.store().events()
             }
 
-            /// The version of what is read here now: that of the last write that is to be seen.
+            /// Returns the version of the last write that is visible on this node.
             #[must_use]
             pub fn version(&self) -> crate::collections::Version {
                 self.port.version()
             }
 
-            /// The consensus group that keeps the collection.
+            /// Returns the id of the consensus group that replicates the collection.
             #[must_use]
             pub fn group_id(&self) -> &crate::id::GroupId {
                 self.port.store().id()
@@ -172,7 +172,7 @@ macro_rules! handle {
         }
 
         impl<$($generics)*, const IS_WRITER: bool> $name<$($args,)* IS_WRITER> {
-            /// What is changed from now on.
+            /// Returns a stream of the changes from now on.
             ///
             /// The stream ends when the collection has ended on this node. It keeps the collection
             /// open. See [`Changes`](crate::collections::Changes).
@@ -180,8 +180,8 @@ macro_rules! handle {
                 self.changes_since(self.version())
             }
 
-            /// What was and is changed after this version: begins with
-            /// [`Lagged`](crate::collections::Lagged) if that is too long ago.
+            /// Returns a stream of the changes after `version`. It begins with
+            /// [`Lagged`](crate::collections::Lagged) if some are no longer buffered.
             pub fn changes_since(
                 &self,
                 version: crate::collections::Version,
@@ -194,14 +194,14 @@ macro_rules! handle {
 
 pub(super) use handle;
 
-/// What every handle is.
+/// A handle of any collection.
 #[doc(hidden)]
 pub trait Handle: Send + Sync + 'static {
-    /// What can be awaited.
+    /// Returns the conditions that can be awaited.
     fn when(&self) -> &When;
 }
 
-/// The handle, once it is online.
+/// Resolves to the handle once it is online.
 #[doc(hidden)]
 pub fn online<H: Handle>(handle: H) -> impl Future<Output = H> + Send + Sync + 'static {
     let online = handle.when().online();
@@ -213,13 +213,13 @@ pub fn online<H: Handle>(handle: H) -> impl Future<Output = H> + Send + Sync + '
 
 use super::{
     config::CollectionConfig,
-    store::{FieldKind, FieldSpec, Kind, Port, Store, StoreSpec},
+    store::{CollectionKind, FieldKind, FieldSpec, Port, Store, StoreSpec},
     when::When,
 };
 use crate::{Network, id::UniqueId};
 
 /// Opens a stand-alone collection: a store with one field.
-pub(super) fn open<K: Kind>(
+pub(super) fn open<K: CollectionKind>(
     network: &Network,
     id: UniqueId,
     config: CollectionConfig,

@@ -1,12 +1,11 @@
-//! Replicated collections: a map, a vector, a set, a cell, a value that is written once and a
-//! priority queue that all nodes share that open them under one id, and structs of these whose
-//! fields change together (`#[mosaik::replicated]`). A collection lives in the memory of its writers:
-//! of two, if one is killed, the other can write no more, and says so
-//! ([`CollectionEvent`]).
+//! Replicated collections: a map, a vector, a set, a cell, a write-once value and a priority queue,
+//! each shared by all nodes that open it under the same id, and structs of these whose fields
+//! change together (`#[mosaik::replicated]`). A collection lives in the memory of its writers: if
+//! one of two writers is killed, the other can no longer write and reports a [`CollectionEvent`].
 //!
-//! Each is kept by a consensus group of its own: the writers agree on every write, in one order, and
-//! readers follow. What is read is what this node knows, at once; a write's future resolves when it
-//! is committed and to be seen here. The [guide](crate::guide::collections) says more.
+//! Each collection has its own consensus group: the writers agree on the order of all writes, and
+//! readers observe it. Reads return this node's replica at once. A write's future resolves when the
+//! write is committed and visible on this node. See the [guide](crate::guide::collections).
 
 #![allow(clippy::type_complexity, reason = "futures say in full what they resolve to")]
 
@@ -26,6 +25,8 @@ mod handle;
 mod map;
 mod once;
 mod queue;
+#[cfg(any(test, feature = "fuzzing"))]
+mod raw_command;
 mod renew;
 mod scratch;
 mod set;
@@ -40,8 +41,6 @@ mod vec;
 mod version;
 mod when;
 mod wire;
-#[cfg(any(test, feature = "fuzzing"))]
-mod words;
 mod work;
 
 #[doc(hidden)]

@@ -1,4 +1,4 @@
-//! Renewing entries that end at a time, without the caller's having the value.
+//! Renews the time to live of an entry without the caller supplying its value.
 
 use std::time::Duration;
 
@@ -7,22 +7,23 @@ use serde::Serialize;
 
 use super::{
     error::Error,
-    store::{FieldTx, Kind, Port},
+    store::{CollectionKind, FieldTx, Port},
     table::{op, renewal, there},
     version::Version,
     wire::{put_bytes, put_value},
 };
 use crate::schema;
 
-/// How often it is tried when others change the value meanwhile.
+/// The maximum number of attempts while concurrent writes change the value. Beyond it, the call
+/// fails with [`Error::Conflict`].
 const TRIES: u32 = 8;
 
-/// Finds the value of a key, both as they are encoded.
+/// Looks up the encoded value of an encoded key.
 type ValueOf<S> = fn(&S, &[u8]) -> Option<Vec<u8>>;
 
-/// Has the entry of a key end after `ttl`, and says whether there is one. The first try is handed over
-/// at once.
-pub(super) fn renew<K: Kind, T: Serialize + Send + Sync + 'static>(
+/// Sets the entry of `key` to expire after `ttl` and returns whether it exists. The first attempt
+/// is submitted at once.
+pub(super) fn renew<K: CollectionKind, T: Serialize + Send + Sync + 'static>(
     port: &Port<K>,
     key: T,
     ttl: Duration,
@@ -42,7 +43,7 @@ pub(super) fn renew<K: Kind, T: Serialize + Send + Sync + 'static>(
             match done.await {
                 Ok((version, true)) => return Ok((version, is_there)),
                 Ok(_) if again == 0 => break,
-                // What is read here shows what the try has found.
+                // The local state now includes the write that the attempt conflicted with.
                 Ok(_) => tried = attempt(&port, &encoded, ttl, value_of),
                 Err(error) => return Err(error.map(|()| key)),
             }
@@ -51,8 +52,9 @@ pub(super) fn renew<K: Kind, T: Serialize + Send + Sync + 'static>(
     }
 }
 
-/// Tries it with what is here: whether there is an entry, and whether that was so in the log.
-fn attempt<K: Kind>(
+/// Makes one attempt based on the local state. Returns whether the entry exists locally, and a
+/// future that says whether that state still held when the command was applied.
+fn attempt<K: CollectionKind>(
     port: &Port<K>,
     key: &[u8],
     ttl: Duration,
@@ -72,7 +74,7 @@ fn attempt<K: Kind>(
     (value.is_some(), port.execute_if(command, &answer))
 }
 
-/// The same within a transaction.
+/// Renews an entry within a transaction and returns whether it exists.
 pub(super) fn renew_in<T: Serialize>(field: &FieldTx<'_>, key: &T, ttl: Duration) -> bool {
     let mut encoded = BytesMut::new();
     let answer = field.look_at_bytes(op::GET, |out| {

@@ -1,4 +1,4 @@
-//! Encoding what is looked for, without an allocation each time.
+//! Encodes lookup keys without allocating for each lookup.
 
 use std::cell::RefCell;
 
@@ -7,14 +7,14 @@ use bytes::BytesMut;
 use super::value::Key;
 use crate::{schema, sealed};
 
-/// Calls `look` with the encoding of a key; without one it is not called.
+/// Calls `look` with the encoding of `key`. Returns `None` if the key cannot be encoded.
 pub(super) fn with_encoded<K: Key, R>(key: &K, look: impl FnOnce(&[u8]) -> R) -> Option<R> {
-    // Most keys are short: this is not given back each time.
+    // Most keys are short, so the buffer is kept for reuse.
     thread_local! {
         static SCRATCH: RefCell<BytesMut> = RefCell::default();
     }
     SCRATCH.with(|scratch| {
-        // A key whose `Serialize` looks something up itself.
+        // The buffer is already borrowed if a key's `Serialize` does a lookup itself.
         let Ok(mut scratch) = scratch.try_borrow_mut() else {
             let mut encoded = BytesMut::new();
             sealed::locally(|| schema::encode_canonical_into(key, &mut encoded)).ok()?;

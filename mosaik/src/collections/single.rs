@@ -1,4 +1,4 @@
-//! One value, or none: what a cell and a once are.
+//! An optional value: the storage of `Cell` and `Once`.
 
 use std::{fmt, sync::Arc};
 
@@ -7,14 +7,14 @@ use bytes::BytesMut;
 use super::{
     element::{Element, tell},
     value::Value,
-    wire::{Input, Malformed},
+    wire::{CommandReader, Malformed},
 };
 use crate::schema::DecodeError;
 
-/// An element, or none. A copy is cheap.
-pub(super) struct Single<T>(pub(super) Option<Arc<Element<T>>>);
+/// An optional element. Cheap to clone.
+pub(super) struct OptionalElement<T>(pub(super) Option<Arc<Element<T>>>);
 
-impl<T> Single<T> {
+impl<T> OptionalElement<T> {
     pub(super) fn is_some(&self) -> bool {
         self.0.is_some()
     }
@@ -23,7 +23,7 @@ impl<T> Single<T> {
         self.0.as_deref().map(|element| &element.value)
     }
 
-    /// The value as it came.
+    /// Returns the original encoding of the value.
     pub(super) fn encoded(&self) -> Option<&[u8]> {
         self.0.as_deref().map(Element::encoded)
     }
@@ -32,21 +32,21 @@ impl<T> Single<T> {
         tell(answer, self.0.as_ref());
     }
 
-    /// How long [`Single::encode`] makes it, in bytes.
+    /// Returns the number of bytes that [`Self::encode`] appends.
     pub(super) fn size(&self) -> usize {
         1 + self.encoded().map_or(0, <[u8]>::len)
     }
 
-    /// 0, or 1 and the value: what [`Single::tell`] answers.
+    /// Appends 0, or 1 and the value, as [`Self::tell`] does.
     pub(super) fn encode(&self, out: &mut BytesMut) {
         self.tell(out);
     }
 }
 
-impl<T: Value> Single<T> {
+impl<T: Value> OptionalElement<T> {
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let read = || {
-            let mut input = Input(bytes);
+            let mut input = CommandReader(bytes);
             if input.flag()? {
                 return Element::decode(input.0).map(|element| Self(Some(element)));
             }
@@ -57,27 +57,27 @@ impl<T: Value> Single<T> {
     }
 }
 
-impl<T> Clone for Single<T> {
+impl<T> Clone for OptionalElement<T> {
     fn clone(&self) -> Self {
         Self(self.0.clone())
     }
 }
 
-impl<T> PartialEq for Single<T> {
+impl<T> PartialEq for OptionalElement<T> {
     fn eq(&self, other: &Self) -> bool {
         self.0 == other.0
     }
 }
 
-impl<T> Eq for Single<T> {}
+impl<T> Eq for OptionalElement<T> {}
 
-impl<T> Default for Single<T> {
+impl<T> Default for OptionalElement<T> {
     fn default() -> Self {
         Self(None)
     }
 }
 
-impl<T: fmt::Debug> fmt::Debug for Single<T> {
+impl<T: fmt::Debug> fmt::Debug for OptionalElement<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.value().fmt(f)
     }

@@ -1,16 +1,16 @@
-//! Entries as they are kept: decoded once, beside the bytes they came as.
+//! Hashing and ordering of stored entries by their encoded keys.
 
 use std::{borrow::Borrow, cmp::Ordering, hash::Hasher, sync::Arc};
 
 use siphasher::sip::SipHasher13;
 use smallvec::SmallVec;
 
-/// What came, beside what it was decoded to. Most is short: that needs no memory of its own.
-pub(crate) type Encoded = SmallVec<[u8; 24]>;
+/// The original encoding of a decoded value. Most are short and stored inline.
+pub(crate) type StoredEncoding = SmallVec<[u8; 24]>;
 
-/// What the keys of all collections are hashed with, on every machine and by every version: the
-/// order in which a collection is iterated depends on it. Nobody gains from keys with equal hashes:
-/// these are told apart in the time of a comparison.
+/// The hash seed for the keys of all collections. It is the same on every machine and in every
+/// release, because iteration order depends on it. Crafted collisions do no harm: keys with equal
+/// hashes are distinguished by one comparison.
 const SEED: (u64, u64) = (0x6d6f_7361_696b_2d63, 0x6f6c_6c65_6374_696f);
 
 pub(crate) fn hash(key: &[u8]) -> u64 {
@@ -25,7 +25,7 @@ pub(crate) trait Keyed {
     fn key_bytes(&self) -> &[u8];
 }
 
-/// An encoded key that is looked for.
+/// An encoded lookup key.
 #[derive(Clone, Copy)]
 pub(crate) struct Probe<'a> {
     hash: u64,
@@ -48,25 +48,25 @@ impl Keyed for Probe<'_> {
     }
 }
 
-/// A shared entry, in the order of its key's hash: of its key's encoding, where those are equal.
-pub(crate) struct Hashed<S> {
+/// A shared entry, ordered by its key's hash and then by its key's encoding.
+pub(crate) struct HashedEntry<S> {
     hash: u64,
     pub(crate) slot: Arc<S>,
 }
 
-impl<S: Keyed> Hashed<S> {
+impl<S: Keyed> HashedEntry<S> {
     pub(crate) fn new(slot: Arc<S>) -> Self {
         Self { hash: slot.key_hash(), slot }
     }
 }
 
-impl<S> Clone for Hashed<S> {
+impl<S> Clone for HashedEntry<S> {
     fn clone(&self) -> Self {
         Self { hash: self.hash, slot: self.slot.clone() }
     }
 }
 
-impl<S: Keyed> Keyed for Hashed<S> {
+impl<S: Keyed> Keyed for HashedEntry<S> {
     #[inline]
     fn key_hash(&self) -> u64 {
         self.hash
@@ -99,27 +99,27 @@ impl Ord for dyn Keyed + '_ {
     }
 }
 
-impl<'a, S: Keyed + 'a> Borrow<dyn Keyed + 'a> for Hashed<S> {
+impl<'a, S: Keyed + 'a> Borrow<dyn Keyed + 'a> for HashedEntry<S> {
     fn borrow(&self) -> &(dyn Keyed + 'a) {
         self
     }
 }
 
-impl<S: Keyed> PartialEq for Hashed<S> {
+impl<S: Keyed> PartialEq for HashedEntry<S> {
     fn eq(&self, other: &Self) -> bool {
         self.cmp(other) == Ordering::Equal
     }
 }
 
-impl<S: Keyed> Eq for Hashed<S> {}
+impl<S: Keyed> Eq for HashedEntry<S> {}
 
-impl<S: Keyed> PartialOrd for Hashed<S> {
+impl<S: Keyed> PartialOrd for HashedEntry<S> {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl<S: Keyed> Ord for Hashed<S> {
+impl<S: Keyed> Ord for HashedEntry<S> {
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
         let by_hash = self.hash.cmp(&other.hash);

@@ -1,4 +1,4 @@
-//! Entries by key: what a map and a set are.
+//! Entries by key: the storage of `Map` and `Set`.
 //!
 //! They are kept in a persistent B-tree (imbl's) in the order of their keys' hashes, which is the
 //! same on every member whatever order they were inserted in.
@@ -11,17 +11,17 @@ use imbl::{OrdSet, ordset::ConsumingIter, shared_ptr::DefaultSharedPtr};
 use super::{
     element,
     scratch::with_encoded,
-    slot::{Encoded, Hashed, Keyed, Probe},
-    store::{Ending, Life, Lives, Owner, Step},
+    slot::{HashedEntry, Keyed, Probe, StoredEncoding},
+    store::{CommandContext, EntryExpiry, ExpiryIndex, ExpiryTrigger, Owner},
     value::{Key, Value},
-    wire::{Input, Malformed, number_len, put_bytes, put_number},
+    wire::{CommandReader, Malformed, number_len, put_bytes, put_number},
 };
 use crate::{
     id::PeerId,
     schema::{self, DecodeError},
 };
 
-/// What a command begins with.
+/// Opcodes: the first byte of a command.
 pub(super) mod op {
     pub(in crate::collections) const INSERT: u8 = 0;
     pub(in crate::collections) const EXTEND: u8 = 1;
@@ -31,25 +31,25 @@ pub(super) mod op {
     pub(in crate::collections) const COMPARE_EXCHANGE: u8 = 5;
     pub(in crate::collections) const INSERT_FOR: u8 = 6;
     pub(in crate::collections) const INSERT_WHILE_MEMBER: u8 = 7;
-    /// These change nothing.
+    /// This and the following opcodes are read-only.
     pub(in crate::collections) const GET: u8 = 8;
     pub(in crate::collections) const CONTAINS: u8 = 9;
     pub(in crate::collections) const LEN: u8 = 10;
     pub(in crate::collections) const ALL: u8 = 11;
-    /// Together with one of the others: what was there before is answered.
+    /// Opcode flag that requests the previous value in the response.
     pub(in crate::collections) use crate::collections::command::ANSWER;
 }
 
-/// A time to live, as it is written.
+/// Converts a time to live to microseconds, its unit on the wire.
 pub(super) fn micros(ttl: Duration) -> u64 {
     u64::try_from(ttl.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// Has an entry end after `ttl`. Key and value are as they are encoded.
+/// Builds the command that sets an entry to expire after `ttl`, from the encoded key and value.
 ///
-/// There is no command without the value, since members of older versions would not know it. This is
-/// an insertion to them; it counts only as a step of a transaction that expects the answer
-/// [`there`], so that nothing but the entry's end changes.
+/// The command includes the value, because members on older releases would not know an opcode
+/// without it. They see an insertion. It is sent only as a transaction step that expects the
+/// response [`there`], so nothing but the entry's expiry changes.
 pub(super) fn renewal(key: &[u8], value: &[u8], ttl: Duration) -> BytesMut {
     let mut command = BytesMut::with_capacity(key.len() + value.len() + 24);
     command.put_u8(op::INSERT_FOR | op::ANSWER);
@@ -59,38 +59,38 @@ pub(super) fn renewal(key: &[u8], value: &[u8], ttl: Duration) -> BytesMut {
     command
 }
 
-/// What is answered of a key that has this value: as postcard has an `Option`.
+/// Returns the response for a key that has this value, in postcard's `Option` encoding.
 pub(super) fn there(value: &[u8]) -> Vec<u8> {
     [&[1], value].concat()
 }
 
-/// An entry: decoded, and as it came.
-pub(super) struct Entry<K, V> {
+/// A decoded entry and its original encoding.
+pub(super) struct TableEntry<K, V> {
     pub(super) key: K,
     pub(super) value: V,
     hash: u64,
     key_len: u32,
     /// The key, then the value.
-    encoded: Encoded,
-    life: Option<Box<Life>>,
+    encoded: StoredEncoding,
+    life: Option<Box<EntryExpiry>>,
 }
 
-impl<K, V> Entry<K, V> {
+impl<K, V> TableEntry<K, V> {
     pub(super) fn value_bytes(&self) -> &[u8] {
         self.encoded.get(self.key_len as usize..).unwrap_or_default()
     }
 
-    fn life(&self) -> Option<Life> {
+    fn life(&self) -> Option<EntryExpiry> {
         self.life.as_deref().copied()
     }
 
-    /// What it takes, about.
+    /// Returns the approximate memory use in bytes.
     fn bytes(&self) -> usize {
         size_of::<Self>() + 2 * self.encoded.len()
     }
 }
 
-impl<K, V> Keyed for Entry<K, V> {
+impl<K, V> Keyed for TableEntry<K, V> {
     fn key_hash(&self) -> u64 {
         self.hash
     }
@@ -100,29 +100,29 @@ impl<K, V> Keyed for Entry<K, V> {
     }
 }
 
-/// What has changed in a table. Clones are cheap.
+/// A change of a table. Cheap to clone.
 #[derive(Debug)]
 pub enum TableEvent<K, V> {
-    /// `renews`: only what ends the entry is another.
+    /// `renews` is true if only the entry's expiry has changed.
     Inserted {
-        entry: Shared<K, V>,
-        before: Option<Shared<K, V>>,
+        entry: SharedTableEntry<K, V>,
+        before: Option<SharedTableEntry<K, V>>,
         renews: bool,
     },
-    Removed(Shared<K, V>),
+    Removed(SharedTableEntry<K, V>),
     Cleared,
 }
 
-/// An entry that several hold.
-pub struct Shared<K, V>(pub(super) Arc<Entry<K, V>>);
+/// A reference-counted entry.
+pub struct SharedTableEntry<K, V>(pub(super) Arc<TableEntry<K, V>>);
 
-impl<K, V> fmt::Debug for Shared<K, V> {
+impl<K, V> fmt::Debug for SharedTableEntry<K, V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "entry of {} bytes", self.0.encoded.len())
     }
 }
 
-impl<K, V> Clone for Shared<K, V> {
+impl<K, V> Clone for SharedTableEntry<K, V> {
     fn clone(&self) -> Self {
         Self(self.0.clone())
     }
@@ -154,94 +154,94 @@ impl<K, V> TableEvent<K, V> {
 }
 
 /// Entries by key. A copy is cheap.
-pub(super) struct Table<K, V> {
-    entries: OrdSet<Hashed<Entry<K, V>>>,
-    /// The length of all that is encoded.
+pub(super) struct EntryTable<K, V> {
+    entries: OrdSet<HashedEntry<TableEntry<K, V>>>,
+    /// The total encoded length of the entries, in bytes.
     bytes: usize,
-    lives: Lives,
+    lives: ExpiryIndex,
 }
 
-impl<K, V> Clone for Table<K, V> {
+impl<K, V> Clone for EntryTable<K, V> {
     fn clone(&self) -> Self {
         Self { entries: self.entries.clone(), bytes: self.bytes, lives: self.lives.clone() }
     }
 }
 
-impl<K, V> Default for Table<K, V> {
+impl<K, V> Default for EntryTable<K, V> {
     fn default() -> Self {
-        Self { entries: OrdSet::new(), bytes: 0, lives: Lives::default() }
+        Self { entries: OrdSet::new(), bytes: 0, lives: ExpiryIndex::default() }
     }
 }
 
-/// The same keys stand for the same values, by what they are encoded to; what ends them may differ.
-impl<K, V> PartialEq for Table<K, V> {
+/// Tables are equal if their encoded keys and values are equal. Expiry is ignored.
+impl<K, V> PartialEq for EntryTable<K, V> {
     fn eq(&self, other: &Self) -> bool {
-        let is_same = |(one, other): (&Hashed<Entry<K, V>>, &Hashed<Entry<K, V>>)| {
-            one.slot.key_len == other.slot.key_len && one.slot.encoded == other.slot.encoded
-        };
+        let is_same =
+            |(one, other): (&HashedEntry<TableEntry<K, V>>, &HashedEntry<TableEntry<K, V>>)| {
+                one.slot.key_len == other.slot.key_len && one.slot.encoded == other.slot.encoded
+            };
         self.entries.len() == other.entries.len()
             && self.entries.iter().zip(other.entries.iter()).all(is_same)
     }
 }
 
-impl<K, V> Eq for Table<K, V> {}
+impl<K, V> Eq for EntryTable<K, V> {}
 
-impl<K: Key, V: Value> Table<K, V> {
+impl<K: Key, V: Value> EntryTable<K, V> {
     pub(super) fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// The value of a key, both as they are encoded.
+    /// Returns the encoded value of an encoded key.
     pub(super) fn value_of(&self, key: &[u8]) -> Option<&[u8]> {
         self.find(key).map(|entry| entry.value_bytes())
     }
 
-    fn find(&self, key: &[u8]) -> Option<&Arc<Entry<K, V>>> {
+    fn find(&self, key: &[u8]) -> Option<&Arc<TableEntry<K, V>>> {
         let probe = Probe::new(key);
         self.entries.get(&probe as &dyn Keyed).map(|found| &found.slot)
     }
 
     /// The entry of this key.
-    pub(super) fn get(&self, key: &K) -> Option<&Arc<Entry<K, V>>> {
-        // What cannot be encoded was never inserted.
+    pub(super) fn get(&self, key: &K) -> Option<&Arc<TableEntry<K, V>>> {
+        // A key that cannot be encoded was never inserted.
         with_encoded(key, |key| self.find(key))?
     }
 
-    pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = &Entry<K, V>> + '_ {
+    pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = &TableEntry<K, V>> + '_ {
         self.entries.iter().map(|entry| &*entry.slot)
     }
 
-    /// Whether each of these keys is a key here.
-    pub(super) fn is_subset<W: Value>(&self, other: &Table<K, W>) -> bool {
+    /// Returns true if every key of this table is also in `other`.
+    pub(super) fn is_subset<W: Value>(&self, other: &EntryTable<K, W>) -> bool {
         self.len() <= other.len()
             && self.iter().all(|entry| other.find(entry.key_bytes()).is_some())
     }
 
-    fn put(&mut self, entry: Entry<K, V>, events: &mut dyn FnMut(TableEvent<K, V>)) {
+    fn put(&mut self, entry: TableEntry<K, V>, events: &mut dyn FnMut(TableEvent<K, V>)) {
         let entry = Arc::new(entry);
         let before = self.set(entry.clone());
-        let (entry, before) = (Shared(entry), before.map(Shared));
+        let (entry, before) = (SharedTableEntry(entry), before.map(SharedTableEntry));
         events(TableEvent::Inserted { entry, before, renews: false });
     }
 
-    /// The same for a [renewal](renewal), which is no change to who listens if the value is the one
-    /// that was there.
-    fn renew(&mut self, entry: Entry<K, V>, events: &mut dyn FnMut(TableEvent<K, V>)) {
+    /// Inserts the entry of a [renewal](renewal). Listeners see no change if the value is the same.
+    fn renew(&mut self, entry: TableEntry<K, V>, events: &mut dyn FnMut(TableEvent<K, V>)) {
         let entry = Arc::new(entry);
         let before = self.set(entry.clone());
         let renews =
             before.as_ref().is_some_and(|before| before.value_bytes() == entry.value_bytes());
-        let (entry, before) = (Shared(entry), before.map(Shared));
+        let (entry, before) = (SharedTableEntry(entry), before.map(SharedTableEntry));
         events(TableEvent::Inserted { entry, before, renews });
     }
 
-    /// Returns the entry that this key had.
-    fn set(&mut self, entry: Arc<Entry<K, V>>) -> Option<Arc<Entry<K, V>>> {
+    /// Inserts an entry and returns the one it replaces.
+    fn set(&mut self, entry: Arc<TableEntry<K, V>>) -> Option<Arc<TableEntry<K, V>>> {
         self.bytes += entry.encoded.len();
         if let Some(life) = entry.life() {
             self.lives.add(life, entry.key_bytes());
         }
-        let before = self.entries.insert(Hashed::new(entry.clone())).map(|before| before.slot);
+        let before = self.entries.insert(HashedEntry::new(entry.clone())).map(|before| before.slot);
         if let Some(before) = &before {
             self.bytes -= before.encoded.len();
             if let Some(life) = before.life().filter(|life| Some(*life) != entry.life()) {
@@ -253,13 +253,13 @@ impl<K: Key, V: Value> Table<K, V> {
 
     fn take(&mut self, key: &[u8], events: &mut dyn FnMut(TableEvent<K, V>)) {
         if let Some(entry) = self.unset(key) {
-            events(TableEvent::Removed(Shared(entry)));
+            events(TableEvent::Removed(SharedTableEntry(entry)));
         }
     }
 
-    /// Returns the entry that this key had.
-    fn unset(&mut self, key: &[u8]) -> Option<Arc<Entry<K, V>>> {
-        let Hashed { slot, .. } = self.entries.remove(&Probe::new(key) as &dyn Keyed)?;
+    /// Removes and returns the entry of `key`.
+    fn unset(&mut self, key: &[u8]) -> Option<Arc<TableEntry<K, V>>> {
+        let HashedEntry { slot, .. } = self.entries.remove(&Probe::new(key) as &dyn Keyed)?;
         self.bytes -= slot.encoded.len();
         if let Some(life) = slot.life() {
             self.lives.remove(life, key);
@@ -267,7 +267,7 @@ impl<K: Key, V: Value> Table<K, V> {
         Some(slot)
     }
 
-    /// Makes a change that was made in an equal table.
+    /// Replays a change that was made to an equal table.
     pub(super) fn redo(&mut self, event: &TableEvent<K, V>) {
         match event {
             TableEvent::Inserted { entry, .. } => drop(self.set(entry.0.clone())),
@@ -276,18 +276,23 @@ impl<K: Key, V: Value> Table<K, V> {
         }
     }
 
-    /// Carries out a command.
-    pub(super) fn step(&mut self, step: Step<'_, TableEvent<K, V>>) -> Result<(), Malformed> {
-        let Step { mut input, at, answer, events } = step;
+    /// Applies a command.
+    pub(super) fn step(
+        &mut self,
+        step: CommandContext<'_, TableEvent<K, V>>,
+    ) -> Result<(), Malformed> {
+        let CommandContext { mut input, at, answer, events } = step;
         let op = input.byte()?;
         let answers = op & op::ANSWER != 0;
         match op & !op::ANSWER {
             op @ (op::INSERT | op::INSERT_FOR | op::INSERT_WHILE_MEMBER) => {
                 let (key, value) = (input.bytes()?, input.bytes()?);
                 let life = match op {
-                    op::INSERT_FOR => Some(Life::Until(at.time_us.saturating_add(input.number()?))),
+                    op::INSERT_FOR => {
+                        Some(EntryExpiry::Until(at.time_us.saturating_add(input.number()?)))
+                    }
                     op::INSERT_WHILE_MEMBER => {
-                        Some(Life::Of(Owner { peer: at.caller, life: input.number()? }))
+                        Some(EntryExpiry::Of(Owner { peer: at.caller, life: input.number()? }))
                     }
                     _ => None,
                 };
@@ -362,7 +367,7 @@ impl<K: Key, V: Value> Table<K, V> {
         Ok(())
     }
 
-    /// Answers what a key stands for, as postcard has an `Option`.
+    /// Appends the value of `key` to the response, in postcard's `Option` encoding.
     fn tell(&self, answer: &mut BytesMut, key: &[u8]) {
         match self.find(key) {
             None => answer.extend_from_slice(&[0]),
@@ -373,41 +378,41 @@ impl<K: Key, V: Value> Table<K, V> {
         }
     }
 
-    pub(super) fn lives(&self) -> &Lives {
+    pub(super) fn lives(&self) -> &ExpiryIndex {
         &self.lives
     }
 
-    pub(super) fn end(&mut self, ending: &Ending, events: &mut dyn FnMut(TableEvent<K, V>)) {
+    pub(super) fn end(&mut self, ending: &ExpiryTrigger, events: &mut dyn FnMut(TableEvent<K, V>)) {
         for key in self.lives.ending(ending) {
             self.take(&key, events);
         }
     }
 
     pub(super) fn size(&self) -> usize {
-        let of = |entry: &Entry<K, V>| {
+        let of = |entry: &TableEntry<K, V>| {
             let (key, value) = (entry.key_len as u64, entry.value_bytes().len() as u64);
             let life = match entry.life() {
                 None => 0,
-                Some(Life::Until(deadline)) => number_len(deadline),
-                Some(Life::Of(owner)) => 32 + number_len(owner.life),
+                Some(EntryExpiry::Until(deadline)) => number_len(deadline),
+                Some(EntryExpiry::Of(owner)) => 32 + number_len(owner.life),
             };
             number_len(key) + number_len(value) + 1 + life
         };
         self.bytes + self.iter().map(of).sum::<usize>()
     }
 
-    /// One entry after the other: key, value, what ends it. `part` may take away what is in `out`.
+    /// Appends the key, value and expiry of each entry. `part` may drain `out` after each.
     pub(super) fn encode(&self, out: &mut BytesMut, part: &mut dyn FnMut(&mut BytesMut)) {
         for entry in self.iter() {
             put_bytes(out, entry.key_bytes());
             put_bytes(out, entry.value_bytes());
             match entry.life() {
                 None => out.extend_from_slice(&[0]),
-                Some(Life::Until(deadline)) => {
+                Some(EntryExpiry::Until(deadline)) => {
                     out.extend_from_slice(&[1]);
                     put_number(out, deadline);
                 }
-                Some(Life::Of(owner)) => {
+                Some(EntryExpiry::Of(owner)) => {
                     out.extend_from_slice(&[2]);
                     out.extend_from_slice(owner.peer.as_bytes());
                     put_number(out, owner.life);
@@ -420,7 +425,7 @@ impl<K: Key, V: Value> Table<K, V> {
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let refused = |Malformed| -> DecodeError { serde::de::Error::custom("no entries") };
         let mut table = Self::default();
-        let mut input = Input(bytes);
+        let mut input = CommandReader(bytes);
         while !input.is_empty() {
             table.put(take_entry(&mut input).map_err(refused)?, &mut |_| {});
         }
@@ -428,14 +433,14 @@ impl<K: Key, V: Value> Table<K, V> {
     }
 }
 
-/// The entries of a table as it was.
+/// An iterator over a snapshot of a table.
 pub(super) struct TableIter<K, V> {
-    entries: ConsumingIter<Hashed<Entry<K, V>>, DefaultSharedPtr>,
+    entries: ConsumingIter<HashedEntry<TableEntry<K, V>>, DefaultSharedPtr>,
     left: usize,
 }
 
 impl<K, V> Iterator for TableIter<K, V> {
-    type Item = Arc<Entry<K, V>>;
+    type Item = Arc<TableEntry<K, V>>;
 
     fn next(&mut self) -> Option<Self::Item> {
         let entry = self.entries.next()?;
@@ -448,8 +453,8 @@ impl<K, V> Iterator for TableIter<K, V> {
     }
 }
 
-impl<K: Key, V: Value> IntoIterator for Table<K, V> {
-    type Item = Arc<Entry<K, V>>;
+impl<K: Key, V: Value> IntoIterator for EntryTable<K, V> {
+    type Item = Arc<TableEntry<K, V>>;
     type IntoIter = TableIter<K, V>;
 
     fn into_iter(self) -> TableIter<K, V> {
@@ -457,26 +462,26 @@ impl<K: Key, V: Value> IntoIterator for Table<K, V> {
     }
 }
 
-/// An entry that a command brings.
+/// Decodes an entry from a command.
 fn entry<K: Key, V: Value>(
     key: &[u8],
     value: &[u8],
-    life: Option<Life>,
-) -> Result<Entry<K, V>, Malformed> {
+    life: Option<EntryExpiry>,
+) -> Result<TableEntry<K, V>, Malformed> {
     let decoded = (element::take(key)?, element::take(value)?);
     keep(decoded, (key, value), life)
 }
 
-/// A key and a value with what they were decoded from.
+/// Builds an entry from a decoded key and value and their encodings.
 fn keep<K, V>(
     decoded: (K, V),
     (key, value): (&[u8], &[u8]),
-    life: Option<Life>,
-) -> Result<Entry<K, V>, Malformed> {
-    let mut encoded = Encoded::with_capacity(key.len() + value.len());
+    life: Option<EntryExpiry>,
+) -> Result<TableEntry<K, V>, Malformed> {
+    let mut encoded = StoredEncoding::with_capacity(key.len() + value.len());
     encoded.extend_from_slice(key);
     encoded.extend_from_slice(value);
-    Ok(Entry {
+    Ok(TableEntry {
         key: decoded.0,
         value: decoded.1,
         hash: super::slot::hash(key),
@@ -486,17 +491,19 @@ fn keep<K, V>(
     })
 }
 
-/// An entry that a snapshot has.
-fn take_entry<K: Key, V: Value>(input: &mut Input<'_>) -> Result<Entry<K, V>, Malformed> {
+/// Decodes an entry from a snapshot.
+fn take_entry<K: Key, V: Value>(
+    input: &mut CommandReader<'_>,
+) -> Result<TableEntry<K, V>, Malformed> {
     let (key, value) = (input.bytes()?, input.bytes()?);
     let life = match input.byte()? {
         0 => None,
-        1 => Some(Life::Until(input.number()?)),
+        1 => Some(EntryExpiry::Until(input.number()?)),
         2 => {
             let (peer, rest) = input.0.split_first_chunk::<32>().ok_or(Malformed)?;
             input.0 = rest;
             let peer = PeerId::from_bytes(peer).map_err(|_| Malformed)?;
-            Some(Life::Of(Owner { peer, life: input.number()? }))
+            Some(EntryExpiry::Of(Owner { peer, life: input.number()? }))
         }
         _ => return Err(Malformed),
     };
@@ -504,7 +511,7 @@ fn take_entry<K: Key, V: Value>(input: &mut Input<'_>) -> Result<Entry<K, V>, Ma
     keep(decode().ok_or(Malformed)?, (key, value), life)
 }
 
-impl<K: fmt::Debug, V: fmt::Debug> fmt::Debug for Table<K, V> {
+impl<K: fmt::Debug, V: fmt::Debug> fmt::Debug for EntryTable<K, V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let entries = self.entries.iter().map(|entry| (&entry.slot.key, &entry.slot.value));
         f.debug_map().entries(entries).finish()

@@ -1,11 +1,11 @@
-//! What can be kept in a collection.
+//! Trait bounds for the contents of a collection.
 
 use serde::{Serialize, de::DeserializeOwned};
 
-/// What can be a value in a collection: everything that is serde's and can be copied and shared.
+/// A value in a collection: any serde type that can be cloned and shared between threads.
 ///
 /// A value whose `Deserialize` or `Clone` panics is refused on every member
-/// ([`Error::Refused`](super::Error::Refused)), and its write alone.
+/// ([`Error::Refused`](super::Error::Refused)). Other writes are not affected.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be kept in a collection",
     label = "not a value that can be replicated",
@@ -17,13 +17,13 @@ pub trait Value: Clone + Serialize + DeserializeOwned + Send + Sync + 'static {}
 #[diagnostic::do_not_recommend]
 impl<T: Clone + Serialize + DeserializeOwned + Send + Sync + 'static> Value for T {}
 
-/// What can be a key of a [`Map`](super::Map) or an element of a [`Set`](super::Set): a [`Value`].
+/// A key of a [`Map`](super::Map) or an element of a [`Set`](super::Set): any [`Value`].
 ///
-/// Two keys are the same if their encodings are, which is so on every machine whatever built the
-/// program: neither `Hash` nor `Eq` of the type is asked. So a key must encode to the same bytes
-/// whenever it is the same. The entries of fields, elements and contents of an `Option` whose type is
-/// called `HashMap` or `HashSet` are put in order for that; behind a type that serializes as if it were
-/// one (`#[serde(transparent)]`, `with = ...`) they are not.
+/// Keys are compared by their encodings, which gives the same result on every machine and in every
+/// build; the type's `Hash` and `Eq` are not used. Equal keys must therefore encode to the same
+/// bytes. To that end, a field, element or `Option` content whose type is named `HashMap` or
+/// `HashSet` is encoded in sorted order. One behind a type that only serializes like it
+/// (`#[serde(transparent)]`, `with = ...`) is not sorted.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be a key",
     label = "not a value that can be replicated",
@@ -35,8 +35,8 @@ pub trait Key: Value {}
 #[diagnostic::do_not_recommend]
 impl<T: Value> Key for T {}
 
-/// What a [`PriorityQueue`](super::PriorityQueue) is ordered by. The order must be the same on every
-/// member. A write whose priorities make `Ord` panic is refused, and changes nothing.
+/// A priority of a [`PriorityQueue`](super::PriorityQueue). The order must be the same on every
+/// member. A write whose priorities make `Ord` panic is refused and changes nothing.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be a priority",
     label = "this type has no order",

@@ -6,11 +6,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::groups::Index;
 
-/// A position in a collection's log: 0 before anything was written. Every write is given one, those
-/// that change nothing as well; a later write has a larger one.
+/// A position in a collection's log; 0 before the first write. Every write gets a version, even if
+/// it changes nothing, and later writes get larger ones.
 ///
-/// It is no count of writes: a collection logs what it does by itself as well, such as dropping
-/// entries whose time is over.
+/// A version is not a count of writes: a collection also logs its own commands, such as the removal
+/// of expired entries.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]

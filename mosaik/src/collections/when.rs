@@ -1,48 +1,48 @@
-//! What of a collection's life can be awaited.
+//! Conditions of a collection that can be awaited.
 
 use std::{fmt, future::Future, sync::Arc};
 
 use tokio::sync::watch;
 
-use super::{store::Published, version::Version};
+use super::{store::PublishedStore, version::Version};
 use crate::groups::{Core, Index, When as GroupWhen};
 
-/// What of a collection's life can be awaited. All futures are cancel safe, and look from the time of
-/// the call on: nothing that happens before they are polled for the first time is missed.
+/// Conditions of a collection that can be awaited. All futures are cancel safe and observe from the
+/// time of the call, so they miss nothing that happens before their first poll.
 ///
 /// Once the collection has ended on this node it is offline for ever, and `updated` and `reaches`
 /// wait for ever.
 #[derive(Clone)]
 pub struct When {
     group: GroupWhen,
-    published: Arc<Published>,
+    published: Arc<PublishedStore>,
 }
 
 impl When {
-    pub(crate) fn new(core: Arc<Core>, published: Arc<Published>) -> Self {
+    pub(crate) fn new(core: Arc<Core>, published: Arc<PublishedStore>) -> Self {
         Self { group: GroupWhen::new(core), published }
     }
 
-    /// Resolves when the collection can be written from this node, and what is read here is kept up
-    /// to date; at once if it is so.
+    /// Resolves when this node can write the collection and its replica is kept up to date; at once
+    /// if that is already the case.
     pub fn online(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
         self.group.online()
     }
 
-    /// Resolves when it is not so; at once if it is not.
+    /// Resolves when the collection is not online; at once if it is already offline.
     pub fn offline(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
         self.group.offline()
     }
 
-    /// Resolves when the next write, whoever's, is to be seen here.
+    /// Resolves when the next write from any node is visible on this node.
     pub fn updated(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
         let mut version = self.published.watch();
         let before = *version.borrow_and_update();
         async move { until(&mut version, |now| now != before).await }
     }
 
-    /// Resolves when the write with this version is to be seen here, and all before it; at once if
-    /// they are.
+    /// Resolves when all writes up to and including `version` are visible on this node; at once if
+    /// they already are.
     pub fn reaches(
         &self,
         version: Version,

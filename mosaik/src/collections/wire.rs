@@ -1,12 +1,12 @@
-//! How commands are put into bytes, and taken from them: numbers of seven bits a byte, and byte
-//! strings with their length in front, as postcard has them.
+//! The wire encoding of commands: varints of seven bits per byte and length-prefixed byte strings,
+//! as in postcard.
 
 use bytes::{BufMut, BytesMut};
 use serde::Serialize;
 
 use crate::schema::{self, EncodeError};
 
-/// A command that is none.
+/// The bytes are not a valid command.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Malformed;
@@ -19,7 +19,7 @@ pub(crate) fn put_number(out: &mut BytesMut, mut number: u64) {
     out.put_u8(number as u8);
 }
 
-/// How many bytes a number takes.
+/// Returns the encoded length of a number, in bytes.
 pub(crate) fn number_len(number: u64) -> usize {
     (64 - (number | 1).leading_zeros() as usize).div_ceil(7)
 }
@@ -29,12 +29,13 @@ pub(crate) fn put_bytes(out: &mut BytesMut, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// A value as a byte string: equal values are equal bytes. On an error `out` is as it was.
+/// Appends a value as a byte string; equal values yield equal bytes. On an error, `out` is
+/// unchanged.
 pub(crate) fn put_value<T: Serialize + ?Sized>(
     out: &mut BytesMut,
     value: &T,
 ) -> Result<(), EncodeError> {
-    // Most are shorter than 128 bytes: one byte says how long.
+    // Most values are shorter than 128 bytes, so reserve one byte for the length.
     let start = out.len();
     out.put_u8(0);
     schema::encode_canonical_into(value, out).inspect_err(|_| out.truncate(start))?;
@@ -53,7 +54,7 @@ pub(crate) fn put_value<T: Serialize + ?Sized>(
     Ok(())
 }
 
-/// 0, or 1 and a byte string.
+/// Appends 0, or 1 and the value as a byte string.
 pub(crate) fn put_option<T: Serialize + ?Sized>(
     out: &mut BytesMut,
     value: Option<&T>,
@@ -62,7 +63,7 @@ pub(crate) fn put_option<T: Serialize + ?Sized>(
     value.map_or(Ok(()), |value| put_value(out, value))
 }
 
-/// The same of what is encoded already.
+/// Like [`put_option`], for a value that is already encoded.
 pub(crate) fn put_option_bytes(out: &mut BytesMut, bytes: Option<&[u8]>) {
     out.put_u8(u8::from(bytes.is_some()));
     if let Some(bytes) = bytes {
@@ -70,11 +71,11 @@ pub(crate) fn put_option_bytes(out: &mut BytesMut, bytes: Option<&[u8]>) {
     }
 }
 
-/// What of a command has not been read yet.
+/// A reader over the remaining bytes of a command or snapshot.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Input<'a>(pub(crate) &'a [u8]);
+pub(crate) struct CommandReader<'a>(pub(crate) &'a [u8]);
 
-impl<'a> Input<'a> {
+impl<'a> CommandReader<'a> {
     pub(crate) fn byte(&mut self) -> Result<u8, Malformed> {
         let (first, rest) = self.0.split_first().ok_or(Malformed)?;
         self.0 = rest;
@@ -89,7 +90,7 @@ impl<'a> Input<'a> {
         }
     }
 
-    /// A number in its shortest form.
+    /// Reads a varint, which must be in its shortest form.
     #[inline]
     pub(crate) fn number(&mut self) -> Result<u64, Malformed> {
         let mut number = 0_u64;
@@ -123,7 +124,7 @@ impl<'a> Input<'a> {
         self.0.is_empty()
     }
 
-    /// Nothing may be left.
+    /// Fails if any bytes remain.
     pub(crate) fn finish(self) -> Result<(), Malformed> {
         if self.0.is_empty() { Ok(()) } else { Err(Malformed) }
     }
@@ -146,7 +147,7 @@ mod tests {
             put_number(&mut out, number);
             put_bytes(&mut out, &bytes);
             put_option(&mut out, value.as_ref()).unwrap();
-            let mut input = Input(&out);
+            let mut input = CommandReader(&out);
             prop_assert_eq!(input.number(), Ok(number));
             prop_assert_eq!(input.bytes(), Ok(&bytes[..]));
             let encoded = value.map(|value| schema::encode(&value).unwrap());
@@ -156,7 +157,7 @@ mod tests {
 
         #[test]
         fn other_bytes_do_no_harm(bytes: Vec<u8>) {
-            let mut input = Input(&bytes);
+            let mut input = CommandReader(&bytes);
             while input.bytes().is_ok() && !input.is_empty() {}
             let _ = (input.number(), input.option());
         }
@@ -172,14 +173,14 @@ mod tests {
             put_bytes(&mut expected, &schema::encode(&value).unwrap());
         }
         assert_eq!(out, expected);
-        // Else each one would copy all those before it.
+        // Reallocating for each value would copy all the values before it.
         assert_eq!(out.as_ptr(), place);
     }
 
     #[test]
     fn other_forms_of_numbers_are_refused() {
         for bytes in [&[0x80, 0][..], &[0x80], &[0xff; 10]] {
-            assert_eq!(Input(bytes).number(), Err(Malformed), "{bytes:x?}");
+            assert_eq!(CommandReader(bytes).number(), Err(Malformed), "{bytes:x?}");
         }
     }
 }

@@ -12,19 +12,20 @@ use crate::{
     schema::EncodeError,
 };
 
-/// A write of a [`Cell`](super::Cell), as a value: what the method of the same name does.
+/// A write of a [`Cell`](super::Cell) as a value. Each variant acts like the method of the same
+/// name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum CellCommand<T> {
-    /// Puts a value in place of the present one.
+    /// Replaces the value.
     Write(T),
-    /// If the first is the present value, or there is none, puts the second one in place, or none.
+    /// Sets the cell to the second value if it holds the first. `None` means an empty cell.
     CompareExchange(Option<T>, Option<T>),
     /// Removes the value.
     Clear,
 }
 
-/// [`CellCommand::CompareExchange`] with the value that is expected as it is kept.
+/// Encodes [`CellCommand::CompareExchange`] with the stored encoding of the expected value.
 pub(super) fn put_exchange<T: Serialize>(
     out: &mut BytesMut,
     expected: Option<&[u8]>,

@@ -2,16 +2,16 @@
 
 use super::{CellKind, state::op};
 use crate::collections::{
-    fuzzing::{Sampled, Tree},
-    words::{Words, words},
+    fuzzing::{CommandSamples, Tree},
+    raw_command::{RawCommand, words},
 };
 
-impl Sampled for CellKind<Tree> {
-    fn begin() -> Words {
+impl CommandSamples for CellKind<Tree> {
+    fn begin() -> RawCommand {
         words(op::WRITE).value(&Tree::of(3))
     }
 
-    fn samples() -> Vec<Words> {
+    fn samples() -> Vec<RawCommand> {
         let exchange = || words(op::COMPARE_EXCHANGE);
         let (old, new) = (Tree::of(3), Tree::of(9));
         vec![
@@ -27,7 +27,7 @@ impl Sampled for CellKind<Tree> {
         ]
     }
 
-    fn refused() -> Vec<Words> {
+    fn refused() -> Vec<RawCommand> {
         vec![words(op::WRITE).encoded(&Tree::too_deep())]
     }
 }

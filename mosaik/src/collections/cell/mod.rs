@@ -16,13 +16,13 @@ pub use self::{
 };
 use super::{handle::handle, store::Port, value::Value, version::Version};
 
-/// A place for one value that all nodes that open it share: a setting, a flag, what is agreed on.
+/// A single value shared by all nodes that open it, such as a setting, a flag or a decision.
 ///
-/// Reads are local and never wait: they show what this node knows, which a node that is cut off
-/// shows as well. A write is agreed on by the writers; when its future resolves it is to be seen
-/// here, and on any other node that has waited for its [`Version`]. Of two writes the later counts;
-/// [`compare_exchange`](Cell::compare_exchange) and [`update`](Cell::update) overwrite nothing that
-/// they have not seen.
+/// Reads are local and never wait: they return this node's replica, even during a partition. The
+/// writers agree on each write. When its future resolves, it is visible on this node and on any
+/// node that has waited for its [`Version`]. The last write wins;
+/// [`compare_exchange`](Cell::compare_exchange) and [`update`](Cell::update) never overwrite a
+/// value they have not seen.
 ///
 /// ```
 /// use mosaik::{Network, collections::{Cell, CellReader}};
@@ -66,13 +66,13 @@ impl<T: Value, const IS_WRITER: bool> Cell<T, IS_WRITER> {
         self.read()
     }
 
-    /// Whether there is a value.
+    /// Returns true if there is a value.
     #[must_use]
     pub fn is_some(&self) -> bool {
         self.port.read(CellState::is_some)
     }
 
-    /// Whether there is none.
+    /// Returns true if there is no value.
     #[must_use]
     pub fn is_none(&self) -> bool {
         !self.is_some()
@@ -84,7 +84,7 @@ impl<T: Value, const IS_WRITER: bool> Cell<T, IS_WRITER> {
         self.is_none()
     }
 
-    /// The state itself: a plain value, that of one version.
+    /// Returns the current state as a plain value, with its version.
     #[must_use]
     pub fn snapshot(&self) -> (CellState<T>, Version) {
         self.port.keep()

@@ -6,36 +6,36 @@ use bytes::BytesMut;
 
 use crate::{
     collections::{
-        changes::Shown,
+        changes::ChangeSource,
         element::{Element, tell_flag},
-        single::Single,
-        store::{Kind, Step},
+        single::OptionalElement,
+        store::{CollectionKind, CommandContext},
         value::Value,
         wire::Malformed,
     },
     schema::{DecodeError, Schema, checked_schema_of},
 };
 
-/// What a command begins with.
+/// Opcodes: the first byte of a command.
 pub(super) mod op {
     pub(in crate::collections::cell) const WRITE: u8 = 0;
     pub(in crate::collections::cell) const CLEAR: u8 = 1;
     pub(in crate::collections::cell) const COMPARE_EXCHANGE: u8 = 2;
-    /// These change nothing.
+    /// This and the following opcodes are read-only.
     pub(in crate::collections::cell) const GET: u8 = 3;
     pub(in crate::collections::cell) const IS_SOME: u8 = 4;
-    /// Together with one of the others: what was there before is answered.
+    /// Opcode flag that requests the previous value in the response.
     pub(in crate::collections::cell) use crate::collections::command::ANSWER;
 }
 
-/// What a cell holds at one version: a plain value, of which a copy is cheap.
-pub struct CellState<T>(Single<T>);
+/// The contents of a cell at one version: a plain value that is cheap to clone.
+pub struct CellState<T>(OptionalElement<T>);
 
 /// A change of a cell.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum CellChange<T> {
-    /// There is a value, or another one, also if it is equal.
+    /// A value was written, possibly equal to the previous one.
     Written {
         /// The value now.
         value: T,
@@ -44,7 +44,7 @@ pub enum CellChange<T> {
     },
     /// The value is gone.
     Cleared {
-        /// The value that it was.
+        /// The removed value.
         before: T,
     },
 }
@@ -53,14 +53,14 @@ pub enum CellChange<T> {
 #[derive(Debug)]
 pub struct CellKind<T>(std::marker::PhantomData<fn() -> T>);
 
-/// What has changed. Clones are cheap.
+/// An internal change event. Cheap to clone.
 #[derive(Clone, Debug)]
 pub enum CellEvent<T> {
     Written { element: Arc<Element<T>>, before: Option<Arc<Element<T>>> },
     Cleared(Arc<Element<T>>),
 }
 
-impl<T: Value> Kind for CellKind<T> {
+impl<T: Value> CollectionKind for CellKind<T> {
     type State = CellState<T>;
     type Event = CellEvent<T>;
 
@@ -72,7 +72,10 @@ impl<T: Value> Kind for CellKind<T> {
         vec![checked_schema_of::<T>()]
     }
 
-    fn step(state: &mut CellState<T>, step: Step<'_, CellEvent<T>>) -> Result<(), Malformed> {
+    fn step(
+        state: &mut CellState<T>,
+        step: CommandContext<'_, CellEvent<T>>,
+    ) -> Result<(), Malformed> {
         state.step(step)
     }
 
@@ -89,7 +92,7 @@ impl<T: Value> Kind for CellKind<T> {
     }
 
     fn decode(bytes: &[u8]) -> Result<CellState<T>, DecodeError> {
-        Single::decode(bytes).map(CellState)
+        OptionalElement::decode(bytes).map(CellState)
     }
 
     fn event_bytes(event: &CellEvent<T>) -> usize {
@@ -102,7 +105,7 @@ impl<T: Value> Kind for CellKind<T> {
     }
 }
 
-impl<T: Value> Shown for CellKind<T> {
+impl<T: Value> ChangeSource for CellKind<T> {
     type Change = CellChange<T>;
 
     fn show(event: CellEvent<T>) -> CellChange<T> {
@@ -123,26 +126,26 @@ impl<T: Value> CellState<T> {
         self.0.value().cloned()
     }
 
-    /// The value, and what it is encoded to.
+    /// Returns the value and its stored encoding.
     pub(super) fn keep(&self) -> Option<(T, Vec<u8>)> {
         self.get().zip(self.0.encoded().map(<[u8]>::to_vec))
     }
 
-    /// Whether there is a value.
+    /// Returns true if there is a value.
     #[must_use]
     pub fn is_some(&self) -> bool {
         self.0.is_some()
     }
 
-    /// Whether there is none.
+    /// Returns true if there is no value.
     #[must_use]
     pub fn is_none(&self) -> bool {
         !self.is_some()
     }
 
-    /// Carries out a command.
-    fn step(&mut self, step: Step<'_, CellEvent<T>>) -> Result<(), Malformed> {
-        let Step { mut input, answer, events, .. } = step;
+    /// Applies a command.
+    fn step(&mut self, step: CommandContext<'_, CellEvent<T>>) -> Result<(), Malformed> {
+        let CommandContext { mut input, answer, events, .. } = step;
         let op = input.byte()?;
         let answers = op & op::ANSWER != 0;
         let new = match op & !op::ANSWER {
@@ -201,7 +204,7 @@ impl<T> Clone for CellState<T> {
     }
 }
 
-/// Two are equal if they hold the same value, or none, by what it is encoded to.
+/// States are equal if both are empty or their values have the same encoding.
 impl<T> PartialEq for CellState<T> {
     fn eq(&self, other: &Self) -> bool {
         self.0 == other.0
@@ -212,7 +215,7 @@ impl<T> Eq for CellState<T> {}
 
 impl<T> Default for CellState<T> {
     fn default() -> Self {
-        Self(Single::default())
+        Self(OptionalElement::default())
     }
 }
 

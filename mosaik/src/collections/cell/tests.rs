@@ -7,8 +7,8 @@ use serde::de::DeserializeOwned;
 use super::{CellChange, CellKind, CellState, state::op};
 use crate::{
     collections::{
-        changes::Shown,
-        store::Kind,
+        changes::ChangeSource,
+        store::CollectionKind,
         testing::{carry_out, copied, encoded},
         value::Value,
         wire::{put_option, put_value},

@@ -47,13 +47,13 @@ impl<T: Value> CellTx<'_, T> {
         self.get()
     }
 
-    /// Whether there is a value, whatever it is.
+    /// Returns true if there is a value. The transaction does not depend on the value itself.
     #[must_use]
     pub fn is_some(&self) -> bool {
         self.0.look(op::IS_SOME, |_| Ok(()))
     }
 
-    /// Whether there is none.
+    /// Returns true if there is no value.
     #[must_use]
     pub fn is_none(&self) -> bool {
         !self.is_some()
@@ -69,12 +69,12 @@ impl<T: Value> CellTx<'_, T> {
         self.set(value);
     }
 
-    /// Replaces the value, and looks at the one before.
+    /// Replaces the value and returns the previous one, which counts as a read.
     pub fn set_and_get(&self, value: T) -> Option<T> {
         self.0.sending([&value]).take(&CellCommand::Write(&value))
     }
 
-    /// Removes the value, and looks at it.
+    /// Removes and returns the value, which counts as a read.
     pub fn take(&self) -> Option<T> {
         self.0.take(&CellCommand::<T>::Clear)
     }

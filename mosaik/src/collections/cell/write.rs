@@ -1,4 +1,4 @@
-//! What changes a cell.
+//! The write methods of a cell.
 
 use super::{Cell, CellCommand, CellState, command::put_exchange};
 use crate::{
@@ -6,18 +6,19 @@ use crate::{
     schema::check_sent,
 };
 
-/// How often it is tried when others change the value meanwhile.
+/// The maximum number of attempts while concurrent writes change the value. Beyond it, the call
+/// fails with [`Error::Conflict`].
 const TRIES: u32 = 8;
 
 /// The value that is expected, and the new one.
-type Exchange<T> = (Option<T>, Option<T>);
+type CellExchange<T> = (Option<T>, Option<T>);
 
-/// The futures of all writes resolve when the write is committed and to be seen here. The write is
-/// handed over when the method is called, in the order of the calls; dropping the future gives up on
-/// the answer, not on the write. Only while 65,536 writes of this node are unanswered, or 256 MiB of
-/// them, is the next one handed over when its future is polled and there is room.
+/// The future of a write resolves when the write is committed and visible on this node. Writes are
+/// submitted when the method is called, in call order; dropping the future discards the response
+/// and does not cancel the write. The exception is when this node has 65,536 writes or 256 MiB
+/// pending: the next write is then submitted once its future is polled and capacity is free.
 impl<T: Value> Cell<T, true> {
-    /// Puts a value in place of what there is.
+    /// Replaces the value.
     ///
     /// # Errors
     /// See [`Error`].
@@ -40,7 +41,7 @@ impl<T: Value> Cell<T, true> {
         self.write(value)
     }
 
-    /// Puts a value in place of what there is, and says what that was.
+    /// Replaces the value and returns the previous one.
     ///
     /// # Errors
     /// See [`Error`].
@@ -64,7 +65,7 @@ impl<T: Value> Cell<T, true> {
         self.port.write((), command)
     }
 
-    /// Removes the value, and says what it was. Several callers never get the same one.
+    /// Removes and returns the value. Only one caller gets it.
     ///
     /// # Errors
     /// See [`Error`].
@@ -76,9 +77,9 @@ impl<T: Value> Cell<T, true> {
         self.port.ask((), command)
     }
 
-    /// If this is the current value, or there is none and none is given, puts a new one in its
-    /// place, or removes it. Values are compared by what they are encoded to. Whether it was done is
-    /// not said: see [`Cell::try_exchange`].
+    /// Sets the cell to `new` if it holds `current`; `None` means an empty cell. Values are
+    /// compared by their encodings. To learn whether the exchange happened, use
+    /// [`Cell::try_exchange`].
     ///
     /// # Errors
     /// See [`Error`].
@@ -86,13 +87,13 @@ impl<T: Value> Cell<T, true> {
         &self,
         current: Option<T>,
         new: Option<T>,
-    ) -> impl Future<Output = Result<Version, Error<Exchange<T>>>> + Send + Sync + 'static + use<T>
+    ) -> impl Future<Output = Result<Version, Error<CellExchange<T>>>> + Send + Sync + 'static + use<T>
     {
         let exchanged = self.try_exchange(current, new);
         async move { exchanged.await.map(|(version, _)| version) }
     }
 
-    /// As [`Cell::compare_exchange`], and says whether it was done.
+    /// Like [`Cell::compare_exchange`], and returns true if the exchange happened.
     ///
     /// # Errors
     /// See [`Error`].
@@ -100,23 +101,26 @@ impl<T: Value> Cell<T, true> {
         &self,
         current: Option<T>,
         new: Option<T>,
-    ) -> impl Future<Output = Result<(Version, bool), Error<Exchange<T>>>> + Send + Sync + 'static + use<T>
-    {
+    ) -> impl Future<Output = Result<(Version, bool), Error<CellExchange<T>>>>
+    + Send
+    + Sync
+    + 'static
+    + use<T> {
         let command =
             self.port.command(&CellCommand::CompareExchange(current.as_ref(), new.as_ref()));
         self.port.ask((current, new), command)
     }
 
-    /// Replaces the value by what `change` makes of it; `None` is no value, before and after.
-    /// Returns the new value as well.
+    /// Replaces the value with the result of `change` and returns the new value. `None` means no
+    /// value, as both argument and result.
     ///
-    /// `change` sees the value as it is here; if it is another one by the time that the write is
-    /// applied, it is called again with that, up to 8 times.
+    /// `change` receives the local value. If the value has changed by the time the write is
+    /// applied, `change` is called again with the new one, for up to 8 attempts.
     ///
-    /// Dropping the future does not take back a try that is under way.
+    /// Dropping the future does not cancel an attempt that has been submitted.
     ///
     /// # Errors
-    /// [`Error::Conflict`] if others changed the value each time; for the rest see [`Error`].
+    /// [`Error::Conflict`] if every attempt conflicted with another write; otherwise see [`Error`].
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -137,7 +141,7 @@ impl<T: Value> Cell<T, true> {
         change: impl Fn(Option<T>) -> Option<T>,
     ) -> Result<(Version, Option<T>), Error<()>> {
         for _ in 0..TRIES {
-            // The value is compared as it is kept: encoded again, a hash map has another order.
+            // Compare the stored bytes: encoding a hash map again could change its order.
             let (before, kept) = self.port.read(CellState::keep).unzip();
             let after = change(before);
             let command =

@@ -14,17 +14,17 @@ use crate::{
     schema::EncodeError,
 };
 
-/// A write of a [`Map`](super::Map), as a value: what the method of the same name does.
+/// A write of a [`Map`](super::Map) as a value. Each variant acts like the method of the same name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum MapCommand<K, V> {
-    /// Gives a key a value.
+    /// Sets the value of a key.
     Insert(K, V),
-    /// Gives a key a value for so long.
+    /// Sets the value of a key, with a time to live.
     InsertFor(K, V, Duration),
-    /// Gives a key a value for as long as the node that carries this out has the collection open.
+    /// Sets the value of a key for as long as the executing node has the collection open.
     InsertWhileMember(K, V),
-    /// If a key has the first value, or none, gives it the second one, or removes it.
+    /// Sets a key to the second value if it has the first. `None` means the key is absent.
     CompareExchange(K, Option<V>, Option<V>),
     /// Removes a key.
     Remove(K),
@@ -41,7 +41,7 @@ pub(super) fn put_entry<K: Serialize, V: Serialize>(
     put_value(out, value)
 }
 
-/// [`MapCommand::CompareExchange`] with the value that is expected as it is kept.
+/// Encodes [`MapCommand::CompareExchange`] with the stored encoding of the expected value.
 pub(super) fn put_exchange<K: Serialize, V: Serialize>(
     out: &mut BytesMut,
     key: &K,

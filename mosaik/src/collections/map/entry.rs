@@ -1,4 +1,4 @@
-//! Changing a value depending on what it is.
+//! Read-modify-write of a map entry.
 
 use std::fmt;
 
@@ -12,7 +12,8 @@ use crate::{
     schema::check_sent,
 };
 
-/// How often it is tried when others change the value meanwhile.
+/// The maximum number of attempts while concurrent writes change the value. Beyond it, the call
+/// fails with [`Error::Conflict`].
 const TRIES: u32 = 8;
 
 /// A key of a map; see [`Map::entry`].
@@ -26,17 +27,17 @@ impl<'m, K: Key, V: Value> MapEntry<'m, K, V> {
         Self { map, key }
     }
 
-    /// Replaces the value by what `change` makes of it; `None` is no value, before and after.
-    /// Returns the new value as well.
+    /// Replaces the value with the result of `change` and returns the new value. `None` means no
+    /// value, as both argument and result.
     ///
-    /// `change` sees the value as it is here; if it is another one by the time that the write is
-    /// applied, it is called again with that, up to 8 times.
+    /// `change` receives the local value. If the value has changed by the time the write is
+    /// applied, `change` is called again with the new one, for up to 8 attempts.
     ///
-    /// Dropping the future does not take back a try that is under way. If `change` panics, the caller
-    /// gets that, and the map is as it was.
+    /// Dropping the future does not cancel an attempt that has been submitted. A panic in `change`
+    /// propagates to the caller and leaves the map unchanged.
     ///
     /// # Errors
-    /// [`Error::Conflict`] if others changed the value each time; for the rest see [`Error`].
+    /// [`Error::Conflict`] if every attempt conflicted with another write; otherwise see [`Error`].
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -58,7 +59,7 @@ impl<'m, K: Key, V: Value> MapEntry<'m, K, V> {
     ) -> Result<(Version, Option<V>), Error<K>> {
         let Self { map, key } = self;
         for _ in 0..TRIES {
-            // The value is compared as it is kept: encoded again, a hash map has another order.
+            // Compare the stored bytes: encoding a hash map again could change its order.
             let (before, kept) = map.port.read(|state| state.keep(&key)).unzip();
             let after = change(before);
             let command =

@@ -2,18 +2,18 @@
 
 use super::MapKind;
 use crate::collections::{
-    fuzzing::Sampled,
+    fuzzing::CommandSamples,
+    raw_command::{RawCommand, words},
     table::op,
-    words::{Words, words},
 };
 
-impl Sampled for MapKind<String, u16> {
-    fn begin() -> Words {
+impl CommandSamples for MapKind<String, u16> {
+    fn begin() -> RawCommand {
         let all = words(op::EXTEND).value(&"alice").value(&1_u16).value(&"bob").value(&300_u16);
         all.value(&"").value(&3_u16)
     }
 
-    fn samples() -> Vec<Words> {
+    fn samples() -> Vec<RawCommand> {
         let entry = |op, key: &str, value: u16| words(op).value(&key).value(&value);
         let key = |op, key: &str| words(op).value(&key);
         vec![

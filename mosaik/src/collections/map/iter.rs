@@ -1,4 +1,4 @@
-//! Going over a map as it was at one version.
+//! Iterators over a map at one version.
 
 use std::{fmt, iter::FusedIterator};
 
@@ -20,7 +20,7 @@ impl<K: Key, V: Value> MapIter<K, V> {
         Self { entries: state.0.into_iter(), version }
     }
 
-    /// The version at which the map was so.
+    /// Returns the version of the map that this iterator reads.
     #[must_use]
     pub fn version(&self) -> Version {
         self.version

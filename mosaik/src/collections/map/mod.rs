@@ -25,14 +25,14 @@ use super::{
     version::Version,
 };
 
-/// A map that all nodes that open it share.
+/// A map shared by all nodes that open it.
 ///
-/// Reads are local and never wait: they show what this node knows, which a node that is cut off
-/// shows as well. A write is agreed on by the writers; when its future resolves it is to be seen
-/// here, and on any other node that has waited for its [`Version`].
+/// Reads are local and never wait: they return this node's replica, even during a partition. The
+/// writers agree on each write. When its future resolves, it is visible on this node and on any
+/// node that has waited for its [`Version`].
 ///
 /// Keys are the same if they are encoded to the same bytes; see [`Key`]. The order of iteration is
-/// the same on all nodes, and means nothing; [`iter_sorted`](Map::iter_sorted) sorts.
+/// arbitrary but the same on all nodes; [`iter_sorted`](Map::iter_sorted) sorts.
 ///
 /// ```
 /// use mosaik::{Network, collections::{Map, MapReader}};
@@ -64,52 +64,53 @@ pub type MapReader<K, V> = Map<K, V, false>;
 handle!([K: Key, V: Value] Map [K, V] of MapKind<K, V>, MapCommand<K, V>);
 
 impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
-    /// How many keys there are.
+    /// Returns the number of keys.
     #[must_use]
     pub fn len(&self) -> usize {
         self.port.read(MapState::len)
     }
 
-    /// Whether there is none.
+    /// Returns true if the map is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Whether there is this key.
+    /// Returns true if the key is present.
     ///
-    /// It takes the key's own type, not a borrowed form of it: keys are looked up by what they are
-    /// encoded to, and so `get(&"alice".into())` needs no annotation.
+    /// It takes the key's own type, not a borrowed form of it: keys are looked up by their
+    /// encodings, so `get(&"alice".into())` needs no annotation.
     #[must_use]
     pub fn contains_key(&self, key: &K) -> bool {
         self.port.read(|state| state.contains_key(key))
     }
 
-    /// The value of a key, which is of the key's own type; see [`contains_key`](Self::contains_key).
+    /// Returns the value of a key. Takes the key's own type; see
+    /// [`contains_key`](Self::contains_key).
     #[must_use]
     pub fn get(&self, key: &K) -> Option<V> {
         self.port.read(|state| state.get(key))
     }
 
-    /// All entries as they are now: writes that come later do not show in it.
+    /// Iterates over a snapshot of the entries. Later writes do not affect it.
     #[must_use]
     pub fn iter(&self) -> MapIter<K, V> {
         MapIter::new(self.port.keep())
     }
 
-    /// All keys as they are now.
+    /// Iterates over a snapshot of the keys.
     #[must_use]
     pub fn keys(&self) -> MapKeys<K, V> {
         MapKeys(self.iter())
     }
 
-    /// All values as they are now, in the order of [`Map::keys`].
+    /// Iterates over a snapshot of the values, in the order of [`Map::keys`].
     #[must_use]
     pub fn values(&self) -> MapValues<K, V> {
         MapValues(self.iter())
     }
 
-    /// All entries as they are now, by their keys.
+    /// Iterates over a snapshot of the entries, sorted by key.
     #[must_use]
     pub fn iter_sorted(
         &self,
@@ -122,7 +123,7 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
         entries.into_iter()
     }
 
-    /// The state itself: a plain value, that of one version.
+    /// Returns the current state as a plain value, with its version.
     #[must_use]
     pub fn snapshot(&self) -> (MapState<K, V>, Version) {
         self.port.keep()

@@ -6,23 +6,23 @@ use bytes::BytesMut;
 
 use crate::{
     collections::{
-        changes::Shown,
-        store::{Ending, Kind, Lives, Step},
-        table::{Table, TableEvent},
+        changes::ChangeSource,
+        store::{CollectionKind, CommandContext, ExpiryIndex, ExpiryTrigger},
+        table::{EntryTable, TableEvent},
         value::{Key, Value},
         wire::Malformed,
     },
     schema::{DecodeError, Schema, checked_schema_of},
 };
 
-/// What a map holds at one version: a plain value, of which a copy is cheap.
-pub struct MapState<K, V>(pub(super) Table<K, V>);
+/// The contents of a map at one version: a plain value that is cheap to clone.
+pub struct MapState<K, V>(pub(super) EntryTable<K, V>);
 
 /// A change of a map.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MapChange<K, V> {
-    /// A key has a value, or another one, also if it is equal.
+    /// A key was inserted or overwritten, possibly with an equal value.
     Inserted {
         /// The key.
         key: K,
@@ -31,7 +31,7 @@ pub enum MapChange<K, V> {
         /// Its value before.
         before: Option<V>,
     },
-    /// A key is gone: it was removed, or what it was inserted for is over.
+    /// A key was removed or has expired.
     Removed {
         /// The key.
         key: K,
@@ -46,7 +46,7 @@ pub enum MapChange<K, V> {
 #[derive(Debug)]
 pub struct MapKind<K, V>(std::marker::PhantomData<fn() -> (K, V)>);
 
-impl<K: Key, V: Value> Kind for MapKind<K, V> {
+impl<K: Key, V: Value> CollectionKind for MapKind<K, V> {
     type State = MapState<K, V>;
     type Event = TableEvent<K, V>;
 
@@ -61,7 +61,10 @@ impl<K: Key, V: Value> Kind for MapKind<K, V> {
         vec![checked_schema_of::<K>(), checked_schema_of::<V>()]
     }
 
-    fn step(state: &mut MapState<K, V>, step: Step<'_, Self::Event>) -> Result<(), Malformed> {
+    fn step(
+        state: &mut MapState<K, V>,
+        step: CommandContext<'_, Self::Event>,
+    ) -> Result<(), Malformed> {
         state.0.step(step)
     }
 
@@ -86,10 +89,10 @@ impl<K: Key, V: Value> Kind for MapKind<K, V> {
     }
 
     fn decode(bytes: &[u8]) -> Result<MapState<K, V>, DecodeError> {
-        Table::decode(bytes).map(MapState)
+        EntryTable::decode(bytes).map(MapState)
     }
 
-    /// Not if only how long an entry stays is another.
+    /// Listeners do not receive a change of expiry alone.
     fn is_told(event: &Self::Event) -> bool {
         !matches!(event, TableEvent::Inserted { renews: true, .. })
     }
@@ -98,16 +101,20 @@ impl<K: Key, V: Value> Kind for MapKind<K, V> {
         event.bytes()
     }
 
-    fn lives(state: &MapState<K, V>) -> Option<&Lives> {
+    fn lives(state: &MapState<K, V>) -> Option<&ExpiryIndex> {
         Some(state.0.lives())
     }
 
-    fn end(state: &mut MapState<K, V>, ending: &Ending, events: &mut dyn FnMut(Self::Event)) {
+    fn end(
+        state: &mut MapState<K, V>,
+        ending: &ExpiryTrigger,
+        events: &mut dyn FnMut(Self::Event),
+    ) {
         state.0.end(ending, events);
     }
 }
 
-impl<K: Key, V: Value> Shown for MapKind<K, V> {
+impl<K: Key, V: Value> ChangeSource for MapKind<K, V> {
     type Change = MapChange<K, V>;
 
     fn show(event: TableEvent<K, V>) -> MapChange<K, V> {
@@ -126,19 +133,19 @@ impl<K: Key, V: Value> Shown for MapKind<K, V> {
 }
 
 impl<K: Key, V: Value> MapState<K, V> {
-    /// How many keys there are.
+    /// Returns the number of keys.
     #[must_use]
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there is none.
+    /// Returns true if the map is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Whether there is this key.
+    /// Returns true if the key is present.
     #[must_use]
     pub fn contains_key(&self, key: &K) -> bool {
         self.0.get(key).is_some()
@@ -150,12 +157,12 @@ impl<K: Key, V: Value> MapState<K, V> {
         self.0.get(key).map(|entry| entry.value.clone())
     }
 
-    /// The value of a key, both as they are encoded.
+    /// Returns the encoded value of an encoded key.
     pub(super) fn value_of(&self, key: &[u8]) -> Option<Vec<u8>> {
         self.0.value_of(key).map(<[u8]>::to_vec)
     }
 
-    /// The value of a key, and what it is encoded to.
+    /// Returns the value of a key and its stored encoding.
     pub(super) fn keep(&self, key: &K) -> Option<(V, Vec<u8>)> {
         self.0.get(key).map(|entry| (entry.value.clone(), entry.value_bytes().to_vec()))
     }
@@ -172,7 +179,7 @@ impl<K, V> Clone for MapState<K, V> {
     }
 }
 
-/// Two are equal if they hold the same keys and values, by what they are encoded to.
+/// States are equal if they hold the same keys and values, compared by encoding.
 impl<K, V> PartialEq for MapState<K, V> {
     fn eq(&self, other: &Self) -> bool {
         self.0 == other.0
@@ -183,7 +190,7 @@ impl<K, V> Eq for MapState<K, V> {}
 
 impl<K, V> Default for MapState<K, V> {
     fn default() -> Self {
-        Self(Table::default())
+        Self(EntryTable::default())
     }
 }
 

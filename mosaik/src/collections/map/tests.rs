@@ -6,26 +6,26 @@ use proptest::{collection::vec, prelude::*, sample::Index};
 
 use super::{MapChange, MapKind};
 use crate::collections::{
-    store::{At, Ending, Kind},
+    store::{CollectionKind, CommandOrigin, ExpiryTrigger},
     table::op,
-    testing::{Ends, Replica, Stay, Words, ending, words},
-    wire::Input,
+    testing::{CollectionReplica, EntryLifetime, ExpiryModel, RawCommand, ending, words},
+    wire::CommandReader,
 };
 
-type Map = Replica<MapKind<String, u16>>;
+type Map = CollectionReplica<MapKind<String, u16>>;
 
 /// Std's map, and when which of its entries end.
 #[derive(Default)]
 struct Model {
     entries: HashMap<String, u16>,
-    ends: Ends<String>,
+    ends: ExpiryModel<String>,
 }
 
 #[derive(Clone, Debug)]
 enum Command {
     Insert(String, u16),
     InsertAndGet(String, u16),
-    InsertAndStay(String, u16, Stay),
+    InsertAndStay(String, u16, EntryLifetime),
     /// With the value that is expected to be there.
     Renew(String, u16, u64),
     Extend(Vec<(String, u16)>),
@@ -39,7 +39,7 @@ enum Command {
     Len,
     All,
     /// What the store itself commands.
-    End(Ending),
+    End(ExpiryTrigger),
     /// A member is restored from another one's snapshot.
     Restore,
 }
@@ -51,7 +51,7 @@ fn commands() -> impl Strategy<Value = Vec<Command>> {
     let command = prop_oneof![
         6 => (key(), value()).prop_map(|(key, value)| Command::Insert(key, value)),
         2 => (key(), value()).prop_map(|(key, value)| Command::InsertAndGet(key, value)),
-        4 => (key(), value(), Stay::any()).prop_map(|(key, value, stay)| {
+        4 => (key(), value(), EntryLifetime::any()).prop_map(|(key, value, stay)| {
             Command::InsertAndStay(key, value, stay)
         }),
         3 => (key(), value(), 0..3_u64).prop_map(|(key, value, time)| {
@@ -75,14 +75,14 @@ fn commands() -> impl Strategy<Value = Vec<Command>> {
     vec(command, 0..80)
 }
 
-fn encode(command: &Command) -> Words {
+fn encode(command: &Command) -> RawCommand {
     match command {
         Command::Insert(key, value) => words(op::INSERT).value(key).value(value),
         Command::InsertAndGet(key, value) => words(op::INSERT | op::ANSWER).value(key).value(value),
-        Command::InsertAndStay(key, value, Stay::For(time)) => {
+        Command::InsertAndStay(key, value, EntryLifetime::For(time)) => {
             words(op::INSERT_FOR).value(key).value(value).number(*time)
         }
-        Command::InsertAndStay(key, value, Stay::WhileMember(life)) => {
+        Command::InsertAndStay(key, value, EntryLifetime::WhileMember(life)) => {
             words(op::INSERT_WHILE_MEMBER).value(key).value(value).number(*life)
         }
         Command::Renew(key, value, time) => {
@@ -121,10 +121,10 @@ impl Model {
     }
 
     /// Carries a command out; returns what is told of it.
-    fn step(&mut self, command: &Command, at: &At) -> Vec<MapChange<String, u16>> {
+    fn step(&mut self, command: &Command, at: &CommandOrigin) -> Vec<MapChange<String, u16>> {
         if let Command::Renew(key, value, time) = command {
             let change = self.put(key, *value);
-            self.ends.write(key, Some(Stay::For(*time)), at);
+            self.ends.write(key, Some(EntryLifetime::For(*time)), at);
             let is_equal =
                 matches!(&change, MapChange::Inserted { before, .. } if *before == Some(*value));
             return if is_equal { Vec::new() } else { vec![change] };
@@ -205,7 +205,7 @@ fn listed(map: &Map) -> Vec<(String, u16)> {
 }
 
 /// All entries as they are answered, in that order.
-fn answered(mut bytes: Input<'_>) -> Vec<(String, u16)> {
+fn answered(mut bytes: CommandReader<'_>) -> Vec<(String, u16)> {
     let mut entries = Vec::new();
     while !bytes.is_empty() {
         let [key, value] = [bytes.bytes().unwrap(), bytes.bytes().unwrap()];
@@ -238,7 +238,7 @@ proptest! {
                 prop_assert_eq!(&done.changes, &changes);
                 match Model::answer(&before.0, command) {
                     Some(answer) => prop_assert_eq!(done.bytes(), &answer[..]),
-                    None => prop_assert_eq!(answered(Input(done.bytes())), listed(&one)),
+                    None => prop_assert_eq!(answered(CommandReader(done.bytes())), listed(&one)),
                 }
                 let same = other.run(words.bytes()).unwrap();
                 prop_assert_eq!((&same.changes, same.bytes()), (&changes, done.bytes()));

@@ -8,7 +8,7 @@ use crate::collections::{
     renew::renew_in,
     table::op,
     value::{Key, Value},
-    wire::{Input, put_value},
+    wire::{CommandReader, put_value},
 };
 
 in_transactions! {
@@ -23,29 +23,29 @@ impl<K: Key, V: Value> MapTx<'_, K, V> {
         self.0.look(op::GET, |out| put_value(out, key))
     }
 
-    /// Whether there is this key, whatever its value.
+    /// Returns true if the key is present. The transaction does not depend on its value.
     #[must_use]
     pub fn contains_key(&self, key: &K) -> bool {
         self.0.look(op::CONTAINS, |out| put_value(out, key))
     }
 
-    /// How many keys there are.
+    /// Returns the number of keys.
     #[must_use]
     pub fn len(&self) -> usize {
         self.0.len(op::LEN)
     }
 
-    /// Whether there is none.
+    /// Returns true if the map is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// All entries: none may be another when the transaction is carried out.
+    /// Returns all entries. A concurrent change to any of them is a conflict.
     #[must_use]
     pub fn entries(&self) -> Vec<(K, V)> {
         let all = self.0.look_at_bytes(op::ALL, |_| Ok(()));
-        let mut input = Input(&all);
+        let mut input = CommandReader(&all);
         let next = || -> Option<(K, V)> {
             let (key, value) = (input.bytes().ok()?, input.bytes().ok()?);
             Some((self.0.decode(key)?, self.0.decode(value)?))
@@ -53,7 +53,7 @@ impl<K: Key, V: Value> MapTx<'_, K, V> {
         std::iter::from_fn(next).collect()
     }
 
-    /// Gives a key a value.
+    /// Sets the value of a key.
     pub fn insert(&self, key: K, value: V) {
         self.0.sending([&key]).sending([&value]).run(&MapCommand::Insert(&key, &value));
     }
@@ -63,7 +63,7 @@ impl<K: Key, V: Value> MapTx<'_, K, V> {
         self.0.sending([&key]).sending([&value]).run(&MapCommand::InsertFor(&key, &value, ttl));
     }
 
-    /// As [`Map::renew`]: the value must stay as it is here.
+    /// Like [`Map::renew`]. A concurrent change to the value is a conflict.
     pub fn renew(&self, key: &K, ttl: Duration) -> bool {
         renew_in(&self.0, key, ttl)
     }
@@ -73,12 +73,12 @@ impl<K: Key, V: Value> MapTx<'_, K, V> {
         self.0.sending([&key]).sending([&value]).run(&MapCommand::InsertWhileMember(&key, &value));
     }
 
-    /// Gives a key a value, and looks at the one that it had.
+    /// Sets the value of a key and returns the previous one, which counts as a read.
     pub fn insert_and_get(&self, key: K, value: V) -> Option<V> {
         self.0.sending([&key]).sending([&value]).take(&MapCommand::Insert(&key, &value))
     }
 
-    /// Gives keys their values in order: of a key that comes several times the last counts.
+    /// Inserts entries in order. For a repeated key, the last entry wins.
     pub fn extend(&self, entries: impl IntoIterator<Item = (K, V)>) {
         self.0.run_many(op::EXTEND, entries, |out, (key, value)| put_entry(out, key, value));
     }
@@ -88,12 +88,12 @@ impl<K: Key, V: Value> MapTx<'_, K, V> {
         self.0.run(&MapCommand::<_, V>::Remove(key));
     }
 
-    /// Removes those of these keys that are there.
+    /// Removes the given keys, ignoring absent ones.
     pub fn remove_many(&self, keys: impl IntoIterator<Item = K>) {
         self.0.run_many(op::REMOVE_MANY, keys, put_value);
     }
 
-    /// Removes a key, and looks at the value that it had.
+    /// Removes a key and returns its value, which counts as a read.
     pub fn take(&self, key: &K) -> Option<V> {
         self.0.take(&MapCommand::<_, V>::Remove(key))
     }

@@ -1,4 +1,4 @@
-//! What changes a map.
+//! The write methods of a map.
 
 use std::time::Duration;
 
@@ -13,12 +13,12 @@ use crate::collections::{
     wire::put_value,
 };
 
-/// The futures of all writes resolve when the write is committed and to be seen here. The write is
-/// handed over when the method is called, in the order of the calls; dropping the future gives up on
-/// the answer, not on the write. Only while 65,536 writes of this node are unanswered, or 256 MiB of
-/// them, is the next one handed over when its future is polled and there is room.
+/// The future of a write resolves when the write is committed and visible on this node. Writes are
+/// submitted when the method is called, in call order; dropping the future discards the response
+/// and does not cancel the write. The exception is when this node has 65,536 writes or 256 MiB
+/// pending: the next write is then submitted once its future is polled and capacity is free.
 impl<K: Key, V: Value> Map<K, V, true> {
-    /// Gives a key a value, whether it had one or not.
+    /// Sets the value of a key, replacing any previous one.
     ///
     /// # Errors
     /// See [`Error`].
@@ -32,7 +32,7 @@ impl<K: Key, V: Value> Map<K, V, true> {
         self.port.write((key, value), command)
     }
 
-    /// Gives a key a value, and says which one it had.
+    /// Sets the value of a key and returns the previous one.
     ///
     /// # Errors
     /// See [`Error`].
@@ -49,9 +49,9 @@ impl<K: Key, V: Value> Map<K, V, true> {
         self.port.ask((key, value), command)
     }
 
-    /// Gives a key a value for so long; then the entry is removed. It is the leader's clock that
-    /// counts, and the leader that removes it, a little after that; later if the clock of a leader before
-    /// was ahead, by as much. [`Map::renew`] gives it more time; writing the key again ends that.
+    /// Inserts an entry that expires after `ttl`, by the leader's clock. The leader removes it
+    /// shortly after the deadline; if an earlier leader's clock was ahead, removal is late by that
+    /// much. [`Map::renew`] extends the time, and writing the key again cancels the expiry.
     ///
     /// # Errors
     /// See [`Error`].
@@ -66,8 +66,9 @@ impl<K: Key, V: Value> Map<K, V, true> {
         self.port.write((key, value), command)
     }
 
-    /// Has the entry of a key removed after `ttl` from now, whatever was to end it before, and says
-    /// whether there is one; if there is none, nothing changes. Its value stays, and no change is told.
+    /// Sets the entry of `key` to expire `ttl` from now, replacing any earlier expiry. Returns
+    /// whether the entry exists; if not, nothing changes. The value stays the same, and listeners
+    /// see no change.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -87,7 +88,8 @@ impl<K: Key, V: Value> Map<K, V, true> {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Conflict`] if others changed the value each of 8 times; for the rest see [`Error`].
+    /// [`Error::Conflict`] if other writes changed the value during each of 8 attempts; otherwise
+    /// see [`Error`].
     pub fn renew(
         &self,
         key: &K,
@@ -97,11 +99,11 @@ impl<K: Key, V: Value> Map<K, V, true> {
         renew(&self.port, key.clone(), ttl, super::MapState::value_of)
     }
 
-    /// Gives a key a value for as long as this node has the collection open: for presence, and for leases. The
-    /// leader removes the entry when this node has left the network, has started anew, or was not
-    /// heard of for 10 s, or for what
-    /// [`with_member_timeout`](crate::collections::CollectionConfig::with_member_timeout) says.
-    /// Writing the key again ends that.
+    /// Inserts an entry that lasts as long as this node has the collection open, for presence and
+    /// leases. The leader removes it when this node has left the network, has restarted, or has
+    /// been silent for 10 s (configurable with
+    /// [`with_member_timeout`](crate::collections::CollectionConfig::with_member_timeout)). Writing
+    /// the key again cancels the expiry.
     ///
     /// # Errors
     /// See [`Error`].
@@ -115,14 +117,14 @@ impl<K: Key, V: Value> Map<K, V, true> {
         self.port.write((key, value), command)
     }
 
-    /// Gives keys their values in order: of a key that comes several times the last counts. If there
-    /// are none the present version is returned, and nothing is logged.
+    /// Inserts entries in order. For a repeated key, the last entry wins. Empty input returns the
+    /// current version and creates no log entry.
     ///
-    /// Up to 4 MiB are one write, all or nothing; more are several, one after the other, and the
-    /// version is that of the last.
+    /// Up to 4 MiB form one atomic write. Larger input is split into consecutive writes, and the
+    /// version of the last is returned.
     ///
     /// # Errors
-    /// See [`Error`]; the entries that were not written are given back.
+    /// See [`Error`]; the entries that were not written are returned in the error.
     pub fn extend<I>(&self, entries: I) -> Extending<(K, V)>
     where
         I: IntoIterator<Item = (K, V)>,
@@ -130,8 +132,8 @@ impl<K: Key, V: Value> Map<K, V, true> {
         extend(&self.port, op::EXTEND, entries, |out, (key, value)| put_entry(out, key, value))
     }
 
-    /// If a key has the expected value, or none if none is expected, gives it a new one, or removes
-    /// it. Values are compared by what they are encoded to. Whether it was done is not said: see
+    /// Sets `key` to `new` if its value is `expected`; `None` means the key is absent. Values are
+    /// compared by their encodings. To learn whether the exchange happened, use
     /// [`Map::try_exchange`].
     ///
     /// # Errors
@@ -150,7 +152,7 @@ impl<K: Key, V: Value> Map<K, V, true> {
         async move { exchanged.await.map(|(version, _)| version) }
     }
 
-    /// As [`Map::compare_exchange`], and says whether it was done.
+    /// Like [`Map::compare_exchange`], and returns true if the exchange happened.
     ///
     /// # Errors
     /// See [`Error`].
@@ -181,7 +183,7 @@ impl<K: Key, V: Value> Map<K, V, true> {
         self.port.write(key.clone(), command)
     }
 
-    /// Removes a key, and says which value it had.
+    /// Removes a key and returns its value.
     ///
     /// # Errors
     /// See [`Error`].
@@ -194,10 +196,10 @@ impl<K: Key, V: Value> Map<K, V, true> {
         self.port.ask(key.clone(), command)
     }
 
-    /// Removes those of these keys that are there. Otherwise as [`Map::extend`].
+    /// Removes the given keys, ignoring absent ones. Otherwise as [`Map::extend`].
     ///
     /// # Errors
-    /// See [`Error`]; the keys that were not removed are given back.
+    /// See [`Error`]; the keys that were not removed are returned in the error.
     pub fn remove_many<I>(&self, keys: I) -> Extending<K>
     where
         I: IntoIterator<Item = K>,
@@ -216,7 +218,7 @@ impl<K: Key, V: Value> Map<K, V, true> {
         self.port.write((), command)
     }
 
-    /// A key, whose value is to be changed depending on what it is.
+    /// Returns the entry of `key`, for an update that depends on its current value.
     #[must_use]
     pub fn entry(&self, key: K) -> MapEntry<'_, K, V> {
         MapEntry::new(self, key)

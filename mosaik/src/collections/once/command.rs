@@ -1,4 +1,4 @@
-//! The write of a value that is written once, as a value.
+//! The write of a `Once` as a value.
 
 use bytes::{BufMut, BytesMut};
 use serde::{Deserialize, Serialize};
@@ -9,11 +9,12 @@ use crate::{
     schema::EncodeError,
 };
 
-/// A write of a [`Once`](super::Once), as a value: what the method of the same name does.
+/// A write of a [`Once`](super::Once) as a value. Each variant acts like the method of the same
+/// name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum OnceCommand<T> {
-    /// Puts the value there, if there is none yet.
+    /// Sets the value, if there is none yet.
     Write(T),
 }
 

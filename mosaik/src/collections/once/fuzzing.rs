@@ -2,16 +2,16 @@
 
 use super::{OnceKind, state::op};
 use crate::collections::{
-    fuzzing::Sampled,
-    words::{Words, words},
+    fuzzing::CommandSamples,
+    raw_command::{RawCommand, words},
 };
 
-impl Sampled for OnceKind<String> {
-    fn begin() -> Words {
+impl CommandSamples for OnceKind<String> {
+    fn begin() -> RawCommand {
         words(op::WRITE).value(&"first")
     }
 
-    fn samples() -> Vec<Words> {
+    fn samples() -> Vec<RawCommand> {
         vec![
             words(op::WRITE).value(&"first"),
             words(op::WRITE | op::ANSWER).value(&"second"),

@@ -16,12 +16,11 @@ pub use self::{
 };
 use super::{handle::handle, store::Port, value::Value, version::Version};
 
-/// A value that is written once, by whoever is first, and shared by all nodes that open it: a
-/// choice, a genesis, the result of work that several do.
+/// A write-once value shared by all nodes that open it, such as a choice, a genesis, or the result
+/// of work that several nodes do.
 ///
-/// Reads are local and never wait. A write is agreed on by the writers: the first one that is
-/// committed counts for ever, and all others change nothing, which is no error: see
-/// [`try_write`](Once::try_write).
+/// Reads are local and never wait. The writers agree on each write: the first one committed wins
+/// permanently. Later writes succeed but change nothing; see [`try_write`](Once::try_write).
 ///
 /// ```
 /// use mosaik::{Network, collections::{Once, OnceReader}};
@@ -65,13 +64,13 @@ impl<T: Value, const IS_WRITER: bool> Once<T, IS_WRITER> {
         self.read()
     }
 
-    /// Whether it was written.
+    /// Returns true if the value has been written.
     #[must_use]
     pub fn is_some(&self) -> bool {
         self.port.read(OnceState::is_some)
     }
 
-    /// Whether it was not written yet.
+    /// Returns true if the value has not been written yet.
     #[must_use]
     pub fn is_none(&self) -> bool {
         !self.is_some()
@@ -83,7 +82,7 @@ impl<T: Value, const IS_WRITER: bool> Once<T, IS_WRITER> {
         self.is_none()
     }
 
-    /// Resolves to the value when it is to be seen here; at once if it is.
+    /// Resolves to the value when it is visible on this node; at once if it already is.
     ///
     /// Cancel safe. The future keeps the collection open; if that has ended on this node without a
     /// value, it waits for ever.
@@ -91,7 +90,7 @@ impl<T: Value, const IS_WRITER: bool> Once<T, IS_WRITER> {
         &self,
     ) -> impl Future<Output = T> + Send + Sync + 'static + use<T, IS_WRITER> {
         let port = self.port.clone();
-        // A version that comes after this is not missed, and those before are in what is read.
+        // Subscribe before reading, so that no version is missed.
         let mut versions = port.store().published().watch();
         async move {
             loop {
@@ -105,7 +104,7 @@ impl<T: Value, const IS_WRITER: bool> Once<T, IS_WRITER> {
         }
     }
 
-    /// The state itself: a plain value, that of one version.
+    /// Returns the current state as a plain value, with its version.
     #[must_use]
     pub fn snapshot(&self) -> (OnceState<T>, Version) {
         self.port.keep()

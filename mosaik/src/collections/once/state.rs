@@ -6,34 +6,34 @@ use bytes::BytesMut;
 
 use crate::{
     collections::{
-        changes::Shown,
+        changes::ChangeSource,
         element::{Element, tell_flag},
-        single::Single,
-        store::{Kind, Step},
+        single::OptionalElement,
+        store::{CollectionKind, CommandContext},
         value::Value,
         wire::Malformed,
     },
     schema::{DecodeError, Schema, checked_schema_of},
 };
 
-/// What a command begins with.
+/// Opcodes: the first byte of a command.
 pub(super) mod op {
     pub(in crate::collections::once) const WRITE: u8 = 0;
-    /// These change nothing.
+    /// This and the following opcodes are read-only.
     pub(in crate::collections::once) const GET: u8 = 1;
     pub(in crate::collections::once) const IS_SOME: u8 = 2;
-    /// Together with a write: what was there before is answered, not only whether it was the first.
+    /// Opcode flag that makes a write return the previous value, not just whether it was first.
     pub(in crate::collections::once) use crate::collections::command::ANSWER;
 }
 
-/// What a once holds at one version: a plain value, of which a copy is cheap.
-pub struct OnceState<T>(Single<T>);
+/// The contents of a `Once` at one version: a plain value that is cheap to clone.
+pub struct OnceState<T>(OptionalElement<T>);
 
-/// A change of a once: there is one at most.
+/// A change of a `Once`. There is at most one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum OnceChange<T> {
-    /// There is a value.
+    /// The value was written.
     Written {
         /// The value.
         value: T,
@@ -44,11 +44,11 @@ pub enum OnceChange<T> {
 #[derive(Debug)]
 pub struct OnceKind<T>(std::marker::PhantomData<fn() -> T>);
 
-/// There is a value. Clones are cheap.
+/// The event that the value was written. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct OnceEvent<T>(Arc<Element<T>>);
 
-impl<T: Value> Kind for OnceKind<T> {
+impl<T: Value> CollectionKind for OnceKind<T> {
     type State = OnceState<T>;
     type Event = OnceEvent<T>;
 
@@ -60,7 +60,10 @@ impl<T: Value> Kind for OnceKind<T> {
         vec![checked_schema_of::<T>()]
     }
 
-    fn step(state: &mut OnceState<T>, step: Step<'_, OnceEvent<T>>) -> Result<(), Malformed> {
+    fn step(
+        state: &mut OnceState<T>,
+        step: CommandContext<'_, OnceEvent<T>>,
+    ) -> Result<(), Malformed> {
         state.step(step)
     }
 
@@ -77,7 +80,7 @@ impl<T: Value> Kind for OnceKind<T> {
     }
 
     fn decode(bytes: &[u8]) -> Result<OnceState<T>, DecodeError> {
-        Single::decode(bytes).map(OnceState)
+        OptionalElement::decode(bytes).map(OnceState)
     }
 
     fn event_bytes(event: &OnceEvent<T>) -> usize {
@@ -85,7 +88,7 @@ impl<T: Value> Kind for OnceKind<T> {
     }
 }
 
-impl<T: Value> Shown for OnceKind<T> {
+impl<T: Value> ChangeSource for OnceKind<T> {
     type Change = OnceChange<T>;
 
     fn show(event: OnceEvent<T>) -> OnceChange<T> {
@@ -100,27 +103,27 @@ impl<T: Value> OnceState<T> {
         self.0.value().cloned()
     }
 
-    /// Whether it was written.
+    /// Returns true if the value has been written.
     #[must_use]
     pub fn is_some(&self) -> bool {
         self.0.is_some()
     }
 
-    /// Whether it was not written yet.
+    /// Returns true if the value has not been written yet.
     #[must_use]
     pub fn is_none(&self) -> bool {
         !self.is_some()
     }
 
-    /// Carries out a command.
-    fn step(&mut self, step: Step<'_, OnceEvent<T>>) -> Result<(), Malformed> {
-        let Step { mut input, answer, events, .. } = step;
+    /// Applies a command.
+    fn step(&mut self, step: CommandContext<'_, OnceEvent<T>>) -> Result<(), Malformed> {
+        let CommandContext { mut input, answer, events, .. } = step;
         let op = input.byte()?;
         match op & !op::ANSWER {
             op::WRITE => {
                 let encoded = input.bytes()?;
                 input.finish()?;
-                // Whether it is a command must not depend on who was first.
+                // Always decode: a command's validity must not depend on which write came first.
                 let element = Element::take(encoded)?;
                 if op & op::ANSWER != 0 {
                     self.0.tell(answer);
@@ -128,7 +131,7 @@ impl<T: Value> OnceState<T> {
                     tell_flag(answer, self.is_none());
                 }
                 if self.is_none() {
-                    self.0 = Single(Some(element.clone()));
+                    self.0 = OptionalElement(Some(element.clone()));
                     events(OnceEvent(element));
                 }
             }
@@ -152,7 +155,7 @@ impl<T> Clone for OnceState<T> {
     }
 }
 
-/// Two are equal if they hold the same value, or none, by what it is encoded to.
+/// States are equal if both are empty or their values have the same encoding.
 impl<T> PartialEq for OnceState<T> {
     fn eq(&self, other: &Self) -> bool {
         self.0 == other.0
@@ -163,7 +166,7 @@ impl<T> Eq for OnceState<T> {}
 
 impl<T> Default for OnceState<T> {
     fn default() -> Self {
-        Self(Single::default())
+        Self(OptionalElement::default())
     }
 }
 

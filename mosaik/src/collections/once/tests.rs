@@ -7,8 +7,8 @@ use serde::de::DeserializeOwned;
 use super::{OnceChange, OnceKind, OnceState, state::op};
 use crate::{
     collections::{
-        changes::Shown,
-        store::Kind,
+        changes::ChangeSource,
+        store::CollectionKind,
         testing::{carry_out, copied, encoded},
         value::Value,
         wire::put_value,

@@ -21,13 +21,13 @@ impl<T: Value> OnceTx<'_, T> {
         self.get()
     }
 
-    /// Whether there is a value, whatever it is.
+    /// Returns true if there is a value. The transaction does not depend on the value itself.
     #[must_use]
     pub fn is_some(&self) -> bool {
         self.0.look(op::IS_SOME, |_| Ok(()))
     }
 
-    /// Whether there is none.
+    /// Returns true if there is no value.
     #[must_use]
     pub fn is_none(&self) -> bool {
         !self.is_some()

@@ -3,13 +3,13 @@
 use super::{Once, OnceCommand};
 use crate::collections::{error::Error, value::Value, version::Version};
 
-/// The futures of all writes resolve when the write is committed and to be seen here. The write is
-/// handed over when the method is called, in the order of the calls; dropping the future gives up on
-/// the answer, not on the write. Only while 65,536 writes of this node are unanswered, or 256 MiB of
-/// them, is the next one handed over when its future is polled and there is room.
+/// The future of a write resolves when the write is committed and visible on this node. Writes are
+/// submitted when the method is called, in call order; dropping the future discards the response
+/// and does not cancel the write. The exception is when this node has 65,536 writes or 256 MiB
+/// pending: the next write is then submitted once its future is polled and capacity is free.
 impl<T: Value> Once<T, true> {
-    /// Writes the value, unless it was written before: then nothing is changed, which is no error.
-    /// Whether it was the first write is not said: see [`Once::try_write`].
+    /// Writes the value. If it was written before, the call succeeds and changes nothing. To learn
+    /// whether this write was the first, use [`Once::try_write`].
     ///
     /// # Errors
     /// See [`Error`].
@@ -32,7 +32,7 @@ impl<T: Value> Once<T, true> {
         self.write(value)
     }
 
-    /// As [`Once::write`], and says whether it was the first write, whose value counts.
+    /// Like [`Once::write`], and returns true if this write was the first and so set the value.
     ///
     /// # Errors
     /// See [`Error`].
@@ -45,8 +45,8 @@ impl<T: Value> Once<T, true> {
         self.port.ask(value, command)
     }
 
-    /// As [`Once::write`], and says what was there before and still counts: `None` if this was the
-    /// first write.
+    /// Like [`Once::write`], and returns the existing value, which stays, or `None` if this write
+    /// was the first.
     ///
     /// # Errors
     /// See [`Error`].

@@ -14,18 +14,18 @@ use crate::{
     schema::EncodeError,
 };
 
-/// A write of a [`PriorityQueue`](super::PriorityQueue), as a value: what the method of the same name
-/// does.
+/// A write of a [`PriorityQueue`](super::PriorityQueue) as a value. Each variant acts like the
+/// method of the same name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum QueueCommand<P, K, V> {
-    /// Gives a key a priority and a value.
+    /// Sets the priority and value of a key.
     Insert(P, K, V),
-    /// Gives a key another priority, if it is there.
+    /// Changes the priority of a key, if it is present.
     UpdatePriority(K, P),
-    /// Gives a key another value, if it is there.
+    /// Changes the value of a key, if it is present.
     UpdateValue(K, V),
-    /// If a key has the first value, gives it the second one, or removes it.
+    /// Sets a key to the second value if it has the first. `None` removes the key.
     CompareExchangeValue(K, V, Option<V>),
     /// Removes a key.
     Remove(K),

@@ -1,8 +1,8 @@
 //! Entries by key and by priority.
 //!
-//! Both are persistent B-trees (imbl's). By priority the entries are numbered in the order in which
-//! they got it, so that of equals it is known which is the oldest. The numbers are no part of a
-//! snapshot: it has the entries in their order, and they are numbered anew.
+//! Both indexes are persistent B-trees (imbl's). An entry gets a sequence number whenever its
+//! priority is set, which orders equal priorities by age. Snapshots omit these numbers: they list
+//! the entries in order, and decoding numbers them again.
 
 use std::{ops::Bound, sync::Arc};
 
@@ -10,26 +10,26 @@ use bytes::BytesMut;
 use imbl::{OrdMap, OrdSet};
 
 use super::{
-    entry::{Entry, QueueEvent, Shared},
-    range::{Place, Places},
+    entry::{QueueEntry, QueueEvent, SharedQueueEntry},
+    range::{QueuePosition, QueuePositionRange},
 };
 use crate::{
     collections::{
         scratch::with_encoded,
-        slot::{Hashed, Keyed, Probe},
+        slot::{HashedEntry, Keyed, Probe},
         value::{Key, OrderedKey, Value},
-        wire::Input,
+        wire::CommandReader,
     },
     schema::DecodeError,
 };
 
-pub(super) type Order<P, K, V> = OrdMap<Place<P>, Arc<Entry<P, K, V>>>;
+pub(super) type Order<P, K, V> = OrdMap<QueuePosition<P>, Arc<QueueEntry<P, K, V>>>;
 
 /// A queue's entries. A copy is cheap.
 pub(in crate::collections) struct Entries<P, K, V> {
-    by_key: OrdSet<Hashed<Entry<P, K, V>>>,
+    by_key: OrdSet<HashedEntry<QueueEntry<P, K, V>>>,
     by_priority: Order<P, K, V>,
-    /// The length of all that is encoded.
+    /// The total encoded length of the entries, in bytes.
     bytes: usize,
     /// The number that the next entry gets.
     next: u64,
@@ -48,8 +48,8 @@ impl<P, K, V> Default for Entries<P, K, V> {
     }
 }
 
-/// Who is told of changes.
-pub(super) type Events<'a, P, K, V> = &'a mut dyn FnMut(QueueEvent<P, K, V>);
+/// The callback that receives each change.
+pub(super) type QueueEventSink<'a, P, K, V> = &'a mut dyn FnMut(QueueEvent<P, K, V>);
 
 impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
     pub(super) fn len(&self) -> usize {
@@ -57,39 +57,39 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
     }
 
     /// The entry with this encoded key.
-    pub(super) fn find(&self, key: &[u8]) -> Option<&Arc<Entry<P, K, V>>> {
+    pub(super) fn find(&self, key: &[u8]) -> Option<&Arc<QueueEntry<P, K, V>>> {
         let probe = Probe::new(key);
         self.by_key.get(&probe as &dyn Keyed).map(|found| &found.slot)
     }
 
     /// The entry of this key.
-    pub(super) fn get(&self, key: &K) -> Option<&Arc<Entry<P, K, V>>> {
-        // What cannot be encoded was never inserted.
+    pub(super) fn get(&self, key: &K) -> Option<&Arc<QueueEntry<P, K, V>>> {
+        // A key that cannot be encoded was never inserted.
         with_encoded(key, |key| self.find(key))?
     }
 
     /// The oldest of those with the lowest priority.
-    pub(super) fn min(&self) -> Option<&Arc<Entry<P, K, V>>> {
+    pub(super) fn min(&self) -> Option<&Arc<QueueEntry<P, K, V>>> {
         self.by_priority.get_min().map(|(_, entry)| entry)
     }
 
     /// The oldest of those with the highest priority.
-    pub(super) fn max(&self) -> Option<&Arc<Entry<P, K, V>>> {
+    pub(super) fn max(&self) -> Option<&Arc<QueueEntry<P, K, V>>> {
         let ((priority, _), newest) = self.by_priority.get_max()?;
         let same = (Bound::Included((priority.clone(), 0)), Bound::Unbounded);
         Some(self.by_priority.range(same).next().map_or(newest, |(_, oldest)| oldest))
     }
 
-    /// All entries, the lowest priority first, of equals the oldest first.
-    pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = &Arc<Entry<P, K, V>>> + '_ {
+    /// All entries, the lowest priority first and the oldest first among equals.
+    pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = &Arc<QueueEntry<P, K, V>>> + '_ {
         self.by_priority.values()
     }
 
-    /// Those in these places.
+    /// Returns the entries in this range of positions.
     pub(super) fn within(
         &self,
-        places: Places<P>,
-    ) -> impl DoubleEndedIterator<Item = &Arc<Entry<P, K, V>>> + '_ {
+        places: QueuePositionRange<P>,
+    ) -> impl DoubleEndedIterator<Item = &Arc<QueueEntry<P, K, V>>> + '_ {
         self.by_priority.range(places).map(|(_, entry)| entry)
     }
 
@@ -98,17 +98,25 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
     }
 
     /// Puts an entry behind all others with the same priority.
-    pub(super) fn put(&mut self, mut entry: Entry<P, K, V>, events: Events<'_, P, K, V>) {
+    pub(super) fn put(
+        &mut self,
+        mut entry: QueueEntry<P, K, V>,
+        events: QueueEventSink<'_, P, K, V>,
+    ) {
         entry.seq = self.next;
         self.next += 1;
         self.place(entry, events);
     }
 
-    /// Puts an entry where it belongs, in the place of the one with the same key.
-    pub(super) fn place(&mut self, entry: Entry<P, K, V>, events: Events<'_, P, K, V>) {
+    /// Inserts an entry at its own position, replacing any entry with the same key.
+    pub(super) fn place(
+        &mut self,
+        entry: QueueEntry<P, K, V>,
+        events: QueueEventSink<'_, P, K, V>,
+    ) {
         let entry = Arc::new(entry);
         self.bytes += entry.encoded().len();
-        let before = self.by_key.insert(Hashed::new(entry.clone())).map(|before| before.slot);
+        let before = self.by_key.insert(HashedEntry::new(entry.clone())).map(|before| before.slot);
         if let Some(before) = &before {
             self.bytes -= before.encoded().len();
             if before.seq != entry.seq {
@@ -116,29 +124,32 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
             }
         }
         self.by_priority.insert((entry.priority.clone(), entry.seq), entry.clone());
-        events(QueueEvent::Inserted { entry: Shared(entry), before: before.map(Shared) });
+        events(QueueEvent::Inserted {
+            entry: SharedQueueEntry(entry),
+            before: before.map(SharedQueueEntry),
+        });
     }
 
-    /// Removes the entry with this encoded key, and tells nobody.
-    fn take(&mut self, key: &[u8]) -> Option<Shared<P, K, V>> {
+    /// Removes the entry with this encoded key without emitting an event.
+    fn take(&mut self, key: &[u8]) -> Option<SharedQueueEntry<P, K, V>> {
         let probe = Probe::new(key);
-        let Hashed { slot, .. } = self.by_key.remove(&probe as &dyn Keyed)?;
+        let HashedEntry { slot, .. } = self.by_key.remove(&probe as &dyn Keyed)?;
         self.bytes -= slot.encoded().len();
         self.by_priority.remove(&(slot.priority.clone(), slot.seq));
-        Some(Shared(slot))
+        Some(SharedQueueEntry(slot))
     }
 
-    pub(super) fn remove(&mut self, key: &[u8], events: Events<'_, P, K, V>) {
+    pub(super) fn remove(&mut self, key: &[u8], events: QueueEventSink<'_, P, K, V>) {
         if let Some(removed) = self.take(key) {
             events(QueueEvent::Removed(removed));
         }
     }
 
-    /// Removes the lowest until there are not more than so many.
-    pub(super) fn evict(&mut self, capacity: u64, events: Events<'_, P, K, V>) {
+    /// Evicts the entries of lowest priority until at most `capacity` remain.
+    pub(super) fn evict(&mut self, capacity: u64, events: QueueEventSink<'_, P, K, V>) {
         while self.len() as u64 > capacity {
             let lowest = self.min().cloned();
-            // Priorities whose order is none may hide an entry.
+            // An inconsistent `Ord` of the priorities can hide an entry.
             let Some(evicted) = lowest.and_then(|lowest| self.take(lowest.key_bytes())) else {
                 return;
             };
@@ -146,7 +157,7 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
         }
     }
 
-    pub(super) fn clear(&mut self, events: Events<'_, P, K, V>) {
+    pub(super) fn clear(&mut self, events: QueueEventSink<'_, P, K, V>) {
         if self.len() > 0 {
             *self = Self::default();
             events(QueueEvent::Cleared);
@@ -157,7 +168,7 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
         self.bytes
     }
 
-    /// One entry after the other, in their order. `part` may take away what is in `out`.
+    /// Appends the entries in order. `part` may drain `out` after each.
     pub(super) fn encode(&self, out: &mut BytesMut, part: &mut dyn FnMut(&mut BytesMut)) {
         for entry in self.iter() {
             out.extend_from_slice(entry.encoded());
@@ -168,9 +179,9 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
     pub(super) fn decode(bytes: &[u8], capacity: u64) -> Result<Self, DecodeError> {
         let refused = || -> DecodeError { serde::de::Error::custom("no entries of a queue") };
         let mut entries = Self::default();
-        let mut input = Input(bytes);
+        let mut input = CommandReader(bytes);
         while !input.is_empty() {
-            let entry = Entry::take(&mut input).map_err(|_| refused())?;
+            let entry = QueueEntry::take(&mut input).map_err(|_| refused())?;
             entries.put(entry, &mut |_| {});
         }
         if entries.len() as u64 > capacity { Err(refused()) } else { Ok(entries) }

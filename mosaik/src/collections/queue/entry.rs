@@ -1,4 +1,4 @@
-//! An entry of a queue, and what is told of it.
+//! A queue entry and its change events.
 
 use std::{fmt, sync::Arc};
 
@@ -7,31 +7,31 @@ use bytes::{BufMut, BytesMut};
 use crate::{
     collections::{
         element,
-        slot::{self, Encoded, Keyed},
+        slot::{self, Keyed, StoredEncoding},
         value::{Key, OrderedKey, Value},
-        wire::{Input, Malformed, put_bytes},
+        wire::{CommandReader, Malformed, put_bytes},
     },
     schema,
 };
 
 use serde::de::DeserializeOwned;
 
-/// An entry: decoded, and as it came.
-pub(in crate::collections) struct Entry<P, K, V> {
+/// A decoded entry and its original encoding.
+pub(in crate::collections) struct QueueEntry<P, K, V> {
     pub(super) priority: P,
     pub(super) key: K,
     pub(super) value: V,
-    /// Its place among those with the same priority.
+    /// The sequence number that orders entries of equal priority.
     pub(super) seq: u64,
     hash: u64,
     /// Priority, key and value, each with its length in front.
-    encoded: Encoded,
+    encoded: StoredEncoding,
 }
 
-impl<P, K, V> Entry<P, K, V> {
+impl<P, K, V> QueueEntry<P, K, V> {
     /// The encodings of priority, key and value.
     pub(super) fn parts(&self) -> [&[u8]; 3] {
-        let mut input = Input(&self.encoded);
+        let mut input = CommandReader(&self.encoded);
         std::array::from_fn(|_| input.bytes().unwrap_or_default())
     }
 
@@ -39,30 +39,30 @@ impl<P, K, V> Entry<P, K, V> {
         self.parts()[2]
     }
 
-    /// As it is in a snapshot, and in a command.
+    /// Returns the encoding used in snapshots and commands.
     pub(super) fn encoded(&self) -> &[u8] {
         &self.encoded
     }
 
-    /// What it takes in memory, about.
+    /// Returns the approximate memory use in bytes.
     fn bytes(&self) -> usize {
         size_of::<Self>() + 2 * self.encoded.len()
     }
 
-    /// Appends the triple of priority, key and value as postcard has it.
+    /// Appends priority, key and value as a postcard tuple.
     pub(super) fn put_triple(&self, out: &mut BytesMut) {
         self.parts().iter().for_each(|part| out.extend_from_slice(part));
     }
 }
 
-impl<P, K, V> Entry<P, K, V>
+impl<P, K, V> QueueEntry<P, K, V>
 where
     P: DeserializeOwned,
     K: DeserializeOwned,
     V: DeserializeOwned,
 {
-    /// Takes an entry from a snapshot, or an answer. It has no place yet.
-    pub(super) fn take(input: &mut Input<'_>) -> Result<Self, Malformed> {
+    /// Decodes an entry from a snapshot or a response. Its sequence number is not yet assigned.
+    pub(super) fn take(input: &mut CommandReader<'_>) -> Result<Self, Malformed> {
         let before = input.0;
         let (priority, key, value) = (input.bytes()?, input.bytes()?, input.bytes()?);
         let encoded = before.get(..before.len() - input.0.len()).unwrap_or_default();
@@ -77,10 +77,10 @@ where
     }
 }
 
-impl<P: OrderedKey, K: Key, V: Value> Entry<P, K, V> {
-    /// Takes an entry that a command brings, and copies and compares it once; see
-    /// [`accept_priority`]. It has no place yet.
-    pub(super) fn accept(input: &mut Input<'_>) -> Result<Self, Malformed> {
+impl<P: OrderedKey, K: Key, V: Value> QueueEntry<P, K, V> {
+    /// Decodes an entry from a command, then clones and compares it once as a check; see
+    /// [`accept_priority`]. Its sequence number is not yet assigned.
+    pub(super) fn accept(input: &mut CommandReader<'_>) -> Result<Self, Malformed> {
         let entry = Self::take(input)?;
         let (priority, ..) = entry.triple();
         let _ = priority.cmp(&entry.priority);
@@ -88,8 +88,8 @@ impl<P: OrderedKey, K: Key, V: Value> Entry<P, K, V> {
     }
 }
 
-/// Decodes a priority that a command brings, and compares it once: if it cannot even be compared with
-/// itself (a number that is none), each later command would panic.
+/// Decodes a priority from a command and compares it with itself as a check. Storing a priority
+/// whose comparison panics (such as a NaN) would make every later command panic.
 pub(super) fn accept_priority<P: OrderedKey>(bytes: &[u8]) -> Result<P, Malformed> {
     let priority: P = element::take(bytes)?;
     let _ = priority.cmp(&priority);
@@ -100,22 +100,23 @@ pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Malformed> 
     schema::decode(bytes).map_err(|_| Malformed)
 }
 
-fn encoded(parts: [&[u8]; 3]) -> Encoded {
+fn encoded(parts: [&[u8]; 3]) -> StoredEncoding {
     let len = parts.iter().map(|part| part.len()).sum::<usize>();
     let mut out = BytesMut::with_capacity(len + 3 * 5);
     parts.iter().for_each(|part| put_bytes(&mut out, part));
     out[..].into()
 }
 
-impl<P: Clone, K: Clone, V: Clone> Entry<P, K, V> {
-    /// The same entry with another priority, without a place yet; with the encoding of the priority.
+impl<P: Clone, K: Clone, V: Clone> QueueEntry<P, K, V> {
+    /// Returns a copy with a new priority, whose encoding is `bytes`. It needs a new sequence
+    /// number.
     pub(super) fn with_priority(&self, priority: P, bytes: &[u8]) -> Self {
         let [_, key, value] = self.parts();
         let encoded = encoded([bytes, key, value]);
         Self { priority, key: self.key.clone(), value: self.value.clone(), encoded, ..*self }
     }
 
-    /// The same entry, in the same place, with another value; with the encoding of the value.
+    /// Returns a copy at the same position with a new value, whose encoding is `bytes`.
     pub(super) fn with_value(&self, value: V, bytes: &[u8]) -> Self {
         let [priority, key, _] = self.parts();
         let encoded = encoded([priority, key, bytes]);
@@ -127,7 +128,7 @@ impl<P: Clone, K: Clone, V: Clone> Entry<P, K, V> {
     }
 }
 
-impl<P, K, V> Keyed for Entry<P, K, V> {
+impl<P, K, V> Keyed for QueueEntry<P, K, V> {
     fn key_hash(&self) -> u64 {
         self.hash
     }
@@ -137,7 +138,7 @@ impl<P, K, V> Keyed for Entry<P, K, V> {
     }
 }
 
-/// Appends what of an entry is looked at, as postcard has an `Option`.
+/// Appends the part of an entry that `put` writes, in postcard's `Option` encoding.
 pub(super) fn put_answer<E>(
     answer: &mut BytesMut,
     entry: Option<&E>,
@@ -149,27 +150,27 @@ pub(super) fn put_answer<E>(
     }
 }
 
-/// An entry that several hold.
-pub struct Shared<P, K, V>(pub(super) Arc<Entry<P, K, V>>);
+/// A reference-counted entry.
+pub struct SharedQueueEntry<P, K, V>(pub(super) Arc<QueueEntry<P, K, V>>);
 
-impl<P, K, V> fmt::Debug for Shared<P, K, V> {
+impl<P, K, V> fmt::Debug for SharedQueueEntry<P, K, V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "entry of {} bytes", self.0.encoded.len())
     }
 }
 
-impl<P, K, V> Clone for Shared<P, K, V> {
+impl<P, K, V> Clone for SharedQueueEntry<P, K, V> {
     fn clone(&self) -> Self {
         Self(self.0.clone())
     }
 }
 
-/// What has changed in a queue. Clones are cheap.
+/// An internal change event of a queue. Cheap to clone.
 #[derive(Debug)]
 pub enum QueueEvent<P, K, V> {
-    Inserted { entry: Shared<P, K, V>, before: Option<Shared<P, K, V>> },
-    Removed(Shared<P, K, V>),
-    Evicted(Shared<P, K, V>),
+    Inserted { entry: SharedQueueEntry<P, K, V>, before: Option<SharedQueueEntry<P, K, V>> },
+    Removed(SharedQueueEntry<P, K, V>),
+    Evicted(SharedQueueEntry<P, K, V>),
     Cleared,
 }
 

@@ -2,21 +2,21 @@
 
 use super::{QueueKind, step::op};
 use crate::collections::{
-    fuzzing::Sampled,
-    words::{Words, words},
+    fuzzing::CommandSamples,
+    raw_command::{RawCommand, words},
 };
 
-fn entry(words: Words, priority: i32, key: &str, value: u16) -> Words {
+fn entry(words: RawCommand, priority: i32, key: &str, value: u16) -> RawCommand {
     words.value(&priority).value(&key).value(&value)
 }
 
-impl<const CAP: u64> Sampled for QueueKind<i32, String, u16, CAP> {
-    fn begin() -> Words {
+impl<const CAP: u64> CommandSamples for QueueKind<i32, String, u16, CAP> {
+    fn begin() -> RawCommand {
         let all = entry(words(op::EXTEND), 5, "resize", 1);
         entry(entry(all, 9, "alert", 2), -300, "sweep", 3)
     }
 
-    fn samples() -> Vec<Words> {
+    fn samples() -> Vec<RawCommand> {
         let key = |op, key: &str| words(op).value(&key);
         let exchange = || key(op::COMPARE_EXCHANGE, "alert").value(&2_u16);
         let range = |op| words(op).byte(1).value(&-3_i32).byte(2).value(&9_i32);

@@ -1,36 +1,37 @@
-//! Going over a queue as it was at one version.
+//! Iterators over a queue at one version.
 
 use std::{collections::VecDeque, fmt, iter::FusedIterator, ops::Bound, sync::Arc};
 
 use super::{
     QueueState,
     entries::Order,
-    entry::Entry,
-    range::{Place, Places},
+    entry::QueueEntry,
+    range::{QueuePosition, QueuePositionRange},
 };
 use crate::collections::{
     value::{Key, OrderedKey, Value},
     version::Version,
 };
 
-/// So many entries are fetched at once.
+/// The number of entries fetched at once.
 const CHUNK: usize = 32;
 
-/// The entries of a queue in one order, which stay as they are.
-struct Cursor<P, K, V> {
+/// A cursor over a snapshot of a queue, in ascending or descending order.
+struct QueueCursor<P, K, V> {
     order: Order<P, K, V>,
-    fetched: VecDeque<Arc<Entry<P, K, V>>>,
-    /// Where those are that have not been fetched.
-    places: Places<P>,
-    /// Descending: the last that was fetched, if there are more with its priority.
-    after: Option<Place<P>>,
+    fetched: VecDeque<Arc<QueueEntry<P, K, V>>>,
+    /// The range of positions not yet fetched.
+    places: QueuePositionRange<P>,
+    /// When descending, the last position fetched, if more entries may have its priority.
+    after: Option<QueuePosition<P>>,
     is_descending: bool,
-    /// There are not more than so many: an order that is none must not make it go round.
+    /// An upper bound on the remaining entries, so that an inconsistent `Ord` cannot cause an
+    /// endless loop.
     left: usize,
 }
 
-impl<P: OrderedKey, K: Key, V: Value> Cursor<P, K, V> {
-    fn new(order: Order<P, K, V>, places: Places<P>, is_descending: bool) -> Self {
+impl<P: OrderedKey, K: Key, V: Value> QueueCursor<P, K, V> {
+    fn new(order: Order<P, K, V>, places: QueuePositionRange<P>, is_descending: bool) -> Self {
         let left = order.len();
         Self { order, fetched: VecDeque::new(), places, after: None, is_descending, left }
     }
@@ -55,7 +56,7 @@ impl<P: OrderedKey, K: Key, V: Value> Cursor<P, K, V> {
         }
     }
 
-    /// Goes down by priority, and up among equals: the oldest comes first, as in the other direction.
+    /// Fetches by descending priority. Equal priorities come oldest first, as when ascending.
     fn fetch_descending(&mut self) {
         while self.fetched.len() < CHUNK && self.left > self.fetched.len() {
             let after = self.after.take();
@@ -74,7 +75,7 @@ impl<P: OrderedKey, K: Key, V: Value> Cursor<P, K, V> {
             self.fetched.extend(found.map(|(_, entry)| entry.clone()));
             let count = self.fetched.len() - before;
             match self.fetched.back() {
-                // An order that is none.
+                // The `Ord` of the priorities is inconsistent.
                 _ if is_new && count == 0 => return,
                 Some(last) if count == CHUNK => self.after = Some((priority, last.seq)),
                 _ => self.places.1 = Bound::Excluded((priority, 0)),
@@ -86,7 +87,7 @@ impl<P: OrderedKey, K: Key, V: Value> Cursor<P, K, V> {
 /// The entries of a queue at one version; see
 /// [`PriorityQueue::iter`](super::PriorityQueue::iter).
 pub struct QueueIter<P, K, V> {
-    cursor: Cursor<P, K, V>,
+    cursor: QueueCursor<P, K, V>,
     version: Version,
 }
 
@@ -96,10 +97,10 @@ impl<P: OrderedKey, K: Key, V: Value> QueueIter<P, K, V> {
         is_descending: bool,
     ) -> Self {
         let all = (Bound::Unbounded, Bound::Unbounded);
-        Self { cursor: Cursor::new(state.0.into_order(), all, is_descending), version }
+        Self { cursor: QueueCursor::new(state.0.into_order(), all, is_descending), version }
     }
 
-    /// The version at which the queue was so.
+    /// Returns the version of the queue that this iterator reads.
     #[must_use]
     pub fn version(&self) -> Version {
         self.version
@@ -127,23 +128,23 @@ impl<P, K, V> fmt::Debug for QueueIter<P, K, V> {
     }
 }
 
-/// The entries of a queue with some priorities, at one version; see
+/// The entries of a queue in a range of priorities, at one version; see
 /// [`PriorityQueue::range`](super::PriorityQueue::range).
 pub struct QueueRange<P, K, V> {
-    cursor: Option<Cursor<P, K, V>>,
+    cursor: Option<QueueCursor<P, K, V>>,
     version: Version,
 }
 
 impl<P: OrderedKey, K: Key, V: Value> QueueRange<P, K, V> {
     pub(super) fn new(
         (state, version): (QueueState<P, K, V>, Version),
-        places: Option<Places<P>>,
+        places: Option<QueuePositionRange<P>>,
     ) -> Self {
-        let cursor = places.map(|places| Cursor::new(state.0.into_order(), places, false));
+        let cursor = places.map(|places| QueueCursor::new(state.0.into_order(), places, false));
         Self { cursor, version }
     }
 
-    /// The version at which the queue was so.
+    /// Returns the version of the queue that this iterator reads.
     #[must_use]
     pub fn version(&self) -> Version {
         self.version

@@ -29,20 +29,20 @@ use super::{
     version::Version,
 };
 
-/// A priority queue that all nodes that open it share: entries with a key, of which each is there
-/// once, in the order of their priorities.
+/// A priority queue shared by all nodes that open it. Its entries have unique keys and are ordered
+/// by priority.
 ///
-/// Of entries with the same priority the one comes first that has had it for longest, in both
-/// directions: who inserts a key again, or updates its priority, puts it behind the others, even if
-/// the priority is the same; who updates a value does not.
+/// Among entries of equal priority, the one that has had it longest comes first, in both
+/// directions. Inserting a key again or updating its priority moves it behind the others, even if
+/// the priority is unchanged. Updating its value does not.
 ///
-/// With a bound `CAP` there are not more entries than that: when one is inserted beyond it, those
-/// with the lowest priority go, which may be the new one; of equals the oldest goes first. Queues
-/// with different bounds are different collections, also if they have the same id.
+/// The queue holds at most `CAP` entries. Inserting more evicts those with the lowest priority,
+/// oldest first, which may include the new one. Queues with different bounds are different
+/// collections, even with the same id.
 ///
-/// Reads are local and never wait: they show what this node knows, which a node that is cut off
-/// shows as well. A write is agreed on by the writers; when its future resolves it is to be seen
-/// here, and on any other node that has waited for its [`Version`].
+/// Reads are local and never wait: they return this node's replica, even during a partition. The
+/// writers agree on each write. When its future resolves, it is visible on this node and on any
+/// node that has waited for its [`Version`].
 ///
 /// Keys are the same if they are encoded to the same bytes; see [`Key`]. Priorities are compared by
 /// their `Ord`, which must be the same on all nodes.
@@ -81,7 +81,7 @@ pub type PriorityQueueWriter<P, K, V, const CAP: u64 = { u64::MAX }> =
 /// A [`PriorityQueue`] that can only be read.
 pub type PriorityQueueReader<P, K, V, const CAP: u64 = { u64::MAX }> =
     PriorityQueue<P, K, V, CAP, false>;
-/// A [`PriorityQueue`] that may grow.
+/// A [`PriorityQueue`] without a bound.
 pub type UnboundedPriorityQueue<P, K, V, const IS_WRITER: bool = true> =
     PriorityQueue<P, K, V, { u64::MAX }, IS_WRITER>;
 /// A [`PriorityQueue`] with a bound.
@@ -96,25 +96,25 @@ handle! {
 impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
     PriorityQueue<P, K, V, CAP, IS_WRITER>
 {
-    /// How many entries there are.
+    /// Returns the number of entries.
     #[must_use]
     pub fn len(&self) -> usize {
         self.port.read(QueueState::len)
     }
 
-    /// Whether there is none.
+    /// Returns true if the queue is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// How many entries there may be: `CAP`.
+    /// Returns the maximum number of entries, `CAP`.
     #[must_use]
     pub const fn capacity(&self) -> u64 {
         CAP
     }
 
-    /// Whether there is this key.
+    /// Returns true if the key is present.
     #[must_use]
     pub fn contains_key(&self, key: &K) -> bool {
         self.port.read(|state| state.contains_key(key))
@@ -162,27 +162,28 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
         self.iter_asc()
     }
 
-    /// All entries as they are now, the lowest priority first, of equals the oldest first: writes
-    /// that come later do not show in it.
+    /// Iterates over a snapshot of the entries, lowest priority first and oldest first among
+    /// equals. Later writes do not affect it.
     #[must_use]
     pub fn iter_asc(&self) -> QueueIter<P, K, V> {
         QueueIter::new(self.port.keep(), false)
     }
 
-    /// All entries as they are now, the highest priority first, of equals the oldest first.
+    /// Iterates over a snapshot of the entries, highest priority first and oldest first among
+    /// equals.
     #[must_use]
     pub fn iter_desc(&self) -> QueueIter<P, K, V> {
         QueueIter::new(self.port.keep(), true)
     }
 
-    /// The entries with these priorities as they are now, in the order of
-    /// [`PriorityQueue::iter_asc`]. There are none in a range that ends before it begins.
+    /// Iterates over a snapshot of the entries with these priorities, in the order of
+    /// [`PriorityQueue::iter_asc`]. A range that ends before it begins is empty.
     #[must_use]
     pub fn range(&self, priorities: impl RangeBounds<P>) -> QueueRange<P, K, V> {
         QueueRange::new(self.port.keep(), range::places(&priorities))
     }
 
-    /// The state itself: a plain value, that of one version.
+    /// Returns the current state as a plain value, with its version.
     #[must_use]
     pub fn snapshot(&self) -> (QueueState<P, K, V>, Version) {
         self.port.keep()

@@ -1,4 +1,4 @@
-//! Ranges of priorities: on the wire, and among places.
+//! Priority ranges: their wire encoding and their conversion to queue positions.
 
 use std::ops::{Bound, RangeBounds};
 
@@ -7,18 +7,18 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use super::entry::decode;
 use crate::{
-    collections::wire::{Input, Malformed, put_value},
+    collections::wire::{CommandReader, Malformed, put_value},
     schema::EncodeError,
 };
 
-/// Where an entry stands: the entries are in this order.
-pub(super) type Place<P> = (P, u64);
-/// From where to where.
-pub(super) type Places<P> = (Bound<Place<P>>, Bound<Place<P>>);
+/// The sort key of an entry: its priority and sequence number.
+pub(super) type QueuePosition<P> = (P, u64);
+/// The start and end bounds of a range of positions.
+pub(super) type QueuePositionRange<P> = (Bound<QueuePosition<P>>, Bound<QueuePosition<P>>);
 
-/// The places of all entries with these priorities; `None` if that is a range in which nothing can
-/// be: `5..5`, or `7..3`.
-pub(super) fn places<P: Ord + Clone>(range: &impl RangeBounds<P>) -> Option<Places<P>> {
+/// Converts a range of priorities to a range of positions. Returns `None` for an empty range, such
+/// as `5..5` or `7..3`.
+pub(super) fn places<P: Ord + Clone>(range: &impl RangeBounds<P>) -> Option<QueuePositionRange<P>> {
     use Bound::{Excluded, Included, Unbounded};
     let (start, end) = (range.start_bound(), range.end_bound());
     let is_empty = match (start, end) {
@@ -26,7 +26,7 @@ pub(super) fn places<P: Ord + Clone>(range: &impl RangeBounds<P>) -> Option<Plac
         (Included(start), Included(end)) => start > end,
         (Included(start) | Excluded(start), Included(end) | Excluded(end)) => start >= end,
     };
-    // No entry has the last number.
+    // No entry has the sequence number `u64::MAX`.
     let start = match start {
         Included(priority) => Included((priority.clone(), 0)),
         Excluded(priority) => Excluded((priority.clone(), u64::MAX)),
@@ -50,7 +50,7 @@ fn put_bound<P: Serialize>(out: &mut BytesMut, bound: Bound<&P>) -> Result<(), E
     priority.map_or(Ok(()), |priority| put_value(out, priority))
 }
 
-fn take_bound<P: DeserializeOwned>(input: &mut Input<'_>) -> Result<Bound<P>, Malformed> {
+fn take_bound<P: DeserializeOwned>(input: &mut CommandReader<'_>) -> Result<Bound<P>, Malformed> {
     Ok(match input.byte()? {
         0 => Bound::Unbounded,
         1 => Bound::Included(decode(input.bytes()?)?),
@@ -59,7 +59,7 @@ fn take_bound<P: DeserializeOwned>(input: &mut Input<'_>) -> Result<Bound<P>, Ma
     })
 }
 
-/// Both bounds: for each 0, or 1 (included) or 2 (excluded) and a priority.
+/// Appends both bounds, each as 0 (unbounded), or as 1 (included) or 2 (excluded) and a priority.
 pub(super) fn put_range<P: Serialize>(
     out: &mut BytesMut,
     range: &impl RangeBounds<P>,
@@ -69,7 +69,7 @@ pub(super) fn put_range<P: Serialize>(
 }
 
 pub(super) fn take_range<P: DeserializeOwned>(
-    input: &mut Input<'_>,
+    input: &mut CommandReader<'_>,
 ) -> Result<(Bound<P>, Bound<P>), Malformed> {
     Ok((take_bound(input)?, take_bound(input)?))
 }

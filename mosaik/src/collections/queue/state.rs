@@ -7,22 +7,22 @@ use bytes::BytesMut;
 use super::{entries::Entries, entry::QueueEvent};
 use crate::{
     collections::{
-        changes::Shown,
-        store::{Kind, Step},
+        changes::ChangeSource,
+        store::{CollectionKind, CommandContext},
         value::{Key, OrderedKey, Value},
         wire::Malformed,
     },
     schema::{DecodeError, Schema, checked_schema_of},
 };
 
-/// What a queue holds at one version: a plain value, of which a copy is cheap.
+/// The contents of a queue at one version: a plain value that is cheap to clone.
 pub struct QueueState<P, K, V>(pub(super) Entries<P, K, V>);
 
 /// A change of a queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum QueueChange<P, K, V> {
-    /// A key has a priority and a value, or others than before, also if they are equal.
+    /// A key was inserted or updated, possibly with the same priority and value.
     Inserted {
         /// Its priority now.
         priority: P,
@@ -33,7 +33,7 @@ pub enum QueueChange<P, K, V> {
         /// Its priority and value before.
         before: Option<(P, V)>,
     },
-    /// A key is gone: it was removed.
+    /// A key was removed.
     Removed {
         /// The priority that it had.
         priority: P,
@@ -42,8 +42,8 @@ pub enum QueueChange<P, K, V> {
         /// The value that it had.
         value: V,
     },
-    /// A key is gone: there were more than the queue's bound, and it was the lowest. If it was the
-    /// one that was inserted, that is told before.
+    /// The key with the lowest priority was evicted because the queue exceeded its bound. If it is
+    /// the key just inserted, its `Inserted` change comes first.
     Evicted {
         /// The priority that it had.
         priority: P,
@@ -60,7 +60,7 @@ pub enum QueueChange<P, K, V> {
 #[derive(Debug)]
 pub struct QueueKind<P, K, V, const CAP: u64>(std::marker::PhantomData<fn() -> (P, K, V)>);
 
-impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> Kind for QueueKind<P, K, V, CAP> {
+impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> CollectionKind for QueueKind<P, K, V, CAP> {
     type State = QueueState<P, K, V>;
     type Event = QueueEvent<P, K, V>;
 
@@ -72,12 +72,15 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> Kind for QueueKind<P, K, V
         vec![checked_schema_of::<P>(), checked_schema_of::<K>(), checked_schema_of::<V>()]
     }
 
-    /// The order of priorities is asked while they are put in their places.
+    /// The priority's `Ord` runs while the indexes are being changed.
     fn is_fragile() -> bool {
         !is_plain::<P>()
     }
 
-    fn step(state: &mut Self::State, step: Step<'_, Self::Event>) -> Result<(), Malformed> {
+    fn step(
+        state: &mut Self::State,
+        step: CommandContext<'_, Self::Event>,
+    ) -> Result<(), Malformed> {
         state.0.step(step, CAP)
     }
 
@@ -110,7 +113,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> Kind for QueueKind<P, K, V
     }
 }
 
-impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> Shown for QueueKind<P, K, V, CAP> {
+impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> ChangeSource for QueueKind<P, K, V, CAP> {
     type Change = QueueChange<P, K, V>;
 
     fn show(event: QueueEvent<P, K, V>) -> QueueChange<P, K, V> {
@@ -134,7 +137,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> Shown for QueueKind<P, K, 
     }
 }
 
-/// Whether it is a type whose order and copies are known never to panic.
+/// Returns true if the `Ord` and `Clone` of `P` are known never to panic.
 fn is_plain<P: 'static>() -> bool {
     macro_rules! is_one_of {
         ($($plain:ty),*) => { [$(TypeId::of::<$plain>()),*].contains(&TypeId::of::<P>()) };
@@ -143,19 +146,19 @@ fn is_plain<P: 'static>() -> bool {
 }
 
 impl<P: OrderedKey, K: Key, V: Value> QueueState<P, K, V> {
-    /// How many entries there are.
+    /// Returns the number of entries.
     #[must_use]
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there is none.
+    /// Returns true if the queue is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Whether there is this key.
+    /// Returns true if the key is present.
     #[must_use]
     pub fn contains_key(&self, key: &K) -> bool {
         self.0.get(key).is_some()
@@ -197,12 +200,12 @@ impl<P: OrderedKey, K: Key, V: Value> QueueState<P, K, V> {
         self.0.max().map(|entry| entry.priority.clone())
     }
 
-    /// All entries, the lowest priority first, of equals the oldest first.
+    /// All entries, the lowest priority first and the oldest first among equals.
     pub fn iter(&self) -> impl Iterator<Item = (&P, &K, &V)> + '_ {
         self.0.iter().map(|entry| (&entry.priority, &entry.key, &entry.value))
     }
 
-    /// All entries, the highest priority first, of equals the oldest first.
+    /// All entries, the highest priority first and the oldest first among equals.
     pub fn iter_desc(&self) -> impl Iterator<Item = (&P, &K, &V)> + '_ {
         let mut entries = self.0.iter().rev().peekable();
         let mut equals = std::vec::Vec::new();
@@ -226,7 +229,7 @@ impl<P, K, V> Clone for QueueState<P, K, V> {
     }
 }
 
-/// Two are equal if they hold the same entries in the same order, by what they are encoded to.
+/// States are equal if they hold the same entries in the same order, compared by encoding.
 impl<P: OrderedKey, K: Key, V: Value> PartialEq for QueueState<P, K, V> {
     fn eq(&self, other: &Self) -> bool {
         let mut pairs = self.0.iter().zip(other.0.iter());

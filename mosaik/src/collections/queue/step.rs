@@ -1,23 +1,23 @@
-//! Carrying out the commands of a queue.
+//! Applies commands to a queue.
 
 use std::ops::Bound;
 
 use bytes::BytesMut;
 
 use super::{
-    entries::{Entries, Events},
-    entry::{Entry, QueueEvent, accept_priority, put_answer},
+    entries::{Entries, QueueEventSink},
+    entry::{QueueEntry, QueueEvent, accept_priority, put_answer},
     range::{places, take_range},
 };
 use crate::collections::{
     element,
     slot::Keyed,
-    store::Step,
+    store::CommandContext,
     value::{Key, OrderedKey, Value},
-    wire::{Input, Malformed, put_number},
+    wire::{CommandReader, Malformed, put_number},
 };
 
-/// What a command begins with.
+/// Opcodes: the first byte of a command.
 pub(super) mod op {
     pub(in super::super) const INSERT: u8 = 0;
     pub(in super::super) const EXTEND: u8 = 1;
@@ -30,7 +30,7 @@ pub(super) mod op {
     pub(in super::super) const REMOVE_RANGE: u8 = 8;
     pub(in super::super) const POP_MIN: u8 = 9;
     pub(in super::super) const POP_MAX: u8 = 10;
-    /// These change nothing.
+    /// This and the following opcodes are read-only.
     pub(in super::super) const GET: u8 = 11;
     pub(in super::super) const GET_PRIORITY: u8 = 12;
     pub(in super::super) const CONTAINS: u8 = 13;
@@ -39,28 +39,28 @@ pub(super) mod op {
     pub(in super::super) const RANGE: u8 = 16;
     pub(in super::super) const MIN: u8 = 17;
     pub(in super::super) const MAX: u8 = 18;
-    /// Together with one of the others: what was there before is answered.
+    /// Opcode flag that requests the previous value in the response.
     pub(in super::super) use crate::collections::command::ANSWER;
 }
 
-/// All that is left as one byte string.
-fn last<'a>(input: &mut Input<'a>) -> Result<&'a [u8], Malformed> {
+/// Reads a byte string that must end the input.
+fn last<'a>(input: &mut CommandReader<'a>) -> Result<&'a [u8], Malformed> {
     let bytes = input.bytes()?;
     input.finish().map(|()| bytes)
 }
 
 impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
-    /// Carries out a command.
+    /// Applies a command.
     pub(super) fn step(
         &mut self,
-        step: Step<'_, QueueEvent<P, K, V>>,
+        step: CommandContext<'_, QueueEvent<P, K, V>>,
         capacity: u64,
     ) -> Result<(), Malformed> {
-        let Step { mut input, answer, events, .. } = step;
+        let CommandContext { mut input, answer, events, .. } = step;
         let op = input.byte()?;
         match op {
             op::INSERT => {
-                let entry = Entry::accept(&mut input)?;
+                let entry = QueueEntry::accept(&mut input)?;
                 input.finish()?;
                 self.put(entry, events);
                 self.evict(capacity, events);
@@ -68,7 +68,7 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
             op::EXTEND => {
                 let mut entries = Vec::new();
                 while !input.is_empty() {
-                    entries.push(Entry::accept(&mut input)?);
+                    entries.push(QueueEntry::accept(&mut input)?);
                 }
                 entries.into_iter().for_each(|entry| self.put(entry, events));
                 self.evict(capacity, events);
@@ -115,8 +115,13 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
         Ok(())
     }
 
-    /// Carries out a command that changes nothing.
-    fn look(&self, op: u8, mut input: Input<'_>, answer: &mut BytesMut) -> Result<(), Malformed> {
+    /// Applies a read-only command.
+    fn look(
+        &self,
+        op: u8,
+        mut input: CommandReader<'_>,
+        answer: &mut BytesMut,
+    ) -> Result<(), Malformed> {
         match op {
             op::GET => {
                 let found = self.find(last(&mut input)?);
@@ -155,11 +160,11 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
         Ok(())
     }
 
-    /// A key and its new priority: the entry is behind all others with that.
+    /// Reads a key and its new priority, and moves the entry behind all others of that priority.
     fn update_priority(
         &mut self,
-        mut input: Input<'_>,
-        events: Events<'_, P, K, V>,
+        mut input: CommandReader<'_>,
+        events: QueueEventSink<'_, P, K, V>,
     ) -> Result<(), Malformed> {
         let (key, bytes) = (input.bytes()?, last(&mut input)?);
         let priority = accept_priority(bytes)?;
@@ -170,11 +175,11 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
         Ok(())
     }
 
-    /// A key and its new value: the entry stays in its place.
+    /// Reads a key and its new value, and updates the entry without moving it.
     fn update_value(
         &mut self,
-        mut input: Input<'_>,
-        events: Events<'_, P, K, V>,
+        mut input: CommandReader<'_>,
+        events: QueueEventSink<'_, P, K, V>,
     ) -> Result<(), Malformed> {
         let (key, bytes) = (input.bytes()?, last(&mut input)?);
         let value = element::take(bytes)?;
@@ -185,12 +190,13 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
         Ok(())
     }
 
-    /// A key, the value that is expected, and the new one or none; answers whether it was done.
+    /// Reads a key, the expected value and an optional new value. Responds with true if it made the
+    /// exchange.
     fn exchange(
         &mut self,
-        mut input: Input<'_>,
+        mut input: CommandReader<'_>,
         answer: &mut BytesMut,
-        events: Events<'_, P, K, V>,
+        events: QueueEventSink<'_, P, K, V>,
     ) -> Result<(), Malformed> {
         let (key, expected, new) = (input.bytes()?, input.bytes()?, input.option()?);
         input.finish()?;
@@ -210,8 +216,8 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
 
     fn remove_range(
         &mut self,
-        mut input: Input<'_>,
-        events: Events<'_, P, K, V>,
+        mut input: CommandReader<'_>,
+        events: QueueEventSink<'_, P, K, V>,
     ) -> Result<(), Malformed> {
         let range = take_range::<P>(&mut input)?;
         input.finish()?;

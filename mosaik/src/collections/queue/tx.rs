@@ -3,21 +3,21 @@
 use std::ops::RangeBounds;
 
 use super::{
-    PriorityQueue, QueueCommand, QueueKind, command::put_entry, entry::Entry, range::put_range,
-    step::op,
+    PriorityQueue, QueueCommand, QueueKind, command::put_entry, entry::QueueEntry,
+    range::put_range, step::op,
 };
 use crate::collections::{
     collection::Collection,
     store::{FieldTx, Port, TxCore},
     value::{Key, OrderedKey, Value},
-    wire::{Input, put_value},
+    wire::{CommandReader, put_value},
 };
 
 /// A priority queue within a transaction.
 ///
-/// It is as it was when the transaction began, with what the transaction has written. Whatever is
-/// asked of it must be the same when the transaction is carried out, or it is run again; what is
-/// only written need not.
+/// The view shows the state at the start of the transaction plus the transaction's own writes. If
+/// anything read through it has changed by the time the transaction is applied, the transaction
+/// runs again. Data that is only written causes no conflict.
 #[derive(Clone, Copy, Debug)]
 pub struct QueueTx<'t, P, K, V>(FieldTx<'t>, std::marker::PhantomData<fn() -> (P, K, V)>);
 
@@ -44,9 +44,9 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool> Col
 }
 
 fn triples<P: OrderedKey, K: Key, V: Value>(field: &FieldTx<'_>, encoded: &[u8]) -> Vec<(P, K, V)> {
-    let mut input = Input(encoded);
+    let mut input = CommandReader(encoded);
     std::iter::from_fn(|| {
-        field.within_zone(|| Entry::take(&mut input)).ok().map(|entry| entry.triple())
+        field.within_zone(|| QueueEntry::take(&mut input)).ok().map(|entry| entry.triple())
     })
     .collect()
 }
@@ -64,19 +64,19 @@ impl<P: OrderedKey, K: Key, V: Value> QueueTx<'_, P, K, V> {
         self.0.look(op::GET_PRIORITY, |out| put_value(out, key))
     }
 
-    /// Whether there is this key.
+    /// Returns true if the key is present.
     #[must_use]
     pub fn contains_key(&self, key: &K) -> bool {
         self.0.look(op::CONTAINS, |out| put_value(out, key))
     }
 
-    /// How many entries there are.
+    /// Returns the number of entries.
     #[must_use]
     pub fn len(&self) -> usize {
         self.0.len(op::LEN)
     }
 
-    /// Whether there is none.
+    /// Returns true if the queue is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
@@ -94,20 +94,21 @@ impl<P: OrderedKey, K: Key, V: Value> QueueTx<'_, P, K, V> {
         self.0.look(op::MAX, |_| Ok(()))
     }
 
-    /// All entries, the lowest priority first, of equals the oldest first: none may be another when
-    /// the transaction is carried out.
+    /// Returns all entries, lowest priority first and oldest first among equals. A concurrent
+    /// change to any of them is a conflict.
     #[must_use]
     pub fn entries(&self) -> Vec<(P, K, V)> {
         triples(&self.0, &self.0.look_at_bytes(op::ALL, |_| Ok(())))
     }
 
-    /// The entries with a priority in this range, in the same order: only these may not be others.
+    /// Returns the entries with a priority in this range, in the order of `entries`. Only a
+    /// concurrent change within the range is a conflict.
     #[must_use]
     pub fn range(&self, priorities: impl RangeBounds<P>) -> Vec<(P, K, V)> {
         triples(&self.0, &self.0.look_at_bytes(op::RANGE, |out| put_range(out, &priorities)))
     }
 
-    /// Gives a key a priority and a value, whether it was there or not.
+    /// Sets the priority and value of a key, replacing any previous ones.
     pub fn insert(&self, priority: P, key: K, value: V) {
         self.0
             .sending([&priority])
@@ -116,20 +117,19 @@ impl<P: OrderedKey, K: Key, V: Value> QueueTx<'_, P, K, V> {
             .run(&QueueCommand::Insert(&priority, &key, &value));
     }
 
-    /// Gives keys their priorities and values in order: of a key that comes several times the last
-    /// counts.
+    /// Inserts entries in order. For a repeated key, the last entry wins.
     pub fn extend(&self, entries: impl IntoIterator<Item = (P, K, V)>) {
         self.0.run_many(op::EXTEND, entries, |out, (priority, key, value)| {
             put_entry(out, priority, key, value)
         });
     }
 
-    /// Gives a key another priority, if it is there.
+    /// Changes the priority of a key, if it is present.
     pub fn update_priority(&self, key: &K, priority: P) {
         self.0.sending([&priority]).run(&QueueCommand::<_, _, V>::UpdatePriority(key, &priority));
     }
 
-    /// Gives a key another value, if it is there.
+    /// Changes the value of a key, if it is present.
     pub fn update_value(&self, key: &K, value: V) {
         self.0.sending([&value]).run(&QueueCommand::<P, _, _>::UpdateValue(key, &value));
     }
@@ -139,12 +139,12 @@ impl<P: OrderedKey, K: Key, V: Value> QueueTx<'_, P, K, V> {
         self.0.sending(new).ask(&QueueCommand::<P, _, _>::CompareExchangeValue(key, expected, new))
     }
 
-    /// Removes the entry with the lowest priority, and looks at it.
+    /// Removes and returns the entry with the lowest priority, which counts as a read.
     pub fn pop_min(&self) -> Option<(P, K, V)> {
         self.0.ask(&QueueCommand::<P, K, V>::PopMin)
     }
 
-    /// Removes the entry with the highest priority, and looks at it.
+    /// Removes and returns the entry with the highest priority, which counts as a read.
     pub fn pop_max(&self) -> Option<(P, K, V)> {
         self.0.ask(&QueueCommand::<P, K, V>::PopMax)
     }
@@ -154,12 +154,12 @@ impl<P: OrderedKey, K: Key, V: Value> QueueTx<'_, P, K, V> {
         self.0.run(&QueueCommand::<P, _, V>::Remove(key));
     }
 
-    /// Removes those of these keys that are there.
+    /// Removes the given keys, ignoring absent ones.
     pub fn remove_keys(&self, keys: impl IntoIterator<Item = K>) {
         self.0.run_many(op::REMOVE_KEYS, keys, put_value);
     }
 
-    /// Removes a key, and looks at the priority and the value that it had.
+    /// Removes a key and returns its priority and value, which counts as a read.
     pub fn take(&self, key: &K) -> Option<(P, V)> {
         self.0.take(&QueueCommand::<P, _, V>::Remove(key))
     }

@@ -1,4 +1,4 @@
-//! What changes a queue.
+//! The write methods of a queue.
 
 use std::ops::RangeBounds;
 
@@ -14,13 +14,13 @@ use crate::{
     schema::check_sent,
 };
 
-/// The futures of all writes resolve when the write is committed and to be seen here. The write is
-/// handed over when the method is called, in the order of the calls; dropping the future gives up on
-/// the answer, not on the write. Only while 65,536 writes of this node are unanswered, or 256 MiB of
-/// them, is the next one handed over when its future is polled and there is room.
+/// The future of a write resolves when the write is committed and visible on this node. Writes are
+/// submitted when the method is called, in call order; dropping the future discards the response
+/// and does not cancel the write. The exception is when this node has 65,536 writes or 256 MiB
+/// pending: the next write is then submitted once its future is polled and capacity is free.
 impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP, true> {
-    /// Gives a key a priority and a value, whether it had others or not. A new key may be one too
-    /// many: then the lowest goes.
+    /// Sets the priority and value of a key, replacing any previous ones. If a new key exceeds the
+    /// bound, the entry with the lowest priority is evicted.
     ///
     /// # Errors
     /// See [`Error`].
@@ -38,15 +38,15 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         self.port.write((priority, key, value), command)
     }
 
-    /// Gives keys their priorities and values in order: of a key that comes several times the last
-    /// counts. After that the lowest go, if there are too many. If there are no entries the present
-    /// version is returned, and nothing is logged.
+    /// Inserts entries in order, then evicts those of lowest priority if the bound is exceeded. For
+    /// a repeated key, the last entry wins. Empty input returns the current version and creates no
+    /// log entry.
     ///
-    /// Up to 4 MiB are one write, all or nothing; more are several, one after the other, and the
-    /// version is that of the last.
+    /// Up to 4 MiB form one atomic write. Larger input is split into consecutive writes, and the
+    /// version of the last is returned.
     ///
     /// # Errors
-    /// See [`Error`]; the entries that were not written are given back.
+    /// See [`Error`]; the entries that were not written are returned in the error.
     pub fn extend<I>(&self, entries: I) -> Extending<(P, K, V)>
     where
         I: IntoIterator<Item = (P, K, V)>,
@@ -56,7 +56,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         })
     }
 
-    /// Gives a key another priority, if it is there.
+    /// Changes the priority of a key, if it is present.
     ///
     /// # Errors
     /// See [`Error`].
@@ -70,7 +70,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         self.port.write(key.clone(), check_sent(&priority).and(command))
     }
 
-    /// Gives a key another value, if it is there. It keeps its priority, and its place.
+    /// Changes the value of a key, if it is present. The key keeps its priority and position.
     ///
     /// # Errors
     /// See [`Error`].
@@ -84,8 +84,8 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         self.port.write(key.clone(), check_sent(&value).and(command))
     }
 
-    /// If a key has the expected value, gives it a new one, or removes it. Values are compared by
-    /// what they are encoded to. Whether it was done is not said: see
+    /// Sets `key` to `new` if its value is `expected`; `None` removes the key. Values are compared
+    /// by their encodings. To learn whether the exchange happened, use
     /// [`PriorityQueue::try_exchange_value`].
     ///
     /// # Errors
@@ -101,7 +101,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         async move { exchanged.await.map(|(version, _)| version) }
     }
 
-    /// As [`PriorityQueue::compare_exchange_value`], and says whether it was done.
+    /// Like [`PriorityQueue::compare_exchange_value`], and returns true if the exchange happened.
     ///
     /// # Errors
     /// See [`Error`].
@@ -127,8 +127,8 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     /// one caller.
     ///
     /// # Errors
-    /// See [`Error`]. After [`Error::Timeout`] and [`Error::Lost`] an entry may be gone that nobody
-    /// was given.
+    /// See [`Error`]. After [`Error::Timeout`] or [`Error::Lost`], an entry may have been removed
+    /// without reaching any caller.
     pub fn pop_min_and_get(
         &self,
     ) -> impl Future<Output = Result<(Version, Option<(P, K, V)>), Error<()>>>
@@ -140,8 +140,8 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         self.port.ask((), command)
     }
 
-    /// Removes the oldest entry with the highest priority, and returns it. Each entry is returned to
-    /// one caller.
+    /// Removes the oldest entry with the highest priority, and returns it. Each entry is returned
+    /// to one caller.
     ///
     /// # Errors
     /// As [`PriorityQueue::pop_min_and_get`].
@@ -169,7 +169,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         self.port.write(key.clone(), command)
     }
 
-    /// Removes a key, and says which priority and value it had.
+    /// Removes a key and returns its priority and value.
     ///
     /// # Errors
     /// See [`Error`].
@@ -185,10 +185,10 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         self.port.ask(key.clone(), command)
     }
 
-    /// Removes those of these keys that are there. Otherwise as [`PriorityQueue::extend`].
+    /// Removes the given keys, ignoring absent ones. Otherwise as [`PriorityQueue::extend`].
     ///
     /// # Errors
-    /// See [`Error`]; the keys that were not removed are given back.
+    /// See [`Error`]; the keys that were not removed are returned in the error.
     pub fn remove_keys<I>(&self, keys: I) -> Extending<K>
     where
         I: IntoIterator<Item = K>,
@@ -196,8 +196,8 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         extend(&self.port, op::REMOVE_KEYS, keys, put_value)
     }
 
-    /// Removes the entries with these priorities: those that there are when it is applied. `..`
-    /// removes all; a range that ends before it begins, none.
+    /// Removes the entries whose priority is in this range when the write is applied. `..` removes
+    /// all; a range that ends before it begins removes none.
     ///
     /// # Errors
     /// See [`Error`].

@@ -14,15 +14,15 @@ use crate::{
     schema::EncodeError,
 };
 
-/// A write of a [`Set`](super::Set), as a value: what the method of the same name does.
+/// A write of a [`Set`](super::Set) as a value. Each variant acts like the method of the same name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum SetCommand<T> {
     /// Adds a value.
     Insert(T),
-    /// Adds a value for so long.
+    /// Adds a value with a time to live.
     InsertFor(T, Duration),
-    /// Adds a value for as long as the node that carries this out has the collection open.
+    /// Adds a value for as long as the executing node has the collection open.
     InsertWhileMember(T),
     /// Removes a value.
     Remove(T),
@@ -30,7 +30,7 @@ pub enum SetCommand<T> {
     Clear,
 }
 
-/// A set is a table whose values say nothing.
+/// Appends a set element as a table entry whose value is `()`.
 pub(super) fn put_entry<T: Serialize>(out: &mut BytesMut, value: &T) -> Result<(), EncodeError> {
     put_value(out, value)?;
     put_value(out, &())

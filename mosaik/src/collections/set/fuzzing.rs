@@ -2,18 +2,18 @@
 
 use super::SetKind;
 use crate::collections::{
-    fuzzing::Sampled,
+    fuzzing::CommandSamples,
+    raw_command::{RawCommand, words},
     table::op,
-    words::{Words, words},
 };
 
-impl Sampled for SetKind<u64> {
-    fn begin() -> Words {
+impl CommandSamples for SetKind<u64> {
+    fn begin() -> RawCommand {
         let all = words(op::EXTEND).value(&1_u64).value(&()).value(&300_u64).value(&());
         all.value(&u64::MAX).value(&())
     }
 
-    fn samples() -> Vec<Words> {
+    fn samples() -> Vec<RawCommand> {
         let entry = |op, value: u64| words(op).value(&value).value(&());
         let value = |op, value: u64| words(op).value(&value);
         vec![

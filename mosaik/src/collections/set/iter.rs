@@ -1,4 +1,4 @@
-//! Going over a set as it was at one version.
+//! Iterators over a set at one version.
 
 use std::{fmt, iter::FusedIterator};
 
@@ -16,7 +16,7 @@ impl<T: Key> SetIter<T> {
         Self { entries: state.0.into_iter(), version }
     }
 
-    /// The version at which the set was so.
+    /// Returns the version of the set that this iterator reads.
     #[must_use]
     pub fn version(&self) -> Version {
         self.version

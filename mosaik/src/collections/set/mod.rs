@@ -18,14 +18,14 @@ pub use self::{
 };
 use super::{handle::handle, store::Port, value::Key, version::Version};
 
-/// A set that all nodes that open it share.
+/// A set shared by all nodes that open it.
 ///
-/// Reads are local and never wait: they show what this node knows, which a node that is cut off
-/// shows as well. A write is agreed on by the writers; when its future resolves it is to be seen
-/// here, and on any other node that has waited for its [`Version`].
+/// Reads are local and never wait: they return this node's replica, even during a partition. The
+/// writers agree on each write. When its future resolves, it is visible on this node and on any
+/// node that has waited for its [`Version`].
 ///
 /// Values are the same if they are encoded to the same bytes; see [`Key`]. The order of iteration
-/// is the same on all nodes, and means nothing; [`iter_sorted`](Set::iter_sorted) sorts.
+/// is arbitrary but the same on all nodes; [`iter_sorted`](Set::iter_sorted) sorts.
 ///
 /// ```
 /// use mosaik::{Network, collections::{Set, SetReader}};
@@ -57,40 +57,40 @@ pub type SetReader<T> = Set<T, false>;
 handle!([T: Key] Set [T] of SetKind<T>, SetCommand<T>);
 
 impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
-    /// How many values there are.
+    /// Returns the number of values.
     #[must_use]
     pub fn len(&self) -> usize {
         self.port.read(SetState::len)
     }
 
-    /// Whether there is none.
+    /// Returns true if the set is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Whether this value is in it.
+    /// Returns true if the set contains `value`.
     ///
-    /// It takes the set's own type, not a borrowed form of it: values are looked up by what they
-    /// are encoded to, and so `contains(&"alice".into())` needs no annotation.
+    /// It takes the set's own type, not a borrowed form of it: values are looked up by their
+    /// encodings, so `contains(&"alice".into())` needs no annotation.
     #[must_use]
     pub fn contains(&self, value: &T) -> bool {
         self.port.read(|state| state.contains(value))
     }
 
-    /// Whether all values of this set are in the other one, as both are on this node now.
+    /// Returns true if `other` contains every value of this set, by their current local states.
     #[must_use]
     pub fn is_subset<const W: bool>(&self, other: &Set<T, W>) -> bool {
         self.port.read(|state| other.port.read(|other| state.is_subset(other)))
     }
 
-    /// All values as they are now: writes that come later do not show in it.
+    /// Iterates over a snapshot of the values. Later writes do not affect it.
     #[must_use]
     pub fn iter(&self) -> SetIter<T> {
         SetIter::new(self.port.keep())
     }
 
-    /// All values as they are now, in their order.
+    /// Iterates over a snapshot of the values, in ascending order.
     #[must_use]
     pub fn iter_sorted(
         &self,
@@ -103,7 +103,7 @@ impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
         values.into_iter()
     }
 
-    /// The state itself: a plain value, that of one version.
+    /// Returns the current state as a plain value, with its version.
     #[must_use]
     pub fn snapshot(&self) -> (SetState<T>, Version) {
         self.port.keep()

@@ -6,26 +6,25 @@ use bytes::BytesMut;
 
 use crate::{
     collections::{
-        changes::Shown,
-        store::{Ending, Kind, Lives, Step},
-        table::{Table, TableEvent},
+        changes::ChangeSource,
+        store::{CollectionKind, CommandContext, ExpiryIndex, ExpiryTrigger},
+        table::{EntryTable, TableEvent},
         value::Key,
         wire::Malformed,
     },
     schema::{DecodeError, Schema, checked_schema_of},
 };
 
-/// What a set holds at one version: a plain value, of which a copy is cheap.
-pub struct SetState<T>(pub(super) Table<T, ()>);
+/// The contents of a set at one version: a plain value that is cheap to clone.
+pub struct SetState<T>(pub(super) EntryTable<T, ()>);
 
-/// A change of a set. What inserts a value that is there, or removes one that is not, changes
-/// nothing.
+/// A change of a set. Inserting a present value or removing an absent one is not a change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SetChange<T> {
-    /// A value is in it now.
+    /// A value was added.
     Inserted(T),
-    /// A value is gone: it was removed, or what it was inserted for is over.
+    /// A value was removed or has expired.
     Removed(T),
     /// All values are gone.
     Cleared,
@@ -35,7 +34,7 @@ pub enum SetChange<T> {
 #[derive(Debug)]
 pub struct SetKind<T>(std::marker::PhantomData<fn() -> T>);
 
-impl<T: Key> Kind for SetKind<T> {
+impl<T: Key> CollectionKind for SetKind<T> {
     type State = SetState<T>;
     type Event = TableEvent<T, ()>;
 
@@ -50,7 +49,10 @@ impl<T: Key> Kind for SetKind<T> {
         vec![checked_schema_of::<T>()]
     }
 
-    fn step(state: &mut SetState<T>, step: Step<'_, Self::Event>) -> Result<(), Malformed> {
+    fn step(
+        state: &mut SetState<T>,
+        step: CommandContext<'_, Self::Event>,
+    ) -> Result<(), Malformed> {
         state.0.step(step)
     }
 
@@ -75,10 +77,10 @@ impl<T: Key> Kind for SetKind<T> {
     }
 
     fn decode(bytes: &[u8]) -> Result<SetState<T>, DecodeError> {
-        Table::decode(bytes).map(SetState)
+        EntryTable::decode(bytes).map(SetState)
     }
 
-    /// Not if only how long a value stays is another.
+    /// Listeners do not receive a change of expiry alone.
     fn is_told(event: &Self::Event) -> bool {
         !matches!(event, TableEvent::Inserted { before: Some(_), .. })
     }
@@ -87,16 +89,16 @@ impl<T: Key> Kind for SetKind<T> {
         event.bytes()
     }
 
-    fn lives(state: &SetState<T>) -> Option<&Lives> {
+    fn lives(state: &SetState<T>) -> Option<&ExpiryIndex> {
         Some(state.0.lives())
     }
 
-    fn end(state: &mut SetState<T>, ending: &Ending, events: &mut dyn FnMut(Self::Event)) {
+    fn end(state: &mut SetState<T>, ending: &ExpiryTrigger, events: &mut dyn FnMut(Self::Event)) {
         state.0.end(ending, events);
     }
 }
 
-impl<T: Key> Shown for SetKind<T> {
+impl<T: Key> ChangeSource for SetKind<T> {
     type Change = SetChange<T>;
 
     fn show(event: TableEvent<T, ()>) -> SetChange<T> {
@@ -109,30 +111,30 @@ impl<T: Key> Shown for SetKind<T> {
 }
 
 impl<T: Key> SetState<T> {
-    /// What a set's table has for a value: nothing, if it is there.
+    /// Returns the table value of an encoded element: empty bytes if it is present, else `None`.
     pub(super) fn value_of(&self, value: &[u8]) -> Option<Vec<u8>> {
         self.0.value_of(value).map(<[u8]>::to_vec)
     }
 
-    /// How many values there are.
+    /// Returns the number of values.
     #[must_use]
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there is none.
+    /// Returns true if the set is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Whether this value is in it.
+    /// Returns true if the set contains `value`.
     #[must_use]
     pub fn contains(&self, value: &T) -> bool {
         self.0.get(value).is_some()
     }
 
-    /// Whether all values are in the other one as well.
+    /// Returns true if `other` contains every value of this set.
     #[must_use]
     pub fn is_subset(&self, other: &Self) -> bool {
         self.0.is_subset(&other.0)
@@ -150,7 +152,7 @@ impl<T> Clone for SetState<T> {
     }
 }
 
-/// Two are equal if they hold the same values, by what they are encoded to.
+/// States are equal if they hold the same values, compared by encoding.
 impl<T> PartialEq for SetState<T> {
     fn eq(&self, other: &Self) -> bool {
         self.0 == other.0
@@ -161,7 +163,7 @@ impl<T> Eq for SetState<T> {}
 
 impl<T> Default for SetState<T> {
     fn default() -> Self {
-        Self(Table::default())
+        Self(EntryTable::default())
     }
 }
 

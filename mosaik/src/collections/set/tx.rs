@@ -8,7 +8,7 @@ use crate::collections::{
     renew::renew_in,
     table::op,
     value::Key,
-    wire::{Input, put_value},
+    wire::{CommandReader, put_value},
 };
 
 in_transactions! {
@@ -17,29 +17,29 @@ in_transactions! {
 }
 
 impl<T: Key> SetTx<'_, T> {
-    /// Whether there is this element.
+    /// Returns true if the set contains `value`.
     #[must_use]
     pub fn contains(&self, value: &T) -> bool {
         self.0.look(op::CONTAINS, |out| put_value(out, value))
     }
 
-    /// How many elements there are.
+    /// Returns the number of elements.
     #[must_use]
     pub fn len(&self) -> usize {
         self.0.len(op::LEN)
     }
 
-    /// Whether there is none.
+    /// Returns true if the set is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// All elements: none may be another when the transaction is carried out.
+    /// Returns all elements. A concurrent change to any of them is a conflict.
     #[must_use]
     pub fn elements(&self) -> Vec<T> {
         let all = self.0.look_at_bytes(op::ALL, |_| Ok(()));
-        let mut input = Input(&all);
+        let mut input = CommandReader(&all);
         let next = || -> Option<T> {
             let (value, _) = (input.bytes().ok()?, input.bytes().ok()?);
             self.0.decode(value)
@@ -67,7 +67,7 @@ impl<T: Key> SetTx<'_, T> {
         self.0.sending([&value]).run(&SetCommand::InsertWhileMember(&value));
     }
 
-    /// Adds an element, and looks whether it was there; says whether it is new.
+    /// Adds an element and returns true if it is new, which counts as a read.
     pub fn try_insert(&self, value: T) -> bool {
         let before: Option<()> = self.0.sending([&value]).take(&SetCommand::Insert(&value));
         before.is_none()
@@ -83,12 +83,12 @@ impl<T: Key> SetTx<'_, T> {
         self.0.run(&SetCommand::Remove(value));
     }
 
-    /// Removes those of these elements that are there.
+    /// Removes the given elements, ignoring absent ones.
     pub fn remove_many(&self, values: impl IntoIterator<Item = T>) {
         self.0.run_many(op::REMOVE_MANY, values, put_value);
     }
 
-    /// Removes an element, and looks whether it was there.
+    /// Removes an element and returns true if it was present, which counts as a read.
     pub fn take(&self, value: &T) -> bool {
         let before: Option<()> = self.0.take(&SetCommand::Remove(value));
         before.is_some()

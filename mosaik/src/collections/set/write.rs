@@ -1,4 +1,4 @@
-//! What changes a set.
+//! The write methods of a set.
 
 use std::time::Duration;
 
@@ -13,12 +13,12 @@ use crate::collections::{
     wire::put_value,
 };
 
-/// The futures of all writes resolve when the write is committed and to be seen here. The write is
-/// handed over when the method is called, in the order of the calls; dropping the future gives up on
-/// the answer, not on the write. Only while 65,536 writes of this node are unanswered, or 256 MiB of
-/// them, is the next one handed over when its future is polled and there is room.
+/// The future of a write resolves when the write is committed and visible on this node. Writes are
+/// submitted when the method is called, in call order; dropping the future discards the response
+/// and does not cancel the write. The exception is when this node has 65,536 writes or 256 MiB
+/// pending: the next write is then submitted once its future is polled and capacity is free.
 impl<T: Key> Set<T, true> {
-    /// Puts a value into the set; if it is there, that is a write as well.
+    /// Adds a value. This counts as a write even if the value is already present.
     ///
     /// # Errors
     /// See [`Error`].
@@ -30,8 +30,8 @@ impl<T: Key> Set<T, true> {
         self.port.write(value, command)
     }
 
-    /// Puts a value into the set, and says whether it was not there before: of several that try it
-    /// at once, one is told so.
+    /// Adds a value and returns true if it is new. Of several concurrent callers, only one gets
+    /// true.
     ///
     /// # Errors
     /// See [`Error`].
@@ -45,9 +45,9 @@ impl<T: Key> Set<T, true> {
         async move { asked.await.map(|(version, before)| (version, before.is_none())) }
     }
 
-    /// Puts a value into the set for so long; then it is removed. It is the leader's clock that
-    /// counts, and the leader that removes it, a little after that; later if the clock of a leader before
-    /// was ahead, by as much. [`Set::renew`] gives it more time; inserting the value again ends that.
+    /// Adds a value that expires after `ttl`, by the leader's clock. The leader removes it shortly
+    /// after the deadline; if an earlier leader's clock was ahead, removal is late by that much.
+    /// [`Set::renew`] extends the time, and inserting the value again cancels the expiry.
     ///
     /// # Errors
     /// See [`Error`].
@@ -60,12 +60,12 @@ impl<T: Key> Set<T, true> {
         self.port.write(value, command)
     }
 
-    /// Has a value removed after `ttl` from now, whatever was to end it before, and says whether it is
-    /// there; if it is not, nothing changes.
+    /// Sets a value to expire `ttl` from now, replacing any earlier expiry. Returns whether the
+    /// value is present; if not, nothing changes.
     ///
     /// # Errors
-    /// [`Error::Conflict`] if others removed and inserted it each of 8 times; for the rest see
-    /// [`Error`].
+    /// [`Error::Conflict`] if other writes removed or inserted the value during each of 8 attempts;
+    /// otherwise see [`Error`].
     pub fn renew(
         &self,
         value: &T,
@@ -75,11 +75,11 @@ impl<T: Key> Set<T, true> {
         renew(&self.port, value.clone(), ttl, super::SetState::value_of)
     }
 
-    /// Puts a value into the set for as long as this node has the collection open: for presence, and for leases.
-    /// The leader removes it when this node has left the network, has started anew, or was not heard
-    /// of for 10 s, or for what
-    /// [`with_member_timeout`](crate::collections::CollectionConfig::with_member_timeout) says.
-    /// Inserting the value again ends that.
+    /// Adds a value that lasts as long as this node has the collection open, for presence and
+    /// leases. The leader removes it when this node has left the network, has restarted, or has
+    /// been silent for 10 s (configurable with
+    /// [`with_member_timeout`](crate::collections::CollectionConfig::with_member_timeout)).
+    /// Inserting the value again cancels the expiry.
     ///
     /// # Errors
     /// See [`Error`].
@@ -91,14 +91,13 @@ impl<T: Key> Set<T, true> {
         self.port.write(value, command)
     }
 
-    /// Puts values into the set. If there are none the present version is returned, and nothing is
-    /// logged.
+    /// Adds values. Empty input returns the current version and creates no log entry.
     ///
-    /// Up to 4 MiB are one write, all or nothing; more are several, one after the other, and the
-    /// version is that of the last.
+    /// Up to 4 MiB form one atomic write. Larger input is split into consecutive writes, and the
+    /// version of the last is returned.
     ///
     /// # Errors
-    /// See [`Error`]; the values that were not written are given back.
+    /// See [`Error`]; the values that were not written are returned in the error.
     pub fn extend<I>(&self, values: I) -> Extending<T>
     where
         I: IntoIterator<Item = T>,
@@ -118,7 +117,7 @@ impl<T: Key> Set<T, true> {
         self.port.write(value.clone(), command)
     }
 
-    /// Removes a value, and says whether it was there.
+    /// Removes a value and returns true if it was present.
     ///
     /// # Errors
     /// See [`Error`].
@@ -132,10 +131,10 @@ impl<T: Key> Set<T, true> {
         async move { asked.await.map(|(version, before)| (version, before.is_some())) }
     }
 
-    /// Removes those of these values that are there. Otherwise as [`Set::extend`].
+    /// Removes the given values, ignoring absent ones. Otherwise as [`Set::extend`].
     ///
     /// # Errors
-    /// See [`Error`]; the values that were not removed are given back.
+    /// See [`Error`]; the values that were not removed are returned in the error.
     pub fn remove_many<I>(&self, values: I) -> Extending<T>
     where
         I: IntoIterator<Item = T>,

@@ -1,14 +1,14 @@
-//! Carrying out writes that are values.
+//! Executes writes that are given as command values.
 
 use std::sync::Arc;
 
 use bytes::BytesMut;
 
 use super::{
-    Kind, Port, Store,
+    CollectionKind, Port, Store,
     machine::TRANSACTION,
     port,
-    transaction::{self, DONE, Recorded},
+    transaction::{self, DONE, RecordedStep},
 };
 use crate::{
     collections::{command::Command, error::Error, version::Version, wire::put_number},
@@ -19,7 +19,8 @@ use crate::{
 pub type Part<'a> = (u32, &'a dyn Command);
 
 impl Store {
-    /// Carries out a command, whatever it answers. `part` says what it is.
+    /// Executes a command and discards its response. `part` returns its field and that field's
+    /// command.
     pub(crate) fn execute<C: Sent + Send + Sync>(
         self: &Arc<Self>,
         command: C,
@@ -33,7 +34,7 @@ impl Store {
         async move { called.await.map(|(version, _, _)| version) }
     }
 
-    /// Carries out commands together: as a transaction that has looked at nothing.
+    /// Executes commands atomically, as a transaction without reads.
     pub(crate) fn execute_many<C: Sent + Send + Sync>(
         self: &Arc<Self>,
         commands: Vec<C>,
@@ -43,16 +44,16 @@ impl Store {
         self.together(commands, steps)
     }
 
-    fn record(&self, (field, inner): Part<'_>) -> Result<Recorded, EncodeError> {
+    fn record(&self, (field, inner): Part<'_>) -> Result<RecordedStep, EncodeError> {
         let mut command = BytesMut::new();
         self.within_zone(|| inner.put(&mut command, self.life))?;
-        Ok(Recorded { field, command, seen: None })
+        Ok(RecordedStep { field, command, seen: None })
     }
 
     fn together<C: Sent + Send + Sync>(
         self: &Arc<Self>,
         commands: Vec<C>,
-        steps: Result<Vec<Recorded>, EncodeError>,
+        steps: Result<Vec<RecordedStep>, EncodeError>,
     ) -> impl Future<Output = Result<Version, Error<Vec<C>>>> + Send + Sync + 'static + use<C> {
         let encoded = commands.iter().try_for_each(check_sent).and(steps).map(|steps| {
             let mut out = BytesMut::new();
@@ -60,7 +61,7 @@ impl Store {
             transaction::encode(&mut out, true, &steps);
             out.freeze()
         });
-        // Nothing is logged then.
+        // An empty list creates no log entry and yields the current version.
         let version = Version(self.published.look().version());
         let called = (!commands.is_empty()).then(|| self.call(commands, encoded));
         async move {
@@ -72,8 +73,8 @@ impl Store {
     }
 }
 
-impl<K: Kind> Port<K> {
-    /// Carries out a command of this field, whatever it answers.
+impl<K: CollectionKind> Port<K> {
+    /// Executes a command on this field and discards its response.
     pub(crate) fn execute<C: Command + Sent + Send + Sync>(
         &self,
         command: C,
@@ -82,7 +83,7 @@ impl<K: Kind> Port<K> {
         self.write(command, encoded)
     }
 
-    /// Carries out a command if this is its answer, and says whether it was: else nothing changes.
+    /// Executes a command only if its response equals `answer`, and returns whether it did.
     pub(crate) fn execute_if(
         &self,
         command: BytesMut,
@@ -90,7 +91,7 @@ impl<K: Kind> Port<K> {
     ) -> impl Future<Output = Result<(Version, bool), Error<()>>> + Send + Sync + 'static + use<K>
     {
         let (store, field) = (self.store(), self.field());
-        let step = Recorded { field, command, seen: Some(transaction::digest(answer)) };
+        let step = RecordedStep { field, command, seen: Some(transaction::digest(answer)) };
         let mut out = BytesMut::new();
         put_number(&mut out, store.fields + TRANSACTION);
         transaction::encode(&mut out, true, &[step]);
@@ -98,7 +99,7 @@ impl<K: Kind> Port<K> {
         async move { called.await.map(|(version, reply, ())| (version, reply.as_bytes() == [DONE])) }
     }
 
-    /// Carries out commands of this field together.
+    /// Executes commands on this field atomically.
     pub(crate) fn execute_many<C: Command + Sent + Send + Sync>(
         &self,
         commands: Vec<C>,

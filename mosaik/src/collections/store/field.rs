@@ -1,4 +1,5 @@
-//! A field at work: its state as the log leads to it, and what has changed since it was published.
+//! The mutable side of a field: the state that log entries are applied to, and the changes since it
+//! was last published.
 
 use std::{
     any::{Any, TypeId},
@@ -10,122 +11,128 @@ use std::{
 use bytes::BytesMut;
 
 use super::{
-    kind::{At, Ending, Kind, Step},
-    outlet::Outlet,
-    refusal::Refusal,
-    root::{FieldState, Held, is_much_more},
+    kind::{CollectionKind, CommandContext, CommandOrigin, ExpiryTrigger},
+    outlet::ChangeBuffer,
+    refusal::WriteRefusal,
+    root::{FieldState, TypedFieldState, is_much_more},
 };
 use crate::{
-    collections::wire::Input,
+    collections::wire::CommandReader,
     groups::Index,
     schema::{DecodeError, Schema},
     tasks::panic_text,
 };
 
-/// What a store is opened with: for each field what kind it is.
+/// The type-erased kind of a field, used to open a store.
 #[derive(Clone, Copy)]
 pub(crate) struct FieldKind {
     pub(super) name: fn() -> Cow<'static, str>,
     pub(super) kind: fn() -> TypeId,
     pub(super) schemas: fn() -> Vec<Arc<Schema>>,
     make: fn() -> (Arc<dyn FieldState>, Arc<dyn Any + Send + Sync>),
-    work: fn(Arc<dyn Any + Send + Sync>) -> Box<dyn Working>,
+    work: fn(Arc<dyn Any + Send + Sync>) -> Box<dyn WorkingField>,
 }
 
 impl FieldKind {
-    pub(crate) const fn of<K: Kind>() -> Self {
+    pub(crate) const fn of<K: CollectionKind>() -> Self {
         Self {
             name: K::name,
             kind: TypeId::of::<K>,
             schemas: K::schemas,
             make: || {
-                let outlet = Arc::new(Outlet::<K::Event>::default());
-                (Arc::new(Held::<K>(K::State::default())), outlet)
+                let outlet = Arc::new(ChangeBuffer::<K::Event>::default());
+                (Arc::new(TypedFieldState::<K>(K::State::default())), outlet)
             },
             work: |outlet| {
-                let outlet = outlet.downcast::<Outlet<K::Event>>();
+                let outlet = outlet.downcast::<ChangeBuffer<K::Event>>();
                 let outlet = outlet.expect("it was made of the same kind");
-                Box::new(Field::<K>::new(outlet))
+                Box::new(DoubleBufferedField::<K>::new(outlet))
             },
         }
     }
 
-    /// The state to begin with, and where changes are told.
+    /// Creates the initial state and the change buffer.
     pub(super) fn make(&self) -> (Arc<dyn FieldState>, Arc<dyn Any + Send + Sync>) {
         (self.make)()
     }
 
-    pub(super) fn work(&self, outlet: Arc<dyn Any + Send + Sync>) -> Box<dyn Working> {
+    pub(super) fn work(&self, outlet: Arc<dyn Any + Send + Sync>) -> Box<dyn WorkingField> {
         (self.work)(outlet)
     }
 }
 
-/// A field at work, of whatever kind.
-pub(super) trait Working: Send + Sync {
-    /// Carries out a command. If it is refused, nothing has changed.
-    fn step(&mut self, command: Input<'_>, at: &At, answer: &mut BytesMut) -> Result<(), Refusal>;
+/// The mutable side of a field of any kind.
+pub(super) trait WorkingField: Send + Sync {
+    /// Applies a command. A refused command changes nothing.
+    fn step(
+        &mut self,
+        command: CommandReader<'_>,
+        at: &CommandOrigin,
+        answer: &mut BytesMut,
+    ) -> Result<(), WriteRefusal>;
 
-    fn end(&mut self, ending: &Ending, at: &At);
+    fn end(&mut self, ending: &ExpiryTrigger, at: &CommandOrigin);
 
-    /// Something is tried from here on.
+    /// Starts a transaction by saving the current state.
     fn begin(&mut self);
 
-    /// What was tried is kept, or leaves no trace.
+    /// Keeps the changes since `begin`, or rolls them back.
     fn settle(&mut self, keep: bool);
 
     /// The state to be published.
     fn state(&mut self) -> Arc<dyn FieldState>;
 
-    /// Tells what has changed in what was published.
+    /// Passes the published changes to listeners.
     fn tell(&mut self);
 
-    /// Takes another state, by no change that is told.
-    fn decode(&self, bytes: &[u8]) -> Result<Box<dyn Working>, DecodeError>;
+    /// Returns a new field with the decoded state. Emits no changes.
+    fn decode(&self, bytes: &[u8]) -> Result<Box<dyn WorkingField>, DecodeError>;
 
-    /// Begins anew.
-    fn blank(&self) -> Box<dyn Working>;
+    /// Returns a new field with an empty state.
+    fn blank(&self) -> Box<dyn WorkingField>;
 
-    /// Tells that the state is another one since this version, by no change that is told.
+    /// Signals to listeners that the whole state was replaced at `version`.
     fn reset(&mut self, version: Index);
 }
 
-/// What readers see is never changed: each change would copy a part of it first. So two states take
-/// turns. Once another one is published, the one before gets the same changes ([`Kind::REDO`]) and is
-/// worked on, if nobody looks at it any more. Otherwise a copy of the published one is worked on.
-/// (Left-right concurrency control, without its waiting for readers.)
-struct Field<K: Kind> {
-    /// None while it is published, and nothing is to be changed.
+/// A field with two alternating states. Changing a state that readers see would copy part of it for
+/// each change. So after one state is published, the previous one replays the same changes
+/// ([`CollectionKind::REDO`]) and becomes the working state, provided no reader holds it. Otherwise
+/// a copy of the published state is used. (This is left-right concurrency control without the wait
+/// for readers.)
+struct DoubleBufferedField<K: CollectionKind> {
+    /// The working state; `None` from publication until the next command.
     state: Option<K::State>,
-    /// None if nothing of it was published yet.
-    published: Option<Arc<Held<K>>>,
-    /// What was published before that, and what has changed between the two.
-    last: Option<(Arc<Held<K>>, Vec<K::Event>)>,
+    /// The published state; `None` before the first publication.
+    published: Option<Arc<TypedFieldState<K>>>,
+    /// The previously published state, and the changes from it to `published`.
+    last: Option<(Arc<TypedFieldState<K>>, Vec<K::Event>)>,
     changes: Vec<(Index, usize, K::Event)>,
-    /// What it was before something was tried that is not settled: the state, and how many changes.
+    /// The rollback point of an open transaction: the state and the number of changes.
     before: Option<(K::State, usize)>,
-    outlet: Arc<Outlet<K::Event>>,
+    outlet: Arc<ChangeBuffer<K::Event>>,
 }
 
-impl<K: Kind> Field<K> {
-    fn new(outlet: Arc<Outlet<K::Event>>) -> Self {
+impl<K: CollectionKind> DoubleBufferedField<K> {
+    fn new(outlet: Arc<ChangeBuffer<K::Event>>) -> Self {
         let state = Some(K::State::default());
         Self { state, published: None, last: None, changes: Vec::new(), before: None, outlet }
     }
 
-    fn with(&self, state: K::State) -> Box<dyn Working> {
+    fn with(&self, state: K::State) -> Box<dyn WorkingField> {
         let outlet = self.outlet.clone();
         Box::new(Self { state: Some(state), ..Self::new(outlet) })
     }
 
-    /// What was published before, with the changes since; unless somebody looks at it.
+    /// Returns the previously published state, brought up to date, unless a reader still holds it.
     fn other(&mut self) -> Option<K::State> {
         let (redo, (last, changes)) = (K::REDO?, self.last.take()?);
-        let Held(mut state) = Arc::into_inner(last)?;
+        let TypedFieldState(mut state) = Arc::into_inner(last)?;
         changes.iter().for_each(|change| redo(&mut state, change));
         Some(state)
     }
 
-    /// The state, to be changed, and the changes.
+    /// Returns the working state and its list of changes.
     fn work(&mut self) -> (&mut K::State, &mut Vec<(Index, usize, K::Event)>) {
         let state = self.state.take().or_else(|| self.other());
         let state = state.or_else(|| self.published.as_ref().map(|published| published.0.clone()));
@@ -134,24 +141,32 @@ impl<K: Kind> Field<K> {
 }
 
 /// A copy of a state to try commands on.
-pub(super) fn trial<K: Kind>(state: K::State) -> Box<dyn Working> {
-    Field::<K>::new(Arc::default()).with(state)
+pub(super) fn trial<K: CollectionKind>(state: K::State) -> Box<dyn WorkingField> {
+    DoubleBufferedField::<K>::new(Arc::default()).with(state)
 }
 
-/// Keeps what is told, with its version.
-fn keep<K: Kind>(changes: &mut Vec<(Index, usize, K::Event)>, at: &At) -> impl FnMut(K::Event) {
+/// Returns a callback that records each event with its version and size.
+fn keep<K: CollectionKind>(
+    changes: &mut Vec<(Index, usize, K::Event)>,
+    at: &CommandOrigin,
+) -> impl FnMut(K::Event) {
     let version = Index(at.index);
     move |event| changes.push((version, K::event_bytes(&event), event))
 }
 
-impl<K: Kind> Working for Field<K> {
-    fn step(&mut self, input: Input<'_>, at: &At, answer: &mut BytesMut) -> Result<(), Refusal> {
+impl<K: CollectionKind> WorkingField for DoubleBufferedField<K> {
+    fn step(
+        &mut self,
+        input: CommandReader<'_>,
+        at: &CommandOrigin,
+        answer: &mut BytesMut,
+    ) -> Result<(), WriteRefusal> {
         let (state, changes) = self.work();
         let before = K::is_fragile().then(|| state.clone());
         let (told, answered) = (changes.len(), answer.len());
         let step = AssertUnwindSafe(|| {
             let mut events = keep::<K>(changes, at);
-            K::step(state, Step { input, at, answer, events: &mut events })
+            K::step(state, CommandContext { input, at, answer, events: &mut events })
         });
         catch_unwind(step).map_or_else(
             |panic| {
@@ -160,13 +175,13 @@ impl<K: Kind> Working for Field<K> {
                 }
                 self.changes.truncate(told);
                 answer.truncate(answered);
-                Err(Refusal::Panicked(panic_text(&*panic).to_owned()))
+                Err(WriteRefusal::Panicked(panic_text(&*panic).to_owned()))
             },
-            |done| done.map_err(Refusal::from),
+            |done| done.map_err(WriteRefusal::from),
         )
     }
 
-    fn end(&mut self, ending: &Ending, at: &At) {
+    fn end(&mut self, ending: &ExpiryTrigger, at: &CommandOrigin) {
         let (state, changes) = self.work();
         K::end(state, ending, &mut keep::<K>(changes, at));
     }
@@ -185,14 +200,15 @@ impl<K: Kind> Working for Field<K> {
 
     fn state(&mut self) -> Arc<dyn FieldState> {
         if let Some(state) = self.state.take() {
-            let state = Arc::new(Held(state));
+            let state = Arc::new(TypedFieldState(state));
             let last = self.published.replace(state.clone());
-            // If it is to end elsewhere, that is not for the next command to do.
+            // Do not keep a much larger old state: it is dropped in the background, not by the next
+            // command.
             let last = last.filter(|last| K::REDO.is_some() && !is_much_more(&**last, &*state));
             let changes = || self.changes.iter().map(|(_, _, event)| event.clone()).collect();
             self.last = last.map(|last| (last, changes()));
         }
-        self.published.get_or_insert_with(|| Arc::new(Held(K::State::default()))).clone()
+        self.published.get_or_insert_with(|| Arc::new(TypedFieldState(K::State::default()))).clone()
     }
 
     fn tell(&mut self) {
@@ -202,11 +218,11 @@ impl<K: Kind> Working for Field<K> {
         }
     }
 
-    fn decode(&self, bytes: &[u8]) -> Result<Box<dyn Working>, DecodeError> {
+    fn decode(&self, bytes: &[u8]) -> Result<Box<dyn WorkingField>, DecodeError> {
         Ok(self.with(K::decode(bytes)?))
     }
 
-    fn blank(&self) -> Box<dyn Working> {
+    fn blank(&self) -> Box<dyn WorkingField> {
         self.with(K::State::default())
     }
 
@@ -245,14 +261,14 @@ mod tests {
         .prop_map(|words| words.bytes().to_vec())
     }
 
-    /// What is published at once.
+    /// Commands that are published together.
     #[derive(Clone, Debug)]
     struct Batch {
         commands: Vec<Vec<u8>>,
-        ending: Option<Ending>,
-        /// Whether all of it is tried only, and then kept.
+        ending: Option<ExpiryTrigger>,
+        /// If set, the batch runs as a transaction that is kept (true) or rolled back (false).
         tried: Option<bool>,
-        /// Somebody goes on looking at it.
+        /// True if a reader holds on to the published state.
         looks: bool,
     }
 
@@ -272,13 +288,13 @@ mod tests {
             let mut expected = MapState::<u8, u16>::default();
             let mut seen = Vec::new();
             for Batch { commands, ending, tried, looks } in batches {
-                let at = At { index: 1, time_us: 1_000_000, ..place() };
+                let at = CommandOrigin { index: 1, time_us: 1_000_000, ..place() };
                 let before = expected.clone();
                 if tried.is_some() {
                     field.begin();
                 }
                 for command in commands {
-                    field.step(Input(&command), &at, &mut BytesMut::new()).unwrap();
+                    field.step(CommandReader(&command), &at, &mut BytesMut::new()).unwrap();
                     carry_out::<Numbers>(&mut expected, &command).unwrap();
                 }
                 if let Some(ending) = ending {

@@ -7,21 +7,21 @@ use bytes::{Bytes, BytesMut};
 use super::{
     field::FieldKind,
     kind::Owner,
-    machine::{EXPIRE, GONE, Machine, TRANSACTION, put_owner},
-    root::{Published, Root},
-    transaction::{self, Recorded, digest},
+    machine::{EXPIRE, GONE, StoreMachine, TRANSACTION, put_owner},
+    root::{PublishedStore, Root},
+    transaction::{self, RecordedStep, digest},
 };
 use crate::{
     collections::{
         cell::CellKind,
-        fuzzing::{Sampled, Tree, place},
+        fuzzing::{CommandSamples, Tree, place},
         map::MapKind,
         once::OnceKind,
         queue::QueueKind,
+        raw_command::RawCommand,
         set::SetKind,
         vec::VecKind,
         wire::put_number,
-        words::Words,
     },
     decoder::Decoder,
     groups::{
@@ -45,23 +45,23 @@ const FIELDS: [FieldKind; 6] = [
     FieldKind::of::<Jobs>(),
 ];
 
-/// A member of a group that nobody else is in.
+/// The only member of a group.
 pub(super) struct Member {
-    machine: Machine,
-    published: Arc<Published>,
+    machine: StoreMachine,
+    published: Arc<PublishedStore>,
 }
 
 impl Member {
     pub(super) fn new(kinds: &[FieldKind]) -> Self {
         let (states, outlets): (Vec<_>, Vec<_>) = kinds.iter().map(FieldKind::make).unzip();
         let types: Vec<_> = kinds.iter().map(|kind| (kind.kind)()).collect();
-        let published = Published::new(states.into(), outlets.into(), types.into());
+        let published = PublishedStore::new(states.into(), outlets.into(), types.into());
         let published = Arc::new(published);
-        let machine = Machine::new(kinds, published.clone(), Tasks::new());
+        let machine = StoreMachine::new(kinds, published.clone(), Tasks::new());
         Self { machine, published }
     }
 
-    /// What is read there now.
+    /// Returns the published state.
     pub(super) fn root(&self) -> Arc<Root> {
         self.published.root()
     }
@@ -70,12 +70,12 @@ impl Member {
         self.machine.freeze().encode().expect("it can be encoded")
     }
 
-    /// Takes a state in place of its own; says whether it was one.
+    /// Restores a snapshot. Returns false if it is invalid.
     pub(super) fn restore(&mut self, state: &[u8], applied: Index) -> bool {
         self.machine.restore(state, applied).is_ok()
     }
 
-    /// Applies calls as they are in one entry of the log.
+    /// Applies the calls of one log entry.
     pub(super) fn apply(&mut self, run: &EncodedRun) -> Vec<(Index, Answer)> {
         let mut ctx = ApplyContext::new(GroupId::zero(), NetworkId::zero());
         let before = self.root().version();
@@ -91,14 +91,14 @@ impl Member {
     }
 }
 
-/// A call of each of these commands.
+/// Encodes one call for each command.
 pub(super) fn calls<C: AsRef<[u8]>>(commands: impl IntoIterator<Item = C>) -> EncodedRun {
     let mut run = RunBuilder::new(SessionId(7), 1, 1);
     commands.into_iter().for_each(|command| run.push(command.as_ref()));
     run.finish()
 }
 
-/// A command for the field or whatever else has this number.
+/// Builds a command for the field or store-wide operation with this number.
 pub(super) fn command(number: usize, rest: &[u8]) -> BytesMut {
     let mut out = BytesMut::new();
     put_number(&mut out, number as u64);
@@ -106,7 +106,7 @@ pub(super) fn command(number: usize, rest: &[u8]) -> BytesMut {
     out
 }
 
-/// What leaves something in each field.
+/// Returns calls that populate every field.
 fn begin() -> EncodedRun {
     let fields = [
         Texts::begin(),
@@ -120,8 +120,8 @@ fn begin() -> EncodedRun {
 }
 
 /// Commands of all fields.
-fn commands() -> Vec<(usize, Words)> {
-    fn of<K: Sampled>(field: usize) -> impl Iterator<Item = (usize, Words)> {
+fn commands() -> Vec<(usize, RawCommand)> {
+    fn of<K: CommandSamples>(field: usize) -> impl Iterator<Item = (usize, RawCommand)> {
         K::samples().into_iter().map(move |sample| (field, sample))
     }
     of::<Texts>(0)
@@ -138,16 +138,16 @@ fn of_all(number: u64, rest: &[u8]) -> BytesMut {
     command(FIELDS.len() + number as usize, rest)
 }
 
-/// Transactions, and what ends entries by itself.
+/// Returns sample transactions and expiry commands.
 fn commands_of_all() -> Vec<BytesMut> {
     let mut owner = BytesMut::new();
     put_owner(&mut owner, &Owner { peer: place().caller, life: 7 });
     let transaction = |keep, seen: Option<&[u8]>| {
-        let step = |(field, words): (usize, Words)| {
+        let step = |(field, words): (usize, RawCommand)| {
             let field = u32::try_from(field).unwrap_or_default();
-            Recorded { field, command: words.bytes().into(), seen: seen.map(digest) }
+            RecordedStep { field, command: words.bytes().into(), seen: seen.map(digest) }
         };
-        let steps: Vec<Recorded> = commands().into_iter().map(step).collect();
+        let steps: Vec<RecordedStep> = commands().into_iter().map(step).collect();
         let mut out = BytesMut::new();
         transaction::encode(&mut out, keep, &steps);
         of_all(TRANSACTION, &out)
@@ -161,7 +161,7 @@ fn commands_of_all() -> Vec<BytesMut> {
     ]
 }
 
-/// Applies calls on two members, of which one had the other's state as a snapshot before.
+/// Applies calls on two members, one of them restored from the other's snapshot.
 fn take_calls(bytes: &[u8]) -> bool {
     let Some(run) = EncodedRun::parse(Bytes::copy_from_slice(bytes)) else { return false };
     let (mut one, mut other) = (Member::new(&FIELDS), Member::new(&FIELDS));

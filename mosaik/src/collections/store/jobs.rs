@@ -1,8 +1,8 @@
-//! How many jobs the work queues of a store have, and the metrics of that.
+//! Job counts and metrics of a store's work queues.
 
 use std::sync::Arc;
 
-use super::root::Published;
+use super::root::PublishedStore;
 use crate::{
     id::GroupId,
     telemetry::{self, Metered, Sample},
@@ -12,22 +12,22 @@ use crate::{
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct WorkCounts {
-    /// They can be taken.
+    /// Jobs that can be taken now.
     pub waiting: usize,
-    /// They can be taken later.
+    /// Jobs that can be taken after a delay.
     pub delayed: usize,
-    /// Somebody works on them.
+    /// Jobs that a worker holds.
     pub taken: usize,
-    /// They were given up.
+    /// Jobs that were given up after their last attempt.
     pub dead: usize,
 }
 
-pub(super) struct Jobs {
+pub(super) struct JobMetrics {
     pub(super) group: GroupId,
-    pub(super) published: Arc<Published>,
+    pub(super) published: Arc<PublishedStore>,
 }
 
-impl Metered for Jobs {
+impl Metered for JobMetrics {
     fn sample(&self, sample: &mut Sample) {
         let root = self.published.look();
         let counts: Vec<_> = root.fields.iter().filter_map(|field| field.jobs()).collect();

@@ -1,7 +1,7 @@
-//! Ends entries whose time has come: the leader's part of what [`Lives`](super::Lives) hold.
+//! The leader's task that expires the entries tracked by an [`ExpiryIndex`](super::ExpiryIndex).
 //!
-//! What is removed, and when, is decided by a command, so that all members agree on it; the leader
-//! only says that it is time.
+//! Entries are removed by a logged command, so all members agree on which and when. The leader only
+//! submits that command when it is due.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -11,33 +11,35 @@ use tokio::time::{Instant, sleep};
 use super::{
     kind::Owner,
     machine::{EXPIRE, GONE, put_owner},
-    root::Published,
+    root::PublishedStore,
 };
 use crate::{
     collections::wire::put_number,
     groups::{Call, Core, Kind as CallKind, Settled},
 };
 
-/// Heartbeats that a node may miss before it is silent, however short the timeout is.
+/// The minimum member timeout, in heartbeat intervals. A node counts as silent only after missing
+/// this many, however short the configured timeout is.
 const HEARTBEATS: u32 = 4;
-/// The silence after which a node that has said goodbye to the network has left.
+/// The timeout for a node that has announced its departure from the network. After this much
+/// silence, its entries are removed.
 const LEFT: Duration = Duration::from_secs(1);
-/// How often it is looked whether the owners of entries are there.
+/// The interval between liveness checks of the nodes that own entries.
 const LOOK: Duration = Duration::from_millis(500);
-/// The pause after a command that did not do what was wanted.
+/// The delay before the leader retries a removal command that failed.
 const AGAIN: Duration = Duration::from_millis(5);
 
-pub(super) struct Keeper {
+pub(super) struct ExpiryTask {
     pub(super) core: Arc<Core>,
-    pub(super) published: Arc<Published>,
+    pub(super) published: Arc<PublishedStore>,
     pub(super) me: Owner,
-    /// How many fields there are: the numbers after them are those of the commands.
+    /// The number of fields. Store-wide commands are numbered after them.
     pub(super) fields: u64,
-    /// The silence after which a node is gone.
+    /// The time a node may be silent before its entries are removed.
     pub(super) member_timeout: Duration,
 }
 
-impl Keeper {
+impl ExpiryTask {
     /// Runs until the member ends.
     pub(super) async fn run(self) {
         let mut seen = self.core.seen().subscribe();
@@ -58,7 +60,7 @@ impl Keeper {
         }
     }
 
-    /// As long as this member leads.
+    /// Expires entries for as long as this member is the leader.
     async fn lead(&self) {
         let mut heard = HashMap::new();
         loop {
@@ -69,7 +71,7 @@ impl Keeper {
                 (root.next_deadline(), owners)
             };
             if let Some(gone) = self.first_gone(&owners, &mut heard) {
-                tracing::debug!(peer = %gone.peer.fmt_short(), "entries of a node that is gone are removed");
+                tracing::debug!(peer = %gone.peer.fmt_short(), "removing the entries of a peer that left, restarted or timed out");
                 self.command(GONE, |out| put_owner(out, &gone)).await;
                 continue;
             }
@@ -121,13 +123,14 @@ impl Keeper {
                 *last = (*last).max(at);
             }
             let silent = now - *last;
-            // The catalog also drops who is silent for long: that alone says nothing new.
+            // The catalog also drops long-silent peers, so a missing record does not prove a
+            // departure.
             let has_left = || age.is_none() && discovery.has_departed(&owner.peer);
             silent >= timeout || (silent >= LEFT && has_left())
         })
     }
 
-    /// Logs a command of the store itself.
+    /// Submits a store-wide command, and pauses if it fails.
     async fn command(&self, number: u64, rest: impl FnOnce(&mut BytesMut)) {
         let mut command = BytesMut::new();
         put_number(&mut command, self.fields + number);

@@ -1,55 +1,57 @@
-//! What a kind of collection is: a state, commands as bytes, and events.
+//! The interface of a collection kind: a state, encoded commands and events.
 
 use std::{borrow::Cow, sync::Arc};
 
 use bytes::BytesMut;
 
-use super::{jobs::WorkCounts, lives::Lives};
+use super::{expiry::ExpiryIndex, jobs::WorkCounts};
 use crate::{
-    collections::wire::{Input, Malformed},
+    collections::wire::{CommandReader, Malformed},
     id::PeerId,
     schema::{DecodeError, Schema},
 };
 
 /// A kind of collection with its element types.
 ///
-/// All of it is a function of the log alone: [`Kind::step`] must do the same on every member.
-pub trait Kind: Sized + 'static {
-    /// A plain value; a copy is cheap.
+/// The state depends only on the log: [`Self::step`] must do the same on every member.
+pub trait CollectionKind: Sized + 'static {
+    /// The contents: a plain value that is cheap to clone.
     type State: Clone + Default + Send + Sync + 'static;
-    /// What has changed.
+    /// A change of the state.
     type Event: Clone + Send + Sync + 'static;
 
-    /// Makes the change that an event tells of in a state that is equal to the one that was changed. For
-    /// kinds of which a copy is cheap, but dear to change.
+    /// Replays an event on a state equal to the one it came from. Set by kinds whose state is cheap
+    /// to clone but expensive to change after cloning.
     const REDO: Option<fn(&mut Self::State, &Self::Event)> = None;
 
-    /// What it is, as far as that is part of the group's id.
+    /// Returns the name of the kind, which is part of the group id.
     fn name() -> Cow<'static, str>;
 
-    /// What the elements look like on the wire.
+    /// Returns the wire schemas of the element types.
     fn schemas() -> Vec<Arc<Schema>>;
 
-    /// Whether a panic of the user's code can leave a state half changed: then a copy is kept while a
-    /// command is carried out. Other kinds run that code before they change anything.
+    /// Returns true if a panic in user code can leave the state half changed. A backup is then kept
+    /// while a command is applied. Other kinds run user code before they change anything.
     fn is_fragile() -> bool {
         false
     }
 
-    /// Carries out a command. If it is none, nothing has changed.
-    fn step(state: &mut Self::State, step: Step<'_, Self::Event>) -> Result<(), Malformed>;
+    /// Applies a command. A malformed command changes nothing.
+    fn step(
+        state: &mut Self::State,
+        step: CommandContext<'_, Self::Event>,
+    ) -> Result<(), Malformed>;
 
-    /// How many entries it has.
+    /// Returns the number of entries.
     fn len(state: &Self::State) -> usize;
 
-    /// How long [`Kind::encode`] makes a state, in bytes.
+    /// Returns the number of bytes that [`Self::encode`] appends.
     fn size(state: &Self::State) -> usize;
 
-    /// Appends a state; equal states to equal bytes.
+    /// Appends a state. Equal states yield equal bytes.
     fn encode(state: &Self::State, out: &mut BytesMut);
 
-    /// The same, for kinds that may be large: `part` is called after each entry, and may take away what
-    /// is in `out` so far.
+    /// Like `encode`, for large states: `part` is called after each entry and may drain `out`.
     fn encode_in_parts(
         state: &Self::State,
         out: &mut BytesMut,
@@ -61,66 +63,66 @@ pub trait Kind: Sized + 'static {
     /// Reads a state from all of these bytes.
     fn decode(bytes: &[u8]) -> Result<Self::State, DecodeError>;
 
-    /// Whether listeners are told of this.
+    /// Returns true if listeners receive this event.
     fn is_told(_: &Self::Event) -> bool {
         true
     }
 
-    /// How many bytes an event keeps in memory.
+    /// Returns the number of bytes that an event keeps in memory.
     fn event_bytes(event: &Self::Event) -> usize;
 
-    /// The numbers of its jobs, if it has any.
+    /// Returns the job counts of a work queue.
     fn jobs(_: &Self::State) -> Option<WorkCounts> {
         None
     }
 
-    /// Which entries do not stay for ever.
-    fn lives(_: &Self::State) -> Option<&Lives> {
+    /// Returns the index of expiring entries, if the kind has one.
+    fn lives(_: &Self::State) -> Option<&ExpiryIndex> {
         None
     }
 
-    /// Removes those that this command has removed from [`Kind::lives`].
-    fn end(_: &mut Self::State, _: &Ending, _: &mut dyn FnMut(Self::Event)) {}
+    /// Expires the entries of [`Self::lives`] that the trigger selects.
+    fn end(_: &mut Self::State, _: &ExpiryTrigger, _: &mut dyn FnMut(Self::Event)) {}
 }
 
-/// Entries whose time has come.
+/// Selects the entries to expire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ending {
-    /// Those whose deadline is not after this time, in microseconds since 1970.
+pub enum ExpiryTrigger {
+    /// Entries whose deadline is at or before this time, in microseconds since 1970.
     Until(u64),
-    /// Those that a node has written that is gone.
+    /// Entries owned by this node, which is gone.
     Of(Owner),
 }
 
-/// A node, and which of its lives.
+/// One run of a node: its peer id and its start time (`life`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Owner {
     pub(crate) peer: PeerId,
     pub(crate) life: u64,
 }
 
-/// A command on its way through a state.
+/// The input and outputs of a command that is being applied.
 #[allow(missing_debug_implementations, reason = "it borrows a closure")]
-pub struct Step<'a, E> {
-    pub(crate) input: Input<'a>,
-    pub(crate) at: &'a At,
-    /// Where the answer goes.
+pub struct CommandContext<'a, E> {
+    pub(crate) input: CommandReader<'a>,
+    pub(crate) at: &'a CommandOrigin,
+    /// The buffer for the response.
     pub(crate) answer: &'a mut BytesMut,
-    /// Who is told of changes.
+    /// The callback that receives each change.
     pub(crate) events: &'a mut dyn FnMut(E),
 }
 
-/// Where in the log a command stands.
+/// The log index, time and caller of a command.
 #[derive(Clone, Copy, Debug)]
-pub struct At {
+pub struct CommandOrigin {
     pub(crate) index: u64,
     /// The leader's time, in microseconds since 1970.
     pub(crate) time_us: u64,
     pub(crate) caller: PeerId,
 }
 
-impl At {
-    /// So many microseconds after it; zero is no time.
+impl CommandOrigin {
+    /// Returns the time `span_us` microseconds after the command, or `None` for a span of zero.
     pub(crate) fn later(&self, span_us: u64) -> Option<u64> {
         (span_us > 0).then(|| self.time_us.saturating_add(span_us))
     }

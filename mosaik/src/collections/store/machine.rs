@@ -1,9 +1,9 @@
 //! The state machine behind all collections: fields, each with a state of its kind, changed by
 //! commands that name their field.
 //!
-//! A command is the number of a field and what that field's kind makes of the rest; the numbers
-//! after the last field are a [transaction](super::transaction), and the two that end entries by
-//! themselves.
+//! A command is a field number followed by bytes that the field's kind interprets. The three
+//! numbers after the last field denote a [transaction](super::transaction) and the two expiry
+//! commands.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -13,14 +13,14 @@ use std::{
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::{
-    field::{FieldKind, Working},
-    kind::{At, Ending, Owner},
-    refusal::Refusal,
-    root::{Published, Root, is_much_more},
+    field::{FieldKind, WorkingField},
+    kind::{CommandOrigin, ExpiryTrigger, Owner},
+    refusal::WriteRefusal,
+    root::{PublishedStore, Root, is_much_more},
     transaction,
 };
 use crate::{
-    collections::wire::{Input, Malformed, put_bytes, put_number},
+    collections::wire::{CommandReader, Malformed, put_bytes, put_number},
     groups::{
         Answer, ApplyContext, Calls, ErasedMachine, FrozenMachine, Index, MAX_COMMAND_BYTES,
         Panicked, Reply,
@@ -31,20 +31,20 @@ use crate::{
     tasks::{Tasks, panic_text},
 };
 
-/// Beyond the last field: what concerns all of them.
+/// Store-wide commands, numbered from the end of the fields.
 pub(super) const TRANSACTION: u64 = 0;
 pub(super) const EXPIRE: u64 = 1;
 pub(super) const GONE: u64 = 2;
 
-pub(super) type Fields = Vec<Box<dyn Working>>;
+pub(super) type WorkingFields = Vec<Box<dyn WorkingField>>;
 
-pub(super) struct Machine {
-    fields: Fields,
-    published: Arc<Published>,
-    /// Old states end there.
+pub(super) struct StoreMachine {
+    fields: WorkingFields,
+    published: Arc<PublishedStore>,
+    /// Drops large old states in the background.
     tasks: Tasks,
     answer: BytesMut,
-    /// Readers still see what an earlier machine has shown them.
+    /// True while readers still see the state that an earlier machine published.
     anew: bool,
     /// A refused command was logged since the state was last published; further ones are not.
     warned: bool,
@@ -52,9 +52,9 @@ pub(super) struct Machine {
     zone: Option<&'static ZoneLabel>,
 }
 
-impl Machine {
-    /// Begins anew, for the same readers.
-    pub(super) fn new(kinds: &[FieldKind], published: Arc<Published>, tasks: Tasks) -> Self {
+impl StoreMachine {
+    /// Creates a machine with an empty state that publishes to the existing readers.
+    pub(super) fn new(kinds: &[FieldKind], published: Arc<PublishedStore>, tasks: Tasks) -> Self {
         let outlets = published.outlets();
         let fields = kinds.iter().zip(outlets).map(|(kind, outlet)| kind.work(outlet.clone()));
         let (fields, answer) = (fields.collect(), BytesMut::new());
@@ -62,14 +62,14 @@ impl Machine {
         Self { fields, published, tasks, answer, anew, warned: false, zone: None }
     }
 
-    /// The same for members in this zone.
+    /// Sets the trust zone of the members.
     pub(super) fn in_zone(self, zone: Option<&'static ZoneLabel>) -> Self {
         Self { zone, ..self }
     }
 
-    fn carry_out(&mut self, command: &[u8], at: &At) -> Result<(), Refusal> {
+    fn carry_out(&mut self, command: &[u8], at: &CommandOrigin) -> Result<(), WriteRefusal> {
         let Self { fields, answer, .. } = self;
-        let mut input = Input(command);
+        let mut input = CommandReader(command);
         let number = input.number()?;
         let field = usize::try_from(number).ok().and_then(|number| fields.get_mut(number));
         if let Some(field) = field {
@@ -79,21 +79,23 @@ impl Machine {
             TRANSACTION => transaction::apply(fields, input, at, answer),
             EXPIRE => {
                 input.finish()?;
-                fields.iter_mut().for_each(|field| field.end(&Ending::Until(at.time_us), at));
+                fields
+                    .iter_mut()
+                    .for_each(|field| field.end(&ExpiryTrigger::Until(at.time_us), at));
                 Ok(())
             }
             GONE => {
-                let gone = Ending::Of(take_owner(&mut input)?);
+                let gone = ExpiryTrigger::Of(take_owner(&mut input)?);
                 input.finish()?;
                 fields.iter_mut().for_each(|field| field.end(&gone, at));
                 Ok(())
             }
-            _ => Err(Refusal::Malformed),
+            _ => Err(WriteRefusal::Malformed),
         }
     }
 
-    fn apply_one(&mut self, command: &[u8], ctx: &ApplyContext) -> Result<(), Refusal> {
-        let at = At {
+    fn apply_one(&mut self, command: &[u8], ctx: &ApplyContext) -> Result<(), WriteRefusal> {
+        let at = CommandOrigin {
             index: ctx.index().0,
             time_us: u64::try_from(ctx.timestamp().timestamp_micros()).unwrap_or(0),
             caller: ctx.caller(),
@@ -102,14 +104,14 @@ impl Machine {
         self.carry_out(command, &at)
     }
 
-    fn warn(&mut self, refusal: &Refusal, ctx: &ApplyContext) {
+    fn warn(&mut self, refusal: &WriteRefusal, ctx: &ApplyContext) {
         if !std::mem::replace(&mut self.warned, true) {
             let (group, index, caller) = (ctx.group_id(), ctx.index(), ctx.caller());
             tracing::warn!(group = %group.fmt_short(), %index, caller = %caller.fmt_short(), %refusal, "a write to a collection is refused");
         }
     }
 
-    /// Shows the state that was put in place of the one before, by no change that is told.
+    /// Publishes a state that replaces the previous one as a whole. Emits no changes.
     fn begin(&mut self, version: Index) {
         self.anew = false;
         self.show(version);
@@ -123,7 +125,7 @@ impl Machine {
         self.drop_elsewhere(before);
     }
 
-    /// What only the old state holds may be large: the next command does not wait for that.
+    /// Drops a much larger old state in the background, so that the next command does not wait.
     fn drop_elsewhere(&self, before: Arc<Root>) {
         let now = self.published.look();
         if before.fields.iter().zip(&now.fields).any(|(old, new)| is_much_more(&**old, &**new)) {
@@ -140,14 +142,14 @@ pub(crate) fn put_owner(out: &mut BytesMut, owner: &Owner) {
     put_number(out, owner.life);
 }
 
-pub(crate) fn take_owner(input: &mut Input<'_>) -> Result<Owner, Malformed> {
+pub(crate) fn take_owner(input: &mut CommandReader<'_>) -> Result<Owner, Malformed> {
     let (peer, rest) = input.0.split_first_chunk::<32>().ok_or(Malformed)?;
     input.0 = rest;
     let peer = PeerId::from_bytes(peer).map_err(|_| Malformed)?;
     Ok(Owner { peer, life: input.number()? })
 }
 
-impl ErasedMachine for Machine {
+impl ErasedMachine for StoreMachine {
     fn apply(
         &mut self,
         calls: Calls<'_>,
@@ -174,7 +176,8 @@ impl ErasedMachine for Machine {
             }
             let answer = match (malformed, many) {
                 (true, _) => Answer::Undecodable,
-                // Each of many short commands may ask for all that there is.
+                // The limit is needed because each of many short commands can request the whole
+                // state.
                 (false, true) if answers.len() > MAX_COMMAND_BYTES => Answer::Unencodable,
                 (false, true) => Answer::Applied(Reply::new(&answers)),
                 (false, false) => Answer::Applied(Reply::new(&self.answer)),
@@ -189,7 +192,7 @@ impl ErasedMachine for Machine {
         if self.anew {
             return self.begin(version);
         }
-        // Nothing has been applied yet: there is nobody to be told.
+        // Nothing new has been applied, so there is nothing to publish.
         if version == self.published.look().version {
             return;
         }
@@ -241,7 +244,7 @@ impl FrozenMachine for Arc<Root> {
         guarded(encode).map_err(|_| EncodeError::Refused)
     }
 
-    /// That of the encoding, which is never there as a whole: the state may be large.
+    /// Hashes the encoding in chunks, since the state may be large.
     fn digest(&self) -> Result<Digest, EncodeError> {
         const PART: usize = 64 << 10;
         let digest = || {
@@ -264,8 +267,8 @@ impl FrozenMachine for Arc<Root> {
     }
 }
 
-fn decode(fields: &Fields, mut bytes: &[u8]) -> Result<Fields, DecodeError> {
-    let mut decoded = Fields::new();
+fn decode(fields: &WorkingFields, mut bytes: &[u8]) -> Result<WorkingFields, DecodeError> {
+    let mut decoded = WorkingFields::new();
     for field in fields {
         if bytes.len() < 8 {
             return Err(DecodeError::UnexpectedEnd);
@@ -278,7 +281,7 @@ fn decode(fields: &Fields, mut bytes: &[u8]) -> Result<Fields, DecodeError> {
     if bytes.is_empty() { Ok(decoded) } else { Err(serde::de::Error::custom("bytes are left")) }
 }
 
-/// Runs the user's code (decoding, comparing); if it panics, what it said.
+/// Runs user code (decoding, comparing) and returns the message if it panics.
 fn guarded<T>(run: impl FnOnce() -> T) -> Result<T, String> {
     catch_unwind(AssertUnwindSafe(run)).map_err(|panic| panic_text(&*panic).to_owned())
 }
@@ -288,7 +291,7 @@ mod tests {
     use super::*;
     use crate::collections::{
         map::MapKind,
-        store::root::{FieldState, Held},
+        store::root::{FieldState, TypedFieldState},
         table::op,
         testing::{carry_out, words},
     };
@@ -302,7 +305,7 @@ mod tests {
                 let insert = words(op::INSERT).value(&key).value(&vec![key as u8; 1000]);
                 carry_out::<Blobs>(&mut state, insert.bytes()).unwrap();
             }
-            let field: Arc<dyn FieldState> = Arc::new(Held::<Blobs>(state));
+            let field: Arc<dyn FieldState> = Arc::new(TypedFieldState::<Blobs>(state));
             let root = Arc::new(Root { version: Index(1), fields: [field.clone(), field].into() });
             let encoded = root.encode().unwrap();
             assert_eq!(encoded.len() > 500_000, count == 500);

@@ -1,16 +1,16 @@
-//! What is behind every collection: a member of a group that replicates fields.
+//! The store behind every collection: a member of a group that replicates fields.
 //!
 //! A stand-alone collection is a store with one field; a replicated struct is a store with several.
 //! Handles are [ports](port::Port): a store, and the number of a field.
 
 mod execute;
+mod expiry;
 mod field;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(super) mod fuzzing;
 mod jobs;
 mod keeper;
 mod kind;
-mod lives;
 mod machine;
 mod open;
 mod outlet;
@@ -34,20 +34,20 @@ use tokio_util::sync::DropGuard;
 
 pub use self::execute::Part;
 #[cfg(any(test, feature = "fuzzing"))]
-pub(crate) use self::kind::At;
+pub(crate) use self::kind::CommandOrigin;
 pub(crate) use self::{
+    expiry::{EntryExpiry, ExpiryIndex},
     field::FieldKind,
-    lives::{Life, Lives},
     machine::{put_owner, take_owner},
     open::{FieldSpec, StoreSpec},
-    pending::{PendingCall, Unanswered, ask, insist},
-    port::{Encoded, Listener},
-    root::{Published, Root},
+    pending::{PendingCall, StoreCallError, ask, insist},
+    port::{EncodedWrite, Listener},
+    root::{PublishedStore, Root},
     tx::FieldTx,
 };
 pub use self::{
     jobs::WorkCounts,
-    kind::{Ending, Kind, Owner, Step},
+    kind::{CollectionKind, CommandContext, ExpiryTrigger, Owner},
     port::Port,
     transacting::Transaction,
     tx::{Abort, TxCore, TxError},
@@ -58,13 +58,13 @@ use crate::{groups::Core, id::GroupId, sealed};
 /// A member, shared by all handles of a collection on this node.
 pub(crate) struct Store {
     core: Arc<Core>,
-    published: Arc<Published>,
+    published: Arc<PublishedStore>,
     when: When,
-    /// How many fields there are.
+    /// The number of fields.
     fields: u64,
-    /// This process's life, as other members see it.
+    /// This node's start time, by which other members distinguish its restarts.
     life: u64,
-    /// The number of the next turn at a job.
+    /// The number of the next job assignment.
     next_turn: AtomicU64,
     /// The member leaves when it is dropped.
     _leave: DropGuard,
@@ -75,16 +75,16 @@ impl Store {
         &self.core
     }
 
-    pub(crate) fn published(&self) -> &Arc<Published> {
+    pub(crate) fn published(&self) -> &Arc<PublishedStore> {
         &self.published
     }
 
-    /// This process's life, as other members see it.
+    /// This node's start time, by which other members distinguish its restarts.
     pub(crate) fn life(&self) -> u64 {
         self.life
     }
 
-    /// A number that no other turn of this node at a job has.
+    /// Returns a job assignment number that is unique on this node.
     pub(crate) fn next_turn(&self) -> u64 {
         self.next_turn.fetch_add(1, Ordering::Relaxed)
     }
@@ -97,7 +97,7 @@ impl Store {
         CollectionEvents::new(self.core.events().subscribe())
     }
 
-    /// Encodes or decodes for the other members.
+    /// Runs `run` in the group's trust zone, to encode for or decode from other members.
     pub(crate) fn within_zone<R>(&self, run: impl FnOnce() -> R) -> R {
         sealed::within(self.core.config().zone, run)
     }

@@ -1,4 +1,4 @@
-//! Opening a store: which group it is, and what its member is joined with.
+//! Opens a store: derives its group id and the configuration to join with.
 
 use std::{
     any::TypeId,
@@ -8,8 +8,8 @@ use std::{
 };
 
 use super::{
-    Store, field::FieldKind, jobs::Jobs, keeper::Keeper, kind::Owner, machine::Machine,
-    root::Published,
+    Store, field::FieldKind, jobs::JobMetrics, keeper::ExpiryTask, kind::Owner,
+    machine::StoreMachine, root::PublishedStore,
 };
 use crate::{
     Network,
@@ -31,9 +31,9 @@ pub(crate) struct FieldSpec {
     pub(crate) kind: FieldKind,
 }
 
-/// What a store is.
+/// The identity and fields of a store.
 pub(crate) struct StoreSpec<'a> {
-    /// What it is part of the group's id: a kind of collection, or a replicated struct.
+    /// The name of a collection kind, or that for a replicated struct. Part of the group id.
     pub(crate) kind: &'a str,
     pub(crate) id: UniqueId,
     pub(crate) version: u32,
@@ -45,7 +45,8 @@ impl StoreSpec<'_> {
         GroupKey::new(self.id.derive(KEY_CONTEXT))
     }
 
-    /// What all members must have: the fields in this order, of these kinds and element types.
+    /// Returns a digest of the fields' order, names, kinds and element types. It must be equal on
+    /// all members.
     fn schema(&self) -> UniqueId {
         let mut parts = Vec::new();
         for field in self.fields {
@@ -56,13 +57,13 @@ impl StoreSpec<'_> {
         Digest::from_parts(&parts)
     }
 
-    /// Whether elements are read as they are written. If not, nobody may write them; who only reads is
-    /// warned, since the writers may have another type that does.
+    /// Checks that the element types decode to what was encoded. A fault is an error for a writer.
+    /// An observer only logs a warning, since the writers may use another type without the fault.
     fn check(&self, observer: bool) -> Result<(), String> {
         let mut schemas = self.fields.iter().flat_map(|field| (field.kind.schemas)());
         match schemas.find_map(|schema| schema.fault().map(ToOwned::to_owned)) {
             Some(fault) if observer => {
-                tracing::warn!(id = %self.id.fmt_short(), %fault, "this node must not write the collection");
+                tracing::warn!(id = %self.id.fmt_short(), %fault, "this node must not write the collection: an element type does not decode as it is encoded");
                 Ok(())
             }
             Some(fault) => Err(fault),
@@ -74,7 +75,7 @@ impl StoreSpec<'_> {
         self.fields.iter().map(|field| (field.kind.kind)()).collect()
     }
 
-    /// What it is called in logs: `map game.scores`.
+    /// Returns the name used in logs, such as `map game.scores`.
     fn title(&self, config: &CollectionConfig) -> String {
         let name = config.name.as_deref().map_or_else(|| self.id.name(), Cow::Borrowed);
         format!("{} {name}", self.kind)
@@ -111,14 +112,14 @@ impl StoreSpec<'_> {
     }
 }
 
-/// When this node has started, by its own clock: its catalog entry says so to all others.
+/// Returns this node's start time by its own clock. Peers read it from the node's record.
 fn life(network: &Network) -> u64 {
     u64::try_from(network.discovery().me().started_at().timestamp_micros()).unwrap_or(0)
 }
 
 impl Store {
-    /// Joins the group of a collection, or takes another handle of the member that this node has in
-    /// it. If the node cannot join, that is logged, and the store is one that has ended.
+    /// Joins a collection's group, or returns another handle to this node's existing member. If the
+    /// node cannot join, logs the error and returns a store that has already ended.
     pub(crate) fn open(
         network: &Network,
         spec: &StoreSpec<'_>,
@@ -167,14 +168,14 @@ impl Store {
         let kinds: Vec<FieldKind> = spec.fields.iter().map(|field| field.kind).collect();
         let (states, outlets): (Vec<_>, Vec<_>) = kinds.iter().map(FieldKind::make).unzip();
         let published =
-            Arc::new(Published::new(states.into(), outlets.into(), spec.kinds().into()));
+            Arc::new(PublishedStore::new(states.into(), outlets.into(), spec.kinds().into()));
         let shown = published.clone();
         let zone = core.config().zone;
         let make: MakeMachine = Box::new(move || {
-            Box::new(Machine::new(&kinds, shown.clone(), tasks.clone()).in_zone(zone))
+            Box::new(StoreMachine::new(&kinds, shown.clone(), tasks.clone()).in_zone(zone))
         });
         let when = When::new(core.clone(), published.clone());
-        let keeper = Keeper {
+        let keeper = ExpiryTask {
             core: core.clone(),
             published: published.clone(),
             me: Owner { peer: core.local(), life },
@@ -182,12 +183,13 @@ impl Store {
             member_timeout,
         };
         core.tasks().spawn("collections.keeper", keeper.run());
-        core.measure(Arc::new(Jobs {
+        core.measure(Arc::new(JobMetrics {
             group: *core.config().group_id(),
             published: published.clone(),
         }));
         let fields = spec.fields.len() as u64;
-        // A date: so numbers begin beyond those of an earlier handle of this node.
+        // Start from the current time, so that numbers exceed those of an earlier handle on this
+        // node.
         let begun = core.discovery().date().timestamp_micros();
         let next_turn = AtomicU64::new(u64::try_from(begun).unwrap_or(0));
         (Self { core, published, when, fields, life, next_turn, _leave: leave }, make)

@@ -1,4 +1,4 @@
-//! The last changes of a collection, for whoever listens.
+//! Buffers the recent changes of a collection for its listeners.
 
 use std::{
     collections::VecDeque,
@@ -7,46 +7,47 @@ use std::{
 
 use crate::groups::Index;
 
-/// So many changes are kept ...
+/// The maximum number of buffered changes. Beyond it the oldest is dropped, and a listener that has
+/// not received it gets `Lagged`.
 const MAX_EVENTS: usize = 4096;
-/// ... unless they take more bytes than this.
+/// The maximum size of the buffered changes. Exceeding it has the same effect as [`MAX_EVENTS`].
 const MAX_BYTES: usize = 4 << 20;
 
-/// The last changes of one collection.
-pub(crate) struct Outlet<E>(Mutex<Ring<E>>);
+/// The recent changes of one collection.
+pub(crate) struct ChangeBuffer<E>(Mutex<ChangeRing<E>>);
 
-struct Ring<E> {
+struct ChangeRing<E> {
     events: VecDeque<(Index, usize, E)>,
     bytes: usize,
-    /// The number of the first one that is kept.
+    /// The position of the oldest buffered change.
     first: u64,
-    /// Changes of later versions than this one are all kept.
+    /// All changes after this version are buffered.
     since: Index,
 }
 
-/// What a listener gets next.
+/// The result of reading the buffer at a listener's position.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Heard<E> {
+pub(crate) enum ChangeLookup<E> {
     Event(Index, E),
-    /// Some are kept no longer.
+    /// Changes that the listener has not read were dropped.
     Lagged,
-    /// Nothing yet.
+    /// There is no new change.
     Nothing,
 }
 
-impl<E> Default for Outlet<E> {
+impl<E> Default for ChangeBuffer<E> {
     fn default() -> Self {
         let since = Index::zero();
-        Self(Mutex::new(Ring { events: VecDeque::new(), bytes: 0, first: 0, since }))
+        Self(Mutex::new(ChangeRing { events: VecDeque::new(), bytes: 0, first: 0, since }))
     }
 }
 
-impl<E: Clone> Outlet<E> {
-    fn lock(&self) -> MutexGuard<'_, Ring<E>> {
+impl<E: Clone> ChangeBuffer<E> {
+    fn lock(&self) -> MutexGuard<'_, ChangeRing<E>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds changes: each with its version, and the bytes that it keeps.
+    /// Adds changes, each with its version and its size in memory.
     pub(crate) fn push(&self, events: &mut Vec<(Index, usize, E)>) {
         let mut dropped = Vec::new();
         let mut ring = self.lock();
@@ -64,10 +65,10 @@ impl<E: Clone> Outlet<E> {
         drop(ring);
     }
 
-    /// The state is another one, by no change that is told.
+    /// Clears the buffer because the whole state was replaced at `version`.
     pub(crate) fn reset(&self, version: Index) {
         let mut ring = self.lock();
-        // Nobody's place is that of what follows.
+        // Skip one position, so that even a listener that was up to date lags.
         ring.first += ring.events.len() as u64 + 1;
         ring.bytes = 0;
         ring.since = version;
@@ -76,25 +77,25 @@ impl<E: Clone> Outlet<E> {
         drop(dropped);
     }
 
-    /// The place of the first change after this version; `None` if some are kept no longer.
+    /// Returns the position of the first change after `version`, or `None` if some were dropped.
     pub(crate) fn place_after(&self, version: Index) -> Option<u64> {
         let ring = self.lock();
         let before = ring.events.partition_point(|(at, _, _)| *at <= version);
         (version >= ring.since).then_some(ring.first + before as u64)
     }
 
-    /// The change at this place, which is moved on.
-    pub(crate) fn next(&self, place: &mut u64) -> Heard<E> {
+    /// Returns the change at the position `place` and advances that position.
+    pub(crate) fn next(&self, place: &mut u64) -> ChangeLookup<E> {
         let ring = self.lock();
         let Some(offset) = place.checked_sub(ring.first) else {
-            return Heard::Lagged;
+            return ChangeLookup::Lagged;
         };
         match usize::try_from(offset).ok().and_then(|offset| ring.events.get(offset)) {
             Some((version, _, event)) => {
                 *place += 1;
-                Heard::Event(*version, event.clone())
+                ChangeLookup::Event(*version, event.clone())
             }
-            None => Heard::Nothing,
+            None => ChangeLookup::Nothing,
         }
     }
 }
@@ -103,38 +104,38 @@ impl<E: Clone> Outlet<E> {
 mod tests {
     use super::*;
 
-    fn push(outlet: &Outlet<u32>, versions: std::ops::RangeInclusive<u64>, bytes: usize) {
+    fn push(outlet: &ChangeBuffer<u32>, versions: std::ops::RangeInclusive<u64>, bytes: usize) {
         let events = versions.map(|version| (Index(version), bytes, version as u32));
         outlet.push(&mut events.collect());
     }
 
     #[test]
     fn whoever_keeps_up_hears_all_from_any_version_that_is_kept() {
-        let outlet = Outlet::default();
+        let outlet = ChangeBuffer::default();
         push(&outlet, 1..=3, 1);
         let mut place = outlet.place_after(Index(1)).unwrap();
-        assert_eq!(outlet.next(&mut place), Heard::Event(Index(2), 2));
-        assert_eq!(outlet.next(&mut place), Heard::Event(Index(3), 3));
-        assert_eq!(outlet.next(&mut place), Heard::Nothing);
+        assert_eq!(outlet.next(&mut place), ChangeLookup::Event(Index(2), 2));
+        assert_eq!(outlet.next(&mut place), ChangeLookup::Event(Index(3), 3));
+        assert_eq!(outlet.next(&mut place), ChangeLookup::Nothing);
         push(&outlet, 7..=7, 1);
-        assert_eq!(outlet.next(&mut place), Heard::Event(Index(7), 7));
+        assert_eq!(outlet.next(&mut place), ChangeLookup::Event(Index(7), 7));
     }
 
     #[test]
     fn whoever_is_too_slow_or_too_late_hears_that() {
-        let outlet = Outlet::default();
+        let outlet = ChangeBuffer::default();
         let mut place = outlet.place_after(Index(0)).unwrap();
         push(&outlet, 1..=MAX_EVENTS as u64 + 10, 1);
-        assert_eq!(outlet.next(&mut place), Heard::Lagged);
+        assert_eq!(outlet.next(&mut place), ChangeLookup::Lagged);
         assert_eq!(outlet.place_after(Index(9)), None);
         assert!(outlet.place_after(Index(10)).is_some());
         let mut place = outlet.place_after(Index(10)).unwrap();
-        assert_eq!(outlet.next(&mut place), Heard::Event(Index(11), 11));
+        assert_eq!(outlet.next(&mut place), ChangeLookup::Event(Index(11), 11));
     }
 
     #[test]
     fn large_changes_are_not_kept_for_long() {
-        let outlet = Outlet::default();
+        let outlet = ChangeBuffer::default();
         push(&outlet, 1..=10, MAX_BYTES / 4);
         assert_eq!(outlet.place_after(Index(5)), None);
         assert!(outlet.place_after(Index(6)).is_some());
@@ -142,15 +143,15 @@ mod tests {
 
     #[test]
     fn another_state_is_no_change() {
-        let outlet = Outlet::default();
+        let outlet = ChangeBuffer::default();
         push(&outlet, 1..=3, 1);
         let mut place = outlet.place_after(Index(3)).unwrap();
         outlet.reset(Index(100));
-        assert_eq!(outlet.next(&mut place), Heard::Lagged);
+        assert_eq!(outlet.next(&mut place), ChangeLookup::Lagged);
         assert_eq!(outlet.place_after(Index(3)), None);
         let mut place = outlet.place_after(Index(100)).unwrap();
-        assert_eq!(outlet.next(&mut place), Heard::Nothing);
+        assert_eq!(outlet.next(&mut place), ChangeLookup::Nothing);
         push(&outlet, 101..=101, 1);
-        assert_eq!(outlet.next(&mut place), Heard::Event(Index(101), 101));
+        assert_eq!(outlet.next(&mut place), ChangeLookup::Event(Index(101), 101));
     }
 }

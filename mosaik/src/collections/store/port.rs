@@ -1,4 +1,4 @@
-//! What a handle reads and writes by: a store, and the number of a field.
+//! A handle's access to its data: a store and a field number.
 
 use std::{
     any::Any,
@@ -12,8 +12,8 @@ use serde::de::DeserializeOwned;
 
 use super::{
     Store,
-    kind::Kind,
-    outlet::{Heard, Outlet},
+    kind::CollectionKind,
+    outlet::{ChangeBuffer, ChangeLookup},
 };
 use crate::{
     collections::{
@@ -26,29 +26,29 @@ use crate::{
     schema::{EncodeError, Sent, check_sent},
 };
 
-/// A command in bytes, field and all.
-pub(crate) type Encoded = Result<Bytes, EncodeError>;
+/// The result of encoding a command, including its field number.
+pub(crate) type EncodedWrite = Result<Bytes, EncodeError>;
 
-/// A command of the field with this number; `put` appends it.
+/// Encodes a command for this field number. `put` appends the body.
 pub(super) fn encode(
     field: u32,
     put: impl FnOnce(&mut BytesMut) -> Result<(), EncodeError>,
-) -> Encoded {
+) -> EncodedWrite {
     let mut command = BytesMut::new();
     put_number(&mut command, u64::from(field));
     put(&mut command).map(|()| command.freeze())
 }
 
 /// A field of a store. Clones share the store.
-pub struct Port<K: Kind> {
+pub struct Port<K: CollectionKind> {
     store: Arc<Store>,
     field: u32,
     kind: PhantomData<fn() -> K>,
-    /// What clones have in common, for kinds that need it.
+    /// State shared between clones, for kinds that need it.
     shared: Arc<OnceLock<Arc<dyn Any + Send + Sync>>>,
 }
 
-impl<K: Kind> Port<K> {
+impl<K: CollectionKind> Port<K> {
     pub(crate) fn new(store: Arc<Store>, field: u32) -> Self {
         Self { store, field, kind: PhantomData, shared: Arc::default() }
     }
@@ -57,24 +57,24 @@ impl<K: Kind> Port<K> {
         &self.store
     }
 
-    /// The number of its field.
+    /// Returns the field number.
     pub(crate) fn field(&self) -> u32 {
         self.field
     }
 
-    /// What this port's clones have in common. There is one type of that for each kind.
+    /// Returns the state shared between this port's clones. Each kind must use a single type `S`.
     pub(crate) fn shared<S: Default + Send + Sync + 'static>(&self) -> Arc<S> {
         let shared = self.shared.get_or_init(|| Arc::new(S::default()));
         shared.clone().downcast().expect("each kind asks for one type")
     }
 
-    /// Looks at the state as it is now.
+    /// Calls `read` with the current state.
     #[inline]
     pub(crate) fn read<R>(&self, read: impl FnOnce(&K::State) -> R) -> R {
         read(self.store.published.look().state::<K>(self.field))
     }
 
-    /// The state as it is now, and its version.
+    /// Returns a clone of the current state, and its version.
     pub(crate) fn keep(&self) -> (K::State, Version) {
         let root = self.store.published.root();
         (root.state::<K>(self.field).clone(), Version(root.version()))
@@ -84,17 +84,17 @@ impl<K: Kind> Port<K> {
         Version(self.store.published.look().version())
     }
 
-    pub(crate) fn outlet(&self) -> Arc<Outlet<K::Event>> {
+    pub(crate) fn outlet(&self) -> Arc<ChangeBuffer<K::Event>> {
         self.store.published.outlet::<K>(self.field)
     }
 
-    /// A command of this field.
-    pub(crate) fn command(&self, command: &impl Command) -> Encoded {
+    /// Encodes a command for this field.
+    pub(crate) fn command(&self, command: &impl Command) -> EncodedWrite {
         self.encode(|out| command.put(out, self.store.life))
     }
 
-    /// The same, which also answers what was there before.
-    pub(crate) fn asking(&self, command: &impl Command) -> Encoded {
+    /// Encodes a command for this field that also returns the previous value.
+    pub(crate) fn asking(&self, command: &impl Command) -> EncodedWrite {
         self.encode(|out| {
             let op = out.len();
             command.put(out, self.store.life)?;
@@ -103,38 +103,38 @@ impl<K: Kind> Port<K> {
         })
     }
 
-    /// A command of this field; `put` appends it.
+    /// Encodes a command for this field. `put` appends the body.
     pub(crate) fn encode(
         &self,
         put: impl FnOnce(&mut BytesMut) -> Result<(), EncodeError>,
-    ) -> Encoded {
+    ) -> EncodedWrite {
         self.store.within_zone(|| encode(self.field, put))
     }
 
-    /// Hands a command to the group, now; the future waits until it was applied here. `value` is
-    /// given back with an error.
+    /// Submits a command now. The future resolves once it is applied on this node. An error returns
+    /// `value` to the caller.
     pub(crate) fn write<T: Sent + Send + Sync>(
         &self,
         value: T,
-        command: Encoded,
+        command: EncodedWrite,
     ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T, K> {
         let checked = check_sent(&value).and(command);
         let called = self.store.call(value, checked);
         async move { called.await.map(|(version, _, _)| version) }
     }
 
-    /// The same, with the answer.
+    /// Like `write`, and also decodes the response.
     pub(crate) fn ask<T: Sent + Send + Sync, A: DeserializeOwned>(
         &self,
         value: T,
-        command: Encoded,
+        command: EncodedWrite,
     ) -> impl Future<Output = Result<(Version, A), Error<T>>> + Send + Sync + 'static + use<T, A, K>
     {
         let checked = check_sent(&value).and(command);
         let (called, store) = (self.store.call(value, checked), self.store.clone());
         async move {
             let (version, reply, value) = called.await?;
-            // Members whose elements look different do not take each other in.
+            // This should not fail: members with different element schemas refuse each other.
             let answer = store.within_zone(|| reply.decode()).map_err(|_| Error::Refused(value))?;
             Ok((version, answer))
         }
@@ -142,18 +142,18 @@ impl<K: Kind> Port<K> {
 }
 
 impl Store {
-    /// Makes a call of a command that is encoded, field and all.
+    /// Submits an encoded command that includes its field number.
     pub(crate) fn call<T: Send + Sync + 'static>(
         self: &Arc<Self>,
         value: T,
-        command: Encoded,
+        command: EncodedWrite,
     ) -> impl Future<Output = Result<(Version, Reply, T), Error<T>>> + Send + Sync + 'static + use<T>
     {
         let made = match command {
             Ok(command) => self.core.make(Call::One(command), CallKind::Execute),
             Err(error) => Err(Unmade::Encoding(error)),
         };
-        // Whoever waits for a write keeps the collection open.
+        // The future of a write keeps the collection open.
         let store = self.clone();
         async move {
             let made = match made {
@@ -186,12 +186,12 @@ fn outcome<T>(
         Settled::Applied { index, reply } => Ok((Version(index), reply, value)),
         Settled::Offline => Err(Error::Offline(value)),
         Settled::Timeout => {
-            // Nobody comes back for it.
+            // The caller cannot resume waiting for this call.
             forget();
             Err(Error::Timeout(value))
         }
         Settled::Rejected { .. } | Settled::Skipped { .. } => Err(Error::Refused(value)),
-        // It was written, but not applied here in time, or what was answered is not known.
+        // The command was written but not applied here in time, or its response is unknown.
         Settled::Lagging { .. } | Settled::Undecodable { .. } | Settled::Appended { .. } => {
             Err(Error::Timeout(value))
         }
@@ -199,49 +199,49 @@ fn outcome<T>(
     }
 }
 
-impl<K: Kind> Clone for Port<K> {
+impl<K: CollectionKind> Clone for Port<K> {
     fn clone(&self) -> Self {
         Self { shared: self.shared.clone(), ..Self::new(self.store.clone(), self.field) }
     }
 }
 
-impl<K: Kind> fmt::Debug for Port<K> {
+impl<K: CollectionKind> fmt::Debug for Port<K> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Port").field("store", &self.store).field("field", &self.field).finish()
     }
 }
 
-/// A listener's place among the changes of a field.
-pub(crate) struct Listener<K: Kind> {
+/// A listener's position in the changes of a field.
+pub(crate) struct Listener<K: CollectionKind> {
     port: Port<K>,
-    outlet: Arc<Outlet<K::Event>>,
+    outlet: Arc<ChangeBuffer<K::Event>>,
     place: Option<u64>,
-    /// Changes up to here are not told.
+    /// Changes up to this version are skipped.
     heard: Index,
 }
 
-impl<K: Kind> Listener<K> {
-    /// Hears of changes after this version.
+impl<K: CollectionKind> Listener<K> {
+    /// Creates a listener for the changes after `version`.
     pub(crate) fn after(port: Port<K>, version: Version) -> Self {
         let outlet = port.outlet();
         let place = outlet.place_after(version.0);
         Self { port, outlet, place, heard: version.0 }
     }
 
-    /// The next change, if there is one already; the version from which on it hears again, if some
-    /// are not kept any more.
+    /// Returns the next change, if one is ready. If changes were dropped, returns the version after
+    /// which the listener resumes as an error.
     pub(crate) fn next(&mut self) -> Option<Result<(Index, K::Event), Version>> {
         loop {
             let heard = match &mut self.place {
                 Some(place) => self.outlet.next(place),
-                None => Heard::Lagged,
+                None => ChangeLookup::Lagged,
             };
             match heard {
-                Heard::Event(version, _) if version <= self.heard => {}
-                Heard::Event(version, event) => return Some(Ok((version, event))),
-                Heard::Nothing => return None,
-                Heard::Lagged => {
-                    // What is published after the version is read is still kept then.
+                ChangeLookup::Event(version, _) if version <= self.heard => {}
+                ChangeLookup::Event(version, event) => return Some(Ok((version, event))),
+                ChangeLookup::Nothing => return None,
+                ChangeLookup::Lagged => {
+                    // Changes published after the version is read are still in the buffer.
                     let version = self.port.version();
                     self.heard = version.0;
                     self.place = self.outlet.place_after(version.0);

@@ -1,4 +1,4 @@
-//! The state of all fields at one version, as everybody reads it.
+//! The published state of all fields at one version.
 
 use std::{
     any::{Any, TypeId},
@@ -10,11 +10,11 @@ use bytes::BytesMut;
 use tokio::sync::{Notify, watch};
 
 use super::{
-    field::{self, Working},
+    expiry::ExpiryIndex,
+    field::{self, WorkingField},
     jobs::WorkCounts,
-    kind::Kind,
-    lives::Lives,
-    outlet::Outlet,
+    kind::CollectionKind,
+    outlet::ChangeBuffer,
 };
 use crate::groups::Index;
 
@@ -22,19 +22,19 @@ use crate::groups::Index;
 pub(super) trait FieldState: Send + Sync {
     fn as_any(&self) -> &dyn Any;
     fn size(&self) -> usize;
-    /// How many entries there are.
+    /// Returns the number of entries.
     fn weight(&self) -> usize;
     fn encode(&self, out: &mut BytesMut);
     fn encode_in_parts(&self, out: &mut BytesMut, part: &mut dyn FnMut(&mut BytesMut));
-    fn lives(&self) -> Option<&Lives>;
+    fn lives(&self) -> Option<&ExpiryIndex>;
     fn jobs(&self) -> Option<WorkCounts>;
-    /// A copy to try commands on: nobody is told of what changes in it.
-    fn trial(&self) -> Box<dyn Working>;
+    /// Returns a copy to try commands on. Its changes reach no listener.
+    fn trial(&self) -> Box<dyn WorkingField>;
 }
 
-pub(super) struct Held<K: Kind>(pub(super) K::State);
+pub(super) struct TypedFieldState<K: CollectionKind>(pub(super) K::State);
 
-impl<K: Kind> FieldState for Held<K> {
+impl<K: CollectionKind> FieldState for TypedFieldState<K> {
     fn as_any(&self) -> &dyn Any {
         &self.0
     }
@@ -55,7 +55,7 @@ impl<K: Kind> FieldState for Held<K> {
         K::encode_in_parts(&self.0, out, part);
     }
 
-    fn lives(&self) -> Option<&Lives> {
+    fn lives(&self) -> Option<&ExpiryIndex> {
         K::lives(&self.0)
     }
 
@@ -63,12 +63,13 @@ impl<K: Kind> FieldState for Held<K> {
         K::jobs(&self.0)
     }
 
-    fn trial(&self) -> Box<dyn Working> {
+    fn trial(&self) -> Box<dyn WorkingField> {
         field::trial::<K>(self.0.clone())
     }
 }
 
-/// So many entries more than the new state has, and the end of the old one takes a while.
+/// The number of entries by which an old state may exceed the new one and still be dropped inline.
+/// A larger one is slow to drop, so it is dropped on a separate thread.
 const MUCH_MORE: usize = 10_000;
 
 pub(super) fn is_much_more(old: &dyn FieldState, new: &dyn FieldState) -> bool {
@@ -87,34 +88,34 @@ impl Root {
     }
 
     /// The state of a field.
-    pub(crate) fn state<K: Kind>(&self, field: u32) -> &K::State {
+    pub(crate) fn state<K: CollectionKind>(&self, field: u32) -> &K::State {
         let state = self.fields.get(field as usize).and_then(|it| it.as_any().downcast_ref());
-        state.expect("whoever opens a store is asked for the kinds of its fields")
+        state.expect("field kinds are checked when the store is opened")
     }
 
-    /// When the first entry of all ends, in microseconds since 1970.
+    /// Returns the earliest deadline of all fields, in microseconds since 1970.
     pub(super) fn next_deadline(&self) -> Option<u64> {
-        self.lives().filter_map(Lives::next_deadline).min()
+        self.lives().filter_map(ExpiryIndex::next_deadline).min()
     }
 
-    pub(super) fn lives(&self) -> impl Iterator<Item = &Lives> + '_ {
+    pub(super) fn lives(&self) -> impl Iterator<Item = &ExpiryIndex> + '_ {
         self.fields.iter().filter_map(|field| field.lives())
     }
 }
 
-/// Where the state is read, and changes are heard of. It outlives every incarnation of the group.
-pub(crate) struct Published {
+/// The state and change buffers that readers use. It outlives every incarnation of the group.
+pub(crate) struct PublishedStore {
     root: ArcSwap<Root>,
-    /// The version of the root, after it is to be seen.
+    /// The version of the root, sent after the root is visible.
     version: watch::Sender<Index>,
-    /// An `Outlet` for each field.
+    /// A `ChangeBuffer` for each field.
     outlets: Box<[Arc<dyn Any + Send + Sync>]>,
     kinds: Box<[TypeId]>,
-    /// There are entries that do not stay for ever, and they may be others than before.
+    /// Notified when expiring entries exist and may have changed.
     lives: Notify,
 }
 
-impl Published {
+impl PublishedStore {
     pub(super) fn new(
         fields: Box<[Arc<dyn FieldState>]>,
         outlets: Box<[Arc<dyn Any + Send + Sync>]>,
@@ -126,13 +127,13 @@ impl Published {
         Self { root: ArcSwap::from_pointee(root), version, outlets, kinds, lives }
     }
 
-    /// The state as it is now; it is not to be held for long.
+    /// Borrows the current state. Do not hold the guard for long.
     #[inline]
     pub(crate) fn look(&self) -> Guard<Arc<Root>> {
         self.root.load()
     }
 
-    /// The state as it is now, to be kept.
+    /// Returns the current state, which may be held for any time.
     pub(crate) fn root(&self) -> Arc<Root> {
         self.root.load_full()
     }
@@ -141,32 +142,32 @@ impl Published {
         self.version.subscribe()
     }
 
-    pub(crate) fn outlet<K: Kind>(&self, field: u32) -> Arc<Outlet<K::Event>> {
+    pub(crate) fn outlet<K: CollectionKind>(&self, field: u32) -> Arc<ChangeBuffer<K::Event>> {
         let outlet = self.outlets.get(field as usize).and_then(|it| it.clone().downcast().ok());
-        outlet.expect("whoever opens a store is asked for the kinds of its fields")
+        outlet.expect("field kinds are checked when the store is opened")
     }
 
     pub(super) fn outlets(&self) -> &[Arc<dyn Any + Send + Sync>] {
         &self.outlets
     }
 
-    /// Whether the fields are of these kinds and element types.
+    /// Returns true if the fields have these kinds and element types.
     pub(super) fn is_of(&self, kinds: &[TypeId]) -> bool {
         *self.kinds == *kinds
     }
 
-    /// Puts another state in place; gives back the one before.
+    /// Replaces the state and returns the previous one.
     pub(super) fn put(&self, root: Root) -> Arc<Root> {
         self.root.swap(Arc::new(root))
     }
 
-    /// Resolves when entries that do not stay for ever may be others than at the time of this call,
-    /// or the last. For one listener.
+    /// Resolves when the expiring entries may have changed since this call or the previous one.
+    /// Supports one waiter only.
     pub(super) fn lives_changed(&self) -> impl Future<Output = ()> + '_ {
         self.lives.notified()
     }
 
-    /// Tells that another state is there.
+    /// Notifies waiters that a new state is published.
     pub(super) fn tell(&self, version: Index) {
         if self.look().lives().any(|lives| !lives.is_empty()) {
             self.lives.notify_one();

@@ -1,4 +1,4 @@
-//! A transaction on its way to the group, and again if need be.
+//! The future that submits a transaction and retries it on conflict.
 
 use std::{
     fmt,
@@ -11,7 +11,7 @@ use bytes::BytesMut;
 
 use super::{
     Store,
-    pending::{PendingCall, Unanswered, ask},
+    pending::{PendingCall, StoreCallError, ask},
     transaction::{self, DONE},
     tx::{Abort, Trial, TxCore, TxError},
 };
@@ -20,13 +20,14 @@ use crate::{
     groups::Reply,
 };
 
-/// How often a transaction is run when others change what it looks at.
+/// The maximum number of runs while concurrent writes change what the transaction reads. Beyond it,
+/// the transaction fails with [`TxError::Conflict`].
 const TRIES: u32 = 8;
 
 /// A transaction of a replicated struct: a future of what its closure returns.
 ///
-/// After [`TxError::Timeout`] it can be awaited again, and goes on waiting for the same transaction, which
-/// is carried out once:
+/// After [`TxError::Timeout`] it can be awaited again. That resumes waiting for the same
+/// transaction, which is not applied twice:
 ///
 /// ```
 /// # mod example {
@@ -52,7 +53,7 @@ const TRIES: u32 = 8;
 /// # }
 /// ```
 ///
-/// Dropping it does not take back a try that is under way.
+/// Dropping it does not cancel an attempt that has been submitted.
 ///
 /// # Panics
 /// If it is awaited again after any other outcome.
@@ -61,27 +62,28 @@ pub struct Transaction<R, F> {
     store: Arc<Store>,
     run: F,
     tries: u32,
-    phase: Phase<R>,
+    phase: TxPhase<R>,
 }
 
-type Answer = Pin<Box<dyn Future<Output = Result<Reply, Unanswered>> + Send + Sync>>;
+type TxResponseFuture = Pin<Box<dyn Future<Output = Result<Reply, StoreCallError>> + Send + Sync>>;
 
-enum Phase<R> {
+enum TxPhase<R> {
     /// The closure is to be run.
     Ready,
-    /// The members judge what it has come to.
-    Sent(Result<R, Abort>, Answer),
-    /// They have not answered in time.
+    /// The closure has run, and the group is validating its steps.
+    Sent(Result<R, Abort>, TxResponseFuture),
+    /// The response did not arrive in time.
     Late(Result<R, Abort>, PendingCall),
     Over,
 }
 
 impl<R, F: Fn(&TxCore) -> Result<R, Abort>> Transaction<R, F> {
     pub(crate) fn new(store: Arc<Store>, run: F) -> Self {
-        Self { store, run, tries: 0, phase: Phase::Ready }
+        Self { store, run, tries: 0, phase: TxPhase::Ready }
     }
 
-    /// Runs the closure here. The outcome, if it is certain without the members.
+    /// Runs the closure locally and submits its steps. Returns the outcome if it does not depend on
+    /// the group.
     fn attempt(&mut self) -> Option<Result<R, TxError>> {
         if self.tries == TRIES {
             return Some(Err(TxError::Conflict));
@@ -91,7 +93,7 @@ impl<R, F: Fn(&TxCore) -> Result<R, Abort>> Transaction<R, F> {
             Ok(trial) => trial,
             Err(error) => return Some(Err(error)),
         };
-        // Nothing was looked at: it can only end like this.
+        // With no steps, or an abort that read nothing, there is nothing to validate.
         let is_certain =
             steps.is_empty() || result.is_err() && steps.iter().all(|it| it.seen.is_none());
         if is_certain {
@@ -101,7 +103,7 @@ impl<R, F: Fn(&TxCore) -> Result<R, Abort>> Transaction<R, F> {
         put_number(&mut command, self.store.fields + TRANSACTION);
         transaction::encode(&mut command, result.is_ok(), &steps);
         let answer = ask(&self.store.core, Ok(command.freeze()));
-        self.phase = Phase::Sent(result, Box::pin(answer));
+        self.phase = TxPhase::Sent(result, Box::pin(answer));
         None
     }
 }
@@ -112,42 +114,42 @@ impl<R, F: Fn(&TxCore) -> Result<R, Abort>> Future for Transaction<R, F> {
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.get_mut();
         loop {
-            match std::mem::replace(&mut this.phase, Phase::Over) {
-                Phase::Ready => {
+            match std::mem::replace(&mut this.phase, TxPhase::Over) {
+                TxPhase::Ready => {
                     if let Some(outcome) = this.attempt() {
                         return Poll::Ready(outcome);
                     }
                 }
-                Phase::Late(result, call) => {
-                    this.phase = Phase::Sent(result, Box::pin(call.wait()))
+                TxPhase::Late(result, call) => {
+                    this.phase = TxPhase::Sent(result, Box::pin(call.wait()))
                 }
-                Phase::Sent(result, mut answer) => {
+                TxPhase::Sent(result, mut answer) => {
                     let Poll::Ready(answer) = answer.as_mut().poll(cx) else {
-                        this.phase = Phase::Sent(result, answer);
+                        this.phase = TxPhase::Sent(result, answer);
                         return Poll::Pending;
                     };
                     return Poll::Ready(match answer {
                         Ok(reply) if reply.as_bytes() == [DONE] => result.map_err(TxError::from),
                         Ok(_) => {
-                            // Others were faster.
-                            this.phase = Phase::Ready;
+                            // A concurrent write caused a conflict: run again.
+                            this.phase = TxPhase::Ready;
                             continue;
                         }
-                        Err(Unanswered::Pending(call)) => {
-                            this.phase = Phase::Late(result, call);
+                        Err(StoreCallError::Pending(call)) => {
+                            this.phase = TxPhase::Late(result, call);
                             Err(TxError::Timeout)
                         }
-                        Err(Unanswered::Unknown(_)) => Err(TxError::Lost),
-                        Err(Unanswered::Failed(error)) => Err(error.into()),
+                        Err(StoreCallError::Unknown(_)) => Err(TxError::Lost),
+                        Err(StoreCallError::Failed(error)) => Err(error.into()),
                     });
                 }
-                Phase::Over => panic!("a transaction was awaited again after its end"),
+                TxPhase::Over => panic!("a transaction was awaited again after its end"),
             }
         }
     }
 }
 
-/// Nothing in it is pinned: what is polled is in a box of its own.
+/// No field is structurally pinned: the inner future is boxed.
 impl<R, F> Unpin for Transaction<R, F> {}
 
 impl<R, F> fmt::Debug for Transaction<R, F> {

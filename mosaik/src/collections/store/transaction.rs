@@ -1,19 +1,19 @@
-//! Several commands as one: all or nothing, and only if what was looked at is still so.
+//! Applies several commands atomically, provided the values they read are unchanged.
 //!
-//! A transaction runs at its caller first, on a copy of the state there, and is written down as
-//! steps: commands, and for those whose answer was looked at the answer's digest. Applying it
-//! repeats the steps; if an answer is another one, the state before them is put back, and the caller
-//! runs it again. This is optimistic concurrency control with validation at commit (Kung and
-//! Robinson, 1981), where the log's order makes the validation the same on every member.
+//! A transaction first runs at its caller, on a copy of the local state, and is recorded as steps:
+//! commands, each with the digest of its response if the caller read that. Applying it replays the
+//! steps. If a response differs, the state is rolled back and the caller runs it again. This is
+//! optimistic concurrency control with validation at commit (Kung and Robinson, 1981); the log's
+//! order makes the validation the same on every member.
 
 use std::collections::BTreeSet;
 
 use bytes::{BufMut, BytesMut};
 
-use super::{kind::At, machine::Fields, refusal::Refusal};
-use crate::collections::wire::{Input, Malformed, put_bytes, put_number};
+use super::{kind::CommandOrigin, machine::WorkingFields, refusal::WriteRefusal};
+use crate::collections::wire::{CommandReader, Malformed, put_bytes, put_number};
 
-/// Answers are compared by so many bytes of their blake3 digests.
+/// The number of blake3 digest bytes by which responses are compared.
 const DIGEST: usize = 16;
 
 pub(super) const CONFLICT: u8 = 0;
@@ -25,16 +25,16 @@ pub(super) fn digest(answer: &[u8]) -> [u8; DIGEST] {
     digest
 }
 
-/// A command, and what was seen of its answer.
+/// A command, with the digest of its response if the caller read that.
 #[derive(Clone, Debug)]
-pub(super) struct Recorded {
+pub(super) struct RecordedStep {
     pub(super) field: u32,
     pub(super) command: BytesMut,
     pub(super) seen: Option<[u8; DIGEST]>,
 }
 
-/// Writes a transaction down. One that keeps nothing only asks whether what was looked at is so.
-pub(super) fn encode(out: &mut BytesMut, keep: bool, steps: &[Recorded]) {
+/// Encodes a transaction. If `keep` is false, it only validates its reads.
+pub(super) fn encode(out: &mut BytesMut, keep: bool, steps: &[RecordedStep]) {
     out.put_u8(u8::from(keep));
     for step in steps {
         put_number(out, u64::from(step.field));
@@ -46,13 +46,13 @@ pub(super) fn encode(out: &mut BytesMut, keep: bool, steps: &[Recorded]) {
     }
 }
 
-/// Applies it, and answers whether it was done.
+/// Applies a transaction and responds with `DONE` or `CONFLICT`.
 pub(super) fn apply(
-    fields: &mut Fields,
-    mut input: Input<'_>,
-    at: &At,
+    fields: &mut WorkingFields,
+    mut input: CommandReader<'_>,
+    at: &CommandOrigin,
     answer: &mut BytesMut,
-) -> Result<(), Refusal> {
+) -> Result<(), WriteRefusal> {
     let keep = input.flag()?;
     let mut touched = BTreeSet::new();
     let done = run(fields, &mut touched, input, at);
@@ -62,13 +62,13 @@ pub(super) fn apply(
     Ok(())
 }
 
-/// Repeats the steps until an answer is another one; says whether there was none.
+/// Replays the steps. Returns false at the first response that differs from the recorded one.
 fn run(
-    fields: &mut Fields,
+    fields: &mut WorkingFields,
     touched: &mut BTreeSet<usize>,
-    mut input: Input<'_>,
-    at: &At,
-) -> Result<bool, Refusal> {
+    mut input: CommandReader<'_>,
+    at: &CommandOrigin,
+) -> Result<bool, WriteRefusal> {
     let mut said = BytesMut::new();
     while !input.is_empty() {
         let number = usize::try_from(input.number()?).map_err(|_| Malformed)?;
@@ -79,7 +79,7 @@ fn run(
         } else {
             None
         };
-        let command = Input(input.bytes()?);
+        let command = CommandReader(input.bytes()?);
         let field = fields.get_mut(number).ok_or(Malformed)?;
         if touched.insert(number) {
             field.begin();

@@ -1,4 +1,4 @@
-//! A transaction at its caller: it runs on a copy of the state, and is written down.
+//! The caller's side of a transaction: runs it on a copy of the state and records its steps.
 
 use std::{
     cell::{Cell, RefCell},
@@ -12,22 +12,22 @@ use thiserror::Error;
 
 use super::{
     Store,
-    field::Working,
-    kind::At,
+    field::WorkingField,
+    kind::CommandOrigin,
     root::Root,
-    transaction::{self, Recorded},
+    transaction::{self, RecordedStep},
 };
 use crate::{
     collections::{
         command::{ANSWER, Command},
         error::Error as WriteError,
-        wire::Input,
+        wire::CommandReader,
     },
     schema::{self, EncodeError, Sent, check_sent},
     sealed::{self, ZoneLabel},
 };
 
-/// Ends a transaction without effect, and says why; made by `require`, or of a text.
+/// Aborts a transaction, with a reason. Created by `require` or from a string.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{0}")]
 pub struct Abort(pub String);
@@ -44,44 +44,44 @@ impl From<String> for Abort {
     }
 }
 
-/// Why a transaction was not carried out.
+/// A transaction failed, or its outcome is unknown.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum TxError {
-    /// It has ended itself, by `require` or an error of its own; what it had looked at was so.
-    /// Nothing has changed.
+    /// The closure aborted, through `require` or its own error, and the values it read were
+    /// current. Nothing has changed.
     #[error("{0}")]
     Aborted(String),
-    /// Each of 8 times others changed what it had looked at. Nothing has changed.
+    /// Concurrent writes changed the values it read during each of 8 attempts. Nothing has changed.
     #[error("others were faster each time; nothing was changed")]
     Conflict,
-    /// There was no leader for as long as a write may wait. Nothing has changed.
+    /// There was no leader within the write timeout. Nothing has changed.
     #[error("the replicated struct is offline; nothing was changed")]
     Offline,
-    /// It is under way and was not answered in time: it is carried out once, or not at all. The same
-    /// [`Transaction`](super::Transaction) can be awaited again, which is safe; another one could do the
-    /// same twice.
+    /// The transaction was submitted but got no response in time. It is applied at most once.
+    /// Awaiting the same [`Transaction`](super::Transaction) again is safe; starting a new one
+    /// could apply the changes twice.
     #[error("the members did not answer in time; it may still be carried out")]
     Timeout,
-    /// Nobody can say any more whether it was carried out: the group has dropped this node's session, or
-    /// the answer.
+    /// The outcome is unknown: the group has dropped this node's client session, or the response.
     #[error("the members have forgotten the answer; whether it was carried out is not known")]
     Lost,
     /// A value could not be encoded. Nothing has changed.
     #[error("a value could not be encoded: {0}")]
     Encoding(EncodeError),
-    /// Together it is larger than what can be written at once. Nothing has changed.
+    /// The transaction exceeds the size limit of one write. Nothing has changed.
     #[error("{size} bytes are over the limit of {limit}")]
     TooLarge {
         /// Its encoded length, in bytes.
         size: usize,
-        /// The largest length.
+        /// The maximum length, in bytes.
         limit: usize,
     },
-    /// The members could not make anything of it. Nothing has changed.
+    /// The members refused the transaction as invalid. Nothing has changed.
     #[error("the members refused it; nothing was changed")]
     Refused,
-    /// The replicated struct has ended on this node. What was under way may be carried out or not.
+    /// The replicated struct has ended on this node. Pending transactions may or may not be
+    /// applied.
     #[error("the replicated struct has ended on this node")]
     NetworkDown,
 }
@@ -107,23 +107,29 @@ impl From<WriteError<()>> for TxError {
     }
 }
 
-/// What a transaction works on. Its fields are got by the accessors of the struct's own type.
+/// The working state of a transaction. Its fields are reached through the accessors generated for
+/// the struct.
 pub struct TxCore {
     root: Arc<Root>,
     /// Copies of the fields that were touched.
-    fields: RefCell<Vec<Option<Box<dyn Working>>>>,
-    steps: RefCell<Vec<Recorded>>,
-    /// Why it cannot be carried out.
+    fields: RefCell<Vec<Option<Box<dyn WorkingField>>>>,
+    steps: RefCell<Vec<RecordedStep>>,
+    /// The error that prevents submitting the transaction.
     failed: Cell<Option<TxError>>,
-    at: At,
-    /// In which of its lives this node is.
+    at: CommandOrigin,
+    /// This node's start time, which distinguishes its restarts.
     life: u64,
     /// The zone of all members.
     zone: Option<&'static ZoneLabel>,
 }
 
 impl TxCore {
-    fn new(root: Arc<Root>, at: At, life: u64, zone: Option<&'static ZoneLabel>) -> Self {
+    fn new(
+        root: Arc<Root>,
+        at: CommandOrigin,
+        life: u64,
+        zone: Option<&'static ZoneLabel>,
+    ) -> Self {
         let fields = root.fields.iter().map(|_| None).collect();
         Self {
             root,
@@ -160,13 +166,13 @@ impl TxCore {
         let mut fields = self.fields.borrow_mut();
         let copy = fields.get_mut(field as usize)?;
         let copy = copy.get_or_insert_with(|| self.root.fields[field as usize].trial());
-        if copy.step(Input(&command), &self.at, &mut answer).is_err() {
-            // A value can be encoded, and not decoded: the members would refuse it as well.
+        if copy.step(CommandReader(&command), &self.at, &mut answer).is_err() {
+            // A value encodes but does not decode. The members would refuse it too.
             self.failed.set(Some(TxError::Refused));
             return None;
         }
         let seen = look.then(|| transaction::digest(&answer));
-        self.steps.borrow_mut().push(Recorded { field, command, seen });
+        self.steps.borrow_mut().push(RecordedStep { field, command, seen });
         Some(answer)
     }
 
@@ -194,7 +200,8 @@ impl<'t> FieldTx<'t> {
         Self { core, field }
     }
 
-    /// These values are about to be written: the transaction fails if one would be read as another.
+    /// Checks values before they are written. The transaction fails if one would decode to a
+    /// different value.
     pub(crate) fn sending<'v, T: Sent>(&self, values: impl IntoIterator<Item = &'v T>) -> &Self {
         if let Err(error) = values.into_iter().try_for_each(check_sent) {
             self.core.failed.set(Some(TxError::Encoding(error)));
@@ -202,12 +209,12 @@ impl<'t> FieldTx<'t> {
         self
     }
 
-    /// Carries out a command on the copy, and writes it down.
+    /// Applies a command to the copy and records it.
     pub(crate) fn run(&self, command: &impl Command) {
         self.core.step(self.field, false, |out| command.put(out, self.core.life));
     }
 
-    /// Writes many elements at once; none is no write.
+    /// Writes many elements in one step. Records nothing if there are none.
     pub(crate) fn run_many<T: Sent>(
         &self,
         op: u8,
@@ -227,7 +234,7 @@ impl<'t> FieldTx<'t> {
         }
     }
 
-    /// The same with a command that is encoded, whose answer must stay as it is.
+    /// Applies and records an encoded command whose response is validated at commit.
     pub(crate) fn repeat(&self, command: &[u8]) {
         self.core.step(self.field, true, |out| {
             out.extend_from_slice(command);
@@ -235,12 +242,12 @@ impl<'t> FieldTx<'t> {
         });
     }
 
-    /// The same as [`run`](Self::run), and looks at what it answers.
+    /// Like [`run`](Self::run), and returns the response, which is validated at commit.
     pub(crate) fn ask<A: DeserializeOwned + Default>(&self, command: &impl Command) -> A {
         self.answer(|out| command.put(out, self.core.life))
     }
 
-    /// The same, and looks at what was there before.
+    /// Like [`ask`](Self::ask), with the previous value as the response.
     pub(crate) fn take<A: DeserializeOwned + Default>(&self, command: &impl Command) -> A {
         self.answer(|out| {
             command.put(out, self.core.life)?;
@@ -249,7 +256,8 @@ impl<'t> FieldTx<'t> {
         })
     }
 
-    /// Looks at something. `rest` is what follows the number of the operation.
+    /// Runs an operation and returns its response, which is validated at commit. `rest` appends the
+    /// arguments after the opcode.
     pub(crate) fn look<A: DeserializeOwned + Default>(
         &self,
         op: u8,
@@ -261,7 +269,8 @@ impl<'t> FieldTx<'t> {
         })
     }
 
-    /// The default if it cannot be encoded, in which case the transaction fails.
+    /// Runs a step and decodes its response. If the command cannot be encoded, returns the default,
+    /// and the transaction fails.
     fn answer<A: DeserializeOwned + Default>(
         &self,
         put: impl FnOnce(&mut BytesMut) -> Result<(), EncodeError>,
@@ -270,7 +279,7 @@ impl<'t> FieldTx<'t> {
         answer.and_then(|answer| self.decode(&answer)).unwrap_or_default()
     }
 
-    /// A value in an answer.
+    /// Decodes a value from a response.
     pub(crate) fn decode<T: DeserializeOwned>(&self, bytes: &[u8]) -> Option<T> {
         self.within_zone(|| schema::decode(bytes)).ok()
     }
@@ -279,7 +288,7 @@ impl<'t> FieldTx<'t> {
         sealed::within(self.core.zone, decode)
     }
 
-    /// As [`look`](Self::look), and gives the answer as it is.
+    /// Like [`look`](Self::look), but returns the encoded response.
     pub(crate) fn look_at_bytes(
         &self,
         op: u8,
@@ -292,7 +301,7 @@ impl<'t> FieldTx<'t> {
         self.core.step(self.field, true, put).unwrap_or_default()
     }
 
-    /// How many entries there are.
+    /// Returns the number of entries.
     pub(crate) fn len(&self, op: u8) -> usize {
         let len: u64 = self.look(op, |_| Ok(()));
         len as usize
@@ -302,17 +311,17 @@ impl<'t> FieldTx<'t> {
 /// A transaction that has run here, to be validated by the group.
 pub(super) struct Trial<R> {
     pub(super) result: Result<R, Abort>,
-    pub(super) steps: Vec<Recorded>,
+    pub(super) steps: Vec<RecordedStep>,
 }
 
 impl Store {
-    /// Runs a transaction on the state as it is here.
+    /// Runs a transaction on the local state.
     pub(super) fn trial<R>(
         &self,
         run: &impl Fn(&TxCore) -> Result<R, Abort>,
     ) -> Result<Trial<R>, TxError> {
         let root = self.published.root();
-        let at = At {
+        let at = CommandOrigin {
             index: root.version().0 + 1,
             time_us: u64::try_from(self.core.discovery().date().timestamp_micros()).unwrap_or(0),
             caller: self.core.local(),

@@ -6,28 +6,28 @@ use bytes::BytesMut;
 use serde::de::DeserializeOwned;
 
 use super::super::{
-    changes::Shown,
+    changes::ChangeSource,
     fuzzing,
-    store::{At, Ending, Kind, Step},
-    wire::{Input, Malformed},
+    store::{CollectionKind, CommandContext, CommandOrigin, ExpiryTrigger},
+    wire::{CommandReader, Malformed},
 };
 use crate::schema;
 
-/// A state as one member has it.
-pub(in crate::collections) struct Replica<K: Kind> {
+/// The state of one member.
+pub(in crate::collections) struct CollectionReplica<K: CollectionKind> {
     pub(in crate::collections) state: K::State,
-    /// The same, changed only by what was told, for kinds that can do that.
+    /// A second state, changed only by replaying events, for kinds that support that.
     redone: K::State,
     index: u64,
 }
 
-/// What a command has led to.
-pub(in crate::collections) struct Done<C> {
+/// The response and changes of a command.
+pub(in crate::collections) struct CommandEffects<C> {
     answer: BytesMut,
     pub(in crate::collections) changes: Vec<C>,
 }
 
-impl<C> Done<C> {
+impl<C> CommandEffects<C> {
     pub(in crate::collections) fn answer<A: DeserializeOwned>(&self) -> A {
         schema::decode(&self.answer).unwrap()
     }
@@ -37,7 +37,7 @@ impl<C> Done<C> {
     }
 }
 
-impl<K: Shown> Replica<K> {
+impl<K: ChangeSource> CollectionReplica<K> {
     pub(in crate::collections) fn new() -> Self {
         Self { state: K::State::default(), redone: K::State::default(), index: 0 }
     }
@@ -49,25 +49,26 @@ impl<K: Shown> Replica<K> {
         out
     }
 
-    /// A member that has got the state as a snapshot.
+    /// Returns a replica restored from this one's snapshot.
     pub(in crate::collections) fn restored(&self) -> Self {
         let state = K::decode(&self.encoded()).unwrap();
         Self { redone: state.clone(), state, index: self.index }
     }
 
-    /// Where the last command stood in the log.
-    pub(in crate::collections) fn at(&self) -> At {
-        At { index: self.index, time_us: self.index * 1000, ..fuzzing::place() }
+    /// Returns the log metadata of the last command.
+    pub(in crate::collections) fn at(&self) -> CommandOrigin {
+        CommandOrigin { index: self.index, time_us: self.index * 1000, ..fuzzing::place() }
     }
 
-    /// Ends what has come to its end; says what was told of it.
-    pub(in crate::collections) fn end(&mut self, ending: &Ending) -> Vec<K::Change> {
+    /// Expires entries and returns the resulting changes.
+    pub(in crate::collections) fn end(&mut self, ending: &ExpiryTrigger) -> Vec<K::Change> {
         let mut events = Vec::new();
         K::end(&mut self.state, ending, &mut |event| events.push(event));
         self.tell(events)
     }
 
-    /// The changes that are told; with them, the same state is reached once more.
+    /// Checks that replaying the events gives the same state, and returns the changes for
+    /// listeners.
     fn tell(&mut self, mut events: Vec<K::Event>) -> Vec<K::Change> {
         if let Some(redo) = K::REDO {
             events.iter().for_each(|event| redo(&mut self.redone, event));
@@ -83,17 +84,18 @@ impl<K: Shown> Replica<K> {
     pub(in crate::collections) fn run(
         &mut self,
         command: &[u8],
-    ) -> Result<Done<K::Change>, Malformed> {
+    ) -> Result<CommandEffects<K::Change>, Malformed> {
         self.index += 1;
         let at = self.at();
         let (mut answer, mut told) = (BytesMut::new(), Vec::new());
         let events = &mut |event| told.push(event);
-        let step = Step { input: Input(command), at: &at, answer: &mut answer, events };
+        let step =
+            CommandContext { input: CommandReader(command), at: &at, answer: &mut answer, events };
         K::step(&mut self.state, step)?;
-        Ok(Done { answer, changes: self.tell(told) })
+        Ok(CommandEffects { answer, changes: self.tell(told) })
     }
 
-    /// Runs what may be no command: then nothing is different. Tells whether it was one.
+    /// Runs a command and returns whether it was valid. Checks that an invalid one changes nothing.
     pub(in crate::collections) fn try_run(&mut self, command: &[u8]) -> bool
     where
         K::Change: Debug,

@@ -12,7 +12,7 @@ use crate::{
     schema::EncodeError,
 };
 
-/// A write of a [`Vec`](super::Vec), as a value: what the method of the same name does.
+/// A write of a [`Vec`](super::Vec) as a value. Each variant acts like the method of the same name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum VecCommand<T> {
@@ -24,7 +24,7 @@ pub enum VecCommand<T> {
     Insert(u64, T),
     /// Removes the element at an index, if there is one.
     Remove(u64),
-    /// Swaps two elements, if there are both.
+    /// Swaps two elements, if both exist.
     Swap(u64, u64),
     /// Removes all elements from this index on.
     Truncate(u64),

@@ -2,17 +2,17 @@
 
 use super::{VecKind, step::op};
 use crate::collections::{
-    fuzzing::{Sampled, Tree},
-    words::{Words, words},
+    fuzzing::{CommandSamples, Tree},
+    raw_command::{RawCommand, words},
 };
 
-impl Sampled for VecKind<Tree> {
-    fn begin() -> Words {
+impl CommandSamples for VecKind<Tree> {
+    fn begin() -> RawCommand {
         let all = words(op::EXTEND).value(&Tree::of(0)).value(&Tree::of(3));
         all.value(&Tree::of(20)).value(&Tree::of(100))
     }
 
-    fn samples() -> std::vec::Vec<Words> {
+    fn samples() -> std::vec::Vec<RawCommand> {
         let value = |op, levels| words(op).value(&Tree::of(levels));
         let index = |op, index| words(op).number(index);
         vec![
@@ -36,7 +36,7 @@ impl Sampled for VecKind<Tree> {
         ]
     }
 
-    fn refused() -> std::vec::Vec<Words> {
+    fn refused() -> std::vec::Vec<RawCommand> {
         vec![words(op::PUSH_BACK).encoded(&Tree::too_deep())]
     }
 }

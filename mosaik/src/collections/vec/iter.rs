@@ -1,4 +1,4 @@
-//! Going over a vector as it was at one version.
+//! Iterators over a vector at one version.
 
 use std::{fmt, iter::FusedIterator, sync::Arc};
 
@@ -18,7 +18,7 @@ impl<T: Value> VecIter<T> {
         Self { elements: state.elements.into_iter(), version }
     }
 
-    /// The version at which the vector was so.
+    /// Returns the version of the vector that this iterator reads.
     #[must_use]
     pub fn version(&self) -> Version {
         self.version

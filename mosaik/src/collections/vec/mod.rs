@@ -19,14 +19,14 @@ pub use self::{
 };
 use super::{handle::handle, store::Port, value::Value, version::Version};
 
-/// A vector that all nodes that open it share.
+/// A vector shared by all nodes that open it.
 ///
-/// Reads are local and never wait: they show what this node knows, which a node that is cut off
-/// shows as well. A write is agreed on by the writers; when its future resolves it is to be seen
-/// here, and on any other node that has waited for its [`Version`].
+/// Reads are local and never wait: they return this node's replica, even during a partition. The
+/// writers agree on each write. When its future resolves, it is visible on this node and on any
+/// node that has waited for its [`Version`].
 ///
-/// Writes go by the positions that there are when they are applied, in the order in which they were
-/// agreed on: where others write as well, an index may have come to mean another element meanwhile.
+/// An index refers to the vector at the time the write is applied, in commit order. With concurrent
+/// writers, it may by then refer to a different element.
 ///
 /// ```
 /// use mosaik::{Network, collections::{Vec, VecReader}};
@@ -63,13 +63,13 @@ pub type VecReader<T> = Vec<T, false>;
 handle!([T: Value] Vec [T] of VecKind<T>, VecCommand<T>);
 
 impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
-    /// How many elements there are.
+    /// Returns the number of elements.
     #[must_use]
     pub fn len(&self) -> usize {
         self.port.read(VecState::len)
     }
 
-    /// Whether there is none.
+    /// Returns true if the vector is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
@@ -105,7 +105,7 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
         self.back()
     }
 
-    /// Whether one of the elements is equal to this. It goes over all of them.
+    /// Returns true if an element equals `value`. Takes linear time.
     #[must_use]
     pub fn contains(&self, value: &T) -> bool
     where
@@ -114,23 +114,23 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
         self.index_of(value).is_some()
     }
 
-    /// The index of the first element that is equal to this. It goes over all of them.
+    /// Returns the index of the first element that equals `value`. Takes linear time.
     #[must_use]
     pub fn index_of(&self, value: &T) -> Option<u64>
     where
         T: PartialEq,
     {
-        // It may take long: the state is kept, not only looked at.
+        // The search may take long, so clone the state instead of holding the read guard.
         self.port.keep().0.index_of(value)
     }
 
-    /// All elements as they are now: writes that come later do not show in it.
+    /// Iterates over a snapshot of the elements. Later writes do not affect it.
     #[must_use]
     pub fn iter(&self) -> VecIter<T> {
         VecIter::new(self.port.keep())
     }
 
-    /// All elements as they are now, the smallest first.
+    /// Iterates over a snapshot of the elements, in ascending order.
     #[must_use]
     pub fn iter_sorted(
         &self,
@@ -143,7 +143,7 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
         elements.into_iter()
     }
 
-    /// The state itself: a plain value, that of one version.
+    /// Returns the current state as a plain value, with its version.
     #[must_use]
     pub fn snapshot(&self) -> (VecState<T>, Version) {
         self.port.keep()

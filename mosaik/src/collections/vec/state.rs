@@ -7,51 +7,51 @@ use imbl::Vector;
 
 use crate::{
     collections::{
-        changes::Shown,
+        changes::ChangeSource,
         element::Element,
-        store::{Kind, Step},
+        store::{CollectionKind, CommandContext},
         value::Value,
-        wire::{Input, Malformed, put_bytes},
+        wire::{CommandReader, Malformed, put_bytes},
     },
     schema::{DecodeError, Schema, checked_schema_of},
 };
 
-/// What a vector holds at one version: a plain value, of which a copy is cheap.
+/// The contents of a vector at one version: a plain value that is cheap to clone.
 pub struct VecState<T> {
     pub(super) elements: Vector<Arc<Element<T>>>,
-    /// How long all of them are encoded, with their lengths.
+    /// The total encoded length of the elements, including their length prefixes.
     pub(super) bytes: usize,
 }
 
-/// A change of a vector. Done one after the other to what was read at the version before, changes
-/// lead to what is read now.
+/// A change of a vector. Applying the changes in order to the previous version yields the current
+/// contents.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum VecChange<T> {
-    /// There is another element; those that were at its index and after it have moved on by one.
+    /// An element was inserted. Those at and after its index have shifted right by one.
     Inserted {
         /// Its index.
         index: u64,
-        /// What it is.
+        /// The inserted element.
         value: T,
     },
-    /// An element is gone; those after it have moved up by one.
+    /// An element was removed. Those after it have shifted left by one.
     Removed {
         /// The index that it had.
         index: u64,
-        /// What it was.
+        /// The removed element.
         value: T,
     },
-    /// Two elements have changed places.
+    /// Two elements were swapped.
     Swapped {
         /// The index of one.
         one: u64,
         /// The index of the other.
         other: u64,
     },
-    /// All but the first elements are gone.
+    /// All but the first `len` elements were removed.
     Truncated {
-        /// How many are left.
+        /// The new length.
         len: u64,
     },
     /// All elements are gone.
@@ -62,7 +62,7 @@ pub enum VecChange<T> {
 #[derive(Debug)]
 pub struct VecKind<T>(std::marker::PhantomData<fn() -> T>);
 
-/// What has changed. Clones are cheap.
+/// An internal change event. Cheap to clone.
 #[derive(Clone, Debug)]
 pub enum VecEvent<T> {
     Inserted(u64, Arc<Element<T>>),
@@ -72,7 +72,7 @@ pub enum VecEvent<T> {
     Cleared,
 }
 
-impl<T: Value> Kind for VecKind<T> {
+impl<T: Value> CollectionKind for VecKind<T> {
     type State = VecState<T>;
     type Event = VecEvent<T>;
 
@@ -84,7 +84,10 @@ impl<T: Value> Kind for VecKind<T> {
         vec![checked_schema_of::<T>()]
     }
 
-    fn step(state: &mut VecState<T>, step: Step<'_, VecEvent<T>>) -> Result<(), Malformed> {
+    fn step(
+        state: &mut VecState<T>,
+        step: CommandContext<'_, VecEvent<T>>,
+    ) -> Result<(), Malformed> {
         state.step(step)
     }
 
@@ -115,7 +118,7 @@ impl<T: Value> Kind for VecKind<T> {
     fn decode(bytes: &[u8]) -> Result<VecState<T>, DecodeError> {
         let refused = |Malformed| -> DecodeError { serde::de::Error::custom("no elements") };
         let mut state = VecState::default();
-        let mut input = Input(bytes);
+        let mut input = CommandReader(bytes);
         while !input.is_empty() {
             let element = input.bytes().and_then(Element::decode).map_err(refused)?;
             state.elements.push_back(element);
@@ -132,7 +135,7 @@ impl<T: Value> Kind for VecKind<T> {
     }
 }
 
-impl<T: Value> Shown for VecKind<T> {
+impl<T: Value> ChangeSource for VecKind<T> {
     type Change = VecChange<T>;
 
     fn show(event: VecEvent<T>) -> VecChange<T> {
@@ -151,13 +154,13 @@ impl<T: Value> Shown for VecKind<T> {
 }
 
 impl<T: Value> VecState<T> {
-    /// How many elements there are.
+    /// Returns the number of elements.
     #[must_use]
     pub fn len(&self) -> usize {
         self.elements.len()
     }
 
-    /// Whether there is none.
+    /// Returns true if the vector is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.elements.is_empty()
@@ -181,7 +184,7 @@ impl<T: Value> VecState<T> {
         self.elements.back().map(|element| element.value.clone())
     }
 
-    /// Whether one of the elements is equal to this.
+    /// Returns true if an element equals `value`.
     #[must_use]
     pub fn contains(&self, value: &T) -> bool
     where
@@ -215,7 +218,7 @@ impl<T> Clone for VecState<T> {
     }
 }
 
-/// Two are equal if they hold the same elements in the same order, by what they are encoded to.
+/// States are equal if they hold the same elements in the same order, compared by encoding.
 impl<T> PartialEq for VecState<T> {
     fn eq(&self, other: &Self) -> bool {
         self.elements == other.elements

@@ -1,4 +1,4 @@
-//! What commands do to a vector.
+//! Applies commands to a vector.
 
 use std::sync::Arc;
 
@@ -7,12 +7,12 @@ use bytes::BytesMut;
 use super::state::{VecEvent, VecState};
 use crate::collections::{
     element::{Element, tell, tell_flag},
-    store::Step,
+    store::CommandContext,
     value::Value,
-    wire::{Input, Malformed, put_bytes, put_number},
+    wire::{CommandReader, Malformed, put_bytes, put_number},
 };
 
-/// What a command begins with.
+/// Opcodes: the first byte of a command.
 pub(super) mod op {
     pub(in crate::collections::vec) const PUSH_BACK: u8 = 0;
     pub(in crate::collections::vec) const PUSH_FRONT: u8 = 1;
@@ -24,23 +24,23 @@ pub(super) mod op {
     pub(in crate::collections::vec) const POP_BACK: u8 = 7;
     pub(in crate::collections::vec) const POP_FRONT: u8 = 8;
     pub(in crate::collections::vec) const CLEAR: u8 = 9;
-    /// These change nothing.
+    /// This and the following opcodes are read-only.
     pub(in crate::collections::vec) const GET: u8 = 10;
     pub(in crate::collections::vec) const BACK: u8 = 11;
     pub(in crate::collections::vec) const CONTAINS: u8 = 12;
     pub(in crate::collections::vec) const INDEX_OF: u8 = 13;
     pub(in crate::collections::vec) const LEN: u8 = 14;
     pub(in crate::collections::vec) const ALL: u8 = 15;
-    /// Together with one that removes an element: it is answered.
+    /// Opcode flag that makes a removal return the removed element.
     pub(in crate::collections::vec) use crate::collections::command::ANSWER;
 }
 
-type Events<'a, T> = &'a mut dyn FnMut(VecEvent<T>);
+type VecEventSink<'a, T> = &'a mut dyn FnMut(VecEvent<T>);
 
 impl<T: Value> VecState<T> {
-    /// Carries out a command.
-    pub(super) fn step(&mut self, step: Step<'_, VecEvent<T>>) -> Result<(), Malformed> {
-        let Step { mut input, answer, events, .. } = step;
+    /// Applies a command.
+    pub(super) fn step(&mut self, step: CommandContext<'_, VecEvent<T>>) -> Result<(), Malformed> {
+        let CommandContext { mut input, answer, events, .. } = step;
         let op = input.byte()?;
         let answers = op & op::ANSWER != 0;
         let removed = match op & !op::ANSWER {
@@ -82,8 +82,13 @@ impl<T: Value> VecState<T> {
         Ok(())
     }
 
-    /// What changes nothing.
-    fn look(&self, op: u8, mut input: Input<'_>, answer: &mut BytesMut) -> Result<(), Malformed> {
+    /// Applies a read-only command.
+    fn look(
+        &self,
+        op: u8,
+        mut input: CommandReader<'_>,
+        answer: &mut BytesMut,
+    ) -> Result<(), Malformed> {
         match op {
             op::GET => tell(answer, self.at(number(input)?)),
             op::BACK => {
@@ -112,12 +117,12 @@ impl<T: Value> VecState<T> {
         Ok(())
     }
 
-    fn push_back(&mut self, element: Arc<Element<T>>, events: Events<'_, T>) {
+    fn push_back(&mut self, element: Arc<Element<T>>, events: VecEventSink<'_, T>) {
         self.put(self.len(), element, events);
     }
 
     /// Inserts at an index that is at most the length.
-    fn put(&mut self, index: usize, element: Arc<Element<T>>, events: Events<'_, T>) {
+    fn put(&mut self, index: usize, element: Arc<Element<T>>, events: VecEventSink<'_, T>) {
         self.bytes += element.framed_len();
         if index == self.len() {
             self.elements.push_back(element.clone());
@@ -127,7 +132,11 @@ impl<T: Value> VecState<T> {
         events(VecEvent::Inserted(index as u64, element));
     }
 
-    fn extend(&mut self, mut input: Input<'_>, events: Events<'_, T>) -> Result<(), Malformed> {
+    fn extend(
+        &mut self,
+        mut input: CommandReader<'_>,
+        events: VecEventSink<'_, T>,
+    ) -> Result<(), Malformed> {
         let mut elements = std::vec::Vec::new();
         while !input.is_empty() {
             elements.push(Element::take(input.bytes()?)?);
@@ -136,13 +145,18 @@ impl<T: Value> VecState<T> {
         Ok(())
     }
 
-    /// Whether there is such an index, so that it was done.
-    fn insert(&mut self, index: u64, element: Arc<Element<T>>, events: Events<'_, T>) -> bool {
+    /// Inserts an element. Returns false if the index is out of range.
+    fn insert(
+        &mut self,
+        index: u64,
+        element: Arc<Element<T>>,
+        events: VecEventSink<'_, T>,
+    ) -> bool {
         let index = usize::try_from(index).ok().filter(|index| *index <= self.len());
         index.map(|index| self.put(index, element, events)).is_some()
     }
 
-    fn remove(&mut self, index: u64, events: Events<'_, T>) -> Option<Arc<Element<T>>> {
+    fn remove(&mut self, index: u64, events: VecEventSink<'_, T>) -> Option<Arc<Element<T>>> {
         let at = usize::try_from(index).ok().filter(|at| *at < self.len())?;
         let element = self.elements.remove(at);
         self.bytes -= element.framed_len();
@@ -150,7 +164,7 @@ impl<T: Value> VecState<T> {
         Some(element)
     }
 
-    fn swap(&mut self, one: u64, other: u64, events: Events<'_, T>) {
+    fn swap(&mut self, one: u64, other: u64, events: VecEventSink<'_, T>) {
         let exists = |index: u64| usize::try_from(index).ok().filter(|at| *at < self.len());
         let (Some(at), Some(to)) = (exists(one), exists(other)) else { return };
         if at != to {
@@ -159,14 +173,14 @@ impl<T: Value> VecState<T> {
         }
     }
 
-    fn truncate(&mut self, len: u64, events: Events<'_, T>) {
+    fn truncate(&mut self, len: u64, events: VecEventSink<'_, T>) {
         let Some(at) = usize::try_from(len).ok().filter(|at| *at < self.len()) else { return };
         let gone = self.elements.split_off(at);
         self.bytes -= gone.iter().map(|element| element.framed_len()).sum::<usize>();
         events(VecEvent::Truncated(len));
     }
 
-    fn clear(&mut self, events: Events<'_, T>) {
+    fn clear(&mut self, events: VecEventSink<'_, T>) {
         if !self.is_empty() {
             *self = Self::default();
             events(VecEvent::Cleared);
@@ -174,15 +188,15 @@ impl<T: Value> VecState<T> {
     }
 }
 
-/// An element, and nothing after it.
-fn take<T: Value>(mut input: Input<'_>) -> Result<Arc<Element<T>>, Malformed> {
+/// Reads an element that must end the input.
+fn take<T: Value>(mut input: CommandReader<'_>) -> Result<Arc<Element<T>>, Malformed> {
     let encoded = input.bytes()?;
     input.finish()?;
     Element::take(encoded)
 }
 
-/// A number, and nothing after it.
-fn number(mut input: Input<'_>) -> Result<u64, Malformed> {
+/// Reads a number that must end the input.
+fn number(mut input: CommandReader<'_>) -> Result<u64, Malformed> {
     let number = input.number()?;
     input.finish()?;
     Ok(number)

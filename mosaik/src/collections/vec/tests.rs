@@ -7,11 +7,11 @@ use serde::de::DeserializeOwned;
 use super::{VecChange, VecKind, VecState, step::op};
 use crate::{
     collections::{
-        changes::Shown,
-        store::Kind,
+        changes::ChangeSource,
+        store::CollectionKind,
         testing::{carry_out, copied, encoded},
         value::Value,
-        wire::{Input, put_number, put_value},
+        wire::{CommandReader, put_number, put_value},
     },
     schema,
 };
@@ -195,7 +195,7 @@ impl Twins {
             }
             Command::All => {
                 let said = self.send(&command(op::ALL, &[], &[]));
-                let mut input = Input(&said);
+                let mut input = CommandReader(&said);
                 for value in plain {
                     assert_eq!(answered::<u16>(input.bytes().unwrap()), value);
                 }

@@ -4,7 +4,7 @@ use super::{Vec, VecCommand, VecKind, step::op};
 use crate::collections::{
     collection::in_transactions,
     value::Value,
-    wire::{Input, put_number, put_value},
+    wire::{CommandReader, put_number, put_value},
 };
 
 in_transactions! {
@@ -34,35 +34,35 @@ impl<T: Value> VecTx<'_, T> {
         self.0.look(op::BACK, |_| Ok(()))
     }
 
-    /// Whether one of the elements is encoded as this is.
+    /// Returns true if an element has the same encoding as `value`.
     #[must_use]
     pub fn contains(&self, value: &T) -> bool {
         self.0.look(op::CONTAINS, |out| put_value(out, value))
     }
 
-    /// The index of the first element that is encoded as this is.
+    /// Returns the index of the first element with the same encoding as `value`.
     #[must_use]
     pub fn index_of(&self, value: &T) -> Option<u64> {
         self.0.look(op::INDEX_OF, |out| put_value(out, value))
     }
 
-    /// How many elements there are.
+    /// Returns the number of elements.
     #[must_use]
     pub fn len(&self) -> usize {
         self.0.len(op::LEN)
     }
 
-    /// Whether there is none.
+    /// Returns true if the vector is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// All elements in order: none may be another when the transaction is carried out.
+    /// Returns all elements in order. A concurrent change to any of them is a conflict.
     #[must_use]
     pub fn elements(&self) -> std::vec::Vec<T> {
         let all = self.0.look_at_bytes(op::ALL, |_| Ok(()));
-        let mut input = Input(&all);
+        let mut input = CommandReader(&all);
         std::iter::from_fn(|| self.0.decode(input.bytes().ok()?)).collect()
     }
 
@@ -81,7 +81,8 @@ impl<T: Value> VecTx<'_, T> {
         self.0.sending([&value]).run(&VecCommand::PushFront(&value));
     }
 
-    /// Puts an element at this index, before what is there; says whether there is such a place.
+    /// Inserts an element at `index`, shifting later ones right. Returns false if the index is out
+    /// of range.
     pub fn insert(&self, index: u64, value: T) -> bool {
         self.0.sending([&value]).ask(&VecCommand::Insert(index, &value))
     }
@@ -91,22 +92,22 @@ impl<T: Value> VecTx<'_, T> {
         self.0.run(&VecCommand::<T>::Remove(index));
     }
 
-    /// Removes the element at this index, and looks at it.
+    /// Removes and returns the element at this index, which counts as a read.
     pub fn take(&self, index: u64) -> Option<T> {
         self.0.take(&VecCommand::<T>::Remove(index))
     }
 
-    /// Exchanges two elements, if there are both.
+    /// Swaps two elements, if both exist.
     pub fn swap(&self, one: u64, other: u64) {
         self.0.run(&VecCommand::<T>::Swap(one, other));
     }
 
-    /// Removes the first element, and looks at it.
+    /// Removes and returns the first element, which counts as a read.
     pub fn pop_front(&self) -> Option<T> {
         self.0.take(&VecCommand::<T>::PopFront)
     }
 
-    /// Removes the last element, and looks at it.
+    /// Removes and returns the last element, which counts as a read.
     pub fn pop_back(&self) -> Option<T> {
         self.0.take(&VecCommand::<T>::PopBack)
     }

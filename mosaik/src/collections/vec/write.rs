@@ -1,4 +1,4 @@
-//! What changes a vector.
+//! The write methods of a vector.
 
 use super::{Vec, VecCommand, step::op};
 use crate::{
@@ -12,10 +12,10 @@ use crate::{
     schema::check_sent,
 };
 
-/// The futures of all writes resolve when the write is committed and to be seen here. The write is
-/// handed over when the method is called, in the order of the calls; dropping the future gives up on
-/// the answer, not on the write. Only while 65,536 writes of this node are unanswered, or 256 MiB of
-/// them, is the next one handed over when its future is polled and there is room.
+/// The future of a write resolves when the write is committed and visible on this node. Writes are
+/// submitted when the method is called, in call order; dropping the future discards the response
+/// and does not cancel the write. The exception is when this node has 65,536 writes or 256 MiB
+/// pending: the next write is then submitted once its future is polled and capacity is free.
 impl<T: Value> Vec<T, true> {
     /// Appends an element.
     ///
@@ -41,14 +41,13 @@ impl<T: Value> Vec<T, true> {
         self.port.write(value, command)
     }
 
-    /// Appends elements in order. If there are none the present version is returned, and nothing is
-    /// logged.
+    /// Appends elements in order. Empty input returns the current version and creates no log entry.
     ///
-    /// Up to 4 MiB are one write, all or nothing; more are several, one after the other, and the
-    /// version is that of the last: elements of others may come between them.
+    /// Up to 4 MiB form one atomic write. Larger input is split into consecutive writes, and the
+    /// version of the last is returned. Elements from other writers may land between them.
     ///
     /// # Errors
-    /// See [`Error`]; the elements that were not written are given back.
+    /// See [`Error`]; the elements that were not written are returned in the error.
     pub fn extend<I>(&self, values: I) -> Extending<T>
     where
         I: IntoIterator<Item = T>,
@@ -56,12 +55,12 @@ impl<T: Value> Vec<T, true> {
         extend(&self.port, op::EXTEND, values, put_value)
     }
 
-    /// Inserts an element at an index, counted from 0; those that were there and after it move on by
-    /// one. At the length it is appended.
+    /// Inserts an element at a zero-based index, shifting later ones right. An index equal to the
+    /// length appends it.
     ///
     /// # Errors
-    /// [`Error::OutOfRange`] if the index was beyond the length when the write was applied; for the
-    /// rest see [`Error`].
+    /// [`Error::OutOfRange`] if the index was beyond the length when the write was applied;
+    /// otherwise see [`Error`].
     pub fn insert(
         &self,
         index: u64,
@@ -80,8 +79,8 @@ impl<T: Value> Vec<T, true> {
         }
     }
 
-    /// Removes the element at an index, counted from 0; those after it move up by one. If there is
-    /// none, nothing is changed.
+    /// Removes the element at a zero-based index, shifting later ones left. Changes nothing if the
+    /// index is out of range.
     ///
     /// # Errors
     /// See [`Error`].
@@ -93,7 +92,7 @@ impl<T: Value> Vec<T, true> {
         self.port.write(index, command)
     }
 
-    /// Removes the element at an index, and says which one it was; `None` if there was none.
+    /// Removes and returns the element at an index; `None` if the index is out of range.
     ///
     /// # Errors
     /// See [`Error`].
@@ -106,8 +105,7 @@ impl<T: Value> Vec<T, true> {
         self.port.ask(index, command)
     }
 
-    /// Lets two elements change places. If one of the two indices is out of range, or both are the
-    /// same, nothing is changed.
+    /// Swaps two elements. Changes nothing if an index is out of range or both are equal.
     ///
     /// # Errors
     /// See [`Error`].
@@ -120,8 +118,8 @@ impl<T: Value> Vec<T, true> {
         self.port.write((), command)
     }
 
-    /// Removes all but the first elements, so many of them. If there are no more anyway, nothing is
-    /// changed.
+    /// Keeps the first `len` elements and removes the rest. Changes nothing if there are at most
+    /// `len`.
     ///
     /// # Errors
     /// See [`Error`].
@@ -143,7 +141,7 @@ impl<T: Value> Vec<T, true> {
         self.write_plain(&VecCommand::PopBack)
     }
 
-    /// Removes the last element, and says which one it was. Several callers never get the same one.
+    /// Removes and returns the last element. Each element goes to one caller only.
     ///
     /// # Errors
     /// See [`Error`].
@@ -164,7 +162,7 @@ impl<T: Value> Vec<T, true> {
         self.write_plain(&VecCommand::PopFront)
     }
 
-    /// Removes the first element, and says which one it was. Several callers never get the same one.
+    /// Removes and returns the first element. Each element goes to one caller only.
     ///
     /// # Errors
     /// See [`Error`].

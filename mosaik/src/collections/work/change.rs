@@ -1,10 +1,10 @@
-//! What listeners are told of a work queue.
+//! The changes that listeners of a work queue receive.
 
 use std::sync::Arc;
 
 use super::WorkKind;
 use crate::{
-    collections::{changes::Shown, element::Element, value::Value},
+    collections::{changes::ChangeSource, element::Element, value::Value},
     id::PeerId,
 };
 
@@ -12,14 +12,14 @@ use crate::{
 #[derive(Clone, derive_more::Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum WorkChange<T> {
-    /// There is another job, or one that was given up is tried again.
+    /// A job was added, or a dead job was pushed again.
     Pushed {
         /// The job.
         id: u64,
-        /// What is to be done.
+        /// The job's payload.
         value: T,
     },
-    /// Somebody works on it.
+    /// A worker took the job.
     Taken {
         /// The job.
         id: u64,
@@ -27,31 +27,31 @@ pub enum WorkChange<T> {
         #[debug("{}", by.fmt_short())]
         by: PeerId,
     },
-    /// It is to be taken once more.
+    /// The job was given back and will be handed out again.
     GivenBack {
         /// The job.
         id: u64,
     },
-    /// It is done.
+    /// The job is done.
     Done {
         /// The job.
         id: u64,
     },
-    /// It was taken as often as it may be, and is given up.
+    /// The job has used all its attempts and is now dead.
     GivenUp {
         /// The job.
         id: u64,
     },
-    /// It was removed.
+    /// The job was removed.
     Removed {
         /// The job.
         id: u64,
     },
-    /// All were removed.
+    /// All jobs were removed.
     Cleared,
 }
 
-/// What has changed. Clones are cheap.
+/// An internal change event. Cheap to clone.
 #[derive(Debug)]
 pub enum WorkEvent<T> {
     Pushed(u64, Arc<Element<T>>),
@@ -77,7 +77,7 @@ impl<T> Clone for WorkEvent<T> {
     }
 }
 
-impl<T: Value> Shown for WorkKind<T> {
+impl<T: Value> ChangeSource for WorkKind<T> {
     type Change = WorkChange<T>;
 
     fn show(event: WorkEvent<T>) -> WorkChange<T> {

@@ -12,14 +12,14 @@ use crate::{
     schema::EncodeError,
 };
 
-/// A write of a [`WorkQueue`](super::WorkQueue), as a value: what the method of the same name does.
-/// Jobs are taken by workers only, and so there is none for that.
+/// A write of a [`WorkQueue`](super::WorkQueue) as a value. Each variant acts like the method of
+/// the same name. There is none for `take`, since only workers take jobs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum WorkCommand<T> {
     /// Adds a job.
     Push(T, JobOptions),
-    /// Has a job that was given up taken again.
+    /// Requeues a dead job.
     PushAgain(u64),
     /// Removes a job.
     Remove(u64),

@@ -6,56 +6,56 @@ use bytes::{BufMut, BytesMut};
 
 use crate::collections::{
     element::{Element, tell_flag},
-    store::{Life, Owner, put_owner, take_owner},
+    store::{EntryExpiry, Owner, put_owner, take_owner},
     value::Value,
-    wire::{Input, Malformed, put_number},
+    wire::{CommandReader, Malformed, put_number},
 };
 
-pub(super) struct Entry<T> {
+pub(super) struct JobEntry<T> {
     pub(super) value: Arc<Element<T>>,
     pub(super) priority: i32,
     pub(super) max_attempts: u32,
-    /// How often it was taken.
+    /// The number of times the job was taken.
     pub(super) attempts: u32,
-    pub(super) phase: Phase,
+    pub(super) phase: JobPhase,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Phase {
+pub(super) enum JobPhase {
     Waiting,
     /// Until this time, in microseconds since 1970.
     Delayed(u64),
-    Taken(Turn),
+    Taken(JobAssignment),
     Dead,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Turn {
-    /// What its worker calls it: one that no other turn of that node has.
+pub(super) struct JobAssignment {
+    /// The number chosen by the worker, unique among the assignments of its node.
     pub(super) number: u64,
     pub(super) owner: Owner,
     pub(super) until: Option<u64>,
 }
 
-impl Phase {
-    /// What ends it by itself.
-    pub(super) fn lives(&self) -> impl Iterator<Item = Life> {
+impl JobPhase {
+    /// Returns the conditions on which this phase expires.
+    pub(super) fn lives(&self) -> impl Iterator<Item = EntryExpiry> {
         let (until, owner) = match self {
             Self::Waiting | Self::Dead => (None, None),
             Self::Delayed(until) => (Some(*until), None),
             Self::Taken(turn) => (turn.until, Some(turn.owner)),
         };
-        until.map(Life::Until).into_iter().chain(owner.map(Life::Of))
+        until.map(EntryExpiry::Until).into_iter().chain(owner.map(EntryExpiry::Of))
     }
 }
 
-impl<T> Entry<T> {
+impl<T> JobEntry<T> {
     /// The same job in another phase.
-    pub(super) fn at(&self, phase: Phase) -> Self {
+    pub(super) fn at(&self, phase: JobPhase) -> Self {
         Self { phase, ..self.clone() }
     }
 
-    /// All but the value.
+    /// Appends everything except the value.
     pub(super) fn put_head(&self, id: u64, out: &mut BytesMut) {
         put_number(out, id);
         // Two's complement: negative ones are long, and rare.
@@ -63,44 +63,44 @@ impl<T> Entry<T> {
         put_number(out, u64::from(self.max_attempts));
         put_number(out, u64::from(self.attempts));
         match &self.phase {
-            Phase::Waiting => out.put_u8(0),
-            Phase::Delayed(until) => {
+            JobPhase::Waiting => out.put_u8(0),
+            JobPhase::Delayed(until) => {
                 out.put_u8(1);
                 put_number(out, *until);
             }
-            Phase::Taken(Turn { number, owner, until }) => {
+            JobPhase::Taken(JobAssignment { number, owner, until }) => {
                 out.put_u8(2);
                 put_number(out, *number);
                 put_owner(out, owner);
                 tell_flag(out, until.is_some());
                 until.iter().for_each(|until| put_number(out, *until));
             }
-            Phase::Dead => out.put_u8(3),
+            JobPhase::Dead => out.put_u8(3),
         }
     }
 }
 
-fn take_small(input: &mut Input<'_>) -> Result<u32, Malformed> {
+fn take_small(input: &mut CommandReader<'_>) -> Result<u32, Malformed> {
     u32::try_from(input.number()?).map_err(|_| Malformed)
 }
 
-fn take_phase(input: &mut Input<'_>) -> Result<Phase, Malformed> {
+fn take_phase(input: &mut CommandReader<'_>) -> Result<JobPhase, Malformed> {
     Ok(match input.byte()? {
-        0 => Phase::Waiting,
-        1 => Phase::Delayed(input.number()?),
+        0 => JobPhase::Waiting,
+        1 => JobPhase::Delayed(input.number()?),
         2 => {
             let (number, owner) = (input.number()?, take_owner(input)?);
             let until = if input.flag()? { Some(input.number()?) } else { None };
-            Phase::Taken(Turn { number, owner, until })
+            JobPhase::Taken(JobAssignment { number, owner, until })
         }
-        3 => Phase::Dead,
+        3 => JobPhase::Dead,
         _ => return Err(Malformed),
     })
 }
 
-impl<T: Value> Entry<T> {
-    /// Reads what [`Entry::put_head`] has written after the id, and the value.
-    pub(super) fn take(input: &mut Input<'_>) -> Result<Self, Malformed> {
+impl<T: Value> JobEntry<T> {
+    /// Reads what [`JobEntry::put_head`] has written after the id, and the value.
+    pub(super) fn take(input: &mut CommandReader<'_>) -> Result<Self, Malformed> {
         Ok(Self {
             priority: take_small(input)?.cast_signed(),
             max_attempts: take_small(input)?,
@@ -111,13 +111,13 @@ impl<T: Value> Entry<T> {
     }
 }
 
-impl<T> Clone for Entry<T> {
+impl<T> Clone for JobEntry<T> {
     fn clone(&self) -> Self {
         Self { value: self.value.clone(), ..*self }
     }
 }
 
-impl<T> PartialEq for Entry<T> {
+impl<T> PartialEq for JobEntry<T> {
     fn eq(&self, other: &Self) -> bool {
         let numbers = |it: &Self| (it.priority, it.max_attempts, it.attempts, it.phase);
         numbers(self) == numbers(other) && self.value == other.value

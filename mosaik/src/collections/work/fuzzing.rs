@@ -2,20 +2,20 @@
 
 use super::{WorkKind, step::op};
 use crate::collections::{
-    fuzzing::Sampled,
-    words::{Words, words},
+    fuzzing::CommandSamples,
+    raw_command::{RawCommand, words},
 };
 
-fn push(priority: u64, delay: u64) -> Words {
+fn push(priority: u64, delay: u64) -> RawCommand {
     words(op::PUSH).number(priority).number(delay).number(2)
 }
 
-impl Sampled for WorkKind<String> {
-    fn begin() -> Words {
+impl CommandSamples for WorkKind<String> {
+    fn begin() -> RawCommand {
         words(op::EXTEND).number(0).number(0).number(1).value(&"first").value(&"second")
     }
 
-    fn samples() -> Vec<Words> {
+    fn samples() -> Vec<RawCommand> {
         let turn = 7;
         vec![
             push(7, 0).value(&"third"),

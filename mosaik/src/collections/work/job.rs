@@ -1,4 +1,4 @@
-//! A job that somebody works on.
+//! A job held by a worker.
 
 use std::{fmt, ops::Deref, time::Duration};
 
@@ -8,32 +8,32 @@ use super::{
 };
 use crate::collections::{
     error::Error,
-    store::{Encoded, PendingCall, Port, Unanswered, ask, insist},
+    store::{EncodedWrite, PendingCall, Port, StoreCallError, ask, insist},
     table::micros,
     value::Value,
     wire::put_number,
 };
 
-/// A job that was taken: nobody else gets it as long as this is held, the node is there, and its lease,
-/// if it has one, has not ended.
+/// A taken job. No other worker gets it while this value is held, the node is alive, and the lease,
+/// if any, has not expired.
 ///
-/// Dropping it gives the job back, at once or as soon as the others can be reached. It keeps the queue
+/// Dropping it gives the job back, at once or as soon as the group is reachable. It keeps the queue
 /// open.
 #[must_use = "a job that is dropped is given back"]
 pub struct Job<T: Value> {
     value: T,
     id: u64,
     attempt: u32,
-    /// The number of this node's turn at it.
+    /// The number of the assignment by which this node holds the job.
     turn: u64,
     port: Port<WorkKind<T>>,
-    /// It is to be given back.
+    /// True if the job must be given back on drop.
     is_held: bool,
-    /// The caller has got it.
+    /// True once the caller has received the job.
     is_seen: bool,
-    /// What was said of it, and not answered in time.
+    /// The opcode and call of a command that timed out.
     unanswered: Option<(u8, PendingCall)>,
-    /// It was said that it is done, and nobody knows the answer.
+    /// True if a `DONE` command was sent and its response was lost.
     may_be_done: bool,
 }
 
@@ -56,30 +56,30 @@ impl<T: Value> Job<T> {
         }
     }
 
-    /// Names the job, also when it is taken again.
+    /// Returns the job's id, which is the same for every attempt.
     #[must_use]
     pub fn id(&self) -> u64 {
         self.id
     }
 
-    /// How often it was taken, this time included.
+    /// Returns the number of times the job was taken, including this one.
     #[must_use]
     pub fn attempt(&self) -> u32 {
         self.attempt
     }
 
-    /// The caller gets it: from now on it counts as an attempt.
+    /// Marks the job as received by the caller, after which it counts as an attempt.
     pub(super) fn seen(mut self) -> Self {
         self.is_seen = true;
         self
     }
 
-    /// The job, and its turn.
+    /// Returns the job id and the assignment number.
     pub(super) fn place(&self) -> (u64, u64) {
         (self.id, self.turn)
     }
 
-    fn command(&self, op: u8, more: Option<Duration>) -> Encoded {
+    fn command(&self, op: u8, more: Option<Duration>) -> EncodedWrite {
         self.port.encode(|out| {
             out.extend_from_slice(&[op]);
             put_number(out, self.id);
@@ -89,7 +89,8 @@ impl<T: Value> Job<T> {
         })
     }
 
-    /// Says something of the job. What was said before, and not answered, is not said again.
+    /// Sends a command for this job. If the same operation timed out before, resumes waiting for it
+    /// instead.
     async fn say(&mut self, op: u8, more: Option<Duration>) -> Result<u8, Error<()>> {
         let answer = match self.unanswered.take_if(|(said, _)| *said == op) {
             Some((_, call)) => call.wait().await,
@@ -97,20 +98,21 @@ impl<T: Value> Job<T> {
         };
         match answer {
             Ok(reply) => reply.decode().map_err(|_| Error::Refused(())),
-            Err(Unanswered::Pending(call)) => {
+            Err(StoreCallError::Pending(call)) => {
                 self.unanswered = Some((op, call));
                 Err(Error::Timeout(()))
             }
-            Err(Unanswered::Unknown(_)) => Err(Error::Lost(())),
-            Err(Unanswered::Failed(error)) => Err(error),
+            Err(StoreCallError::Unknown(_)) => Err(Error::Lost(())),
+            Err(StoreCallError::Failed(error)) => Err(error),
         }
     }
 
-    /// The job is done, and removed. False if it was not this worker's any more: its lease had ended, or
-    /// the others had lost this node. Somebody else has it then, or has done it.
+    /// Marks the job as done and removes it. Returns false if this worker no longer held it,
+    /// because its lease had expired or the group had lost this node. Another worker then has it or
+    /// has done it.
     ///
     /// # Errors
-    /// See [`Error`]; the job is given back to the caller, who can say it again.
+    /// See [`Error`]. The error contains the job, so the caller can try again.
     pub async fn done(mut self) -> Result<bool, Error<Self>> {
         match self.say(op::DONE, None).await {
             Ok(answer) => {
@@ -124,10 +126,11 @@ impl<T: Value> Job<T> {
         }
     }
 
-    /// Gives the job back, to be taken again after this time. False if it was not this worker's any more.
+    /// Gives the job back, to be handed out again after `delay`. Returns false if this worker no
+    /// longer held it.
     ///
     /// # Errors
-    /// See [`Error`]; the job is given back to the caller, who can say it again.
+    /// See [`Error`]. The error contains the job, so the caller can try again.
     pub async fn retry_in(mut self, delay: Duration) -> Result<bool, Error<Self>> {
         match self.say(op::GIVE_BACK, Some(delay)).await {
             Ok(answer) => {
@@ -138,13 +141,13 @@ impl<T: Value> Job<T> {
         }
     }
 
-    /// The lease ends so long from now, whether it had one or not. False if the job was not this worker's
-    /// any more.
+    /// Sets the lease to expire `lease` from now, even if the job had none. Returns false if this
+    /// worker no longer held the job.
     ///
     /// # Errors
     /// See [`Error`].
     pub async fn prolong(&self, lease: Duration) -> Result<bool, Error<()>> {
-        // None at all would be a job without a lease.
+        // Zero would mean a job without a lease.
         let lease = lease.max(Duration::from_micros(1));
         let prolonged = self.port.ask((), self.command(op::PROLONG, Some(lease))).await;
         prolonged.map(|(_, is_prolonged)| is_prolonged)
@@ -166,7 +169,8 @@ impl<T: Value> Drop for Job<T> {
                 true => self.command(op::GIVE_BACK, Some(Duration::ZERO)),
                 false => self.command(op::PUT_BACK, None),
             };
-            // Nobody else gets it as long as this node is there and has not said so.
+            // Retry until it is applied: while this node is alive, no other worker gets the job
+            // before that.
             let given_back = insist(self.port.store().clone(), command);
             self.port.store().core().tasks().spawn("collections.give-back", given_back);
         }

@@ -2,10 +2,10 @@
 
 mod change;
 mod command;
-mod desk;
 mod entry;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(super) mod fuzzing;
+mod inbox;
 mod job;
 mod options;
 mod state;
@@ -28,11 +28,12 @@ use super::{handle::handle, store::Port, value::Value, version::Version};
 
 /// Jobs that are pushed by any node, and each taken by one worker at a time.
 ///
-/// A worker [takes](WorkQueue::take) the next job, which is its own until it says that it is
-/// [done](Job::done). A job whose worker drops it, or is gone, or whose lease has ended, is handed out
-/// again: so work should be such that doing it twice does no harm, or its result be written together with
-/// its end, in a [transaction](WorkTx::done). What was handed out as often as its
-/// [options](JobOptions::with_max_attempts) allow is given up, and can be looked at, and pushed again.
+/// A worker [takes](WorkQueue::take) the next job and holds it until it marks it [done](Job::done).
+/// A job is handed out again if its worker drops it or is gone, or if its lease expires. So either
+/// make the work idempotent, or write its result and complete the job in one
+/// [transaction](WorkTx::done). A job that has used all the attempts its
+/// [options](JobOptions::with_max_attempts) allow is given up. Such a dead job can be inspected and
+/// pushed again.
 ///
 /// ```
 /// use mosaik::{Network, collections::WorkQueue};
@@ -58,19 +59,19 @@ pub struct WorkQueue<T: Value, const IS_WRITER: bool = true> {
 
 /// A [`WorkQueue`] that can be written.
 pub type WorkQueueWriter<T> = WorkQueue<T, true>;
-/// A [`WorkQueue`] that can only be looked at.
+/// A [`WorkQueue`] that can only be read.
 pub type WorkQueueReader<T> = WorkQueue<T, false>;
 
 handle!([T: Value] WorkQueue [T] of WorkKind<T>, WorkCommand<T>);
 
 impl<T: Value, const IS_WRITER: bool> WorkQueue<T, IS_WRITER> {
-    /// How many jobs there are, those that were given up included.
+    /// Returns the number of jobs, including dead ones.
     #[must_use]
     pub fn len(&self) -> usize {
         self.port.read(WorkState::len)
     }
 
-    /// Whether there is none, not even one that was given up.
+    /// Returns true if there are no jobs, not even dead ones.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
@@ -91,7 +92,7 @@ impl<T: Value, const IS_WRITER: bool> WorkQueue<T, IS_WRITER> {
         self.port.read(dead)
     }
 
-    /// The state itself: a plain value, that of one version.
+    /// Returns the current state as a plain value, with its version.
     #[must_use]
     pub fn snapshot(&self) -> (WorkState<T>, Version) {
         self.port.keep()

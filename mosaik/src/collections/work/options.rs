@@ -1,4 +1,4 @@
-//! How a job is to be handed out.
+//! Scheduling options of a job.
 
 use std::time::Duration;
 
@@ -7,13 +7,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::collections::{
     table::micros,
-    wire::{Input, Malformed, put_number},
+    wire::{CommandReader, Malformed, put_number},
 };
 
-/// How often a job is taken if nothing else is said.
+/// The default number of times a job is handed out. After the last attempt it is given up.
 const MAX_ATTEMPTS: u32 = 5;
 
-/// How a job is to be handed out; see [`WorkQueue::push_with`](super::WorkQueue::push_with).
+/// Scheduling options of a job; see [`WorkQueue::push_with`](super::WorkQueue::push_with).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[must_use]
 pub struct JobOptions {
@@ -29,19 +29,20 @@ impl Default for JobOptions {
 }
 
 impl JobOptions {
-    /// Jobs with a higher priority are taken first; of equals the oldest. Default 0.
+    /// Sets the priority. Higher priorities are taken first, and the oldest job among equals.
+    /// Default 0.
     pub const fn with_priority(mut self, priority: i32) -> Self {
         self.priority = priority;
         self
     }
 
-    /// The job can be taken after this time only, by the leader's clock. Default: at once.
+    /// Sets the delay before the job can be taken, by the leader's clock. Default: none.
     pub const fn with_delay(mut self, delay: Duration) -> Self {
         self.delay = delay;
         self
     }
 
-    /// How often the job is handed out before it is given up, at least once. Default 5.
+    /// Sets how often the job is handed out before it is given up; always at least once. Default 5.
     pub const fn with_max_attempts(mut self, attempts: u32) -> Self {
         self.max_attempts = attempts;
         self
@@ -53,8 +54,8 @@ impl JobOptions {
         put_number(out, u64::from(self.max_attempts));
     }
 
-    /// Reads them; the delay, in microseconds, stands beside them.
-    pub(super) fn take(input: &mut Input<'_>) -> Result<(Self, u64), Malformed> {
+    /// Decodes the options. The delay is returned separately, in microseconds.
+    pub(super) fn take(input: &mut CommandReader<'_>) -> Result<(Self, u64), Malformed> {
         let small = |number: u64| u32::try_from(number).map_err(|_| Malformed);
         let priority = small(input.number()?)?.cast_signed();
         let delay = input.number()?;

@@ -7,24 +7,24 @@ use imbl::{OrdMap, OrdSet};
 
 use super::{
     change::WorkEvent,
-    entry::{Entry, Phase, Turn},
+    entry::{JobAssignment, JobEntry, JobPhase},
 };
 use crate::{
     collections::{
-        store::{Ending, Kind, Lives, Step, WorkCounts},
+        store::{CollectionKind, CommandContext, ExpiryIndex, ExpiryTrigger, WorkCounts},
         value::Value,
-        wire::{Input, Malformed, number_len, put_bytes, put_number},
+        wire::{CommandReader, Malformed, number_len, put_bytes, put_number},
     },
     id::PeerId,
     schema::{DecodeError, Schema, checked_schema_of},
 };
 
-/// What a work queue holds at one version: a plain value, of which a copy is cheap.
+/// The contents of a work queue at one version: a plain value that is cheap to clone.
 pub struct WorkState<T> {
-    pub(super) jobs: OrdMap<u64, Entry<T>>,
-    /// Those that can be taken, the next one first.
+    pub(super) jobs: OrdMap<u64, JobEntry<T>>,
+    /// The jobs that can be taken, in the order they are handed out.
     waiting: OrdSet<(Reverse<i32>, u64)>,
-    lives: Lives,
+    lives: ExpiryIndex,
     /// The id of the next job.
     pub(super) next: u64,
     taken: usize,
@@ -35,7 +35,7 @@ pub struct WorkState<T> {
 #[derive(Debug)]
 pub struct WorkKind<T>(std::marker::PhantomData<fn() -> T>);
 
-impl<T: Value> Kind for WorkKind<T> {
+impl<T: Value> CollectionKind for WorkKind<T> {
     type State = WorkState<T>;
     type Event = WorkEvent<T>;
 
@@ -47,7 +47,10 @@ impl<T: Value> Kind for WorkKind<T> {
         vec![checked_schema_of::<T>()]
     }
 
-    fn step(state: &mut WorkState<T>, step: Step<'_, WorkEvent<T>>) -> Result<(), Malformed> {
+    fn step(
+        state: &mut WorkState<T>,
+        step: CommandContext<'_, WorkEvent<T>>,
+    ) -> Result<(), Malformed> {
         state.step(step)
     }
 
@@ -57,7 +60,7 @@ impl<T: Value> Kind for WorkKind<T> {
 
     fn size(state: &WorkState<T>) -> usize {
         let mut head = BytesMut::new();
-        let of = |(id, entry): (&u64, &Entry<T>)| {
+        let of = |(id, entry): (&u64, &JobEntry<T>)| {
             head.clear();
             entry.put_head(*id, &mut head);
             head.len() + entry.value.framed_len()
@@ -84,7 +87,7 @@ impl<T: Value> Kind for WorkKind<T> {
 
     fn decode(bytes: &[u8]) -> Result<WorkState<T>, DecodeError> {
         let refused = |Malformed| serde::de::Error::custom("no work queue");
-        WorkState::read(Input(bytes)).map_err(refused)
+        WorkState::read(CommandReader(bytes)).map_err(refused)
     }
 
     fn event_bytes(event: &WorkEvent<T>) -> usize {
@@ -94,11 +97,11 @@ impl<T: Value> Kind for WorkKind<T> {
         }
     }
 
-    fn lives(state: &WorkState<T>) -> Option<&Lives> {
+    fn lives(state: &WorkState<T>) -> Option<&ExpiryIndex> {
         Some(&state.lives)
     }
 
-    fn end(state: &mut WorkState<T>, ending: &Ending, events: &mut dyn FnMut(WorkEvent<T>)) {
+    fn end(state: &mut WorkState<T>, ending: &ExpiryTrigger, events: &mut dyn FnMut(WorkEvent<T>)) {
         for key in state.lives.ending(ending) {
             if let Ok(id) = <[u8; 8]>::try_from(&key[..]) {
                 state.go_on(u64::from_be_bytes(id), None, events);
@@ -112,13 +115,13 @@ impl<T: Value> Kind for WorkKind<T> {
 }
 
 impl<T> WorkState<T> {
-    /// How many jobs there are, the dead ones included.
+    /// Returns the number of jobs, including dead ones.
     #[must_use]
     pub fn len(&self) -> usize {
         self.jobs.len()
     }
 
-    /// Whether there is none, not even a dead one.
+    /// Returns true if there are no jobs, not even dead ones.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
@@ -134,7 +137,7 @@ impl<T> WorkState<T> {
 
     /// The jobs that were given up, with their ids, the oldest first.
     pub fn dead_letters(&self) -> impl Iterator<Item = (u64, &T)> + '_ {
-        let dead = self.jobs.iter().filter(|(_, entry)| entry.phase == Phase::Dead);
+        let dead = self.jobs.iter().filter(|(_, entry)| entry.phase == JobPhase::Dead);
         dead.map(|(id, entry)| (*id, &entry.value.value))
     }
 
@@ -143,7 +146,7 @@ impl<T> WorkState<T> {
     }
 
     /// The next job to be taken.
-    pub(super) fn next_waiting(&self) -> Option<(u64, &Entry<T>)> {
+    pub(super) fn next_waiting(&self) -> Option<(u64, &JobEntry<T>)> {
         let (_, id) = self.waiting.get_min()?;
         Some((*id, self.jobs.get(id)?))
     }
@@ -153,16 +156,16 @@ impl<T> WorkState<T> {
         *self = Self { next: self.next, ..Self::default() };
     }
 
-    /// Puts a job in place of the one with this id; none removes it.
-    pub(super) fn set(&mut self, id: u64, entry: Option<Entry<T>>) {
+    /// Sets the job with this id. `None` removes it.
+    pub(super) fn set(&mut self, id: u64, entry: Option<JobEntry<T>>) {
         let key = id.to_be_bytes();
-        let place = |entry: &Entry<T>| (Reverse(entry.priority), id);
+        let place = |entry: &JobEntry<T>| (Reverse(entry.priority), id);
         if let Some(entry) = &entry {
             match &entry.phase {
-                Phase::Waiting => drop(self.waiting.insert(place(entry))),
-                Phase::Taken(_) => self.taken += 1,
-                Phase::Dead => self.dead += 1,
-                Phase::Delayed(_) => {}
+                JobPhase::Waiting => drop(self.waiting.insert(place(entry))),
+                JobPhase::Taken(_) => self.taken += 1,
+                JobPhase::Dead => self.dead += 1,
+                JobPhase::Delayed(_) => {}
             }
         }
         let now = entry.as_ref().map(|entry| entry.phase);
@@ -172,19 +175,19 @@ impl<T> WorkState<T> {
         };
         if let Some(before) = before {
             match &before.phase {
-                Phase::Waiting if now == Some(Phase::Waiting) => {}
-                Phase::Waiting => drop(self.waiting.remove(&place(&before))),
-                Phase::Taken(_) => self.taken -= 1,
-                Phase::Dead => self.dead -= 1,
-                Phase::Delayed(_) => {}
+                JobPhase::Waiting if now == Some(JobPhase::Waiting) => {}
+                JobPhase::Waiting => drop(self.waiting.remove(&place(&before))),
+                JobPhase::Taken(_) => self.taken -= 1,
+                JobPhase::Dead => self.dead -= 1,
+                JobPhase::Delayed(_) => {}
             }
             before.phase.lives().for_each(|life| self.lives.remove(life, &key));
         }
-        now.iter().flat_map(Phase::lives).for_each(|life| self.lives.add(life, &key));
+        now.iter().flat_map(JobPhase::lives).for_each(|life| self.lives.add(life, &key));
     }
 
-    /// What was taken or delayed can be taken again, at once or from this time on; unless it was taken
-    /// too often.
+    /// Makes a taken or delayed job available, at once or from the time `later`. A job that has
+    /// used all its attempts becomes dead instead.
     pub(super) fn go_on(
         &mut self,
         id: u64,
@@ -192,42 +195,47 @@ impl<T> WorkState<T> {
         events: &mut dyn FnMut(WorkEvent<T>),
     ) {
         let Some(entry) = self.jobs.get(&id) else { return };
-        let was_taken = matches!(entry.phase, Phase::Taken(_));
+        let was_taken = matches!(entry.phase, JobPhase::Taken(_));
         let phase = match later {
-            _ if was_taken && entry.attempts >= entry.max_attempts => Phase::Dead,
-            Some(time) => Phase::Delayed(time),
-            None => Phase::Waiting,
+            _ if was_taken && entry.attempts >= entry.max_attempts => JobPhase::Dead,
+            Some(time) => JobPhase::Delayed(time),
+            None => JobPhase::Waiting,
         };
         let entry = entry.at(phase);
         self.set(id, Some(entry));
         if was_taken {
             events(match phase {
-                Phase::Dead => WorkEvent::GivenUp(id),
+                JobPhase::Dead => WorkEvent::GivenUp(id),
                 _ => WorkEvent::GivenBack(id),
             });
         }
     }
 
-    /// The job that this node has taken in the turn with this number, if it still has it.
-    pub(super) fn of_turn(&self, id: u64, by: PeerId, number: u64) -> Option<(&Entry<T>, Turn)> {
+    /// Returns the job if node `by` still holds it under this assignment number.
+    pub(super) fn of_turn(
+        &self,
+        id: u64,
+        by: PeerId,
+        number: u64,
+    ) -> Option<(&JobEntry<T>, JobAssignment)> {
         let entry = self.jobs.get(&id)?;
         match entry.phase {
-            Phase::Taken(turn) if (turn.owner.peer, turn.number) == (by, number) => {
+            JobPhase::Taken(turn) if (turn.owner.peer, turn.number) == (by, number) => {
                 Some((entry, turn))
             }
             _ => None,
         }
     }
 
-    /// As [`WorkState::of_turn`], whichever job it is; its id, too. Looks at all jobs.
-    pub(super) fn find_turn(&self, by: PeerId, number: u64) -> Option<(u64, &Entry<T>)> {
+    /// Like [`WorkState::of_turn`], but scans all jobs and also returns the id.
+    pub(super) fn find_turn(&self, by: PeerId, number: u64) -> Option<(u64, &JobEntry<T>)> {
         let mut ids = self.jobs.keys();
         ids.find_map(|id| Some((*id, self.of_turn(*id, by, number)?.0)))
     }
 }
 
 impl<T: Value> WorkState<T> {
-    fn read(mut input: Input<'_>) -> Result<Self, Malformed> {
+    fn read(mut input: CommandReader<'_>) -> Result<Self, Malformed> {
         let next = input.number()?;
         let mut state = Self { next, ..Self::default() };
         while !input.is_empty() {
@@ -236,7 +244,7 @@ impl<T: Value> WorkState<T> {
             if id >= next || !is_new {
                 return Err(Malformed);
             }
-            state.set(id, Some(Entry::take(&mut input)?));
+            state.set(id, Some(JobEntry::take(&mut input)?));
         }
         Ok(state)
     }
@@ -253,7 +261,7 @@ impl<T> Clone for WorkState<T> {
     }
 }
 
-/// Two are equal if they hold the same jobs, and those are as far.
+/// States are equal if they hold the same jobs with the same progress.
 impl<T> PartialEq for WorkState<T> {
     fn eq(&self, other: &Self) -> bool {
         self.next == other.next && self.jobs == other.jobs
@@ -267,7 +275,7 @@ impl<T> Default for WorkState<T> {
         Self {
             jobs: OrdMap::new(),
             waiting: OrdSet::new(),
-            lives: Lives::default(),
+            lives: ExpiryIndex::default(),
             next: 0,
             taken: 0,
             dead: 0,

@@ -1,4 +1,4 @@
-//! What commands do to a work queue.
+//! Applies commands to a work queue.
 
 use std::sync::Arc;
 
@@ -6,21 +6,21 @@ use bytes::BufMut;
 
 use super::{
     change::WorkEvent,
-    entry::{Entry, Phase, Turn},
+    entry::{JobAssignment, JobEntry, JobPhase},
     options::JobOptions,
     state::WorkState,
 };
 use crate::collections::{
     element::{Element, tell_flag},
-    store::{Owner, Step, WorkCounts},
+    store::{CommandContext, Owner, WorkCounts},
     value::Value,
     wire::{Malformed, put_number},
 };
 
-/// What a command begins with.
+/// Opcodes: the first byte of a command.
 pub(super) mod op {
     pub(in crate::collections::work) const PUSH: u8 = 0;
-    /// Many of them, with the same options.
+    /// Pushes many jobs with the same options.
     pub(in crate::collections::work) const EXTEND: u8 = 1;
     pub(in crate::collections::work) const TAKE: u8 = 2;
     pub(in crate::collections::work) const DONE: u8 = 3;
@@ -29,18 +29,18 @@ pub(super) mod op {
     pub(in crate::collections::work) const PUSH_AGAIN: u8 = 6;
     pub(in crate::collections::work) const REMOVE: u8 = 7;
     pub(in crate::collections::work) const CLEAR: u8 = 8;
-    /// This changes nothing.
+    /// Read-only.
     pub(in crate::collections::work) const COUNTS: u8 = 9;
-    /// As if it had never been taken: nobody has seen it.
+    /// Requeues a job that no caller has received, without counting an attempt.
     pub(in crate::collections::work) const PUT_BACK: u8 = 10;
 }
 
-/// What is answered to who says something of a job that he has taken. For the first two a flag.
+/// Responses to a worker's commands on its job. The first two also decode as a boolean.
 pub(super) mod said {
-    /// It is not this worker's any more.
+    /// The worker no longer holds the job.
     pub(in crate::collections::work) const ANOTHERS: u8 = 0;
     pub(in crate::collections::work) const DONE: u8 = 1;
-    /// It cannot be done: there is no such job.
+    /// The job cannot be completed because it does not exist.
     pub(in crate::collections::work) const UNKNOWN: u8 = 2;
 }
 
@@ -53,15 +53,18 @@ impl<T: Value> WorkState<T> {
     ) -> u64 {
         let id = self.next;
         self.next += 1;
-        let phase = delay.map_or(Phase::Waiting, Phase::Delayed);
+        let phase = delay.map_or(JobPhase::Waiting, JobPhase::Delayed);
         let JobOptions { priority, max_attempts, .. } = *options;
         events(WorkEvent::Pushed(id, value.clone()));
-        self.set(id, Some(Entry { value, priority, max_attempts, attempts: 0, phase }));
+        self.set(id, Some(JobEntry { value, priority, max_attempts, attempts: 0, phase }));
         id
     }
 
-    /// Carries out a command.
-    pub(super) fn step(&mut self, mut step: Step<'_, WorkEvent<T>>) -> Result<(), Malformed> {
+    /// Applies a command.
+    pub(super) fn step(
+        &mut self,
+        mut step: CommandContext<'_, WorkEvent<T>>,
+    ) -> Result<(), Malformed> {
         match step.input.byte()? {
             op @ (op::PUSH | op::EXTEND) => self.push_step(op, step),
             op::TAKE => self.take_step(step),
@@ -72,8 +75,12 @@ impl<T: Value> WorkState<T> {
         }
     }
 
-    fn push_step(&mut self, op: u8, step: Step<'_, WorkEvent<T>>) -> Result<(), Malformed> {
-        let Step { mut input, at, answer, events } = step;
+    fn push_step(
+        &mut self,
+        op: u8,
+        step: CommandContext<'_, WorkEvent<T>>,
+    ) -> Result<(), Malformed> {
+        let CommandContext { mut input, at, answer, events } = step;
         let (options, delay) = JobOptions::take(&mut input)?;
         let mut values = Vec::new();
         while !input.is_empty() {
@@ -91,28 +98,32 @@ impl<T: Value> WorkState<T> {
         Ok(())
     }
 
-    fn take_step(&mut self, step: Step<'_, WorkEvent<T>>) -> Result<(), Malformed> {
-        let Step { mut input, at, answer, events } = step;
+    fn take_step(&mut self, step: CommandContext<'_, WorkEvent<T>>) -> Result<(), Malformed> {
+        let CommandContext { mut input, at, answer, events } = step;
         let (life, number, lease) = (input.number()?, input.number()?, input.number()?);
         input.finish()?;
         let next = self.next_waiting().map(|(id, entry)| (id, entry.clone()));
         tell_flag(answer, next.is_some());
         if let Some((id, entry)) = next {
             let owner = Owner { peer: at.caller, life };
-            let turn = Turn { number, owner, until: at.later(lease) };
+            let turn = JobAssignment { number, owner, until: at.later(lease) };
             let attempts = entry.attempts.saturating_add(1);
             put_number(answer, id);
             put_number(answer, u64::from(attempts));
             answer.extend_from_slice(entry.value.encoded());
-            self.set(id, Some(Entry { attempts, ..entry.at(Phase::Taken(turn)) }));
+            self.set(id, Some(JobEntry { attempts, ..entry.at(JobPhase::Taken(turn)) }));
             events(WorkEvent::Taken(id, at.caller));
         }
         Ok(())
     }
 
-    /// What the worker says that has a job.
-    fn worker_step(&mut self, op: u8, step: Step<'_, WorkEvent<T>>) -> Result<(), Malformed> {
-        let Step { mut input, at, answer, events } = step;
+    /// Applies a command that only the worker holding the job may send.
+    fn worker_step(
+        &mut self,
+        op: u8,
+        step: CommandContext<'_, WorkEvent<T>>,
+    ) -> Result<(), Malformed> {
+        let CommandContext { mut input, at, answer, events } = step;
         let (id, number) = (input.number()?, input.number()?);
         let has_span = op == op::GIVE_BACK || op == op::PROLONG;
         let later = if has_span { at.later(input.number()?) } else { None };
@@ -133,26 +144,32 @@ impl<T: Value> WorkState<T> {
             op::GIVE_BACK => self.go_on(id, later, events),
             op::PUT_BACK => {
                 let attempts = entry.attempts.saturating_sub(1);
-                self.set(id, Some(Entry { attempts, ..entry.at(Phase::Waiting) }));
+                self.set(id, Some(JobEntry { attempts, ..entry.at(JobPhase::Waiting) }));
                 events(WorkEvent::GivenBack(id));
             }
-            _ => self.set(id, Some(entry.at(Phase::Taken(Turn { until: later, ..turn })))),
+            _ => self
+                .set(id, Some(entry.at(JobPhase::Taken(JobAssignment { until: later, ..turn })))),
         }
         Ok(())
     }
 
-    /// What anybody may say.
-    fn owner_step(&mut self, op: u8, step: Step<'_, WorkEvent<T>>) -> Result<(), Malformed> {
-        let Step { mut input, answer, events, .. } = step;
+    /// Applies a command that any writer may send.
+    fn owner_step(
+        &mut self,
+        op: u8,
+        step: CommandContext<'_, WorkEvent<T>>,
+    ) -> Result<(), Malformed> {
+        let CommandContext { mut input, answer, events, .. } = step;
         match op {
             op::PUSH_AGAIN => {
                 let id = input.number()?;
                 input.finish()?;
-                let dead = self.jobs.get(&id).filter(|entry| entry.phase == Phase::Dead).cloned();
+                let dead =
+                    self.jobs.get(&id).filter(|entry| entry.phase == JobPhase::Dead).cloned();
                 tell_flag(answer, dead.is_some());
                 if let Some(entry) = dead {
                     events(WorkEvent::Pushed(id, entry.value.clone()));
-                    self.set(id, Some(Entry { attempts: 0, ..entry.at(Phase::Waiting) }));
+                    self.set(id, Some(JobEntry { attempts: 0, ..entry.at(JobPhase::Waiting) }));
                 }
             }
             op::REMOVE => {

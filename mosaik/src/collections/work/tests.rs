@@ -7,9 +7,9 @@ use super::{
     step::{op, said},
 };
 use crate::collections::{
-    store::{Ending, Owner},
-    testing::Replica,
-    words::{Words, words},
+    raw_command::{RawCommand, words},
+    store::{ExpiryTrigger, Owner},
+    testing::CollectionReplica,
 };
 
 /// Times are in thousandths of what a command takes, so that some of them pass on the way.
@@ -123,20 +123,21 @@ fn turn_of(turns: &[(u64, u64)], number: usize) -> (u64, u64) {
 }
 
 struct Twins {
-    queue: Replica<WorkKind<String>>,
+    queue: CollectionReplica<WorkKind<String>>,
     model: Model,
     turns: Vec<(u64, u64)>,
     next_turn: u64,
 }
 
 impl Twins {
-    fn of_turn(&self, op: u8, number: usize) -> (Words, (u64, u64)) {
+    fn of_turn(&self, op: u8, number: usize) -> (RawCommand, (u64, u64)) {
         let turn = turn_of(&self.turns, number);
         (words(op).number(turn.0).number(turn.1), turn)
     }
 
     fn run(&mut self, action: &Action) {
-        let later = |queue: &Replica<_>, span: u64| (span > 0).then(|| queue.at().time_us + span);
+        let later =
+            |queue: &CollectionReplica<_>, span: u64| (span > 0).then(|| queue.at().time_us + span);
         match action {
             Action::Push { priority, delay, attempts } => {
                 let push = words(op::PUSH).number(u64::from(priority.cast_unsigned()));
@@ -230,7 +231,7 @@ impl Twins {
             }
             Action::Expire(span) => {
                 let now = self.queue.at().time_us + span;
-                self.queue.end(&Ending::Until(now));
+                self.queue.end(&ExpiryTrigger::Until(now));
                 for job in &mut self.model.jobs {
                     match job.at {
                         At::Delayed(until) if until <= now => job.at = At::Waiting,
@@ -240,7 +241,8 @@ impl Twins {
                 }
             }
             Action::Gone(life) => {
-                self.queue.end(&Ending::Of(Owner { peer: self.queue.at().caller, life: *life }));
+                self.queue
+                    .end(&ExpiryTrigger::Of(Owner { peer: self.queue.at().caller, life: *life }));
                 let is_theirs =
                     |job: &&mut Plain| matches!(job.at, At::Taken { life: of, .. } if of == *life);
                 self.model.jobs.iter_mut().filter(is_theirs).for_each(|job| job.give_back(None));
@@ -273,8 +275,12 @@ proptest! {
 
     #[test]
     fn jobs_are_where_they_should_be(actions in vec(actions(), 0..60)) {
-        let mut twins =
-            Twins { queue: Replica::new(), model: Model::default(), turns: Vec::new(), next_turn: 0 };
+        let mut twins = Twins {
+            queue: CollectionReplica::new(),
+            model: Model::default(),
+            turns: Vec::new(),
+            next_turn: 0,
+        };
         for action in &actions {
             twins.run(action);
             twins.compare();
@@ -286,8 +292,12 @@ proptest! {
         begin in vec(actions(), 0..20),
         commands in vec(vec(prop_oneof![0_u8..12, any::<u8>()], 0..9), 0..30),
     ) {
-        let mut twins =
-            Twins { queue: Replica::new(), model: Model::default(), turns: Vec::new(), next_turn: 0 };
+        let mut twins = Twins {
+            queue: CollectionReplica::new(),
+            model: Model::default(),
+            turns: Vec::new(),
+            next_turn: 0,
+        };
         begin.iter().for_each(|action| twins.run(action));
         for command in &commands {
             twins.queue.try_run(command);

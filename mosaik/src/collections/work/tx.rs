@@ -22,8 +22,8 @@ impl<T: Value> WorkTx<'_, T> {
         self.0.sending([&job]).run(&WorkCommand::Push(&job, options));
     }
 
-    /// The job is done, if it is still this worker's: result and removal are one step. Else says false,
-    /// which a transaction should end at, by `require`.
+    /// Completes the job atomically with the transaction's other writes. Returns false if this
+    /// worker no longer holds it; abort the transaction with `require` in that case.
     pub fn done(&self, job: &Job<T>) -> bool {
         let (id, turn) = job.place();
         let answer: u8 = self.0.look(op::DONE, |out| {

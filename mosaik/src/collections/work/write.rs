@@ -1,4 +1,4 @@
-//! What changes a work queue.
+//! The write methods of a work queue.
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
@@ -7,13 +7,13 @@ use futures::future::join;
 use tokio::{select, time::sleep};
 
 use super::{
-    Job, JobOptions, WorkCommand, WorkKind, WorkQueue, desk::Desk, state::WorkState, step::op,
+    Job, JobOptions, WorkCommand, WorkKind, WorkQueue, inbox::JobInbox, state::WorkState, step::op,
 };
 use crate::{
     collections::{
         error::Error,
         extend::{Extending, extend_with},
-        store::{Port, Published, Unanswered, ask},
+        store::{Port, PublishedStore, StoreCallError, ask},
         table::micros,
         value::Value,
         version::Version,
@@ -25,12 +25,13 @@ use crate::{
     sealed::{self, ZoneLabel},
 };
 
-/// How long a job is kept for the next call when nobody waits for it.
+/// The time for which a taken job that no caller waits for is kept for the next `take`. After that,
+/// it is put back.
 const KEPT: Duration = Duration::from_secs(1);
 
-/// The futures of `push` and its like resolve when the write is committed and to be seen here. The write
-/// is handed over when the method is called, in the order of the calls; dropping the future gives up on
-/// the answer, not on the write.
+/// The futures of `push` and similar methods resolve when the write is committed and visible on
+/// this node. Writes are submitted when the method is called, in call order; dropping the future
+/// discards the response and does not cancel the write.
 impl<T: Value> WorkQueue<T, true> {
     /// Adds a job, and returns its id.
     ///
@@ -43,7 +44,7 @@ impl<T: Value> WorkQueue<T, true> {
         self.push_with(job, JobOptions::default())
     }
 
-    /// Adds a job that is handed out as the options say: by its priority, later, so often at most.
+    /// Adds a job with the given priority, delay and attempt limit, and returns its id.
     ///
     /// # Errors
     /// See [`Error`].
@@ -57,11 +58,11 @@ impl<T: Value> WorkQueue<T, true> {
         async move { pushed.await.map(|(_, id)| id) }
     }
 
-    /// Adds jobs in order. Up to 4 MiB are one write, all or nothing; more are several, one after the
-    /// other, and the version is that of the last.
+    /// Adds jobs in order. Up to 4 MiB form one atomic write. Larger input is split into
+    /// consecutive writes, and the version of the last is returned.
     ///
     /// # Errors
-    /// See [`Error`]; the jobs that were not added are given back.
+    /// See [`Error`]; the jobs that were not added are returned in the error.
     pub fn extend<I>(&self, jobs: I) -> Extending<T>
     where
         I: IntoIterator<Item = T>,
@@ -73,21 +74,22 @@ impl<T: Value> WorkQueue<T, true> {
         extend_with(&self.port, begin, jobs, put_value)
     }
 
-    /// Waits for a job that can be taken, and takes it: it is this caller's until it is done, given back
-    /// or dropped, or the node is gone.
+    /// Waits for an available job and takes it. The caller holds it until it is done, given back or
+    /// dropped, or the node is gone.
     ///
-    /// Cancel safe, also if it is called again and again, as in `select!`: a job that comes when nobody
-    /// waits is for the next call, or else put back after a second as if it had not been taken.
+    /// Cancel safe, even when called repeatedly, as in `select!`. A job that arrives while no
+    /// caller waits goes to the next call, or is put back after a second as if it had not been
+    /// taken.
     ///
     /// # Errors
-    /// [`Error::NetworkDown`] if the queue has ended on this node, and [`Error::Refused`] if the members
-    /// cannot make anything of the call. While the queue is offline it waits.
+    /// [`Error::NetworkDown`] if the queue has ended on this node, and [`Error::Refused`] if the
+    /// members refuse the call as invalid. While the queue is offline, the call waits.
     pub async fn take(&self) -> Result<Job<T>, Error<()>> {
         self.take_next(Duration::ZERO).await
     }
 
-    /// As [`WorkQueue::take`], with a lease: when it has ended, the job is handed out again, unless its
-    /// worker [prolongs](Job::prolong) it before. For work that may get stuck.
+    /// Like [`WorkQueue::take`], with a lease, for work that may get stuck. When the lease expires
+    /// the job is handed out again, unless its worker [prolongs](Job::prolong) it first.
     ///
     /// # Errors
     /// As [`WorkQueue::take`].
@@ -96,13 +98,13 @@ impl<T: Value> WorkQueue<T, true> {
     }
 
     async fn take_next(&self, lease: Duration) -> Result<Job<T>, Error<()>> {
-        let (store, desk) = (self.port.store(), self.port.shared::<Desk<T>>());
+        let (store, inbox) = (self.port.store(), self.port.shared::<JobInbox<T>>());
         let ended = store.core().tasks().token();
         let mut versions = store.published().watch();
-        let place = desk.wait(micros(lease));
+        let place = inbox.wait(micros(lease));
         loop {
-            // What comes after this is not missed.
-            let mut news = pin!(desk.news.notified());
+            // Register before checking, so that no notification is missed.
+            let mut news = pin!(inbox.news.notified());
             news.as_mut().enable();
             versions.borrow_and_update();
             match place.next() {
@@ -115,7 +117,7 @@ impl<T: Value> WorkQueue<T, true> {
                 None => {}
             }
             if self.port.read(WorkState::has_waiting) && place.asks() {
-                self.ask_for(lease, &desk);
+                self.ask_for(lease, &inbox);
             }
             select! {
                 () = news => {}
@@ -125,9 +127,9 @@ impl<T: Value> WorkQueue<T, true> {
         }
     }
 
-    /// Takes the next job for whoever waits at the desk. He may go at any time, and the job must not be
-    /// lost with him: it is taken apart from him, and put back if nobody wants it.
-    fn ask_for(&self, lease: Duration, desk: &Arc<Desk<T>>) {
+    /// Requests the next job for the waiting callers. A caller can be cancelled at any time without
+    /// losing the job: a separate task takes it, and puts it back if no caller claims it.
+    fn ask_for(&self, lease: Duration, inbox: &Arc<JobInbox<T>>) {
         let (store, field) = (self.port.store().clone(), self.port.field());
         let turn = store.next_turn();
         let command = self.port.encode(|out| {
@@ -138,7 +140,7 @@ impl<T: Value> WorkQueue<T, true> {
             Ok(())
         });
         let answer = ask(store.core(), command);
-        let turn = OwnTurn {
+        let turn = JobRequest {
             number: turn,
             by: store.core().local(),
             field,
@@ -146,11 +148,11 @@ impl<T: Value> WorkQueue<T, true> {
             published: store.published().clone(),
             zone: store.core().config().zone,
         };
-        let desk = Arc::downgrade(desk);
+        let inbox = Arc::downgrade(inbox);
         store.core().tasks().clone().spawn("collections.take", async move {
             let answer = answer.await;
-            // What was taken can be given back only while the queue is open. During an outage nobody keeps
-            // it open for this: once it is closed, the others take this node for gone.
+            // A job can be given back only while the queue is open. This task does not keep it open
+            // through an outage: once it closes, the group considers this node gone.
             let weak_store = Arc::downgrade(&store);
             let kept = answer.is_ok().then_some(store);
             let taken = turn.taken(answer).await;
@@ -159,16 +161,16 @@ impl<T: Value> WorkQueue<T, true> {
             let taken = taken.map(|taken| taken.map(job));
             let id = taken.as_ref().ok().and_then(|job| Some(job.as_ref()?.id()));
             let lease_us = micros(lease);
-            // Without a desk the job is dropped, and so put back.
-            let Some(()) = desk.upgrade().map(|desk| desk.put(lease_us, taken)) else { return };
+            // If the handle is gone, the job is dropped, which puts it back.
+            let Some(()) = inbox.upgrade().map(|inbox| inbox.put(lease_us, taken)) else { return };
             if let Some(id) = id {
                 sleep(if lease.is_zero() { KEPT } else { KEPT.min(lease / 2) }).await;
-                drop(desk.upgrade().and_then(|desk| desk.unwanted(lease_us, id)));
+                drop(inbox.upgrade().and_then(|inbox| inbox.unwanted(lease_us, id)));
             }
         });
     }
 
-    /// Has a job that was given up taken again, as often as a new one. False if it is none.
+    /// Requeues a dead job and resets its attempts. Returns false if no dead job has this id.
     ///
     /// # Errors
     /// See [`Error`].
@@ -179,7 +181,7 @@ impl<T: Value> WorkQueue<T, true> {
         self.ask_of(&WorkCommand::PushAgain(id))
     }
 
-    /// Removes a job, whoever has it. False if there is none.
+    /// Removes a job, even if a worker holds it. Returns false if it does not exist.
     ///
     /// # Errors
     /// See [`Error`].
@@ -209,22 +211,22 @@ impl<T: Value> WorkQueue<T, true> {
     }
 }
 
-/// A turn that this node has asked for.
-struct OwnTurn {
+/// A request by this node to be assigned a job.
+struct JobRequest {
     number: u64,
     by: PeerId,
     field: u32,
     when: When,
-    published: Arc<Published>,
+    published: Arc<PublishedStore>,
     zone: Option<&'static ZoneLabel>,
 }
 
-impl OwnTurn {
-    /// The job that was taken in it, if there was one: its id, its attempts and itself. A job that is
-    /// taken must have a guard, whatever becomes of the answer.
+impl JobRequest {
+    /// Returns the id, attempts and value of the job that the request took, if any. Recovers from a
+    /// late or lost response, since every taken job needs a guard.
     async fn taken<T: Value>(
         &self,
-        mut answer: Result<Reply, Unanswered>,
+        mut answer: Result<Reply, StoreCallError>,
     ) -> Result<Option<(u64, u32, T)>, Error<()>> {
         loop {
             match answer {
@@ -232,16 +234,16 @@ impl OwnTurn {
                     let taken = sealed::within(self.zone, || reply.decode());
                     return taken.map_err(|_| Error::Refused(()));
                 }
-                Err(Unanswered::Pending(call)) => answer = call.wait().await,
-                Err(Unanswered::Unknown(by)) => {
-                    // The state knows it as well, once it is that of the group.
+                Err(StoreCallError::Pending(call)) => answer = call.wait().await,
+                Err(StoreCallError::Unknown(by)) => {
+                    // Once the local state has caught up with the group, it shows the assignment.
                     join(self.when.reaches(Version(by)), self.when.online()).await;
                     let root = self.published.look();
                     let found =
                         root.state::<WorkKind<T>>(self.field).find_turn(self.by, self.number);
                     return Ok(found.map(|(id, job)| (id, job.attempts, job.value.value.clone())));
                 }
-                Err(Unanswered::Failed(error)) => return Err(error),
+                Err(StoreCallError::Failed(error)) => return Err(error),
             }
         }
     }

@@ -1,7 +1,7 @@
 //! Transactions on several fields, beside the same on std's types.
 //!
-//! Each runs at a caller that may be behind; it must be done if, and only if, everything that it has
-//! looked at is the same where it is applied.
+//! Each runs at a caller that may be behind; it must be done if, and only if, everything that it
+//! has looked at is the same where it is applied.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -283,7 +283,7 @@ proptest! {
 #[test]
 fn answers_without_end_are_not_kept() {
     use crate::{
-        collections::{table::op, words::words},
+        collections::{raw_command::words, table::op},
         groups::{RunBuilder, SessionId},
     };
     let kinds = [FieldKind::of::<<Map<u8, String> as Collection>::Kind>()];

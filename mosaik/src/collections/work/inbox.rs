@@ -1,8 +1,8 @@
-//! Who waits for jobs at one handle, and what has come for them.
+//! Tracks the callers that wait for jobs on one handle, and the jobs that have arrived for them.
 //!
-//! In `select!`, most calls of `take` end before a job has come. What was asked for then is kept for a
-//! moment: the next call gets it. So whoever asks again and again gets jobs as fast as others, and takes
-//! none that he does not work on.
+//! In `select!`, most calls of `take` are cancelled before a job arrives. The requested job is then
+//! buffered briefly for the next call. A caller that calls `take` repeatedly thus gets jobs as fast
+//! as any other, and takes none that it does not work on.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -14,46 +14,46 @@ use tokio::sync::Notify;
 use super::Job;
 use crate::collections::{error::Error, value::Value};
 
-pub(super) struct Desk<T: Value> {
-    /// By lease, in microseconds.
-    lines: Mutex<BTreeMap<u64, Line<T>>>,
-    /// Something has come.
+pub(super) struct JobInbox<T: Value> {
+    /// The waiters for each lease duration, in microseconds.
+    lines: Mutex<BTreeMap<u64, LeaseWaiters<T>>>,
+    /// Notified when a response arrives.
     pub(super) news: Notify,
 }
 
-struct Line<T: Value> {
-    /// Callers of this moment.
+struct LeaseWaiters<T: Value> {
+    /// The number of callers now waiting.
     waiting: usize,
-    /// Jobs that were asked for, and have not come.
+    /// The number of job requests that await a response.
     asked: usize,
     come: VecDeque<Result<Job<T>, Error<()>>>,
 }
 
-impl<T: Value> Default for Line<T> {
+impl<T: Value> Default for LeaseWaiters<T> {
     fn default() -> Self {
         Self { waiting: 0, asked: 0, come: VecDeque::new() }
     }
 }
 
-impl<T: Value> Default for Desk<T> {
+impl<T: Value> Default for JobInbox<T> {
     fn default() -> Self {
         Self { lines: Mutex::default(), news: Notify::new() }
     }
 }
 
-/// A caller's place; it is free again when this is dropped.
-pub(super) struct Place<T: Value> {
-    desk: Arc<Desk<T>>,
+/// Registers a waiting caller until it is dropped.
+pub(super) struct JobWaiter<T: Value> {
+    inbox: Arc<JobInbox<T>>,
     lease: u64,
 }
 
-impl<T: Value> Desk<T> {
-    fn lines(&self) -> MutexGuard<'_, BTreeMap<u64, Line<T>>> {
+impl<T: Value> JobInbox<T> {
+    fn lines(&self) -> MutexGuard<'_, BTreeMap<u64, LeaseWaiters<T>>> {
         self.lines.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Changes a line, which is there only while something is in it.
-    fn change<R>(&self, lease: u64, change: impl FnOnce(&mut Line<T>) -> R) -> R {
+    /// Updates the waiters for a lease duration, and removes their record once it is empty.
+    fn change<R>(&self, lease: u64, change: impl FnOnce(&mut LeaseWaiters<T>) -> R) -> R {
         let mut lines = self.lines();
         let line = lines.entry(lease).or_default();
         let done = change(line);
@@ -63,12 +63,12 @@ impl<T: Value> Desk<T> {
         done
     }
 
-    pub(super) fn wait(self: &Arc<Self>, lease: u64) -> Place<T> {
+    pub(super) fn wait(self: &Arc<Self>, lease: u64) -> JobWaiter<T> {
         self.change(lease, |line| line.waiting += 1);
-        Place { desk: self.clone(), lease }
+        JobWaiter { inbox: self.clone(), lease }
     }
 
-    /// What was asked for has come, or was not there. An error is for who waits now.
+    /// Delivers the response to a job request. An error is kept only if a caller is waiting.
     pub(super) fn put(&self, lease: u64, taken: Result<Option<Job<T>>, Error<()>>) {
         self.change(lease, |line| {
             line.asked -= 1;
@@ -78,7 +78,7 @@ impl<T: Value> Desk<T> {
         self.news.notify_waiters();
     }
 
-    /// Takes away a job that nobody has wanted.
+    /// Removes and returns a buffered job that no caller has claimed.
     pub(super) fn unwanted(&self, lease: u64, id: u64) -> Option<Job<T>> {
         self.change(lease, |line| {
             let is_it = |come: &Result<Job<T>, _>| come.as_ref().is_ok_and(|job| job.id() == id);
@@ -88,14 +88,14 @@ impl<T: Value> Desk<T> {
     }
 }
 
-impl<T: Value> Place<T> {
+impl<T: Value> JobWaiter<T> {
     pub(super) fn next(&self) -> Option<Result<Job<T>, Error<()>>> {
-        self.desk.change(self.lease, |line| line.come.pop_front())
+        self.inbox.change(self.lease, |line| line.come.pop_front())
     }
 
-    /// Whether one more is to be asked for; whoever is told so does it.
+    /// Returns true if another job request is needed, and counts it. The caller must then send it.
     pub(super) fn asks(&self) -> bool {
-        self.desk.change(self.lease, |line| {
+        self.inbox.change(self.lease, |line| {
             let asks = line.asked < line.waiting;
             line.asked += usize::from(asks);
             asks
@@ -103,9 +103,9 @@ impl<T: Value> Place<T> {
     }
 }
 
-impl<T: Value> Drop for Place<T> {
+impl<T: Value> Drop for JobWaiter<T> {
     fn drop(&mut self) {
-        self.desk.change(self.lease, |line| {
+        self.inbox.change(self.lease, |line| {
             line.waiting -= 1;
             if line.waiting == 0 {
                 line.come.retain(Result::is_ok);

@@ -1,42 +1,42 @@
-//! Entries that do not stay for ever: until a deadline, or for as long as a node is there.
+//! Entries that expire at a deadline or when the node that owns them is gone.
 
 use imbl::{OrdMap, OrdSet};
 
-use super::kind::{Ending, Owner};
+use super::kind::{ExpiryTrigger, Owner};
 
-/// What ends an entry by itself.
+/// The condition on which an entry expires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Life {
+pub(crate) enum EntryExpiry {
     /// Microseconds since 1970.
     Until(u64),
     Of(Owner),
 }
 
-/// Which entries end, by their encoded keys.
+/// The encoded keys of expiring entries, indexed by deadline and by owner.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Lives {
+pub struct ExpiryIndex {
     deadlines: OrdSet<(u64, Box<[u8]>)>,
     owned: OrdMap<Owner, OrdSet<Box<[u8]>>>,
 }
 
-impl Lives {
-    pub(crate) fn add(&mut self, life: Life, key: &[u8]) {
+impl ExpiryIndex {
+    pub(crate) fn add(&mut self, life: EntryExpiry, key: &[u8]) {
         match life {
-            Life::Until(deadline) => {
+            EntryExpiry::Until(deadline) => {
                 self.deadlines.insert((deadline, key.into()));
             }
-            Life::Of(owner) => {
+            EntryExpiry::Of(owner) => {
                 self.owned.entry(owner).or_default().insert(key.into());
             }
         }
     }
 
-    pub(crate) fn remove(&mut self, life: Life, key: &[u8]) {
+    pub(crate) fn remove(&mut self, life: EntryExpiry, key: &[u8]) {
         match life {
-            Life::Until(deadline) => {
+            EntryExpiry::Until(deadline) => {
                 self.deadlines.remove(&(deadline, key.into()));
             }
-            Life::Of(owner) => {
+            EntryExpiry::Of(owner) => {
                 if let Some(keys) = self.owned.get_mut(&owner) {
                     keys.remove(key);
                     if keys.is_empty() {
@@ -47,14 +47,14 @@ impl Lives {
         }
     }
 
-    /// The keys that end by this.
-    pub(crate) fn ending(&self, ending: &Ending) -> Vec<Box<[u8]>> {
+    /// Returns the keys that this trigger expires.
+    pub(crate) fn ending(&self, ending: &ExpiryTrigger) -> Vec<Box<[u8]>> {
         match ending {
-            Ending::Until(now) => {
+            ExpiryTrigger::Until(now) => {
                 let due = self.deadlines.iter().take_while(|(deadline, _)| deadline <= now);
                 due.map(|(_, key)| key.clone()).collect()
             }
-            Ending::Of(owner) => {
+            ExpiryTrigger::Of(owner) => {
                 let owned = self.owned.get(owner);
                 owned.map(|keys| keys.iter().cloned().collect()).unwrap_or_default()
             }
@@ -65,7 +65,7 @@ impl Lives {
         self.deadlines.is_empty() && self.owned.is_empty()
     }
 
-    /// When the first entry ends, in microseconds since 1970.
+    /// Returns the earliest deadline, in microseconds since 1970.
     pub(crate) fn next_deadline(&self) -> Option<u64> {
         self.deadlines.get_min().map(|(deadline, _)| *deadline)
     }

@@ -1,27 +1,27 @@
-//! Commands put together word by word, for tests and as samples for mutations.
+//! Builds raw commands for tests and as fuzzing samples.
 
 use bytes::{BufMut, BytesMut};
 use serde::Serialize;
 
 use super::wire::{put_bytes, put_number, put_option, put_value};
 
-/// A command that is put together.
+/// An encoded command, built one argument at a time.
 #[derive(Debug)]
-pub(super) struct Words(BytesMut);
+pub(super) struct RawCommand(BytesMut);
 
-pub(super) fn words(op: u8) -> Words {
+pub(super) fn words(op: u8) -> RawCommand {
     let mut out = BytesMut::new();
     out.put_u8(op);
-    Words(out)
+    RawCommand(out)
 }
 
-impl Words {
+impl RawCommand {
     pub(super) fn value<T: Serialize>(mut self, value: &T) -> Self {
         put_value(&mut self.0, value).expect("it can be encoded");
         self
     }
 
-    /// A value that is encoded already.
+    /// Appends a value that is already encoded.
     pub(super) fn encoded(mut self, value: &[u8]) -> Self {
         put_bytes(&mut self.0, value);
         self
