@@ -1,4 +1,4 @@
-//! How the datums of one stream become bytes and back, settled when the stream gets its name.
+//! Encodes and decodes the datums of one stream. The codec is chosen when the stream is named.
 
 use std::{
     borrow::Cow,
@@ -18,7 +18,7 @@ use crate::{
     tasks::panic_text,
 };
 
-/// A datum that could not be encoded, or bytes that are no datum. Shared and comparable by text.
+/// A failure to encode or decode a datum. Cheap to clone; compared by its text.
 #[derive(Clone)]
 pub struct CodecError(Arc<dyn Error + Send + Sync>);
 
@@ -75,13 +75,13 @@ fn guarded<D>(decode: impl FnOnce() -> Result<D, CodecError>) -> Result<D, Codec
 pub(super) struct Codec<D> {
     encode: fn(&D, &mut BytesMut) -> Result<(), CodecError>,
     decode: fn(&[u8]) -> Result<D, CodecError>,
-    /// The zone of those at the other end.
+    /// The trust zone of the peers.
     zone: Option<&'static ZoneLabel>,
     schema: fn() -> Option<Arc<Schema>>,
     intent: fn() -> Cow<'static, str>,
 }
 
-/// A stream of datums, the type's own unless there is an id, and what logs call it.
+/// Returns a stream's id and its name in logs. Without `id` they are the type's own.
 pub(super) fn name_of<D: Datum>(id: Option<StreamId>) -> (StreamId, Arc<str>) {
     let own = D::derived_stream_id();
     match id.filter(|id| *id != own) {
@@ -126,7 +126,7 @@ impl<D> Codec<D> {
         }
     }
 
-    /// The same for peers in this zone.
+    /// Returns this codec for peers in `zone`.
     pub(super) fn in_zone(self, zone: Option<&'static ZoneLabel>) -> Self {
         Self { zone, ..self }
     }
@@ -142,12 +142,12 @@ impl<D> Codec<D> {
         sealed::within(self.zone, || (self.decode)(bytes))
     }
 
-    /// What the type looks like on the wire; `None` for an opaque encoding.
+    /// The type's wire schema; `None` for an opaque encoding.
     pub(super) fn schema(&self) -> Option<Arc<Schema>> {
         (self.schema)()
     }
 
-    /// What is told to peers that ask for the stream.
+    /// The description sent to peers that ask about the stream.
     pub(super) fn description(&self) -> Description {
         Description::new(self.intent()).with_schema(self.schema())
     }

@@ -1,4 +1,4 @@
-//! How streams behave unless a builder says otherwise.
+//! Network-wide defaults for streams.
 
 use std::{
     fmt,
@@ -14,12 +14,12 @@ use crate::random::Random;
 /// Makes the pauses between one consumer's attempts to reach one producer, anew after each success.
 pub type BackoffFactory = Arc<dyn Fn() -> Box<dyn Backoff> + Send + Sync>;
 
-/// The longest pause between two attempts, whatever the backoff says, and after it has ended.
+/// The longest pause between two attempts. It caps every backoff, and applies after one has ended.
 pub(super) const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 /// The first pause of the default backoff.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 
-/// How streams behave unless a builder says otherwise. Made by [`Config::builder`].
+/// Defaults for streams, which their builders can override. Made by [`Config::builder`].
 #[derive(Clone, Default)]
 #[non_exhaustive]
 pub struct Config {
@@ -56,8 +56,7 @@ impl fmt::Debug for Config {
 #[must_use]
 pub struct ConfigBuilder(Config);
 
-/// A configuration that makes no sense. Nothing was started. No value of this part is such at
-/// present.
+/// An invalid configuration. Nothing was started. At present every configuration is valid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigBuilderError {
@@ -112,7 +111,7 @@ impl Pauses {
                 let current = &mut self.current;
                 let next = || current.get_or_insert_with(|| factory()).next();
                 let next = catch_unwind(AssertUnwindSafe(next)).unwrap_or_else(|_| {
-                    tracing::error!("a consumer's backoff panicked; taken as one that has ended");
+                    tracing::error!("a consumer's backoff panicked; pausing for 30 s");
                     None
                 });
                 next.unwrap_or(LONGEST_PAUSE)
@@ -126,7 +125,7 @@ impl Pauses {
         pause.min(LONGEST_PAUSE)
     }
 
-    /// An attempt succeeded: the next failure begins anew.
+    /// Restarts the backoff after a successful attempt.
     pub(super) fn reset(&mut self) {
         self.current = None;
         self.next = FIRST_PAUSE;

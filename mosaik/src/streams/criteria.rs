@@ -1,10 +1,10 @@
-//! What a consumer wants of a stream.
+//! A consumer's filter on the datums of a stream.
 
 use serde::{Deserialize, Serialize};
 
 use crate::schema::Datum;
 
-/// Which datums of a stream a consumer wants. At present there is nothing to choose: all of them.
+/// Selects the datums of a stream that a consumer wants. At present it always selects all.
 ///
 /// It travels in the subscription, so that a later version can have conditions that the producer
 /// applies before anything is sent.
@@ -13,7 +13,7 @@ use crate::schema::Datum;
 pub struct Criteria {}
 
 impl Criteria {
-    /// Whether the consumer wants this datum: always.
+    /// Returns true if the consumer wants this datum, which at present it always does.
     #[must_use]
     pub const fn matches<D: Datum>(&self, _datum: &D) -> bool {
         true

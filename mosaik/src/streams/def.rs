@@ -123,8 +123,8 @@ pub trait StreamProducer {
     /// Opens the producing end, or hands back the one that is open on this network already.
     fn producer(network: &Network) -> Self::Producer;
 
-    /// Opens the producing end and waits until it is online. Cancel safe: a dropped future gives its
-    /// handle back.
+    /// Opens the producing end and waits until it is online. Cancel safe: a dropped future gives
+    /// its handle back.
     fn online_producer(
         network: &Network,
     ) -> impl Future<Output = Self::Producer> + Send + Sync + 'static;

@@ -1,4 +1,4 @@
-//! Who is a peer for a producer or a consumer, or for a handler or a caller: predicates and tickets.
+//! Checks peers against the predicates and validators of a producer, consumer, handler or caller.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,11 +16,12 @@ use crate::{
 /// A predicate on peers.
 pub(crate) type Require = Arc<dyn Fn(&PeerInfo) -> bool + Send + Sync>;
 
-/// How long a peer that was eligible stays so at most while a predicate waits for its tickets.
+/// The longest time that a peer stays eligible while a predicate waits for its tickets. After it
+/// the subscription ends.
 const TICKETS_AWAITED: Duration = Duration::from_secs(10);
 
-/// Has the tickets of a peer fetched that are to be judged and are not here. Predicates may read all
-/// of them.
+/// Requests a peer's missing tickets if a validator needs them, or if there is a predicate, which
+/// may read any of them.
 pub(crate) fn want_tickets(
     require: &[Require],
     validators: &[Arc<dyn TicketValidator>],
@@ -33,10 +34,11 @@ pub(crate) fn want_tickets(
     }
 }
 
-/// Whether a peer of a stream or a function is one to deal with, and until when: all predicates must hold, and its
-/// tickets must pass all validators. `held` is until when it was one before. A predicate that does not
-/// hold while tickets of the peer are on their way may hold once they are here: until then the answer
-/// is pending, and a peer that was eligible stays so for a while.
+/// Checks that a peer is eligible, and returns when its access expires. All predicates must hold,
+/// and its tickets must pass all validators. `held` is the previous expiration.
+///
+/// A predicate that fails while tickets are being fetched may hold once they arrive. Until then the
+/// result is pending, and a peer that was eligible stays so for up to [`TICKETS_AWAITED`].
 pub(crate) fn admits(
     name: &str,
     require: &[Require],
@@ -61,7 +63,7 @@ pub(crate) fn admits(
     }
 }
 
-/// What a peer is told that is not dealt with.
+/// The close reason sent to a refused peer.
 pub(super) fn reason(denial: Denial) -> CloseReason {
     match denial {
         Denial::Pending => CloseReason::TicketsPending,
@@ -69,17 +71,19 @@ pub(super) fn reason(denial: Denial) -> CloseReason {
     }
 }
 
-/// When the first of these has expired, or it is to be looked again whether one has.
+/// The time of the next expiry check: the earliest expiration, or the next review if that is
+/// sooner.
 pub(crate) fn next_expiry(
     untils: impl Iterator<Item = Expiration>,
     now: DateTime<Utc>,
 ) -> Option<Instant> {
     let soonest = untils.filter_map(|until| until.remaining_at(now)).min()?;
-    // A timer may fire a little early by the date.
+    // A timer may fire slightly before the wall clock reaches the date.
     Some(Instant::now() + soonest.clamp(Duration::from_millis(1), REVIEW_INTERVAL))
 }
 
-/// Times the reviews of all peers of a stream's end. Other events of its worker do not postpone them.
+/// Times the reviews of all peers of a stream's end. Other events of its worker do not postpone
+/// them.
 #[derive(Debug, Default)]
 pub(super) struct ReviewTimer(Option<Instant>);
 
@@ -92,7 +96,7 @@ impl ReviewTimer {
     }
 }
 
-/// Waits until then; for ever if there is nothing to wait for.
+/// Sleeps until `deadline`; for ever if there is none.
 pub(crate) async fn until(deadline: Option<Instant>) {
     match deadline {
         Some(deadline) => tokio::time::sleep_until(deadline).await,

@@ -1,5 +1,5 @@
-//! Datums on a data stream: a varint length, then the encoded datum, one after the other. Between
-//! them stand marks: what the consumer must know at exactly this place.
+//! Framing of a data stream: each datum is a varint length followed by its encoding. Marks between
+//! datums carry information that applies at exactly that position.
 //!
 //! The reader splits frames in place from the chunks that arrive and copies only those that
 //! straddle two of them.
@@ -7,35 +7,36 @@
 use bytes::Bytes;
 use thiserror::Error;
 
-/// The largest encoded datum, in bytes: 16 MiB.
+/// The largest encoded datum, in bytes: 16 MiB. Sending a larger one fails and returns the datum.
 pub(crate) const MAX_DATUM_BYTES: usize = 16 * 1024 * 1024;
 /// The longest length prefix: four groups of seven bits hold [`MAX_DATUM_BYTES`].
 pub(super) const MAX_PREFIX: usize = 4;
-/// Chunks taken from a stream at once: a few at first, so that an idle subscription is small; up to
-/// 64, with packets of 1.4 KiB about 90 KiB, while they all are filled.
+/// Chunks read at once. The number starts low to keep an idle subscription small, and grows to 64
+/// (about 90 KiB with packets of 1.4 KiB) while reads fill them all.
 const FIRST_CHUNKS: usize = 4;
 const CHUNKS: usize = 64;
-/// A buffer for straddling frames that has grown beyond this is given back once it is empty.
+/// A buffer for straddling frames that has grown beyond this is freed once it is empty. A longer
+/// frame also needs a reservation in the consumer's budget for partial frames.
 const CARRY_KEPT_BYTES: usize = 256 * 1024;
 
-/// A length that no datum has: what follows is a mark.
+/// The reserved length that introduces a mark.
 const MARK_LENGTH: usize = (1 << (7 * MAX_PREFIX)) - 1;
-/// What a mark consists of: its kind, and a number.
+/// The length of a mark's body: one byte for its kind and eight for a number.
 const MARK_BODY: usize = 9;
 
-/// What stands between two datums.
+/// An in-band notice between two datums.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Mark {
-    /// So many datums that would come here were dropped.
+pub(super) enum FrameMark {
+    /// This many datums were dropped at this position.
     Skipped(u64),
-    /// The next so many datums were sent to another member of the share group before.
+    /// This many of the following datums were first given to another member of the share group.
     Redelivered(u64),
     /// Something that this version does not know.
     Unknown,
 }
 
-impl Mark {
-    /// The mark as it is sent.
+impl FrameMark {
+    /// Encodes the mark as a frame.
     pub(super) fn encode(self) -> Bytes {
         let (kind, number) = match self {
             Self::Skipped(count) => (1, count),
@@ -62,33 +63,33 @@ impl Mark {
     }
 }
 
-/// What a data stream consists of.
+/// One frame of a data stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Item<'a> {
+pub(super) enum DataFrame<'a> {
     Datum(&'a [u8]),
-    Mark(Mark),
+    Mark(FrameMark),
 }
 
-impl<'a> Item<'a> {
+impl<'a> DataFrame<'a> {
     #[inline]
-    fn new(head: Head, body: &'a [u8]) -> Self {
-        if head.is_mark { Self::Mark(Mark::decode(body)) } else { Self::Datum(body) }
+    fn new(head: FramePrefix, body: &'a [u8]) -> Self {
+        if head.is_mark { Self::Mark(FrameMark::decode(body)) } else { Self::Datum(body) }
     }
 }
 
-/// What precedes a body.
+/// The decoded length prefix of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Head {
-    /// Of the body.
+struct FramePrefix {
+    /// The length of the body, in bytes.
     length: usize,
-    /// Of the head itself.
+    /// The length of the prefix, in bytes.
     prefix: usize,
     is_mark: bool,
 }
 
 /// The length of the frame that a slice begins with: on the wire, and of its body.
 pub(super) fn first_length(bytes: &[u8]) -> Option<(usize, usize)> {
-    let Head { length, prefix, .. } = read_prefix(bytes).ok()??;
+    let FramePrefix { length, prefix, .. } = read_prefix(bytes).ok()??;
     (prefix + length <= bytes.len()).then_some((prefix + length, length))
 }
 
@@ -127,26 +128,30 @@ pub(super) fn prefix(length: usize) -> ([u8; MAX_PREFIX], usize) {
     (out, at + 1)
 }
 
-/// What the bytes begin with, if it is complete.
+/// Parses the length prefix at the start of `bytes`; `None` if it is incomplete.
 #[inline]
-fn read_prefix(bytes: &[u8]) -> Result<Option<Head>, FrameError> {
+fn read_prefix(bytes: &[u8]) -> Result<Option<FramePrefix>, FrameError> {
     match bytes.first() {
         Some(&byte) if byte < 0x80 => {
-            Ok(Some(Head { length: usize::from(byte), prefix: 1, is_mark: false }))
+            Ok(Some(FramePrefix { length: usize::from(byte), prefix: 1, is_mark: false }))
         }
         Some(_) => read_long_prefix(bytes),
         None => Ok(None),
     }
 }
 
-fn read_long_prefix(bytes: &[u8]) -> Result<Option<Head>, FrameError> {
+fn read_long_prefix(bytes: &[u8]) -> Result<Option<FramePrefix>, FrameError> {
     let mut length = 0;
     for (at, byte) in bytes.iter().take(MAX_PREFIX).enumerate() {
         length |= usize::from(byte & 0x7f) << (7 * at);
         if byte & 0x80 == 0 {
             return match length {
-                0..=MAX_DATUM_BYTES => Ok(Some(Head { length, prefix: at + 1, is_mark: false })),
-                MARK_LENGTH => Ok(Some(Head { length: MARK_BODY, prefix: at + 1, is_mark: true })),
+                0..=MAX_DATUM_BYTES => {
+                    Ok(Some(FramePrefix { length, prefix: at + 1, is_mark: false }))
+                }
+                MARK_LENGTH => {
+                    Ok(Some(FramePrefix { length: MARK_BODY, prefix: at + 1, is_mark: true }))
+                }
                 _ => Err(FrameError::TooLong),
             };
         }
@@ -158,7 +163,7 @@ fn read_long_prefix(bytes: &[u8]) -> Result<Option<Head>, FrameError> {
 #[derive(Debug)]
 pub(super) struct Splitter {
     chunks: Vec<Bytes>,
-    /// How many of `chunks` hold something, which one is next, and where in it.
+    /// The number of filled `chunks`. `current` and `offset` are the read position in them.
     filled: usize,
     current: usize,
     offset: usize,
@@ -180,13 +185,13 @@ impl Splitter {
         }
     }
 
-    /// Whether all chunks have been used up, except for the beginning of a frame.
+    /// Returns true if all chunks are consumed. A partial frame may remain.
     pub(super) fn is_empty(&self) -> bool {
         self.current == self.filled
             || (self.current + 1 == self.filled && self.offset == self.chunks[self.current].len())
     }
 
-    /// Where the next chunks go; to be called when [`Splitter::next`] has nothing more.
+    /// The buffers for the next read. Call it only after [`Splitter::next`] has returned `None`.
     pub(super) fn room(&mut self) -> &mut [Bytes] {
         debug_assert!(self.is_empty(), "unread chunks would be lost");
         if self.filled == self.chunks.len() {
@@ -196,8 +201,8 @@ impl Splitter {
         &mut self.chunks
     }
 
-    /// So many chunks were put into [`Splitter::room`]; tells how many of them are shorter than
-    /// that.
+    /// Records that `chunks` buffers of [`Splitter::room`] were filled. Returns how many of them
+    /// are shorter than `short` bytes.
     pub(super) fn filled(&mut self, chunks: usize, short: usize) -> usize {
         self.filled = chunks.min(self.chunks.len());
         self.current = 0;
@@ -207,7 +212,7 @@ impl Splitter {
 
     /// The next whole frame; `None` when more must be read first.
     #[inline]
-    pub(super) fn next(&mut self) -> Result<Option<Item<'_>>, FrameError> {
+    pub(super) fn next(&mut self) -> Result<Option<DataFrame<'_>>, FrameError> {
         if self.carry_spent {
             self.reuse_carry();
         }
@@ -219,19 +224,19 @@ impl Splitter {
                 let start = self.offset + head.prefix;
                 self.offset = start + head.length;
                 let body = &self.chunks[self.current][start..start + head.length];
-                return Ok(Some(Item::new(head, body)));
+                return Ok(Some(DataFrame::new(head, body)));
             }
         }
         self.next_straddling()
     }
 
-    /// The end of the stream is an error in the middle of a frame.
+    /// Checks that the stream did not end in the middle of a frame.
     pub(super) fn end(&self) -> Result<(), FrameError> {
         let whole = self.carry.is_empty() || self.carry_spent;
         if whole { Ok(()) } else { Err(FrameError::Truncated) }
     }
 
-    /// The length of the body that was begun and of which more must be read, if it is a long one.
+    /// The body length of the current partial frame, if it exceeds [`CARRY_KEPT_BYTES`].
     pub(super) fn begun(&self) -> Option<usize> {
         if self.carry.is_empty() || self.carry_spent {
             return None;
@@ -240,13 +245,13 @@ impl Splitter {
         Some(head.length).filter(|length| *length > CARRY_KEPT_BYTES)
     }
 
-    /// Makes room for the rest of the body that was begun, so that it is not copied as it grows.
+    /// Reserves memory for the rest of the partial frame, so that it is not copied as it grows.
     pub(super) fn make_room(&mut self, length: usize) {
         self.carry.reserve_exact((MAX_PREFIX + length).saturating_sub(self.carry.len()));
     }
 
     /// The next frame when the current chunk does not hold all of it.
-    fn next_straddling(&mut self) -> Result<Option<Item<'_>>, FrameError> {
+    fn next_straddling(&mut self) -> Result<Option<DataFrame<'_>>, FrameError> {
         while self.current < self.filled {
             let chunk = &self.chunks[self.current];
             let rest = &chunk[self.offset..];
@@ -258,7 +263,7 @@ impl Splitter {
                 let start = self.offset + head.prefix;
                 self.offset = start + head.length;
                 let body = &self.chunks[self.current][start..start + head.length];
-                return Ok(Some(Item::new(head, body)));
+                return Ok(Some(DataFrame::new(head, body)));
             }
             let missing = match head {
                 Some(head) => (head.prefix + head.length).saturating_sub(self.carry.len()),
@@ -277,7 +282,7 @@ impl Splitter {
                 && self.carry.len() == head.prefix + head.length
             {
                 self.carry_spent = true;
-                return Ok(Some(Item::new(head, &self.carry[head.prefix..])));
+                return Ok(Some(DataFrame::new(head, &self.carry[head.prefix..])));
             }
         }
         Ok(None)
@@ -325,8 +330,8 @@ mod tests {
             splitter.filled(filled, 0);
             while let Some(item) = splitter.next()? {
                 out.push(match item {
-                    Item::Datum(frame) => frame.to_vec(),
-                    Item::Mark(mark) => format!("{mark:?}").into_bytes(),
+                    DataFrame::Datum(frame) => frame.to_vec(),
+                    DataFrame::Mark(mark) => format!("{mark:?}").into_bytes(),
                 });
             }
         }
@@ -354,7 +359,7 @@ mod tests {
         #[test]
         fn a_prefix_is_read_as_it_was_written(length in 0..=MAX_DATUM_BYTES) {
             let (bytes, used) = prefix(length);
-            let head = Head { length, prefix: used, is_mark: false };
+            let head = FramePrefix { length, prefix: used, is_mark: false };
             prop_assert_eq!(read_prefix(&bytes[..used]), Ok(Some(head)));
             prop_assert_eq!(read_prefix(&bytes[..used - 1]), Ok(None));
         }
@@ -370,7 +375,8 @@ mod tests {
     proptest! {
         #[test]
         fn marks_come_out_where_they_went_in(cut in 1usize..20, number: u64) {
-            let marks = [Mark::Skipped(number), Mark::Redelivered(number), Mark::Unknown];
+            let marks =
+                [FrameMark::Skipped(number), FrameMark::Redelivered(number), FrameMark::Unknown];
             let (mut sent, mut expected) = (Vec::new(), Vec::new());
             for mark in marks {
                 sent.extend_from_slice(&mark.encode());

@@ -1,12 +1,15 @@
-//! The decoders of streams: what is said about a subscription, and frames of datums.
+//! Fuzz targets for the control messages and data frames of streams.
 
 use bytes::Bytes;
 
 use super::{
-    consumer::position::Position,
+    consumer::position::ConsumerPosition,
     criteria::Criteria,
-    frames::{self, Item, Mark, Splitter},
-    protocol::{self, Answer, From, Mismatch, Place, Refusal, Subscribe, VERSION, Word},
+    frames::{self, DataFrame, FrameMark, Splitter},
+    protocol::{
+        self, ConsumerMessage, From, ProducerMessage, StreamOffset, StreamTypeMismatch, Subscribe,
+        SubscribeRefusal, VERSION,
+    },
 };
 use crate::{
     decoder::Decoder,
@@ -31,25 +34,36 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     })
     .sample(encoded(&subscribe(Some(id), 1, From::Live, None)))
     .sample(encoded(&subscribe(None, u64::MAX, From::Retained, Some(id))))
-    .sample(encoded(&subscribe(None, 2, From::At(Place { epoch: u64::MAX, next: 9 }), None)));
-    let words = Decoder::new("streams/word", |bytes| schema::decode_prefix::<Word>(bytes).is_ok())
-        .sample(encoded(&Word::Taken(u64::MAX)))
-        .sample(encoded(&Word::Held { complete: true }));
-    let mismatch = Mismatch { producer: id, consumer: id, schema: Some(vec![1; 30]) };
-    let answers =
-        Decoder::new("streams/answer", |bytes| schema::decode_prefix::<Answer>(bytes).is_ok())
-            .sample(encoded(&Answer::Accepted(Place { epoch: u64::MAX, next: 7 })))
-            .sample(encoded(&Answer::Refused(Refusal { code: 10_509, mismatch: None })))
-            .sample(encoded(&Answer::Refused(Refusal { code: 10_409, mismatch: Some(mismatch) })))
-            .sample(encoded(&Answer::AskAgain))
-            .sample(encoded(&Answer::Ended { code: 10_413 }))
-            .sample(encoded(&Answer::Closing));
+    .sample(encoded(&subscribe(
+        None,
+        2,
+        From::At(StreamOffset { epoch: u64::MAX, next: 9 }),
+        None,
+    )));
+    let words = Decoder::new("streams/word", |bytes| {
+        schema::decode_prefix::<ConsumerMessage>(bytes).is_ok()
+    })
+    .sample(encoded(&ConsumerMessage::Taken(u64::MAX)))
+    .sample(encoded(&ConsumerMessage::Held { complete: true }));
+    let mismatch = StreamTypeMismatch { producer: id, consumer: id, schema: Some(vec![1; 30]) };
+    let answers = Decoder::new("streams/answer", |bytes| {
+        schema::decode_prefix::<ProducerMessage>(bytes).is_ok()
+    })
+    .sample(encoded(&ProducerMessage::Accepted(StreamOffset { epoch: u64::MAX, next: 7 })))
+    .sample(encoded(&ProducerMessage::Refused(SubscribeRefusal { code: 10_509, mismatch: None })))
+    .sample(encoded(&ProducerMessage::Refused(SubscribeRefusal {
+        code: 10_409,
+        mismatch: Some(mismatch),
+    })))
+    .sample(encoded(&ProducerMessage::AskAgain))
+    .sample(encoded(&ProducerMessage::Ended { code: 10_413 }))
+    .sample(encoded(&ProducerMessage::Closing));
     let mut requests =
         Decoder::new("streams/request", |bytes| protocol::read_request(bytes).is_ok());
     requests.samples = subscriptions.samples.clone();
-    // Another version is answered as such; here nothing is taken but this one.
+    // Only the current version is accepted.
     requests.refused = vec![encoded(&(VERSION + 1, "whatever"))];
-    let marked = marked(&[Mark::Skipped(3), Mark::Redelivered(1), Mark::Unknown]);
+    let marked = marked(&[FrameMark::Skipped(3), FrameMark::Redelivered(1), FrameMark::Unknown]);
     let datums = Decoder::new("streams/frames", split)
         .sample(framed(&[1, 20, 300, 0, 0, 7]))
         .sample(framed(&[5000, 1, 1]))
@@ -59,27 +73,29 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         .sample([at(9), framed(&[1, 2, 3])].concat())
         .sample([at(2), marked.clone()].concat())
         .sample([at(0), marked].concat())
-        .sample([at(u64::MAX), framed(&[1]), self::marked(&[Mark::Skipped(u64::MAX)])].concat())
-        .sample([at(1), self::marked(&[Mark::Redelivered(u64::MAX)])].concat());
+        .sample(
+            [at(u64::MAX), framed(&[1]), self::marked(&[FrameMark::Skipped(u64::MAX)])].concat(),
+        )
+        .sample([at(1), self::marked(&[FrameMark::Redelivered(u64::MAX)])].concat());
     vec![subscriptions, requests, words, answers, datums, positions]
 }
 
 /// Marks, and a datum after each.
-fn marked(marks: &[Mark]) -> Vec<u8> {
+fn marked(marks: &[FrameMark]) -> Vec<u8> {
     marks.iter().flat_map(|mark| [&mark.encode()[..], &framed(&[2])].concat()).collect()
 }
 
-/// Follows what a producer says about where it begins and what it has left out.
+/// Applies a producer's start position, datums and marks to a consumer's position.
 fn stand(bytes: &[u8]) -> bool {
     let Some((next, rest)) = bytes.split_first_chunk() else { return false };
     // The number 0 stands for a share group.
     let next = Some(u64::from_le_bytes(*next)).filter(|next| *next > 0);
-    let mut position = Position::new(next.map(|next| Place { epoch: 1, next }));
-    position.follow(Place { epoch: 1, next: 5 });
+    let mut position = ConsumerPosition::new(next.map(|next| StreamOffset { epoch: 1, next }));
+    position.follow(StreamOffset { epoch: 1, next: 5 });
     split_with(rest, |item| match item {
-        Item::Datum(_) if position.has_next() => position.pass_over(),
-        Item::Datum(_) => drop(position.take()),
-        Item::Mark(mark) => drop(position.heed(mark)),
+        DataFrame::Datum(_) if position.has_next() => position.pass_over(),
+        DataFrame::Datum(_) => drop(position.take()),
+        DataFrame::Mark(mark) => drop(position.heed(mark)),
     })
 }
 
@@ -98,7 +114,7 @@ fn split(bytes: &[u8]) -> bool {
     split_with(bytes, |_| {})
 }
 
-fn split_with(bytes: &[u8], mut take: impl FnMut(Item<'_>)) -> bool {
+fn split_with(bytes: &[u8], mut take: impl FnMut(DataFrame<'_>)) -> bool {
     let size = bytes.first().map_or(1, |byte| usize::from(*byte) * 7 + 1);
     let mut splitter = Splitter::new();
     let mut chunks = bytes.chunks(size).map(Bytes::copy_from_slice).peekable();

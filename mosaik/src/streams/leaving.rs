@@ -14,19 +14,20 @@ use tokio_util::{
     task::{TaskTracker, task_tracker::TaskTrackerToken},
 };
 
-/// How long a stopping node waits for its consumers while they report progress.
+/// The longest time that a stopping node waits for consumers that report progress, unless the
+/// departure window is longer. Datums that they have not received by then are lost.
 const DEPART_WITHIN: Duration = Duration::from_secs(3);
 
 /// The departure of a node, as its producers see it. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Leaving {
+pub(super) struct StreamsDeparture {
     begun: CancellationToken,
     producers: TaskTracker,
     /// Counts the reports of consumers: a departure goes on as long as there are new ones.
     reports: Arc<AtomicU64>,
 }
 
-impl Leaving {
+impl StreamsDeparture {
     /// A token that ends one producer. The departure ends all.
     pub(super) fn closing(&self) -> CancellationToken {
         self.begun.child_token()
@@ -41,12 +42,12 @@ impl Leaving {
         self.begun.cancelled()
     }
 
-    /// The departure waits for a producer as long as it keeps this.
+    /// Returns a token that makes the departure wait for a producer until it is dropped.
     pub(super) fn producer(&self) -> TaskTrackerToken {
         self.producers.token()
     }
 
-    /// A consumer has reported how far it has come.
+    /// Counts a consumer's progress report.
     pub(super) fn count_report(&self) {
         self.reports.fetch_add(1, Ordering::Relaxed);
     }
@@ -85,7 +86,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_departure_lasts_as_long_as_consumers_report_and_has_a_bound() {
         let departure = async |reports_for: Duration| {
-            let leaving = Leaving::default();
+            let leaving = StreamsDeparture::default();
             let _producer = leaving.producer();
             let begun = Instant::now();
             let reporting = async {
@@ -105,7 +106,7 @@ mod tests {
         assert!(long >= 4 * WINDOW && long <= 6 * WINDOW, "{long:?}");
         assert_eq!(departure(Duration::from_secs(60)).await, DEPART_WITHIN);
         let begun = Instant::now();
-        Leaving::default().depart(WINDOW).await;
+        StreamsDeparture::default().depart(WINDOW).await;
         assert_eq!(begun.elapsed(), Duration::ZERO, "nobody is waited for");
     }
 }

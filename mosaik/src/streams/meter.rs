@@ -1,4 +1,4 @@
-//! What the ends of streams count for whoever watches the node.
+//! Metrics of producers and consumers.
 
 use std::sync::{
     Arc,
@@ -12,17 +12,17 @@ use crate::{
     transport::CloseReason,
 };
 
-/// Subscriptions that no producer answers for: nobody produces the stream here, say.
+/// Counts subscriptions refused before they reach a producer, e.g. for an unknown stream.
 #[derive(Debug, Default)]
-pub(super) struct Unserved(Reasons);
+pub(super) struct UnservedMeter(Reasons);
 
-impl Unserved {
+impl UnservedMeter {
     pub(super) fn rejected(&self, reason: CloseReason) {
         self.0.count(reason.name());
     }
 }
 
-impl Metered for Unserved {
+impl Metered for UnservedMeter {
     fn sample(&self, sample: &mut Sample) {
         sample.add(&telemetry::PRODUCERS_ACTIVE, 0);
         sample.add(&telemetry::SUBSCRIPTIONS_ACCEPTED, 0);
@@ -30,11 +30,11 @@ impl Metered for Unserved {
     }
 }
 
-/// A producer, counted.
+/// The metrics of one producer.
 #[derive(Debug)]
 pub(super) struct ProducerMeter {
     stream: StreamId,
-    /// What was taken out of the ring for subscribers. Counted under the lock of the ring.
+    /// Datums taken from the ring for subscribers. Counted under the lock of the ring.
     pub(super) sent: Stats,
     dropped: AtomicU64,
     /// Messages about subscriptions that were not understood.
@@ -57,7 +57,7 @@ impl ProducerMeter {
         }
     }
 
-    /// So many were not sent to consumers that lagged, since the start.
+    /// Sets the total number of datums not sent to lagging consumers.
     pub(super) fn dropped(&self, total: u64) {
         self.dropped.store(total, Ordering::Relaxed);
     }
@@ -70,7 +70,7 @@ impl ProducerMeter {
         self.rejected.count(reason.name());
     }
 
-    /// So many consumers are subscribed now.
+    /// Sets the number of subscribed consumers.
     pub(super) fn consumers(&self, count: usize) {
         self.consumers.store(count, Ordering::Relaxed);
     }
@@ -99,7 +99,7 @@ impl Metered for ProducerMeter {
     }
 }
 
-/// A consumer, counted.
+/// The metrics of one consumer.
 #[derive(Debug)]
 pub(super) struct ConsumerMeter {
     stream: StreamId,
@@ -108,7 +108,7 @@ pub(super) struct ConsumerMeter {
     undecodable: AtomicU64,
     /// Messages about subscriptions that were not understood.
     pub(super) unknown: AtomicU64,
-    /// What was handed to the application. Counted under the lock of the reader.
+    /// Datums handed to the application. Counted under the lock of the reader.
     pub(super) received: Stats,
     producers: AtomicUsize,
 }
@@ -125,19 +125,18 @@ impl ConsumerMeter {
         })
     }
 
-    /// The data of a subscription have ended: was that the producer's fault?
+    /// Counts the end of a subscription's data if it was the producer's fault.
     pub(super) fn count_end(&self, end: &SourceEnd) {
         if let Some(fault) = end.fault() {
             self.faults.count(fault);
         }
     }
 
-    /// A datum cannot be decoded.
     pub(super) fn count_undecodable(&self) {
         self.undecodable.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// It is subscribed to so many producers now.
+    /// Sets the number of connected producers.
     pub(super) fn producers(&self, count: usize) {
         self.producers.store(count, Ordering::Relaxed);
     }

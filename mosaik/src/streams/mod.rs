@@ -4,7 +4,7 @@
 //! given to a builder. Every consumer gets every datum of every producer, in the order of each
 //! producer, at the speed of the slowest: see [`Producer`] for backpressure.
 //!
-//! A producer is online when somebody is subscribed:
+//! A producer is online when a consumer is subscribed:
 //!
 //! ```
 //! # use mosaik::{Network, futures::StreamExt};
@@ -42,7 +42,7 @@
 //! # }
 //! ```
 
-mod alone;
+mod absence;
 mod codec;
 mod config;
 pub mod consumer;
@@ -74,9 +74,9 @@ pub use backon as backoff;
 use self::{
     codec::Codec,
     consumer::ConsumerConfig,
-    producer::{ProducerConfig, Undelivered},
-    registry::Registry,
-    status::Consumed,
+    producer::{ProducerConfig, UndeliveredSink},
+    registry::ProducerRegistry,
+    status::ConsumerChannels,
 };
 pub use self::{
     codec::CodecError,
@@ -104,7 +104,7 @@ use crate::{
 };
 pub use crate::{id::StreamId, schema::Difference as SchemaDifference};
 
-/// What streams are made of.
+/// The dependencies of [`Streams`].
 #[derive(Debug)]
 pub(crate) struct StreamsParts {
     /// Not yet listening: the handler of subscriptions is set here.
@@ -125,34 +125,35 @@ pub(crate) struct StreamsParts {
 /// It is handed out by the network; what is opened lives until its last handle is dropped, or the
 /// network is.
 #[derive(Clone)]
-pub struct Streams(Arc<Inner>);
+pub struct Streams(Arc<StreamsState>);
 
-struct Inner {
+struct StreamsState {
     transport: Transport,
     discovery: Discovery,
     tasks: Tasks,
     random: Random,
     config: Config,
     network_id: NetworkId,
-    registry: Arc<Registry>,
-    consumed: Consumed,
+    registry: Arc<ProducerRegistry>,
+    consumed: ConsumerChannels,
     telemetry: Meters,
     zones: Zones,
 }
 
 impl Streams {
-    /// Begins to answer subscriptions.
+    /// Starts to serve subscription requests.
     pub(crate) fn start(parts: StreamsParts) -> Self {
         let StreamsParts { transport, discovery, tasks, random, config, local, .. } = parts;
         let (network_id, telemetry, zones) = (parts.network_id, parts.telemetry, parts.zones);
         let (found, of) = (discovery.clone(), random.clone());
-        let registry = Arc::new(Registry::new(found, local, of, tasks.clone(), telemetry.clone()));
-        // The transport keeps its handlers for good: they must not hold what holds the transport.
+        let registry =
+            Arc::new(ProducerRegistry::new(found, local, of, tasks.clone(), telemetry.clone()));
+        // The transport never drops its handlers: a strong reference would form a cycle.
         let known = Arc::downgrade(&registry);
         transport.serve(StreamKind::Subscribe, move |link, send, recv| {
             serve::answer(known.clone(), link, send, recv)
         });
-        Self(Arc::new(Inner {
+        Self(Arc::new(StreamsState {
             transport,
             discovery,
             tasks,
@@ -160,7 +161,7 @@ impl Streams {
             config,
             network_id,
             registry,
-            consumed: Consumed::default(),
+            consumed: ConsumerChannels::default(),
             telemetry,
             zones,
         }))
@@ -208,18 +209,18 @@ impl Streams {
         consumer::Builder::new(self).of_datum(stream.stream_id)
     }
 
-    /// Ends all producers and waits until their consumers have received what was sent, or hold it in
-    /// memory; as long as they report something at least once in each `window`, with a bound.
+    /// Ends all producers and waits until their consumers have received what was sent, or hold it
+    /// in memory; as long as they report something at least once in each `window`, with a bound.
     pub(crate) async fn depart(&self, window: Duration) {
         self.0.registry.depart(window).await;
     }
 
-    /// Who consumes what is produced here.
+    /// Lists the consumers of every stream that this node produces.
     pub(crate) fn consumers_of_all(&self) -> Vec<(StreamId, PeerId)> {
         self.0.registry.consumers()
     }
 
-    /// From whom what is consumed here comes.
+    /// Lists the producers of every stream that this node consumes.
     pub(crate) fn producers_of_all(&self) -> Vec<(StreamId, PeerId)> {
         let channels = self.0.consumed.channels().into_iter();
         channels.map(|channel| (*channel.stream_id(), *channel.producer_id())).collect()
@@ -233,7 +234,8 @@ impl Streams {
         &self.0.config
     }
 
-    /// Puts an end of a stream into a zone, if there is one: it is another stream then, with peers who pass.
+    /// Puts an end of a stream into `zone`, if there is one: derives the zone's stream id and adds
+    /// the zone's validators.
     fn enter(
         &self,
         zone: Option<ZoneRef>,
@@ -250,7 +252,7 @@ impl Streams {
         &self,
         config: ProducerConfig,
         codec: Codec<D>,
-        undelivered: Option<Undelivered>,
+        undelivered: Option<UndeliveredSink>,
     ) -> Result<Producer<D>, producer::BuilderError<D>> {
         self.0.registry.open(config, codec, undelivered)
     }

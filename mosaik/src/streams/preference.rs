@@ -1,22 +1,22 @@
-//! Which of several peers that all would do a consumer or a caller deals with.
+//! The choice of a consumer or caller among several eligible peers.
 
 use crate::{discovery::PeerEntry, id::Tag};
 
-/// Which of several peers is preferred, by consumers of a stream and callers of a function.
+/// A rule by which a consumer of a stream or a caller of a function chooses among peers.
 ///
-/// Several can be said: tags come first, the first of them before the others.
+/// Preferences can be combined: tags take precedence, in the order given.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Preference {
-    /// The one with the shortest round trip.
+    /// The peer with the shortest round trip.
     Nearest,
-    /// Each as often as the others.
+    /// All peers equally often.
     Spread,
-    /// One that carries this tag, such as that of a region; others while none does.
+    /// A peer with this tag, such as that of a region; any other while none has it.
     Tag(Tag),
 }
 
-/// All that a consumer or a caller prefers.
+/// The combined preferences of a consumer or caller.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Preferences {
     tags: Vec<Tag>,
@@ -32,12 +32,12 @@ impl Preferences {
         }
     }
 
-    /// Whether distances do not matter.
+    /// Returns true if round-trip times are ignored.
     pub(crate) fn is_spread(&self) -> bool {
         self.is_spread
     }
 
-    /// How well the tags of a peer fit: the less the better.
+    /// The peer's rank by preferred tags; lower is better.
     pub(crate) fn rank(&self, entry: &PeerEntry) -> usize {
         let is_carried = |tag: &Tag| entry.tags().contains(tag);
         self.tags.iter().position(is_carried).unwrap_or(self.tags.len())

@@ -1,10 +1,10 @@
-//! What producer and consumer say to each other on the control stream of a subscription.
+//! The messages on the control stream of a subscription.
 //!
-//! The consumer opens the stream and asks; it stays open as long as the subscription lasts. The
-//! data flow on a stream of the bulk lane that the producer opens for the slot that the consumer
-//! reserved; from time to time the consumer says here how far its application has come. A later
-//! version may append fields to each message; what it cannot say that way has another version
-//! number, which is refused.
+//! The consumer opens the stream and sends its request; the stream stays open as long as the
+//! subscription lasts. Data flow on a stream of the bulk lane, which the producer opens for the
+//! slot that the consumer reserved. The consumer acknowledges them on the control stream. A later
+//! version may append fields to each message; any other change needs a new version number, which is
+//! refused.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -17,33 +17,34 @@ use crate::{
     transport::{self, CloseReason, MessageError, MessageReader, decode_opening},
 };
 
-/// What the log calls these messages.
+/// The protocol's name in logs.
 pub(super) const PROTOCOL: &str = "streams";
-/// Their version.
+/// The protocol version.
 pub(super) const VERSION: u16 = 1;
 const _: () = assert!(VERSION as u32 <= transport::VERSION);
-/// The largest message of a consumer, in bytes.
+/// The largest message of a consumer, in bytes. With a larger one the subscription is refused.
 pub(super) const MESSAGE_LIMIT: usize = 4096;
-/// The largest schema that a refusal carries, encoded.
+/// The largest encoded schema in a refusal. A larger one is omitted, so the consumer cannot name
+/// the differing field.
 const SCHEMA_LIMIT: usize = 64 * 1024;
 /// The largest message of a producer, in bytes.
 pub(super) const ANSWER_LIMIT: usize = SCHEMA_LIMIT + 1024;
 
-/// A place in a producer's stream: so many datums of this run of it come before.
+/// A position in a producer's stream: `next` datums of the run `epoch` precede it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Place {
+pub(super) struct StreamOffset {
     pub(super) epoch: u64,
     pub(super) next: u64,
 }
 
-/// With what a subscription begins.
+/// The requested start of a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum From {
-    /// With what the producer retains for those who are new.
+    /// The datums retained for late consumers.
     Retained,
-    /// With the datum at this place, or the first one after it that is still there.
-    At(Place),
-    /// With what is sent next.
+    /// The datum at this position, or the first later one that is still buffered.
+    At(StreamOffset),
+    /// The next datum sent.
     Live,
 }
 
@@ -52,12 +53,12 @@ pub(super) enum From {
 pub(super) struct Subscribe {
     pub(super) version: u16,
     pub(super) stream: StreamId,
-    /// What the consumer's type looks like on the wire; none if its encoding is opaque.
+    /// The fingerprint of the consumer's type; `None` for an opaque encoding.
     pub(super) fingerprint: Option<Fingerprint>,
     pub(super) criteria: Criteria,
     /// The slot on the bulk lane on which the data are expected.
     pub(super) slot: u64,
-    /// Tells this consumer from others on the same node.
+    /// Distinguishes this consumer from others on the same node.
     pub(super) consumer: u64,
     pub(super) from: From,
     /// The share group that it is a member of.
@@ -66,57 +67,56 @@ pub(super) struct Subscribe {
 
 /// The consumer's later messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Word {
-    /// The application has taken everything before the datum of this number; in a share group: so
-    /// many of those that it was given.
+pub(super) enum ConsumerMessage {
+    /// The application has taken all datums before this number. In a share group: the count of
+    /// datums that this member has taken.
     Taken(u64),
-    /// After [`Answer::Closing`]: the consumer has taken data into memory; all of them if `complete`.
-    /// Then the producer's node may stop.
+    /// After [`ProducerMessage::Closing`]: the consumer has taken data into memory; all of them if
+    /// `complete`. Then the producer's node may stop.
     Held { complete: bool },
 }
 
-/// What the producer says.
+/// The producer's messages.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Answer {
-    /// Data follow on the bulk lane, from this place on.
-    Accepted(Place),
-    /// No subscription. The stream stays open for a while where something may change soon.
-    Refused(Refusal),
-    /// What a refusal was for has changed: ask again.
+pub(super) enum ProducerMessage {
+    /// Data follow on the bulk lane, starting at this position.
+    Accepted(StreamOffset),
+    /// The subscription is refused. The stream stays open for a while if the cause may soon pass.
+    Refused(SubscribeRefusal),
+    /// The cause of the refusal has passed: the consumer should retry.
     AskAgain,
     /// The subscription is over; the number of a [`CloseReason`].
     Ended { code: u32 },
-    /// No datums are sent any more but those that wait for the consumer, which should take them into
-    /// memory.
+    /// Only datums already queued for the consumer follow; it should buffer them in memory.
     Closing,
 }
 
-/// Why there is no subscription.
+/// The reason for refusing a subscription.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Refusal {
+pub(super) struct SubscribeRefusal {
     /// The number of a [`CloseReason`].
     pub(super) code: u32,
-    /// What both types look like on the wire, where that is the reason.
-    pub(super) mismatch: Option<Mismatch>,
+    /// The details of a schema mismatch, if that is the reason.
+    pub(super) mismatch: Option<StreamTypeMismatch>,
 }
 
-/// The two types of a stream do not look the same on the wire.
+/// The producer's and the consumer's types have different wire schemas.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Mismatch {
+pub(super) struct StreamTypeMismatch {
     pub(super) producer: Fingerprint,
     pub(super) consumer: Fingerprint,
     /// The producer's schema, encoded, unless it is too large.
     pub(super) schema: Option<Vec<u8>>,
 }
 
-impl Refusal {
+impl SubscribeRefusal {
     pub(super) fn new(reason: CloseReason) -> Self {
         Self { code: reason.code(), mismatch: None }
     }
 
     pub(super) fn mismatch(producer: &Schema, consumer: Fingerprint) -> Self {
         let schema = producer.to_send().filter(|bytes| bytes.len() <= SCHEMA_LIMIT);
-        let mismatch = Mismatch {
+        let mismatch = StreamTypeMismatch {
             producer: producer.fingerprint(),
             consumer,
             schema: schema.map(|bytes| bytes.to_vec()),
@@ -129,7 +129,7 @@ impl Refusal {
     }
 }
 
-/// Reads a request; says what to answer if it is none that this version understands.
+/// Decodes a subscription request. The error is the reason to refuse it with.
 pub(super) fn read_request(bytes: &[u8]) -> Result<Subscribe, CloseReason> {
     decode_opening(bytes, PROTOCOL, VERSION)
 }
@@ -145,7 +145,7 @@ pub(super) async fn next_known<T: DeserializeOwned>(
             Ok(message) => return Ok(Some(message)),
             Err(error) => {
                 unknown.fetch_add(1, Ordering::Relaxed);
-                tracing::debug!(%error, "a message that is not understood");
+                tracing::debug!(%error, "skipped an unknown control message");
             }
         }
     }
@@ -167,7 +167,7 @@ mod tests {
             criteria: Criteria::default(),
             slot: u64::MAX,
             consumer: u64::MAX,
-            from: From::At(Place { epoch: u64::MAX, next: u64::MAX }),
+            from: From::At(StreamOffset { epoch: u64::MAX, next: u64::MAX }),
             group: Some(UniqueId::from("a group")),
         }
     }
@@ -178,10 +178,11 @@ mod tests {
         assert!(bytes.len() < MESSAGE_LIMIT);
         assert_eq!(read_request(&bytes), Ok(subscribe()));
         let id = StreamId::from("another type");
-        let refusal = Answer::Refused(Refusal::mismatch(&schema_of::<(u8, String)>(), id));
+        let refusal =
+            ProducerMessage::Refused(SubscribeRefusal::mismatch(&schema_of::<(u8, String)>(), id));
         let bytes = schema::encode(&refusal).unwrap();
         assert!(bytes.len() < ANSWER_LIMIT);
-        assert_eq!(schema::decode::<Answer>(&bytes), Ok(refusal));
+        assert_eq!(schema::decode::<ProducerMessage>(&bytes), Ok(refusal));
     }
 
     #[test]
@@ -203,8 +204,8 @@ mod tests {
         #[test]
         fn no_bytes_make_the_decoders_panic(bytes in prop::collection::vec(any::<u8>(), 0..100)) {
             let _ = read_request(&bytes);
-            let _ = schema::decode_prefix::<Word>(&bytes);
-            let _ = schema::decode_prefix::<Answer>(&bytes);
+            let _ = schema::decode_prefix::<ConsumerMessage>(&bytes);
+            let _ = schema::decode_prefix::<ProducerMessage>(&bytes);
         }
     }
 }

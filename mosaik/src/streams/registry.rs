@@ -1,4 +1,4 @@
-//! Which streams this node produces: one producer for each, whoever asks for it.
+//! The registry of the streams that this node produces, with one shared producer for each.
 
 use std::{
     any::TypeId,
@@ -13,9 +13,12 @@ use std::{
 
 use super::{
     codec::Codec,
-    leaving::Leaving,
-    meter::Unserved,
-    producer::{BuilderError, Core, Handle, Producer, ProducerConfig, Undelivered, Worker},
+    leaving::StreamsDeparture,
+    meter::UnservedMeter,
+    producer::{
+        BuilderError, Producer, ProducerConfig, ProducerOwner, ProducerState, UndeliveredSink,
+        Worker,
+    },
 };
 use crate::{
     discovery::{Discovery, PeerInfo},
@@ -25,7 +28,7 @@ use crate::{
     telemetry::Meters,
 };
 
-pub(super) struct Registry {
+pub(super) struct ProducerRegistry {
     producers: Mutex<Producers>,
     next_number: AtomicU64,
     discovery: Discovery,
@@ -33,24 +36,24 @@ pub(super) struct Registry {
     random: Random,
     tasks: Tasks,
     telemetry: Meters,
-    leaving: Leaving,
-    /// Of subscriptions that no producer answers for.
-    pub(super) unserved: Arc<Unserved>,
+    leaving: StreamsDeparture,
+    /// Counts subscriptions refused before they reach a producer.
+    pub(super) unserved: Arc<UnservedMeter>,
 }
 
 #[derive(Debug, Default)]
-struct Producers(BTreeMap<StreamId, Registered>);
+struct Producers(BTreeMap<StreamId, RegisteredProducer>);
 
 #[derive(Debug)]
-struct Registered {
+struct RegisteredProducer {
     number: u64,
-    handle: Weak<Handle>,
+    handle: Weak<ProducerOwner>,
     datum: TypeId,
     datum_name: &'static str,
 }
 
-impl Registered {
-    fn new<D: 'static>(number: u64, handle: &Arc<Handle>) -> Self {
+impl RegisteredProducer {
+    fn new<D: 'static>(number: u64, handle: &Arc<ProducerOwner>) -> Self {
         let (datum, datum_name) = (TypeId::of::<D>(), std::any::type_name::<D>());
         Self { number, handle: Arc::downgrade(handle), datum, datum_name }
     }
@@ -58,22 +61,22 @@ impl Registered {
 
 /// The producer that a stream has already. It must not be dropped while the registry is locked: it
 /// would lock it again.
-struct Found {
-    handle: Arc<Handle>,
+struct ExistingProducer {
+    handle: Arc<ProducerOwner>,
     /// The name of its type, if that is not the one that was asked for.
     other: Option<&'static str>,
 }
 
 impl Producers {
-    fn found<D: 'static>(&self, stream: &StreamId) -> Option<Found> {
+    fn found<D: 'static>(&self, stream: &StreamId) -> Option<ExistingProducer> {
         let registered = self.0.get(stream)?;
         let is_other = registered.datum != TypeId::of::<D>();
         let other = is_other.then_some(registered.datum_name);
-        Some(Found { handle: registered.handle.upgrade()?, other })
+        Some(ExistingProducer { handle: registered.handle.upgrade()?, other })
     }
 }
 
-impl Found {
+impl ExistingProducer {
     fn into_error<D>(self, stream_id: StreamId, codec: Codec<D>) -> BuilderError<D> {
         let Some(existing) = self.other else {
             return BuilderError::AlreadyExists(Producer::new(self.handle, codec));
@@ -82,27 +85,27 @@ impl Found {
     }
 }
 
-/// A producer's place in the registry.
+/// A producer's registration, which it uses to withdraw its stream.
 #[derive(Debug)]
 pub(super) struct Registration {
-    registry: Weak<Registry>,
+    registry: Weak<ProducerRegistry>,
     stream: StreamId,
     number: u64,
-    leaving: Leaving,
+    leaving: StreamsDeparture,
 }
 
 impl Registration {
     /// The departure of the node.
-    pub(super) fn leaving(&self) -> &Leaving {
+    pub(super) fn leaving(&self) -> &StreamsDeparture {
         &self.leaving
     }
 
-    /// Those of the node, as long as it has streams.
+    /// The node's tasks; `None` once the registry is dropped.
     pub(super) fn tasks(&self) -> Option<Tasks> {
         self.registry.upgrade().map(|registry| registry.tasks.clone())
     }
 
-    /// The producer has ended: the stream is no longer announced, unless it is produced anew.
+    /// Stops announcing the stream, unless a newer producer has registered it.
     pub(super) fn end(self) {
         let Some(registry) = self.registry.upgrade() else { return };
         let mut producers = registry.lock();
@@ -110,19 +113,19 @@ impl Registration {
         if registered.is_some_and(|registered| registered.number == self.number) {
             producers.0.remove(&self.stream);
             registry.discovery.remove_description(self.stream);
-            // Removing never makes an entry too large.
+            // Removing never makes a record too large.
             let _ = registry.discovery.remove_stream(self.stream);
         }
     }
 }
 
-impl fmt::Debug for Registry {
+impl fmt::Debug for ProducerRegistry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Registry").field("producers", &self.lock().0).finish_non_exhaustive()
     }
 }
 
-impl Registry {
+impl ProducerRegistry {
     pub(super) fn new(
         discovery: Discovery,
         local: PeerId,
@@ -130,7 +133,7 @@ impl Registry {
         tasks: Tasks,
         telemetry: Meters,
     ) -> Self {
-        let unserved = Arc::<Unserved>::default();
+        let unserved = Arc::<UnservedMeter>::default();
         telemetry.add(unserved.clone());
         Self {
             producers: Mutex::default(),
@@ -140,7 +143,7 @@ impl Registry {
             random,
             tasks,
             telemetry,
-            leaving: Leaving::default(),
+            leaving: StreamsDeparture::default(),
             unserved,
         }
     }
@@ -150,14 +153,14 @@ impl Registry {
     }
 
     /// The producer of a stream, as its subscribers see it.
-    pub(super) fn get(&self, stream: &StreamId) -> Option<Arc<Core>> {
+    pub(super) fn get(&self, stream: &StreamId) -> Option<Arc<ProducerState>> {
         let handle = self.lock().0.get(stream)?.handle.upgrade()?;
         // Dropped without the lock: it may be the last one meanwhile.
         Some(handle.core().clone())
     }
 
     /// The producers that are open.
-    fn handles(&self) -> impl Iterator<Item = Arc<Handle>> + use<> {
+    fn handles(&self) -> impl Iterator<Item = Arc<ProducerOwner>> + use<> {
         // Handles are dropped without the lock: each may be the last one meanwhile.
         let handles: Vec<_> = self.lock().0.values().map(|it| it.handle.clone()).collect();
         handles.into_iter().filter_map(|handle| handle.upgrade())
@@ -187,7 +190,7 @@ impl Registry {
         self: &Arc<Self>,
         config: ProducerConfig,
         codec: Codec<D>,
-        undelivered: Option<Undelivered>,
+        undelivered: Option<UndeliveredSink>,
     ) -> Result<Producer<D>, BuilderError<D>> {
         let (stream, name) = (config.stream_id, config.name.clone());
         if let Some(reason) = codec.schema().as_ref().and_then(|schema| schema.fault()) {
@@ -203,7 +206,7 @@ impl Registry {
         let number = self.next_number.fetch_add(1, Ordering::Relaxed);
         let (registry, leaving) = (Arc::downgrade(self), self.leaving.clone());
         let registration = Registration { registry, stream, number, leaving };
-        let (handle, worker): (Handle, Worker) = Handle::new(
+        let (handle, worker): (ProducerOwner, Worker) = ProducerOwner::new(
             config,
             codec,
             registration,
@@ -222,7 +225,7 @@ impl Registry {
                     reason: error.to_string(),
                 })?;
                 self.discovery.set_description(stream, description);
-                producers.0.insert(stream, Registered::new::<D>(number, &handle));
+                producers.0.insert(stream, RegisteredProducer::new::<D>(number, &handle));
             }
             found
         };

@@ -1,4 +1,4 @@
-//! Subscriptions as they come in, on streams that peers open.
+//! Accepts incoming subscription requests.
 
 use std::{
     sync::{Arc, Weak},
@@ -8,21 +8,21 @@ use std::{
 use tokio::time::timeout;
 
 use super::{
-    producer::{Core, Subscriber},
-    protocol::{MESSAGE_LIMIT, Refusal, Subscribe, read_request},
-    registry::Registry,
+    producer::{ProducerState, Subscriber},
+    protocol::{MESSAGE_LIMIT, Subscribe, SubscribeRefusal, read_request},
+    registry::ProducerRegistry,
 };
 use crate::{
     discovery::PeerInfo,
     transport::{CloseReason, Link, MessageReader, MessageWriter, RecvStream, SendStream},
 };
 
-/// How long a consumer may take to say what it wants.
+/// The time for a consumer to send its request. After it the stream is reset with `Timeout`.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Answers one subscription, and serves it until it ends.
 pub(super) async fn answer(
-    registry: Weak<Registry>,
+    registry: Weak<ProducerRegistry>,
     link: Link,
     send: SendStream,
     recv: RecvStream,
@@ -59,16 +59,16 @@ pub(super) async fn answer(
     let subscriber = Subscriber { link, writer, reader };
     match admitted {
         Ok((core, peer, request)) => subscriber.serve(core, peer, request).await,
-        Err(reason) => subscriber.refuse(Refusal::new(reason)).await,
+        Err(reason) => subscriber.refuse(SubscribeRefusal::new(reason)).await,
     }
 }
 
-/// What can be said before the producer is asked.
+/// Looks up the producer and the requesting peer; fails if either is unknown.
 fn admit(
-    registry: &Weak<Registry>,
+    registry: &Weak<ProducerRegistry>,
     link: &Link,
     request: &Subscribe,
-) -> Result<(Arc<Core>, PeerInfo), CloseReason> {
+) -> Result<(Arc<ProducerState>, PeerInfo), CloseReason> {
     let registry = registry.upgrade().ok_or(CloseReason::StreamNotFound)?;
     let core = registry.get(&request.stream).ok_or(CloseReason::StreamNotFound)?;
     let peer = registry.peer(&link.peer(), link.rtt()).ok_or(CloseReason::UnknownPeer)?;

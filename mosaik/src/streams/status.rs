@@ -1,4 +1,4 @@
-//! What can be seen of a stream from outside: its channels, their state, their counters.
+//! The status of a stream: its channels, their state and their counters.
 
 use std::{
     fmt,
@@ -20,15 +20,15 @@ use crate::{
     id::{Digest, PeerId, StreamId},
 };
 
-/// How far a channel has come.
+/// The state of a channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum State {
-    /// Agreed upon; the way for the data is being opened.
+    /// The subscription is accepted and its data stream is being opened.
     Connecting,
     /// Data flow.
     Connected,
-    /// It is over.
+    /// The channel has ended.
     Terminated,
 }
 
@@ -47,19 +47,19 @@ impl Stats {
         Self { datums: AtomicU64::new(0), bytes: AtomicU64::new(0), since: OnceLock::new() }
     }
 
-    /// How many datums were sent or received.
+    /// The number of datums sent or received.
     #[must_use]
     pub fn datums(&self) -> usize {
         usize::try_from(self.datums.load(Ordering::Relaxed)).unwrap_or(usize::MAX)
     }
 
-    /// How many bytes they had.
+    /// The encoded size of those datums, in bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
         usize::try_from(self.bytes.load(Ordering::Relaxed)).unwrap_or(usize::MAX)
     }
 
-    /// For how long it has been connected; `None` if it has not been yet.
+    /// The time since it first connected; `None` if it has not connected yet.
     #[must_use]
     pub fn uptime(&self) -> Option<Duration> {
         self.since.get().map(Instant::elapsed)
@@ -69,8 +69,8 @@ impl Stats {
         let _ = self.since.set(Instant::now());
     }
 
-    /// Counts. Only one task may do so at a time (here: whoever holds the lock of what is counted),
-    /// which spares two locked instructions a datum.
+    /// Adds to the counters. The caller must hold the lock of the ring or reader being counted: a
+    /// single writer saves two locked instructions per datum.
     #[inline]
     pub(super) fn count(&self, datums: usize, bytes: usize) {
         let add = |counter: &AtomicU64, more: usize| {
@@ -108,11 +108,11 @@ pub struct ChannelInfo {
 /// Channels by a key of one's own, such as [`ChannelInfo::stream_id`]. Copies are cheap.
 pub type ActiveChannelsMap = imbl::HashMap<Digest, ChannelInfo>;
 
-/// What both ends know of a channel.
+/// The identity and counters of a channel, used at both ends.
 #[derive(Debug)]
 pub(super) struct Channel {
     pub(super) stream: StreamId,
-    /// What logs call it.
+    /// The stream's name in logs.
     pub(super) name: Arc<str>,
     pub(super) criteria: Criteria,
     pub(super) producer: PeerId,
@@ -121,7 +121,7 @@ pub(super) struct Channel {
 }
 
 impl ChannelInfo {
-    /// A new channel in state [`State::Connecting`], and what changes that.
+    /// Creates a channel in state [`State::Connecting`], and the sender that updates the state.
     pub(super) fn new(channel: Arc<Channel>, peer: PeerEntry) -> (Self, watch::Sender<State>) {
         let (sender, state) = watch::channel(State::Connecting);
         (Self { channel, peer, state }, sender)
@@ -137,7 +137,7 @@ impl ChannelInfo {
         &self.channel.stream
     }
 
-    /// What the consumer wants of it.
+    /// The consumer's filter on datums.
     #[must_use]
     pub fn criteria(&self) -> &Criteria {
         &self.channel.criteria
@@ -155,13 +155,13 @@ impl ChannelInfo {
         &self.channel.consumer
     }
 
-    /// The other end's entry, as it was when this was asked for.
+    /// The remote peer's record at the time this value was obtained.
     #[must_use]
     pub fn peer(&self) -> &PeerEntry {
         &self.peer
     }
 
-    /// How far the channel has come, right now.
+    /// The current state of the channel.
     #[must_use]
     pub fn state(&self) -> State {
         *self.state.borrow()
@@ -173,13 +173,13 @@ impl ChannelInfo {
         &self.state
     }
 
-    /// What has gone through it so far.
+    /// The channel's counters.
     #[must_use]
     pub fn stats(&self) -> &Stats {
         &self.channel.stats
     }
 
-    /// Whether data flow.
+    /// Returns true if the state is [`State::Connected`].
     #[must_use]
     pub fn is_connected(&self) -> bool {
         self.state() == State::Connected
@@ -189,7 +189,7 @@ impl ChannelInfo {
     pub fn disconnected(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
         let mut state = self.state.clone();
         async move {
-            // An error means that nobody can change it any more: it is over.
+            // An error means that the sender was dropped, so the channel has ended.
             let _ = state.wait_for(|state| *state == State::Terminated).await;
         }
     }
@@ -207,22 +207,22 @@ impl fmt::Debug for ChannelInfo {
     }
 }
 
-/// The channels of one end at a moment, for whoever asks.
+/// The current channels of one producer or consumer, readable without a lock.
 #[derive(Debug, Default)]
 pub(super) struct Channels(arc_swap::ArcSwap<Vec<ChannelInfo>>);
 
 /// The channels of all consumers of a node.
 #[derive(Debug, Default)]
-pub(super) struct Consumed(Mutex<Vec<Weak<Channels>>>);
+pub(super) struct ConsumerChannels(Mutex<Vec<Weak<Channels>>>);
 
-impl Consumed {
+impl ConsumerChannels {
     pub(super) fn add(&self, consumer: Weak<Channels>) {
         let mut consumers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         consumers.retain(|known| known.strong_count() > 0);
         consumers.push(consumer);
     }
 
-    /// Those that are not over.
+    /// The channels that have not terminated.
     pub(super) fn channels(&self) -> Vec<ChannelInfo> {
         let consumers = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let consumers = consumers.iter().filter_map(Weak::upgrade);
@@ -235,7 +235,7 @@ impl Channels {
         self.0.store(Arc::new(channels));
     }
 
-    /// Those that are not over.
+    /// The channels that have not terminated.
     pub(super) fn iter(&self) -> impl Iterator<Item = ChannelInfo> + use<> {
         let all = self.0.load_full();
         let live: Vec<_> =

@@ -1,9 +1,8 @@
-//! Who waits for something: one waker for each place from which somebody waits.
+//! A set of wakers, one for each waiting future or handle.
 
 use std::{collections::BTreeMap, task::Waker};
 
-/// Wakers by key. Whoever registers one removes it when it has lost interest, so that there are
-/// never more than there are places.
+/// Wakers by key. A waiter removes its key when it is dropped, which bounds the set.
 #[derive(Debug, Default)]
 pub(crate) struct Waiters(BTreeMap<u64, Waker>);
 
@@ -22,8 +21,8 @@ impl Waiters {
     }
 
     /// Takes all, to be woken once no lock is held.
-    pub(crate) fn take(&mut self) -> Woken {
-        Woken(std::mem::take(&mut self.0))
+    pub(crate) fn take(&mut self) -> WakerBatch {
+        WakerBatch(std::mem::take(&mut self.0))
     }
 
     #[cfg(test)]
@@ -32,12 +31,12 @@ impl Waiters {
     }
 }
 
-/// Those who are to be woken.
+/// Wakers to wake once all locks are released.
 #[derive(Debug, Default)]
 #[must_use = "nobody is woken before `wake`"]
-pub(crate) struct Woken(BTreeMap<u64, Waker>);
+pub(crate) struct WakerBatch(BTreeMap<u64, Waker>);
 
-impl Woken {
+impl WakerBatch {
     pub(crate) fn wake(self) {
         self.0.into_values().for_each(Waker::wake);
     }

@@ -1,9 +1,8 @@
-//! Conditions that one can await: how many peers are there that pass.
+//! Awaitable conditions on the number of peers that pass a filter.
 //!
-//! One implementation for everything that counts peers. The owner publishes to a [`Roster`] who
-//! counts at present. Each state knows the one after it, and a [`Conditions`] holds on to the last
-//! one that it has looked at: it misses no edge, however late it is polled, and states that nobody
-//! holds on to are gone.
+//! Everything that counts peers uses this implementation. The owner publishes the current peers to
+//! a [`Roster`]. Each state links to its successor, and a [`Conditions`] holds the last one that it
+//! has evaluated, so it misses no edge however late it is polled. Unreferenced states are freed.
 
 use std::{
     fmt,
@@ -17,25 +16,25 @@ use std::{
 use super::waiters::Waiters;
 use crate::{discovery::PeerEntry, id::Tag, many::IntoIterOrSingle, tasks::panic_text};
 
-/// Who counts at one moment.
+/// The peers of a roster at one moment.
 #[derive(Debug)]
-struct Snapshot {
+struct RosterSnapshot {
     /// One for each channel: a peer that has two counts twice.
     peers: Vec<PeerEntry>,
-    /// The owner is at work; nothing is online after it has ended.
+    /// True until the owner ends; nothing is online after that.
     open: bool,
-    /// What came after it.
+    /// The following state.
     next: OnceLock<Arc<Self>>,
 }
 
-impl Snapshot {
+impl RosterSnapshot {
     fn new(peers: Vec<PeerEntry>, open: bool) -> Arc<Self> {
         Arc::new(Self { peers, open, next: OnceLock::new() })
     }
 }
 
-/// One after the other, not each within the one before: a chain may be long.
-impl Drop for Snapshot {
+/// Drops the chain iteratively: recursion could overflow the stack.
+impl Drop for RosterSnapshot {
     fn drop(&mut self) {
         let mut next = self.next.take();
         while let Some(mut last) = next.and_then(Arc::into_inner) {
@@ -44,7 +43,7 @@ impl Drop for Snapshot {
     }
 }
 
-/// Publishes who counts; owned by the worker that knows. Clones share it.
+/// Publishes a worker's current peers to its conditions. Clones share it.
 #[derive(Clone)]
 pub(crate) struct Roster {
     history: Arc<Mutex<History>>,
@@ -52,7 +51,7 @@ pub(crate) struct Roster {
 }
 
 struct History {
-    current: Arc<Snapshot>,
+    current: Arc<RosterSnapshot>,
     waiting: Waiters,
     next_key: u64,
 }
@@ -60,7 +59,7 @@ struct History {
 impl Roster {
     pub(crate) fn new(stream: Arc<str>) -> Self {
         let history = History {
-            current: Snapshot::new(Vec::new(), true),
+            current: RosterSnapshot::new(Vec::new(), true),
             waiting: Waiters::default(),
             next_key: 0,
         };
@@ -71,7 +70,7 @@ impl Roster {
         self.history.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn current(&self) -> Arc<Snapshot> {
+    fn current(&self) -> Arc<RosterSnapshot> {
         self.lock().current.clone()
     }
 
@@ -79,15 +78,15 @@ impl Roster {
         self.push(peers, true);
     }
 
-    /// Nobody counts any more, and nothing is online.
+    /// Removes all peers and goes offline permanently.
     pub(crate) fn close(&self) {
         self.push(Vec::new(), false);
     }
 
     fn push(&self, peers: Vec<PeerEntry>, open: bool) {
         let mut history = self.lock();
-        // What has ended stays so.
-        let next = Snapshot::new(peers, open && history.current.open);
+        // A closed roster stays closed.
+        let next = RosterSnapshot::new(peers, open && history.current.open);
         let last = std::mem::replace(&mut history.current, next.clone());
         // It is set here only, once.
         let _ = last.next.set(next);
@@ -96,7 +95,7 @@ impl Roster {
         woken.wake();
     }
 
-    /// How many peers there are; at least one of them, and so on: see [`Conditions`].
+    /// Returns the condition "at least one peer", to be refined: see [`Conditions`].
     pub(crate) fn conditions(&self) -> Conditions {
         Conditions::new(self.clone())
     }
@@ -127,10 +126,10 @@ pub struct Conditions {
     roster: Roster,
     rule: Rule,
     /// The last state that was looked at; at first the one at which the condition was made.
-    last: Arc<Snapshot>,
-    /// Whether the condition was met then; unknown until the first poll.
+    last: Arc<RosterSnapshot>,
+    /// The result for `last`; `None` until the first poll.
     met: Option<bool>,
-    /// Where the waker is registered while somebody waits.
+    /// The key of the registered waker.
     key: Option<u64>,
 }
 
@@ -144,7 +143,7 @@ struct Rule {
     unmet: bool,
     /// Not met after the owner has ended.
     while_open: bool,
-    /// The whole of it is turned round.
+    /// Inverts the final result.
     negated: bool,
 }
 
@@ -160,7 +159,7 @@ impl Rule {
     }
 }
 
-/// Runs a user's predicate on the peers of a stream or a function; one that panics says no.
+/// Runs a user's predicate on a peer. A panic is logged and counts as false.
 pub(crate) fn guarded(name: &str, predicate: impl FnOnce() -> bool) -> bool {
     catch_unwind(AssertUnwindSafe(predicate)).unwrap_or_else(|panic| {
         let panic = panic_text(&*panic);
@@ -187,7 +186,7 @@ impl Conditions {
         Self { roster, rule, last, met: None, key: None }
     }
 
-    /// Met when at least so many peers pass all filters. Default 1.
+    /// Met when at least this many peers pass all filters. Default 1.
     #[must_use]
     pub const fn minimum_of(mut self, peers: usize) -> Self {
         self.rule.minimum = peers;
@@ -201,7 +200,8 @@ impl Conditions {
         self.with_predicate(move |peer| tags.iter().all(|tag| peer.tags().contains(tag)))
     }
 
-    /// Counts only peers for which the predicate holds. One that panics does not hold; that is logged.
+    /// Counts only peers for which the predicate holds. One that panics does not hold; that is
+    /// logged.
     #[must_use]
     pub fn with_predicate<F>(mut self, predicate: F) -> Self
     where
@@ -211,21 +211,21 @@ impl Conditions {
         self
     }
 
-    /// Met when the condition as described is *not* met. Saying it twice changes nothing.
+    /// Met when the condition as described is *not* met. Calling it twice changes nothing.
     #[must_use]
     pub const fn unmet(mut self) -> Self {
         self.rule.unmet = true;
         self
     }
 
-    /// Whether the condition is met right now.
+    /// Returns true if the condition is met right now.
     #[must_use]
     pub fn is_condition_met(&self) -> bool {
         let now = self.roster.current();
         self.rule.holds(&now.peers, now.open)
     }
 
-    /// Takes in what has happened; true if the condition was met on the way.
+    /// Evaluates all new states. Returns true if the future should resolve.
     fn catch_up(&mut self) -> bool {
         let first = self.met.is_none();
         let mut met = self.met.unwrap_or_else(|| self.rule.holds(&self.last.peers, self.last.open));
@@ -302,11 +302,11 @@ impl PartialEq<Conditions> for bool {
     }
 }
 
-/// What can be waited for at one end of a stream. Cheap to clone.
+/// Awaitable conditions of a producer or consumer. Cheap to clone.
 #[derive(Clone)]
 pub struct When {
     roster: Roster,
-    /// Not a condition: that would hold on to everything that comes after it.
+    /// A rule, because a [`Conditions`] would keep all later states alive.
     online: Rule,
 }
 
@@ -328,14 +328,14 @@ impl When {
         Conditions::of_rule(self.roster.clone(), rule)
     }
 
-    /// Whether this end is online right now.
+    /// Returns true if this end is online right now.
     #[must_use]
     pub fn is_online(&self) -> bool {
         let now = self.roster.current();
         self.online.holds(&now.peers, now.open)
     }
 
-    /// Whether it would be online with these peers, before they are published.
+    /// Returns true if this end would be online with `peers`, which are not published yet.
     pub(crate) fn would_be_online(&self, peers: &[PeerEntry]) -> bool {
         self.online.holds(peers, self.roster.current().open)
     }

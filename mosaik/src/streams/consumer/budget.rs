@@ -1,5 +1,4 @@
-//! How much the frames may take that producers have begun and not finished: what one holds, others
-//! wait for.
+//! Limits the memory that partially received frames take at one consumer.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -12,36 +11,38 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::Core;
+use super::ConsumerState;
 use crate::streams::frames::MAX_DATUM_BYTES;
 
-/// Bytes of begun frames that one consumer holds: room for two of the largest.
+/// The bytes of partial frames that one consumer holds: two of the largest. Beyond it, other
+/// producers with a datum over 256 KiB wait.
 const BEGUN_BYTES: usize = 2 * MAX_DATUM_BYTES;
-/// So long a frame may take that others wait for.
+/// The time to finish a partial frame while others wait for the budget. After it the subscription
+/// is ended, and counted as `Overdue`.
 const BEGUN_FOR: Duration = Duration::from_secs(60);
-/// How often it is looked who takes longer, while somebody waits.
+/// The interval between checks for overdue frames while a subscription waits for the budget.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// What is left for frames that are begun. Clones share it.
+/// The memory budget for partial frames. Clones share it.
 #[derive(Clone, Debug)]
-pub(super) struct Budget(Arc<Shared>);
+pub(super) struct Budget(Arc<SharedFrameBudget>);
 
 #[derive(Debug)]
-struct Shared {
-    inner: Mutex<Inner>,
-    /// Somebody has begun to wait.
+struct SharedFrameBudget {
+    inner: Mutex<FrameBudgetState>,
+    /// Notified when a reservation fails.
     waited_for: Notify,
 }
 
 #[derive(Debug)]
-struct Inner {
+struct FrameBudgetState {
     left: usize,
     waiting: Vec<Waker>,
 }
 
-/// Room for one frame, given back when dropped.
+/// The budget reserved for one frame, released on drop.
 #[derive(Debug)]
-pub(super) struct Room {
+pub(super) struct FrameReservation {
     budget: Budget,
     bytes: usize,
     since: Instant,
@@ -49,21 +50,21 @@ pub(super) struct Room {
 
 impl Budget {
     pub(super) fn new() -> Self {
-        let inner = Mutex::new(Inner { left: BEGUN_BYTES, waiting: Vec::new() });
-        Self(Arc::new(Shared { inner, waited_for: Notify::new() }))
+        let inner = Mutex::new(FrameBudgetState { left: BEGUN_BYTES, waiting: Vec::new() });
+        Self(Arc::new(SharedFrameBudget { inner, waited_for: Notify::new() }))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
+    fn lock(&self) -> MutexGuard<'_, FrameBudgetState> {
         self.0.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Room for a frame of so many bytes; if there is none, the waker is woken when there may be.
-    pub(super) fn reserve(&self, bytes: usize, waker: &Waker) -> Option<Room> {
+    /// Reserves `bytes` for a frame. On failure `waker` is woken when a reservation is released.
+    pub(super) fn reserve(&self, bytes: usize, waker: &Waker) -> Option<FrameReservation> {
         let mut inner = self.lock();
         match inner.left.checked_sub(bytes) {
             Some(left) => {
                 inner.left = left;
-                Some(Room { budget: self.clone(), bytes, since: Instant::now() })
+                Some(FrameReservation { budget: self.clone(), bytes, since: Instant::now() })
             }
             None => {
                 if !inner.waiting.iter().any(|other| other.will_wake(waker)) {
@@ -80,14 +81,14 @@ impl Budget {
     }
 }
 
-impl Room {
-    /// Its producer has had the time that it may take.
+impl FrameReservation {
+    /// Returns true if the reservation is at least [`BEGUN_FOR`] old.
     pub(super) fn is_overdue(&self) -> bool {
         self.since.elapsed() >= BEGUN_FOR
     }
 }
 
-impl Drop for Room {
+impl Drop for FrameReservation {
     fn drop(&mut self) {
         let waiting = {
             let mut inner = self.budget.lock();
@@ -98,8 +99,8 @@ impl Drop for Room {
     }
 }
 
-/// Ends the data of producers that do not finish what others wait for; for ever.
-pub(super) async fn end_overdue(core: &Core) {
+/// Ends subscriptions whose overdue frames keep others waiting. Never returns.
+pub(super) async fn end_overdue(core: &ConsumerState) {
     let budget = core.reader().budget().clone();
     loop {
         budget.0.waited_for.notified().await;

@@ -1,4 +1,4 @@
-//! Options of a consumer, and under which name its type is streamed.
+//! The builder of a consumer.
 
 use std::{fmt, marker::PhantomData, ops::Deref, sync::Arc};
 
@@ -29,7 +29,7 @@ pub struct Builder<'s, D, S = Unnamed> {
     state: S,
 }
 
-/// What a [`Builder`] offers for types that have no stream name.
+/// The part of a [`Builder`] that accepts types without a stream name.
 pub struct BySerde<'s, D> {
     streams: &'s Streams,
     config: ConsumerConfig,
@@ -111,15 +111,15 @@ impl<D> Builder<'_, D, Named<D>> {
 }
 
 impl<D, S> Builder<'_, D, S> {
-    /// Which datums are wanted. Default: all.
+    /// Selects the datums to receive. Default: all.
     pub fn with_criteria(mut self, criteria: Criteria) -> Self {
         self.options.config.criteria = criteria;
         self
     }
 
     /// Subscribes only to producers for which the predicate holds; several must all hold. Judged
-    /// again whenever the producer's entry changes, or tickets that it names have arrived: one that
-    /// does not pass any more is left.
+    /// again whenever the producer's record changes, or tickets that it names have arrived: one
+    /// that does not pass any more is left.
     ///
     /// The round-trip time is measured before a producer is judged first; when it has changed
     /// noticeably the producer is judged again.
@@ -140,29 +140,31 @@ impl<D, S> Builder<'_, D, S> {
         self
     }
 
-    /// Puts this end into a trust zone: a [`TrustZone`](crate::tickets::TrustZone), or the name of one that is
-    /// [defined](crate::Network::zones). The stream is one of that zone then, apart from those of the same name
-    /// elsewhere, and both ends require of each other what the zone requires.
+    /// Puts this end into a trust zone: a [`TrustZone`](crate::tickets::TrustZone), or the name of
+    /// one that is [defined](crate::Network::zones). The stream is one of that zone then, apart
+    /// from those of the same name elsewhere, and both ends require of each other what the zone
+    /// requires.
     pub fn zone(mut self, zone: impl Into<ZoneRef>) -> Self {
         self.options.config.zone = Some(zone.into());
         self
     }
 
-    /// Follows one producer only, the one that is preferred, instead of all that are eligible. May be said more
-    /// than once, see [`Preference`].
+    /// Follows one producer only, the one that is preferred, instead of all that are eligible. May
+    /// be called more than once, see [`Preference`].
     ///
-    /// The consumer goes over to another producer when that is better: by a tag at once, by its distance when that
-    /// has been so for 10 s; and when its own refuses it, or cannot be reached. Where producers send
-    /// [the same series](crate::streams::producer::Builder::in_series) it goes on there where it was. Otherwise
-    /// what the first one sent and the application has not received is an
+    /// The consumer switches to a producer with a better tag at once, and to a nearer one when that
+    /// has been nearer for 10 s. It also switches when its producer refuses it or cannot be
+    /// reached. If the producers send [the same
+    /// series](crate::streams::producer::Builder::in_series), it resumes at the same position.
+    /// Otherwise the first producer's datums that the application has not received are an
     /// [`Event::Gap`](super::Event::Gap).
     pub fn prefer(mut self, preference: Preference) -> Self {
         self.options.config.preferences.get_or_insert_default().add(preference);
         self
     }
 
-    /// Makes the consumer a member of a share group: of all consumers that name the same group, on
-    /// whatever nodes, exactly one gets each datum of a producer, the one that has most room.
+    /// Makes the consumer a member of a share group. Among all consumers that name the same group,
+    /// on any node, each datum goes to exactly one: the member with the most free capacity.
     ///
     /// Delivery is at least once: what a member had not taken when its connection broke goes to
     /// another one at once, and is [marked](super::Delivery::redelivered); a member that was cut
@@ -183,7 +185,7 @@ impl<D, S> Builder<'_, D, S> {
         self
     }
 
-    /// When the consumer is online. Default: at once, with or without a producer.
+    /// Sets the condition for being online. Default: always, with or without a producer.
     pub fn online_when<F>(mut self, condition: F) -> Self
     where
         F: Fn(ChannelConditions) -> ChannelConditions + Send + Sync + 'static,

@@ -1,4 +1,4 @@
-//! What a consumer was built with.
+//! The configuration of a consumer.
 
 use std::{fmt, sync::Arc};
 
@@ -16,29 +16,29 @@ use crate::{
     tickets::{TicketValidator, ZoneRef},
 };
 
-/// What a consumer was built with, see [`Builder`](super::Builder).
+/// The configuration of a consumer, see [`Builder`](super::Builder).
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct ConsumerConfig {
     /// The stream.
     pub stream_id: StreamId,
-    /// What logs call it.
+    /// The stream's name in logs.
     pub(in crate::streams) name: Arc<str>,
-    /// Which datums are wanted.
+    /// The consumer's filter on datums.
     pub criteria: Criteria,
-    /// From whom: all of these must hold.
+    /// Predicates that a producer must all satisfy.
     pub require: Vec<Require>,
-    /// What the tickets of producers must pass: all of these.
+    /// Validators that a producer's tickets must all pass.
     pub ticket_validators: Vec<Arc<dyn TicketValidator>>,
-    /// Which producer it follows; without preferences all that are eligible.
+    /// Selects a single producer; with `None` all eligible producers are followed.
     pub(in crate::streams) preferences: Option<Preferences>,
     /// The share group that it is a member of, if it is.
     pub group: Option<UniqueId>,
     /// The pauses between attempts; `None` is the default of [`Config`](crate::streams::Config).
     pub backoff: Option<BackoffFactory>,
-    /// The trust zone that it is to be in; nothing once it is.
+    /// The trust zone to enter; `None` once it has been applied.
     pub(in crate::streams) zone: Option<ZoneRef>,
-    /// When the consumer is online.
+    /// The condition for being online.
     pub online_when: OnlineWhen,
 }
 
@@ -58,17 +58,17 @@ impl ConsumerConfig {
         }
     }
 
-    /// The same of another stream.
+    /// Returns this configuration for another stream.
     pub(super) fn with_stream(self, stream_id: StreamId, name: Arc<str>) -> Self {
         Self { stream_id, name, ..self }
     }
 
-    /// Has tickets fetched that are to be judged and are not here.
+    /// Requests the peer's missing tickets if they are needed to judge it.
     pub(super) fn want_tickets(&self, peer: &PeerInfo, discovery: &Discovery) {
         want_tickets(&self.require, &self.ticket_validators, peer, discovery);
     }
 
-    /// Whether a producer is followed at this date, and until when.
+    /// Checks that a producer is eligible now, and returns when that expires.
     pub(super) fn accepts(
         &self,
         peer: &PeerInfo,

@@ -8,76 +8,77 @@ use tokio::{
 };
 
 use super::{
-    Core,
-    inflow::Hold,
-    source::{Ended, SourceEnd, TakenSignal},
+    ConsumerState,
+    inflow::BufferingStatus,
+    source::{SourceEnd, SourceOutcome, TakenSignal},
     subscription::{ANSWER_TIMEOUT, SETTLE_INTERVAL},
 };
 use crate::{
     streams::{
         meter::ConsumerMeter,
-        protocol::{ANSWER_LIMIT, Answer, Word, next_known},
+        protocol::{ANSWER_LIMIT, ConsumerMessage, ProducerMessage, next_known},
     },
     transport::{BulkSlot, MessageError, MessageReader, MessageWriter, RecvStream, SendStream},
 };
 
-/// What the application takes is acknowledged this much later, together with what follows.
+/// The delay by which acknowledgements are batched. One is sent earlier if much data was taken.
 const ACKNOWLEDGE_AFTER: Duration = Duration::from_millis(10);
 
-/// How often the producer is told that data are being taken into memory.
+/// The interval between reports to a closing producer while its data are being buffered.
 const HOLD_REPORTED_EVERY: Duration = Duration::from_millis(100);
 
-/// How long the beginning of the data may take when their end has been told already: so long, or so
-/// many round trips, since a first packet that is lost comes again after some of them.
+/// The time to wait for the data stream after the producer has announced its end; then the data
+/// count as lost. It is at least `ROUND_TRIPS_AFTER_END` round trips, so that a lost first packet
+/// can be retransmitted.
 const DATA_AFTER_END: Duration = Duration::from_secs(1);
 const ROUND_TRIPS_AFTER_END: u32 = 8;
 
 /// An open control stream. Dropped, it ends the subscription.
 #[derive(Debug)]
-pub(super) struct Control {
+pub(super) struct SubscriptionControl {
     pub(super) writer: MessageWriter,
     pub(super) reader: MessageReader,
-    /// What the producer said while something else was waited for.
-    pub(super) said: Option<Answer>,
+    /// A message that arrived while waiting for the data stream.
+    pub(super) said: Option<ProducerMessage>,
     pub(super) taken: Arc<TakenSignal>,
     meter: Arc<ConsumerMeter>,
 }
 
-impl Control {
+impl SubscriptionControl {
     pub(super) fn new(send: SendStream, recv: RecvStream, meter: Arc<ConsumerMeter>) -> Self {
         let reader = MessageReader::new(recv, ANSWER_LIMIT);
         let (writer, taken) = (MessageWriter::new(send), Arc::default());
         Self { writer, reader, said: None, taken, meter }
     }
 
-    /// What the producer says next. Cancel safe.
-    pub(super) async fn next(&mut self) -> Result<Option<Answer>, MessageError> {
+    /// Receives the producer's next message. Cancel safe.
+    pub(super) async fn next(&mut self) -> Result<Option<ProducerMessage>, MessageError> {
         Self::next_of(&mut self.reader, &mut self.said, &self.taken, &self.meter).await
     }
 
-    /// The same, while something is said.
+    /// Like `next`, but borrows single fields so that the writer can be used meanwhile.
     pub(super) async fn next_of(
         reader: &mut MessageReader,
-        said: &mut Option<Answer>,
+        said: &mut Option<ProducerMessage>,
         taken: &TakenSignal,
         meter: &ConsumerMeter,
-    ) -> Result<Option<Answer>, MessageError> {
+    ) -> Result<Option<ProducerMessage>, MessageError> {
         if said.is_some() {
             return Ok(said.take());
         }
         loop {
             match next_known(reader, &meter.unknown).await? {
-                Some(Answer::Closing) => taken.close(),
+                Some(ProducerMessage::Closing) => taken.close(),
                 answer => return Ok(answer),
             }
         }
     }
 }
 
-/// Resolves when the producer says that asking again makes sense; never if it does not.
-pub(super) async fn invited(control: Option<Box<Control>>) {
+/// Resolves when the producer invites a retry; never if it does not.
+pub(super) async fn invited(control: Option<Box<SubscriptionControl>>) {
     if let Some(mut control) = control
-        && let Ok(Some(Answer::AskAgain)) = control.next().await
+        && let Ok(Some(ProducerMessage::AskAgain)) = control.next().await
     {
         return;
     }
@@ -85,7 +86,10 @@ pub(super) async fn invited(control: Option<Box<Control>>) {
 }
 
 /// The stream of data, if it comes while the producer keeps the subscription up.
-pub(super) async fn arrival(slot: &mut BulkSlot, control: &mut Control) -> Option<RecvStream> {
+pub(super) async fn arrival(
+    slot: &mut BulkSlot,
+    control: &mut SubscriptionControl,
+) -> Option<RecvStream> {
     let watched = async {
         tokio::select! {
             biased;
@@ -95,18 +99,19 @@ pub(super) async fn arrival(slot: &mut BulkSlot, control: &mut Control) -> Optio
                 Ok(None) | Err(_) => return None,
             },
         }
-        // The data may be on their way all the same, on the other lane; unless they were given up.
+        // The data may still be in flight on the bulk lane, unless they were abandoned.
         let limit = DATA_AFTER_END.max(slot.rtt().unwrap_or_default() * ROUND_TRIPS_AFTER_END);
         timeout(limit, slot.stream()).await.ok()?.ok()
     };
     timeout(ANSWER_TIMEOUT, watched).await.ok().flatten()
 }
 
-/// Tells the producer how far the application has come, whenever that has changed; until it cannot
-/// be told any more. Once the producer is closing, data are taken into memory as well; it is told that
-/// they are complete only when it `has_ended`, so that nothing it says is lost with its node.
+/// Acknowledges the application's progress to the producer until a write fails.
+///
+/// Once the producer is closing, this also buffers its data. It reports them complete only if the
+/// subscription `has_ended`, so that no control message is lost when the producer's node stops.
 pub(super) async fn acknowledge(
-    core: &Core,
+    core: &ConsumerState,
     number: u64,
     writer: &mut MessageWriter,
     taken: &Arc<TakenSignal>,
@@ -117,12 +122,12 @@ pub(super) async fn acknowledge(
         let word = tokio::select! {
             () = taken.some() => {
                 let _ = timeout(ACKNOWLEDGE_AFTER, taken.much()).await;
-                core.reader().acknowledge(number, taken).map(Word::Taken)
+                core.reader().acknowledge(number, taken).map(ConsumerMessage::Taken)
             }
             held = hold(core, number, taken), if may_hold => {
-                may_hold = held == Hold::More;
-                let complete = held == Hold::All;
-                (may_hold || (complete && has_ended)).then_some(Word::Held { complete })
+                may_hold = held == BufferingStatus::More;
+                let complete = held == BufferingStatus::All;
+                (may_hold || (complete && has_ended)).then_some(ConsumerMessage::Held { complete })
             }
         };
         if let Some(word) = word
@@ -135,56 +140,56 @@ pub(super) async fn acknowledge(
 
 /// Once the producer is closing, takes its data into memory; returns when there is something to
 /// report. Cancel safe.
-async fn hold(core: &Core, number: u64, taken: &Arc<TakenSignal>) -> Hold {
+async fn hold(core: &ConsumerState, number: u64, taken: &Arc<TakenSignal>) -> BufferingStatus {
     taken.closing().await;
     let begun = Instant::now();
     loop {
         let held = poll_fn(|cx| core.reader().poll_hold(number, taken, cx)).await;
-        if held != Hold::More || begun.elapsed() >= HOLD_REPORTED_EVERY {
+        if held != BufferingStatus::More || begun.elapsed() >= HOLD_REPORTED_EVERY {
             return held;
         }
     }
 }
 
-/// How the data of a subscription end. A oneshot tells that once and panics when it is asked
-/// again; this can be asked by whoever watches the subscription, and by whoever lingers after it.
+/// The end of a subscription's data. Unlike a bare oneshot, which panics, it can be awaited again:
+/// first by the subscription, then by [`linger`].
 pub(super) struct DataEnd {
-    told: oneshot::Receiver<Ended>,
+    told: oneshot::Receiver<SourceOutcome>,
     taken: Option<u64>,
 }
 
 impl DataEnd {
-    pub(super) fn new(told: oneshot::Receiver<Ended>) -> Self {
+    pub(super) fn new(told: oneshot::Receiver<SourceOutcome>) -> Self {
         Self { told, taken: None }
     }
 
-    /// Waits for the end; `None` if it was told before, or never will be. Cancel safe.
+    /// Waits for the end; `None` if it was returned before or the source was dropped. Cancel safe.
     pub(super) async fn end(&mut self) -> Option<SourceEnd> {
         if self.told.is_terminated() {
             return None;
         }
-        let Ended { end, taken } = (&mut self.told).await.ok()?;
+        let SourceOutcome { end, taken } = (&mut self.told).await.ok()?;
         self.taken = Some(taken);
         Some(end)
     }
 
-    /// Waits for the end, and says how far the application has come by then. Cancel safe.
+    /// Waits for the end, and returns the application's final position. Cancel safe.
     async fn taken(&mut self) -> Option<u64> {
         self.end().await;
         self.taken
     }
 }
 
-/// Waits until the data of a subscription that is over have been read, and tells the producer as
-/// long as there is something to say it on: what it has sent must not be lost with the link.
+/// Waits until the data of an ended subscription have been read. Acknowledges them while the
+/// control stream is open, so that the link is not closed with data unread.
 pub(super) async fn linger(
-    core: Arc<Core>,
+    core: Arc<ConsumerState>,
     number: u64,
-    control: Option<Control>,
+    control: Option<SubscriptionControl>,
     mut ended: DataEnd,
     taken: Arc<TakenSignal>,
 ) {
-    let Some(Control { mut writer, .. }) = control else {
+    let Some(SubscriptionControl { mut writer, .. }) = control else {
         ended.taken().await;
         return;
     };
@@ -201,7 +206,7 @@ pub(super) async fn linger(
         }
     };
     if let Some(next) = next
-        && writer.send(&Word::Taken(next)).await.is_ok()
+        && writer.send(&ConsumerMessage::Taken(next)).await.is_ok()
     {
         writer.finish();
     }
@@ -215,7 +220,7 @@ mod tests {
     async fn an_end_that_was_heard_can_be_asked_for_again() {
         let (sender, told) = oneshot::channel();
         let mut ended = DataEnd::new(told);
-        assert!(sender.send(Ended { end: SourceEnd::Complete, taken: 7 }).is_ok());
+        assert!(sender.send(SourceOutcome { end: SourceEnd::Complete, taken: 7 }).is_ok());
         assert!(ended.end().await.is_some());
         assert!(ended.end().await.is_none());
         assert_eq!(ended.taken().await, Some(7));

@@ -1,4 +1,4 @@
-//! What a consumer tells about its channels, beside the datums.
+//! Events about a consumer's channels.
 
 use std::sync::{
     OnceLock,
@@ -12,7 +12,7 @@ use crate::{
     streams::{CodecError, SubscribeError},
 };
 
-/// Events that a listener may be behind; then it is told how many it has missed.
+/// The number of events that a listener may lag. Beyond it, it gets the count of missed events.
 const BACKLOG: usize = 256;
 
 /// Something has happened to one of a consumer's channels, see
@@ -32,19 +32,19 @@ pub enum Event {
         /// The sending end.
         #[debug("{}", producer.fmt_short())]
         producer: PeerId,
-        /// Why.
+        /// The cause.
         error: SubscribeError,
     },
-    /// Datums of a producer are missing. It is told when everything that came before them was
-    /// received, and before anything that came after them is.
+    /// Datums of a producer are missing. Reported after all earlier datums were received, and
+    /// before any later one is.
     Gap(Gap),
-    /// The type refuses a datum of a producer, or panics while it reads it. The datum is skipped; the
-    /// next one follows at once.
+    /// The type refuses a datum of a producer, or panics while it reads it. The datum is skipped;
+    /// the next one follows at once.
     Undecodable {
-        /// Who sent it.
+        /// The sender of the datum.
         #[debug("{}", producer.fmt_short())]
         producer: PeerId,
-        /// What the type said.
+        /// The decoding error.
         error: CodecError,
     },
 }
@@ -53,21 +53,21 @@ pub enum Event {
 #[derive(Clone, Copy, derive_more::Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Gap {
-    /// Who sent them.
+    /// The sender of the datums.
     #[debug("{}", producer.fmt_short())]
     pub producer: PeerId,
-    /// How many there are; `None` if that cannot be known, since the producer has been started
-    /// anew: all that it had sent has been received, or not.
+    /// The number of missing datums; `None` if the producer has restarted, so that it is unknown
+    /// whether any are missing.
     pub missed: Option<u64>,
 }
 
-/// A datum, with what is known about its way.
+/// A datum with its delivery metadata.
 #[derive(Clone, Copy, derive_more::Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct Delivery<D> {
-    /// What was sent.
+    /// The received datum.
     pub datum: D,
-    /// Who sent it.
+    /// The sender of the datum.
     #[debug("{}", producer.fmt_short())]
     pub producer: PeerId,
     /// It was given to another member of the share group before, which may have worked on it.
@@ -76,13 +76,13 @@ pub struct Delivery<D> {
 
 /// Publishes events and counts what is missing.
 #[derive(Debug, Default)]
-pub(super) struct Events {
+pub(super) struct ConsumerEvents {
     /// Made for the first listener: its backlog takes more memory than all the rest of a consumer.
     sender: OnceLock<broadcast::Sender<Event>>,
     missed: AtomicU64,
 }
 
-impl Events {
+impl ConsumerEvents {
     pub(super) fn subscribe(&self) -> broadcast::Receiver<Event> {
         self.sender.get_or_init(|| broadcast::Sender::new(BACKLOG)).subscribe()
     }

@@ -13,24 +13,24 @@ use bytes::{Bytes, BytesMut};
 
 use crate::transport::{CloseReason, RecvStream, StreamError};
 
-/// Bytes that one consumer holds of producers that have ended: all that one of them can still have
-/// to send.
+/// The unread bytes of closing producers that one consumer buffers: as much as one producer can
+/// have left to send. The rest waits at the producer.
 const HELD_BYTES: usize = 32 * 1024 * 1024;
 /// Chunks that are read at once.
 const CHUNKS: usize = 16;
 
-/// How many bytes all inflows of a consumer hold. Clones share it.
+/// The bytes buffered by all inflows of a consumer. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct HeldBytes(Arc<AtomicUsize>);
 
-/// What came of taking data into memory.
+/// The result of buffering data in memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Hold {
+pub(super) enum BufferingStatus {
     /// More data were taken; others may follow.
     More,
     /// All data are in memory, up to the end of the stream.
     All,
-    /// There is no room, or the stream has failed.
+    /// The buffer is full, or the stream has failed.
     Refused,
 }
 
@@ -38,9 +38,9 @@ pub(super) enum Hold {
 pub(super) struct Inflow {
     stream: RecvStream,
     held: BytesMut,
-    /// How the stream ended, behind what is held.
+    /// The end of the stream, reported after the buffered data.
     end: Option<Result<(), StreamError>>,
-    /// What is counted of this one: what is held, or was handed out last.
+    /// This inflow's share of `total`: the bytes buffered or last handed out.
     counted: usize,
     total: HeldBytes,
 }
@@ -51,7 +51,7 @@ impl Inflow {
         Self { stream, held, end: None, counted: 0, total }
     }
 
-    /// Reads on, first what is held; `None` at the end of the stream.
+    /// Reads chunks, buffered data first; `None` at the end of the stream.
     pub(super) fn poll_read_chunks(
         &mut self,
         cx: &mut Context<'_>,
@@ -61,7 +61,7 @@ impl Inflow {
             bufs[0] = std::mem::take(&mut self.held).freeze();
             return Poll::Ready(Ok(Some(1)));
         }
-        // What was handed out before has been used up.
+        // The chunks handed out before have been consumed.
         self.release();
         match &self.end {
             Some(end) => Poll::Ready(end.clone().map(|()| None)),
@@ -70,12 +70,16 @@ impl Inflow {
     }
 
     /// Takes what has arrived into memory.
-    pub(super) fn poll_hold(&mut self, cx: &mut Context<'_>, total: &HeldBytes) -> Poll<Hold> {
+    pub(super) fn poll_hold(
+        &mut self,
+        cx: &mut Context<'_>,
+        total: &HeldBytes,
+    ) -> Poll<BufferingStatus> {
         match &self.end {
-            Some(Ok(())) => return Poll::Ready(Hold::All),
-            Some(Err(_)) => return Poll::Ready(Hold::Refused),
+            Some(Ok(())) => return Poll::Ready(BufferingStatus::All),
+            Some(Err(_)) => return Poll::Ready(BufferingStatus::Refused),
             None if total.0.load(Ordering::Relaxed) >= HELD_BYTES => {
-                return Poll::Ready(Hold::Refused);
+                return Poll::Ready(BufferingStatus::Refused);
             }
             None => {}
         }
@@ -88,15 +92,15 @@ impl Inflow {
                 self.total = total.clone();
                 self.total.0.fetch_add(bytes, Ordering::Relaxed);
                 self.counted += bytes;
-                Poll::Ready(Hold::More)
+                Poll::Ready(BufferingStatus::More)
             }
             Ok(None) => {
                 self.end = Some(Ok(()));
-                Poll::Ready(Hold::All)
+                Poll::Ready(BufferingStatus::All)
             }
             Err(error) => {
                 self.end = Some(Err(error));
-                Poll::Ready(Hold::Refused)
+                Poll::Ready(BufferingStatus::Refused)
             }
         }
     }

@@ -31,10 +31,10 @@ pub use self::{
     events::{Delivery, Event, Gap},
 };
 use self::{
-    events::Events,
+    events::ConsumerEvents,
     reader::Reader,
-    source::Source,
-    subscription::{Means, Refusals},
+    source::DatumSource,
+    subscription::{ProducerRefusals, SubscriptionContext},
     worker::Worker,
 };
 use super::{
@@ -54,44 +54,44 @@ use crate::{
     transport::Transport,
 };
 
-/// The receiving end of a stream: what all producers of it send that are eligible, each one's
-/// datums in order.
+/// The receiving end of a stream. It yields the datums of all eligible producers, each producer's
+/// in order.
 ///
-/// It finds producers by itself, reaches them, and reaches them again. What is not received holds
-/// the producers back: a consumer that is kept but not read makes them wait.
+/// It discovers producers, connects and reconnects by itself. Unread datums apply backpressure: a
+/// consumer that is kept but not read makes its producers wait.
 ///
 /// Clones share the subscriptions: each datum goes to one of them. The subscriptions end with the
 /// last clone.
 pub struct Consumer<D> {
-    core: Arc<Core>,
+    core: Arc<ConsumerState>,
     codec: Codec<D>,
-    /// Where this handle waits.
+    /// The key of this handle's waker.
     key: u64,
     _ends: Arc<DropGuard>,
 }
 
-/// What a consumer's handles, its worker and its subscriptions share.
+/// The state shared by a consumer's handles, worker and subscriptions.
 #[derive(Debug)]
-struct Core {
+struct ConsumerState {
     config: ConsumerConfig,
     schema: Option<Arc<Schema>>,
-    /// Tells this consumer from others on the same node.
+    /// Distinguishes this consumer from others on the same node.
     id: u64,
     reader: Mutex<Reader>,
-    events: Arc<Events>,
+    events: Arc<ConsumerEvents>,
     meter: Arc<ConsumerMeter>,
     roster: Roster,
     when: When,
     channels: Arc<Channels>,
-    refusals: Mutex<Refusals>,
+    refusals: Mutex<ProducerRefusals>,
 }
 
-impl Core {
+impl ConsumerState {
     fn new(config: ConsumerConfig, schema: Option<Arc<Schema>>, id: u64) -> Self {
         let roster = Roster::new(config.name.clone());
         let online = (config.online_when)(roster.conditions());
         let when = When::new(roster.clone(), online);
-        let events = Arc::new(Events::default());
+        let events = Arc::new(ConsumerEvents::default());
         let meter = ConsumerMeter::new(config.stream_id);
         Self {
             config,
@@ -111,7 +111,7 @@ impl Core {
         self.reader.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn add_source(&self, number: u64, source: Source) {
+    fn add_source(&self, number: u64, source: DatumSource) {
         self.meter.received.start();
         self.reader().add(number, source);
     }
@@ -120,7 +120,7 @@ impl Core {
         self.reader().cut(number);
     }
 
-    fn refusals(&self) -> MutexGuard<'_, Refusals> {
+    fn refusals(&self) -> MutexGuard<'_, ProducerRefusals> {
         self.refusals.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -152,14 +152,18 @@ impl<D> Consumer<D> {
         let schema = codec.schema();
         if let Some(fault) = schema.as_ref().and_then(|schema| schema.fault()) {
             // It can be read if the producers have another type.
-            tracing::warn!(stream = %config.name, %fault, "this type can only be consumed");
+            tracing::warn!(
+                stream = %config.name, %fault,
+                "this type cannot read what it writes; its producers must use another type"
+            );
         }
-        let core = Arc::new(Core::new(config, schema, u64::from_le_bytes(random.bytes())));
+        let core = Arc::new(ConsumerState::new(config, schema, u64::from_le_bytes(random.bytes())));
         telemetry.add(core.meter.clone());
-        // Each subscription has a few events under way at most. A channel of tokio would take
-        // 1.5 KB before the first.
+        // Each subscription queues at most a few reports. A tokio channel would allocate 1.5 KB up
+        // front.
         let (reports, received) = channel();
-        let means = Means { transport, discovery, random, reports, tasks: tasks.clone() };
+        let means =
+            SubscriptionContext { transport, discovery, random, reports, tasks: tasks.clone() };
         tracing::debug!(stream = %core.config.name, "consuming");
         let worker = Worker::new(core.clone(), means, tasks.clone(), received);
         tasks.spawn("streams.consumer", worker.run());
@@ -173,37 +177,37 @@ impl<D> Consumer<D> {
         &self.core.config.stream_id
     }
 
-    /// Where its channels can be seen without keeping it.
+    /// A view of the channels that does not keep the consumer alive.
     pub(super) fn channels(&self) -> Weak<Channels> {
         Arc::downgrade(&self.core.channels)
     }
 
-    /// What can be waited for.
+    /// The consumer's awaitable conditions.
     #[must_use]
     pub fn when(&self) -> &When {
         &self.core.when
     }
 
-    /// What the consumer was built with.
+    /// The consumer's configuration.
     #[must_use]
     pub fn config(&self) -> &ConsumerConfig {
         &self.core.config
     }
 
-    /// Whether the condition of `online_when` is met; by default it always is, until the network
-    /// is gone.
+    /// Returns true if the `online_when` condition is met. By default it is, until the network is
+    /// gone.
     #[must_use]
     pub fn is_online(&self) -> bool {
         self.when().is_online()
     }
 
-    /// What was received so far, from all producers together.
+    /// Counters of the datums received from all producers.
     #[must_use]
     pub fn stats(&self) -> &Stats {
         &self.core.meter.received
     }
 
-    /// The channels from the producers of this moment.
+    /// The channels from the current producers.
     pub fn producers(&self) -> impl Iterator<Item = ChannelInfo> + use<D> {
         self.core.channels.iter()
     }
@@ -213,24 +217,24 @@ impl<D> Consumer<D> {
         self.core.refusals().clone().into_iter()
     }
 
-    /// What happens to the channels from now on: they come and go, and datums are missing that the
-    /// producer did not keep. A listener that is 256 events behind is told so by the receiver.
+    /// Subscribes to future events: connections, disconnections and missing datums. A listener that
+    /// falls 256 events behind gets a lag error from the receiver.
     pub fn events(&self) -> broadcast::Receiver<Event> {
         self.core.events.subscribe()
     }
 
-    /// How many datums are known to be missing, from all producers together: the sum of the
-    /// [gaps](Gap) so far, and the datums that were [undecodable](Event::Undecodable).
+    /// The number of datums known to be missing, over all producers: the sum of the [gaps](Gap) so
+    /// far and the [undecodable](Event::Undecodable) datums.
     #[must_use]
     pub fn missed(&self) -> u64 {
         self.core.events.missed()
     }
 
     /// The next datum, with the producer that it is from, and whether another member of the share
-    /// group was given it before. Otherwise as [`recv`](Consumer::recv). Cancel safe: a cancelled call
-    /// takes nothing.
+    /// group was given it before. Otherwise as [`recv`](Consumer::recv). Cancel safe: a cancelled
+    /// call takes nothing.
     pub async fn recv_delivery(&mut self) -> Option<Delivery<D>> {
-        let wrap = |datum, source: &Source, redelivered| Delivery {
+        let wrap = |datum, source: &DatumSource, redelivered| Delivery {
             datum,
             producer: source.channel.producer,
             redelivered,
@@ -261,7 +265,7 @@ impl<D> Consumer<D> {
     fn poll_with<T>(
         &self,
         waiter: Option<(u64, &Waker)>,
-        wrap: impl FnOnce(D, &Source, bool) -> T,
+        wrap: impl FnOnce(D, &DatumSource, bool) -> T,
     ) -> Poll<Option<T>> {
         let decode = |bytes: &[u8]| self.codec.decode(bytes);
         self.core.reader().poll_next(waiter, decode, &self.core.meter.received, wrap)

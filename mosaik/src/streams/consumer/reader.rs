@@ -1,8 +1,8 @@
-//! Reading the data of all subscriptions of a consumer: in the task of whoever asks for the next
-//! datum, straight from the transport's chunks.
+//! Reads the data of all subscriptions of a consumer straight from the transport's chunks, in the
+//! task that polls the consumer.
 //!
-//! There is no queue of datums and no task between the two: what is not read stays with the
-//! transport, whose windows hold the producers.
+//! There is no queue of datums and no task in between. Unread data stay in the transport, whose
+//! flow control holds the producers back.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -17,42 +17,42 @@ use futures::task::AtomicWaker;
 
 use super::{
     budget::Budget,
-    events::Events,
-    inflow::{HeldBytes, Hold},
-    source::{Source, SourceEnd, TakenSignal},
+    events::ConsumerEvents,
+    inflow::{BufferingStatus, HeldBytes},
+    source::{DatumSource, SourceEnd, TakenSignal},
 };
 use crate::streams::{
     codec::CodecError,
-    frames::{FrameError, Item},
+    frames::{DataFrame, FrameError},
     meter::ConsumerMeter,
-    protocol::Place,
+    protocol::StreamOffset,
     status::Stats,
     waiters::Waiters,
 };
 
-/// The sources of one producer, one after the other: what an earlier subscription has brought is
-/// read before what its successor brings.
+/// The queue of one producer's sources, called a lane in this module. The data of an earlier
+/// subscription are read before those of its successor.
 #[derive(Debug)]
-struct Lane {
+struct SourceQueue {
     number: u64,
-    sources: VecDeque<Source>,
-    /// Where the last source ended, unless all that there was had been received.
-    place: Option<Place>,
+    sources: VecDeque<DatumSource>,
+    /// The position at which the last source ended; `None` if it was complete.
+    place: Option<StreamOffset>,
     /// No more sources come.
     retired: bool,
-    wakes: Arc<LaneWaker>,
+    wakes: Arc<SourceQueueWaker>,
     waker: Waker,
-    /// Something was read since it is this lane's turn.
+    /// True if data were read since this lane became the current one.
     read_since_turn: bool,
 }
 
 #[derive(Debug)]
 pub(super) struct Reader {
-    lanes: BTreeMap<u64, Lane>,
+    lanes: BTreeMap<u64, SourceQueue>,
     /// The lane that is being read.
-    current: Option<Lane>,
-    signal: Arc<Signal>,
-    events: Arc<Events>,
+    current: Option<SourceQueue>,
+    signal: Arc<ReadySources>,
+    events: Arc<ConsumerEvents>,
     meter: Arc<ConsumerMeter>,
     budget: Budget,
     held: HeldBytes,
@@ -61,7 +61,7 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    pub(super) fn new(events: Arc<Events>, meter: Arc<ConsumerMeter>) -> Self {
+    pub(super) fn new(events: Arc<ConsumerEvents>, meter: Arc<ConsumerMeter>) -> Self {
         Self {
             events,
             meter,
@@ -69,13 +69,13 @@ impl Reader {
             held: HeldBytes::default(),
             lanes: BTreeMap::new(),
             current: None,
-            signal: Arc::new(Signal::default()),
+            signal: Arc::new(ReadySources::default()),
             closed: false,
             next_key: 0,
         }
     }
 
-    fn lane(&mut self, number: u64) -> Option<&mut Lane> {
+    fn lane(&mut self, number: u64) -> Option<&mut SourceQueue> {
         match &mut self.current {
             Some(lane) if lane.number == number => Some(lane),
             _ => self.lanes.get_mut(&number),
@@ -83,16 +83,16 @@ impl Reader {
     }
 
     /// The lane with this number, which may be new.
-    fn lane_or_new(&mut self, number: u64) -> &mut Lane {
+    fn lane_or_new(&mut self, number: u64) -> &mut SourceQueue {
         match &mut self.current {
             Some(lane) if lane.number == number => lane,
-            _ => self.lanes.entry(number).or_insert_with(|| Lane::new(number, &self.signal)),
+            _ => self.lanes.entry(number).or_insert_with(|| SourceQueue::new(number, &self.signal)),
         }
     }
 
-    /// A source is about to be added to a lane that begins at this place: what is before it is not
-    /// missing, what comes after it is, should that source never come.
-    pub(super) fn expect(&mut self, number: u64, place: Place) {
+    /// Records the start position of a source before it is added. If that source never arrives,
+    /// datums from this position on count as missing.
+    pub(super) fn expect(&mut self, number: u64, place: StreamOffset) {
         let lane = self.lane_or_new(number);
         if lane.sources.is_empty() {
             lane.place.get_or_insert(place);
@@ -100,7 +100,7 @@ impl Reader {
     }
 
     /// Adds a source to a lane.
-    pub(super) fn add(&mut self, number: u64, source: Source) {
+    pub(super) fn add(&mut self, number: u64, source: DatumSource) {
         let events = self.events.clone();
         let lane = self.lane_or_new(number);
         lane.add(source, &events);
@@ -113,14 +113,14 @@ impl Reader {
         self.current.take_if(|lane| lane.number == number);
     }
 
-    /// Drops what a lane has brought and nobody has read: others get it.
+    /// Drops a lane's unread data, which other members of the share group will get.
     pub(super) fn abandon(&mut self, number: u64) {
         if let Some(lane) = self.lane(number) {
             lane.sources.clear();
         }
     }
 
-    /// The same, where the place stays at which the application is.
+    /// Drops a lane's unread data, but keeps the application's position.
     pub(super) fn drop_unread(&mut self, number: u64) {
         if let Some(lane) = self.lane(number) {
             lane.place = lane.place_now();
@@ -128,7 +128,7 @@ impl Reader {
         }
     }
 
-    /// Nothing more will be added to a lane: it goes when all has been read.
+    /// Marks a lane for removal once all of it has been read.
     pub(super) fn retire(&mut self, number: u64) {
         let Some(lane) = self.lane(number) else { return };
         lane.retired = true;
@@ -137,28 +137,28 @@ impl Reader {
         }
     }
 
-    /// The place of the next datum that the application gets from a lane.
-    pub(super) fn place(&mut self, number: u64) -> Option<Place> {
+    /// The position of the next datum that the application gets from a lane.
+    pub(super) fn place(&mut self, number: u64) -> Option<StreamOffset> {
         self.lane(number)?.place_now()
     }
 
-    /// How far the application has come in the source that tells there, to be acknowledged now.
+    /// Returns the position to acknowledge, if the lane's current source uses the signal `taken`.
     pub(super) fn acknowledge(&mut self, number: u64, taken: &Arc<TakenSignal>) -> Option<u64> {
         let source = self.lane(number)?.sources.front_mut()?;
         source.tells(taken).then(|| source.acknowledge())
     }
 
-    /// Takes data of the source that tells there into memory; for one task in each lane.
+    /// Buffers data of the source that uses the signal `taken`. Only one task per lane may poll it.
     pub(super) fn poll_hold(
         &mut self,
         number: u64,
         taken: &Arc<TakenSignal>,
         cx: &mut Context<'_>,
-    ) -> Poll<Hold> {
+    ) -> Poll<BufferingStatus> {
         let total = self.held.clone();
-        let Some(lane) = self.lane(number) else { return Poll::Ready(Hold::Refused) };
+        let Some(lane) = self.lane(number) else { return Poll::Ready(BufferingStatus::Refused) };
         let Some(source) = lane.sources.iter_mut().find(|source| source.tells(taken)) else {
-            return Poll::Ready(Hold::Refused);
+            return Poll::Ready(BufferingStatus::Refused);
         };
         // The transport wakes one waker for each stream: the lane's, which wakes this one as well.
         lane.wakes.holder.register(cx.waker());
@@ -169,8 +169,8 @@ impl Reader {
         held
     }
 
-    /// Drops the sources of a lane that have ended and hold nothing that could be read: they are
-    /// noticed even if nobody asks for the next datum.
+    /// Drops a lane's ended and empty sources, so that their end is noticed even if the consumer is
+    /// not polled.
     pub(super) fn settle(&mut self, number: u64) {
         let lane = match &mut self.current {
             Some(lane) if lane.number == number => lane,
@@ -192,18 +192,17 @@ impl Reader {
         if lane.sources.is_empty() && lane.retired {
             self.cut(number);
         } else {
-            // What was read meanwhile is for whoever asks next.
+            // Queue the lane, since data may have been read above.
             waker.wake_by_ref();
         }
     }
 
-    /// What is left for frames that are begun.
+    /// The memory budget for partial frames.
     pub(super) fn budget(&self) -> &Budget {
         &self.budget
     }
 
-    /// Ends the sources that keep others waiting with a frame that they do not finish, and have
-    /// sent nothing that nobody has asked for.
+    /// Ends the sources that have an overdue partial frame and no more data ready to read.
     pub(super) fn end_overdue(&mut self) {
         for lane in self.lanes.values_mut().chain(&mut self.current) {
             let waker = lane.waker.clone();
@@ -223,7 +222,7 @@ impl Reader {
         }
     }
 
-    /// The handle with this key does not wait any more.
+    /// Removes the waker of the handle with this key.
     pub(super) fn forget(&mut self, key: u64) {
         self.signal.lock().waiting.forget(key);
     }
@@ -240,21 +239,22 @@ impl Reader {
         self.signal.wake_all();
     }
 
-    /// The next datum, as `wrap` makes it of the datum, its source, and whether it was redelivered.
-    /// When there is none, the waker is woken once there may be; without one, nobody is. The key
-    /// tells from which handle it comes.
+    /// Polls for the next datum, and passes it to `wrap` with its source and redelivery flag. If
+    /// there is none, registers `waiter` (a handle's key and waker), if given.
     #[inline]
     pub(super) fn poll_next<D, T>(
         &mut self,
         waiter: Option<(u64, &Waker)>,
         decode: impl Fn(&[u8]) -> Result<D, CodecError>,
         total: &Stats,
-        wrap: impl FnOnce(D, &Source, bool) -> T,
+        wrap: impl FnOnce(D, &DatumSource, bool) -> T,
     ) -> Poll<Option<T>> {
         loop {
             let Some(lane) = &mut self.current else {
                 match self.signal.next_ready(waiter) {
-                    Some(number) => self.current = self.lanes.remove(&number).map(Lane::woken),
+                    Some(number) => {
+                        self.current = self.lanes.remove(&number).map(SourceQueue::woken)
+                    }
                     None if self.closed => return Poll::Ready(None),
                     None => return Poll::Pending,
                 }
@@ -265,11 +265,11 @@ impl Reader {
                 continue;
             };
             let end = match source.splitter.next() {
-                Ok(Some(Item::Datum(_))) if source.position.has_next() => {
+                Ok(Some(DataFrame::Datum(_))) if source.position.has_next() => {
                     source.pass_over();
                     continue;
                 }
-                Ok(Some(Item::Datum(frame))) => match decode(frame) {
+                Ok(Some(DataFrame::Datum(frame))) => match decode(frame) {
                     Ok(datum) => {
                         let bytes = frame.len();
                         let redelivered = source.count(bytes);
@@ -285,7 +285,7 @@ impl Reader {
                         SourceEnd::Undecodable(error)
                     }
                 },
-                Ok(Some(Item::Mark(mark))) => {
+                Ok(Some(DataFrame::Mark(mark))) => {
                     source.heed(mark, &self.events);
                     continue;
                 }
@@ -302,14 +302,14 @@ impl Reader {
         }
     }
 
-    /// The current lane has nothing at present, or will never have anything again.
+    /// Parks the current lane, which is empty, or drops it if it is retired.
     fn lay_aside(&mut self) {
         if let Some(lane) = self.current.take().filter(|lane| !lane.retired) {
             self.lanes.insert(lane.number, lane);
         }
     }
 
-    /// Reads on in the current lane, or lays it aside: when others wait, or when it has nothing.
+    /// Reads more from the current lane, or parks it if it has no data or other lanes are ready.
     fn read_more(&mut self) -> Option<SourceEnd> {
         let mut lane = self.current.take()?;
         if self.signal.has_ready() && lane.read_since_turn {
@@ -331,10 +331,10 @@ impl Reader {
     }
 }
 
-impl Lane {
-    fn new(number: u64, signal: &Arc<Signal>) -> Self {
+impl SourceQueue {
+    fn new(number: u64, signal: &Arc<ReadySources>) -> Self {
         let (queued, holder) = (AtomicBool::new(false), AtomicWaker::new());
-        let wakes = Arc::new(LaneWaker { number, queued, holder, signal: signal.clone() });
+        let wakes = Arc::new(SourceQueueWaker { number, queued, holder, signal: signal.clone() });
         let waker = Waker::from(wakes.clone());
         Self {
             number,
@@ -347,18 +347,18 @@ impl Lane {
         }
     }
 
-    /// The place of the next datum that the application gets.
-    fn place_now(&self) -> Option<Place> {
-        self.sources.front().map_or(self.place, Source::place)
+    /// The position of the next datum for the application.
+    fn place_now(&self) -> Option<StreamOffset> {
+        self.sources.front().map_or(self.place, DatumSource::place)
     }
 
-    fn add(&mut self, source: Source, events: &Events) {
+    fn add(&mut self, source: DatumSource, events: &ConsumerEvents) {
         let resumes = match (self.place_now(), source.place()) {
             (Some(now), Some(from)) => now.epoch == from.epoch && from.next <= now.next,
             _ => false,
         };
         if resumes {
-            // What the broken one has brought and nobody has read comes again.
+            // The new source repeats the unread data of the broken one.
             self.place = self.place_now();
             self.sources.clear();
         }
@@ -369,22 +369,22 @@ impl Lane {
     }
 
     /// The first source has ended: goes on with the next one, if there is one.
-    fn end_source(&mut self, end: SourceEnd, events: &Events) {
+    fn end_source(&mut self, end: SourceEnd, events: &ConsumerEvents) {
         let Some(source) = self.sources.pop_front() else { return };
         self.place = if end == SourceEnd::Complete { None } else { source.place() };
         source.end(end);
         self.follow(events);
     }
 
-    /// A source has come to the front.
-    fn follow(&mut self, events: &Events) {
+    /// Aligns the new front source with the application's position.
+    fn follow(&mut self, events: &ConsumerEvents) {
         let place = self.place;
         if let Some(source) = self.sources.front_mut() {
             source.follow(place, events);
         }
     }
 
-    /// It is this lane's turn: from now on it can be queued again.
+    /// Prepares the lane to become the current one; from now on it can be queued again.
     fn woken(mut self) -> Self {
         self.wakes.queued.store(false, Ordering::Release);
         self.read_since_turn = false;
@@ -392,18 +392,18 @@ impl Lane {
     }
 }
 
-/// Which lanes may have something, and who waits for that.
+/// The queue of lanes that may have data, and the handles that wait for one.
 #[derive(Debug, Default)]
-struct Signal(Mutex<Pending>);
+struct ReadySources(Mutex<ReadySourcesState>);
 
 #[derive(Debug, Default)]
-struct Pending {
+struct ReadySourcesState {
     ready: VecDeque<u64>,
     waiting: Waiters,
 }
 
-impl Signal {
-    fn lock(&self) -> MutexGuard<'_, Pending> {
+impl ReadySources {
+    fn lock(&self) -> MutexGuard<'_, ReadySourcesState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -420,8 +420,7 @@ impl Signal {
         !self.lock().ready.is_empty()
     }
 
-    /// All who wait look again: they are clones of one consumer, and any of them may have lost
-    /// interest.
+    /// Wakes all waiting clones of the consumer, since any of them may have stopped polling.
     fn wake_all(&self) {
         let woken = self.lock().waiting.take();
         woken.wake();
@@ -430,15 +429,15 @@ impl Signal {
 
 /// Puts its lane into the queue when the transport has something for it.
 #[derive(Debug)]
-struct LaneWaker {
+struct SourceQueueWaker {
     number: u64,
     queued: AtomicBool,
     /// The task that takes data into memory, if one does.
     holder: AtomicWaker,
-    signal: Arc<Signal>,
+    signal: Arc<ReadySources>,
 }
 
-impl Wake for LaneWaker {
+impl Wake for SourceQueueWaker {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
     }

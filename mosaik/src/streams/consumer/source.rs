@@ -1,5 +1,4 @@
-//! The data of one subscription: where they stand in the producer's stream, and how far the
-//! application has come.
+//! The data of one subscription, and the application's position in them.
 
 use std::{
     sync::Arc,
@@ -10,49 +9,50 @@ use tokio::sync::{Notify, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    budget::{Budget, Room},
-    events::Events,
-    inflow::{HeldBytes, Hold, Inflow},
-    position::{Missing, Position},
+    budget::{Budget, FrameReservation},
+    events::ConsumerEvents,
+    inflow::{BufferingStatus, HeldBytes, Inflow},
+    position::{ConsumerPosition, MissingDatums},
 };
 use crate::{
     streams::{
         codec::CodecError,
-        frames::{FrameError, Mark, Splitter},
-        protocol::Place,
+        frames::{FrameError, FrameMark, Splitter},
+        protocol::StreamOffset,
         status::Channel,
     },
     transport::{BulkSlot, CloseReason, RecvStream, StreamError},
 };
 
-/// So many bytes are acknowledged at once, without waiting for more.
+/// After this many bytes an acknowledgement is sent without delay.
 const ACKNOWLEDGED_BYTES: usize = 4 * 1024 * 1024;
 
 /// A chunk of fewer bytes came in a packet that was not full.
 const SHORT_CHUNK_BYTES: usize = 1000;
-/// So many of them are acknowledged at once: the producer lets only so many be under way.
+/// After this many short chunks an acknowledgement is sent without delay, because the producer
+/// limits the unacknowledged ones.
 const ACKNOWLEDGED_CHUNKS: usize = 64;
 
-/// A producer of which so many datums cannot be decoded, and none before them could, sends another
-/// type.
+/// If this many datums in a row, from the first on, cannot be decoded, the producer is assumed to
+/// send another type and the subscription ends.
 const MAX_UNDECODABLE_AT_FIRST: u64 = 16;
 
-/// What the application has taken and the producer has not been told of.
+/// Signals that the application has taken datums that are not acknowledged yet.
 #[derive(Debug, Default)]
 pub(super) struct TakenSignal {
     some: Notify,
     much: Notify,
-    /// The producer sends only what waits for this consumer.
+    /// Cancelled when the producer announces that it is closing.
     closing: CancellationToken,
 }
 
 impl TakenSignal {
-    /// Something can be acknowledged.
+    /// Waits until there is something to acknowledge.
     pub(super) async fn some(&self) {
         self.some.notified().await;
     }
 
-    /// The producer is closing: what it still has to send should be taken into memory.
+    /// Signals that the producer is closing, so that its remaining data are buffered.
     pub(super) fn close(&self) {
         self.closing.cancel();
     }
@@ -61,13 +61,13 @@ impl TakenSignal {
         self.closing.cancelled().await;
     }
 
-    /// There is so much that it should not wait.
+    /// Waits until an acknowledgement is due without delay.
     pub(super) async fn much(&self) {
         self.much.notified().await;
     }
 }
 
-/// Why the data of a subscription ended.
+/// The reason why the data of a subscription ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::streams) enum SourceEnd {
     /// The producer has sent everything.
@@ -76,14 +76,14 @@ pub(in crate::streams) enum SourceEnd {
     Cut(CloseReason),
     /// The connection is gone.
     Lost(CloseReason),
-    /// What came is not a sequence of frames.
+    /// The data are not a valid sequence of frames.
     Malformed(FrameError),
     /// None of the first frames is a datum.
     Undecodable(CodecError),
 }
 
 impl SourceEnd {
-    /// What the producer did wrong, if it did.
+    /// The metric label of the producer's fault, if this end is one.
     pub(in crate::streams) fn fault(&self) -> Option<&'static str> {
         match self {
             Self::Malformed(FrameError::TooLong) => Some("TooLong"),
@@ -95,23 +95,22 @@ impl SourceEnd {
     }
 }
 
-/// How far the application had come when the data ended, and why they did.
+/// The reason why the data ended, and the application's position at that time.
 #[derive(Clone, Debug)]
-pub(super) struct Ended {
+pub(super) struct SourceOutcome {
     pub(super) end: SourceEnd,
     pub(super) taken: u64,
 }
 
 /// The data of one subscription.
 #[derive(Debug)]
-pub(super) struct Source {
+pub(super) struct DatumSource {
     inflow: Inflow,
     pub(super) splitter: Splitter,
     pub(super) channel: Arc<Channel>,
-    ended: Option<oneshot::Sender<Ended>>,
-    pub(super) position: Position,
-    /// What the application has taken since the last acknowledgement, and from when on that is
-    /// worth one.
+    ended: Option<oneshot::Sender<SourceOutcome>>,
+    pub(super) position: ConsumerPosition,
+    /// The bytes taken since the last acknowledgement. The next signal fires at `acknowledge_at`.
     unacknowledged: usize,
     acknowledge_at: usize,
     /// Short chunks that were read since then.
@@ -119,34 +118,34 @@ pub(super) struct Source {
     taken: Arc<TakenSignal>,
     /// Datums that could not be decoded.
     undecodable: u64,
-    /// For the frame that has begun, if it is a long one.
-    room: Option<Room>,
+    /// The reservation for the current partial frame, if it is long.
+    room: Option<FrameReservation>,
     /// The peer may open as many streams as there are slots.
     _slot: BulkSlot,
 }
 
-/// What a source is made of.
+/// The arguments of [`DatumSource::new`].
 #[derive(Debug)]
-pub(super) struct SourceParts {
+pub(super) struct DatumSourceParts {
     pub(super) stream: RecvStream,
     pub(super) slot: BulkSlot,
     pub(super) channel: Arc<Channel>,
-    /// Where it begins; none in a share group.
-    pub(super) place: Option<Place>,
+    /// The start position; `None` in a share group.
+    pub(super) place: Option<StreamOffset>,
     pub(super) taken: Arc<TakenSignal>,
 }
 
-impl Source {
-    /// Also resolves when the data end, whatever the reason.
-    pub(super) fn new(parts: SourceParts) -> (Self, oneshot::Receiver<Ended>) {
-        let SourceParts { stream, slot, channel, place, taken } = parts;
+impl DatumSource {
+    /// Creates a source, and a receiver that resolves when its data end for any reason.
+    pub(super) fn new(parts: DatumSourceParts) -> (Self, oneshot::Receiver<SourceOutcome>) {
+        let DatumSourceParts { stream, slot, channel, place, taken } = parts;
         let (ended, end) = oneshot::channel();
         let source = Self {
             inflow: Inflow::new(stream),
             splitter: Splitter::new(),
             channel,
             ended: Some(ended),
-            position: Position::new(place),
+            position: ConsumerPosition::new(place),
             unacknowledged: 0,
             acknowledge_at: 1,
             short_chunks: 0,
@@ -158,20 +157,19 @@ impl Source {
         (source, end)
     }
 
-    /// The place of the next datum for the application.
-    pub(super) fn place(&self) -> Option<Place> {
+    /// The position of the next datum for the application.
+    pub(super) fn place(&self) -> Option<StreamOffset> {
         self.position.place()
     }
 
-    /// It follows on what the application has already: passes over what that has, and tells what
-    /// is missing.
-    pub(super) fn follow(&mut self, place: Option<Place>, events: &Events) {
-        if let Some(Missing(count)) = place.and_then(|place| self.position.follow(place)) {
+    /// Resumes at the application's position `place`: skips duplicates, and reports any gap.
+    pub(super) fn follow(&mut self, place: Option<StreamOffset>, events: &ConsumerEvents) {
+        if let Some(MissingDatums(count)) = place.and_then(|place| self.position.follow(place)) {
             events.gap(self.channel.producer, count);
         }
     }
 
-    /// The application takes a datum of so many bytes; true if it was redelivered.
+    /// Counts a datum that the application takes. Returns true if it was redelivered.
     #[inline]
     pub(super) fn count(&mut self, bytes: usize) -> bool {
         self.channel.stats.count(1, bytes);
@@ -188,19 +186,19 @@ impl Source {
         self.position.take()
     }
 
-    /// Takes a datum of so many bytes that cannot be decoded, and reports it. False if the producer
-    /// sends another type: nothing that follows can be decoded either.
+    /// Takes a datum of this many bytes that cannot be decoded, and reports it. False if the
+    /// producer sends another type: nothing that follows can be decoded either.
     #[cold]
     pub(super) fn pass_over_undecodable(
         &mut self,
         bytes: usize,
         error: &CodecError,
-        events: &Events,
+        events: &ConsumerEvents,
     ) -> bool {
         self.take(bytes);
         self.undecodable += 1;
         let Channel { name, producer, stats, .. } = &*self.channel;
-        // A producer may send as many as it likes.
+        // Rate-limit the log: a producer can send any number of these.
         if self.undecodable.is_power_of_two() {
             let count = self.undecodable;
             tracing::warn!(
@@ -212,7 +210,7 @@ impl Source {
         stats.datums() > 0 || self.undecodable < MAX_UNDECODABLE_AT_FIRST
     }
 
-    /// So many chunks have been read.
+    /// Records newly read chunks, and requests an acknowledgement if many were short.
     fn count_chunks(&mut self, chunks: usize) {
         let before = self.short_chunks;
         self.short_chunks += self.splitter.filled(chunks, SHORT_CHUNK_BYTES);
@@ -233,7 +231,7 @@ impl Source {
         }
     }
 
-    /// How far the application has come, to be acknowledged now.
+    /// Returns the position to acknowledge, and resets the unacknowledged counts.
     pub(super) fn acknowledge(&mut self) -> u64 {
         self.unacknowledged = 0;
         self.acknowledge_at = 1;
@@ -241,26 +239,26 @@ impl Source {
         self.position.next()
     }
 
-    /// Whether this is the one that tells there.
+    /// Returns true if this source uses the signal `taken`.
     pub(super) fn tells(&self, taken: &Arc<TakenSignal>) -> bool {
         Arc::ptr_eq(&self.taken, taken)
     }
 
     #[cold]
-    pub(super) fn heed(&mut self, mark: Mark, events: &Events) {
-        if let Some(Missing(count)) = self.position.heed(mark) {
+    pub(super) fn heed(&mut self, mark: FrameMark, events: &ConsumerEvents) {
+        if let Some(MissingDatums(count)) = self.position.heed(mark) {
             events.gap(self.channel.producer, count);
         }
     }
 
-    /// A datum has come that the application has.
+    /// Skips a duplicate datum.
     pub(super) fn pass_over(&mut self) {
         self.position.pass_over();
         self.room = None;
     }
 
-    /// Whether more may be read: there is room for the frame that has begun. If not, the waker is
-    /// woken when there may be.
+    /// Reserves budget for a long partial frame, and returns true if reading may continue.
+    /// Otherwise `waker` is woken when budget is released.
     pub(super) fn has_room(&mut self, budget: &Budget, waker: &Waker) -> bool {
         let Some(length) = self.splitter.begun() else { return true };
         if self.room.is_none() {
@@ -272,17 +270,21 @@ impl Source {
         self.room.is_some()
     }
 
-    /// Whether its producer keeps others waiting with a frame that it does not finish.
+    /// Returns true if the current partial frame has held its reservation for too long.
     pub(super) fn is_overdue(&self) -> bool {
-        self.room.as_ref().is_some_and(Room::is_overdue)
+        self.room.as_ref().is_some_and(FrameReservation::is_overdue)
     }
 
     /// Takes what has arrived into memory, to be read later.
-    pub(super) fn poll_hold(&mut self, cx: &mut Context<'_>, total: &HeldBytes) -> Poll<Hold> {
+    pub(super) fn poll_hold(
+        &mut self,
+        cx: &mut Context<'_>,
+        total: &HeldBytes,
+    ) -> Poll<BufferingStatus> {
         self.inflow.poll_hold(cx, total)
     }
 
-    /// Reads more; says if that was the end.
+    /// Reads more chunks. Returns `Some` if the data have ended.
     pub(super) fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<Option<SourceEnd>> {
         self.inflow.poll_read_chunks(cx, self.splitter.room()).map(|read| match read {
             Ok(Some(chunks)) => {
@@ -306,7 +308,7 @@ impl Source {
         }
         if let Some(ended) = self.ended.take() {
             // The subscription may have ended earlier.
-            let _ = ended.send(Ended { end, taken: self.position.next() });
+            let _ = ended.send(SourceOutcome { end, taken: self.position.next() });
         }
     }
 }

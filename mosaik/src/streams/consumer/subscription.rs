@@ -10,11 +10,11 @@ use tokio::{
 };
 
 use super::{
-    Core,
-    control::{Control, DataEnd, acknowledge, arrival, invited, linger},
+    ConsumerState,
+    control::{DataEnd, SubscriptionControl, acknowledge, arrival, invited, linger},
     events::Event,
-    source::{Source, SourceEnd, SourceParts, TakenSignal},
-    worker::{Claim, Report},
+    source::{DatumSource, DatumSourceParts, SourceEnd, TakenSignal},
+    worker::{ProducerDialRace, Report},
 };
 use crate::{
     discovery::{Discovery, PeerEntry, PeerEntryVersion},
@@ -23,7 +23,7 @@ use crate::{
     streams::{
         config::{LONGEST_PAUSE, Pauses},
         error::SubscribeError,
-        protocol::{Answer, From, PROTOCOL, Place, Subscribe, VERSION},
+        protocol::{From, PROTOCOL, ProducerMessage, StreamOffset, Subscribe, VERSION},
         status::{Channel, ChannelInfo, State, Stats},
     },
     tasks::Tasks,
@@ -33,18 +33,19 @@ use crate::{
     },
 };
 
-/// How long the producer may take to answer, and to open the way for the data.
+/// The time for a producer to respond, and to open the data stream. After it the consumer pauses
+/// and retries.
 pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
-/// A subscription that lasted this long was a success: the next failure is a new one.
+/// A subscription that lasts this long resets the backoff.
 const STABLE_AFTER: Duration = Duration::from_secs(5);
-/// How often it is looked whether unread data have ended.
+/// The interval between checks for the end of unread data.
 pub(super) const SETTLE_INTERVAL: Duration = Duration::from_secs(1);
-/// How long at most until a producer without a free place is asked again.
+/// The longest pause before retrying a producer that had no capacity.
 const CAPACITY_PAUSE: Duration = Duration::from_secs(1);
 
-/// What all subscriptions of a consumer are made with.
+/// The dependencies shared by all subscriptions of a consumer.
 #[derive(Clone, Debug)]
-pub(super) struct Means {
+pub(super) struct SubscriptionContext {
     pub(super) transport: Transport,
     pub(super) discovery: Discovery,
     pub(super) random: Random,
@@ -55,55 +56,55 @@ pub(super) struct Means {
 #[derive(Debug)]
 pub(super) struct Subscription {
     number: u64,
-    core: Arc<Core>,
-    means: Means,
-    /// The producer's entry; `None` once it does not announce the stream any more.
+    core: Arc<ConsumerState>,
+    means: SubscriptionContext,
+    /// The producer's record; `None` once it does not announce the stream any more.
     peer: watch::Receiver<Option<PeerEntry>>,
-    claim: Claim,
+    claim: ProducerDialRace,
     pauses: Pauses,
     /// The data of the subscription before, which may not have been read to the end.
     draining: Option<oneshot::Receiver<()>>,
     /// Catalogs were exchanged with this producer because it did not know us.
     introduced: Option<PeerId>,
-    /// What was sent meanwhile is not wanted: it was too much, or cannot be decoded.
+    /// True if the next subscription skips the backlog, which was too large or undecodable.
     live: bool,
 }
 
-/// How a subscription ended, for the producer and for what was not read.
+/// The way a subscription ended, which decides what happens to its control stream and unread data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Ending {
+enum SubscriptionEndKind {
     /// The producer has sent everything.
     Complete,
-    /// The connection broke; this side comes back.
+    /// The connection broke; the consumer will resume.
     Broken,
-    /// One side does not want any more.
+    /// One side ended the subscription on purpose.
     Cut,
 }
 
-/// A subscription that is over: when to try again, and why.
-struct Over {
-    ending: Ending,
-    until: Until,
+/// An ended subscription: the cause, and when to retry.
+struct SubscriptionEnd {
+    ending: SubscriptionEndKind,
+    until: ResubscribeTrigger,
     error: SubscribeError,
 }
 
-/// What to wait for before the next attempt.
-enum Until {
+/// The event to wait for before the next attempt.
+enum ResubscribeTrigger {
     /// Nothing.
     Now,
     /// A pause of the backoff.
     Pause,
-    /// The producer's invitation on this stream or a change of its entry, or else this time.
-    Change(Option<Box<Control>>, Duration),
+    /// An invitation on this control stream, a change of the producer's record, or this timeout.
+    Change(Option<Box<SubscriptionControl>>, Duration),
 }
 
 impl Subscription {
     pub(super) fn new(
         number: u64,
-        core: Arc<Core>,
-        means: Means,
+        core: Arc<ConsumerState>,
+        means: SubscriptionContext,
         peer: watch::Receiver<Option<PeerEntry>>,
-        claim: Claim,
+        claim: ProducerDialRace,
     ) -> Self {
         let pauses = Pauses::new(core.config.backoff.clone(), means.random.clone());
         let (draining, introduced, live) = (None, None, false);
@@ -111,7 +112,7 @@ impl Subscription {
     }
 
     pub(super) async fn run(mut self) {
-        // Without the worker nobody tells any more what becomes of the producer.
+        // Stop when the worker, which sends the producer's records, is gone.
         while self.peer.has_changed().is_ok() {
             let Some(entry) = self.peer.borrow_and_update().clone() else {
                 if self.is_read().await {
@@ -132,8 +133,8 @@ impl Subscription {
         let _ = self.means.reports.unbounded_send(Report::Ended { number: self.number });
     }
 
-    /// The producer announces the stream no more, and may send what it had yet: it is judged until
-    /// that has been read. False if it announces the stream again before.
+    /// Waits until the remaining data of a producer that withdrew the stream are read; it is still
+    /// judged meanwhile. Returns false if it announces the stream again first.
     async fn is_read(&mut self) -> bool {
         let Some(mut draining) = self.draining.take() else { return true };
         loop {
@@ -147,13 +148,13 @@ impl Subscription {
         false
     }
 
-    /// One subscription from beginning to end; says why it ended and when to try again.
-    async fn attempt(&mut self, entry: PeerEntry) -> (Until, SubscribeError) {
+    /// Runs one subscription to its end. Returns when to retry, and why it ended.
+    async fn attempt(&mut self, entry: PeerEntry) -> (ResubscribeTrigger, SubscribeError) {
         let connecting = self.means.transport.connect(entry.address().clone());
         let link = tokio::select! {
             link = connecting => link,
             () = self.other_preferred(*entry.id()) => {
-                return (Until::Now, SubscribeError::OtherPreferred);
+                return (ResubscribeTrigger::Now, SubscribeError::OtherPreferred);
             }
         };
         let link = match link {
@@ -161,7 +162,7 @@ impl Subscription {
             Err(error) => {
                 let (number, peer) = (self.number, *entry.id());
                 let _ = self.means.reports.unbounded_send(Report::Unreached { number, peer });
-                return (Until::Pause, error.into());
+                return (ResubscribeTrigger::Pause, error.into());
             }
         };
         if !self.claim.reach() {
@@ -171,11 +172,11 @@ impl Subscription {
         let slot = link.reserve_bulk();
         let mut control = match self.ask(&link, &slot).await {
             Ok(control) => control,
-            Err(error) => return (Until::Pause, error),
+            Err(error) => return (ResubscribeTrigger::Pause, error),
         };
         let place = match timeout(ANSWER_TIMEOUT, control.next()).await {
-            Ok(Ok(Some(Answer::Accepted(place)))) => place,
-            Ok(Ok(Some(Answer::Refused(refusal)))) => {
+            Ok(Ok(Some(ProducerMessage::Accepted(place)))) => place,
+            Ok(Ok(Some(ProducerMessage::Refused(refusal)))) => {
                 tell_refused(&link, refusal.reason(), PROTOCOL, VERSION);
                 let error = SubscribeError::from_refusal(&refusal, self.core.schema.as_deref());
                 return self.refused(entry, error, Some(Box::new(control))).await;
@@ -187,13 +188,17 @@ impl Subscription {
         self.subscribed(entry, control, slot, place).await
     }
 
-    async fn ask(&self, link: &Link, slot: &BulkSlot) -> Result<Control, SubscribeError> {
+    async fn ask(
+        &self,
+        link: &Link,
+        slot: &BulkSlot,
+    ) -> Result<SubscriptionControl, SubscribeError> {
         let opened = link.open(StreamKind::Subscribe).await;
         let (send, recv) = opened.map_err(|error| match error {
             OpenError::Lost(reason) => SubscribeError::Lost(reason),
             OpenError::NoLane(_) => SubscribeError::Lost(CloseReason::Timeout),
         })?;
-        let mut control = Control::new(send, recv, self.core.meter.clone());
+        let mut control = SubscriptionControl::new(send, recv, self.core.meter.clone());
         let config = &self.core.config;
         let from = match self.core.reader().place(self.number) {
             Some(_) if self.live => From::Live,
@@ -219,25 +224,25 @@ impl Subscription {
         &mut self,
         entry: PeerEntry,
         error: SubscribeError,
-        control: Option<Box<Control>>,
-    ) -> (Until, SubscribeError) {
+        control: Option<Box<SubscriptionControl>>,
+    ) -> (ResubscribeTrigger, SubscribeError) {
         let until = match &error {
-            SubscribeError::NoCapacity => Until::Change(control, CAPACITY_PAUSE),
+            SubscribeError::NoCapacity => ResubscribeTrigger::Change(control, CAPACITY_PAUSE),
             SubscribeError::StreamNotFound
             | SubscribeError::NotAllowed
             | SubscribeError::TicketsPending
             | SubscribeError::SchemaMismatch { .. }
-            | SubscribeError::Undecodable(_) => Until::Change(control, LONGEST_PAUSE),
+            | SubscribeError::Undecodable(_) => ResubscribeTrigger::Change(control, LONGEST_PAUSE),
             SubscribeError::Refused(CloseReason::UnknownPeer)
                 if self.introduced != Some(*entry.id()) =>
             {
                 self.introduced = Some(*entry.id());
                 match self.means.discovery.sync_with(entry.address().clone()).await {
-                    Ok(()) => Until::Now,
-                    Err(_) => Until::Pause,
+                    Ok(()) => ResubscribeTrigger::Now,
+                    Err(_) => ResubscribeTrigger::Pause,
                 }
             }
-            _ => Until::Pause,
+            _ => ResubscribeTrigger::Pause,
         };
         (until, error)
     }
@@ -246,10 +251,10 @@ impl Subscription {
     async fn subscribed(
         &mut self,
         entry: PeerEntry,
-        mut control: Control,
+        mut control: SubscriptionControl,
         mut slot: BulkSlot,
-        place: Place,
-    ) -> (Until, SubscribeError) {
+        place: StreamOffset,
+    ) -> (ResubscribeTrigger, SubscribeError) {
         let channel = Arc::new(Channel {
             stream: self.core.config.stream_id,
             name: self.core.config.name.clone(),
@@ -275,9 +280,14 @@ impl Subscription {
             return (over.until, over.error);
         };
         let taken = control.taken.clone();
-        let parts =
-            SourceParts { stream, slot, channel: channel.clone(), place, taken: taken.clone() };
-        let (source, told) = Source::new(parts);
+        let parts = DatumSourceParts {
+            stream,
+            slot,
+            channel: channel.clone(),
+            place,
+            taken: taken.clone(),
+        };
+        let (source, told) = DatumSource::new(parts);
         let mut ended = DataEnd::new(told);
         channel.stats.start();
         state.send_replace(State::Connected);
@@ -300,25 +310,35 @@ impl Subscription {
         (over.until, over.error)
     }
 
-    /// Takes leave of the producer; gives the control stream back if there is still something to
-    /// say on it.
-    fn part(&self, mut control: Control, ending: Ending) -> Option<Control> {
-        if ending == Ending::Complete {
+    /// Ends the subscription. Returns the control stream if it is still needed for
+    /// acknowledgements.
+    fn part(
+        &self,
+        mut control: SubscriptionControl,
+        ending: SubscriptionEndKind,
+    ) -> Option<SubscriptionControl> {
+        if ending == SubscriptionEndKind::Complete {
             return Some(control);
         }
         if self.core.config.group.is_some() {
             // Others in the group get what has not been acknowledged.
             self.core.reader().abandon(self.number);
         }
-        if ending == Ending::Broken {
+        if ending == SubscriptionEndKind::Broken {
             control.writer.reset(CloseReason::UnexpectedClose);
         }
         None
     }
 
-    /// At most one subscription's data wait to be read while the next one's come in: holds until
-    /// those of the subscription before this one have been read.
-    async fn drain(&mut self, control: Option<Control>, ended: DataEnd, taken: Arc<TakenSignal>) {
+    /// Leaves the unread data to a background task, then waits until those of the previous
+    /// subscription are read. So at most one ended subscription has unread data while the next one
+    /// runs.
+    async fn drain(
+        &mut self,
+        control: Option<SubscriptionControl>,
+        ended: DataEnd,
+        taken: Arc<TakenSignal>,
+    ) {
         self.core.reader().settle(self.number);
         let (done, drained) = oneshot::channel();
         let lingering = linger(self.core.clone(), self.number, control, ended, taken);
@@ -336,21 +356,23 @@ impl Subscription {
     async fn until_ended(
         &mut self,
         entry: PeerEntry,
-        control: &mut Control,
+        control: &mut SubscriptionControl,
         ended: &mut DataEnd,
         taken: &Arc<TakenSignal>,
-    ) -> Over {
+    ) -> SubscriptionEnd {
         let (core, number) = (self.core.clone(), self.number);
         let other_preferred = self.other_preferred(*entry.id());
-        let Control { writer, reader, said, .. } = control;
+        let SubscriptionControl { writer, reader, said, .. } = control;
         let end = tokio::select! {
-            said = Control::next_of(reader, said, taken, &core.meter) => return self.heard(entry, said).await,
-            // It ends only when the producer cannot be told any more: the stream says why.
+            said = SubscriptionControl::next_of(reader, said, taken, &core.meter) => {
+                return self.heard(entry, said).await;
+            }
+            // This ends only when a write fails; the control stream then gives the reason.
             () = acknowledge(&core, number, writer, taken, false) => None,
             end = ended.end() => end,
             () = other_preferred => {
-                let (until, error) = (Until::Now, SubscribeError::OtherPreferred);
-                return Over { ending: Ending::Cut, until, error };
+                let (until, error) = (ResubscribeTrigger::Now, SubscribeError::OtherPreferred);
+                return SubscriptionEnd { ending: SubscriptionEndKind::Cut, until, error };
             }
         };
         let error = match end {
@@ -367,11 +389,11 @@ impl Subscription {
             }
         };
         let (until, error) = self.refused(entry, error, None).await;
-        Over { ending: Ending::Cut, until, error }
+        SubscriptionEnd { ending: SubscriptionEndKind::Cut, until, error }
     }
 
-    /// Resolves when another producer is to be followed than this one. One that announces the stream no more
-    /// has time to send its last data.
+    /// Resolves when another producer is chosen instead of `followed`. If that has withdrawn the
+    /// stream, it first gets time to send its last data.
     fn other_preferred(&self, followed: PeerId) -> impl Future<Output = ()> + use<> {
         let (mut peer, discovery) = (self.peer.clone(), self.means.discovery.clone());
         let (stream, prefers) =
@@ -390,27 +412,32 @@ impl Subscription {
         }
     }
 
-    /// What the producer says ends the subscription.
+    /// Interprets the control message or error that ended the subscription.
     async fn heard(
         &mut self,
         entry: PeerEntry,
-        said: Result<Option<Answer>, MessageError>,
-    ) -> Over {
+        said: Result<Option<ProducerMessage>, MessageError>,
+    ) -> SubscriptionEnd {
         let reason = match said {
-            Ok(Some(Answer::Ended { code })) => CloseReason::from_code(code),
+            Ok(Some(ProducerMessage::Ended { code })) => CloseReason::from_code(code),
             Ok(None) => return broken(CloseReason::UnexpectedClose),
             Ok(Some(_)) => return broken(CloseReason::ProtocolViolation),
             Err(error) => return broken(reason_of(&error)),
         };
         let error = SubscribeError::from_reason(reason);
-        let ending =
-            if reason == CloseReason::StreamNotFound { Ending::Complete } else { Ending::Cut };
+        let ending = if reason == CloseReason::StreamNotFound {
+            SubscriptionEndKind::Complete
+        } else {
+            SubscriptionEndKind::Cut
+        };
         let (until, error) = match error {
-            // Asking again makes the producer tell when that has changed.
-            SubscribeError::NotAllowed | SubscribeError::TicketsPending => (Until::Pause, error),
+            // After a new request the producer will send an invitation when this changes.
+            SubscribeError::NotAllowed | SubscribeError::TicketsPending => {
+                (ResubscribeTrigger::Pause, error)
+            }
             error => self.refused(entry, error, None).await,
         };
-        Over { ending, until, error }
+        SubscriptionEnd { ending, until, error }
     }
 
     /// Tells the worker about the channel.
@@ -426,14 +453,14 @@ impl Subscription {
 
     /// Waits for the time of the next attempt; at most until the producer announces the stream no
     /// more.
-    async fn wait(&mut self, until: Until, version: PeerEntryVersion) {
+    async fn wait(&mut self, until: ResubscribeTrigger, version: PeerEntryVersion) {
         let newer = |entry: &Option<PeerEntry>| {
             entry.as_ref().is_none_or(|entry| entry.update_version() != version)
         };
         match until {
-            Until::Now => {}
-            Until::Pause => {
-                // One that was started again is at another address, or well again.
+            ResubscribeTrigger::Now => {}
+            ResubscribeTrigger::Pause => {
+                // A restarted producer may have a new address, or be healthy again.
                 let restarted = |entry: &Option<PeerEntry>| {
                     let start = entry.as_ref().map(|entry| entry.update_version().started_at());
                     start != Some(version.started_at())
@@ -447,7 +474,7 @@ impl Subscription {
                     () = tokio::time::sleep(pause) => {}
                 }
             }
-            Until::Change(control, at_most) => {
+            ResubscribeTrigger::Change(control, at_most) => {
                 tokio::select! {
                     _ = self.peer.wait_for(newer) => {}
                     () = invited(control) => {}
@@ -475,13 +502,13 @@ async fn linked(transport: &Transport, peer: Option<PeerId>) {
     }
 }
 
-fn broken(reason: CloseReason) -> Over {
+fn broken(reason: CloseReason) -> SubscriptionEnd {
     let (until, error) = lost(reason);
-    Over { ending: Ending::Broken, until, error }
+    SubscriptionEnd { ending: SubscriptionEndKind::Broken, until, error }
 }
 
-fn lost(reason: CloseReason) -> (Until, SubscribeError) {
-    (Until::Pause, SubscribeError::Lost(reason))
+fn lost(reason: CloseReason) -> (ResubscribeTrigger, SubscribeError) {
+    (ResubscribeTrigger::Pause, SubscribeError::Lost(reason))
 }
 
 pub(super) fn reason_of(error: &MessageError) -> CloseReason {
@@ -491,5 +518,5 @@ pub(super) fn reason_of(error: &MessageError) -> CloseReason {
     }
 }
 
-/// Whom a refusal is from, for [`Consumer::refusals`](super::Consumer::refusals).
-pub(super) type Refusals = std::collections::BTreeMap<PeerId, SubscribeError>;
+/// The latest error for each producer, for [`Consumer::refusals`](super::Consumer::refusals).
+pub(super) type ProducerRefusals = std::collections::BTreeMap<PeerId, SubscribeError>;

@@ -19,91 +19,92 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use self::{choice::Choice, waiting::Waiting};
+use self::{choice::Choice, waiting::ProducerDialQueue};
 use super::{
-    Core,
+    ConsumerState,
     budget::end_overdue,
-    subscription::{Means, Subscription},
+    subscription::{Subscription, SubscriptionContext},
 };
 use crate::{
     discovery::{PeerDelta, PeerDeltas, PeerEntry, PeerInfo},
     id::{PeerId, UniqueId},
-    streams::{alone::Alone, eligible, error::SubscribeError, status::ChannelInfo},
+    streams::{absence::PeerAbsenceLog, eligible, error::SubscribeError, status::ChannelInfo},
     tasks::Tasks,
     ticket::Expiration,
     transport::CloseReason,
 };
 
-/// How many producers that were not reached yet are sought at once: whoever is in the catalog may
-/// name as many as he likes that do not exist.
+/// The number of not yet reached producers that are dialled at once. The rest wait, those with the
+/// fewest attempts first. It is limited because a peer can announce any number of producers that do
+/// not exist.
 const MAX_SOUGHT: usize = 256;
-/// How often one that was sought in vain gives way to another one that was, too.
+/// The interval at which an unreachable producer yields to a waiting one that has also failed.
 const EXCHANGE_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How often those are judged again that were refused: by a date in their tickets, or by another key, they may pass
-/// though nothing of them has changed.
+/// The interval at which refused producers are judged again. A date in a ticket or a new key can
+/// make one pass without a change to its record.
 const LOOK_AGAIN: Duration = Duration::from_secs(60);
 
-/// What the subscriptions tell.
+/// A message to the worker from one of its tasks.
 #[derive(Debug)]
 pub(super) enum Report {
     /// The producer could not be reached.
     Unreached { number: u64, peer: PeerId },
-    /// Why the producer is not subscribed to, or that it is.
+    /// The subscription's latest error; `None` once it is connected.
     Refused { number: u64, peer: PeerId, error: Option<SubscribeError> },
-    /// The channel of a subscription, or that it has none any more.
+    /// The subscription's channel; `None` once that has ended.
     Channel { number: u64, channel: Option<ChannelInfo> },
     /// The subscription's producer announces the stream no more, and its data have ended.
     Ended { number: u64 },
-    /// The distance to a producer was measured, as far as it can be.
+    /// The round-trip probe of a producer has finished, with or without a result.
     Measured(PeerId),
-    /// Whether a producer has been reached that is preferred to the one that is followed.
+    /// The result of dialling a producer that is preferred to the current one.
     Preferred { peer: PeerId, is_reached: bool },
 }
 
 #[derive(Debug)]
-struct Subscribed {
+struct SubscriptionHandle {
     number: u64,
-    /// As it was judged last.
+    /// The producer's record, as last judged.
     entry: PeerEntry,
-    /// The same, as long as it announces the stream.
+    /// The record for the subscription's task; `None` once the stream is withdrawn.
     peer: watch::Sender<Option<PeerEntry>>,
-    /// When the producer's tickets are to be judged again.
+    /// The expiration of the peer's access, at which its tickets are judged again.
     until: Expiration,
-    claim: Claim,
-    /// How often it was sought in vain, before it was reached.
+    claim: ProducerDialRace,
+    /// The number of failed dial attempts.
     tried: u32,
     task: Tasks,
 }
 
-impl Subscribed {
-    /// Whether the producer announces the stream no more, and is only read to the end.
+impl SubscriptionHandle {
+    /// Returns true if the producer has withdrawn the stream and its remaining data are being read.
     fn is_draining(&self) -> bool {
         self.peer.borrow().is_none()
     }
 }
 
-/// What becomes of a search: a subscription that has reached its producer is not given up for
-/// another, and one that was given up subscribes to nothing. Who says so first is right: the two
-/// may be under way at once, and data that have come must not be dropped.
+/// Settles the race between a subscription reaching its producer and the worker giving up on it.
+/// The first wins: a reached producer is not given up, so no received data are dropped, and a dial
+/// that was given up does not subscribe.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Claim(Arc<OnceLock<Outcome>>);
+pub(super) struct ProducerDialRace(Arc<OnceLock<ProducerDialOutcome>>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Outcome {
+enum ProducerDialOutcome {
     Reached,
     GivenUp,
 }
 
-impl Claim {
-    /// The producer was reached; false if the search was given up.
+impl ProducerDialRace {
+    /// Marks the producer as reached. Returns false if the dial was given up first.
     pub(super) fn reach(&self) -> bool {
-        *self.0.get_or_init(|| Outcome::Reached) == Outcome::Reached
+        *self.0.get_or_init(|| ProducerDialOutcome::Reached) == ProducerDialOutcome::Reached
     }
 
-    /// The search is given up; false if the producer was reached.
+    /// Gives up the dial. Returns false if the producer was reached first.
     fn give_up(&self) -> bool {
-        *self.0.get_or_init(|| Outcome::GivenUp) == Outcome::GivenUp
+        *self.0.get_or_init(|| ProducerDialOutcome::GivenUp) == ProducerDialOutcome::GivenUp
     }
 
     fn is_open(&self) -> bool {
@@ -113,38 +114,38 @@ impl Claim {
 
 #[derive(Debug)]
 pub(super) struct Worker {
-    core: Arc<Core>,
-    means: Means,
+    core: Arc<ConsumerState>,
+    means: SubscriptionContext,
     tasks: Tasks,
     reports: UnboundedReceiver<Report>,
-    subscriptions: BTreeMap<PeerId, Subscribed>,
-    /// Producers to which the distance is measured before they are judged, with how often they
-    /// were tried in vain.
+    subscriptions: BTreeMap<PeerId, SubscriptionHandle>,
+    /// Producers whose round trip is being measured before they are judged, with their failed
+    /// attempts.
     measured: BTreeMap<PeerId, (PeerEntry, u32)>,
-    /// Producers that are sought later.
-    waiting: Waiting,
-    /// Of a consumer that follows one producer only, the one that it prefers.
+    /// Producers that wait to be dialled.
+    waiting: ProducerDialQueue,
+    /// Selects the producer, if the consumer follows only one.
     choice: Option<Choice>,
-    /// The one that it goes over to once that is reached.
+    /// The preferred producer being dialled; the consumer switches once it is reached.
     reaching: Option<PeerId>,
     next_exchange: Instant,
-    /// When those are judged again that were refused, if any were.
+    /// The time at which refused producers are judged again, if there are any.
     next_look: Option<Instant>,
     channels: BTreeMap<u64, ChannelInfo>,
     next_number: u64,
-    alone: Alone,
-    /// Why producers have refused this consumer, as far as the log knows.
+    alone: PeerAbsenceLog,
+    /// The causes of refusal that were already logged.
     told: Vec<(PeerId, Discriminant<SubscribeError>)>,
 }
 
 impl Worker {
     pub(super) fn new(
-        core: Arc<Core>,
-        means: Means,
+        core: Arc<ConsumerState>,
+        means: SubscriptionContext,
         tasks: Tasks,
         reports: UnboundedReceiver<Report>,
     ) -> Self {
-        let alone = Alone::new(core.config.name.clone(), "producer");
+        let alone = PeerAbsenceLog::new(core.config.name.clone(), "producer");
         let local = means.transport.id();
         let preferences = core.config.preferences.clone();
         let choice = preferences.map(|it| Choice::new(it, UniqueId::hash(local.as_bytes())));
@@ -155,7 +156,7 @@ impl Worker {
             reports,
             subscriptions: BTreeMap::new(),
             measured: BTreeMap::new(),
-            waiting: Waiting::default(),
+            waiting: ProducerDialQueue::default(),
             choice,
             reaching: None,
             next_exchange: Instant::now(),
@@ -183,7 +184,7 @@ impl Worker {
         let has_validators = !self.core.config.ticket_validators.is_empty();
         loop {
             let expiry = self.next_expiry();
-            let draining = self.subscriptions.values().any(Subscribed::is_draining);
+            let draining = self.subscriptions.values().any(SubscriptionHandle::is_draining);
             let next_choice = self.choice.as_ref().and_then(Choice::next_choice);
             tokio::select! {
                 deltas = peers.next() => match deltas {
@@ -191,7 +192,7 @@ impl Worker {
                     None => return,
                 },
                 Some(report) = self.reports.next() => self.hear(report),
-                // Nobody else tells of those that do not announce the stream.
+                // The deltas do not cover producers that have withdrawn the stream.
                 changed = catalog.changed(), if draining => match changed {
                     Ok(()) => self.review_draining(),
                     Err(_) => return,
@@ -230,8 +231,8 @@ impl Worker {
                 if self.subscriptions.contains_key(&peer) && self.choose() {
                     return;
                 }
-                // What it sends can still be read, as long as it is eligible otherwise; it is not
-                // asked again.
+                // Its remaining data can be read while it stays eligible; it is not subscribed to
+                // again.
                 if let Some(subscribed) = self.subscriptions.get(&peer) {
                     subscribed.peer.send_replace(None);
                 }
@@ -239,12 +240,12 @@ impl Worker {
         }
     }
 
-    /// Begins with producers that wait, as far as there is room for them.
+    /// Starts dialling waiting producers, up to [`MAX_SOUGHT`].
     fn seek(&mut self, now: Instant) {
         if self.waiting.is_empty() {
             return;
         }
-        // Those that are connected take no time to be reached.
+        // Connected peers need no dial, so the limit does not apply.
         for link in self.means.transport.links() {
             if let Some((entry, tried)) = self.waiting.remove(&link.peer()) {
                 self.measure_and_judge(entry, tried);
@@ -260,8 +261,9 @@ impl Worker {
         }
     }
 
-    /// Whether one more producer can be sought; if need be, one that was sought in vain waits. Those
-    /// that never were do not wait for that.
+    /// Returns true if one more producer can be dialled. At the limit, it requeues the one with the
+    /// most failed attempts: at once for an untried producer, otherwise once per
+    /// [`EXCHANGE_INTERVAL`].
     fn has_room(&mut self, now: Instant) -> bool {
         let Some(least) = self.waiting.least_tried() else { return false };
         let sought = self.subscriptions.iter().filter(|(_, it)| it.claim.is_open());
@@ -283,12 +285,12 @@ impl Worker {
             let entry = subscribed.peer.borrow().clone();
             entry.into_iter().for_each(|entry| self.waiting.insert(entry, tried));
         }
-        // If it was reached just now, that has made room as well.
+        // If it was reached just now, it no longer counts against the limit either.
         true
     }
 
-    /// A producer that was tried so often in vain is there or has changed. Conditions may ask how
-    /// far away it is, so that is learnt first.
+    /// Judges a new or changed producer, after measuring its round trip if that matters. `tried` is
+    /// the number of failed dial attempts.
     fn measure_and_judge(&mut self, entry: PeerEntry, tried: u32) {
         let discovery = &self.means.discovery;
         let matters = discovery.has_max_rtt()
@@ -309,14 +311,14 @@ impl Worker {
         }
     }
 
-    /// Is this producer, which was tried so often in vain, one for us?
+    /// Follows or drops a producer according to its eligibility.
     fn judge(&mut self, entry: PeerEntry, tried: u32) {
         let peer = *entry.id();
         let Some(until) = self.accepts(&entry) else {
             self.next_look.get_or_insert_with(|| Instant::now() + LOOK_AGAIN);
             self.choice.iter_mut().for_each(|choice| choice.forget(&peer));
             if let Some(subscribed) = self.subscriptions.get(&peer) {
-                // Where it stood counts, also at another producer.
+                // Keep the position: it also applies at another producer.
                 self.core.reader().drop_unread(subscribed.number);
                 if self.choose() {
                     return;
@@ -332,7 +334,7 @@ impl Worker {
         self.follow(entry, until, tried);
     }
 
-    /// Judges all again that announce the stream and are not followed.
+    /// Judges again all producers of the stream that are not followed.
     fn look_again(&mut self) {
         self.next_look = None;
         let (catalog, stream) = (self.means.discovery.catalog(), self.core.config.stream_id);
@@ -343,7 +345,7 @@ impl Worker {
         }
     }
 
-    /// Subscribes to a producer, or takes in what is new of one.
+    /// Subscribes to a producer, or updates the existing subscription with its record.
     fn follow(&mut self, entry: PeerEntry, until: Expiration, tried: u32) {
         let peer = *entry.id();
         let Some(subscribed) = self.subscriptions.get_mut(&peer) else {
@@ -359,8 +361,8 @@ impl Worker {
         }
     }
 
-    /// Until when a producer with this entry is one for us, if it is. It is judged by the distance
-    /// that was told last: when that changes, it is judged again.
+    /// Returns when a producer's access expires; `None` if it is not eligible. Uses the last
+    /// published round-trip time, a change of which triggers a new judgement.
     fn accepts(&self, entry: &PeerEntry) -> Option<Expiration> {
         let (config, discovery) = (&self.core.config, &self.means.discovery);
         let peer = entry.id();
@@ -373,13 +375,13 @@ impl Worker {
         config.accepts(&info, held, discovery).ok()
     }
 
-    /// The catalog has changed: are those that announce the stream no more still eligible?
+    /// Judges draining producers again after a catalog change.
     fn review_draining(&mut self) {
         let discovery = &self.means.discovery;
         let catalog = discovery.catalog();
         let draining = self.subscriptions.values().filter(|it| it.is_draining());
         let changed = draining.filter_map(|it| {
-            // Who is not in the catalog any more is judged by what it was.
+            // A peer that has left the catalog is judged by its last record.
             let known = catalog.get(it.entry.id())?;
             let is_same = known.shows_the_same_as(&it.entry) && !discovery.is_too_far(known.id());
             (!is_same).then(|| known.clone())
@@ -387,7 +389,7 @@ impl Worker {
         changed.collect::<Vec<_>>().into_iter().for_each(|entry| self.judge_draining(entry));
     }
 
-    /// A producer that announces the stream no more is only judged: it is not asked again.
+    /// Judges a draining producer without subscribing to it again.
     fn judge_draining(&mut self, entry: PeerEntry) {
         let Some(until) = self.accepts(&entry) else { return self.cut(entry.id()) };
         if let Some(subscribed) = self.subscriptions.get_mut(entry.id()) {
@@ -395,7 +397,7 @@ impl Worker {
         }
     }
 
-    /// When the tickets of a producer expire next.
+    /// The time of the next check for expired tickets of producers.
     fn next_expiry(&self) -> Option<Instant> {
         let untils = self.subscriptions.values().map(|subscribed| subscribed.until);
         eligible::next_expiry(untils, self.means.discovery.date())
@@ -405,7 +407,7 @@ impl Worker {
     fn judge_expiring(&mut self, by: Expiration) {
         let expired = self.subscriptions.values().filter(|it| it.until <= by);
         let expired: Vec<_> = expired.map(|it| (it.entry.clone(), it.is_draining())).collect();
-        // Those that were renewed may be in the catalog already.
+        // Renewed tickets may be in the catalog already.
         let (catalog, stream) = (self.means.discovery.catalog(), self.core.config.stream_id);
         for (entry, is_draining) in expired {
             let known = catalog.get(entry.id());
@@ -423,17 +425,18 @@ impl Worker {
         self.next_number += 1;
         let peer = *entry.id();
         let (sender, receiver) = watch::channel(Some(entry.clone()));
-        let (task, claim) = (self.tasks.child(), Claim::default());
+        let (task, claim) = (self.tasks.child(), ProducerDialRace::default());
         let (core, means) = (self.core.clone(), self.means.clone());
         let subscription = Subscription::new(number, core, means, receiver, claim.clone());
         task.spawn("streams.subscription", subscription.run());
-        let subscribed = Subscribed { number, entry, peer: sender, until, claim, tried, task };
+        let subscribed =
+            SubscriptionHandle { number, entry, peer: sender, until, claim, tried, task };
         self.subscriptions.insert(peer, subscribed);
     }
 
-    /// The producer is not eligible any more: nothing of it is wanted.
+    /// Drops the subscription and unread data of a producer that is no longer eligible.
     fn cut(&mut self, peer: &PeerId) {
-        // It may have been sought in vain before it had to wait.
+        // A requeued producer has no subscription, but may have a recorded error.
         self.core.set_refusal(*peer, None);
         let Some(subscribed) = self.subscriptions.remove(peer) else { return };
         subscribed.task.cancel();
@@ -444,7 +447,7 @@ impl Worker {
     }
 
     fn hear(&mut self, report: Report) {
-        let current = |number: u64, subscriptions: &BTreeMap<PeerId, Subscribed>| {
+        let current = |number: u64, subscriptions: &BTreeMap<PeerId, SubscriptionHandle>| {
             subscriptions.values().any(|subscribed| subscribed.number == number)
         };
         match report {
@@ -461,7 +464,8 @@ impl Worker {
                 if subscribed.is_some_and(|it| it.number == number && !it.is_draining()) {
                     error.iter().for_each(|error| self.tell_refusal(&peer, error));
                     let is_refused = error.as_ref().is_some_and(|error| {
-                        // Whose connection breaks is back soon; who does not answer is not.
+                        // A broken connection is soon restored; an unresponsive producer is
+                        // avoided.
                         let is_silent = matches!(
                             error,
                             SubscribeError::Lost(CloseReason::Timeout | CloseReason::TimedOut)
@@ -490,7 +494,7 @@ impl Worker {
                 }
                 return;
             }
-            // What a subscription said before it was cut does not count any more.
+            // Ignore late reports of a subscription that was cut.
             Report::Channel { number, .. } if !current(number, &self.subscriptions) => return,
             Report::Channel { number, channel: Some(channel) } => {
                 self.channels.insert(number, channel);
@@ -518,7 +522,7 @@ impl Worker {
         let connected = self.channels.values().filter(|channel| channel.is_connected());
         let peers: Vec<_> = connected.map(|channel| channel.peer().clone()).collect();
         self.alone.see(peers.len());
-        // Should they refuse it again, that is news.
+        // A new refusal by a connected producer is logged again.
         self.told.retain(|(refused, _)| peers.iter().all(|peer| peer.id() != refused));
         self.core.meter.producers(peers.len());
         self.core.channels.set(self.channels.values().cloned().collect());

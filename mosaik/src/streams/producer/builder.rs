@@ -1,10 +1,10 @@
-//! Options of a producer, and under which name its type is streamed.
+//! The builder of a producer.
 
 use std::{fmt, ops::Deref, sync::Arc, time::Duration};
 
 use tokio::sync::mpsc::UnboundedSender;
 
-use super::{BuilderError, OnLag, Producer, ProducerConfig, Undelivered};
+use super::{BuilderError, OnLag, Producer, ProducerConfig, UndeliveredSink};
 use crate::{
     discovery::PeerInfo,
     id::{StreamId, UniqueId},
@@ -16,7 +16,7 @@ use crate::{
     tickets::{self, TicketValidator, ZoneRef},
 };
 
-/// After this a producer has room for more datums than it can send.
+/// The highest start of a series; higher ones are clamped, so that datum numbers cannot overflow.
 const LAST_OF_SERIES: u64 = 1 << 62;
 
 /// Builds a [`Producer`].
@@ -47,7 +47,7 @@ impl<D> Named<D> {
     }
 }
 
-/// What a [`Builder`] offers for types that have no stream name.
+/// The part of a [`Builder`] that accepts types without a stream name.
 pub struct BySerde<'s, D> {
     streams: &'s Streams,
     config: ProducerConfig,
@@ -67,7 +67,7 @@ impl<'s, D> Builder<'s, D, Unnamed> {
     /// # Errors
     /// [`BuilderError::AlreadyExists`] with the producer of this stream, if there is one on this
     /// node; [`BuilderError::TypeMismatch`] if it is of another type;
-    /// [`BuilderError::NotAnnounced`] if the node's entry has no room for it.
+    /// [`BuilderError::NotAnnounced`] if the node's record would become too large.
     pub fn build(self) -> Result<Producer<D>, BuilderError<D>>
     where
         D: Datum,
@@ -130,7 +130,7 @@ impl<D> Builder<'_, D, Named<D>> {
     /// # Errors
     /// [`BuilderError::AlreadyExists`] with the producer of this stream, if there is one on this
     /// node; [`BuilderError::TypeMismatch`] if it is of another type;
-    /// [`BuilderError::NotAnnounced`] if the node's entry has no room for it.
+    /// [`BuilderError::NotAnnounced`] if the node's record would become too large.
     pub fn build(self) -> Result<Producer<D>, BuilderError<D>>
     where
         D: Send + 'static,
@@ -139,19 +139,18 @@ impl<D> Builder<'_, D, Named<D>> {
         let zone = config.zone.take();
         let zone = streams.enter(zone, &mut config.stream_id, &mut config.ticket_validators);
         let codec = self.state.codec().in_zone(zone);
-        let undelivered = undelivered.map(|sink| Undelivered::new(sink, codec));
+        let undelivered = undelivered.map(|sink| UndeliveredSink::new(sink, codec));
         streams.open_producer(config, codec, undelivered)
     }
 }
 
 impl<D, S> Builder<'_, D, S> {
     /// Serves only consumers for which the predicate holds; several must all hold. Judged again
-    /// whenever the consumer's entry changes, or tickets that it names have arrived: one that does
+    /// whenever the consumer's record changes, or tickets that it names have arrived: one that does
     /// not pass any more is cut.
     ///
-    /// The round-trip time that a predicate sees is the connection's at that moment. That it
-    /// changes is no occasion to judge a consumer again: one that is served and near a limit is not
-    /// cut and admitted by turns.
+    /// A predicate sees the connection's current round-trip time. A change in it does not trigger a
+    /// new judgement, so a consumer near a limit is not repeatedly cut and admitted.
     pub fn require<F>(mut self, predicate: F) -> Self
     where
         F: Fn(&PeerInfo) -> bool + Send + Sync + 'static,
@@ -169,15 +168,16 @@ impl<D, S> Builder<'_, D, S> {
         self
     }
 
-    /// Puts this end into a trust zone: a [`TrustZone`](crate::tickets::TrustZone), or the name of one that is
-    /// [defined](crate::Network::zones). The stream is one of that zone then, apart from those of the same name
-    /// elsewhere, and both ends require of each other what the zone requires.
+    /// Puts this end into a trust zone: a [`TrustZone`](crate::tickets::TrustZone), or the name of
+    /// one that is [defined](crate::Network::zones). The stream is one of that zone then, apart
+    /// from those of the same name elsewhere, and both ends require of each other what the zone
+    /// requires.
     pub fn zone(mut self, zone: impl Into<ZoneRef>) -> Self {
         self.options.config.zone = Some(zone.into());
         self
     }
 
-    /// When the producer is online. Default: at least one consumer is connected.
+    /// Sets the condition for being online. Default: at least one consumer is connected.
     ///
     /// While it is offline sends wait, and `try_send` fails.
     pub fn online_when<F>(mut self, condition: F) -> Self
@@ -188,14 +188,14 @@ impl<D, S> Builder<'_, D, S> {
         self
     }
 
-    /// How many datums a consumer may be behind before [`on_lag`](Builder::on_lag) applies. Default
-    /// 1,024; at least 1. Beside it 4 MiB of encoded datums are a bound.
+    /// Sets the number of datums that a consumer may lag before [`on_lag`](Builder::on_lag)
+    /// applies. Default 1,024; at least 1. The lag is also limited to 4 MiB of encoded datums.
     pub fn with_buffer_size(mut self, datums: usize) -> Self {
         self.options.config.buffer_size = datums;
         self
     }
 
-    /// What becomes of a consumer that is further behind than
+    /// Sets the policy for a consumer that lags by more than
     /// [`with_buffer_size`](Builder::with_buffer_size). Default: the producer waits for it.
     pub fn on_lag(mut self, on_lag: OnLag) -> Self {
         self.options.config.on_lag = on_lag;
@@ -208,53 +208,55 @@ impl<D, S> Builder<'_, D, S> {
         self.on_lag(if disconnect { OnLag::Disconnect } else { OnLag::DropOldest })
     }
 
-    /// How many of the last datums a late consumer gets first; at most 16 MiB of them. Default 0:
-    /// it gets what is sent from then on. Only what was sent while the producer was online counts;
-    /// see [`online_when`](Builder::online_when).
+    /// Sets the number of recent datums replayed to a late consumer, up to 16 MiB. Default 0: it
+    /// gets only new datums. Only datums sent while the producer was online count; see
+    /// [`online_when`](Builder::online_when).
     pub fn retain(mut self, datums: usize) -> Self {
         self.options.config.retain = datums;
         self
     }
 
-    /// This producer is one of several, on as many nodes, that send the same datums in the same order; the next
-    /// one is number `next` of them, counted from 0 and below 2^62.
+    /// This producer is one of several, on as many nodes, that send the same datums in the same
+    /// order; the next one is number `next` of them, counted from 0 and below 2^62.
     ///
-    /// A consumer that [prefers](crate::streams::consumer::Builder::prefer) one of them goes over to another where it
-    /// was, with no gap and no duplicate, as far as that one [retains](Builder::retain) what it has not got yet.
-    /// It is up to the program that the datums are the same.
+    /// A consumer that [prefers](crate::streams::consumer::Builder::prefer) one of them switches to
+    /// another with no gap and no duplicate, provided that one [retains](Builder::retain) the
+    /// datums it still needs. The program must ensure that the datums are the same.
     pub fn in_series(mut self, series: impl Into<UniqueId>, next: u64) -> Self {
         self.options.config.series = Some((series.into(), next.min(LAST_OF_SERIES)));
         self
     }
 
-    /// For how long the place of a consumer is held whose connection broke, from when this side
-    /// notices. Within it the consumer goes on where it was, with no gap and no duplicate. Default
-    /// 10 s; zero holds nothing, `Duration::MAX` holds it for ever.
+    /// Sets how long a consumer's position is kept after the producer notices that its connection
+    /// broke. Within that time the consumer resumes with no gap and no duplicate. Default 10 s;
+    /// zero keeps nothing, `Duration::MAX` keeps it for ever.
     ///
-    /// While it is held it does not count as subscribed. Under [`OnLag::Block`] the producer waits
-    /// for it when its window is full.
+    /// Meanwhile the consumer does not count as subscribed. Under [`OnLag::Block`] the producer
+    /// waits for it when its window is full.
     pub fn with_resume_window(mut self, window: Duration) -> Self {
         self.options.config.resume_window = window;
         self
     }
 
-    /// For how long at most, under [`OnLag::Block`], the producer waits for a consumer that makes
-    /// no progress at all while data wait for it, or while what it has not confirmed holds the
-    /// producer; then it is cut with [`TooSlow`](crate::transport::CloseReason::TooSlow). It comes
-    /// back for what is sent from then on, and the producer does not wait for any consumer of that
-    /// peer that comes, before one has taken something. Default 30 s; at least 100 ms.
+    /// Sets how long, under [`OnLag::Block`], the producer waits for a stalled consumer: one that
+    /// makes no progress while data wait for it or its unacknowledged datums block the producer.
+    /// Default 30 s; at least 100 ms.
     ///
-    /// Once the last handle has been dropped it bounds, under every policy, how long a consumer may
-    /// take nothing of what it was not sent yet.
+    /// The consumer is then cut with [`TooSlow`](crate::transport::CloseReason::TooSlow), and
+    /// resubscribes for new datums only. The producer waits for no new consumer of that peer until
+    /// one has taken something.
+    ///
+    /// After the last handle is dropped, the timeout applies under every policy to a consumer with
+    /// datums still to be sent.
     pub fn with_stall_timeout(mut self, timeout: Duration) -> Self {
         self.options.config.stall_timeout = timeout;
         self
     }
 
-    /// Where datums come out that no consumer got: those that the producer lets go of (because
-    /// nobody is subscribed, because all skipped them, because the resume window of the last one
-    /// passed, or because the producer ended) although no consumer's application has taken them.
-    /// With [`retain`](Builder::retain) they come out when they are no longer retained.
+    /// Sets a sink for datums that the producer discards although no consumer's application has
+    /// taken them: because no consumer is subscribed, all skipped them, the last one's resume
+    /// window passed, or the producer ended. With [`retain`](Builder::retain) they reach the sink
+    /// when they are no longer retained.
     ///
     /// They are decoded from what was sent. A datum that a consumer took and whose acknowledgement
     /// was lost with the connection comes out too.
@@ -263,8 +265,8 @@ impl<D, S> Builder<'_, D, S> {
         self
     }
 
-    /// How many consumers are served at once; others wait until one leaves. Default unlimited, but
-    /// for 64 of each peer.
+    /// Limits the number of consumers served at once; others wait until one leaves. Default:
+    /// unlimited, except for a limit of 64 per peer.
     pub fn with_max_consumers(mut self, consumers: usize) -> Self {
         self.options.config.max_consumers = consumers;
         self

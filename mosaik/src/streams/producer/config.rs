@@ -1,4 +1,4 @@
-//! What a producer was built with.
+//! The configuration of a producer.
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -14,14 +14,14 @@ use crate::{
     tickets::{TicketValidator, ZoneRef},
 };
 
-/// Makes of the condition "at least one is connected" the one under which an end is online.
+/// Builds the condition for being online from "at least one peer is connected".
 pub(in crate::streams) type OnlineWhen = Arc<dyn Fn(Conditions) -> Conditions + Send + Sync>;
 
-/// Bytes that a subscriber may be behind, whatever the number of frames: 4 MiB, and in any case
-/// one frame.
+/// The bytes that a subscriber may lag before `on_lag` applies, whatever the number of frames: 4
+/// MiB, but always at least one frame.
 const WINDOW_BYTES: usize = 4 * 1024 * 1024;
 
-/// What becomes of a consumer that is too far behind.
+/// The policy for a consumer that is too far behind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum OnLag {
@@ -29,44 +29,47 @@ pub enum OnLag {
     /// without any progress: nothing is lost.
     #[default]
     Block,
-    /// It skips the oldest datums that were not sent to it yet, and is told how many.
+    /// The consumer skips the oldest datums not yet sent to it, and gets their count as a gap.
     DropOldest,
     /// It is cut with [`TooSlow`](crate::transport::CloseReason::TooSlow), and comes back for what
     /// is sent from then on.
     Disconnect,
 }
 
-/// What a producer was built with, see [`Builder`](super::Builder).
+/// The configuration of a producer, see [`Builder`](super::Builder).
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct ProducerConfig {
     /// The stream.
     pub stream_id: StreamId,
-    /// What logs call it.
+    /// The stream's name in logs.
     pub(in crate::streams) name: Arc<str>,
     /// The network it is in.
     pub network_id: NetworkId,
-    /// How many datums a consumer may be behind before `on_lag` applies.
+    /// The number of datums that a consumer may lag. Beyond it `on_lag` applies: the producer
+    /// waits, or the consumer skips datums or is cut.
     pub buffer_size: usize,
-    /// What becomes of a consumer that is further behind.
+    /// The policy for a consumer that lags further.
     pub on_lag: OnLag,
-    /// How many datums a late consumer gets first.
+    /// The number of recent datums replayed to a late consumer.
     pub retain: usize,
     /// The series that other producers send as well, and the number of the first datum in it.
     pub(in crate::streams) series: Option<(UniqueId, u64)>,
-    /// For how long the place of a consumer is held whose connection broke.
+    /// The time for which a disconnected consumer's position is kept. After it, the consumer
+    /// reports what it missed as a gap.
     pub resume_window: Duration,
-    /// For how long at most the producer waits for a consumer that makes no progress.
+    /// The longest wait for a consumer that makes no progress. After it the consumer is cut with
+    /// `TooSlow`.
     pub stall_timeout: Duration,
-    /// How many consumers are served at once.
+    /// The largest number of consumers served at once.
     pub max_consumers: usize,
-    /// Who may consume: all of these must hold.
+    /// Predicates that a consumer must all satisfy.
     pub require: Vec<Require>,
-    /// What the tickets of consumers must pass: all of these.
+    /// Validators that a consumer's tickets must all pass.
     pub ticket_validators: Vec<Arc<dyn TicketValidator>>,
-    /// The trust zone that it is to be in; nothing once it is.
+    /// The trust zone to enter; `None` once it has been applied.
     pub(in crate::streams) zone: Option<ZoneRef>,
-    /// When the producer is online.
+    /// The condition for being online.
     pub online_when: OnlineWhen,
 }
 
@@ -90,7 +93,7 @@ impl ProducerConfig {
         }
     }
 
-    /// The same of another stream.
+    /// Returns this configuration for another stream.
     pub(super) fn with_stream(self, stream_id: StreamId, name: Arc<str>) -> Self {
         Self { stream_id, name, ..self }
     }
@@ -100,19 +103,19 @@ impl ProducerConfig {
         Window { frames: self.buffer_size.max(1), bytes: WINDOW_BYTES }
     }
 
-    /// `recover`: frames that nobody acknowledged are wanted back.
+    /// The ring's configuration. With `recover` it collects undelivered frames.
     pub(super) fn ring(&self, recover: bool) -> RingConfig {
         let first = self.series.map_or(0, |(_, first)| first);
         let (window, on_lag, retain) = (self.window(), self.on_lag, self.retain);
         RingConfig { window, on_lag, retain, recover, first }
     }
 
-    /// Has tickets fetched that are to be judged and are not here.
+    /// Requests the peer's missing tickets if they are needed to judge it.
     pub(super) fn want_tickets(&self, peer: &PeerInfo, discovery: &Discovery) {
         want_tickets(&self.require, &self.ticket_validators, peer, discovery);
     }
 
-    /// Whether a peer is served at this date, and until when.
+    /// Checks that a consumer is eligible now, and returns when that expires.
     pub(super) fn admits(
         &self,
         peer: &PeerInfo,

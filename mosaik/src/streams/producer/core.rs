@@ -1,4 +1,4 @@
-//! What a producer's handles, its worker and its subscribers' tasks share.
+//! The state shared by a producer's handles, worker and subscriber tasks.
 
 mod gate;
 #[cfg(test)]
@@ -18,123 +18,125 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     config::ProducerConfig,
-    groups::Sending,
-    outlet::{Outlet, Outlets},
-    place::Request,
-    ring::{CursorId, Position, Progress, Start, Taken},
-    undelivered::Undelivered,
+    groups::FrameDispatcher,
+    outlet::{SubscriberOutlet, SubscriberOutlets},
+    permit::SubscriberRequest,
+    ring::{CursorId, CursorStart, FrameBatchSize, RingPosition, SubscriberProgress},
+    undelivered::UndeliveredSink,
 };
 use crate::{
     id::{PeerId, UniqueId},
     schema::{Fingerprint, Schema},
     streams::{
         frames::MAX_PREFIX,
-        leaving::Leaving,
+        leaving::StreamsDeparture,
         meter::ProducerMeter,
         status::Channels,
-        waiters::{Waiters, Woken},
+        waiters::{Waiters, WakerBatch},
         when::{Roster, When},
     },
 };
 
 /// A frame of this length or more is kept as it is instead of being copied behind others.
 const OWN_SEGMENT_BYTES: usize = 4096;
-/// Datums that were fed but not flushed go out when there are so many bytes of them.
+/// Datums gathered by `feed` are sent without a flush once they reach this many bytes.
 const FLUSH_BYTES: usize = 32 * 1024;
 
-/// So many types of consumers are said to be others.
+/// The number of distinct mismatching consumer types that are logged; further ones are not.
 const MAX_STRANGE: usize = 16;
 
-/// Why a frame did not get into the ring.
+/// The reason why a frame was not added to the ring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Rejected {
+pub(super) enum FramePushError {
     Closed,
     Offline,
     Full,
 }
 
-/// Who must have room for a frame.
+/// The subscribers that must have capacity for a push to succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Room {
-    /// Nobody: that was asked before.
+pub(super) enum CapacityCheck {
+    /// None: the caller has checked readiness already.
     Nobody,
     /// Those that the producer waits for; the others skip, or are cut.
     Awaited,
-    /// Everybody.
+    /// All subscribers.
     Everybody,
 }
 
-/// How much a push may do beyond putting the frame into the ring.
+/// The action after a frame is added to the ring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Then {
-    /// Leaves it there until there is enough, or until the next flush.
+pub(super) enum PushMode {
+    /// Buffers the frame until [`FLUSH_BYTES`] are gathered, or until the next flush.
     Gather,
-    /// Sees to it that it is sent.
+    /// Starts sending the frame.
     Flush,
 }
 
 #[derive(Debug)]
-pub(in crate::streams) struct Core {
+pub(in crate::streams) struct ProducerState {
     pub(super) config: ProducerConfig,
-    /// Tells this producer from an earlier one of the same stream on the same node.
+    /// Distinguishes this producer from an earlier one of the same stream on the same node.
     pub(super) epoch: u64,
-    /// What the type looks like on the wire.
+    /// The type's wire schema; `None` for an opaque encoding.
     pub(super) schema: Option<Arc<Schema>>,
     pub(super) roster: Roster,
     pub(super) when: When,
     pub(super) channels: Channels,
     pub(in crate::streams) meter: Arc<ProducerMeter>,
-    /// To the worker. Each subscriber's task has at most a few under way.
-    pub(super) requests: UnboundedSender<Request>,
+    /// Requests to the worker. Each subscriber's task queues at most a few.
+    pub(super) requests: UnboundedSender<SubscriberRequest>,
     /// The last handle is gone: no more datums come.
     pub(super) closing: CancellationToken,
     /// The departure of the node, which closes the producer as well.
-    pub(super) leaving: Leaving,
-    /// Online, and every window has room: what `poll_ready` looks at first.
+    pub(super) leaving: StreamsDeparture,
+    /// True while the producer is online and no window is full; the fast path of `poll_ready`.
     ready: AtomicBool,
     next_key: AtomicU64,
-    /// Where datums go that nobody gets.
-    undelivered: Option<Undelivered>,
-    /// Types of consumers that are not this one, as far as the log knows them.
+    /// The sink for datums that no consumer received.
+    undelivered: Option<UndeliveredSink>,
+    /// The mismatching consumer types that were already logged.
     strange: Mutex<BTreeSet<Fingerprint>>,
-    state: Mutex<State>,
+    state: Mutex<SendState>,
 }
 
 #[derive(Debug)]
-struct State {
-    sending: Sending,
-    phase: Phase,
+struct SendState {
+    sending: FrameDispatcher,
+    phase: ProducerPhase,
     /// Shut when the slowest window is full, open again when it is half free.
     gate_open: bool,
     unflushed_bytes: usize,
-    outlets: Outlets,
-    /// Who waits for room, or to be online.
+    outlets: SubscriberOutlets,
+    /// Senders that wait for capacity, or for the producer to go online.
     waiting: Waiters,
-    /// Who waits until something is written.
+    /// Flushes that wait for frames to be written.
     draining: Waiters,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Phase {
+enum ProducerPhase {
     Offline,
     Online,
     Closed,
 }
 
-impl State {
+impl SendState {
     fn is_ready(&self) -> bool {
-        self.phase == Phase::Online && self.gate_open
+        self.phase == ProducerPhase::Online && self.gate_open
     }
 
-    fn has_room(&self, room: Room) -> bool {
+    fn has_room(&self, room: CapacityCheck) -> bool {
         match room {
-            Room::Nobody => true,
-            Room::Awaited => self.sending.ring.has_room(),
-            Room::Everybody => self.sending.ring.has_room() && !self.sending.ring.is_overrun(),
+            CapacityCheck::Nobody => true,
+            CapacityCheck::Awaited => self.sending.ring.has_room(),
+            CapacityCheck::Everybody => {
+                self.sending.ring.has_room() && !self.sending.ring.is_overrun()
+            }
         }
     }
 
-    /// Those for whom nobody waits and who have no room skip, or are cut.
+    /// Applies the lag policy to full subscribers that are not waited for: they skip, or are cut.
     #[cold]
     fn overrun(&mut self) {
         for cursor in self.sending.ring.overrun() {
@@ -143,25 +145,25 @@ impl State {
     }
 }
 
-impl Core {
+impl ProducerState {
     pub(super) fn new(
         config: ProducerConfig,
         epoch: u64,
         schema: Option<Arc<Schema>>,
-        requests: UnboundedSender<Request>,
-        undelivered: Option<Undelivered>,
+        requests: UnboundedSender<SubscriberRequest>,
+        undelivered: Option<UndeliveredSink>,
     ) -> Self {
         let roster = Roster::new(config.name.clone());
         let online = (config.online_when)(roster.conditions());
         let when = When::new(roster.clone(), online);
         let meter = Arc::new(ProducerMeter::new(config.stream_id));
-        let sending = Sending::new(config.ring(undelivered.is_some()));
-        let state = State {
+        let sending = FrameDispatcher::new(config.ring(undelivered.is_some()));
+        let state = SendState {
             sending,
-            phase: Phase::Offline,
+            phase: ProducerPhase::Offline,
             gate_open: true,
             unflushed_bytes: 0,
-            outlets: Outlets::default(),
+            outlets: SubscriberOutlets::default(),
             waiting: Waiters::default(),
             draining: Waiters::default(),
         };
@@ -175,7 +177,7 @@ impl Core {
             meter,
             requests,
             closing: CancellationToken::new(),
-            leaving: Leaving::default(),
+            leaving: StreamsDeparture::default(),
             ready: AtomicBool::new(false),
             next_key: AtomicU64::new(0),
             undelivered,
@@ -184,19 +186,19 @@ impl Core {
         }
     }
 
-    /// The same, on a node that may leave.
-    pub(super) fn with_leaving(mut self, leaving: &Leaving) -> Self {
+    /// Ties the producer to the node's departure.
+    pub(super) fn with_leaving(mut self, leaving: &StreamsDeparture) -> Self {
         self.closing = leaving.closing();
         self.leaving = leaving.clone();
         self
     }
 
-    /// Whether the log says that a consumer has another type.
+    /// Returns true if a schema mismatch was logged.
     pub(super) fn has_mismatch(&self) -> bool {
         !self.strange.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
     }
 
-    /// A consumer has another type. Each such type is said once; what differs is known there.
+    /// Logs a schema mismatch, once for each type. Only the consumer knows which field differs.
     pub(super) fn tell_mismatch(&self, consumer: &PeerId, theirs: Fingerprint) {
         let mut strange = self.strange.lock().unwrap_or_else(PoisonError::into_inner);
         if strange.len() < MAX_STRANGE && strange.insert(theirs) {
@@ -208,27 +210,27 @@ impl Core {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, SendState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Appends a frame whose body stands in `frame` behind [`MAX_PREFIX`] free bytes, and takes it
-    /// only if it is long.
+    /// Appends a frame whose body follows [`MAX_PREFIX`] free bytes in `frame`. A long frame is
+    /// moved out of `frame`; a short one is copied.
     pub(super) fn push(
         &self,
         frame: &mut BytesMut,
-        room: Room,
-        then: Then,
-    ) -> Result<(), Rejected> {
+        room: CapacityCheck,
+        then: PushMode,
+    ) -> Result<(), FramePushError> {
         let mut state = self.lock();
         match state.phase {
-            Phase::Closed => return Err(Rejected::Closed),
-            Phase::Offline => return Err(Rejected::Offline),
-            Phase::Online if !state.has_room(room) => {
+            ProducerPhase::Closed => return Err(FramePushError::Closed),
+            ProducerPhase::Offline => return Err(FramePushError::Offline),
+            ProducerPhase::Online if !state.has_room(room) => {
                 self.shut_if_full(&mut state);
-                return Err(Rejected::Full);
+                return Err(FramePushError::Full);
             }
-            Phase::Online => {}
+            ProducerPhase::Online => {}
         }
         if state.sending.ring.is_overrun() {
             state.overrun();
@@ -245,7 +247,7 @@ impl Core {
             self.ready.store(false, Ordering::Release);
         }
         let enough = state.unflushed_bytes >= FLUSH_BYTES;
-        if enough || then == Then::Flush {
+        if enough || then == PushMode::Flush {
             state.unflushed_bytes = 0;
             if state.outlets.any_idle() {
                 let outlets = state.outlets.clone();
@@ -258,28 +260,28 @@ impl Core {
         Ok(())
     }
 
-    /// The same for a frame whose handle is gone: nobody can wait any more until it gets in.
+    /// Appends the parked frame of a dropped handle. On failure it goes to the undelivered sink.
     pub(super) fn push_last(&self, mut frame: BytesMut) {
-        if self.push(&mut frame, Room::Nobody, Then::Flush).is_err()
+        if self.push(&mut frame, CapacityCheck::Nobody, PushMode::Flush).is_err()
             && let Some(undelivered) = &self.undelivered
         {
             undelivered.give(vec![frame.freeze().slice(MAX_PREFIX..)]);
         }
     }
 
-    /// Shuts the gate if there is no room: whoever finds it open would try in vain, again and
-    /// again. Windows do not only fill up; with who comes and goes they shrink.
+    /// Shuts the gate if a window is full; otherwise senders would spin. This can happen without a
+    /// push, when subscribers join or leave.
     #[inline]
-    fn shut_if_full(&self, state: &mut State) {
+    fn shut_if_full(&self, state: &mut SendState) {
         if state.gate_open && !state.sending.ring.has_room() {
             state.gate_open = false;
             self.ready.store(false, Ordering::Release);
         }
     }
 
-    /// Lets go of the state, and then of what nobody got.
+    /// Unlocks the state, then hands undelivered datums to their sink.
     #[inline]
-    fn release(&self, mut state: MutexGuard<'_, State>) {
+    fn release(&self, mut state: MutexGuard<'_, SendState>) {
         if let Some(undelivered) = &self.undelivered {
             let bodies = state.sending.take_undelivered();
             drop(state);
@@ -287,7 +289,7 @@ impl Core {
         }
     }
 
-    /// Sees to it that everything in the ring is sent.
+    /// Starts sending everything in the ring.
     pub(super) fn flush(&self) {
         let mut state = self.lock();
         let enough = state.unflushed_bytes >= FLUSH_BYTES || !state.gate_open;
@@ -298,70 +300,75 @@ impl Core {
         }
     }
 
-    /// The subscriber has written what it took before; the next batch for it. `last`: nothing
+    /// Marks the subscriber's previous batch as written and takes the next. `last`: nothing
     /// follows.
-    pub(super) fn next_batch(&self, cursor: CursorId, last: bool, batch: &mut Vec<Bytes>) -> Taken {
+    pub(super) fn next_batch(
+        &self,
+        cursor: CursorId,
+        last: bool,
+        batch: &mut Vec<Bytes>,
+    ) -> FrameBatchSize {
         let mut state = self.lock();
         let (taken, others) = state.sending.next_batch(cursor, last, batch);
         self.meter.sent.count(taken.frames, taken.payload_bytes);
         let others = others.then(|| state.outlets.clone());
         self.after_progress(state);
-        others.iter().for_each(Outlets::wake);
+        others.iter().for_each(SubscriberOutlets::wake);
         taken
     }
 
-    /// Whether there is anything that the subscriber has not taken, and that is not held back.
+    /// Returns true if the subscriber has frames to take that are not held back for batching.
     pub(super) fn has_more(&self, cursor: CursorId) -> bool {
         self.lock().sending.has_more(cursor)
     }
 
-    /// Whether nothing follows for the subscriber, now that nothing more is sent.
+    /// Returns true if the closed producer has nothing more for the subscriber.
     pub(super) fn is_drained(&self, cursor: CursorId) -> bool {
-        // Nobody takes over from other members of a group when the node has stopped.
+        // Members of a group cannot take over from each other once the node has stopped.
         let takes_over = !self.leaving.has_begun();
         self.lock().sending.is_drained(cursor, takes_over)
     }
 
-    /// Whether the subscriber has not acknowledged everything that was sent, or its part of it as a
-    /// member of a group.
+    /// Returns true if the subscriber has yet to acknowledge some frames; in a group, some of its
+    /// share.
     pub(super) fn owes(&self, cursor: CursorId) -> bool {
         self.lock().sending.owes(cursor)
     }
 
-    /// A new subscriber: from the returned position on it gets everything, or its part as a member
-    /// of a group. `suspect`: nobody waits for it before it has taken something.
+    /// Adds a subscriber. From the returned position on it gets every frame, or its share in a
+    /// group. A `suspect` is not waited for until it has taken something.
     pub(super) fn join(
         &self,
-        start: Start,
+        start: CursorStart,
         group: Option<UniqueId>,
         suspect: bool,
-        outlet: impl FnOnce(CursorId) -> Arc<Outlet>,
-    ) -> Position {
+        outlet: impl FnOnce(CursorId) -> Arc<SubscriberOutlet>,
+    ) -> RingPosition {
         let mut state = self.lock();
         let (cursor, from) = state.sending.join(start, group);
         if suspect {
             state.sending.put_on_probation(cursor);
         }
         state.outlets.add(outlet(cursor));
-        // If it is the only one of a group that was kept, nobody waits for that any more.
+        // A suspect that is the only member of a kept group unblocks the producer.
         self.after_progress(state);
         from
     }
 
-    /// Whether the producer waits for the subscriber when it is too far behind.
+    /// Returns true if the producer waits for the subscriber when it lags.
     pub(super) fn is_awaited(&self, cursor: CursorId) -> bool {
         self.lock().sending.is_awaited(cursor)
     }
 
-    /// The subscriber is gone for good.
+    /// Removes the subscriber permanently.
     pub(super) fn leave(&self, cursor: CursorId) {
         let mut state = self.lock();
         state.sending.leave(cursor);
         self.after_leaving(state, cursor);
     }
 
-    /// The subscriber's connection broke: what it has not acknowledged is kept for it, or goes to
-    /// others of its group. False if nothing is kept any more.
+    /// Keeps a disconnected subscriber's unacknowledged frames, or passes them to the rest of its
+    /// group. Returns false if nothing is kept.
     pub(super) fn hold(&self, cursor: CursorId) -> bool {
         let mut state = self.lock();
         let held = state.sending.hold(cursor);
@@ -369,42 +376,42 @@ impl Core {
         held
     }
 
-    fn after_leaving(&self, mut state: MutexGuard<'_, State>, cursor: CursorId) {
+    fn after_leaving(&self, mut state: MutexGuard<'_, SendState>, cursor: CursorId) {
         state.outlets.remove(cursor);
         let outlets = state.outlets.clone();
         self.after_progress(state);
-        // What one of a group leaves behind is for others.
+        // Other members of a group take over the frames left behind.
         outlets.wake();
     }
 
-    /// Nobody has come to a share group without members; or somebody has, and it goes on.
+    /// Ends a share group unless it has members again.
     pub(super) fn end_empty_group(&self, group: &UniqueId) {
         let mut state = self.lock();
         state.sending.end_empty_group(group);
         self.after_progress(state);
     }
 
-    /// The subscriber's application has taken so many frames of the stream; as a member of a group:
-    /// of those that it was given.
+    /// Records that the subscriber's application has taken `frames` frames of the stream; in a
+    /// group, of its share.
     pub(super) fn acknowledge(&self, cursor: CursorId, frames: u64) {
         let mut state = self.lock();
         let others = state.sending.acknowledge(cursor, frames).then(|| state.outlets.clone());
         self.after_progress(state);
-        others.iter().for_each(Outlets::wake);
+        others.iter().for_each(SubscriberOutlets::wake);
     }
 
-    pub(super) fn progress(&self, cursor: CursorId) -> Option<Progress> {
+    pub(super) fn progress(&self, cursor: CursorId) -> Option<SubscriberProgress> {
         self.lock().sending.progress(cursor)
     }
 
-    /// How many frames were sent so far.
+    /// The number of frames sent so far.
     pub(super) fn sent(&self) -> u64 {
         self.lock().sending.ring.head().frames
     }
 
     /// Lets waiting senders go on, if a window has become half free meanwhile.
-    fn after_progress(&self, mut state: MutexGuard<'_, State>) {
-        let mut senders = Woken::default();
+    fn after_progress(&self, mut state: MutexGuard<'_, SendState>) {
+        let mut senders = WakerBatch::default();
         if !state.gate_open && state.sending.ring.is_half_free() {
             state.gate_open = true;
             self.ready.store(state.is_ready(), Ordering::Release);
@@ -419,35 +426,43 @@ impl Core {
     }
 
     pub(super) fn set_online(&self, online: bool) {
-        self.enter(if online { Phase::Online } else { Phase::Offline });
+        self.enter(if online { ProducerPhase::Online } else { ProducerPhase::Offline });
     }
 
-    /// The last handle is gone: what was sent still goes out, then the stream ends.
+    /// Ends the stream after the datums already sent. Called when the last handle is dropped.
     pub(super) fn end(&self) {
         self.closing.cancel();
     }
 
-    /// No more datums are taken.
+    /// Refuses all further datums.
     pub(super) fn close(&self) {
-        self.enter(Phase::Closed);
+        self.enter(ProducerPhase::Closed);
     }
 
-    /// All subscribers are gone, and nobody comes any more.
+    /// Releases all frames, once the last subscriber has left for good.
     pub(super) fn clear(&self) {
         let mut state = self.lock();
         state.sending.close();
         self.release(state);
     }
 
-    fn enter(&self, phase: Phase) {
+    fn enter(&self, phase: ProducerPhase) {
         let mut state = self.lock();
-        if state.phase == Phase::Closed || state.phase == phase {
+        if state.phase == ProducerPhase::Closed || state.phase == phase {
             return;
         }
         state.phase = phase;
         self.ready.store(state.is_ready(), Ordering::Release);
-        let senders = if phase == Phase::Offline { Woken::default() } else { state.waiting.take() };
-        let flushes = if phase == Phase::Closed { state.draining.take() } else { Woken::default() };
+        let senders = if phase == ProducerPhase::Offline {
+            WakerBatch::default()
+        } else {
+            state.waiting.take()
+        };
+        let flushes = if phase == ProducerPhase::Closed {
+            state.draining.take()
+        } else {
+            WakerBatch::default()
+        };
         drop(state);
         senders.wake();
         flushes.wake();

@@ -1,4 +1,4 @@
-//! Why a datum was not sent, or a producer not built.
+//! Errors of sending a datum and of building a producer.
 
 use std::fmt;
 
@@ -18,7 +18,7 @@ pub enum SendError<D> {
     /// The slowest consumer's window is full. Nothing was sent; `send` waits instead.
     #[error("the slowest consumer cannot take more at present")]
     Full(D),
-    /// The producer's condition for being online is not met: by default, nobody is subscribed.
+    /// The producer's condition for being online is not met: by default, no consumer is subscribed.
     /// Nothing was sent; `send` waits instead.
     #[error("the producer is offline")]
     Offline(D),
@@ -28,7 +28,7 @@ pub enum SendError<D> {
     /// The encoded datum is too large. Nothing was sent; the producer goes on with the next.
     #[error("a datum of {bytes} bytes is over the limit of {limit}")]
     TooLarge {
-        /// What was to be sent.
+        /// The datum that was not sent.
         datum: D,
         /// Its length, encoded.
         bytes: usize,
@@ -93,13 +93,13 @@ pub enum BuilderError<D> {
         /// The type with which it was to be produced.
         requested: &'static str,
     },
-    /// The stream could not be announced: the node's entry would become too large. Produce fewer
+    /// The stream could not be announced: the node's record would become too large. Produce fewer
     /// streams on this node.
     #[error("the stream {} cannot be announced: {reason}", .stream_id.fmt_short())]
     NotAnnounced {
         /// The stream.
         stream_id: StreamId,
-        /// Why not.
+        /// The cause.
         reason: String,
     },
     /// Consumers would read other datums than were sent: what the type writes is not what it reads.
@@ -108,7 +108,7 @@ pub enum BuilderError<D> {
     Unreadable {
         /// The stream.
         stream_id: StreamId,
-        /// What is written as one thing and read as another.
+        /// The part of the type that is written and read differently.
         reason: String,
     },
 }

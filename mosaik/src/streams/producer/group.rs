@@ -1,53 +1,53 @@
-//! A share group: consumers of which each datum goes to exactly one.
+//! A share group: a set of consumers in which each datum goes to exactly one.
 //!
-//! The group as a whole has one place in the ring. What it takes from there goes to the member with
-//! the most free window, and is kept until that has acknowledged it; when a member goes before, the
-//! others get it, marked as redelivered.
+//! The group has one cursor in the ring. Each frame goes to the member with the most free window
+//! and is kept until acknowledged. If that member leaves first, another gets the frame, marked as
+//! redelivered.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
-use super::ring::{CursorId, Progress, Taken, Window};
-use crate::streams::frames::Mark;
+use super::ring::{CursorId, FrameBatchSize, SubscriberProgress, Window};
+use crate::streams::frames::FrameMark;
 
 /// One frame of the stream, on its way to one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Frame {
-    /// Its place in the stream.
+pub(super) struct ShareGroupFrame {
+    /// The frame's number in the stream.
     pub(super) number: u64,
-    /// With its prefix.
+    /// The frame, including its length prefix.
     pub(super) bytes: Bytes,
-    /// Of the body.
+    /// The length of the body, in bytes.
     pub(super) payload_bytes: usize,
     /// It was given to another member before.
     pub(super) redelivered: bool,
 }
 
-impl Frame {
+impl ShareGroupFrame {
     fn body(&self) -> Bytes {
         self.bytes.slice(self.bytes.len() - self.payload_bytes..)
     }
 }
 
 #[derive(Debug)]
-struct Member {
+struct ShareGroupMember {
     id: CursorId,
-    /// What it was given and has not acknowledged.
-    given: VecDeque<Frame>,
+    /// The frames assigned to the member and not acknowledged.
+    given: VecDeque<ShareGroupFrame>,
     given_bytes: usize,
-    /// So many of those, the last ones, were not handed to the transport yet.
+    /// The number of frames at the end of `given` not yet handed to the transport.
     unsent: usize,
-    /// So many before those were handed to it last: it may still be at them.
+    /// The number of frames in the last batch, which may still be being written.
     writing: usize,
-    /// So many it has acknowledged.
+    /// The number of acknowledged frames.
     acknowledged: u64,
-    /// Nobody believes that it takes anything, and it has acknowledged nothing since.
+    /// True if the peer was too slow before, and this member has acknowledged nothing since.
     on_probation: bool,
 }
 
-impl Member {
-    /// How much more it may be given.
+impl ShareGroupMember {
+    /// The free part of the member's window.
     fn free(&self, window: Window) -> Window {
         Window {
             frames: window.frames.saturating_sub(self.given.len()),
@@ -57,18 +57,18 @@ impl Member {
 }
 
 #[derive(Debug)]
-pub(super) struct Group {
+pub(super) struct ShareGroup {
     window: Window,
-    members: Vec<Member>,
-    /// What no member has, by its place in the stream.
-    pending: BTreeMap<u64, Frame>,
-    /// So many datums were skipped, and no member was told.
+    members: Vec<ShareGroupMember>,
+    /// Frames not assigned to a member, by number.
+    pending: BTreeMap<u64, ShareGroupFrame>,
+    /// The number of skipped datums not yet reported to a member.
     skipped: u64,
-    /// Which of several equal members is next.
+    /// The round-robin index that breaks ties between members.
     turn: usize,
 }
 
-impl Group {
+impl ShareGroup {
     pub(super) fn new(window: Window) -> Self {
         Self { window, members: Vec::new(), pending: BTreeMap::new(), skipped: 0, turn: 0 }
     }
@@ -81,7 +81,7 @@ impl Group {
         let given = VecDeque::new();
         let (given_bytes, unsent, writing, acknowledged) = (0, 0, 0, 0);
         let on_probation = false;
-        self.members.push(Member {
+        self.members.push(ShareGroupMember {
             id,
             given,
             given_bytes,
@@ -93,29 +93,29 @@ impl Group {
         self.dispatch();
     }
 
-    /// Until the member has acknowledged something, nobody waits for it.
+    /// Stops waiting for the member until it acknowledges a frame.
     pub(super) fn put_on_probation(&mut self, id: CursorId) {
         if let Some(member) = self.member(id) {
             member.on_probation = true;
         }
     }
 
-    /// Whether the member is one that can be waited for.
+    /// Returns true if `id` is a member that is not on probation.
     pub(super) fn is_awaited(&self, id: CursorId) -> bool {
         self.members.iter().any(|member| member.id == id && !member.on_probation)
     }
 
-    /// Whether there is such a member.
+    /// Returns true if any member is not on probation.
     pub(super) fn has_awaited(&self) -> bool {
         self.members.iter().any(|member| !member.on_probation)
     }
 
-    /// A member is gone: the others get what it has not acknowledged.
+    /// Removes a member, and reassigns its unacknowledged frames.
     pub(super) fn leave(&mut self, id: CursorId) {
         let Some(at) = self.members.iter().position(|member| member.id == id) else { return };
         let member = self.members.swap_remove(at);
         for mut frame in member.given {
-            // Whether it was sent or not: it comes late now, and first deliveries are in order.
+            // Mark unsent frames too: they now arrive late, and unmarked frames must be in order.
             frame.redelivered = true;
             self.pending.insert(frame.number, frame);
         }
@@ -126,11 +126,11 @@ impl Group {
         self.members.iter().any(|member| member.id == id)
     }
 
-    fn member(&mut self, id: CursorId) -> Option<&mut Member> {
+    fn member(&mut self, id: CursorId) -> Option<&mut ShareGroupMember> {
         self.members.iter_mut().find(|member| member.id == id)
     }
 
-    /// How much the members can still be given, beyond what waits for them already.
+    /// The total free capacity of the members, less the pending frames.
     pub(super) fn room(&self) -> Window {
         let mut sum = Window { frames: 0, bytes: 0 };
         for member in &self.members {
@@ -144,21 +144,21 @@ impl Group {
         sum
     }
 
-    /// Takes what the ring has for the group.
-    pub(super) fn add(&mut self, frames: impl IntoIterator<Item = Frame>, skipped: u64) {
+    /// Adds frames pulled from the ring, and assigns them.
+    pub(super) fn add(&mut self, frames: impl IntoIterator<Item = ShareGroupFrame>, skipped: u64) {
         self.skipped += skipped;
         self.pending.extend(frames.into_iter().map(|frame| (frame.number, frame)));
         self.dispatch();
     }
 
-    /// Gives what waits to the members, each frame to the one with the most free window.
+    /// Assigns each pending frame to the member with the most free window.
     fn dispatch(&mut self) {
         while !self.pending.is_empty() {
             let (window, turn) = (self.window, self.turn);
             let count = self.members.len();
             let roomy = self.members.iter_mut().enumerate().filter_map(|(i, member)| {
                 let free = member.free(window);
-                // Equal ones take turns.
+                // Break ties round-robin.
                 let order = (i + count - turn % count.max(1)) % count.max(1);
                 (free.frames > 0 && free.bytes > 0).then_some((
                     (free.frames, free.bytes, usize::MAX - order),
@@ -175,10 +175,10 @@ impl Group {
         }
     }
 
-    /// A member's application has taken so many of those that it was given.
+    /// Records that a member's application has taken `count` of its frames in total.
     pub(super) fn acknowledge(&mut self, id: CursorId, count: u64) {
         let Some(member) = self.member(id) else { return };
-        // Nobody can have what was not sent.
+        // Unsent frames cannot be acknowledged.
         while member.acknowledged < count && member.given.len() > member.unsent {
             let Some(frame) = member.given.pop_front() else { break };
             member.given_bytes -= frame.bytes.len();
@@ -188,37 +188,36 @@ impl Group {
         self.dispatch();
     }
 
-    /// Whether the member was given something that was not handed to the transport yet.
+    /// Returns true if the member has frames not yet handed to the transport.
     pub(super) fn has_more(&self, id: CursorId) -> bool {
         self.members.iter().any(|member| member.id == id && member.unsent > 0)
     }
 
-    /// Whether there is something that no member has room for.
+    /// Returns true if there are frames for which no member has capacity.
     pub(super) fn has_pending(&self) -> bool {
         !self.pending.is_empty()
     }
 
-    /// Whether the member has something that it has not acknowledged.
+    /// Returns true if the member has unacknowledged frames.
     pub(super) fn owes(&self, id: CursorId) -> bool {
         self.members.iter().any(|member| member.id == id && !member.given.is_empty())
     }
 
-    /// Whether any other member has something that it has not acknowledged: if it goes, that is for
-    /// those that stay.
+    /// Returns true if another member has unacknowledged frames, which are reassigned if it leaves.
     pub(super) fn others_owe(&self, id: CursorId) -> bool {
         self.members.iter().any(|member| member.id != id && !member.given.is_empty())
     }
 
-    /// Whether any other member was.
+    /// Returns true if another member has frames not yet handed to the transport.
     pub(super) fn others_have_more(&self, id: CursorId) -> bool {
         self.members.iter().any(|member| member.id != id && member.unsent > 0)
     }
 
-    /// Whether there is a member that can be waited for, and a frame before this one that was not
-    /// written for any of these.
+    /// Returns true if the group has members not on probation, and a frame before number `frames`
+    /// is pending or still to be written for one of them.
     pub(super) fn has_unwritten(&self, frames: u64) -> bool {
-        let before = |frame: &Frame| frame.number < frames;
-        let of_member = |member: &Member| {
+        let before = |frame: &ShareGroupFrame| frame.number < frames;
+        let of_member = |member: &ShareGroupMember| {
             let written = member.given.len().saturating_sub(member.unsent + member.writing);
             member.given.range(written..).any(before)
         };
@@ -227,10 +226,10 @@ impl Group {
                 || self.members.iter().filter(|member| !member.on_probation).any(of_member))
     }
 
-    pub(super) fn progress(&self, id: CursorId) -> Option<Progress> {
+    pub(super) fn progress(&self, id: CursorId) -> Option<SubscriberProgress> {
         let member = self.members.iter().find(|member| member.id == id)?;
         let sent = (member.given.len() - member.unsent) as u64;
-        Some(Progress {
+        Some(SubscriberProgress {
             written: member.acknowledged + sent,
             acknowledged: member.acknowledged,
             waiting: !member.given.is_empty(),
@@ -238,18 +237,18 @@ impl Group {
         })
     }
 
-    /// What the member is to be sent next; what it was given before has been written.
-    pub(super) fn next_batch(&mut self, id: CursorId, batch: &mut Vec<Bytes>) -> Taken {
+    /// Marks the member's previous batch as written and takes the next.
+    pub(super) fn next_batch(&mut self, id: CursorId, batch: &mut Vec<Bytes>) -> FrameBatchSize {
         let skipped = self.skipped;
-        let Some(member) = self.member(id) else { return Taken::default() };
+        let Some(member) = self.member(id) else { return FrameBatchSize::default() };
         let first = member.given.len() - member.unsent;
-        let mut taken = Taken::default();
+        let mut taken = FrameBatchSize::default();
         if member.unsent > 0 && skipped > 0 {
-            batch.push(Mark::Skipped(skipped).encode());
+            batch.push(FrameMark::Skipped(skipped).encode());
         }
         for frame in member.given.iter().skip(first) {
             if frame.redelivered {
-                batch.push(Mark::Redelivered(1).encode());
+                batch.push(FrameMark::Redelivered(1).encode());
             }
             batch.push(frame.bytes.clone());
             taken.frames += 1;
@@ -262,7 +261,7 @@ impl Group {
         taken
     }
 
-    /// The group is over: what nobody has acknowledged.
+    /// Ends the group, and returns the bodies of its unacknowledged frames.
     pub(super) fn into_undelivered(self) -> impl Iterator<Item = Bytes> {
         let given = self.members.into_iter().flat_map(|member| member.given);
         given.chain(self.pending.into_values()).map(|frame| frame.body())
@@ -276,19 +275,19 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::streams::frames::{Item, Splitter};
+    use crate::streams::frames::{DataFrame, Splitter};
 
-    fn frame(number: u64) -> Frame {
+    fn frame(number: u64) -> ShareGroupFrame {
         let bytes = Bytes::from(vec![1, u8::try_from(number).unwrap()]);
-        Frame { number, bytes, payload_bytes: 1, redelivered: false }
+        ShareGroupFrame { number, bytes, payload_bytes: 1, redelivered: false }
     }
 
-    fn group(frames: usize) -> Group {
-        Group::new(Window { frames, bytes: 1 << 20 })
+    fn group(frames: usize) -> ShareGroup {
+        ShareGroup::new(Window { frames, bytes: 1 << 20 })
     }
 
-    /// What a member is sent: the number, and whether it is marked.
-    fn sent(group: &mut Group, id: CursorId) -> Vec<(u64, bool)> {
+    /// The frames sent to a member: the number of each, and whether it is marked.
+    fn sent(group: &mut ShareGroup, id: CursorId) -> Vec<(u64, bool)> {
         let mut batch = Vec::new();
         let taken = group.next_batch(id, &mut batch);
         let (mut out, mut marked) = (Vec::new(), false);
@@ -298,11 +297,11 @@ mod tests {
             splitter.filled(1, 0);
             while let Some(item) = splitter.next().unwrap() {
                 match item {
-                    Item::Datum(body) => {
+                    DataFrame::Datum(body) => {
                         out.push((u64::from(body[0]), std::mem::take(&mut marked)));
                     }
-                    Item::Mark(Mark::Redelivered(1)) => marked = true,
-                    Item::Mark(mark) => panic!("{mark:?}"),
+                    DataFrame::Mark(FrameMark::Redelivered(1)) => marked = true,
+                    DataFrame::Mark(mark) => panic!("{mark:?}"),
                 }
             }
         }
@@ -369,7 +368,9 @@ mod tests {
             // Each member: its id, what it has taken, the last number that was not marked.
             let mut members: Vec<(CursorId, u64, Option<u64>)> = Vec::new();
             let (mut next, mut taken, mut left) = (0, BTreeSet::new(), false);
-            let mut take = |group: &mut Group, member: &mut (CursorId, u64, Option<u64>), left| {
+            let mut take = |group: &mut ShareGroup,
+                            member: &mut (CursorId, u64, Option<u64>),
+                            left| {
                 for (number, marked) in sent(group, member.0) {
                     if !marked {
                         assert!(member.2 < Some(number), "in order");

@@ -6,31 +6,39 @@ use bytes::Bytes;
 
 use super::{
     OnLag,
-    group::Group,
-    ring::{CursorId, Position, Progress, Ring, RingConfig, Start, Taken, Window},
+    group::ShareGroup,
+    ring::{
+        CursorId, CursorStart, FrameBatchSize, FrameRing, RingConfig, RingPosition,
+        SubscriberProgress, Window,
+    },
 };
 use crate::id::UniqueId;
 
-/// What a member is given at most before it acknowledges some of it. Each may be a packet, and the
-/// transport bears about 1,000 of them unread.
+/// The most unacknowledged datums of one member. Further ones go to other members, or the producer
+/// waits. Each may be a packet, and the transport tolerates about 1,000 unread packets.
 const MEMBER_DATUMS: usize = 512;
 
-/// Whatever subscribers are sent: each alone, or as members of a group.
+/// Distributes frames to individual subscribers and to share groups.
 #[derive(Debug)]
-pub(super) struct Sending {
-    pub(super) ring: Ring,
+pub(super) struct FrameDispatcher {
+    pub(super) ring: FrameRing,
     config: RingConfig,
-    groups: BTreeMap<UniqueId, (CursorId, Group)>,
-    /// Bodies of frames that were in groups that are over.
+    groups: BTreeMap<UniqueId, (CursorId, ShareGroup)>,
+    /// Bodies of the unacknowledged frames of ended groups.
     undelivered: Vec<Bytes>,
 }
 
-impl Sending {
+impl FrameDispatcher {
     pub(super) fn new(config: RingConfig) -> Self {
-        Self { ring: Ring::new(config), config, groups: BTreeMap::new(), undelivered: Vec::new() }
+        Self {
+            ring: FrameRing::new(config),
+            config,
+            groups: BTreeMap::new(),
+            undelivered: Vec::new(),
+        }
     }
 
-    fn group(&mut self, member: CursorId) -> Option<(&mut Ring, CursorId, &mut Group)> {
+    fn group(&mut self, member: CursorId) -> Option<(&mut FrameRing, CursorId, &mut ShareGroup)> {
         if self.groups.is_empty() {
             return None;
         }
@@ -38,14 +46,18 @@ impl Sending {
         Some((&mut self.ring, *cursor, group))
     }
 
-    /// A new subscriber, and the first frame that it may get.
-    pub(super) fn join(&mut self, start: Start, group: Option<UniqueId>) -> (CursorId, Position) {
+    /// Adds a subscriber, and returns its cursor and start position.
+    pub(super) fn join(
+        &mut self,
+        start: CursorStart,
+        group: Option<UniqueId>,
+    ) -> (CursorId, RingPosition) {
         let Some(name) = group else { return self.ring.join(start) };
         let ring = &mut self.ring;
         let Window { frames, bytes } = self.config.window;
         let window = Window { frames: frames.min(MEMBER_DATUMS), bytes };
         let (cursor, group) =
-            self.groups.entry(name).or_insert_with(|| (ring.join_group(), Group::new(window)));
+            self.groups.entry(name).or_insert_with(|| (ring.join_group(), ShareGroup::new(window)));
         let id = ring.new_id();
         ring.set_held(*cursor, false);
         group.join(id);
@@ -53,8 +65,8 @@ impl Sending {
         (id, ring.head())
     }
 
-    /// A peer of which nobody believes that it takes anything: until it has taken something new,
-    /// nobody waits for it, nor for a group of which all members are such.
+    /// Stops waiting for a subscriber until it takes a new frame. A group is not waited for while
+    /// all its members are on probation.
     pub(super) fn put_on_probation(&mut self, id: CursorId) {
         let Some((ring, cursor, group)) = self.group(id) else {
             return self.ring.put_on_probation(id);
@@ -63,8 +75,8 @@ impl Sending {
         settle(ring, cursor, group);
     }
 
-    /// Whether the producer waits for the subscriber, or for its group because of it, when it is
-    /// too far behind.
+    /// Returns true if the producer waits for the subscriber, or for its group on its behalf, when
+    /// it lags.
     pub(super) fn is_awaited(&mut self, id: CursorId) -> bool {
         let waits = self.config.on_lag == OnLag::Block;
         match self.group(id) {
@@ -73,7 +85,7 @@ impl Sending {
         }
     }
 
-    /// The subscriber is gone for good. The last member takes its group with it.
+    /// Removes the subscriber permanently. A group ends with its last member.
     pub(super) fn leave(&mut self, id: CursorId) {
         let mut groups = self.groups.iter_mut();
         let found = groups.find(|(_, (_, group))| group.contains(id));
@@ -84,8 +96,8 @@ impl Sending {
         self.end_empty_group(&name);
     }
 
-    /// The subscriber's connection broke: what it has not acknowledged is kept for it, or goes to
-    /// others of its group. False if nothing is kept any more.
+    /// Keeps a disconnected subscriber's unacknowledged frames, or passes them to the rest of its
+    /// group. Returns false if nothing is kept.
     pub(super) fn hold(&mut self, id: CursorId) -> bool {
         let Some((ring, cursor, group)) = self.group(id) else { return self.ring.hold(id) };
         group.leave(id);
@@ -106,7 +118,7 @@ impl Sending {
         }
     }
 
-    /// The subscriber's application has taken so many frames. True if others may go on by that.
+    /// Records an acknowledgement. Returns true if other subscribers should be woken.
     pub(super) fn acknowledge(&mut self, id: CursorId, frames: u64) -> bool {
         let Some((ring, cursor, group)) = self.group(id) else {
             self.ring.acknowledge(id, frames);
@@ -118,15 +130,15 @@ impl Sending {
         true
     }
 
-    /// Gives the subscriber its next batch; `last`: nothing follows. True if it took something for
-    /// members of its group that have to send it now. Not for what they had before: two that are
-    /// done would wake each other for ever, as long as a third cannot send.
+    /// Takes the subscriber's next batch; `last`: nothing follows. The flag is true if it pulled
+    /// new frames that other members of its group must now send. Older frames do not count: two
+    /// idle members would wake each other for as long as a third cannot send.
     pub(super) fn next_batch(
         &mut self,
         id: CursorId,
         last: bool,
         batch: &mut Vec<Bytes>,
-    ) -> (Taken, bool) {
+    ) -> (FrameBatchSize, bool) {
         let Some((ring, cursor, group)) = self.group(id) else {
             return (self.ring.next_batch(id, last, batch), false);
         };
@@ -134,22 +146,23 @@ impl Sending {
         (group.next_batch(id, batch), pulled && group.others_have_more(id))
     }
 
-    /// Whether there is anything that the subscriber should be sent, or take for its group.
+    /// Returns true if the subscriber has frames to send, or to pull for its group.
     pub(super) fn has_more(&mut self, id: CursorId) -> bool {
         let Some((ring, cursor, group)) = self.group(id) else { return self.ring.has_more(id) };
         group.has_more(id) || (group.room().frames > 0 && ring.has_more(cursor))
     }
 
-    /// Whether nothing follows for the subscriber if nothing more is sent. What waits for a group
-    /// until its members have room is for any of them, and so is what another member has not
-    /// acknowledged, should that go; unless nobody `takes_over`.
+    /// Returns true if no frame sent so far can still go to the subscriber. A group's pending
+    /// frames can go to any member; with `takes_over`, so can those that another member has not
+    /// acknowledged.
     pub(super) fn is_drained(&mut self, id: CursorId, takes_over: bool) -> bool {
         let Some((ring, cursor, group)) = self.group(id) else { return !self.ring.has_more(id) };
         let of_group = group.has_pending() || (takes_over && group.others_owe(id));
         !group.has_more(id) && !of_group && !ring.has_more(cursor)
     }
 
-    /// Whether the subscriber has not acknowledged everything that it gets if nothing more is sent.
+    /// Returns true if the subscriber has yet to acknowledge some frames; in a group, some of its
+    /// share.
     pub(super) fn owes(&mut self, id: CursorId) -> bool {
         match self.group(id) {
             Some((ring, cursor, group)) => {
@@ -159,22 +172,22 @@ impl Sending {
         }
     }
 
-    pub(super) fn progress(&mut self, id: CursorId) -> Option<Progress> {
+    pub(super) fn progress(&mut self, id: CursorId) -> Option<SubscriberProgress> {
         match self.group(id) {
             Some((_, _, group)) => group.progress(id),
             None => self.ring.progress(id),
         }
     }
 
-    /// Whether everything before this frame has been handed to the transport for everybody that
-    /// the producer waits for, or is held back.
+    /// Returns true if all frames before number `frames` are handed to the transport, or held back,
+    /// for every subscriber that the producer waits for.
     pub(super) fn is_written(&self, frames: u64) -> bool {
         let waits = self.config.on_lag == OnLag::Block;
         self.ring.written() >= frames
             && !(waits && self.groups.values().any(|(_, group)| group.has_unwritten(frames)))
     }
 
-    /// The stream has ended: nobody comes any more.
+    /// Releases all frames at the end of the stream.
     pub(super) fn close(&mut self) {
         self.ring.close();
         let groups = std::mem::take(&mut self.groups);
@@ -184,7 +197,7 @@ impl Sending {
         }
     }
 
-    /// What the producer lets go of though nobody has acknowledged it.
+    /// Takes the bodies of the frames that were released unacknowledged.
     pub(super) fn take_undelivered(&mut self) -> Vec<Bytes> {
         let mut bodies = self.ring.take_undelivered();
         bodies.append(&mut self.undelivered);
@@ -192,8 +205,8 @@ impl Sending {
     }
 }
 
-/// Takes what the members have room for. True if there was something.
-fn pull(ring: &mut Ring, cursor: CursorId, group: &mut Group) -> bool {
+/// Pulls as many frames as the members have capacity for. Returns true if there were any.
+fn pull(ring: &mut FrameRing, cursor: CursorId, group: &mut ShareGroup) -> bool {
     let room = group.room();
     if room.frames == 0 {
         return false;
@@ -206,9 +219,9 @@ fn pull(ring: &mut Ring, cursor: CursorId, group: &mut Group) -> bool {
     pulled
 }
 
-/// The producer waits for a group as long as there is a member for which it does. One without
-/// members stays as the last one has left it.
-fn settle(ring: &mut Ring, cursor: CursorId, group: &Group) {
+/// Updates a group's probation: the producer waits for it if it waits for any member. An empty
+/// group keeps its state.
+fn settle(ring: &mut FrameRing, cursor: CursorId, group: &ShareGroup) {
     if group.has_awaited() {
         ring.end_probation(cursor);
     } else if !group.is_empty() {
@@ -220,16 +233,16 @@ fn settle(ring: &mut Ring, cursor: CursorId, group: &Group) {
 mod tests {
     use super::*;
 
-    fn sending(on_lag: OnLag) -> Sending {
+    fn sending(on_lag: OnLag) -> FrameDispatcher {
         let window = Window { frames: 8, bytes: 1 << 20 };
-        Sending::new(RingConfig { window, on_lag, retain: 0, recover: false, first: 0 })
+        FrameDispatcher::new(RingConfig { window, on_lag, retain: 0, recover: false, first: 0 })
     }
 
     #[test]
     fn a_flush_waits_for_what_members_of_a_group_were_given_and_not_sent() {
         let mut sending = sending(OnLag::Block);
         let group = Some(UniqueId::from("a group"));
-        let ids = [0; 2].map(|_| sending.join(Start::Retained, group).0);
+        let ids = [0; 2].map(|_| sending.join(CursorStart::Retained, group).0);
         (0..4).for_each(|body| sending.ring.push(&[body]));
         let mut batch = Vec::new();
         // One takes from the ring for both.
@@ -253,7 +266,7 @@ mod tests {
     fn members_do_not_wake_each_other_over_a_third_that_cannot_send() {
         let mut sending = sending(OnLag::Block);
         let group = Some(UniqueId::from("a group"));
-        let ids = [0; 3].map(|_| sending.join(Start::Retained, group).0);
+        let ids = [0; 3].map(|_| sending.join(CursorStart::Retained, group).0);
         (0..3).for_each(|body| sending.ring.push(&[body]));
         let mut next = |id| {
             let (taken, others) = sending.next_batch(id, false, &mut Vec::new());
@@ -269,7 +282,7 @@ mod tests {
     fn nothing_follows_for_a_member_once_the_others_have_taken_what_they_were_given() {
         let mut sending = sending(OnLag::Block);
         let group = Some(UniqueId::from("a group"));
-        let ids = [0; 2].map(|_| sending.join(Start::Retained, group).0);
+        let ids = [0; 2].map(|_| sending.join(CursorStart::Retained, group).0);
         (0..4).for_each(|body| sending.ring.push(&[body]));
         for _ in 0..2 {
             for id in ids {
@@ -289,7 +302,7 @@ mod tests {
     fn nobody_waits_for_a_group_of_suspects_until_one_of_them_has_taken_something() {
         let mut sending = sending(OnLag::Block);
         let group = Some(UniqueId::from("a group"));
-        let suspect = sending.join(Start::Retained, group).0;
+        let suspect = sending.join(CursorStart::Retained, group).0;
         sending.put_on_probation(suspect);
         (0..20).for_each(|body| {
             assert!(sending.ring.has_room() && sending.is_written(20));
@@ -300,7 +313,7 @@ mod tests {
         });
         assert!(!sending.is_awaited(suspect));
         // One that is no suspect is waited for, and that does not make the other one better.
-        let member = sending.join(Start::Retained, group).0;
+        let member = sending.join(CursorStart::Retained, group).0;
         assert!(sending.is_awaited(member) && !sending.is_awaited(suspect));
         assert!(!sending.is_written(20));
         sending.next_batch(suspect, false, &mut Vec::new());
@@ -312,7 +325,7 @@ mod tests {
         sending.acknowledge(suspect, 1);
         assert!(sending.is_awaited(suspect));
         assert!(sending.hold(suspect) && !sending.ring.has_room(), "what is kept stays so");
-        let suspect = sending.join(Start::Retained, group).0;
+        let suspect = sending.join(CursorStart::Retained, group).0;
         sending.put_on_probation(suspect);
         assert!(sending.hold(suspect) && sending.ring.has_room(), "that, too");
     }
@@ -321,7 +334,7 @@ mod tests {
     fn a_flush_does_not_wait_for_groups_that_skip() {
         let mut sending = sending(OnLag::DropOldest);
         let group = Some(UniqueId::from("a group"));
-        let ids = [0; 2].map(|_| sending.join(Start::Retained, group).0);
+        let ids = [0; 2].map(|_| sending.join(CursorStart::Retained, group).0);
         (0..4).for_each(|body| sending.ring.push(&[body]));
         sending.next_batch(ids[0], false, &mut Vec::new());
         assert!(sending.is_written(4));

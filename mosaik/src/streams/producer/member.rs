@@ -1,10 +1,13 @@
-//! One consumer that has a place at a producer.
+//! The worker's state for one admitted consumer.
 
 use std::sync::Arc;
 
 use tokio::sync::{oneshot, watch};
 
-use super::{ProducerConfig, core::Core, outlet::Outlet, place::Key, ring::Start};
+use super::{
+    ProducerConfig, core::ProducerState, outlet::SubscriberOutlet, permit::ConsumerKey,
+    ring::CursorStart,
+};
 use crate::{
     discovery::{Discovery, PeerInfo},
     id::UniqueId,
@@ -17,25 +20,25 @@ use crate::{
 };
 
 #[derive(Debug)]
-pub(super) struct Member {
-    pub(super) key: Key,
-    pub(super) start: Start,
+pub(super) struct AdmittedConsumer {
+    pub(super) key: ConsumerKey,
+    pub(super) start: CursorStart,
     pub(super) group: Option<UniqueId>,
     pub(super) channel: Arc<Channel>,
     pub(super) info: ChannelInfo,
     pub(super) peer: PeerInfo,
-    /// When its tickets are to be judged again.
+    /// The expiration of the peer's access, at which its tickets are judged again.
     pub(super) until: Expiration,
     pub(super) state: watch::Sender<State>,
     pub(super) end: Option<oneshot::Sender<CloseReason>>,
-    pub(super) outlet: Option<Arc<Outlet>>,
-    /// It came as one for which nobody waits.
+    pub(super) outlet: Option<Arc<SubscriberOutlet>>,
+    /// True if the consumer joined on probation.
     pub(super) suspect: bool,
 }
 
-impl Member {
-    /// Whether it came as one for which nobody waits, and is waited for now.
-    pub(super) fn has_caught_up(&self, core: &Core) -> bool {
+impl AdmittedConsumer {
+    /// Returns true if the consumer joined on probation and is now waited for.
+    pub(super) fn has_caught_up(&self, core: &ProducerState) -> bool {
         let cursor = self.outlet.as_ref().map(|outlet| outlet.cursor());
         self.suspect && cursor.is_some_and(|cursor| core.is_awaited(cursor))
     }

@@ -8,7 +8,7 @@ mod group;
 mod groups;
 mod member;
 mod outlet;
-mod place;
+mod permit;
 mod ring;
 mod sink;
 mod slow;
@@ -31,14 +31,14 @@ use bytes::BytesMut;
 use futures::{channel::mpsc::unbounded as channel, future::poll_fn};
 use tokio::time::{Instant, timeout_at};
 
-use self::core::{Rejected, Room, Then};
+use self::core::{CapacityCheck, FramePushError, PushMode};
 pub use self::{
     builder::{Builder, BySerde, Named, Unnamed},
     config::{OnLag, ProducerConfig},
     error::{BuilderError, Error, SendError},
 };
 pub(super) use self::{
-    config::OnlineWhen, core::Core, subscriber::Subscriber, undelivered::Undelivered,
+    config::OnlineWhen, core::ProducerState, subscriber::Subscriber, undelivered::UndeliveredSink,
     worker::Worker,
 };
 use super::{
@@ -52,15 +52,15 @@ use crate::{
     id::{NetworkId, PeerId, StreamId},
 };
 
-/// Longer than anything lasts: what is added to a date must not overflow.
+/// The cap on timeouts, so that adding one to an instant cannot overflow.
 const FOR_EVER: Duration = Duration::from_secs(30 * 365 * 24 * 60 * 60);
 
-/// When so much time will have passed; the longest times mean never.
+/// The instant `span` from now, capped at [`FOR_EVER`].
 fn after(span: Duration) -> Instant {
     Instant::now() + span.min(FOR_EVER)
 }
 
-/// What a thread keeps for encoding the next datum.
+/// The largest encoding buffer that a thread keeps for reuse; a larger one is freed.
 const SCRATCH_KEPT_BYTES: usize = 256 * 1024;
 
 thread_local! {
@@ -71,13 +71,13 @@ thread_local! {
 /// The sending end of a stream: everything sent goes to every consumer that is subscribed.
 ///
 /// Clones share the stream; it ends, and is no longer announced, with the last of them. What was
-/// sent before still reaches the consumers that go on taking it, as long as this node runs. A program
-/// that ends calls [`Network::shutdown`](crate::Network::shutdown), which waits for that.
+/// sent before still reaches the consumers that go on taking it, as long as this node runs. A
+/// program that ends calls [`Network::shutdown`](crate::Network::shutdown), which waits for that.
 ///
 /// # Backpressure
-/// A send waits while the producer is offline (by default: nobody is subscribed) and while the
-/// slowest consumer is `with_buffer_size` datums behind. Nothing is lost between the producer and
-/// a consumer that stays subscribed. A cycle of nodes that each wait for the next can block itself.
+/// A send waits while the producer is offline (by default: no consumer is subscribed) and while the
+/// slowest consumer is `with_buffer_size` datums behind. Nothing is lost between the producer and a
+/// consumer that stays subscribed. A cycle of nodes that each wait for the next can block itself.
 ///
 /// # As a [`Sink`](futures::Sink)
 /// `feed` gathers datums, `flush` waits until they have been handed to the transport for every
@@ -86,10 +86,10 @@ thread_local! {
 /// needs no `mut` and no import, and does not wait for that: the stream goes on with the datum by
 /// itself.
 ///
-/// `feed`, `flush` and `close` are cancel safe: a `feed` that is dropped before it returns has taken
-/// nothing, and the others can be called again. `SinkExt::send` is not: it feeds the datum, then
-/// flushes. If it is dropped while it flushes, the datum is sent all the same, and trying again sends
-/// it twice. In `select!` use [`Producer::send`].
+/// `feed`, `flush` and `close` are cancel safe: a `feed` that is dropped before it returns has
+/// taken nothing, and the others can be called again. `SinkExt::send` is not: it feeds the datum,
+/// then flushes. If it is dropped while it flushes, the datum is sent all the same, and trying
+/// again sends it twice. In `select!` use [`Producer::send`].
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -109,12 +109,12 @@ thread_local! {
 /// # }
 /// ```
 pub struct Producer<D> {
-    handle: Arc<Handle>,
+    handle: Arc<ProducerOwner>,
     codec: Codec<D>,
     /// A datum that the sink took while online and could not pass on before the producer went
     /// offline.
     parked: Option<BytesMut>,
-    /// Where this handle waits, if it has had to.
+    /// The key of this handle's waker, assigned when it first waits.
     key: Option<u64>,
     /// The number of the frame up to which the flush that is under way waits.
     flushing: Option<u64>,
@@ -124,15 +124,15 @@ pub struct Producer<D> {
     closed: bool,
 }
 
-/// What the clones of a producer share. The stream ends with it.
+/// The owner of the stream, shared by a producer's clones. Dropping it ends the stream.
 #[derive(Debug)]
-pub(super) struct Handle {
-    core: Arc<Core>,
+pub(super) struct ProducerOwner {
+    core: Arc<ProducerState>,
     /// None if the stream never was registered.
     registration: Option<Registration>,
 }
 
-impl Handle {
+impl ProducerOwner {
     /// A producer's shared part, and the worker that is to be run.
     pub(super) fn new<D>(
         config: ProducerConfig,
@@ -141,33 +141,33 @@ impl Handle {
         discovery: Discovery,
         local: PeerId,
         epoch: u64,
-        undelivered: Option<Undelivered>,
+        undelivered: Option<UndeliveredSink>,
     ) -> (Self, Worker) {
-        // A channel of tokio would take more than 1 KB before the first.
+        // A tokio channel would allocate more than 1 KB up front.
         let (requests, receiver) = channel();
-        // The places of a series are the same at all who send it.
+        // All producers of a series share one epoch, so that their positions match.
         let epoch = config.series.map_or(epoch, |(series, _)| {
             let [a, b, c, d, e, f, g, h, ..] = *series.as_bytes();
             u64::from_be_bytes([a, b, c, d, e, f, g, h])
         });
-        let core = Core::new(config, epoch, codec.schema(), requests, undelivered);
+        let core = ProducerState::new(config, epoch, codec.schema(), requests, undelivered);
         let core = Arc::new(core.with_leaving(registration.leaving()));
         let worker = Worker::new(core.clone(), receiver, discovery, local);
         (Self { core, registration: Some(registration) }, worker)
     }
 
-    /// The handle of a producer that never was: everything fails.
+    /// The handle of a producer that could not be opened: every send fails.
     fn closed(stream_id: StreamId) -> Self {
         let config = ProducerConfig::new(stream_id, NetworkId::zero());
         let (requests, _) = channel();
-        let core = Arc::new(Core::new(config, 0, None, requests, None));
+        let core = Arc::new(ProducerState::new(config, 0, None, requests, None));
         core.end();
         core.close();
         core.roster.close();
         Self { core, registration: None }
     }
 
-    /// Has a future find the node's timers, whoever awaits it.
+    /// Polls a future in the node's runtime context, so that timers work under any executor.
     async fn entered<F: Future>(&self, future: F) -> F::Output {
         match self.registration.as_ref().and_then(Registration::tasks) {
             Some(tasks) => tasks.entered(future).await,
@@ -175,7 +175,7 @@ impl Handle {
         }
     }
 
-    pub(super) fn core(&self) -> &Arc<Core> {
+    pub(super) fn core(&self) -> &Arc<ProducerState> {
         &self.core
     }
 
@@ -185,13 +185,13 @@ impl Handle {
         self.core.close();
     }
 
-    /// The channels to the consumers of this moment.
+    /// The channels to the current consumers.
     pub(super) fn channels(&self) -> impl Iterator<Item = ChannelInfo> + use<> {
         self.core.channels.iter()
     }
 }
 
-impl Drop for Handle {
+impl Drop for ProducerOwner {
     fn drop(&mut self) {
         if let Some(registration) = self.registration.take() {
             registration.end();
@@ -203,20 +203,21 @@ impl Drop for Handle {
 }
 
 impl<D> Producer<D> {
-    pub(super) fn new(handle: Arc<Handle>, codec: Codec<D>) -> Self {
+    pub(super) fn new(handle: Arc<ProducerOwner>, codec: Codec<D>) -> Self {
         let (parked, key, flushing) = (None, None, None);
         Self { handle, codec, parked, key, flushing, sent: AtomicBool::new(false), closed: false }
     }
 
-    /// The producer in a builder's answer: the one that exists if there is one already. If that is
-    /// of another type, a producer that is closed from the start; the error is logged.
+    /// Unwraps a builder's result into the new or the existing producer. On any other error, such
+    /// as a type mismatch, logs it and returns a closed producer.
     pub(crate) fn opened(built: Result<Self, BuilderError<D>>) -> Self {
         let error = match built {
             Ok(producer) | Err(BuilderError::AlreadyExists(producer)) => return producer,
             Err(error) => error,
         };
         tracing::error!(%error, "a producer could not be opened; its sends fail");
-        let mut closed = Self::new(Arc::new(Handle::closed(error.stream_id())), Codec::none());
+        let mut closed =
+            Self::new(Arc::new(ProducerOwner::closed(error.stream_id())), Codec::none());
         closed.closed = true;
         closed
     }
@@ -227,25 +228,25 @@ impl<D> Producer<D> {
         &self.handle.core.config.stream_id
     }
 
-    /// What can be waited for.
+    /// The producer's awaitable conditions.
     #[must_use]
     pub fn when(&self) -> &When {
         &self.handle.core.when
     }
 
-    /// What the producer was built with.
+    /// The producer's configuration.
     #[must_use]
     pub fn config(&self) -> &ProducerConfig {
         &self.handle.core.config
     }
 
-    /// Whether the condition of `online_when` is met: by default, whether anybody is subscribed.
+    /// Returns true if the `online_when` condition is met: by default, if a consumer is subscribed.
     #[must_use]
     pub fn is_online(&self) -> bool {
         self.when().is_online()
     }
 
-    /// The channels to the consumers of this moment.
+    /// The channels to the current consumers.
     pub fn consumers(&self) -> impl Iterator<Item = ChannelInfo> + use<D> {
         self.handle.core.channels.iter()
     }
@@ -262,27 +263,27 @@ impl<D> Producer<D> {
     /// sent and is in the error.
     pub async fn send(&self, datum: D) -> Result<(), SendError<D>> {
         let core = &self.handle.core;
-        let mut place = Place { core, key: None };
+        let mut place = SendWaiter { core, key: None };
         loop {
             if self.closed || poll_fn(|cx| core.poll_ready(&mut place.key, cx)).await.is_err() {
                 return Err(SendError::Closed(Some(datum)));
             }
-            let pushed = match self
-                .with_encoded(&datum, |frame| core.push(frame, Room::Nobody, Then::Flush))
-            {
+            let pushed = match self.with_encoded(&datum, |frame| {
+                core.push(frame, CapacityCheck::Nobody, PushMode::Flush)
+            }) {
                 Ok(pushed) => pushed,
                 Err(refused) => return Err(refused.with(datum)),
             };
             match pushed {
                 Ok(()) => return Ok(()),
                 // It went offline in between: wait again.
-                Err(Rejected::Offline | Rejected::Full) => {}
-                Err(Rejected::Closed) => return Err(SendError::Closed(Some(datum))),
+                Err(FramePushError::Offline | FramePushError::Full) => {}
+                Err(FramePushError::Closed) => return Err(SendError::Closed(Some(datum))),
             }
         }
     }
 
-    /// Sends a datum as [`send`](Producer::send) does, but waits at most so long: not at all if the
+    /// Sends a datum as [`send`](Producer::send) does, but waits at most `limit`: not at all if the
     /// time is zero, for ever if it is `Duration::MAX`. The way out of a cycle of nodes that wait
     /// for each other. Cancel safe as [`send`](Producer::send) is.
     ///
@@ -292,14 +293,14 @@ impl<D> Producer<D> {
     pub async fn send_timeout(&self, datum: D, limit: Duration) -> Result<(), SendError<D>> {
         let core = &self.handle.core;
         let deadline = after(limit);
-        let mut place = Place { core, key: None };
+        let mut place = SendWaiter { core, key: None };
         let mut datum = datum;
         loop {
             let ready = poll_fn(|cx| core.poll_ready(&mut place.key, cx));
             let in_time = self.handle.entered(async { timeout_at(deadline, ready).await.is_ok() });
             let in_time = in_time.await;
             match self.try_send(datum) {
-                // Others were faster.
+                // Another sender took the capacity first.
                 Err(SendError::Offline(back) | SendError::Full(back))
                     if in_time && Instant::now() < deadline =>
                 {
@@ -310,7 +311,7 @@ impl<D> Producer<D> {
         }
     }
 
-    /// Sends a datum to all consumers, or says at once why not.
+    /// Sends a datum to all consumers, or fails without waiting.
     ///
     /// # Errors
     /// [`SendError::Offline`], [`SendError::Full`], [`SendError::Closed`],
@@ -321,38 +322,42 @@ impl<D> Producer<D> {
             return Err(SendError::Closed(Some(datum)));
         }
         let core = &self.handle.core;
-        let push = |frame: &mut BytesMut| match core.push(frame, Room::Everybody, Then::Flush) {
-            Err(Rejected::Full) => {
-                // What fills the window may be what nobody has flushed yet.
+        let push = |frame: &mut BytesMut| match core.push(
+            frame,
+            CapacityCheck::Everybody,
+            PushMode::Flush,
+        ) {
+            Err(FramePushError::Full) => {
+                // The window may be full of unflushed frames.
                 core.flush();
-                core.push(frame, Room::Awaited, Then::Flush)
+                core.push(frame, CapacityCheck::Awaited, PushMode::Flush)
             }
             pushed => pushed,
         };
         match self.with_encoded(&datum, push) {
             Ok(Ok(())) => Ok(()),
-            Ok(Err(Rejected::Offline)) => Err(SendError::Offline(datum)),
-            Ok(Err(Rejected::Full)) => Err(SendError::Full(datum)),
-            Ok(Err(Rejected::Closed)) => Err(SendError::Closed(Some(datum))),
+            Ok(Err(FramePushError::Offline)) => Err(SendError::Offline(datum)),
+            Ok(Err(FramePushError::Full)) => Err(SendError::Full(datum)),
+            Ok(Err(FramePushError::Closed)) => Err(SendError::Closed(Some(datum))),
             Err(refused) => Err(refused.with(datum)),
         }
     }
 
-    /// Encodes the datum behind room for a prefix, and passes it on.
+    /// Encodes the datum after [`MAX_PREFIX`] free bytes, and passes the buffer to `then`.
     fn with_encoded<T>(
         &self,
         datum: &D,
         then: impl FnOnce(&mut BytesMut) -> T,
-    ) -> Result<T, Unfit> {
+    ) -> Result<T, DatumError> {
         // A datum whose encoding sends another one finds an empty scratch, not a locked one.
         let mut frame = SCRATCH.take();
         frame.clear();
         frame.extend_from_slice(&[0; MAX_PREFIX]);
-        self.codec.encode(datum, &mut frame).map_err(Unfit::Encoding)?;
+        self.codec.encode(datum, &mut frame).map_err(DatumError::Encoding)?;
         self.sent.store(true, Ordering::Relaxed);
         let bytes = frame.len() - MAX_PREFIX;
         if bytes > MAX_DATUM_BYTES {
-            return Err(Unfit::TooLarge(bytes));
+            return Err(DatumError::TooLarge(bytes));
         }
         let out = then(&mut frame);
         if frame.capacity() == 0 {
@@ -366,25 +371,25 @@ impl<D> Producer<D> {
     }
 }
 
-/// Where one `send` waits.
-struct Place<'a> {
-    core: &'a Core,
+/// The waker registration of one `send`, removed on drop.
+struct SendWaiter<'a> {
+    core: &'a ProducerState,
     key: Option<u64>,
 }
 
-impl Drop for Place<'_> {
+impl Drop for SendWaiter<'_> {
     fn drop(&mut self) {
         self.core.forget(self.key);
     }
 }
 
-/// Why a datum cannot be sent at all.
-enum Unfit {
+/// The reason why a datum can never be sent.
+enum DatumError {
     Encoding(super::CodecError),
     TooLarge(usize),
 }
 
-impl Unfit {
+impl DatumError {
     fn with<D>(self, datum: D) -> SendError<D> {
         match self {
             Self::Encoding(error) => SendError::Encoding(datum, error),

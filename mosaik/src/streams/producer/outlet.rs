@@ -1,9 +1,9 @@
 //! The writing end of one subscription: shared by the task that owns it and by senders that find
 //! it idle.
 //!
-//! A sender tries, and never waits for, the half: if nothing older is unsent it writes as the task
-//! would, and a lone datum crosses no other task. What does not fit stays in the half, and the task
-//! goes on with it, so that a cancelled send loses nothing and nothing overtakes.
+//! A sender tries to lock the writer, and never waits for it. If nothing older is unsent it writes
+//! inline, so a lone datum needs no task switch. Data that do not fit stay in the writer for the
+//! task to finish, so a cancelled send loses nothing and order is kept.
 
 use std::{
     pin::pin,
@@ -19,13 +19,13 @@ use bytes::Bytes;
 use futures::{FutureExt, future::poll_fn, task::AtomicWaker};
 use tokio::time::Instant;
 
-use super::{core::Core, ring::CursorId};
+use super::{core::ProducerState, ring::CursorId};
 use crate::{
     streams::status::Channel,
     transport::{CloseReason, SendStream, StreamError},
 };
 
-/// Batches written in one go before others get their turn.
+/// The number of batches written before yielding to other tasks.
 const BATCHES: usize = 8;
 /// A sender writes lone datums itself only this long after the last time; those that come faster
 /// are gathered by the task meanwhile.
@@ -34,52 +34,53 @@ const INLINE_SPACING: Duration = Duration::from_micros(10);
 const INLINE_OUTLETS: usize = 4;
 
 #[derive(Debug)]
-pub(super) struct Outlet {
+pub(super) struct SubscriberOutlet {
     cursor: CursorId,
     channel: Arc<Channel>,
-    half: Mutex<Half>,
-    /// Nothing is unsent, but for what is held back, and the task sleeps. Whoever sets it to false
-    /// sees to what comes next.
+    half: Mutex<OutletWriter>,
+    /// True while the task sleeps and only held-back frames are unsent. The caller that clears it
+    /// must write the next frames or wake the task.
     idle: AtomicBool,
     task: AtomicWaker,
-    /// The subscriber has lost its place in the ring.
+    /// True once the subscriber was removed from the ring for lagging.
     too_slow: AtomicBool,
     /// The consumer holds in memory what it was sent, to the end of the stream.
     held: AtomicBool,
 }
 
-/// Why a subscriber is sent nothing more.
+/// The reason why writing to a subscriber stopped.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Undriven {
+pub(super) enum OutletError {
     TooSlow,
     Failed(StreamError),
 }
 
 #[derive(Debug)]
-struct Half {
+struct OutletWriter {
     stream: SendStream,
     batch: Vec<Bytes>,
-    /// How many of `batch` have been written.
+    /// The number of chunks of `batch` already written.
     written: usize,
     last_inline: Option<Instant>,
     failed: Option<StreamError>,
 }
 
-/// How far writing got.
+/// The result of one round of writing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Progress {
+enum OutletStatus {
     /// Everything is written that is not held back.
     Drained,
-    /// The transport takes no more at present; it wakes who asked.
+    /// The transport is full, and will wake the caller.
     Blocked,
-    /// There is more, but others must have their turn.
+    /// More frames remain, but the task must yield.
     More,
     Failed,
 }
 
-impl Outlet {
+impl SubscriberOutlet {
     pub(super) fn new(cursor: CursorId, channel: Arc<Channel>, stream: SendStream) -> Self {
-        let half = Half { stream, batch: Vec::new(), written: 0, last_inline: None, failed: None };
+        let half =
+            OutletWriter { stream, batch: Vec::new(), written: 0, last_inline: None, failed: None };
         Self {
             cursor,
             channel,
@@ -91,20 +92,20 @@ impl Outlet {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Half> {
+    fn lock(&self) -> MutexGuard<'_, OutletWriter> {
         self.half.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// There is something to send: writes it here and now, or has the task do it.
-    fn offer(&self, core: &Core, inline: bool, enough: bool) {
-        // Not idle: somebody is at it, and looks again before leaving.
+    /// Writes new frames inline, or wakes the task to do so.
+    fn offer(&self, core: &ProducerState, inline: bool, enough: bool) {
+        // If it is not idle, the active writer checks for more frames before it stops.
         if self.idle.swap(false, Ordering::AcqRel) && !(inline && self.write_inline(core, enough)) {
             self.task.wake();
         }
     }
 
-    /// Whether the sender wrote everything itself.
-    fn write_inline(&self, core: &Core, enough: bool) -> bool {
+    /// Writes in the sender's task. Returns true if everything was written.
+    fn write_inline(&self, core: &ProducerState, enough: bool) -> bool {
         let mut half = match self.half.try_lock() {
             Ok(half) => half,
             Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
@@ -117,28 +118,28 @@ impl Outlet {
             }
             half.last_inline = Some(now);
         }
-        // Nobody is woken when the transport can take more: the task asks again on its own behalf.
+        // No waker is needed: if the write blocks, the task polls again with its own.
         let mut cx = Context::from_waker(Waker::noop());
         let progress = half.write(self, core, false, &mut cx);
         drop(half);
-        progress == Progress::Drained && self.fall_idle(core)
+        progress == OutletStatus::Drained && self.fall_idle(core)
     }
 
-    /// Nothing is unsent but what is held back. False if something came meanwhile, which is then the
-    /// caller's to send.
-    fn fall_idle(&self, core: &Core) -> bool {
+    /// Marks the outlet idle. Returns false if frames arrived meanwhile, which the caller must
+    /// send.
+    fn fall_idle(&self, core: &ProducerState) -> bool {
         self.idle.store(true, Ordering::Release);
         !(core.has_more(self.cursor) && self.idle.swap(false, Ordering::AcqRel))
     }
 
     /// Writes whatever comes, for ever. Fails when the stream does.
-    pub(super) async fn drive(&self, core: &Core) -> Result<(), Undriven> {
+    pub(super) async fn drive(&self, core: &ProducerState) -> Result<(), OutletError> {
         poll_fn(|cx| self.poll_drive(core, false, cx)).await
     }
 
     /// Writes until all is written, once no more can come. Fails when the stream does.
-    pub(super) async fn drive_to_the_end(&self, core: &Core) -> Result<(), Undriven> {
-        // Less is waited for when the node leaves: the end may be here then.
+    pub(super) async fn drive_to_the_end(&self, core: &ProducerState) -> Result<(), OutletError> {
+        // Wake when the node starts to leave, which relaxes `is_drained`.
         let mut leaving = pin!(core.leaving.begun().fuse());
         poll_fn(|cx| {
             let _ = leaving.as_mut().poll(cx);
@@ -149,66 +150,66 @@ impl Outlet {
 
     fn poll_drive(
         &self,
-        core: &Core,
+        core: &ProducerState,
         to_the_end: bool,
         cx: &mut Context<'_>,
-    ) -> Poll<Result<(), Undriven>> {
+    ) -> Poll<Result<(), OutletError>> {
         self.task.register(cx.waker());
         loop {
             if self.too_slow.load(Ordering::Acquire) {
-                return Poll::Ready(Err(Undriven::TooSlow));
+                return Poll::Ready(Err(OutletError::TooSlow));
             }
             let mut half = self.lock();
             let progress = half.write(self, core, to_the_end, cx);
             let failed = half.failed.clone();
             drop(half);
             match progress {
-                Progress::Failed => {
+                OutletStatus::Failed => {
                     let error = failed.unwrap_or(StreamError::Closed);
-                    return Poll::Ready(Err(Undriven::Failed(error)));
+                    return Poll::Ready(Err(OutletError::Failed(error)));
                 }
-                Progress::Blocked => return Poll::Pending,
-                Progress::More => {
+                OutletStatus::Blocked => return Poll::Pending,
+                OutletStatus::More => {
                     cx.waker().wake_by_ref();
                     return Poll::Pending;
                 }
-                Progress::Drained if to_the_end && core.is_drained(self.cursor) => {
+                OutletStatus::Drained if to_the_end && core.is_drained(self.cursor) => {
                     return Poll::Ready(Ok(()));
                 }
-                Progress::Drained if self.fall_idle(core) => {
-                    // What others of a group did meanwhile has woken nobody.
+                OutletStatus::Drained if self.fall_idle(core) => {
+                    // Check again: progress of other group members wakes only idle outlets.
                     if to_the_end && core.is_drained(self.cursor) {
                         return Poll::Ready(Ok(()));
                     }
                     return Poll::Pending;
                 }
-                Progress::Drained => {}
+                OutletStatus::Drained => {}
             }
         }
     }
 
-    /// The consumer has acknowledged something: what was held back may go out now.
-    pub(super) fn go_on(&self, core: &Core) {
+    /// Sends held-back frames after an acknowledgement.
+    pub(super) fn go_on(&self, core: &ProducerState) {
         if core.has_more(self.cursor) {
             self.offer(core, false, false);
         }
     }
 
-    /// The consumer holds everything in memory.
+    /// Records that the consumer has buffered all data.
     pub(super) fn set_held(&self) {
         self.held.store(true, Ordering::Release);
     }
 
-    /// Whether the producer's node may stop: the consumer's has everything that was sent, and
-    /// answers for it.
-    pub(super) fn may_stop(&self, core: &Core) -> bool {
+    /// Returns true if the node may stop: the consumer has acknowledged or buffered everything
+    /// sent.
+    pub(super) fn may_stop(&self, core: &ProducerState) -> bool {
         if self.held.load(Ordering::Acquire) {
             core.acknowledge(self.cursor, u64::MAX);
         }
         !core.owes(self.cursor)
     }
 
-    /// The subscriber has lost its place in the ring.
+    /// Signals that the subscriber was removed from the ring for lagging.
     fn cut(&self) {
         self.too_slow.store(true, Ordering::Release);
         self.task.wake();
@@ -228,16 +229,16 @@ impl Outlet {
     }
 }
 
-impl Half {
+impl OutletWriter {
     fn write(
         &mut self,
-        outlet: &Outlet,
-        core: &Core,
+        outlet: &SubscriberOutlet,
+        core: &ProducerState,
         last: bool,
         cx: &mut Context<'_>,
-    ) -> Progress {
+    ) -> OutletStatus {
         if self.failed.is_some() {
-            return Progress::Failed;
+            return OutletStatus::Failed;
         }
         for _ in 0..BATCHES {
             if self.written == self.batch.len() {
@@ -245,9 +246,9 @@ impl Half {
                 self.written = 0;
                 let taken = core.next_batch(outlet.cursor, last, &mut self.batch);
                 if taken.frames == 0 {
-                    return Progress::Drained;
+                    return OutletStatus::Drained;
                 }
-                // Before the consumer can see them: both ends agree on what was received.
+                // Count before writing, so that the consumer's counters never run ahead.
                 outlet.channel.stats.count(taken.frames, taken.payload_bytes);
             }
             while self.written < self.batch.len() {
@@ -257,22 +258,22 @@ impl Half {
                     Poll::Ready(Ok(_)) => self.written += before - rest.len(),
                     Poll::Ready(Err(error)) => {
                         self.failed = Some(error);
-                        return Progress::Failed;
+                        return OutletStatus::Failed;
                     }
-                    Poll::Pending => return Progress::Blocked,
+                    Poll::Pending => return OutletStatus::Blocked,
                 }
             }
         }
-        Progress::More
+        OutletStatus::More
     }
 }
 
 /// The outlets of all subscribers; clones share the list.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Outlets(Arc<Vec<Arc<Outlet>>>);
+pub(super) struct SubscriberOutlets(Arc<Vec<Arc<SubscriberOutlet>>>);
 
-impl Outlets {
-    pub(super) fn add(&mut self, outlet: Arc<Outlet>) {
+impl SubscriberOutlets {
+    pub(super) fn add(&mut self, outlet: Arc<SubscriberOutlet>) {
         Arc::make_mut(&mut self.0).push(outlet);
     }
 
@@ -280,12 +281,12 @@ impl Outlets {
         Arc::make_mut(&mut self.0).retain(|outlet| outlet.cursor != cursor);
     }
 
-    /// The subscriber has lost its place in the ring.
+    /// Signals that the subscriber was removed from the ring for lagging.
     pub(super) fn cut(&self, cursor: CursorId) {
         self.0.iter().filter(|outlet| outlet.cursor == cursor).for_each(|outlet| outlet.cut());
     }
 
-    /// There may be something to send: the tasks that sleep look.
+    /// Wakes the idle tasks to check for frames.
     pub(super) fn wake(&self) {
         for outlet in self.0.iter() {
             if outlet.idle.swap(false, Ordering::AcqRel) {
@@ -299,7 +300,7 @@ impl Outlets {
         self.0.iter().any(|outlet| outlet.idle.load(Ordering::Acquire))
     }
 
-    pub(super) fn offer(&self, core: &Core, enough: bool) {
+    pub(super) fn offer(&self, core: &ProducerState, enough: bool) {
         let inline = self.0.len() <= INLINE_OUTLETS;
         for outlet in self.0.iter() {
             outlet.offer(core, inline, enough);

@@ -9,7 +9,7 @@ use futures::Sink;
 
 use super::{
     Producer, SendError,
-    core::{Rejected, Room, Then},
+    core::{CapacityCheck, FramePushError, PushMode},
 };
 
 impl<D> Sink<D> for Producer<D> {
@@ -30,14 +30,14 @@ impl<D> Sink<D> for Producer<D> {
         }
         let core = &self.handle.core;
         let sent = self.with_encoded(&datum, |frame| {
-            core.push(frame, Room::Nobody, Then::Gather)
+            core.push(frame, CapacityCheck::Nobody, PushMode::Gather)
                 .map_err(|rejected| (rejected, frame.split()))
         });
         match sent {
             Ok(Ok(())) => Ok(()),
-            Ok(Err((Rejected::Closed, _))) => Err(SendError::Closed(Some(datum))),
-            // It was online when this was promised: the datum goes out when it is again.
-            Ok(Err((Rejected::Offline | Rejected::Full, frame))) => {
+            Ok(Err((FramePushError::Closed, _))) => Err(SendError::Closed(Some(datum))),
+            // The producer went offline after `poll_ready`: send the datum when it is back.
+            Ok(Err((FramePushError::Offline | FramePushError::Full, frame))) => {
                 self.parked = Some(frame);
                 Ok(())
             }
@@ -49,7 +49,7 @@ impl<D> Sink<D> for Producer<D> {
         let this = &mut *self;
         ready!(this.poll_parked(cx))?;
         if std::mem::take(this.sent.get_mut()) {
-            // A flush that was given up did not know of that.
+            // The target of a cancelled flush does not cover the newer datums.
             this.flushing = None;
         }
         let written = ready!(this.handle.core.poll_written(&mut this.flushing, &mut this.key, cx));
@@ -67,13 +67,13 @@ impl<D> Producer<D> {
     /// Passes on what the sink took before the producer went offline.
     fn poll_parked(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), SendError<D>>> {
         while let Some(frame) = &mut self.parked {
-            match self.handle.core.push(frame, Room::Nobody, Then::Gather) {
+            match self.handle.core.push(frame, CapacityCheck::Nobody, PushMode::Gather) {
                 Ok(()) => {
                     self.parked = None;
                     self.flushing = None;
                 }
-                Err(Rejected::Closed) => return Poll::Ready(Err(SendError::Closed(None))),
-                Err(Rejected::Offline | Rejected::Full) => {
+                Err(FramePushError::Closed) => return Poll::Ready(Err(SendError::Closed(None))),
+                Err(FramePushError::Offline | FramePushError::Full) => {
                     if ready!(self.handle.core.poll_ready(&mut self.key, cx)).is_err() {
                         return Poll::Ready(Err(SendError::Closed(None)));
                     }

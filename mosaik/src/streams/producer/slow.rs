@@ -1,18 +1,18 @@
-//! The peers for which a producer has waited in vain.
+//! The peers that a producer has cut as too slow.
 
 use std::collections::VecDeque;
 
 use crate::id::PeerId;
 
-/// So many are remembered; with more of them the oldest is forgotten.
+/// The number of peers remembered. Beyond it the oldest is forgotten, and is waited for again.
 const MAX_PEERS: usize = 512;
 
-/// Peers that were cut as too slow and have not taken anything new since. Whatever they ask for,
-/// and as whichever of their consumers, nobody waits for them.
+/// Peers that were cut as too slow and have taken nothing new since. The producer waits for none of
+/// their consumers, whatever start position they request.
 #[derive(Debug, Default)]
-pub(super) struct Slow(VecDeque<PeerId>);
+pub(super) struct SlowPeers(VecDeque<PeerId>);
 
-impl Slow {
+impl SlowPeers {
     pub(super) fn contains(&self, peer: &PeerId) -> bool {
         self.0.contains(peer)
     }
@@ -25,7 +25,7 @@ impl Slow {
         self.0.push_back(peer);
     }
 
-    /// It takes what it is sent.
+    /// Removes a peer, e.g. one that has caught up.
     pub(super) fn forget(&mut self, peer: &PeerId) {
         self.0.retain(|slow| slow != peer);
     }
@@ -45,7 +45,7 @@ mod tests {
             SecretKey::from_bytes(&seed).public()
         });
         let peers: Vec<PeerId> = peers.collect();
-        let mut slow = Slow::default();
+        let mut slow = SlowPeers::default();
         peers.iter().for_each(|peer| slow.remember(*peer));
         assert!(!slow.contains(&peers[0]) && slow.contains(&peers[1]));
         slow.remember(peers[1]);

@@ -1,20 +1,21 @@
-//! Whether a consumer has stalled: data wait for it, and it makes no progress.
+//! Detects a stalled consumer: one that makes no progress while data wait for it.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{after, ring::Progress};
+use super::{after, ring::SubscriberProgress};
 
-/// No consumer makes progress all the time: it is looked at now and then.
+/// The shortest stall timeout, since no consumer progresses continuously. Shorter ones are raised
+/// to it.
 const SHORTEST: Duration = Duration::from_millis(100);
 
 /// Watches one consumer.
 #[derive(Debug)]
 pub(super) struct Stall {
     timeout: Duration,
-    /// What was seen last, and since when nothing has moved although data were waiting.
-    seen: Option<Progress>,
+    /// The last observed progress. `since` is the start of the current stall.
+    seen: Option<SubscriberProgress>,
     since: Instant,
 }
 
@@ -23,13 +24,13 @@ impl Stall {
         Self { timeout: timeout.max(SHORTEST), seen: None, since: now }
     }
 
-    /// When to look again.
+    /// The time of the next check.
     pub(super) fn look_again(&self) -> Instant {
         after(self.timeout / 8)
     }
 
-    /// Takes in how far the consumer has come; true if it has stalled.
-    pub(super) fn observe(&mut self, progress: Progress, now: Instant) -> bool {
+    /// Records the consumer's progress. Returns true if it has stalled.
+    pub(super) fn observe(&mut self, progress: SubscriberProgress, now: Instant) -> bool {
         let moved = self.seen.is_none_or(|seen| {
             (seen.written, seen.acknowledged) != (progress.written, progress.acknowledged)
         });
@@ -50,7 +51,7 @@ mod tests {
         let start = Instant::now();
         let mut stall = Stall::new(Duration::from_secs(30), start);
         let mut at = |seconds, written, acknowledged, waiting| {
-            let progress = Progress { written, acknowledged, waiting, unsent: waiting };
+            let progress = SubscriberProgress { written, acknowledged, waiting, unsent: waiting };
             stall.observe(progress, start + Duration::from_secs(seconds))
         };
         assert!(!at(0, 5, 0, true));

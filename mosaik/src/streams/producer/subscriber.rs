@@ -9,23 +9,28 @@ use tokio::{
 
 use super::{
     OnLag,
-    core::Core,
-    outlet::{Outlet, Undriven},
-    place::{Attach, Attached, Denied, Join, Place, Request},
-    ring::{Position, Progress},
+    core::ProducerState,
+    outlet::{OutletError, SubscriberOutlet},
+    permit::{Attach, AttachResponse, ConsumerPermit, Join, PermitRefusal, SubscriberRequest},
+    ring::{RingPosition, SubscriberProgress},
     stall::Stall,
 };
 use crate::{
     discovery::PeerInfo,
-    streams::protocol::{self, Answer, Refusal, Subscribe, Word, next_known},
+    streams::protocol::{
+        self, ConsumerMessage, ProducerMessage, Subscribe, SubscribeRefusal, next_known,
+    },
     transport::{CloseReason, Link, MessageError, MessageReader, MessageWriter, StreamError},
 };
 
-/// How long a refused consumer is kept waiting for a change; then it must ask by itself.
+/// The time that a refused consumer is kept waiting for an invitation. After it the consumer
+/// retries by itself.
 const WAIT_FOR_CHANGE: Duration = Duration::from_secs(30);
-/// How long a consumer may keep the producer from saying something to it.
+/// The time for a consumer to accept a control message. After it the stream is reset with
+/// `Timeout`.
 const SAY_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a consumer that has been sent everything may take nothing of what it has not read.
+/// The time that a consumer may make no progress on data already sent, once the producer has ended.
+/// After it the connection is no longer kept open for that consumer.
 const UNREAD_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The control stream of one subscription, at the producer.
@@ -35,35 +40,35 @@ pub(in crate::streams) struct Subscriber {
     pub(in crate::streams) reader: MessageReader,
 }
 
-/// How a subscription ended.
+/// The way a subscription ended.
 enum End {
     /// No more datums will come, and all were written.
     Complete,
     /// The producer does not serve this consumer any more.
     Cut(CloseReason),
-    /// The consumer does not want any more.
+    /// The consumer has unsubscribed.
     Left,
     /// The connection broke: it may come back.
     Broken,
 }
 
 impl Subscriber {
-    /// Says no.
-    pub(in crate::streams) async fn refuse(mut self, refusal: Refusal) {
+    /// Sends a refusal and finishes the control stream.
+    pub(in crate::streams) async fn refuse(mut self, refusal: SubscribeRefusal) {
         tracing::debug!(peer = %self.link.peer().fmt_short(), reason = %refusal.reason(), "refused");
-        if self.say(&Answer::Refused(refusal)).await.is_ok() {
+        if self.say(&ProducerMessage::Refused(refusal)).await.is_ok() {
             self.writer.finish();
         }
     }
 
-    async fn say(&mut self, answer: &Answer) -> Result<(), End> {
+    async fn say(&mut self, answer: &ProducerMessage) -> Result<(), End> {
         say(&mut self.writer, answer).await
     }
 
-    /// Serves the consumer until one of the two has had enough.
+    /// Serves the consumer until either side ends the subscription.
     pub(in crate::streams) async fn serve(
         mut self,
-        core: Arc<Core>,
+        core: Arc<ProducerState>,
         peer: PeerInfo,
         request: Subscribe,
     ) {
@@ -72,11 +77,11 @@ impl Subscriber {
         {
             core.meter.rejected(CloseReason::SchemaMismatch);
             core.tell_mismatch(peer.id(), theirs);
-            return self.refuse(Refusal::mismatch(ours, theirs)).await;
+            return self.refuse(SubscribeRefusal::mismatch(ours, theirs)).await;
         }
         let (slot, is_member) = (request.slot, request.group.is_some());
         let (reply, answer) = oneshot::channel();
-        let answer = match core.requests.unbounded_send(Request::Join(Box::new(Join {
+        let answer = match core.requests.unbounded_send(SubscriberRequest::Join(Box::new(Join {
             peer,
             request,
             reply,
@@ -87,64 +92,70 @@ impl Subscriber {
         let mut place = match answer {
             Some(Ok(place)) => place,
             Some(Err(denied)) => return self.wait_for_change(denied).await,
-            None => return self.refuse(Refusal::new(CloseReason::StreamNotFound)).await,
+            None => return self.refuse(SubscribeRefusal::new(CloseReason::StreamNotFound)).await,
         };
         match self.attach(&core, &mut place, slot).await {
             Ok(outlet) => {
                 let end = self.run(&core, &mut place, &outlet, is_member).await;
                 place.too_slow = matches!(end, End::Cut(CloseReason::TooSlow));
-                // What a member of a group could not take in time is for others, who may come yet.
+                // Keep the frames of a slow group member for members that may still join.
                 place.broken = matches!(end, End::Broken) || (place.too_slow && is_member);
                 self.end(&core, place, &outlet, end).await;
             }
             Err(reason) => {
                 drop(place);
                 core.meter.rejected(reason);
-                self.refuse(Refusal::new(reason)).await;
+                self.refuse(SubscribeRefusal::new(reason)).await;
             }
         }
     }
 
-    /// Refuses, and says so when that may have changed.
-    async fn wait_for_change(mut self, denied: Denied) {
-        let Denied { reason, ask_again } = denied;
-        let Some(ask_again) = ask_again else { return self.refuse(Refusal::new(reason)).await };
+    /// Sends a refusal, then an invitation to retry if the cause passes.
+    async fn wait_for_change(mut self, denied: PermitRefusal) {
+        let PermitRefusal { reason, ask_again } = denied;
+        let Some(ask_again) = ask_again else {
+            return self.refuse(SubscribeRefusal::new(reason)).await;
+        };
         tracing::debug!(peer = %self.link.peer().fmt_short(), %reason, "refused for now");
-        if self.say(&Answer::Refused(Refusal::new(reason))).await.is_err() {
+        if self.say(&ProducerMessage::Refused(SubscribeRefusal::new(reason))).await.is_err() {
             return;
         }
         let changed = tokio::select! {
             changed = timeout(WAIT_FOR_CHANGE, ask_again) => matches!(changed, Ok(Ok(()))),
-            // The consumer has nothing more to say: it is gone.
+            // A refused consumer sends nothing, so any result means that it has left.
             _ = self.reader.next_bytes() => return,
         };
-        if !changed || self.say(&Answer::AskAgain).await.is_ok() {
+        if !changed || self.say(&ProducerMessage::AskAgain).await.is_ok() {
             self.writer.finish();
         }
     }
 
-    /// Opens the way for the data and puts the consumer among those that are sent to.
+    /// Opens the data stream and adds the consumer to the ring.
     async fn attach(
         &mut self,
-        core: &Core,
-        place: &mut Place,
+        core: &ProducerState,
+        place: &mut ConsumerPermit,
         slot: u64,
-    ) -> Result<Arc<Outlet>, CloseReason> {
+    ) -> Result<Arc<SubscriberOutlet>, CloseReason> {
         let stream = tokio::select! {
             opened = self.link.open_bulk(slot) => opened.map_err(|error| {
-                tracing::debug!(peer = %self.link.peer().fmt_short(), %error, "no way for the data");
+                tracing::debug!(
+                    peer = %self.link.peer().fmt_short(), %error, "cannot open the data stream"
+                );
                 CloseReason::Timeout
             })?,
             _ = self.reader.next_bytes() => return Err(CloseReason::Cancelled),
             reason = &mut place.ended => return Err(reason.unwrap_or(CloseReason::StreamNotFound)),
         };
         let (reply, attached) = oneshot::channel();
-        let attach = Request::Attach(Box::new(Attach { place: place.number, stream, reply }));
+        let attach =
+            SubscriberRequest::Attach(Box::new(Attach { place: place.number, stream, reply }));
         let ended = CloseReason::StreamNotFound;
         core.requests.unbounded_send(attach).map_err(|_| ended)?;
-        let Attached { outlet, from: Position { frames: next, .. } } =
+        let AttachResponse { outlet, from: RingPosition { frames: next, .. } } =
             attached.await.map_err(|_| ended)?;
-        let accepted = Answer::Accepted(protocol::Place { epoch: core.epoch, next });
+        let accepted =
+            ProducerMessage::Accepted(protocol::StreamOffset { epoch: core.epoch, next });
         let said = self.say(&accepted).await;
         place.broken = matches!(said, Err(End::Broken));
         place.too_slow = matches!(said, Err(End::Cut(_)));
@@ -153,16 +164,17 @@ impl Subscriber {
 
     async fn run(
         &mut self,
-        core: &Core,
-        place: &mut Place,
-        outlet: &Outlet,
+        core: &ProducerState,
+        place: &mut ConsumerPermit,
+        outlet: &SubscriberOutlet,
         is_member: bool,
     ) -> End {
         let heard = hear(&mut self.reader, core, outlet, u64::MAX);
-        // Who has been sent everything may read it as late as it likes, almost.
+        // After closing, only unsent frames count; `UNREAD_TIMEOUT` covers the rest.
         let ended = || core.closing.is_cancelled();
-        let waiting =
-            |progress: &Progress| if ended() { progress.unsent } else { progress.waiting };
+        let waiting = |progress: &SubscriberProgress| {
+            if ended() { progress.unsent } else { progress.waiting }
+        };
         let stalled = stalled(core, outlet, core.config.stall_timeout, waiting);
         let waits = core.config.on_lag == OnLag::Block || is_member;
         tokio::pin!(heard, stalled);
@@ -177,38 +189,44 @@ impl Subscriber {
             },
             () = core.closing.cancelled() => {}
         }
-        if let Err(end) = say(&mut self.writer, &Answer::Closing).await {
+        if let Err(end) = say(&mut self.writer, &ProducerMessage::Closing).await {
             return end;
         }
         let unread = UNREAD_TIMEOUT.max(core.config.stall_timeout);
         let unread = self::stalled(core, outlet, unread, |progress| progress.waiting);
-        // What was sent before the last handle was dropped, or the worker ended, still arrives; if
-        // the consumer takes it, and as long as it may.
+        // Deliver what was sent before the last handle was dropped or the worker ended, while the
+        // consumer makes progress and stays eligible.
         tokio::select! {
             driven = outlet.drive_to_the_end(core) => driven.map_or_else(End::from, |()| End::Complete),
             end = &mut heard => end,
             () = &mut stalled => End::Cut(CloseReason::TooSlow),
-            // What it has not taken others shall get, who are waited with until then.
+            // Reassign its unread frames to the other members, whose streams stay open for that.
             () = unread, if is_member => End::Cut(CloseReason::TooSlow),
             Ok(reason) = &mut place.ended, if !place.ended.is_terminated() => End::Cut(reason),
         }
     }
 
-    async fn end(mut self, core: &Core, mut place: Place, outlet: &Outlet, end: End) {
+    async fn end(
+        mut self,
+        core: &ProducerState,
+        mut place: ConsumerPermit,
+        outlet: &SubscriberOutlet,
+        end: End,
+    ) {
         match end {
             End::Complete => outlet.finish(),
             End::Cut(reason) => {
                 outlet.reset(reason);
-                // Nobody shall wait for it while it is told.
+                // Release the permit first, so that the write below blocks no sender.
                 drop(place);
-                if self.say(&Answer::Ended { code: reason.code() }).await.is_ok() {
+                if self.say(&ProducerMessage::Ended { code: reason.code() }).await.is_ok() {
                     self.writer.finish();
                 }
                 return;
             }
             End::Left | End::Broken => return outlet.reset(CloseReason::Cancelled),
         }
-        let ended = Answer::Ended { code: CloseReason::StreamNotFound.code() };
+        let ended = ProducerMessage::Ended { code: CloseReason::StreamNotFound.code() };
         if self.say(&ended).await.is_err() {
             return;
         }
@@ -223,19 +241,19 @@ impl Subscriber {
     }
 }
 
-impl From<Undriven> for End {
-    fn from(undriven: Undriven) -> Self {
+impl From<OutletError> for End {
+    fn from(undriven: OutletError) -> Self {
         match undriven {
-            Undriven::TooSlow => Self::Cut(CloseReason::TooSlow),
-            Undriven::Failed(StreamError::Lost(reason)) => Self::of_lost(reason),
-            Undriven::Failed(StreamError::Stopped(CloseReason::UnexpectedClose)) => Self::Broken,
-            Undriven::Failed(_) => Self::Left,
+            OutletError::TooSlow => Self::Cut(CloseReason::TooSlow),
+            OutletError::Failed(StreamError::Lost(reason)) => Self::of_lost(reason),
+            OutletError::Failed(StreamError::Stopped(CloseReason::UnexpectedClose)) => Self::Broken,
+            OutletError::Failed(_) => Self::Left,
         }
     }
 }
 
 impl End {
-    /// The link is gone: does that mean that the consumer is?
+    /// Classifies a lost link: the consumer has left for good, or may resume.
     fn of_lost(reason: CloseReason) -> Self {
         match reason {
             CloseReason::GracefulShutdown
@@ -249,8 +267,8 @@ impl End {
     }
 }
 
-/// Says something to the consumer, unless it does not listen.
-async fn say(writer: &mut MessageWriter, answer: &Answer) -> Result<(), End> {
+/// Sends a control message within [`SAY_TIMEOUT`].
+async fn say(writer: &mut MessageWriter, answer: &ProducerMessage) -> Result<(), End> {
     match timeout(SAY_TIMEOUT, writer.send(answer)).await {
         Ok(Ok(())) => Ok(()),
         Ok(Err(error)) if is_broken(&error) => Err(End::Broken),
@@ -273,15 +291,20 @@ fn is_broken(error: &MessageError) -> bool {
     }
 }
 
-/// Listens to how far the consumer has come, until it has taken `all` or ends the subscription.
-async fn hear(reader: &mut MessageReader, core: &Core, outlet: &Outlet, all: u64) -> End {
+/// Reads acknowledgements until the consumer has taken `all` frames or ends the subscription.
+async fn hear(
+    reader: &mut MessageReader,
+    core: &ProducerState,
+    outlet: &SubscriberOutlet,
+    all: u64,
+) -> End {
     loop {
         match next_known(reader, &core.meter.unknown).await {
             Ok(Some(word)) => {
                 core.leaving.count_report();
                 let next = match word {
-                    Word::Taken(next) => next,
-                    Word::Held { complete } => {
+                    ConsumerMessage::Taken(next) => next,
+                    ConsumerMessage::Held { complete } => {
                         if complete {
                             outlet.set_held();
                         }
@@ -305,26 +328,26 @@ async fn hear(reader: &mut MessageReader, core: &Core, outlet: &Outlet, all: u64
     }
 }
 
-/// Resolves when the node leaves and does not have to wait for the consumer. What that reports later
-/// is for [`hear`].
-async fn may_leave(core: &Core, outlet: &Outlet) {
+/// Resolves when the node starts to leave, if it need not wait for the consumer. Later reports are
+/// handled by [`hear`].
+async fn may_leave(core: &ProducerState, outlet: &SubscriberOutlet) {
     core.leaving.begun().await;
     if !outlet.may_stop(core) {
         std::future::pending().await
     }
 }
 
-/// Resolves when the producer has waited for the consumer long enough; `waiting`: whether it does.
+/// Resolves when the consumer has made no progress for `limit` while `waiting` holds.
 async fn stalled(
-    core: &Core,
-    outlet: &Outlet,
+    core: &ProducerState,
+    outlet: &SubscriberOutlet,
     limit: Duration,
-    waiting: impl Fn(&Progress) -> bool,
+    waiting: impl Fn(&SubscriberProgress) -> bool,
 ) {
     let mut stall = Stall::new(limit, Instant::now());
     loop {
         sleep_until(stall.look_again()).await;
-        // Who has no place any more is cut already.
+        // A subscriber without a cursor was already cut.
         let Some(mut progress) = core.progress(outlet.cursor()) else { continue };
         progress.waiting = waiting(&progress);
         if stall.observe(progress, Instant::now()) {

@@ -1,4 +1,4 @@
-//! Where datums go that nobody gets.
+//! The sink for datums that no consumer received.
 
 use std::{fmt, sync::Arc};
 
@@ -7,16 +7,16 @@ use tokio::sync::mpsc::UnboundedSender;
 
 use crate::streams::codec::Codec;
 
-/// Decodes what nobody got, and hands it back to the application.
+/// Decodes undelivered datums, and hands them back to the application.
 #[derive(Clone)]
-pub(in crate::streams) struct Undelivered(Arc<Give>);
+pub(in crate::streams) struct UndeliveredSink(Arc<UndeliveredFn>);
 
-type Give = dyn Fn(&[u8]) + Send + Sync;
+type UndeliveredFn = dyn Fn(&[u8]) + Send + Sync;
 
-impl Undelivered {
+impl UndeliveredSink {
     pub(super) fn new<D: Send + 'static>(sink: UnboundedSender<D>, codec: Codec<D>) -> Self {
         Self(Arc::new(move |body| match codec.decode(body) {
-            // Whoever dropped the receiver does not want them.
+            // The application may have dropped the receiver.
             Ok(datum) => drop(sink.send(datum)),
             Err(error) => tracing::warn!(%error, "an undelivered datum cannot be decoded"),
         }))
@@ -28,7 +28,7 @@ impl Undelivered {
     }
 }
 
-impl fmt::Debug for Undelivered {
+impl fmt::Debug for UndeliveredSink {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Undelivered")
     }

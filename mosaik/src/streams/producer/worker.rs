@@ -1,4 +1,4 @@
-//! The task that owns a producer's consumers: who is admitted, who must leave, who waits.
+//! The task that admits, queues and evicts a producer's consumers.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -10,18 +10,21 @@ use tokio::{
 
 use super::{
     OnLag, after,
-    core::Core,
-    member::Member,
-    outlet::Outlet,
-    place::{Attach, Attached, Denied, Held, Join, Kept, Key, Place, Request},
-    ring::Start,
-    slow::Slow,
+    core::ProducerState,
+    member::AdmittedConsumer,
+    outlet::SubscriberOutlet,
+    permit::{
+        Attach, AttachResponse, ConsumerKey, ConsumerPermit, Join, PermitRefusal,
+        ResumeReservation, ResumeTarget, SubscriberRequest,
+    },
+    ring::CursorStart,
+    slow::SlowPeers,
 };
 use crate::{
     discovery::{Discovery, PeerInfo},
     id::{PeerId, UniqueId},
     streams::{
-        alone::Alone,
+        absence::PeerAbsenceLog,
         eligible,
         protocol::{From, Subscribe},
         status::{Channel, ChannelInfo, State, Stats},
@@ -30,43 +33,45 @@ use crate::{
     transport::{CloseReason, SendStream},
 };
 
-/// Consumers that were refused and are told when to ask again; any more must ask by themselves.
+/// The number of refused consumers that wait for an invitation. Further ones retry by themselves.
 const MAX_WAITING: usize = 1024;
-/// Places that the consumers of one peer have at a producer, with those that are kept for them.
+/// The permits of one peer at a producer, including cursors and share groups kept for resumption.
+/// Beyond it the oldest kept one is released; if there is none, the request is refused with
+/// `NoCapacity`.
 const MAX_PLACES: usize = 64;
 
 #[cfg(test)]
 mod tests;
 
 #[derive(Debug)]
-struct Waiting {
+struct WaitingConsumer {
     peer: PeerInfo,
     ask_again: oneshot::Sender<()>,
 }
 
 #[derive(Debug)]
 pub(in crate::streams) struct Worker {
-    pub(super) core: Arc<Core>,
-    pub(super) requests: UnboundedReceiver<Request>,
+    pub(super) core: Arc<ProducerState>,
+    pub(super) requests: UnboundedReceiver<SubscriberRequest>,
     discovery: Discovery,
     local: PeerId,
-    /// Boxed, since most producers have few and a map's node has room for many.
-    members: BTreeMap<u64, Box<Member>>,
-    held: Vec<Held>,
-    waiting: Vec<Waiting>,
-    slow: Slow,
+    /// Boxed, since most producers have few and a map node allocates space for many.
+    members: BTreeMap<u64, Box<AdmittedConsumer>>,
+    held: Vec<ResumeReservation>,
+    waiting: Vec<WaitingConsumer>,
+    slow: SlowPeers,
     next_place: u64,
-    alone: Alone,
+    alone: PeerAbsenceLog,
 }
 
 impl Worker {
     pub(super) fn new(
-        core: Arc<Core>,
-        requests: UnboundedReceiver<Request>,
+        core: Arc<ProducerState>,
+        requests: UnboundedReceiver<SubscriberRequest>,
         discovery: Discovery,
         local: PeerId,
     ) -> Self {
-        let alone = Alone::new(core.config.name.clone(), "consumer");
+        let alone = PeerAbsenceLog::new(core.config.name.clone(), "consumer");
         let mut worker = Self {
             core,
             requests,
@@ -75,7 +80,7 @@ impl Worker {
             members: BTreeMap::new(),
             held: Vec::new(),
             waiting: Vec::new(),
-            slow: Slow::default(),
+            slow: SlowPeers::default(),
             next_place: 0,
             alone,
         };
@@ -112,30 +117,32 @@ impl Worker {
             if closing.is_cancelled() {
                 self.core.close();
                 self.waiting.clear();
-                // The stream is not announced any more: nobody finds the way back.
+                // The stream is no longer announced, so no consumer can resume.
                 std::mem::take(&mut self.held).iter().for_each(|held| held.what.end(&self.core));
             }
         }
     }
 
-    fn handle(&mut self, request: Request) {
+    fn handle(&mut self, request: SubscriberRequest) {
         match request {
-            Request::Join(join) => {
+            SubscriberRequest::Join(join) => {
                 let Join { peer, request, reply } = *join;
-                // A task that does not want the answer any more gives its place back by itself.
+                // If the task is gone, dropping the permit releases it.
                 let _ = reply.send(self.join(peer, request));
             }
-            Request::Attach(attach) => {
+            SubscriberRequest::Attach(attach) => {
                 let Attach { place, stream, reply } = *attach;
                 if let Some(attached) = self.attach(place, stream) {
                     let _ = reply.send(attached);
                 }
             }
-            Request::Leave { place, broken, too_slow } => self.leave(place, broken, too_slow),
+            SubscriberRequest::Leave { place, broken, too_slow } => {
+                self.leave(place, broken, too_slow)
+            }
         }
     }
 
-    /// Nobody has received anything for a while.
+    /// Logs that the producer has had no consumer for a while, and why.
     fn tell_alone(&mut self) {
         self.waiting.retain(|waiting| !waiting.ask_again.is_closed());
         let refused = self.waiting.len();
@@ -153,18 +160,22 @@ impl Worker {
         self.alone.tell(&self.discovery, reason.as_deref());
     }
 
-    fn join(&mut self, peer: PeerInfo, request: Subscribe) -> Result<Place, Denied> {
+    fn join(
+        &mut self,
+        peer: PeerInfo,
+        request: Subscribe,
+    ) -> Result<ConsumerPermit, PermitRefusal> {
         let config = &self.core.config;
         let key = (*peer.id(), request.consumer);
         if self.core.closing.is_cancelled() {
-            return Err(Denied { reason: CloseReason::StreamNotFound, ask_again: None });
+            return Err(PermitRefusal { reason: CloseReason::StreamNotFound, ask_again: None });
         }
         config.want_tickets(&peer, &self.discovery);
         let until = match config.admits(&peer, None, &self.discovery) {
             Ok(until) => until,
             Err(denial) => return Err(self.deny(eligible::reason(denial), peer)),
         };
-        // One that comes back before its old connection was found broken takes its own place.
+        // A consumer that returns before its old connection is found broken counts once.
         let others = self.members.values().filter(|member| member.key != key).count();
         if others >= config.max_consumers {
             return Err(self.deny(CloseReason::NoCapacity, peer));
@@ -172,7 +183,7 @@ impl Worker {
         if !self.has_place_for(key, request.group) {
             let reason = CloseReason::NoCapacity;
             self.core.meter.rejected(reason);
-            return Err(Denied { reason, ask_again: None });
+            return Err(PermitRefusal { reason, ask_again: None });
         }
         let config = &self.core.config;
         let channel = Arc::new(Channel {
@@ -188,12 +199,12 @@ impl Worker {
         let number = self.next_place;
         self.next_place += 1;
         let start = match request.from {
-            From::At(place) if place.epoch == self.core.epoch => Start::At(place.next),
-            From::At(_) | From::Retained => Start::Retained,
-            From::Live => Start::Live,
+            From::At(place) if place.epoch == self.core.epoch => CursorStart::At(place.next),
+            From::At(_) | From::Retained => CursorStart::Retained,
+            From::Live => CursorStart::Live,
         };
         let group = request.group;
-        let member = Member {
+        let member = AdmittedConsumer {
             key,
             start,
             group,
@@ -209,18 +220,19 @@ impl Worker {
         self.members.insert(number, Box::new(member));
         self.publish();
         let requests = self.core.requests.clone();
-        Ok(Place { number, ended, broken: false, too_slow: false, requests })
+        Ok(ConsumerPermit { number, ended, broken: false, too_slow: false, requests })
     }
 
-    /// Whether the peer may have one more place. The oldest one that is kept for it gives way.
-    fn has_place_for(&mut self, (peer, consumer): Key, group: Option<UniqueId>) -> bool {
-        // Who has been told to go does so; and one that comes back takes its own place.
+    /// Returns true if the peer may have one more permit. At the limit, releases its oldest
+    /// reservation.
+    fn has_place_for(&mut self, (peer, consumer): ConsumerKey, group: Option<UniqueId>) -> bool {
+        // Do not count consumers that are being cut, or the one that this request replaces.
         let served = self.members.values().filter(|it| it.key.0 == peer && it.end.is_some());
         let (own, served): (Vec<_>, Vec<_>) = served.partition(|it| it.key.1 == consumer);
         let served = served.len() + own.len().saturating_sub(1);
-        let kept = |held: &Held| match held.what {
-            Kept::Place(key, _) => key.0 == peer && key.1 != consumer,
-            Kept::Group { group: of, by } => by == peer && group != Some(of),
+        let kept = |held: &ResumeReservation| match held.what {
+            ResumeTarget::Place(key, _) => key.0 == peer && key.1 != consumer,
+            ResumeTarget::Group { group: of, by } => by == peer && group != Some(of),
         };
         let places = served + self.held.iter().filter(|held| kept(held)).count();
         if places < MAX_PLACES {
@@ -231,7 +243,7 @@ impl Worker {
         true
     }
 
-    /// Whether the producer has waited for this peer in vain, and it has taken nothing since.
+    /// Returns true if this peer was cut as too slow and has taken nothing since.
     fn is_suspect(&mut self, peer: &PeerId) -> bool {
         if !self.slow.contains(peer) {
             return false;
@@ -244,19 +256,19 @@ impl Worker {
         !caught_up
     }
 
-    fn deny(&mut self, reason: CloseReason, peer: PeerInfo) -> Denied {
+    fn deny(&mut self, reason: CloseReason, peer: PeerInfo) -> PermitRefusal {
         self.core.meter.rejected(reason);
         self.waiting.retain(|waiting| !waiting.ask_again.is_closed());
         let room = self.waiting.len() < MAX_WAITING;
         let ask_again = room.then(|| {
             let (ask_again, receiver) = oneshot::channel();
-            self.waiting.push(Waiting { peer, ask_again });
+            self.waiting.push(WaitingConsumer { peer, ask_again });
             receiver
         });
-        Denied { reason, ask_again }
+        PermitRefusal { reason, ask_again }
     }
 
-    fn attach(&mut self, place: u64, stream: SendStream) -> Option<Attached> {
+    fn attach(&mut self, place: u64, stream: SendStream) -> Option<AttachResponse> {
         let key = self.members.get(&place)?.key;
         let suspect = self.is_suspect(&key.0);
         let member = self.members.get_mut(&place)?;
@@ -264,7 +276,7 @@ impl Worker {
         let mut attached = None;
         let channel = member.channel.clone();
         let from = self.core.join(member.start, member.group, suspect, |cursor| {
-            let outlet = Arc::new(Outlet::new(cursor, channel, stream));
+            let outlet = Arc::new(SubscriberOutlet::new(cursor, channel, stream));
             attached = Some(outlet.clone());
             outlet
         });
@@ -279,15 +291,14 @@ impl Worker {
             self.held.retain(|held| !held.is_of(&group));
         }
         self.publish();
-        attached.map(|outlet| Attached { outlet, from })
+        attached.map(|outlet| AttachResponse { outlet, from })
     }
 
-    /// A consumer has come back: what was kept for it, or is still believed to be sent to it, is
-    /// not needed any more.
-    fn supersede(&mut self, key: Key, place: u64) {
+    /// Releases the reservation and the stale subscriptions of a consumer that has returned.
+    fn supersede(&mut self, key: ConsumerKey, place: u64) {
         let core = &self.core;
         self.held.retain(|held| {
-            let other = !matches!(held.what, Kept::Place(of, _) if of == key);
+            let other = !matches!(held.what, ResumeTarget::Place(of, _) if of == key);
             if !other {
                 held.what.end(core);
             }
@@ -298,7 +309,7 @@ impl Worker {
                 && *number != place
                 && let Some(end) = member.end.take()
             {
-                // Its task may take a while to notice; nobody shall wait for that.
+                // Remove the cursor now, so that senders do not wait for its task to notice.
                 member.outlet.iter().for_each(|outlet| core.leave(outlet.cursor()));
                 member.state.send_replace(State::Terminated);
                 let _ = end.send(CloseReason::Duplicate);
@@ -308,7 +319,7 @@ impl Worker {
 
     fn leave(&mut self, place: u64, broken: bool, too_slow: bool) {
         let Some(member) = self.members.remove(&place) else { return };
-        // Nobody waited for it, and rightly so.
+        // The consumer was on probation and was too slow again.
         let in_vain = too_slow && member.suspect && !member.has_caught_up(&self.core);
         if too_slow && self.core.config.on_lag == OnLag::Block {
             self.slow.remember(member.key.0);
@@ -328,11 +339,11 @@ impl Worker {
                 let what = match member.group {
                     Some(group) => {
                         self.held.retain(|held| !held.is_of(&group));
-                        Kept::Group { group, by: member.key.0 }
+                        ResumeTarget::Group { group, by: member.key.0 }
                     }
-                    None => Kept::Place(member.key, cursor),
+                    None => ResumeTarget::Place(member.key, cursor),
                 };
-                self.held.push(Held { what, until: after(window) });
+                self.held.push(ResumeReservation { what, until: after(window) });
             } else {
                 self.core.leave(cursor);
             }
@@ -343,7 +354,7 @@ impl Worker {
         self.invite();
     }
 
-    /// Those whose time is over are not waited for any longer.
+    /// Releases the expired reservations.
     fn release(&mut self, now: Instant) {
         let core = &self.core;
         self.held.retain(|held| {
@@ -355,13 +366,13 @@ impl Worker {
         });
     }
 
-    /// The catalog has changed: who must leave, and who may ask again?
+    /// Judges consumers again after a catalog change, and invites those that are now eligible.
     fn review(&mut self) {
         let catalog = self.discovery.catalog();
         let rtt = |peer: &PeerInfo| self.discovery.rtt(peer.id()).or(peer.rtt());
         let mut changed = false;
         for member in self.members.values_mut() {
-            // Who is not in the catalog any more is judged by its connection alone.
+            // A peer that has left the catalog stays as long as its connection does.
             let Some(entry) = catalog.get(member.peer.id()) else { continue };
             if entry.shows_the_same_as(&member.peer) {
                 continue;
@@ -382,7 +393,7 @@ impl Worker {
         self.invite();
     }
 
-    /// When the tickets of a consumer expire next.
+    /// The time of the next check for expired tickets of consumers.
     fn next_expiry(&self) -> Option<Instant> {
         let served = self.members.values().filter(|member| member.end.is_some());
         eligible::next_expiry(served.map(|member| member.until), self.discovery.date())
@@ -390,13 +401,13 @@ impl Worker {
 
     /// Judges again the consumers whose access ends by this date.
     fn judge_expiring(&mut self, by: Expiration) {
-        // Those that were renewed may be in the catalog already.
+        // Renewed tickets may be in the catalog already.
         self.review();
         let expired = self.members.values_mut().filter(|member| member.until <= by);
         expired.for_each(|member| member.judge(&self.core.config, &self.discovery));
     }
 
-    /// Tells those who wait that they would be admitted now.
+    /// Invites the waiting consumers that would now be admitted.
     fn invite(&mut self) {
         let mut free = self.core.config.max_consumers.saturating_sub(self.members.len());
         for waiting in std::mem::take(&mut self.waiting) {
@@ -414,9 +425,10 @@ impl Worker {
         }
     }
 
-    /// Makes known who is here. Senders come first: who has waited until it is online can send.
+    /// Publishes the connected consumers. The send state changes before the roster, so that a task
+    /// woken by `online()` can send.
     fn publish(&mut self) {
-        let connected = |member: &&Member| *member.state.borrow() == State::Connected;
+        let connected = |member: &&AdmittedConsumer| *member.state.borrow() == State::Connected;
         let peers: Vec<_> = self
             .members
             .values()

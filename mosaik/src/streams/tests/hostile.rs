@@ -7,7 +7,7 @@ use crate::id::UniqueId;
 use crate::streams::{
     criteria::Criteria,
     producer::OnLag,
-    protocol::{ANSWER_LIMIT, Answer, From, Subscribe, VERSION, Word},
+    protocol::{ANSWER_LIMIT, ConsumerMessage, From, ProducerMessage, Subscribe, VERSION},
 };
 use crate::transport::{
     BulkSlot, CloseReason, Link, MessageReader, MessageWriter, RecvStream, StreamKind,
@@ -22,7 +22,12 @@ struct Raw {
 
 impl Raw {
     /// Asks for a stream, and says what the producer answered.
-    async fn ask(n: &[Network], stream: StreamId, consumer: u64, from: From) -> (Self, Answer) {
+    async fn ask(
+        n: &[Network],
+        stream: StreamId,
+        consumer: u64,
+        from: From,
+    ) -> (Self, ProducerMessage) {
         Self::ask_in(n, stream, consumer, from, None).await
     }
 
@@ -33,7 +38,7 @@ impl Raw {
         consumer: u64,
         from: From,
         group: Option<UniqueId>,
-    ) -> (Self, Answer) {
+    ) -> (Self, ProducerMessage) {
         let transport = &n[1].streams().0.transport;
         let link = transport.connect(n[0].local().addr()).await.unwrap();
         let slot = link.reserve_bulk();
@@ -57,13 +62,13 @@ impl Raw {
 
     async fn subscribe(n: &[Network], stream: StreamId, consumer: u64, from: From) -> Self {
         let (raw, answer) = Self::ask(n, stream, consumer, from).await;
-        assert!(matches!(answer, Answer::Accepted(_)), "{answer:?}");
+        assert!(matches!(answer, ProducerMessage::Accepted(_)), "{answer:?}");
         raw
     }
 
     async fn join(n: &[Network], stream: StreamId, consumer: u64, group: Option<UniqueId>) -> Self {
         let (raw, answer) = Self::ask_in(n, stream, consumer, From::Retained, group).await;
-        assert!(matches!(answer, Answer::Accepted(_)), "{answer:?}");
+        assert!(matches!(answer, ProducerMessage::Accepted(_)), "{answer:?}");
         raw
     }
 
@@ -81,8 +86,8 @@ impl Raw {
     async fn ended(mut self) -> CloseReason {
         loop {
             match self.reader.next().await.unwrap() {
-                Some(Answer::Ended { code }) => return CloseReason::from_code(code),
-                Some(Answer::Closing) => {}
+                Some(ProducerMessage::Ended { code }) => return CloseReason::from_code(code),
+                Some(ProducerMessage::Closing) => {}
                 other => panic!("{other:?}"),
             }
         }
@@ -165,7 +170,7 @@ async fn who_takes_something_in_a_group_is_waited_for_again() {
     assert_eq!(timeout(Duration::from_secs(40), raw.ended()).await.unwrap(), CloseReason::TooSlow);
     let mut raw = Raw::join(&n, id, 2, group).await;
     assert!(send().await, "nobody waits for it");
-    raw.writer.send(&Word::Taken(1)).await.unwrap();
+    raw.writer.send(&ConsumerMessage::Taken(1)).await.unwrap();
     sleep(Duration::from_secs(1)).await;
     assert!(!send().await, "it has taken something");
     // The peer is forgotten as well, whatever it comes as.
@@ -242,7 +247,7 @@ async fn one_peer_does_not_take_all_places() {
             raws.push(Raw::subscribe(&n, id, round * 100 + consumer, From::Retained).await);
         }
         let (_, answer) = Raw::ask(&n, id, 999, From::Retained).await;
-        let Answer::Refused(refusal) = answer else { panic!("{answer:?}") };
+        let ProducerMessage::Refused(refusal) = answer else { panic!("{answer:?}") };
         assert_eq!(refusal.reason(), CloseReason::NoCapacity);
         let other = n[2].streams().consume::<u64>();
         soon(other.when().subscribed()).await;

@@ -2,8 +2,8 @@
 
 use super::{
     dated::{Dated, valid_until},
-    frames::{MAX_DATUM_BYTES, Mark, prefix},
-    protocol::{Answer, MESSAGE_LIMIT, Place, read_request},
+    frames::{FrameMark, MAX_DATUM_BYTES, prefix},
+    protocol::{MESSAGE_LIMIT, ProducerMessage, StreamOffset, read_request},
     *,
 };
 use crate::transport::{
@@ -29,7 +29,7 @@ async fn lie(link: Link, send: SendStream, recv: RecvStream, next: u64, mut byte
     let mut writer = MessageWriter::new(send);
     let request = reader.next_bytes().await.unwrap().unwrap();
     let slot = read_request(&request).unwrap().slot;
-    writer.send(&Answer::Accepted(Place { epoch: 1, next })).await.unwrap();
+    writer.send(&ProducerMessage::Accepted(StreamOffset { epoch: 1, next })).await.unwrap();
     let mut data = link.open_bulk(slot).await.unwrap();
     data.write_all_chunks(&mut bytes).await.unwrap();
     std::future::pending().await
@@ -42,11 +42,11 @@ fn never_ends(node: &Network, says_ended: bool) {
         let mut writer = MessageWriter::new(send);
         let request = reader.next_bytes().await.unwrap().unwrap();
         let slot = read_request(&request).unwrap().slot;
-        writer.send(&Answer::Accepted(Place { epoch: 1, next: 0 })).await.unwrap();
+        writer.send(&ProducerMessage::Accepted(StreamOffset { epoch: 1, next: 0 })).await.unwrap();
         let mut data = link.open_bulk(slot).await.unwrap();
         if says_ended {
             let code = CloseReason::StreamNotFound.code();
-            writer.send(&Answer::Ended { code }).await.unwrap();
+            writer.send(&ProducerMessage::Ended { code }).await.unwrap();
         }
         while data.write_all_chunks(&mut [frame(2, b"\x01a")]).await.is_ok() {
             sleep(Duration::from_millis(10)).await;
@@ -98,7 +98,7 @@ async fn the_last_number_there_is_does_not_overflow() {
     let n = nodes(2).await;
     let _producer = n[0].streams().produce::<String>();
     let datum = frame(2, b"\x01a");
-    let mark = Mark::Skipped(u64::MAX).encode();
+    let mark = FrameMark::Skipped(u64::MAX).encode();
     lies(&n[0], u64::MAX, &[datum.clone(), datum.clone(), mark, datum]);
     let mut consumer = n[1].streams().consume::<String>();
     for _ in 0..3 {

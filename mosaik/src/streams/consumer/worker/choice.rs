@@ -1,7 +1,7 @@
-//! Which of several producers a consumer follows that prefers one, as a value.
+//! Selects the producer for a consumer with preferences. It does no I/O.
 //!
-//! A consumer leaves its producer for one that carries a preferred tag at once, and for one that is only nearer
-//! when that has been so for a while: of two that are about as near it does not go from one to the other.
+//! A consumer switches to a producer with a preferred tag at once, but to a nearer one only after a
+//! delay, so that it does not flap between two at a similar distance.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -13,33 +13,34 @@ use crate::{
     streams::preference::Preferences,
 };
 
-/// A producer is nearer if its distance is at most this part of the other one's,
+/// A producer counts as nearer only if its round trip is at most this fraction of the current
+/// one's.
 const NEARER: f64 = 0.7;
-/// and less by at least so much: those within a machine differ by chance.
+/// The smallest difference in round trips that counts; those within a machine vary randomly.
 const NOISE: Duration = Duration::from_millis(2);
-/// For how long another one must be better.
+/// The time that another producer must stay nearer before the consumer switches.
 const STEADY: Duration = Duration::from_secs(10);
-/// For how long one is passed over that refused, or could not be reached.
+/// The time for which a producer is avoided after a refusal or a failed dial.
 const AVOIDED: Duration = Duration::from_secs(30);
-/// The distance of one that was never measured.
+/// The round trip assumed for a producer that was never measured.
 const UNKNOWN: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct Choice {
     preferences: Preferences,
-    /// By this consumers spread themselves over the producers without asking each other.
+    /// The hash seed by which consumers spread over producers without coordination.
     consumer: UniqueId,
-    producers: BTreeMap<PeerId, Producer>,
-    /// Another one than that which is followed, and since when it has been better.
+    producers: BTreeMap<PeerId, ProducerCandidate>,
+    /// A producer better than the current one, and the time since which it has been.
     better: Option<(PeerId, Instant)>,
 }
 
 #[derive(Debug)]
-struct Producer {
+struct ProducerCandidate {
     entry: PeerEntry,
-    /// How well its tags fit: the less the better.
+    /// The peer's rank by preferred tags; lower is better.
     rank: usize,
-    /// Where distances do not matter, what this consumer has drawn for it.
+    /// The round-trip time; with `Spread`, a hash of consumer and producer instead.
     distance: Duration,
     avoided_until: Option<Instant>,
 }
@@ -49,7 +50,7 @@ impl Choice {
         Self { preferences, consumer, producers: BTreeMap::new(), better: None }
     }
 
-    /// A producer is there that could be followed, or has changed.
+    /// Adds or updates an eligible producer.
     pub(super) fn see(&mut self, entry: PeerEntry, rtt: Option<Duration>) {
         let (peer, rank) = (*entry.id(), self.preferences.rank(&entry));
         let distance = match self.preferences.is_spread() {
@@ -60,33 +61,34 @@ impl Choice {
             false => rtt.unwrap_or(UNKNOWN),
         };
         let avoided_until = self.producers.get(&peer).and_then(|known| known.avoided_until);
-        self.producers.insert(peer, Producer { entry, rank, distance, avoided_until });
+        self.producers.insert(peer, ProducerCandidate { entry, rank, distance, avoided_until });
     }
 
-    /// A producer that could be followed.
+    /// The record of an eligible producer.
     pub(super) fn entry(&self, peer: &PeerId) -> Option<PeerEntry> {
         self.producers.get(peer).map(|known| known.entry.clone())
     }
 
-    /// A producer has gone, or is not one to follow.
+    /// Removes a producer that has left or is not eligible.
     pub(super) fn forget(&mut self, peer: &PeerId) {
         self.producers.remove(peer);
     }
 
-    /// A producer has refused this consumer, or could not be reached.
+    /// Avoids a producer that has refused this consumer or could not be reached.
     pub(super) fn avoid(&mut self, peer: &PeerId, now: Instant) {
         if let Some(producer) = self.producers.get_mut(peer) {
             producer.avoided_until = Some(now + AVOIDED);
         }
     }
 
-    /// Whom to follow from now on, given whom the consumer follows.
+    /// Returns the producer to follow, given the current one.
     pub(super) fn choose(&mut self, followed: Option<&PeerId>, now: Instant) -> Option<PeerEntry> {
         for producer in self.producers.values_mut() {
             producer.avoided_until.take_if(|until| *until <= now);
         }
-        let is_avoided = |it: &Producer| it.avoided_until.is_some();
-        let order = |it: &&Producer| (is_avoided(it), it.rank, it.distance, *it.entry.id());
+        let is_avoided = |it: &ProducerCandidate| it.avoided_until.is_some();
+        let order =
+            |it: &&ProducerCandidate| (is_avoided(it), it.rank, it.distance, *it.entry.id());
         let Some(best) = self.producers.values().min_by_key(order) else {
             self.better = None;
             return None;
@@ -111,7 +113,7 @@ impl Choice {
         Some(if is_other || is_steady { best.entry.clone() } else { followed.entry.clone() })
     }
 
-    /// When to choose again, though nothing may have changed.
+    /// The next time at which the choice can change without new input.
     pub(super) fn next_choice(&self) -> Option<Instant> {
         let avoided = self.producers.values().filter_map(|it| it.avoided_until);
         self.better.map(|(_, since)| since + STEADY).into_iter().chain(avoided).min()

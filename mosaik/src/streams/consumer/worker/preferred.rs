@@ -1,4 +1,4 @@
-//! A consumer that follows one producer only: going over to the one that it prefers.
+//! Switches a consumer with preferences to its preferred producer.
 
 use tokio::time::Instant;
 
@@ -6,7 +6,7 @@ use super::{Report, Worker};
 use crate::{discovery::PeerEntry, id::PeerId, streams::status::ChannelInfo};
 
 impl Worker {
-    /// Has a consumer that prefers one producer follow that. False if there is none to follow.
+    /// Follows the preferred producer. Returns false if there is none, or no preferences are set.
     pub(super) fn choose(&mut self) -> bool {
         let Some(mut choice) = self.choice.take() else { return false };
         let followed = self.subscriptions.keys().next().copied();
@@ -15,7 +15,7 @@ impl Worker {
             let until = chosen.as_ref().and_then(|entry| self.accepts(entry));
             match (chosen, until) {
                 (Some(entry), Some(until)) => break Some((entry, until)),
-                // Since it was judged its tickets have expired, say.
+                // Its tickets may have expired since it was judged.
                 (Some(entry), None) => choice.forget(entry.id()),
                 (None, _) => break None,
             }
@@ -23,7 +23,7 @@ impl Worker {
         self.choice = Some(choice);
         let Some((entry, until)) = chosen else { return false };
         let left = followed.filter(|followed| followed != entry.id());
-        // One that is good for us still, and sends, is left when the other one is reached.
+        // Keep an eligible, connected producer until the new one is reached.
         if let Some(current) = left.as_ref().and_then(|left| self.choice.as_ref()?.entry(left))
             && let Some(until) = self.accepts(&current)
             && self.channels.values().any(ChannelInfo::is_connected)
@@ -32,7 +32,7 @@ impl Worker {
             self.follow(current, until, 0);
             return true;
         }
-        // The subscription goes over to the other one, with the place at which the application is.
+        // Move the subscription, with the application's position, to the new producer.
         if let Some(followed) = left
             && let Some(subscribed) = self.subscriptions.remove(&followed)
         {
@@ -43,8 +43,8 @@ impl Worker {
         true
     }
 
-    /// Whether there is a connection to a producer; if not, one is made. A producer that sends is not left for one
-    /// that may be gone.
+    /// Returns true if the producer is connected; otherwise starts dialling it. A working producer
+    /// is not left for one that may be gone.
     fn is_near(&mut self, entry: &PeerEntry) -> bool {
         let peer = *entry.id();
         if self.means.transport.link(&peer).is_some() {
@@ -61,7 +61,7 @@ impl Worker {
         false
     }
 
-    /// A consumer that prefers one producer tries another, if there is one.
+    /// Avoids `peer` and chooses again, if the consumer has preferences.
     pub(super) fn avoid(&mut self, peer: &PeerId) {
         if let Some(choice) = &mut self.choice {
             choice.avoid(peer, Instant::now());

@@ -1,4 +1,4 @@
-//! Says in the log why a consumer gets nothing, if somebody can do something about it.
+//! Logs why a consumer receives nothing, if an operator can fix it.
 
 use std::mem::discriminant;
 
@@ -6,7 +6,7 @@ use super::Worker;
 use crate::{id::PeerId, streams::SubscribeError};
 
 impl Worker {
-    /// A producer refuses this consumer. Each cause is said once.
+    /// Logs a producer's refusal, once for each cause.
     pub(super) fn tell_refusal(&mut self, producer: &PeerId, error: &SubscribeError) {
         let Some(way_out) = way_out(error) else { return };
         let cause = discriminant(error);
@@ -22,7 +22,7 @@ impl Worker {
         self.told.iter().any(|(_, cause)| *cause == discriminant(error))
     }
 
-    /// Nobody has sent anything for a while.
+    /// Logs that the consumer has had no producer for a while, and why.
     pub(super) fn tell_alone(&mut self) {
         let catalog = self.means.discovery.catalog();
         let stream = self.core.config.stream_id;
@@ -50,7 +50,7 @@ impl Worker {
     }
 }
 
-/// What can be done about it at one of the two ends; `None` if it passes, or is said elsewhere.
+/// The remedy for an error; `None` if the error is transient or logged elsewhere.
 fn way_out(error: &SubscribeError) -> Option<&'static str> {
     match error {
         SubscribeError::SchemaMismatch { .. } => {
@@ -59,7 +59,7 @@ fn way_out(error: &SubscribeError) -> Option<&'static str> {
         SubscribeError::NotAllowed => {
             Some("see the conditions and tickets that the producer was built with")
         }
-        SubscribeError::NoCapacity => Some("it waits for one, see `with_max_consumers` there"),
+        SubscribeError::NoCapacity => Some("retrying; raise `with_max_consumers` at the producer"),
         _ => None,
     }
 }

@@ -16,10 +16,10 @@ use crate::streams::{
 use crate::ticket::Ticket;
 
 fn worker(network: &crate::Network, config: ConsumerConfig) -> Worker {
-    let core = Arc::new(Core::new(config, None, 1));
+    let core = Arc::new(ConsumerState::new(config, None, 1));
     let (reports, received) = mpsc::unbounded();
     let tasks = Tasks::new();
-    let means = Means {
+    let means = SubscriptionContext {
         transport: network.streams().0.transport.clone(),
         discovery: network.discovery().clone(),
         random: crate::random::Random::from_seed(1),
@@ -119,7 +119,7 @@ async fn a_search_is_not_given_up_once_the_producer_was_reached() {
     assert!(newcomers.iter().all(|entry| worker.subscriptions.contains_key(entry.id())));
     assert_eq!(worker.subscriptions.len(), MAX_SOUGHT + 1);
     // And one that was given up subscribes to nothing.
-    let claim = Claim::default();
+    let claim = ProducerDialRace::default();
     assert!(claim.give_up() && !claim.reach() && claim.give_up());
 }
 

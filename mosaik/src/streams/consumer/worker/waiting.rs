@@ -1,21 +1,21 @@
-//! Producers that are not sought yet, because too many others are.
+//! The queue of producers that wait because too many others are being dialled.
 
 use std::collections::BTreeMap;
 
 use crate::{discovery::PeerEntry, id::PeerId};
 
-/// Those who were tried least come first, and of these who has waited longest.
-type Turn = (u32, u64);
+/// The sort key of the queue: fewest failed attempts first, then order of arrival.
+type ProducerDialOrder = (u32, u64);
 
 #[derive(Debug, Default)]
-pub(super) struct Waiting {
-    order: BTreeMap<Turn, PeerEntry>,
-    turns: BTreeMap<PeerId, Turn>,
+pub(super) struct ProducerDialQueue {
+    order: BTreeMap<ProducerDialOrder, PeerEntry>,
+    turns: BTreeMap<PeerId, ProducerDialOrder>,
     arrivals: u64,
 }
 
-impl Waiting {
-    /// A producer has to wait, after it was tried so often in vain.
+impl ProducerDialQueue {
+    /// Queues a producer with `tried` failed attempts.
     pub(super) fn insert(&mut self, entry: PeerEntry, tried: u32) {
         self.remove(entry.id());
         let turn = (tried, self.arrivals);
@@ -24,8 +24,8 @@ impl Waiting {
         self.order.insert(turn, entry);
     }
 
-    /// The entry of a producer has changed; false if it does not wait here. One that was started
-    /// again counts as not tried.
+    /// Updates a producer's record; returns false if it is not queued. A restart resets its
+    /// attempts.
     pub(super) fn update(&mut self, entry: &PeerEntry) -> bool {
         let Some(turn) = self.turns.get(entry.id()) else { return false };
         let Some(known) = self.order.get_mut(turn) else { return false };
@@ -38,19 +38,19 @@ impl Waiting {
         true
     }
 
-    /// Takes a producer out, with how often it was tried.
+    /// Removes a producer, and returns its record and number of attempts.
     pub(super) fn remove(&mut self, peer: &PeerId) -> Option<(PeerEntry, u32)> {
         let turn = self.turns.remove(peer)?;
         Some((self.order.remove(&turn)?, turn.0))
     }
 
-    /// Takes out whose turn it is.
+    /// Removes and returns the first producer.
     pub(super) fn next(&mut self) -> Option<(PeerEntry, u32)> {
         let peer = *self.order.first_key_value()?.1.id();
         self.remove(&peer)
     }
 
-    /// How often whoever is next was tried.
+    /// The number of attempts of the first producer.
     pub(super) fn least_tried(&self) -> Option<u32> {
         self.order.first_key_value().map(|((tried, _), _)| *tried)
     }
@@ -74,11 +74,11 @@ mod tests {
 
     #[test]
     fn who_was_tried_least_comes_first_and_then_who_has_waited_longest() {
-        let mut waiting = Waiting::default();
+        let mut waiting = ProducerDialQueue::default();
         for (seed, tried) in [(1, 2), (2, 0), (3, 1), (4, 0), (5, 0)] {
             waiting.insert(entry(seed, 1), tried);
         }
-        // One that has changed keeps its turn; one that was started again has a new one.
+        // A changed producer keeps its position; a restarted one is queued anew.
         assert!(waiting.update(&entry(2, 1)));
         assert!(waiting.update(&entry(1, 2)));
         assert!(!waiting.update(&entry(9, 1)));

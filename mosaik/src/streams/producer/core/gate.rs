@@ -1,19 +1,20 @@
-//! Waiting at a producer: for room, and until something is written.
+//! Makes senders wait for capacity, and flushes for writes.
 
 use std::{
     sync::atomic::Ordering,
     task::{Context, Poll},
 };
 
-use super::{Core, Phase, Rejected};
+use super::{FramePushError, ProducerPhase, ProducerState};
 
-impl Core {
-    /// A key for one place from which somebody waits; to be [forgotten](Core::forget) with it.
+impl ProducerState {
+    /// Returns a waiter's key, assigning one on first use. The waiter must
+    /// [forget](ProducerState::forget) it on drop.
     fn key(&self, key: &mut Option<u64>) -> u64 {
         *key.get_or_insert_with(|| self.next_key.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// Nobody waits there any more.
+    /// Removes the wakers registered under `key`.
     pub(in crate::streams::producer) fn forget(&self, key: Option<u64>) {
         if let Some(key) = key {
             let mut state = self.lock();
@@ -22,33 +23,33 @@ impl Core {
         }
     }
 
-    /// Ready when the producer is online and every window has room; an error when it is closed. The
-    /// key is made when somebody has to wait.
+    /// Ready when the producer is online and no window is full; an error when it is closed. Assigns
+    /// `key` on the first wait.
     #[inline]
     pub(in crate::streams::producer) fn poll_ready(
         &self,
         key: &mut Option<u64>,
         cx: &mut Context<'_>,
-    ) -> Poll<Result<(), Rejected>> {
+    ) -> Poll<Result<(), FramePushError>> {
         if self.ready.load(Ordering::Acquire) {
             return Poll::Ready(Ok(()));
         }
-        // What fills the window may be what nobody has flushed yet.
+        // The window may be full of unflushed frames.
         self.flush();
         let mut state = self.lock();
-        if state.phase == Phase::Closed {
-            return Poll::Ready(Err(Rejected::Closed));
+        if state.phase == ProducerPhase::Closed {
+            return Poll::Ready(Err(FramePushError::Closed));
         }
         if state.is_ready() {
             return Poll::Ready(Ok(()));
         }
-        if state.phase == Phase::Online && state.sending.ring.has_room() {
-            // Nobody is waited for. But before those who are behind must skip or go, their tasks
-            // shall have had a chance to run.
+        if state.phase == ProducerPhase::Online && state.sending.ring.has_room() {
+            // No subscriber blocks the producer. Yield once, so that the tasks of lagging ones can
+            // run before they must skip or are cut.
             state.gate_open = true;
             self.ready.store(true, Ordering::Release);
             cx.waker().wake_by_ref();
-            // Those who wait at the gate are woken when it opens, whoever opens it.
+            // Every path that opens the gate must wake the waiting senders.
             let senders = state.waiting.take();
             drop(state);
             senders.wake();
@@ -58,9 +59,9 @@ impl Core {
         Poll::Pending
     }
 
-    /// Ready when what was sent has been handed to the transport for every subscriber that the
-    /// producer waits for, but for a little that may be held back. `up_to` remembers what that is:
-    /// what came in before the first poll.
+    /// Ready when the frames sent before the first poll, except those held back for batching, are
+    /// handed to the transport for every subscriber that the producer waits for. `up_to` stores
+    /// that target between polls.
     pub(in crate::streams::producer) fn poll_written(
         &self,
         up_to: &mut Option<u64>,
@@ -71,7 +72,7 @@ impl Core {
         let mut state = self.lock();
         let frames = *up_to.get_or_insert(state.sending.ring.head().frames);
         let written = state.sending.is_written(frames);
-        if written || state.phase == Phase::Closed {
+        if written || state.phase == ProducerPhase::Closed {
             *up_to = None;
             return Poll::Ready(written);
         }

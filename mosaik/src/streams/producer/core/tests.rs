@@ -20,12 +20,12 @@ fn who_waits_is_woken_by_whoever_finds_that_there_is_room() {
     let mut config = ProducerConfig::new("stream".into(), NetworkId::zero());
     config.buffer_size = 8;
     let (requests, _receiver) = futures::channel::mpsc::unbounded();
-    let core = Core::new(config, 1, None, requests, None);
+    let core = ProducerState::new(config, 1, None, requests, None);
     core.set_online(true);
-    let (cursor, _) = core.lock().sending.join(Start::Retained, None);
+    let (cursor, _) = core.lock().sending.join(CursorStart::Retained, None);
     for _ in 0..8 {
         let mut frame = BytesMut::zeroed(MAX_PREFIX + 100_000);
-        core.push(&mut frame, Room::Everybody, Then::Flush).unwrap();
+        core.push(&mut frame, CapacityCheck::Everybody, PushMode::Flush).unwrap();
     }
     let woke = Arc::new(Woke::default());
     let waker = Waker::from(woke.clone());

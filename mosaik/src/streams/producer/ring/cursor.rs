@@ -1,17 +1,18 @@
-//! One subscriber's place in the ring: what it has been given, and what it has acknowledged.
+//! A subscriber's cursor in the ring: the frames that it has taken and acknowledged.
 
 use bytes::Bytes;
 
-use super::{Position, Ring, Segment, Taken, Window, small_writes::SmallWrites};
+use super::{FrameBatchSize, FrameRing, RingPosition, Segment, Window, small_writes::SmallWrites};
 use crate::streams::{
-    frames::{self, Mark},
-    producer::{OnLag, group::Frame},
+    frames::{self, FrameMark},
+    producer::{OnLag, group::ShareGroupFrame},
 };
 
-/// What one subscriber is given at once, in bytes, unless a single frame is longer.
+/// The largest batch, in bytes; the rest goes into the next one. A longer frame is a batch by
+/// itself.
 pub(super) const BATCH_BYTES: usize = 256 * 1024;
 
-/// A subscriber's place in the ring.
+/// Identifies a subscriber in the ring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(in crate::streams::producer) struct CursorId(u64);
 
@@ -22,62 +23,61 @@ impl CursorId {
     }
 }
 
-/// Where a subscriber begins.
+/// The start position of a subscriber.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::streams::producer) enum Start {
-    /// With what is retained for those who come late.
+pub(in crate::streams::producer) enum CursorStart {
+    /// The datums retained for late consumers.
     Retained,
-    /// With the frame of this number, or the first one after it that is still there.
+    /// The frame with this number, or the first later one that is still buffered.
     At(u64),
-    /// With the next frame; and until it has taken that, nobody waits for it.
+    /// The next frame. The subscriber is on probation until it has taken that.
     Live,
 }
 
-/// How far a subscriber has come.
+/// The progress of a subscriber.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::streams::producer) struct Progress {
-    /// So many frames have been handed to the transport.
+pub(in crate::streams::producer) struct SubscriberProgress {
+    /// The number of frames handed to the transport.
     pub(in crate::streams::producer) written: u64,
-    /// So many frames have been acknowledged.
+    /// The number of acknowledged frames.
     pub(in crate::streams::producer) acknowledged: u64,
-    /// Whether there are frames that the transport has not taken though it could have been given
-    /// them, or that hold the producer up.
+    /// True if frames are ready but not taken by the transport, or if they block the producer.
     pub(in crate::streams::producer) waiting: bool,
-    /// Whether some of them were not sent to it yet: the ones that count once the stream has ended.
+    /// True if some of those frames are unsent. Only these count once the stream has ended.
     pub(in crate::streams::producer) unsent: bool,
 }
 
 #[derive(Debug)]
-pub(super) struct Cursor {
+pub(super) struct RingCursor {
     id: CursorId,
     /// The number of the next segment to take.
     next: u64,
-    taken: Position,
-    /// What was taken up to here has been handed to the transport.
-    written: Position,
-    /// So many frames the application has; the first segment that holds others.
+    taken: RingPosition,
+    /// The end of the frames handed to the transport.
+    written: RingPosition,
+    /// The number of acknowledged frames. `unacknowledged` is the first segment with later ones.
     acknowledged: u64,
     unacknowledged: u64,
-    /// What is under way in short packets.
+    /// The unacknowledged writes, which may be short packets.
     writes: SmallWrites,
-    /// Frames that were dropped before the next one, and of which the subscriber is not told yet.
+    /// The number of frames dropped before the next one and not yet reported to the subscriber.
     skipped: u64,
     /// Its connection broke; it may come back.
     held: bool,
-    /// It was cut as too slow: until it has acknowledged a frame beyond this one, nobody waits for
-    /// it.
+    /// Set after being cut as too slow: the producer does not wait for the subscriber until it
+    /// acknowledges a frame beyond this one.
     probation: Option<u64>,
-    /// It is a group's: where nobody waits for it, it skips, whatever becomes of others.
+    /// True for a group's cursor: when it is not waited for, it skips under every lag policy.
     skips: bool,
 }
 
-impl Cursor {
+impl RingCursor {
     /// The first segment that it may ask for again.
     pub(super) fn keeps_from(&self) -> u64 {
         self.unacknowledged
     }
 
-    /// What comes before this segment is gone.
+    /// Records that the segments before `first` were released.
     pub(super) fn forget_before(&mut self, first: u64) {
         self.unacknowledged = self.unacknowledged.max(first);
     }
@@ -87,11 +87,11 @@ impl Cursor {
         self.next
     }
 
-    pub(super) fn taken(&self) -> Position {
+    pub(super) fn taken(&self) -> RingPosition {
         self.taken
     }
 
-    pub(super) fn written(&self) -> Position {
+    pub(super) fn written(&self) -> RingPosition {
         self.written
     }
 
@@ -100,20 +100,23 @@ impl Cursor {
     }
 }
 
-impl Ring {
-    /// A new subscriber, and the first frame that it gets.
-    pub(in crate::streams::producer) fn join(&mut self, start: Start) -> (CursorId, Position) {
+impl FrameRing {
+    /// Adds a subscriber, and returns its cursor and start position.
+    pub(in crate::streams::producer) fn join(
+        &mut self,
+        start: CursorStart,
+    ) -> (CursorId, RingPosition) {
         self.cut_segment();
         let retained = self.head.frames.saturating_sub(self.config.retain as u64);
         let from = match start {
-            // What it claims to have had was never sent: it means another stream.
-            Start::At(frames) if frames <= self.head.frames => frames,
-            Start::At(_) | Start::Retained => retained,
-            Start::Live => self.head.frames,
+            // A position beyond the head belongs to another stream.
+            CursorStart::At(frames) if frames <= self.head.frames => frames,
+            CursorStart::At(_) | CursorStart::Retained => retained,
+            CursorStart::Live => self.head.frames,
         };
         let (next, at) = self.locate(from);
         let id = self.new_id();
-        self.cursors.push(Cursor {
+        self.cursors.push(RingCursor {
             id,
             next,
             taken: at,
@@ -123,35 +126,34 @@ impl Ring {
             writes: SmallWrites::default(),
             skipped: 0,
             held: false,
-            probation: (start == Start::Live).then_some(at.frames),
+            probation: (start == CursorStart::Live).then_some(at.frames),
             skips: false,
         });
         self.roll();
         (id, at)
     }
 
-    /// A new name for a subscriber.
     pub(in crate::streams::producer) fn new_id(&mut self) -> CursorId {
         self.next_cursor += 1;
         CursorId(self.next_cursor)
     }
 
-    /// A share group's place, which begins with what is retained.
+    /// Adds a share group's cursor, which starts at the retained frames.
     pub(in crate::streams::producer) fn join_group(&mut self) -> CursorId {
-        let (id, _) = self.join(Start::Retained);
+        let (id, _) = self.join(CursorStart::Retained);
         for cursor in self.cursors.iter_mut().filter(|cursor| cursor.id == id) {
             cursor.skips = true;
         }
         id
     }
 
-    /// Takes frames one by one, as many as there is room for, and answers for them; says how many
-    /// were skipped before them.
+    /// Takes as many frames as fit in `room` for a group, which becomes responsible for their
+    /// delivery. Also returns the number of frames skipped before them.
     pub(in crate::streams::producer) fn pull(
         &mut self,
         id: CursorId,
         room: Window,
-    ) -> (Vec<Frame>, u64) {
+    ) -> (Vec<ShareGroupFrame>, u64) {
         let mut frames = Vec::new();
         let Some(at) = self.find(id).filter(|at| self.cursors[*at].taken != self.head) else {
             return (frames, 0);
@@ -171,7 +173,12 @@ impl Ring {
                 }
                 let number = cursor.taken.frames;
                 let frame = rest.split_to(whole);
-                frames.push(Frame { number, bytes: frame, payload_bytes, redelivered: false });
+                frames.push(ShareGroupFrame {
+                    number,
+                    bytes: frame,
+                    payload_bytes,
+                    redelivered: false,
+                });
                 bytes += whole;
                 cursor.taken.frames += 1;
                 cursor.taken.bytes += whole as u64;
@@ -186,21 +193,20 @@ impl Ring {
         (frames, skipped)
     }
 
-    /// Whether anybody of the group is connected: no flush waits for one that is not.
+    /// Sets whether a group has no connected member. Flushes do not wait for such a group.
     pub(in crate::streams::producer) fn set_held(&mut self, id: CursorId, held: bool) {
         if let Some(at) = self.find(id) {
             self.cursors[at].held = held;
         }
     }
 
-    /// The subscriber is gone for good.
+    /// Removes the subscriber permanently.
     pub(in crate::streams::producer) fn leave(&mut self, id: CursorId) {
         self.cursors.retain(|cursor| cursor.id != id);
         self.tidy();
     }
 
-    /// The subscriber's connection broke: what it has not acknowledged is kept for it. False if it
-    /// has no place any more.
+    /// Keeps a disconnected subscriber's unacknowledged frames. Returns false if it has no cursor.
     pub(in crate::streams::producer) fn hold(&mut self, id: CursorId) -> bool {
         self.cut_segment();
         let Some(at) = self.find(id) else { return false };
@@ -215,11 +221,11 @@ impl Ring {
         true
     }
 
-    /// The subscriber's application has taken so many frames of the stream.
+    /// Records that the subscriber's application has taken `frames` frames of the stream.
     pub(in crate::streams::producer) fn acknowledge(&mut self, id: CursorId, frames: u64) {
         let Some(at) = self.find(id) else { return };
         let cursor = &mut self.cursors[at];
-        // Nobody can have what was not sent.
+        // Unsent frames cannot be acknowledged.
         let acknowledged = frames.clamp(cursor.acknowledged, cursor.taken.frames);
         if acknowledged == cursor.acknowledged {
             return;
@@ -242,12 +248,12 @@ impl Ring {
         self.roll();
     }
 
-    /// Whether the subscriber has not acknowledged everything that was sent.
+    /// Returns true if the subscriber has yet to acknowledge some frames.
     pub(in crate::streams::producer) fn owes(&self, id: CursorId) -> bool {
         self.find(id).is_some_and(|at| self.cursors[at].acknowledged < self.head.frames)
     }
 
-    /// Whether there is anything that the subscriber has not taken, and that is not held back.
+    /// Returns true if the subscriber has frames to take that are not held back for batching.
     pub(in crate::streams::producer) fn has_more(&self, id: CursorId) -> bool {
         self.find(id).is_some_and(|at| {
             let cursor = &self.cursors[at];
@@ -255,20 +261,23 @@ impl Ring {
         })
     }
 
-    /// Whether what the subscriber has not taken is gathered, until there is more of it.
-    fn holds_back(&self, cursor: &Cursor) -> bool {
+    /// Returns true if the subscriber's remaining frames are held back until there are more.
+    fn holds_back(&self, cursor: &RingCursor) -> bool {
         cursor.writes.hold_back(self.head.bytes - cursor.taken.bytes)
     }
 
-    pub(in crate::streams::producer) fn progress(&self, id: CursorId) -> Option<Progress> {
+    pub(in crate::streams::producer) fn progress(
+        &self,
+        id: CursorId,
+    ) -> Option<SubscriberProgress> {
         let cursor = &self.cursors[self.find(id)?];
-        // Whatever it is that it does not do: write, or acknowledge.
+        // This covers both missing writes and missing acknowledgements.
         let holds_up = self.was_full
             && self.waits_for(cursor)
             && !self.is_half_free_up_to(self.limit_of(cursor));
-        // A little that is gathered and holds nobody up is no reason to cut a consumer that rests.
+        // Held-back frames that block no sender are no reason to cut an idle consumer.
         let behind = cursor.written != self.head && !self.is_gathered_for(cursor);
-        Some(Progress {
+        Some(SubscriberProgress {
             written: cursor.written.frames,
             acknowledged: cursor.acknowledged,
             waiting: holds_up || behind,
@@ -276,13 +285,13 @@ impl Ring {
         })
     }
 
-    /// Whether everything has been handed to the transport but a little that is held back.
-    fn is_gathered_for(&self, cursor: &Cursor) -> bool {
+    /// Returns true if only held-back frames remain to be written.
+    fn is_gathered_for(&self, cursor: &RingCursor) -> bool {
         cursor.written == cursor.taken && self.holds_back(cursor)
     }
 
-    /// So many frames have been handed to the transport, or are held back, for every subscriber
-    /// that is connected and that the producer waits for.
+    /// The number of frames handed to the transport, or held back, for every connected subscriber
+    /// that the producer waits for.
     pub(in crate::streams::producer) fn written(&self) -> u64 {
         let awaited = self.cursors.iter().filter(|cursor| !cursor.held && self.waits_for(cursor));
         let written = awaited.map(|cursor| match self.is_gathered_for(cursor) {
@@ -292,8 +301,7 @@ impl Ring {
         written.min().unwrap_or(u64::MAX)
     }
 
-    /// A peer of which nobody believes that it takes anything: until it has taken something new,
-    /// nobody waits for it.
+    /// Stops waiting for a subscriber until it takes a new frame.
     pub(in crate::streams::producer) fn put_on_probation(&mut self, id: CursorId) {
         if let Some(at) = self.find(id) {
             let cursor = &mut self.cursors[at];
@@ -302,7 +310,7 @@ impl Ring {
         }
     }
 
-    /// It takes what it is sent.
+    /// Resumes waiting for a subscriber.
     pub(in crate::streams::producer) fn end_probation(&mut self, id: CursorId) {
         if let Some(at) = self.find(id)
             && self.cursors[at].probation.take().is_some()
@@ -311,26 +319,26 @@ impl Ring {
         }
     }
 
-    /// Whether the producer waits for the subscriber when it is too far behind.
+    /// Returns true if the producer waits for the subscriber when it lags.
     pub(in crate::streams::producer) fn is_awaited(&self, id: CursorId) -> bool {
         self.find(id).is_some_and(|at| self.waits_for(&self.cursors[at]))
     }
 
-    /// What the subscriber took before has been written; gives it the next batch, if there is one
-    /// that is worth it. `last`: nothing follows, and it is worth it however little it is.
+    /// Marks the subscriber's previous batch as written and takes the next, unless that is held
+    /// back. With `last`, nothing follows and nothing is held back.
     pub(in crate::streams::producer) fn next_batch(
         &mut self,
         id: CursorId,
         last: bool,
         batch: &mut Vec<Bytes>,
-    ) -> Taken {
-        let Some(at) = self.find(id) else { return Taken::default() };
+    ) -> FrameBatchSize {
+        let Some(at) = self.find(id) else { return FrameBatchSize::default() };
         let moved = self.cursors[at].written != self.cursors[at].taken;
         self.cursors[at].written = self.cursors[at].taken;
         let cursor = &self.cursors[at];
         let nothing = cursor.taken == self.head || (!last && self.holds_back(cursor));
         let taken = if nothing {
-            Taken::default()
+            FrameBatchSize::default()
         } else {
             self.cut_segment();
             self.take(at, batch)
@@ -341,8 +349,8 @@ impl Ring {
         taken
     }
 
-    /// Sees to the subscribers for whom nobody waits and whose windows are full: they skip, or are
-    /// cut; says who is cut.
+    /// Applies the lag policy to full subscribers that are not waited for: they skip, or are cut.
+    /// Returns those that were cut.
     pub(in crate::streams::producer) fn overrun(&mut self) -> Vec<CursorId> {
         self.cut_segment();
         let mut cut = Vec::new();
@@ -393,14 +401,14 @@ impl Ring {
         self.cursors.iter().position(|cursor| cursor.id == id)
     }
 
-    fn take(&mut self, at: usize, batch: &mut Vec<Bytes>) -> Taken {
+    fn take(&mut self, at: usize, batch: &mut Vec<Bytes>) -> FrameBatchSize {
         let cursor = &mut self.cursors[at];
         if cursor.skipped > 0 {
-            batch.push(Mark::Skipped(std::mem::take(&mut cursor.skipped)).encode());
+            batch.push(FrameMark::Skipped(std::mem::take(&mut cursor.skipped)).encode());
         }
         // A cursor never points before the first segment: `roll` keeps what it has not taken.
         let skip = usize::try_from(cursor.next - self.first).unwrap_or(usize::MAX);
-        let mut sum = Taken::default();
+        let mut sum = FrameBatchSize::default();
         let mut bytes = 0;
         for segment in self.segments.iter().skip(skip) {
             if bytes > 0 && bytes + segment.bytes.len() > BATCH_BYTES {
@@ -418,9 +426,9 @@ impl Ring {
         sum
     }
 
-    /// Where the frame of this number is, or the first one that is there: its segment, and where it
-    /// begins.
-    fn locate(&self, frames: u64) -> (u64, Position) {
+    /// Returns the segment number and position of frame `frames`, or of the first later one still
+    /// buffered.
+    fn locate(&self, frames: u64) -> (u64, RingPosition) {
         let at = self.segments.partition_point(|segment| segment.end.frames <= frames);
         let number = self.first + at as u64;
         let Some(segment) = self.segments.get(at) else { return (number, self.head) };
@@ -436,8 +444,8 @@ impl Ring {
     }
 }
 
-/// What follows in a segment from a position on, which may be inside it.
-fn rest_of(segment: &Segment, from: Position) -> (Bytes, Taken) {
+/// The rest of a segment from position `from`, which may be inside it.
+fn rest_of(segment: &Segment, from: RingPosition) -> (Bytes, FrameBatchSize) {
     let start = segment.start();
     if from.frames <= start.frames {
         return (segment.bytes.clone(), segment.taken);
@@ -446,10 +454,10 @@ fn rest_of(segment: &Segment, from: Position) -> (Bytes, Taken) {
     let rest = segment.bytes.slice(offset.min(segment.bytes.len())..);
     let payload_bytes = frames::lengths(&rest).map(|(_, length)| length).sum();
     let frames = usize::try_from(segment.end.frames - from.frames).unwrap_or(usize::MAX);
-    (rest, Taken { frames, payload_bytes })
+    (rest, FrameBatchSize { frames, payload_bytes })
 }
 
-/// Somebody has the frames from one number to another.
+/// Marks the frames `from..to` as delivered.
 fn mark_delivered(segment: &mut Segment, from: u64, to: u64) {
     let start = segment.start().frames;
     let within = |frames: u64| {

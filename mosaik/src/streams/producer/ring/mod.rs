@@ -1,9 +1,9 @@
 //! The producer's recent frames, and how far each subscriber has come.
 //!
-//! Small frames are laid one behind the other in a chunk of memory; what a subscriber takes is a
-//! slice of that chunk with many frames in it, shared by all subscribers. Frames are kept until
-//! every subscriber has acknowledged them, so that one whose connection broke can go on where it
-//! was, and the last ones for those who come late.
+//! Small frames are stored back to back in a chunk of memory. A subscriber takes a slice of many
+//! frames, shared by all subscribers. Frames are kept until every subscriber has acknowledged them,
+//! so that one can resume after a broken connection. The latest are also retained for late
+//! consumers.
 
 mod cursor;
 mod small_writes;
@@ -14,54 +14,55 @@ use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
 
-use self::cursor::Cursor;
-pub(super) use self::cursor::{CursorId, Progress, Start};
+use self::cursor::RingCursor;
+pub(super) use self::cursor::{CursorId, CursorStart, SubscriberProgress};
 use super::OnLag;
 use crate::streams::frames::{self, MAX_PREFIX};
 
 /// Chunks begin small, so that an idle stream holds little, and double while they fill up.
 const FIRST_CHUNK_BYTES: usize = 1024;
 const MAX_CHUNK_BYTES: usize = 64 * 1024;
-/// Frames that were written and not acknowledged are kept up to so many bytes.
+/// The bytes of written but unacknowledged frames that are kept. Beyond it the producer waits; for
+/// subscribers that it does not wait for, the oldest frames are dropped.
 const KEPT_BYTES: usize = 32 * 1024 * 1024;
-/// Frames for those who come late are kept up to so many bytes.
+/// The bytes retained for late consumers. Beyond it the oldest frames are dropped.
 const RETAINED_BYTES: usize = 16 * 1024 * 1024;
-/// With nobody subscribed, how many small frames are retained together.
+/// The number of small frames per retained segment while there is no subscriber.
 const RETAINED_TOGETHER: usize = 64;
-/// Where frames may be skipped a window consists of at least so many pieces.
+/// The least number of segments in a window when frames may be skipped.
 const WINDOW_PIECES: usize = 8;
 
-/// How far a subscriber may be behind the newest frame.
+/// The largest lag of a subscriber behind the newest frame.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Window {
     pub(super) frames: usize,
     pub(super) bytes: usize,
 }
 
-/// What a ring does with its frames.
+/// The buffering policy of a ring.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RingConfig {
     pub(super) window: Window,
     pub(super) on_lag: OnLag,
-    /// How many frames are kept for those who come late.
+    /// The number of frames retained for late consumers.
     pub(super) retain: usize,
-    /// Whether frames that nobody acknowledged are wanted back.
+    /// True if frames released unacknowledged are collected for the undelivered sink.
     pub(super) recover: bool,
     /// The number of the first frame.
     pub(super) first: u64,
 }
 
-/// A place in the stream: so many frames, and so many bytes on the wire, come before it.
+/// A position in the stream: the frames and wire bytes that precede it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Position {
+pub(super) struct RingPosition {
     pub(super) frames: u64,
     pub(super) bytes: u64,
 }
 
-impl Position {
+impl RingPosition {
     const END: Self = Self { frames: u64::MAX, bytes: u64::MAX };
 
-    /// Where a window ends that begins here.
+    /// The end of a window that starts here.
     fn plus(self, window: Window) -> Self {
         Self {
             frames: self.frames.saturating_add(window.frames as u64),
@@ -73,34 +74,34 @@ impl Position {
         Self { frames: self.frames.min(other.frames), bytes: self.bytes.min(other.bytes) }
     }
 
-    /// Whether there is a frame's room up to the limit.
+    /// Returns true if one more frame can be added before `limit`.
     #[inline]
     fn is_below(self, limit: Self) -> bool {
         self.frames < limit.frames && self.bytes < limit.bytes
     }
 }
 
-/// What a batch consists of.
+/// The size of a batch of frames.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Taken {
+pub(super) struct FrameBatchSize {
     pub(super) frames: usize,
     /// Bytes of the encoded datums, without their framing.
     pub(super) payload_bytes: usize,
 }
 
-/// Frames that stand one behind the other in memory and are taken together.
+/// Frames that are contiguous in memory and are taken together.
 #[derive(Debug)]
 struct Segment {
     bytes: Bytes,
-    taken: Taken,
-    end: Position,
-    /// Which frames somebody has acknowledged; empty unless that matters.
+    taken: FrameBatchSize,
+    end: RingPosition,
+    /// For each frame, true if a subscriber has acknowledged it. Empty unless `recover` is set.
     delivered: Vec<bool>,
 }
 
 impl Segment {
-    fn start(&self) -> Position {
-        Position {
+    fn start(&self) -> RingPosition {
+        RingPosition {
             frames: self.end.frames - self.taken.frames as u64,
             bytes: self.end.bytes - self.bytes.len() as u64,
         }
@@ -108,33 +109,33 @@ impl Segment {
 }
 
 #[derive(Debug)]
-pub(super) struct Ring {
+pub(super) struct FrameRing {
     config: RingConfig,
-    head: Position,
-    /// Where the producer must wait for the slowest subscriber.
-    limit: Position,
-    /// Where a subscriber for whom nobody waits is too far behind.
-    soft_limit: Position,
-    /// There was no room, and not every window was half free since: senders may be waiting.
+    head: RingPosition,
+    /// The position at which the producer must wait for the slowest subscriber.
+    limit: RingPosition,
+    /// The position at which a subscriber that is not waited for lags too far.
+    soft_limit: RingPosition,
+    /// True from when a window fills until all are half free: senders may be waiting.
     was_full: bool,
     /// The chunk that is being filled, and what is in it since the last segment was cut off.
     open: BytesMut,
-    open_taken: Taken,
+    open_taken: FrameBatchSize,
     chunk_bytes: usize,
-    /// So many frames are a segment at most.
+    /// The largest number of frames in a segment.
     piece: usize,
     segments: VecDeque<Segment>,
     /// The number of the first of `segments`.
     first: u64,
-    cursors: Vec<Cursor>,
+    cursors: Vec<RingCursor>,
     next_cursor: u64,
-    /// So many frames were not sent to subscribers that were too far behind.
+    /// The total number of frames not sent to lagging subscribers.
     dropped: u64,
-    /// Bodies of frames that nobody has acknowledged and nobody will.
+    /// Bodies of frames that were released unacknowledged.
     undelivered: Vec<Bytes>,
 }
 
-impl Ring {
+impl FrameRing {
     pub(super) fn new(config: RingConfig) -> Self {
         let piece = match config.on_lag {
             OnLag::DropOldest => (config.window.frames / WINDOW_PIECES).max(1),
@@ -142,12 +143,12 @@ impl Ring {
         };
         Self {
             config,
-            head: Position { frames: config.first, bytes: 0 },
-            limit: Position::END,
-            soft_limit: Position::END,
+            head: RingPosition { frames: config.first, bytes: 0 },
+            limit: RingPosition::END,
+            soft_limit: RingPosition::END,
             was_full: false,
             open: BytesMut::new(),
-            open_taken: Taken::default(),
+            open_taken: FrameBatchSize::default(),
             chunk_bytes: FIRST_CHUNK_BYTES,
             piece,
             segments: VecDeque::new(),
@@ -159,35 +160,36 @@ impl Ring {
         }
     }
 
-    /// Where the next frame goes.
-    pub(super) fn head(&self) -> Position {
+    /// The position of the next frame.
+    pub(super) fn head(&self) -> RingPosition {
         self.head
     }
 
-    /// How many frames were not sent to subscribers that were too far behind, in all.
+    /// The total number of frames not sent to lagging subscribers.
     pub(super) fn dropped(&self) -> u64 {
         self.dropped
     }
 
-    /// Whether every subscriber that the producer waits for has room for one more frame.
+    /// Returns true if every subscriber that the producer waits for has capacity for one more
+    /// frame.
     #[inline]
     pub(super) fn has_room(&self) -> bool {
         self.head.is_below(self.limit)
     }
 
-    /// Whether a subscriber that the producer does not wait for has no room for one more frame.
+    /// Returns true if a subscriber that the producer does not wait for has a full window.
     #[inline]
     pub(super) fn is_overrun(&self) -> bool {
         !self.head.is_below(self.soft_limit)
     }
 
-    /// Whether every subscriber's window is at least half free: the time to go on after it was
-    /// full, so that producer and subscriber do not take turns frame by frame.
+    /// Returns true if every window is at least half free. Blocked senders resume only then, so
+    /// that producer and subscriber do not alternate frame by frame.
     pub(super) fn is_half_free(&self) -> bool {
         self.is_half_free_up_to(self.limit)
     }
 
-    fn is_half_free_up_to(&self, limit: Position) -> bool {
+    fn is_half_free_up_to(&self, limit: RingPosition) -> bool {
         let half = |used: u64, limit: u64, window: usize| {
             limit == u64::MAX || used + (window as u64).div_ceil(2) <= limit
         };
@@ -195,7 +197,7 @@ impl Ring {
             && half(self.head.bytes, limit.bytes, self.config.window.bytes)
     }
 
-    /// Appends a frame; with nobody subscribed it is kept for those who come late, or gone.
+    /// Appends a frame. Without subscribers it is retained for late consumers, or discarded.
     #[inline]
     pub(super) fn push(&mut self, body: &[u8]) {
         let (prefix, prefix_length) = frames::prefix(body.len());
@@ -228,7 +230,7 @@ impl Ring {
         if self.keeps() {
             self.cut_segment();
             self.advance(length);
-            self.add_segment(bytes, Taken { frames: 1, payload_bytes });
+            self.add_segment(bytes, FrameBatchSize { frames: 1, payload_bytes });
         } else {
             if self.config.recover {
                 self.undelivered.push(bytes.split_off(prefix_length));
@@ -237,12 +239,12 @@ impl Ring {
         }
     }
 
-    /// What the producer lets go of though nobody has acknowledged it.
+    /// Takes the bodies of the frames that were released unacknowledged.
     pub(super) fn take_undelivered(&mut self) -> Vec<Bytes> {
         std::mem::take(&mut self.undelivered)
     }
 
-    /// The stream has ended: nobody comes any more.
+    /// Releases all frames at the end of the stream.
     pub(super) fn close(&mut self) {
         self.config.retain = 0;
         self.cursors.clear();
@@ -283,7 +285,7 @@ impl Ring {
         }
     }
 
-    fn add_segment(&mut self, bytes: Bytes, taken: Taken) {
+    fn add_segment(&mut self, bytes: Bytes, taken: FrameBatchSize) {
         let delivered = if self.config.recover { vec![false; taken.frames] } else { Vec::new() };
         self.segments.push_back(Segment { bytes, taken, end: self.head, delivered });
     }
@@ -298,7 +300,7 @@ impl Ring {
         self.segments.get(usize::try_from(at).ok()?)
     }
 
-    /// Drops what nobody needs any more, and gives back the chunk if nobody is there.
+    /// Releases unneeded segments, and the open chunk if there is no subscriber.
     fn tidy(&mut self) {
         if self.cursors.is_empty() {
             self.cut_segment();
@@ -308,7 +310,7 @@ impl Ring {
         self.roll();
     }
 
-    /// Drops what nobody needs any more, and finds the slowest.
+    /// Releases unneeded segments, and recomputes the limits.
     fn roll(&mut self) {
         let (mut keep, mut owed, mut untaken) = (self.end(), self.end(), self.end());
         for cursor in &self.cursors {
@@ -324,7 +326,7 @@ impl Ring {
             let retained = oldest.end.frames.saturating_add(self.config.retain as u64)
                 > self.head.frames
                 && bytes <= RETAINED_BYTES as u64;
-            // For whom the producer waits it does so before there is too much.
+            // Subscribers that are waited for block the producer before this limit.
             let forced = self.first < untaken.min(owed) && bytes > KEPT_BYTES as u64;
             if retained || (self.first >= keep && !forced) {
                 break;
@@ -354,7 +356,7 @@ impl Ring {
     }
 
     fn find_limits(&mut self) {
-        (self.limit, self.soft_limit) = (Position::END, Position::END);
+        (self.limit, self.soft_limit) = (RingPosition::END, RingPosition::END);
         for cursor in &self.cursors {
             if self.waits_for(cursor) {
                 self.limit = self.limit.min(self.limit_of(cursor));
@@ -365,16 +367,16 @@ impl Ring {
         self.was_full = !self.has_room() || (self.was_full && !self.is_half_free());
     }
 
-    /// Whether the producer waits for this subscriber when it is too far behind.
+    /// Returns true if the producer waits for the subscriber when it lags.
     #[inline]
-    fn waits_for(&self, cursor: &Cursor) -> bool {
+    fn waits_for(&self, cursor: &RingCursor) -> bool {
         self.config.on_lag == OnLag::Block && !cursor.is_on_probation()
     }
 
-    /// Where it does.
-    fn limit_of(&self, cursor: &Cursor) -> Position {
+    /// The position at which the producer must wait for this subscriber.
+    fn limit_of(&self, cursor: &RingCursor) -> RingPosition {
         let kept = self.segment(cursor.keeps_from()).map_or(self.head, Segment::start);
-        let kept = Position { frames: u64::MAX, ..kept.plus(KEPT) };
+        let kept = RingPosition { frames: u64::MAX, ..kept.plus(KEPT) };
         cursor.written().plus(self.config.window).min(kept)
     }
 }

@@ -1,17 +1,18 @@
-//! How many short packets of a subscription may be under way.
+//! Limits the unacknowledged short packets of a subscription.
 //!
 //! A receiver keeps what arrives, and is not read or waits for a lost packet, in pieces; QUIC
 //! implementations bound their number and close the connection beyond it (noq: 1,024 of a stream).
 //! Full packets stay below that by the stream's window alone. Short ones do not: a datum now and
-//! then, each in a packet of its own, and a consumer that does not read for a while. So only so
+//! then, each in a packet of its own, and a consumer that does not read for a while. So only this
 //! many writes may be unacknowledged; beyond that, data are gathered until they are worth several
 //! packets. It is Nagle's algorithm (RFC 896) with more than one short segment allowed.
 
 use std::collections::VecDeque;
 
-/// Writes, each of which may end with a short packet, that may be unacknowledged.
+/// The number of unacknowledged writes, each of which may end in a short packet. Beyond it datums
+/// are gathered up to [`GATHERED_BYTES`], or until the consumer acknowledges.
 const MAX_UNACKNOWLEDGED: usize = 128;
-/// So many bytes are written even then: the short packet at their end is one of many.
+/// A write of this many bytes is never held back: only the last of its many packets is short.
 const GATHERED_BYTES: u64 = 16 * 1024;
 
 /// The writes that the consumer has not acknowledged.
@@ -22,7 +23,7 @@ pub(super) struct SmallWrites {
 }
 
 impl SmallWrites {
-    /// Whether so many are under way that these few bytes wait for more, or for the consumer.
+    /// Returns true if a write of `bytes` must wait for more data or for an acknowledgement.
     pub(super) fn hold_back(&self, bytes: u64) -> bool {
         bytes < GATHERED_BYTES && self.is_full()
     }
@@ -31,7 +32,7 @@ impl SmallWrites {
         self.ends.len() >= MAX_UNACKNOWLEDGED
     }
 
-    /// None of them arrives any more.
+    /// Forgets all writes, after the connection broke.
     pub(super) fn forget(&mut self) {
         self.ends.clear();
     }

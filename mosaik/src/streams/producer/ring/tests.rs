@@ -3,17 +3,17 @@
 use proptest::prelude::*;
 
 use super::{cursor::BATCH_BYTES, *};
-use crate::streams::frames::{Item, Mark, Splitter};
+use crate::streams::frames::{DataFrame, FrameMark, Splitter};
 
-fn ring_of(window: Window, on_lag: OnLag, retain: usize, recover: bool) -> Ring {
-    Ring::new(RingConfig { window, on_lag, retain, recover, first: 0 })
+fn ring_of(window: Window, on_lag: OnLag, retain: usize, recover: bool) -> FrameRing {
+    FrameRing::new(RingConfig { window, on_lag, retain, recover, first: 0 })
 }
 
-fn ring(frames: usize) -> Ring {
+fn ring(frames: usize) -> FrameRing {
     ring_of(Window { frames, bytes: 1 << 20 }, OnLag::Block, 0, false)
 }
 
-fn retaining(retain: usize) -> Ring {
+fn retaining(retain: usize) -> FrameRing {
     ring_of(Window { frames: 100, bytes: 1 << 20 }, OnLag::Block, retain, false)
 }
 
@@ -23,8 +23,8 @@ fn own(body: &[u8]) -> BytesMut {
     frame
 }
 
-fn join(ring: &mut Ring) -> CursorId {
-    ring.join(Start::Retained).0
+fn join(ring: &mut FrameRing) -> CursorId {
+    ring.join(CursorStart::Retained).0
 }
 
 /// What a subscriber finds, in order: numbers of one byte, and how many are missing.
@@ -34,7 +34,7 @@ enum Found {
     Skipped(u64),
 }
 
-fn drain(ring: &mut Ring, id: CursorId) -> Vec<Found> {
+fn drain(ring: &mut FrameRing, id: CursorId) -> Vec<Found> {
     let mut out = Vec::new();
     loop {
         let mut batch = Vec::new();
@@ -46,9 +46,9 @@ fn drain(ring: &mut Ring, id: CursorId) -> Vec<Found> {
             splitter.filled(1, 0);
             while let Some(item) = splitter.next().unwrap() {
                 out.push(match item {
-                    Item::Datum(body) => Found::Datum(body.to_vec()),
-                    Item::Mark(Mark::Skipped(count)) => Found::Skipped(count),
-                    Item::Mark(mark) => panic!("{mark:?}"),
+                    DataFrame::Datum(body) => Found::Datum(body.to_vec()),
+                    DataFrame::Mark(FrameMark::Skipped(count)) => Found::Skipped(count),
+                    DataFrame::Mark(mark) => panic!("{mark:?}"),
                 });
             }
         }
@@ -64,7 +64,7 @@ fn datums(bodies: impl IntoIterator<Item = u8>) -> Vec<Found> {
     bodies.into_iter().map(|body| Found::Datum(vec![body])).collect()
 }
 
-fn push(ring: &mut Ring, bodies: impl IntoIterator<Item = u8>) {
+fn push(ring: &mut FrameRing, bodies: impl IntoIterator<Item = u8>) {
     bodies.into_iter().for_each(|body| ring.push(&[body]));
 }
 
@@ -88,7 +88,7 @@ fn small_frames_are_one_slice() {
     (0..10).for_each(|_| ring.push(&[7; 64]));
     let mut batch = Vec::new();
     let taken = ring.next_batch(id, false, &mut batch);
-    assert_eq!(taken, Taken { frames: 10, payload_bytes: 640 });
+    assert_eq!(taken, FrameBatchSize { frames: 10, payload_bytes: 640 });
     assert_eq!(batch.len(), 1);
 }
 
@@ -132,7 +132,7 @@ fn a_batch_is_limited_but_never_empty() {
     let mut batch = Vec::new();
     assert_eq!(ring.next_batch(id, false, &mut batch).frames, 1);
     ring.leave(id);
-    assert_eq!(ring.next_batch(id, false, &mut batch), Taken::default());
+    assert_eq!(ring.next_batch(id, false, &mut batch), FrameBatchSize::default());
 }
 
 #[test]
@@ -162,7 +162,7 @@ fn what_is_not_acknowledged_is_kept_up_to_a_limit_where_the_producer_waits() {
 fn what_one_on_probation_does_not_acknowledge_is_kept_up_to_the_same_limit() {
     let window = Window { frames: 1000, bytes: 4 << 20 };
     let mut ring = ring_of(window, OnLag::Block, 0, false);
-    let (id, _) = ring.join(Start::Live);
+    let (id, _) = ring.join(CursorStart::Live);
     let awaited = join(&mut ring);
     let frame = 1 << 20;
     for i in 1..=40 {
@@ -192,7 +192,7 @@ fn who_holds_the_producer_by_acknowledging_nothing_does_not_rest() {
     let window = Window { frames: 1000, bytes: 4 << 20 };
     let mut ring = ring_of(window, OnLag::Block, 0, false);
     let id = join(&mut ring);
-    let waits = |ring: &Ring| ring.progress(id).is_some_and(|progress| progress.waiting);
+    let waits = |ring: &FrameRing| ring.progress(id).is_some_and(|progress| progress.waiting);
     let frame = 1 << 20;
     for _ in 0..KEPT_BYTES / frame {
         assert!(ring.has_room() && !waits(&ring));
@@ -215,7 +215,7 @@ fn who_comes_back_goes_on_where_it_was() {
     ring.acknowledge(id, 7);
     assert!(ring.hold(id));
     push(&mut ring, 20..30);
-    let (back, from) = ring.join(Start::At(9));
+    let (back, from) = ring.join(CursorStart::At(9));
     assert_eq!(from.frames, 9);
     ring.leave(id);
     assert_eq!(drain(&mut ring, back), datums(9..30));
@@ -251,10 +251,10 @@ fn who_comes_back_too_late_gets_what_is_still_there() {
         drain(&mut ring, other);
         ring.acknowledge(other, u64::from(i) + 1);
     }
-    let (back, from) = ring.join(Start::At(2));
+    let (back, from) = ring.join(CursorStart::At(2));
     assert_eq!(from.frames, 7);
     assert_eq!(drain(&mut ring, back), datums(7..10));
-    assert_eq!(ring.join(Start::At(99)).1.frames, 7, "it means another stream");
+    assert_eq!(ring.join(CursorStart::At(99)).1.frames, 7, "it means another stream");
 }
 
 #[test]
@@ -318,12 +318,12 @@ fn under_disconnect_who_lags_is_cut_and_the_others_go_on() {
 fn nobody_waits_for_one_that_was_cut_until_it_has_taken_something_new() {
     let mut ring = ring(4);
     push(&mut ring, 0..3);
-    let (back, from) = ring.join(Start::Live);
+    let (back, from) = ring.join(CursorStart::Live);
     assert_eq!(from.frames, 3);
     push(&mut ring, 3..7);
     assert!(ring.has_room() && ring.is_overrun());
     assert_eq!(ring.overrun(), [back]);
-    let (again, _) = ring.join(Start::Live);
+    let (again, _) = ring.join(CursorStart::Live);
     push(&mut ring, 7..10);
     drain(&mut ring, again);
     ring.acknowledge(again, 8);
@@ -335,7 +335,7 @@ fn nobody_waits_for_one_that_was_cut_until_it_has_taken_something_new() {
 fn what_nobody_has_acknowledged_comes_out_once() {
     let window = Window { frames: 100, bytes: 1 << 20 };
     let mut ring = ring_of(window, OnLag::Block, 2, true);
-    let undelivered = |ring: &mut Ring| -> Vec<u8> {
+    let undelivered = |ring: &mut FrameRing| -> Vec<u8> {
         ring.take_undelivered().iter().map(|body| body[0]).collect()
     };
     push(&mut ring, 0..5);
@@ -396,7 +396,7 @@ proptest! {
     ) {
         let on_lag = [OnLag::Block, OnLag::DropOldest][policy];
         let mut ring = ring_of(Window { frames: 16, bytes: 200 }, on_lag, retain, false);
-        let (mut cursor, start) = ring.join(Start::Retained);
+        let (mut cursor, start) = ring.join(CursorStart::Retained);
         let (mut sent, mut next) = (0u64, start.frames);
         for (step, count) in steps {
             match step {
@@ -419,7 +419,7 @@ proptest! {
                 _ => {
                     // What was taken last may have been lost on the way: it is where it was told.
                     prop_assert!(ring.hold(cursor));
-                    let (back, from) = ring.join(Start::At(next));
+                    let (back, from) = ring.join(CursorStart::At(next));
                     ring.leave(cursor);
                     prop_assert!(from.frames >= next);
                     prop_assert!(on_lag != OnLag::Block || from.frames == next);
@@ -433,7 +433,7 @@ proptest! {
 #[test]
 fn short_writes_that_nobody_acknowledges_are_gathered() {
     let mut ring = ring(1000);
-    let (id, _) = ring.join(Start::Live);
+    let (id, _) = ring.join(CursorStart::Live);
     let mut batch = Vec::new();
     let mut sent = 0;
     while ring.has_more(id) || sent < 128 {
@@ -441,8 +441,10 @@ fn short_writes_that_nobody_acknowledges_are_gathered() {
         sent += ring.next_batch(id, false, &mut batch).frames;
     }
     ring.push(&[7; 100]);
-    assert!(!ring.has_more(id) && ring.next_batch(id, false, &mut batch) == Taken::default());
-    let waits = |ring: &Ring| ring.progress(id).is_some_and(|progress| progress.waiting);
+    assert!(
+        !ring.has_more(id) && ring.next_batch(id, false, &mut batch) == FrameBatchSize::default()
+    );
+    let waits = |ring: &FrameRing| ring.progress(id).is_some_and(|progress| progress.waiting);
     assert!(!waits(&ring), "a consumer that rests has not stalled");
     // Several packets' worth, an acknowledgement, or the end: each lets it go on.
     (0..200).for_each(|_| ring.push(&[7; 100]));
@@ -475,7 +477,7 @@ fn a_flush_does_not_wait_for_what_is_gathered_nor_for_those_that_nobody_waits_fo
         assert!(!ring.has_more(id) && ring.written() >= 129);
     }
     let mut ring = ring(1000);
-    ring.join(Start::Live);
+    ring.join(CursorStart::Live);
     push(&mut ring, 0..3);
     assert!(ring.written() >= 3, "on probation");
 }

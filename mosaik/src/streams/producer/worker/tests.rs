@@ -32,7 +32,7 @@ async fn a_ticket_that_was_renewed_is_seen_before_the_old_one_expires() {
     let mut config = ProducerConfig::new("stream".into(), *n[0].network_id());
     config.ticket_validators.push(Arc::new(Dated));
     let (requests, receiver) = futures::channel::mpsc::unbounded();
-    let core = Arc::new(Core::new(config, 1, None, requests, None));
+    let core = Arc::new(ProducerState::new(config, 1, None, requests, None));
     let mut worker = Worker::new(core, receiver, discovery.clone(), n[0].local().id());
     let request = Subscribe {
         version: VERSION,
@@ -56,5 +56,5 @@ async fn a_ticket_that_was_renewed_is_seen_before_the_old_one_expires() {
 
 #[test]
 fn a_request_is_small_since_each_queue_keeps_room_for_dozens() {
-    assert!(size_of::<Request>() <= 24, "{}", size_of::<Request>());
+    assert!(size_of::<SubscriberRequest>() <= 24, "{}", size_of::<SubscriberRequest>());
 }

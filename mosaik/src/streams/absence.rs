@@ -1,4 +1,4 @@
-//! Says in the log that nobody is at the other end of a stream.
+//! Logs that a stream has no peer at its other end.
 
 use std::{sync::Arc, time::Duration};
 
@@ -6,63 +6,63 @@ use tokio::time::Instant;
 
 use crate::discovery::Discovery;
 
-/// How long that lasts before the log says so.
+/// The time without a peer after which that is logged, once.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// One end of a stream, which waits for somebody at the other. A line is written once before anybody
-/// has come, and once after all have gone.
+/// Tracks whether one end of a stream has peers. It logs at most twice: before the first peer
+/// connects, and after all have left.
 #[derive(Debug)]
-pub(super) struct Alone {
-    /// What the stream is called.
+pub(super) struct PeerAbsenceLog {
+    /// The stream's name in logs.
     stream: Arc<str>,
-    /// What those at the other end are called.
+    /// The role of the peers: "producer" or "consumer".
     others: &'static str,
-    /// When it is to be said, if it is.
+    /// The time of the next log line, if one is scheduled.
     due: Option<Instant>,
-    phase: Phase,
+    phase: PeerPresence,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Phase {
-    /// Nobody has been there.
+enum PeerPresence {
+    /// No peer has connected yet.
     Before,
     Together,
-    /// All have gone.
+    /// All peers have left.
     After,
-    /// They have gone before, and it was said.
+    /// The loss of all peers was logged; nothing more is.
     Known,
 }
 
-impl Alone {
-    /// An end of the stream with this name, whose other end are `others`, in the singular.
+impl PeerAbsenceLog {
+    /// Starts the timer. `others` is the role of the peers, in the singular.
     pub(super) fn new(stream: Arc<str>, others: &'static str) -> Self {
-        Self { stream, others, due: Some(Instant::now() + PATIENCE), phase: Phase::Before }
+        Self { stream, others, due: Some(Instant::now() + PATIENCE), phase: PeerPresence::Before }
     }
 
-    /// So many are at the other end now.
+    /// Updates the number of connected peers.
     pub(super) fn see(&mut self, present: usize) {
         match self.phase {
-            Phase::Known => {}
-            _ if present > 0 => (self.phase, self.due) = (Phase::Together, None),
-            Phase::Together => {
-                (self.phase, self.due) = (Phase::After, Some(Instant::now() + PATIENCE));
+            PeerPresence::Known => {}
+            _ if present > 0 => (self.phase, self.due) = (PeerPresence::Together, None),
+            PeerPresence::Together => {
+                (self.phase, self.due) = (PeerPresence::After, Some(Instant::now() + PATIENCE));
             }
-            Phase::Before | Phase::After => {}
+            PeerPresence::Before | PeerPresence::After => {}
         }
     }
 
-    /// Whether somebody has ever been there.
+    /// Returns true if a peer has ever connected.
     pub(super) fn has_met(&self) -> bool {
-        self.phase != Phase::Before
+        self.phase != PeerPresence::Before
     }
 
     pub(super) fn due(&self) -> Option<Instant> {
         self.due
     }
 
-    /// Says it. `reason`: why those that are known do not count.
+    /// Writes the log line. `reason` explains why the known peers are not connected.
     pub(super) fn tell(&mut self, discovery: &Discovery, reason: Option<&str>) {
-        let since = if self.phase == Phase::Before { "yet" } else { "any more" };
+        let since = if self.phase == PeerPresence::Before { "yet" } else { "any more" };
         self.close();
         let Self { stream, others, .. } = self;
         if let Some(reason) = reason {
@@ -72,7 +72,7 @@ impl Alone {
         let (nodes, network) = (discovery.catalog().peers_count(), discovery.network_name());
         let is = if nodes == 1 { "node" } else { "nodes" };
         let way_out = match nodes {
-            // Who has been there knows the way.
+            // A peer has connected before, so the configuration is right.
             _ if since != "yet" => "",
             0 => {
                 ": the others need the same network name and secret, and `--bootstrap` where neither the LAN nor \
@@ -85,11 +85,11 @@ impl Alone {
         );
     }
 
-    /// It needs not be said: the log has the reason already.
+    /// Cancels the scheduled line, because the log already has the reason.
     pub(super) fn close(&mut self) {
         self.due = None;
-        if self.phase == Phase::After {
-            self.phase = Phase::Known;
+        if self.phase == PeerPresence::After {
+            self.phase = PeerPresence::Known;
         }
     }
 }
@@ -102,8 +102,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn it_is_said_once_before_and_once_after() {
-        let mut alone = Alone::new("stream".into(), "producer");
-        let due = |alone: &Alone| alone.due().map(|due| due - Instant::now());
+        let mut alone = PeerAbsenceLog::new("stream".into(), "producer");
+        let due = |alone: &PeerAbsenceLog| alone.due().map(|due| due - Instant::now());
         assert_eq!(due(&alone), Some(PATIENCE));
         alone.see(0);
         advance(PATIENCE / 2).await;

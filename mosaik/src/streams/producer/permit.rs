@@ -1,0 +1,117 @@
+//! The permits of a producer's consumers: requests to the worker, and the state kept for consumers
+//! that may resume.
+
+use std::sync::Arc;
+
+use futures::channel::mpsc::UnboundedSender;
+use tokio::{sync::oneshot, time::Instant};
+
+use super::{
+    core::ProducerState,
+    outlet::SubscriberOutlet,
+    ring::{CursorId, RingPosition},
+};
+use crate::{
+    discovery::PeerInfo,
+    id::{PeerId, UniqueId},
+    streams::protocol::Subscribe,
+    transport::{CloseReason, SendStream},
+};
+
+/// A request from a subscriber's task to the worker. Large variants are boxed, because each
+/// producer's queue keeps capacity for dozens.
+#[derive(Debug)]
+pub(super) enum SubscriberRequest {
+    /// A peer wants to subscribe.
+    Join(Box<Join>),
+    /// The data stream is open: start sending to the subscriber.
+    Attach(Box<Attach>),
+    /// Releases a permit. If `broken`, the consumer may resume; if `too_slow`, it is not waited for
+    /// when it returns.
+    Leave { place: u64, broken: bool, too_slow: bool },
+}
+
+#[derive(Debug)]
+pub(super) struct Join {
+    pub(super) peer: PeerInfo,
+    pub(super) request: Subscribe,
+    pub(super) reply: oneshot::Sender<Result<ConsumerPermit, PermitRefusal>>,
+}
+
+#[derive(Debug)]
+pub(super) struct Attach {
+    pub(super) place: u64,
+    pub(super) stream: SendStream,
+    pub(super) reply: oneshot::Sender<AttachResponse>,
+}
+
+/// A subscriber's outlet and start position.
+#[derive(Debug)]
+pub(super) struct AttachResponse {
+    pub(super) outlet: Arc<SubscriberOutlet>,
+    pub(super) from: RingPosition,
+}
+
+/// A consumer's permit to subscribe, released on drop.
+#[derive(Debug)]
+pub(super) struct ConsumerPermit {
+    pub(super) number: u64,
+    /// Receives the reason if the producer ends the subscription.
+    pub(super) ended: oneshot::Receiver<CloseReason>,
+    /// The connection broke: the consumer may come back.
+    pub(super) broken: bool,
+    /// True if the consumer was cut as too slow.
+    pub(super) too_slow: bool,
+    pub(super) requests: UnboundedSender<SubscriberRequest>,
+}
+
+impl Drop for ConsumerPermit {
+    fn drop(&mut self) {
+        // If the worker is gone, there is nothing to release.
+        let Self { number: place, broken, too_slow, .. } = *self;
+        let leave = SubscriberRequest::Leave { place, broken, too_slow };
+        let _ = self.requests.unbounded_send(leave);
+    }
+}
+
+/// Identifies a consumer: its peer, and its id on that peer.
+pub(super) type ConsumerKey = (PeerId, u64);
+
+/// Keeps the frames of a disconnected consumer or an empty group until a deadline.
+#[derive(Debug)]
+pub(super) struct ResumeReservation {
+    pub(super) what: ResumeTarget,
+    pub(super) until: Instant,
+}
+
+#[derive(Debug)]
+pub(super) enum ResumeTarget {
+    /// The cursor of one consumer.
+    Place(ConsumerKey, CursorId),
+    /// An empty group, and the peer of its last member.
+    Group { group: UniqueId, by: PeerId },
+}
+
+impl ResumeReservation {
+    /// Returns true if this reservation is for `group`.
+    pub(super) fn is_of(&self, group: &UniqueId) -> bool {
+        matches!(&self.what, ResumeTarget::Group { group: of, .. } if of == group)
+    }
+}
+
+impl ResumeTarget {
+    pub(super) fn end(&self, core: &ProducerState) {
+        match self {
+            Self::Place(_, cursor) => core.leave(*cursor),
+            Self::Group { group, .. } => core.end_empty_group(group),
+        }
+    }
+}
+
+/// The refusal of a permit.
+#[derive(Debug)]
+pub(super) struct PermitRefusal {
+    pub(super) reason: CloseReason,
+    /// Resolves when a retry may succeed; `None` if no invitation will be sent.
+    pub(super) ask_again: Option<oneshot::Receiver<()>>,
+}
