@@ -1,12 +1,14 @@
-//! How functions are called unless a builder says otherwise.
+//! Network-wide defaults for calls.
 
 use std::time::Duration;
 
-/// How functions are called unless a builder says otherwise. Made by [`Config::builder`].
+/// Defaults for calls, which a caller's builder can override. Made by [`Config::builder`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Config {
-    /// How long a call takes at most. Default 30 s.
+    /// The timeout of a call. Default 30 s. After it the call fails with
+    /// [`CallError::Timeout`](super::CallError::Timeout), or with the reason why no handler was
+    /// called.
     pub call_timeout: Duration,
 }
 
@@ -37,7 +39,7 @@ impl Default for Config {
 #[must_use]
 pub struct ConfigBuilder(Config);
 
-/// A configuration that makes no sense. Nothing was started.
+/// An invalid configuration. Nothing was started.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigBuilderError {
@@ -50,7 +52,7 @@ pub enum ConfigBuilderError {
 }
 
 impl ConfigBuilder {
-    /// How long a call takes at most.
+    /// Sets the default timeout of a call.
     pub const fn with_call_timeout(mut self, timeout: Duration) -> Self {
         self.0.call_timeout = timeout;
         self

@@ -1,11 +1,11 @@
-//! What a handler knows of a call beside the request.
+//! The metadata that a handler gets with a request.
 
 use tokio::time::Instant;
 
 use super::trace::TraceContext;
 use crate::discovery::PeerEntry;
 
-/// Who calls, and until when a response is of use.
+/// The caller, deadline and trace of a call.
 #[derive(Clone, Debug)]
 pub struct CallContext {
     pub(super) caller: PeerEntry,
@@ -20,20 +20,22 @@ impl CallContext {
         &self.caller
     }
 
-    /// The same, to be kept.
+    /// Returns the caller's record by value.
     #[must_use]
     pub fn into_caller(self) -> PeerEntry {
         self.caller
     }
 
-    /// When the caller stops waiting. What the handler does for it ends then, or earlier if the caller gives
-    /// the call up. Of a function that [streams](super::Streamed) its response, it is the time until that begins.
+    /// The time at which the caller stops waiting. The handler's work is cancelled then, or earlier
+    /// if the caller drops the call. For a [streamed](super::Streamed) response it limits only the
+    /// start of the stream.
     #[must_use]
     pub fn deadline(&self) -> Instant {
         self.deadline
     }
 
-    /// The trace that the call belongs to, if the caller said so. Calls that the handler makes take it along.
+    /// The trace that the call belongs to, if the caller sent one. It propagates to the calls that
+    /// the handler makes.
     #[must_use]
     pub fn trace(&self) -> Option<&TraceContext> {
         self.trace.as_ref()

@@ -1,4 +1,4 @@
-//! What both sides of a function say of it.
+//! The options common to the handlers and callers of a function.
 
 use std::{any::type_name, fmt, sync::Arc};
 
@@ -10,14 +10,14 @@ use crate::{
     tickets::{TicketValidator, ZoneRef, Zones},
 };
 
-/// Judges the tickets of peers; all of them must pass each.
+/// Ticket validators, all of which a peer must pass.
 pub(super) type Validators = Vec<Arc<dyn TicketValidator>>;
 
-/// The function's name, what this side requires of the other one, and what tickets they show each other.
+/// A function's id, this side's predicates, and the tickets required of each side.
 #[derive(Clone, Default)]
 pub(super) struct Contract {
     pub(super) function_id: Option<FunctionId>,
-    /// Of whoever is at the other end.
+    /// Predicates on the remote peer.
     pub(super) require: Vec<Require>,
     pub(super) of_callers: Validators,
     pub(super) of_handlers: Validators,
@@ -34,8 +34,8 @@ impl Contract {
         self.require.push(Arc::new(holds));
     }
 
-    /// Puts this side into its zone, if it has one: says by which id both sides meet there, and requires what the
-    /// zone requires of whoever is at the other end.
+    /// Enters the trust zone, if there is one, and adds its validators. Returns the function's
+    /// effective id and the zone's label.
     pub(super) fn enter<Req, Res>(
         &mut self,
         zones: &Zones,
@@ -49,7 +49,8 @@ impl Contract {
         (id.derive(zone.digest().as_bytes()), Some(zone.label()))
     }
 
-    /// The id by which handlers and callers of the function meet: both have to require the same tickets.
+    /// The id by which callers find handlers. It includes the validators, so both sides must
+    /// require the same tickets.
     fn effective_id<Req, Res>(&self) -> FunctionId {
         let by_types = || UniqueId::hash(type_name::<(Req, Res)>().as_bytes());
         let id = self.function_id.unwrap_or_else(by_types);
@@ -57,7 +58,7 @@ impl Contract {
         validators.fold(id, |id, validator| id.derive(validator.signature()))
     }
 
-    /// What logs call a function with this effective id.
+    /// The function's name in logs.
     pub(super) fn name(&self, id: FunctionId) -> Arc<str> {
         self.function_id.unwrap_or(id).name().into()
     }

@@ -1,4 +1,4 @@
-//! Functions as values and as types: a name with what goes in and comes out.
+//! Definitions of functions, as values and as types.
 
 use std::{
     any::type_name,
@@ -73,11 +73,11 @@ impl<Req, Res, E> fmt::Debug for FunctionDef<Req, Res, E> {
 /// A function with a state of its own, written as a type: an alternative to closures and to
 /// `#[mosaik::function]`.
 pub trait Function: Send + Sync + 'static {
-    /// What it takes.
+    /// The request type.
     type Req: Sent + Send;
-    /// What it returns.
+    /// The response type.
     type Res: Sent + Send;
-    /// Its own error.
+    /// The function's error type.
     type Err: Sent + Send;
 
     /// Works on one call. Several may be under way at once.
@@ -87,8 +87,8 @@ pub trait Function: Send + Sync + 'static {
         context: CallContext,
     ) -> impl Future<Output = Result<Self::Res, Self::Err>> + Send;
 
-    /// The id by which handlers and callers meet. Default: one that follows from the names of the types, which
-    /// is the same within one build.
+    /// The id by which handlers and callers meet. Default: one that follows from the names of the
+    /// types, which is the same within one build.
     #[must_use]
     fn signature() -> UniqueId {
         UniqueId::hash(type_name::<(Self::Req, Self::Res, Self)>().as_bytes())
@@ -97,13 +97,13 @@ pub trait Function: Send + Sync + 'static {
 
 /// A type that names a function which can be served; `#[mosaik::function]` implements it.
 pub trait FunctionHandler {
-    /// What it takes.
+    /// The request type.
     type Req;
-    /// What it returns.
+    /// The response type.
     type Res;
-    /// Its own error.
+    /// The function's error type.
     type Err;
-    /// What serves it.
+    /// The handler type.
     type Handler;
 
     /// Serves the function with a closure, until the handle is dropped.
@@ -118,20 +118,20 @@ pub trait FunctionHandler {
 
 /// A type that names a function which can be called; `#[mosaik::function]` implements it.
 pub trait FunctionCaller {
-    /// What calls it.
+    /// The caller type.
     type Caller;
 
-    /// Calls the function at whoever serves it.
+    /// Creates a caller for any peer that serves the function.
     fn caller(network: &Network) -> Self::Caller;
 
-    /// The same, once somebody serves it. Cancel safe.
+    /// Creates a caller, and waits until a peer serves the function. Cancel safe.
     fn online_caller(
         network: &Network,
     ) -> impl Future<Output = Self::Caller> + Send + Sync + 'static;
 }
 
-/// What serves a function.
+/// The handler type of a function.
 pub type HandlerOf<F> = <F as FunctionHandler>::Handler;
 
-/// What calls a function.
+/// The caller type of a function.
 pub type CallerOf<F> = <F as FunctionCaller>::Caller;

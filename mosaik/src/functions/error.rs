@@ -1,4 +1,4 @@
-//! What becomes of calls that are not answered as the caller hoped.
+//! Errors of calls.
 
 use std::{error::Error as StdError, fmt};
 
@@ -10,7 +10,7 @@ use crate::{
     transport::{CloseReason, RequestError},
 };
 
-/// A call without the response that was wanted.
+/// The error of a failed call.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum CallError<E> {
@@ -21,15 +21,16 @@ pub enum CallError<E> {
     /// No response came in time. The function may have been called.
     #[error("the function did not answer in time")]
     Timeout,
-    /// Nobody has served the function for as long as the call could wait. It was not called.
+    /// No peer served the function before the timeout. It was not called.
     #[error("nobody serves the function")]
     Unavailable,
     /// All who serve it have refused; this is the last refusal. With
-    /// [`NotAllowed`](crate::network::CloseReason::NotAllowed) the function was called, and ended when its caller
-    /// lost the ticket for it.
+    /// [`NotAllowed`](crate::network::CloseReason::NotAllowed) the function was called, and ended
+    /// when its caller lost the ticket for it.
     #[error("the call was refused: {0}")]
     Rejected(ApplicationClose),
-    /// The function was called, and has panicked, or its response could not be sent, or its handler has ended.
+    /// The function was called, and has panicked, or its response could not be sent, or its handler
+    /// has ended.
     #[error("the handler has failed")]
     HandlerFailed,
     /// The request is longer than a call may be. The function was not called.
@@ -51,7 +52,7 @@ pub enum CallError<E> {
     Decode(DecodeError),
 }
 
-/// The same before anything was decoded.
+/// A [`CallError`] that involves no encoding or decoding.
 #[derive(Debug)]
 pub(super) enum Failure {
     Timeout,
@@ -81,7 +82,7 @@ impl From<RequestError> for Failure {
             RequestError::Refused(CloseReason::HandlerFailure | CloseReason::Cancelled) => {
                 Self::HandlerFailed
             }
-            // It was allowed when it began.
+            // The call was admitted, and lost access while it ran.
             RequestError::Refused(reason @ CloseReason::NotAllowed) => Self::Rejected(reason),
             error => Self::Transport(error.into()),
         }
@@ -98,7 +99,7 @@ pub struct ErrorText {
 }
 
 impl ErrorText {
-    /// The text of an error; `anyhow::Error` tells its causes as well.
+    /// Captures the text of an error; that of `anyhow::Error` includes its causes.
     pub fn of(error: &(impl fmt::Display + ?Sized)) -> Self {
         Self { text: format!("{error:#}") }
     }

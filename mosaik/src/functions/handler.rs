@@ -10,8 +10,8 @@ pub use super::registry::Stats;
 use super::{
     CallContext, Function, Functions, Streamed,
     contract::Contract,
-    protocol::{Kind, Response},
-    registry::{Registry, Served, Service},
+    protocol::{CallResponseKind, Response},
+    registry::{FunctionOutput, FunctionRegistry, ServedFunction},
 };
 use crate::{
     discovery::{self, Discovery, PeerInfo},
@@ -22,7 +22,7 @@ use crate::{
     transport::CloseReason,
 };
 
-/// Why a function is not served. Nothing was changed.
+/// A failure to start serving a function. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum BuilderError {
@@ -34,7 +34,7 @@ pub enum BuilderError {
     Announcement(#[from] discovery::Error),
 }
 
-/// Says how a function is served; begun by [`Functions::handler`].
+/// Builds a [`Handler`]; created by [`Functions::handler`].
 #[must_use = "nothing is served before `serve`"]
 pub struct Builder<'f, Req, Res, E = ()> {
     functions: &'f Functions,
@@ -49,7 +49,8 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
         Self { functions, contract, max_concurrent: None, types: PhantomData }
     }
 
-    /// The id by which callers find it. Default: one that follows from the names of request and response.
+    /// The id by which callers find it. Default: one that follows from the names of request and
+    /// response.
     pub fn with_function_id(mut self, id: impl Into<FunctionId>) -> Self {
         self.contract.function_id = Some(id.into());
         self
@@ -73,22 +74,23 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
         self.require_ticket(validator)
     }
 
-    /// Callers require this ticket of whoever serves the function: they find only handlers that name it.
+    /// Declares the ticket that callers require of handlers. They find only handlers that declare
+    /// it.
     pub fn require_handler_ticket(mut self, validator: impl TicketValidator) -> Self {
         self.contract.of_handlers.push(tickets::required(validator));
         self
     }
 
-    /// Puts this side into a trust zone: a [`TrustZone`](crate::tickets::TrustZone), or the name of one that is
-    /// [defined](crate::Network::zones). Callers and handlers meet in the same zone only, and require of each
-    /// other what it requires.
+    /// Puts this side into a trust zone: a [`TrustZone`](crate::tickets::TrustZone), or the name of
+    /// one that is [defined](crate::Network::zones). Callers and handlers meet in the same zone
+    /// only, and require of each other what it requires.
     pub fn zone(mut self, zone: impl Into<ZoneRef>) -> Self {
         self.contract.zone = Some(zone.into());
         self
     }
 
-    /// Takes so many calls at once, and refuses the rest at once, so that their callers try another
-    /// handler. Default: any number.
+    /// Limits the number of concurrent calls. Further calls are refused immediately, so that their
+    /// callers try another handler. Default: unlimited.
     pub fn with_max_concurrent(mut self, calls: usize) -> Self {
         self.max_concurrent = Some(calls);
         self
@@ -97,14 +99,14 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
     /// Serves the function with this closure, until the handle is dropped. It is in this
     /// node's catalog at return, then announced.
     ///
-    /// What the closure does for a call ends when its caller waits no more. If it panics, the caller is told
-    /// that the handler has failed. It begins in the task that reads the calls of that peer, and goes on in
-    /// one of its own if it does not return at once: what computes for long belongs into
+    /// The closure's future is dropped when the caller stops waiting. A panic is reported to the
+    /// caller as a handler failure. The future starts in the task that reads that peer's calls, and
+    /// moves to its own task if it is not ready at once: put long computations in
     /// [`spawn_blocking`](tokio::task::spawn_blocking).
     ///
     /// # Errors
     /// [`BuilderError::AlreadyExists`] if this node serves the function already, and
-    /// [`BuilderError::Announcement`] if its entry has no room for it.
+    /// [`BuilderError::Announcement`] if its record would become too large.
     pub fn serve<F, Fut>(self, serve: F) -> Result<Handler<Req, Res, E>, BuilderError>
     where
         Req: Sent + Send,
@@ -114,12 +116,12 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
         Fut: Future<Output = Result<Res, E>> + Send + 'static,
     {
         self.run(serve, |response, zone| {
-            sealed::within(zone, || Kind::Done.with(&response)).map(Served::Response)
+            sealed::within(zone, || CallResponseKind::Done.with(&response))
+                .map(FunctionOutput::Response)
         })
     }
 
-    /// Serves the function with a value of a type that [is one](Function). It has that type's id if it is given
-    /// no other.
+    /// Serves a [`Function`] value, under its type's id unless another was set.
     ///
     /// # Errors
     /// See [`Builder::serve`].
@@ -141,7 +143,7 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
     fn run<F, Fut, T>(
         mut self,
         serve: F,
-        encode: fn(T, Option<&'static ZoneLabel>) -> Result<Served, EncodeError>,
+        encode: fn(T, Option<&'static ZoneLabel>) -> Result<FunctionOutput, EncodeError>,
     ) -> Result<Handler<Req, Res, E>, BuilderError>
     where
         Req: Sent + Send,
@@ -154,7 +156,7 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
         let (id, zone) = self.contract.enter::<Req, Res>(&self.functions.0.zones);
         let name = self.contract.name(id);
         let serve = Arc::new(serve);
-        let service = Arc::new(Service {
+        let service = Arc::new(ServedFunction {
             id,
             name,
             types: Res::types(),
@@ -168,7 +170,8 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
                     let served = match serve(request, context).await {
                         Ok(response) => encode(response, zone),
                         Err(error) => {
-                            sealed::within(zone, || Kind::Failed.with(&error)).map(Served::Response)
+                            sealed::within(zone, || CallResponseKind::Failed.with(&error))
+                                .map(FunctionOutput::Response)
                         }
                     };
                     served.map_err(|_| CloseReason::HandlerFailure)
@@ -192,7 +195,7 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
             discovery: inner.discovery.clone(),
             types: PhantomData,
         };
-        // If that fails, the handler is dropped, and with it what was begun.
+        // On failure the handler is dropped, which unregisters it.
         inner.discovery.add_function(id)?;
         inner.telemetry.add(service);
         Ok(handler)
@@ -200,9 +203,10 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
 }
 
 impl<Req, T, E> Builder<'_, Req, Streamed<T>, E> {
-    /// Serves a function that responds with a stream, until the handle is dropped; see [`Builder::serve`].
+    /// Serves a function that responds with a stream, until the handle is dropped; see
+    /// [`Builder::serve`].
     ///
-    /// The stream is read as fast as the caller takes what it yields, and dropped when that waits no more.
+    /// The stream is polled as fast as the caller reads, and dropped when the caller stops waiting.
     ///
     /// # Errors
     /// See [`Builder::serve`].
@@ -223,7 +227,7 @@ impl<Req, T, E> Builder<'_, Req, Streamed<T>, E> {
                 let item = sealed::within(zone, || encode_sent(&item));
                 item.map_err(|_| CloseReason::HandlerFailure)
             });
-            Ok(Served::Stream(items.boxed()))
+            Ok(FunctionOutput::Stream(items.boxed()))
         })
     }
 }
@@ -237,23 +241,24 @@ impl<Req, Res, E> fmt::Debug for Builder<'_, Req, Res, E> {
     }
 }
 
-/// A function that this node serves. Dropping it ends that at once, with the calls that are being worked on.
+/// A function that this node serves. Dropping it ends that at once, with the calls that are being
+/// worked on.
 #[must_use = "the function is served as long as this is held"]
 pub struct Handler<Req, Res, E = ()> {
-    service: Arc<Service>,
-    registry: Arc<Registry>,
+    service: Arc<ServedFunction>,
+    registry: Arc<FunctionRegistry>,
     discovery: Discovery,
     types: PhantomData<fn(Req) -> Result<Res, E>>,
 }
 
 impl<Req, Res, E> Handler<Req, Res, E> {
-    /// The id by which callers find it: that which it was given, with the tickets that are required.
+    /// The id by which callers find handlers, derived from the given id and the required tickets.
     #[must_use]
     pub fn function_id(&self) -> &FunctionId {
         &self.service.id
     }
 
-    /// What it has done so far.
+    /// The call counters of a handler.
     #[must_use]
     pub fn stats(&self) -> &Stats {
         &self.service.stats

@@ -1,4 +1,4 @@
-//! What functions count for whoever watches the node.
+//! Metrics of functions.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -8,24 +8,24 @@ use crate::{
     transport::CloseReason,
 };
 
-/// Calls that this node has refused, whoever was to serve them.
+/// Counts the calls that this node has refused, over all functions.
 #[derive(Debug, Default)]
-pub(super) struct Rejected(Reasons);
+pub(super) struct RejectedCallsMeter(Reasons);
 
-impl Rejected {
+impl RejectedCallsMeter {
     pub(super) fn count(&self, reason: CloseReason) {
         self.0.count(reason.name());
     }
 }
 
-impl Metered for Rejected {
+impl Metered for RejectedCallsMeter {
     fn sample(&self, sample: &mut Sample) {
         sample.add(&telemetry::FUNCTION_HANDLERS, 0);
         self.0.sample(sample, &telemetry::CALLS_REJECTED, None);
     }
 }
 
-/// A caller, counted.
+/// The metrics of one caller.
 #[derive(Debug)]
 pub(super) struct CallerMeter {
     function: FunctionId,
@@ -38,12 +38,12 @@ impl CallerMeter {
         Self { function, attempts: AtomicU64::new(0), answered: AtomicU64::new(0) }
     }
 
-    /// A handler is asked.
+    /// Counts an attempt to call a handler.
     pub(super) fn attempt(&self) {
         self.attempts.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// One has responded.
+    /// Counts a response.
     pub(super) fn answered(&self) {
         self.answered.fetch_add(1, Ordering::Relaxed);
     }

@@ -1,7 +1,7 @@
 //! Functions: typed calls to whichever peer serves them.
 //!
-//! One node serves a function with a [`Handler`], others call it with a [`Caller`]. They meet by the
-//! function's id: no address is given, and any number of nodes may serve the same one.
+//! One node serves a function with a [`Handler`], others call it with a [`Caller`]. They meet by
+//! the function's id: no address is given, and any number of nodes may serve the same one.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
@@ -52,7 +52,7 @@ pub use self::{
     protocol::{Response, Streamed},
     trace::TraceContext,
 };
-use self::{meter::Rejected, registry::Registry};
+use self::{meter::RejectedCallsMeter, registry::FunctionRegistry};
 use crate::{
     discovery::Discovery,
     random::Random,
@@ -63,7 +63,7 @@ use crate::{
 };
 pub use crate::{id::FunctionId, streams::Preference};
 
-/// What functions are made of.
+/// The dependencies of [`Functions`].
 #[derive(Debug)]
 pub(crate) struct FunctionsParts {
     /// Not yet listening: the handler of calls is set here.
@@ -81,28 +81,28 @@ pub(crate) struct FunctionsParts {
 ///
 /// It is handed out by the network.
 #[derive(Clone)]
-pub struct Functions(Arc<Inner>);
+pub struct Functions(Arc<FunctionsState>);
 
-struct Inner {
+struct FunctionsState {
     transport: Transport,
     discovery: Discovery,
     tasks: Tasks,
     random: Random,
     config: Config,
     telemetry: Meters,
-    registry: Arc<Registry>,
+    registry: Arc<FunctionRegistry>,
     zones: Zones,
 }
 
 impl Functions {
-    /// Begins to answer calls.
+    /// Starts to serve incoming calls.
     pub(crate) fn start(parts: FunctionsParts) -> Self {
         let FunctionsParts { transport, discovery, tasks, random, config, telemetry, zones } =
             parts;
-        let rejected = Arc::new(Rejected::default());
+        let rejected = Arc::new(RejectedCallsMeter::default());
         telemetry.add(rejected.clone());
-        let registry = Arc::new(Registry::new(discovery.clone(), rejected));
-        // The transport keeps its handlers for good: they must not hold what holds the transport.
+        let registry = Arc::new(FunctionRegistry::new(discovery.clone(), rejected));
+        // The transport never drops its handlers: a strong reference would form a cycle.
         let known = Arc::downgrade(&registry);
         transport.serve(StreamKind::Call, move |link, send, recv| {
             let known = known.clone();
@@ -114,7 +114,7 @@ impl Functions {
                 }
             }
         });
-        Self(Arc::new(Inner {
+        Self(Arc::new(FunctionsState {
             transport,
             discovery,
             tasks,
@@ -126,13 +126,13 @@ impl Functions {
         }))
     }
 
-    /// Begins to build what serves a function. The types follow from what it is
-    /// [given](handler::Builder::serve).
+    /// Begins to build a handler. The types are inferred from the
+    /// [closure](handler::Builder::serve).
     pub fn handler<Req, Res, E>(&self) -> handler::Builder<'_, Req, Res, E> {
         handler::Builder::new(self, None)
     }
 
-    /// Begins to build what serves this function.
+    /// Begins to build a handler of this function.
     pub fn handler_of<Req, Res, E>(
         &self,
         function: FunctionDef<Req, Res, E>,
@@ -140,13 +140,13 @@ impl Functions {
         handler::Builder::new(self, function.function_id)
     }
 
-    /// Begins to build what calls a function that takes `Req` and responds with `Res`, or its own error `E`. If it
-    /// responds with a stream, `Res` is [`Streamed`].
+    /// Begins to build a caller of a function that takes `Req` and returns `Res` or its own error
+    /// `E`. If it responds with a stream, `Res` is [`Streamed`].
     pub fn caller<Req, Res, E>(&self) -> caller::Builder<'_, Req, Res, E> {
         caller::Builder::new(self, None)
     }
 
-    /// Begins to build what calls this function.
+    /// Begins to build a caller of this function.
     pub fn caller_of<Req, Res, E>(
         &self,
         function: FunctionDef<Req, Res, E>,
@@ -154,7 +154,7 @@ impl Functions {
         caller::Builder::new(self, function.function_id)
     }
 
-    /// Begins to build what calls a function that is [written as a type](Function).
+    /// Begins to build a caller of a function that is [written as a type](Function).
     pub fn caller_for<F: Function>(&self) -> caller::Builder<'_, F::Req, F::Res, F::Err> {
         caller::Builder::new(self, Some(F::signature()))
     }
@@ -168,12 +168,13 @@ impl fmt::Debug for Functions {
     }
 }
 
-/// What a function returns that can fail. Implemented for `Result`, so that aliases of it are one, too.
+/// The return type of a fallible function. Implemented for `Result`, so that aliases of it work
+/// too.
 #[doc(hidden)]
 pub trait Outcome {
-    /// What it answers.
+    /// The response type.
     type Response;
-    /// Its own error.
+    /// The function's error type.
     type Error;
 
     /// The result itself.

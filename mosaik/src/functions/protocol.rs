@@ -1,4 +1,4 @@
-//! What a call and what answers it look like on the wire.
+//! The wire format of calls and responses.
 
 use std::{marker::PhantomData, time::Duration};
 
@@ -11,39 +11,38 @@ use crate::{
     schema::{EncodeError, Fingerprint, Sent, checked_schema_of, encode_sent_into},
 };
 
-/// The largest request or response, in bytes.
+/// The largest request or response, in bytes. A larger one is refused.
 pub(super) const MAX_BYTES: usize = 64 * 1024 * 1024;
-/// Most requests and responses fit in so many bytes.
+/// Most requests and responses fit in this many bytes.
 const SMALL_BYTES: usize = 128;
-/// The largest head of a call.
+/// The largest header of a call, in bytes. With a larger one the call fails.
 pub(super) const HEAD_BYTES: usize = 4 * 1024;
-/// How long each part of a call may take to arrive.
+/// The time for each part of a call to arrive. After it the call fails.
 pub(super) const ARRIVAL: Duration = Duration::from_secs(30);
 
-/// What a call begins with; the request follows as a message of its own, once the handler has not refused by
-/// this. Later versions append fields.
+/// The first message of a call. The request follows as a separate message, which is read only if
+/// the header is accepted. Later versions append fields.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Head {
+pub(super) struct CallHeader {
     /// The first bytes of the function's id: enough to tell those apart that a node serves.
     pub(super) function: u64,
     /// The first bytes of the fingerprint of request, response and error together.
     pub(super) types: u64,
-    /// How long the caller waits for the response, in milliseconds.
+    /// The caller's remaining timeout, in milliseconds.
     pub(super) wait_ms: u64,
     /// The length of the request, in bytes.
     pub(super) length: u64,
     pub(super) trace: Option<TraceContext>,
 }
 
-impl Head {
-    /// As it is sent.
+impl CallHeader {
     pub(super) fn to_bytes(&self) -> Vec<u8> {
         // It is plain data, and all of it can be encoded.
         postcard::to_extend(self, Vec::with_capacity(48)).unwrap_or_default()
     }
 }
 
-/// A request as it is sent.
+/// Encodes a request.
 pub(super) fn request<T: Sent>(value: &T) -> Result<Bytes, EncodeError> {
     let mut request = BytesMut::with_capacity(SMALL_BYTES);
     encode_sent_into(value, &mut request)?;
@@ -56,20 +55,20 @@ pub(super) fn prefix(id: &UniqueId) -> u64 {
     u64::from_be_bytes([a, b, c, d, e, f, g, h])
 }
 
-/// What a response is: its first byte.
+/// The first byte of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub(super) enum Kind {
-    /// What the function returns follows.
+pub(super) enum CallResponseKind {
+    /// The return value follows.
     Done = 0,
-    /// Its own error follows.
+    /// The function's error follows.
     Failed = 1,
-    /// Nothing follows here: what the function yields comes over the bulk lane, each as a message.
+    /// Nothing follows here: the items come over the bulk lane, one message each.
     Streamed = 2,
 }
 
-impl Kind {
-    /// The message that is of this kind and carries this value.
+impl CallResponseKind {
+    /// Encodes a response of this kind with `value`.
     pub(super) fn with<T: Sent>(self, value: &T) -> Result<Bytes, EncodeError> {
         let mut message = BytesMut::with_capacity(SMALL_BYTES);
         message.put_u8(self as u8);
@@ -77,7 +76,7 @@ impl Kind {
         Ok(message.freeze())
     }
 
-    /// What kind a message is of, and what follows that.
+    /// Splits a response into its kind and its body.
     pub(super) fn split(message: &Bytes) -> Option<(Self, &[u8])> {
         let (kind, rest) = message.split_first()?;
         let all = [Self::Done, Self::Failed, Self::Streamed];
@@ -85,13 +84,13 @@ impl Kind {
     }
 }
 
-/// What a function returns that answers with a stream of `T`: the response type of its handlers and callers.
+/// The response type of a function that returns a stream of `T`, for handlers and callers.
 #[derive(Debug)]
 pub struct Streamed<T>(PhantomData<fn() -> T>);
 
-/// What a function can respond with: a value, or [a stream](Streamed) of them.
+/// A function's response type: a value, or [a stream](Streamed) of values.
 pub trait Response<Req, E> {
-    /// What request, response and error look like on the wire.
+    /// The fingerprint of the request, response and error types.
     #[doc(hidden)]
     fn types() -> Fingerprint;
 }
@@ -103,7 +102,7 @@ impl<Req: Sent, T: Sent, E: Sent> Response<Req, E> for T {
     }
 }
 
-/// Tells a stream from a list of the same.
+/// Gives a stream a different fingerprint from a list of the same items.
 #[derive(Serialize, Deserialize)]
 #[serde(bound = "T: Sent")]
 struct Items<T> {

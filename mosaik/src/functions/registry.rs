@@ -31,8 +31,8 @@ use super::{
     CallContext,
     access::end_of_access,
     contract::Validators,
-    meter::Rejected,
-    protocol::{ARRIVAL, HEAD_BYTES, Head, Kind, MAX_BYTES, prefix},
+    meter::RejectedCallsMeter,
+    protocol::{ARRIVAL, CallHeader, CallResponseKind, HEAD_BYTES, MAX_BYTES, prefix},
     trace::TraceContext,
 };
 use crate::{
@@ -46,47 +46,52 @@ use crate::{
     transport::{CloseReason, Exchange, Limits, MessageSender, RequestError, decode_message},
 };
 
-/// The longest time that a handler is given, whatever the caller says.
+/// The longest time that a handler is given; a caller's longer timeout is capped.
 const LONGEST: Duration = Duration::from_secs(24 * 60 * 60);
-/// A caller has at least so long to take its answer.
+/// The least time that a caller gets to receive its response.
 const LEAST: Duration = Duration::from_secs(1);
-/// What the requests take together that this node works on, in KiB. Beyond that calls are refused.
+/// The total size of the requests in progress on this node, in KiB. Beyond it calls are refused
+/// with `HandlerBusy`.
 const ROOM: usize = 256 * 1024;
-/// What the long ones of one peer may take of that.
+/// The share of [`ROOM`] for the long requests of one peer, in KiB. Beyond it a request is refused
+/// with `HandlerBusy`, unless it is that peer's only long one.
 const ROOM_OF_PEER: u32 = 64 * 1024;
-/// Requests up to so many bytes come with their head. For longer ones there must be room and a place first.
+/// Requests up to this many bytes are read with their header. Longer ones first need a memory
+/// reservation and a concurrency permit.
 const SHORT_BYTES: usize = 64 * 1024;
-/// How long a long request or a response may be on its way at most.
+/// The longest transfer of a long request or of a response. After it the call fails with
+/// `CallError::Transport`.
 const LONGEST_TRANSFER: Duration = Duration::from_secs(300);
 
 /// Runs the user's function on an encoded request.
-pub(super) type Serve =
-    dyn Fn(Bytes, CallContext) -> BoxFuture<'static, Result<Served, CloseReason>> + Send + Sync;
+pub(super) type Serve = dyn Fn(Bytes, CallContext) -> BoxFuture<'static, Result<FunctionOutput, CloseReason>>
+    + Send
+    + Sync;
 
-/// What a function has returned, encoded.
-pub(super) enum Served {
-    /// A message with its [`Kind`].
+/// The encoded output of a function.
+pub(super) enum FunctionOutput {
+    /// A message with its [`CallResponseKind`].
     Response(Bytes),
     Stream(BoxStream<'static, Result<Bytes, CloseReason>>),
 }
 
 /// A function that is served.
-pub(super) struct Service {
+pub(super) struct ServedFunction {
     pub(super) id: FunctionId,
-    /// What logs call it.
+    /// The function's name in logs.
     pub(super) name: Arc<str>,
     pub(super) types: Fingerprint,
     pub(super) serve: Box<Serve>,
     pub(super) require: Vec<Require>,
     pub(super) validators: Validators,
-    /// So many more calls are taken; any number without it.
+    /// Permits for concurrent calls; `None` if unlimited.
     pub(super) places: Option<Semaphore>,
     pub(super) stats: Stats,
     /// Cancelled when the handler is dropped.
     pub(super) closing: CancellationToken,
 }
 
-/// What a handler has done so far.
+/// The call counters of a handler.
 #[derive(Debug, Default)]
 pub struct Stats {
     served: AtomicUsize,
@@ -95,14 +100,14 @@ pub struct Stats {
 }
 
 impl Stats {
-    /// Calls that were answered, by the function's own error as well.
+    /// The number of calls that got a response, including the function's own errors.
     #[must_use]
     pub fn served(&self) -> usize {
         self.served.load(Ordering::Relaxed)
     }
 
-    /// Calls that were taken and not answered: the function panicked, its answer could not be encoded, or
-    /// nobody waited for it any more.
+    /// The number of admitted calls that got no response: the function panicked, its response could
+    /// not be encoded, or the caller stopped waiting.
     #[must_use]
     pub fn failed(&self) -> usize {
         self.failed.load(Ordering::Relaxed)
@@ -115,7 +120,7 @@ impl Stats {
     }
 }
 
-impl Metered for Service {
+impl Metered for ServedFunction {
     fn sample(&self, sample: &mut Sample) {
         let Stats { served, failed, inflight } = &self.stats;
         let [served, failed, inflight] =
@@ -127,20 +132,20 @@ impl Metered for Service {
     }
 }
 
-/// A call that is being worked on. Dropped without an answer it has failed.
-struct Working<'a> {
+/// Counts a call in progress. Dropped without a response, it counts as failed.
+struct CallStatsGuard<'a> {
     stats: &'a Stats,
     is_served: bool,
 }
 
-impl<'a> Working<'a> {
+impl<'a> CallStatsGuard<'a> {
     fn begin(stats: &'a Stats) -> Self {
         stats.inflight.fetch_add(1, Ordering::Relaxed);
         Self { stats, is_served: false }
     }
 }
 
-impl Drop for Working<'_> {
+impl Drop for CallStatsGuard<'_> {
     fn drop(&mut self) {
         self.stats.inflight.fetch_sub(1, Ordering::Relaxed);
         let counter = if self.is_served { &self.stats.served } else { &self.stats.failed };
@@ -148,27 +153,27 @@ impl Drop for Working<'_> {
     }
 }
 
-pub(super) struct Registry {
+pub(super) struct FunctionRegistry {
     discovery: Discovery,
     /// By the first bytes of their ids.
-    services: Mutex<BTreeMap<u64, Arc<Service>>>,
-    /// For requests, in KiB.
+    services: Mutex<BTreeMap<u64, Arc<ServedFunction>>>,
+    /// The memory budget for requests, in KiB.
     room: Semaphore,
-    /// What the long requests of each peer take of it.
+    /// The KiB reserved by the long requests of each peer.
     long: LongRequests,
-    rejected: Arc<Rejected>,
+    rejected: Arc<RejectedCallsMeter>,
 }
 
 type LongRequests = Mutex<BTreeMap<PeerId, u32>>;
 
-/// The room that a request takes.
-struct Room<'a> {
+/// The memory reserved for one request, released on drop.
+struct RequestReservation<'a> {
     _permit: SemaphorePermit<'a>,
-    /// If it is a long one: of whom, and how much.
+    /// For a long request: the per-peer totals, the peer, and the size in KiB.
     long: Option<(&'a LongRequests, PeerId, u32)>,
 }
 
-impl Drop for Room<'_> {
+impl Drop for RequestReservation<'_> {
     fn drop(&mut self) {
         let Some((long, peer, size)) = self.long.take() else { return };
         let mut long = long.lock().unwrap_or_else(PoisonError::into_inner);
@@ -181,28 +186,28 @@ impl Drop for Room<'_> {
     }
 }
 
-/// A call that is taken, by its head.
-struct Admitted {
-    service: Arc<Service>,
+/// A call whose header was accepted.
+struct AdmittedCall {
+    service: Arc<ServedFunction>,
     context: CallContext,
-    /// Until when the caller may call, by its tickets.
+    /// The expiration of the caller's access.
     until: Expiration,
-    /// Of the request, in bytes.
+    /// The length of the request, in bytes.
     length: usize,
 }
 
-impl Registry {
-    pub(super) fn new(discovery: Discovery, rejected: Arc<Rejected>) -> Self {
+impl FunctionRegistry {
+    pub(super) fn new(discovery: Discovery, rejected: Arc<RejectedCallsMeter>) -> Self {
         let (services, long, room) = (Mutex::default(), Mutex::default(), Semaphore::new(ROOM));
         Self { discovery, services, room, long, rejected }
     }
 
-    /// Room for a request of so many bytes, if there is any for this peer.
-    fn take_room(&self, caller: &PeerId, length: usize) -> Option<Room<'_>> {
+    /// Reserves memory for a request of `length` bytes; `None` at the node's or the peer's limit.
+    fn take_room(&self, caller: &PeerId, length: usize) -> Option<RequestReservation<'_>> {
         let size = u32::try_from(length / 1024 + 1).ok()?;
         let _permit = self.room.try_acquire_many(size).ok()?;
         if length <= SHORT_BYTES {
-            return Some(Room { _permit, long: None });
+            return Some(RequestReservation { _permit, long: None });
         }
         let mut long = self.long.lock().unwrap_or_else(PoisonError::into_inner);
         let taken = long.entry(*caller).or_default();
@@ -211,10 +216,10 @@ impl Registry {
         }
         *taken += size;
         drop(long);
-        Some(Room { _permit, long: Some((&self.long, *caller, size)) })
+        Some(RequestReservation { _permit, long: Some((&self.long, *caller, size)) })
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Service>>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<ServedFunction>>> {
         self.services.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -223,7 +228,7 @@ impl Registry {
     }
 
     /// Serves a function from now on. False if it is served already.
-    pub(super) fn insert(&self, service: Arc<Service>) -> bool {
+    pub(super) fn insert(&self, service: Arc<ServedFunction>) -> bool {
         let mut all = self.lock();
         let prefix = prefix(&service.id);
         let is_free = !all.contains_key(&prefix);
@@ -244,7 +249,7 @@ impl Registry {
         }
     }
 
-    /// A call is refused by its head, if it is, before the request is read.
+    /// Serves one call. Its header is checked before the request is read.
     async fn serve(&self, caller: &PeerId, mut exchange: Exchange) -> Result<(), RequestError> {
         let head = exchange.receive_within(Limits { bytes: HEAD_BYTES, time: ARRIVAL }).await?;
         let head = head.ok_or(RequestError::NoResponse)?;
@@ -253,7 +258,7 @@ impl Registry {
             exchange.refuse(reason);
             Ok(())
         };
-        let Admitted { service, context, until, length } = match self.admit(caller, &head) {
+        let AdmittedCall { service, context, until, length } = match self.admit(caller, &head) {
             Ok(admitted) => admitted,
             Err(reason) => return refuse(exchange, reason),
         };
@@ -262,7 +267,7 @@ impl Registry {
         if length <= SHORT_BYTES {
             request = exchange.receive_within(limits).await?;
         }
-        // The place is kept until all is sent, the room until the function has returned.
+        // The permit is held until all is sent, the memory until the function returns.
         let place = service.places.as_ref().map(Semaphore::try_acquire).transpose();
         let (Ok(_place), Some(room)) = (place, self.take_room(caller, length)) else {
             return refuse(exchange, CloseReason::HandlerBusy);
@@ -278,7 +283,7 @@ impl Registry {
         };
         let span = tracing::debug_span!(spans::CALL, function = %service.name, %trace);
         let response = self.respond(caller, exchange, (&service, until, room), request, context);
-        // Boxed, as what streams: most calls need neither, and futures are moved about.
+        // Boxed, like the streaming path, to keep the future small: most calls need neither.
         Box::pin(trace.scope(response)).instrument(span).await
     }
 
@@ -287,13 +292,13 @@ impl Registry {
         &self,
         caller: &PeerId,
         mut exchange: Exchange,
-        (service, until, room): (&Service, Expiration, Room<'_>),
+        (service, until, room): (&ServedFunction, Expiration, RequestReservation<'_>),
         request: Bytes,
         context: CallContext,
     ) -> Result<(), RequestError> {
-        let mut working = Working::begin(&service.stats);
+        let mut working = CallStatsGuard::begin(&service.stats);
         let deadline = context.deadline;
-        // Nobody is worked for longer than his tickets are good.
+        // Cancel the call when the caller's tickets stop being valid.
         let mut access = (!service.validators.is_empty())
             .then(|| end_of_access(caller, &service.validators, until, &self.discovery).boxed());
         let served = match &mut access {
@@ -306,13 +311,13 @@ impl Registry {
         };
         drop(room);
         match served {
-            Ok(Served::Response(response)) => {
+            Ok(FunctionOutput::Response(response)) => {
                 working.is_served = true;
                 let now = Instant::now();
                 let end = deadline.clamp(now + LEAST, now + LONGEST_TRANSFER);
                 exchange.respond(Ok(response), end).await
             }
-            Ok(Served::Stream(items)) => {
+            Ok(FunctionOutput::Stream(items)) => {
                 let access = access.unwrap_or_else(|| pending().boxed());
                 let outcome = Box::pin(service.stream(exchange, items, access)).await;
                 working.is_served = outcome.is_ok();
@@ -325,9 +330,9 @@ impl Registry {
         }
     }
 
-    /// Whether a call is taken, by its head.
-    fn admit(&self, caller: &PeerId, head: &[u8]) -> Result<Admitted, CloseReason> {
-        let Head { function, types, wait_ms, length, trace } =
+    /// Admits or refuses a call by its header.
+    fn admit(&self, caller: &PeerId, head: &[u8]) -> Result<AdmittedCall, CloseReason> {
+        let CallHeader { function, types, wait_ms, length, trace } =
             decode_message(head).map_err(|_| CloseReason::ProtocolViolation)?;
         let length = usize::try_from(length).ok().filter(|length| *length <= MAX_BYTES);
         let length = length.ok_or(CloseReason::ProtocolViolation)?;
@@ -341,12 +346,16 @@ impl Registry {
         let left = LONGEST.min(Duration::from_millis(wait_ms));
         let trace = trace.and_then(TraceContext::checked);
         let context = CallContext { caller, deadline: Instant::now() + left, trace };
-        Ok(Admitted { service, context, until, length })
+        Ok(AdmittedCall { service, context, until, length })
     }
 
-    /// Until when a peer may call.
-    fn judge(&self, caller: &PeerEntry, service: &Service) -> Result<Expiration, CloseReason> {
-        let Service { name, require, validators, .. } = service;
+    /// Checks that a peer may call, and returns when its access expires.
+    fn judge(
+        &self,
+        caller: &PeerEntry,
+        service: &ServedFunction,
+    ) -> Result<Expiration, CloseReason> {
+        let ServedFunction { name, require, validators, .. } = service;
         if service.is_open() {
             return Ok(Expiration::Never);
         }
@@ -361,13 +370,17 @@ impl Registry {
     }
 }
 
-impl Service {
-    /// Whether everybody may call.
+impl ServedFunction {
+    /// Returns true if any peer may call.
     fn is_open(&self) -> bool {
         self.require.is_empty() && self.validators.is_empty()
     }
 
-    async fn run(&self, request: Bytes, context: CallContext) -> Result<Served, CloseReason> {
+    async fn run(
+        &self,
+        request: Bytes,
+        context: CallContext,
+    ) -> Result<FunctionOutput, CloseReason> {
         let deadline = context.deadline;
         // The function is the user's code; so is what makes its future.
         let run = AssertUnwindSafe(async { (self.serve)(request, context).await }).catch_unwind();
@@ -382,7 +395,9 @@ impl Service {
             Err(CloseReason::HandlerFailure)
         })?;
         match &served {
-            Served::Response(response) if response.len() > MAX_BYTES => Err(self.tell_too_long()),
+            FunctionOutput::Response(response) if response.len() > MAX_BYTES => {
+                Err(self.tell_too_long())
+            }
             _ => Ok(served),
         }
     }
@@ -394,7 +409,7 @@ impl Service {
         items: BoxStream<'static, Result<Bytes, CloseReason>>,
         end_of_access: impl Future<Output = ()>,
     ) -> Result<(), RequestError> {
-        exchange.push(Bytes::from_static(&[Kind::Streamed as u8])).await?;
+        exchange.push(Bytes::from_static(&[CallResponseKind::Streamed as u8])).await?;
         let taken = timeout(ARRIVAL, pin!(exchange.send_stream())).await;
         let mut sender = taken.map_err(|_| RequestError::TimedOut)??;
         let ended = tokio::select! {
@@ -417,7 +432,7 @@ impl Service {
         }
     }
 
-    /// Until the function has yielded all, or something that cannot be sent.
+    /// Sends items until the stream ends or yields one that cannot be sent.
     async fn send_all(
         &self,
         exchange: &mut Exchange,
@@ -426,7 +441,7 @@ impl Service {
     ) -> Result<Result<(), CloseReason>, RequestError> {
         let mut items = AssertUnwindSafe(items).catch_unwind();
         loop {
-            // What is ready goes out together.
+            // Batch the items that are ready.
             let next = match items.next().now_or_never() {
                 Some(next) => next,
                 None => {
@@ -462,7 +477,7 @@ impl Service {
     }
 }
 
-impl fmt::Debug for Registry {
+impl fmt::Debug for FunctionRegistry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Registry").field("served", &self.served()).finish_non_exhaustive()
     }

@@ -1,14 +1,14 @@
-//! What can be awaited of those who serve a function.
+//! Awaitable conditions on the handlers of a function.
 
 use std::{fmt, future::Future};
 
 use crate::streams;
 
-/// A condition on the peers that serve a function and satisfy the caller's conditions: a future that resolves
-/// when it is met.
+/// A condition on the peers that serve a function and satisfy the caller's conditions: a future
+/// that resolves when it is met.
 pub use crate::streams::ChannelConditions as HandlerConditions;
 
-/// What can be waited for at a caller. Cheap to clone.
+/// Awaitable conditions of a caller. Cheap to clone.
 #[derive(Clone)]
 pub struct When(streams::When);
 
@@ -17,18 +17,18 @@ impl When {
         Self(when)
     }
 
-    /// Resolves when the function can be called: when the condition given to `online_when` is met. At once if
-    /// it is so already. Cancel safe.
+    /// Resolves when the function can be called: when the condition given to `online_when` is met.
+    /// At once if it is so already. Cancel safe.
     pub fn online(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
         self.0.online()
     }
 
-    /// Resolves when that is not so; at once if it is not already. Cancel safe.
+    /// Resolves when the caller is offline; at once if it already is. Cancel safe.
     pub fn offline(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
         self.0.offline()
     }
 
-    /// Whether the function can be called right now.
+    /// Returns true if the function can be called right now.
     #[must_use]
     pub fn is_online(&self) -> bool {
         self.0.is_online()

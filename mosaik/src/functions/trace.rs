@@ -1,21 +1,23 @@
-//! Which trace a call belongs to, as the W3C's Trace Context says it.
+//! W3C Trace Context propagation for calls.
 
 use std::{collections::HashMap, fmt, future::Future};
 
 use serde::{Deserialize, Serialize};
 
-/// The longest `tracestate` that travels, in bytes; a longer one is left out, as the standard allows.
+/// The longest `tracestate` that travels, in bytes; a longer one is left out, as the standard
+/// allows.
 const MAX_STATE_BYTES: usize = 512;
 
 tokio::task_local! {
     static CURRENT: TraceContext;
 }
 
-/// The place of a call in a trace, which is made of what several nodes do for one purpose.
+/// The position of a call in a distributed trace.
 ///
-/// Calls take it along: those that are made within [`scope`](TraceContext::scope), and those that a handler
-/// makes in turn. It is that of the W3C's recommendation [Trace Context](https://www.w3.org/TR/trace-context/),
-/// and passes unchanged; who records spans puts its own id in.
+/// It propagates to calls made within [`scope`](TraceContext::scope), and to the calls that their
+/// handlers make. It follows the W3C recommendation [Trace
+/// Context](https://www.w3.org/TR/trace-context/) and is passed on unchanged; code that records
+/// spans inserts its own id.
 ///
 /// With `opentelemetry` a `HashMap` of headers is the carrier on both sides:
 ///
@@ -29,7 +31,8 @@ tokio::task_local! {
 /// let headers = HashMap::from([("traceparent".to_owned(), traceparent.to_owned())]);
 /// let trace = TraceContext::from_headers(&headers).expect("it is well formed");
 ///
-/// // In the handler, `call.trace()` is the same, and `propagator.extract(&trace.to_headers())` reads it.
+/// // In the handler, `call.trace()` is the same, and
+/// // `propagator.extract(&trace.to_headers())` reads it.
 /// assert_eq!(trace.to_headers(), headers);
 /// ```
 #[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -41,8 +44,8 @@ pub struct TraceContext {
 }
 
 impl TraceContext {
-    /// Reads the headers `traceparent` and `tracestate`, whatever their case; none if the first is missing or
-    /// malformed.
+    /// Reads the headers `traceparent` and `tracestate`, whatever their case; none if the first is
+    /// missing or malformed.
     pub fn from_headers<'a, K, V>(headers: impl IntoIterator<Item = (&'a K, &'a V)>) -> Option<Self>
     where
         K: AsRef<str> + 'a,
@@ -66,14 +69,14 @@ impl TraceContext {
         let version: [u8; 1] = hex(parts.next()?)?;
         let [trace_id, parent_id] = [parts.next()?, parts.next()?];
         let (trace_id, parent_id, [flags]) = (hex(trace_id)?, hex(parent_id)?, hex(parts.next()?)?);
-        // Later versions may append parts; the last one is none.
+        // Later versions may append parts; version 0xff is invalid.
         let is_known =
             version == [0] && parts.next().is_none() || version != [0] && version != [0xff];
         let is_valid = is_known && trace_id != [0; 16] && parent_id != [0; 8];
         is_valid.then(|| Self { trace_id, parent_id, flags, state: String::new() })
     }
 
-    /// The same as headers, for what reads them.
+    /// Returns the context as `traceparent` and `tracestate` headers.
     #[must_use]
     pub fn to_headers(&self) -> HashMap<String, String> {
         let mut headers = HashMap::from([("traceparent".to_owned(), self.traceparent())]);
@@ -90,8 +93,8 @@ impl TraceContext {
         format!("00-{}-{}-{flags:02x}", Hex(trace_id), Hex(parent_id))
     }
 
-    /// The context in which this is called, if there is one: that of the call that a handler works on, or of the
-    /// innermost [`scope`](Self::scope).
+    /// The context in which this is called, if there is one: that of the call that a handler works
+    /// on, or of the innermost [`scope`](Self::scope).
     #[must_use]
     pub fn current() -> Option<Self> {
         CURRENT.try_with(Clone::clone).ok()
@@ -102,7 +105,7 @@ impl TraceContext {
         CURRENT.scope(self, work).await
     }
 
-    /// What has come from elsewhere, unless it breaks the rules.
+    /// Validates a context received from a peer; `None` if it is invalid.
     pub(super) fn checked(self) -> Option<Self> {
         let is_valid = self.trace_id != [0; 16]
             && self.parent_id != [0; 8]
@@ -131,7 +134,7 @@ impl fmt::Display for Hex<'_> {
     }
 }
 
-/// Lower-case digits of exactly so many bytes.
+/// Lower-case digits of exactly this many bytes.
 fn hex<const N: usize>(text: &str) -> Option<[u8; N]> {
     let digit = |digit: u8| match digit {
         b'0'..=b'9' => Some(digit - b'0'),

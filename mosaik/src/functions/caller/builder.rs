@@ -6,8 +6,8 @@ use tokio::sync::watch;
 
 use super::{
     Caller,
-    candidates::{Conditions, Follower},
-    search::Core,
+    candidates::{HandlerRequirements, HandlerTracker},
+    search::CallerState,
 };
 use crate::{
     discovery::PeerInfo,
@@ -23,9 +23,9 @@ use crate::{
     tickets::{self, TicketValidator, ZoneRef},
 };
 
-type OnlineWhen = dyn FnOnce(HandlerConditions) -> HandlerConditions + Send;
+type CallerOnlineWhen = dyn FnOnce(HandlerConditions) -> HandlerConditions + Send;
 
-/// Says how a function is called; begun by [`Functions::caller`].
+/// Builds a [`Caller`]; created by [`Functions::caller`].
 #[must_use = "nothing is called before `build`"]
 pub struct Builder<'f, Req, Res, E = ()> {
     functions: &'f Functions,
@@ -33,7 +33,7 @@ pub struct Builder<'f, Req, Res, E = ()> {
     preferences: Preferences,
     call_timeout: Duration,
     is_idempotent: bool,
-    online_when: Box<OnlineWhen>,
+    online_when: Box<CallerOnlineWhen>,
     types: PhantomData<fn(Req) -> Result<Res, E>>,
 }
 
@@ -77,42 +77,42 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
         self.require_ticket(validator)
     }
 
-    /// Handlers require this ticket of their callers: this one finds only those that name it.
+    /// Declares the ticket that handlers require of callers. Only handlers that require it are
+    /// found.
     pub fn require_caller_ticket(mut self, validator: impl TicketValidator) -> Self {
         self.contract.of_callers.push(tickets::required(validator));
         self
     }
 
-    /// Puts this side into a trust zone: a [`TrustZone`](crate::tickets::TrustZone), or the name of one that is
-    /// [defined](crate::Network::zones). Callers and handlers meet in the same zone only, and require of each
-    /// other what it requires.
+    /// Puts this side into a trust zone: a [`TrustZone`](crate::tickets::TrustZone), or the name of
+    /// one that is [defined](crate::Network::zones). Callers and handlers meet in the same zone
+    /// only, and require of each other what it requires.
     pub fn zone(mut self, zone: impl Into<ZoneRef>) -> Self {
         self.contract.zone = Some(zone.into());
         self
     }
 
-    /// Which handler is called if there are several. Default: the nearest. May be said more than once, see
-    /// [`Preference`]; another handler is called if those that are preferred refuse, or cannot be reached.
+    /// Chooses among several handlers. Default: the nearest. May be called more than once, see
+    /// [`Preference`]. Another handler is called if the preferred ones refuse or cannot be reached.
     pub fn prefer(mut self, preference: Preference) -> Self {
         self.preferences.add(preference);
         self
     }
 
-    /// How long a call takes at most. Default: that of the network, 30 s.
+    /// Sets the timeout of a call. Default: that of the network, 30 s.
     pub const fn with_call_timeout(mut self, timeout: Duration) -> Self {
         self.call_timeout = timeout;
         self
     }
 
-    /// A call that may have reached the function, and whose response is lost, is made again, at another handler
-    /// if there is one: for functions that do no more when they are called twice.
+    /// Declares the function safe to call twice. A call that may have reached it, and whose
+    /// response is lost, is then retried, at another handler if there is one.
     pub const fn idempotent(mut self) -> Self {
         self.is_idempotent = true;
         self
     }
 
-    /// When the caller counts as online. Default: when somebody serves the function who satisfies its
-    /// conditions.
+    /// Sets the condition for being online. Default: an eligible peer serves the function.
     pub fn online_when(
         mut self,
         when: impl FnOnce(HandlerConditions) -> HandlerConditions + Send + 'static,
@@ -121,7 +121,7 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
         self
     }
 
-    /// Begins to look for those that serve the function.
+    /// Builds the caller, which starts to discover handlers.
     #[must_use]
     pub fn build(mut self) -> Caller<Req, Res, E>
     where
@@ -135,8 +135,8 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
         let online = (self.online_when)(roster.conditions());
         let when = When::new(streams::When::new(roster.clone(), online));
         let (candidates, known) = watch::channel(Vec::new());
-        let follower = Follower {
-            conditions: Conditions {
+        let follower = HandlerTracker {
+            conditions: HandlerRequirements {
                 name,
                 require,
                 validators: of_handlers.clone(),
@@ -151,7 +151,7 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
         inner.tasks.spawn("functions.caller", follower.run());
         let meter = Arc::new(CallerMeter::new(id));
         inner.telemetry.add(meter.clone());
-        let core = Core {
+        let core = CallerState {
             id,
             types: Res::types(),
             functions: self.functions.clone(),

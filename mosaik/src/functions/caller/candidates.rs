@@ -1,4 +1,4 @@
-//! Who could serve a function, as one caller sees it, and which of them is asked next.
+//! Tracks a caller's eligible handlers, and chooses the next one to call.
 
 use std::{
     collections::BTreeMap,
@@ -26,70 +26,70 @@ use crate::{
     ticket::Expiration,
 };
 
-/// A handler is as good as the quickest one if it takes at most so many times as long.
+/// A handler counts as equal to the quickest if its expected latency is within this factor.
 const AS_QUICK: f64 = 1.5;
-/// What is added to each round trip: those within a machine differ by chance.
+/// A margin added to each round trip, since those within a machine vary randomly.
 const NOISE: Duration = Duration::from_millis(1);
-/// How often those are judged again that do not satisfy a caller's conditions.
+/// The interval at which handlers are judged again while a verdict can change.
 const LOOK_AGAIN: Duration = Duration::from_secs(60);
-/// So many peers are measured at once.
+/// The number of peers probed at once; the rest wait.
 const MEASURED_TOGETHER: usize = 16;
-/// For how long one that was lost, or could not be reached, is asked only if there is nobody else.
+/// The time for which a lost or unreachable handler is called only as a last resort.
 const AVOIDED: Duration = Duration::from_secs(30);
 /// The round trip to a peer that was never measured.
 const UNKNOWN: Duration = Duration::from_secs(1);
 
 /// A peer that serves the function and satisfies the caller's conditions.
 #[derive(Clone, Debug)]
-pub(super) struct Candidate {
+pub(super) struct HandlerCandidate {
     pub(super) entry: PeerEntry,
-    /// How well its tags fit: the less the better.
+    /// The peer's rank by preferred tags; lower is better.
     rank: usize,
-    /// How long a response takes at least; the same for all where distances do not matter.
+    /// The least latency of a response; with `Spread`, the same for all.
     distance: Duration,
-    state: Arc<State>,
+    state: Arc<HandlerLoad>,
 }
 
-/// What a caller has seen of a candidate.
+/// A candidate's load and health, as this caller sees them.
 #[derive(Debug)]
-struct State {
-    /// The calls that are under way there.
+struct HandlerLoad {
+    /// The number of calls in flight.
     calls: AtomicU32,
     begun: Instant,
-    /// From `begun` on; 0 if it is not avoided.
+    /// Milliseconds after `begun`; 0 if the candidate is not avoided.
     avoided_until_ms: AtomicU64,
 }
 
-impl Default for State {
+impl Default for HandlerLoad {
     fn default() -> Self {
         let (calls, avoided_until_ms) = (AtomicU32::new(0), AtomicU64::new(0));
         Self { calls, begun: Instant::now(), avoided_until_ms }
     }
 }
 
-/// A call that is under way, until this is dropped.
-pub(super) struct UnderWay<'a>(&'a AtomicU32);
+/// Counts a call as in flight until dropped.
+pub(super) struct HandlerLoadGuard<'a>(&'a AtomicU32);
 
-impl Drop for UnderWay<'_> {
+impl Drop for HandlerLoadGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-impl Candidate {
-    pub(super) fn begin(&self) -> UnderWay<'_> {
+impl HandlerCandidate {
+    pub(super) fn begin(&self) -> HandlerLoadGuard<'_> {
         self.state.calls.fetch_add(1, Ordering::Relaxed);
-        UnderWay(&self.state.calls)
+        HandlerLoadGuard(&self.state.calls)
     }
 
-    /// It was lost, or could not be reached.
+    /// Avoids the candidate after a lost connection or a failed dial.
     pub(super) fn avoid(&self) {
         let until = self.state.begun.elapsed() + AVOIDED;
         let until_ms = u64::try_from(until.as_millis()).unwrap_or(u64::MAX);
         self.state.avoided_until_ms.store(until_ms, Ordering::Relaxed);
     }
 
-    /// It has responded.
+    /// Stops avoiding the candidate after a response.
     pub(super) fn trust(&self) {
         if self.state.avoided_until_ms.load(Ordering::Relaxed) > 0 {
             self.state.avoided_until_ms.store(0, Ordering::Relaxed);
@@ -101,27 +101,28 @@ impl Candidate {
         until_ms > 0 && self.state.begun.elapsed() < Duration::from_millis(until_ms)
     }
 
-    /// When a response can be expected.
+    /// The expected latency of a response.
     ///
-    /// Each call that is under way makes a peer slower by a round trip. So one that has died, and does not
-    /// answer any more, is soon left alone, long before its connection is given up.
+    /// Each call in flight adds a round trip. So a dead peer soon stops getting calls, long before
+    /// its connection times out.
     fn expected(&self) -> Duration {
         let calls = self.state.calls.load(Ordering::Relaxed);
         self.distance.saturating_mul(calls.saturating_add(1))
     }
 }
 
-/// Chooses whom to ask next, of those who were not lost and whose tags fit best: the one from whom a response can be expected first, or
-/// at random another one that is about as quick. Of more than two of these it takes the better of two that it has
-/// drawn, which spreads the load as well as if it knew what others have sent.
+/// Chooses the next handler: one that is not avoided, has the best tags, and has about the lowest
+/// expected latency. Among several it takes the better of two random draws, which spreads the load
+/// without knowing what other callers have sent.
 pub(super) fn choose<'a>(
-    candidates: impl Iterator<Item = &'a Candidate> + Clone,
+    candidates: impl Iterator<Item = &'a HandlerCandidate> + Clone,
     random: &Random,
-) -> Option<&'a Candidate> {
+) -> Option<&'a HandlerCandidate> {
     let judged = candidates.clone().map(|it| (it.is_avoided(), it.rank, it.expected(), it));
     let (is_avoided, rank, expected, best) = judged.min_by_key(|it| (it.0, it.1, it.2))?;
     let limit = expected.mul_f64(AS_QUICK);
-    // Other calls begin and end meanwhile: each look may find others quick, even none.
+    // Other calls start and end meanwhile, so each pass may yield a different set, even an empty
+    // one.
     let quick = candidates
         .filter(|it| it.rank == rank && it.expected() <= limit && it.is_avoided() == is_avoided);
     let count = quick.clone().count();
@@ -133,8 +134,8 @@ pub(super) fn choose<'a>(
     Some(if other.expected() < one.expected() { other } else { one })
 }
 
-/// What a caller asks of a handler.
-pub(super) struct Conditions {
+/// A caller's requirements and preferences for handlers.
+pub(super) struct HandlerRequirements {
     pub(super) name: Arc<str>,
     pub(super) require: Vec<Require>,
     pub(super) validators: Validators,
@@ -142,16 +143,16 @@ pub(super) struct Conditions {
 }
 
 /// Keeps the list of those that serve a function and satisfy a caller's conditions.
-pub(super) struct Follower {
-    pub(super) conditions: Conditions,
+pub(super) struct HandlerTracker {
+    pub(super) conditions: HandlerRequirements,
     pub(super) discovery: Discovery,
     pub(super) tasks: Tasks,
     pub(super) deltas: PeerDeltas,
     pub(super) roster: Roster,
-    pub(super) candidates: watch::Sender<Vec<Candidate>>,
+    pub(super) candidates: watch::Sender<Vec<HandlerCandidate>>,
 }
 
-impl Follower {
+impl HandlerTracker {
     /// Runs until the caller has gone.
     pub(super) async fn run(mut self) {
         let mut serving: BTreeMap<PeerId, PeerEntry> = BTreeMap::new();
@@ -186,13 +187,13 @@ impl Follower {
             let fit = serving.values().filter(|entry| granted.contains_key(entry.id()));
             let fit: Vec<PeerEntry> = fit.cloned().collect();
             self.measure(&fit);
-            // Whoever hears that somebody is there finds him.
+            // Publish the candidates first, so that a task woken by the roster finds them.
             self.publish(&fit);
             self.roster.publish(fit);
         }
     }
 
-    /// Learns how far those are who are new; that is told as a change of them.
+    /// Probes the round trips of new candidates. The results arrive as peer updates.
     fn measure(&self, entries: &[PeerEntry]) {
         let known = self.candidates.borrow();
         let is_new = |entry: &&PeerEntry| {
@@ -215,7 +216,7 @@ impl Follower {
             known.iter().map(|it| (*it.entry.id(), it.state.clone())).collect()
         };
         let preferences = &self.conditions.preferences;
-        let candidate = |entry: &PeerEntry| Candidate {
+        let candidate = |entry: &PeerEntry| HandlerCandidate {
             entry: entry.clone(),
             rank: preferences.rank(entry),
             distance: match preferences.is_spread() {
@@ -227,10 +228,10 @@ impl Follower {
         self.candidates.send_replace(entries.iter().map(candidate).collect());
     }
 
-    /// Until when a peer satisfies the caller's conditions, if it does.
+    /// Returns when a handler's access expires; `None` if it is not eligible.
     fn judge(&self, entry: &PeerEntry, held: Option<Expiration>) -> Option<Expiration> {
         let Self { conditions, discovery, .. } = self;
-        let Conditions { name, require, validators, .. } = conditions;
+        let HandlerRequirements { name, require, validators, .. } = conditions;
         if discovery.is_too_far(entry.id()) {
             return None;
         }
@@ -240,7 +241,7 @@ impl Follower {
     }
 }
 
-impl Drop for Follower {
+impl Drop for HandlerTracker {
     fn drop(&mut self) {
         self.roster.close();
     }
@@ -252,11 +253,11 @@ mod tests {
 
     use super::*;
 
-    fn candidates<const N: usize>(distances_ms: [u64; N]) -> [Candidate; N] {
+    fn candidates<const N: usize>(distances_ms: [u64; N]) -> [HandlerCandidate; N] {
         let mut seed = 0;
         distances_ms.map(|distance_ms| {
             seed += 1;
-            Candidate {
+            HandlerCandidate {
                 entry: PeerEntry::new("net", SecretKey::from_bytes(&[seed; 32]).public()),
                 rank: 0,
                 distance: Duration::from_millis(distance_ms),
@@ -265,8 +266,8 @@ mod tests {
         })
     }
 
-    /// How often each is chosen of a hundred times.
-    fn counts<const N: usize>(candidates: &[Candidate; N]) -> [usize; N] {
+    /// Counts how often each is chosen in 100 draws.
+    fn counts<const N: usize>(candidates: &[HandlerCandidate; N]) -> [usize; N] {
         let random = Random::from_seed(1);
         let mut counts = [0; N];
         for _ in 0..100 {

@@ -10,12 +10,12 @@ use std::{fmt, marker::PhantomData, sync::Arc, time::Duration};
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use self::search::Core;
+use self::search::CallerState;
 pub use self::{builder::Builder, responses::Responses};
 use super::{
     CallError, Streamed,
     error::Failure,
-    protocol::{self, Kind, MAX_BYTES},
+    protocol::{self, CallResponseKind, MAX_BYTES},
     status::When,
 };
 use crate::{
@@ -25,20 +25,20 @@ use crate::{
     transport::{MessageError, RequestError},
 };
 
-/// Calls a function at whichever peer serves it: the nearest, or one that is about as near. Clones share what
-/// they know.
+/// Calls a function at whichever peer serves it: the nearest, or one that is about as near. Clones
+/// share what they know.
 pub struct Caller<Req, Res, E = ()> {
-    core: Arc<Core>,
+    core: Arc<CallerState>,
     when: When,
     types: PhantomData<fn(Req) -> Result<Res, E>>,
 }
 
 impl<Req: Sent, Res: Sent, E: Sent> Caller<Req, Res, E> {
-    /// Calls the function, and waits for its response for as long as the caller was built with.
+    /// Calls the function, and waits for its response up to the caller's timeout.
     ///
-    /// A handler that refuses, or cannot be reached, gives way to the next one. While nobody serves the
-    /// function, the call waits. A call that may have reached the function is not made again, unless it is
-    /// [idempotent](Builder::idempotent). Dropping the future ends the work for it.
+    /// A handler that refuses, or cannot be reached, gives way to the next one. While nobody serves
+    /// the function, the call waits. A call that may have reached the function is not made again,
+    /// unless it is [idempotent](Builder::idempotent). Dropping the future ends the work for it.
     ///
     /// # Errors
     /// See [`CallError`].
@@ -46,7 +46,7 @@ impl<Req: Sent, Res: Sent, E: Sent> Caller<Req, Res, E> {
         self.call_with_timeout(request, self.core.call_timeout).await
     }
 
-    /// As [`Caller::call`], for at most so long.
+    /// Like [`Caller::call`], with this timeout.
     ///
     /// # Errors
     /// See [`CallError`].
@@ -57,16 +57,18 @@ impl<Req: Sent, Res: Sent, E: Sent> Caller<Req, Res, E> {
     ) -> Result<Res, CallError<E>> {
         let (exchange, response, _) = self.core.call(self.core.encode(&request)?, timeout).await?;
         exchange.conclude();
-        match Kind::split(&response) {
-            Some((Kind::Done, value)) => self.core.decode(value).map_err(CallError::Decode),
+        match CallResponseKind::split(&response) {
+            Some((CallResponseKind::Done, value)) => {
+                self.core.decode(value).map_err(CallError::Decode)
+            }
             other => Err(self.core.error_of(other)),
         }
     }
 }
 
 impl<Req: Sent, T: Sent, E: Sent> Caller<Req, Streamed<T>, E> {
-    /// Calls a function that responds with a stream, and waits until that begins, as [`Caller::call`] does for a
-    /// response.
+    /// Calls a function that responds with a stream, and waits until that begins, as
+    /// [`Caller::call`] does for a response.
     ///
     /// # Errors
     /// See [`CallError`].
@@ -74,8 +76,8 @@ impl<Req: Sent, T: Sent, E: Sent> Caller<Req, Streamed<T>, E> {
         let (begun, timeout) = (Instant::now(), self.core.call_timeout);
         let (exchange, response, access) =
             self.core.call(self.core.encode(&request)?, timeout).await?;
-        match Kind::split(&response) {
-            Some((Kind::Streamed, _)) => {
+        match CallResponseKind::split(&response) {
+            Some((CallResponseKind::Streamed, _)) => {
                 let left = timeout.saturating_sub(begun.elapsed());
                 let beginning =
                     tokio::time::timeout(left, Responses::of(exchange, access, self.core.zone))
@@ -90,7 +92,7 @@ impl<Req: Sent, T: Sent, E: Sent> Caller<Req, Streamed<T>, E> {
     }
 }
 
-impl Core {
+impl CallerState {
     fn encode<Req: Sent, E>(&self, request: &Req) -> Result<Bytes, CallError<E>> {
         let request = sealed::within(self.zone, || protocol::request(request));
         let request = request.map_err(CallError::Encode)?;
@@ -105,9 +107,9 @@ impl Core {
     }
 
     /// Decodes a response without a value: the function's own error, or a malformed one.
-    fn error_of<E: Sent>(&self, response: Option<(Kind, &[u8])>) -> CallError<E> {
+    fn error_of<E: Sent>(&self, response: Option<(CallResponseKind, &[u8])>) -> CallError<E> {
         match response {
-            Some((Kind::Failed, error)) => {
+            Some((CallResponseKind::Failed, error)) => {
                 self.decode(error).map_or_else(CallError::Decode, CallError::Application)
             }
             _ => CallError::Transport(RequestError::Message(MessageError::Malformed).into()),
@@ -116,26 +118,26 @@ impl Core {
 }
 
 impl<Req, Res, E> Caller<Req, Res, E> {
-    /// The id by which it finds handlers: that which it was given, with the tickets that are required.
+    /// The id by which callers find handlers, derived from the given id and the required tickets.
     #[must_use]
     pub fn function_id(&self) -> &FunctionId {
         &self.core.id
     }
 
-    /// What can be awaited: that somebody serves the function, or nobody any more.
+    /// Awaitable conditions on the availability of handlers.
     #[must_use]
     pub fn when(&self) -> &When {
         &self.when
     }
 
-    /// Who serves the function and satisfies the caller's conditions.
+    /// The peers that serve the function and satisfy the caller's conditions.
     #[must_use]
     pub fn candidates(&self) -> Vec<PeerId> {
         self.core.candidates.borrow().iter().map(|it| *it.entry.id()).collect()
     }
 }
 
-/// Hands a caller back once somebody serves its function.
+/// Returns the caller once it is online.
 #[doc(hidden)]
 #[expect(clippy::manual_async_fn, reason = "that would not say that the future is `Sync`")]
 pub fn online<Req: 'static, Res: 'static, E: 'static>(

@@ -1,4 +1,4 @@
-//! What a function yields that responds with a stream.
+//! The receiving end of a streamed response.
 
 use std::{
     fmt,
@@ -17,9 +17,11 @@ use crate::{
     transport::{Exchange, RequestError},
 };
 
-/// What a function yields, as it comes. The handler waits while nobody reads, and ends when this is dropped.
+/// The items of a streamed response. The handler waits while they are not read, and is cancelled
+/// when this is dropped.
 ///
-/// An error is the last item: what comes after it is lost. Without one, the function has yielded all.
+/// An error is the last item: what comes after it is lost. Without one, the function has yielded
+/// all.
 #[must_use = "the function ends when this is dropped"]
 pub struct Responses<T, E = ()> {
     messages: BoxStream<'static, Result<Bytes, RequestError>>,
@@ -28,7 +30,7 @@ pub struct Responses<T, E = ()> {
 }
 
 impl<T, E> Responses<T, E> {
-    /// What comes over the bulk lane in this exchange.
+    /// Receives the items of this exchange from the bulk lane.
     pub(super) async fn of(
         mut exchange: Exchange,
         access: HandlerAccess,

@@ -1,4 +1,4 @@
-//! One call: who is asked, in which order, and what follows if that fails.
+//! Runs one call: chooses handlers, fails over and retries.
 
 use std::{error::Error as StdError, sync::Arc, time::Duration};
 
@@ -8,7 +8,7 @@ use tokio::{
     time::{Instant, sleep, timeout, timeout_at},
 };
 
-use super::candidates::{Candidate, choose};
+use super::candidates::{HandlerCandidate, choose};
 use crate::{
     functions::{
         Functions,
@@ -16,7 +16,7 @@ use crate::{
         contract::Validators,
         error::Failure,
         meter::CallerMeter,
-        protocol::{Head, MAX_BYTES, prefix},
+        protocol::{CallHeader, MAX_BYTES, prefix},
         trace::TraceContext,
     },
     id::{FunctionId, PeerId},
@@ -25,23 +25,23 @@ use crate::{
     transport::{CloseReason, DialError, Exchange, LEAST_UNUSED, RequestError, StreamKind},
 };
 
-/// The first pause before those are asked again that have all refused, or could not be reached. Each is twice
-/// as long as the one before.
+/// The first pause after all handlers have refused or were unreachable. It doubles each round.
 const PAUSE: Duration = Duration::from_millis(50);
 /// The longest such pause.
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
-/// If there are others, one that has no connection yet is given up after so long; it is dialled on meanwhile.
+/// The time to wait for a connection if other handlers remain. After it the next one is tried,
+/// while the dial continues.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// A century is no limit.
+/// The cap on timeouts: a century, in effect unlimited.
 const LONGEST_CALL: Duration = Duration::from_secs(100 * 365 * 86_400);
 
-/// What all handles of a caller share.
-pub(super) struct Core {
+/// The state shared by all clones of a caller.
+pub(super) struct CallerState {
     pub(super) id: FunctionId,
-    /// What request, response and error look like on the wire.
+    /// The fingerprint of the request, response and error types.
     pub(super) types: Fingerprint,
     pub(super) functions: Functions,
-    pub(super) candidates: watch::Receiver<Vec<Candidate>>,
+    pub(super) candidates: watch::Receiver<Vec<HandlerCandidate>>,
     pub(super) call_timeout: Duration,
     pub(super) is_idempotent: bool,
     pub(super) validators: Validators,
@@ -50,46 +50,47 @@ pub(super) struct Core {
     pub(super) meter: Arc<CallerMeter>,
 }
 
-/// What has become of a call so far.
+/// The attempts of one call so far.
 #[derive(Default)]
 struct Search {
-    /// Who was asked since there was last a reason to ask everybody.
+    /// The peers tried in this round.
     asked: Vec<PeerId>,
-    /// So many of them have the function with other types.
+    /// The number of those that refused with a schema mismatch.
     mismatched: usize,
-    /// Why the last of them was not called.
-    missed: Option<Missed>,
-    /// One of them may have been called, and its response is lost.
+    /// The latest reason why a handler was not called.
+    missed: Option<HandlerSkipReason>,
+    /// The error of an attempt that may have run the function, and whose response was lost.
     lost: Option<RequestError>,
-    /// Somebody is being asked.
+    /// True while an attempt is in flight.
     is_asking: bool,
 }
 
-/// What has come of asking one peer in vain.
-enum Vain {
-    /// It was not called: another one can be asked.
-    Passed(Missed),
-    /// It may have been called.
+/// The failure of an attempt at one peer.
+enum CallAttemptError {
+    /// The function was not called, so another peer can be tried.
+    Passed(HandlerSkipReason),
+    /// The function may have been called.
     Lost(RequestError),
 }
 
-/// Why a peer was not called.
-enum Missed {
+/// The reason why a handler was not called.
+enum HandlerSkipReason {
     Refused(CloseReason),
     Unreachable(Box<dyn StdError + Send + Sync>),
 }
 
-impl From<Missed> for Failure {
-    fn from(missed: Missed) -> Self {
+impl From<HandlerSkipReason> for Failure {
+    fn from(missed: HandlerSkipReason) -> Self {
         match missed {
-            Missed::Refused(reason) => Self::Rejected(reason),
-            Missed::Unreachable(error) => Self::Transport(error),
+            HandlerSkipReason::Refused(reason) => Self::Rejected(reason),
+            HandlerSkipReason::Unreachable(error) => Self::Transport(error),
         }
     }
 }
 
-impl Core {
-    /// The first message of whoever responds, and the exchange with it.
+impl CallerState {
+    /// Runs a call. Returns the exchange with the responding handler, its first message, and the
+    /// watch on its access.
     pub(super) async fn call(
         &self,
         request: Bytes,
@@ -103,7 +104,7 @@ impl Core {
             Err(_) => Err(search.missed.map_or(Failure::Unavailable, Failure::from)),
         };
         let outcome = match (outcome, search.lost) {
-            // That nobody was called is not known any more.
+            // These errors would wrongly promise that the function was not called.
             (Err(Failure::Unavailable | Failure::Rejected(_)), Some(lost)) => Err(lost.into()),
             (outcome, _) => outcome,
         };
@@ -130,7 +131,7 @@ impl Core {
             };
             let Some(candidate) = next else {
                 if search.mismatched > 0 && search.mismatched == search.asked.len() {
-                    // That stays so until somebody runs another program.
+                    // A retry cannot help until one side runs another version.
                     return Err(Failure::Rejected(CloseReason::SchemaMismatch));
                 }
                 let is_anybody_there = !search.asked.is_empty();
@@ -153,7 +154,7 @@ impl Core {
             );
             let outcome = tokio::select! {
                 biased;
-                error = access.ended() => Err(Vain::Lost(error)),
+                error = access.ended() => Err(CallAttemptError::Lost(error)),
                 outcome = self.ask(&candidate, request, deadline, is_last) => outcome,
             };
             let vain = match outcome {
@@ -165,40 +166,42 @@ impl Core {
             };
             if matches!(
                 vain,
-                Vain::Passed(Missed::Unreachable(_)) | Vain::Lost(RequestError::Lost(_))
+                CallAttemptError::Passed(HandlerSkipReason::Unreachable(_))
+                    | CallAttemptError::Lost(RequestError::Lost(_))
             ) {
                 candidate.avoid();
             }
             search.is_asking = false;
             search.asked.push(*candidate.entry.id());
             match vain {
-                Vain::Passed(why) => {
-                    let is_mismatch = matches!(why, Missed::Refused(CloseReason::SchemaMismatch));
+                CallAttemptError::Passed(why) => {
+                    let is_mismatch =
+                        matches!(why, HandlerSkipReason::Refused(CloseReason::SchemaMismatch));
                     search.mismatched += usize::from(is_mismatch);
                     search.missed = Some(why);
                 }
                 // Its handler has ended, or its node.
-                Vain::Lost(
+                CallAttemptError::Lost(
                     error @ (RequestError::Lost(_) | RequestError::Refused(CloseReason::Cancelled)),
                 ) if self.is_idempotent => search.lost = Some(error),
-                Vain::Lost(error) => return Err(error.into()),
+                CallAttemptError::Lost(error) => return Err(error.into()),
             }
         }
     }
 
     async fn ask(
         &self,
-        candidate: &Candidate,
+        candidate: &HandlerCandidate,
         request: &Bytes,
         deadline: Instant,
         is_last: bool,
-    ) -> Result<(Exchange, Bytes), Vain> {
+    ) -> Result<(Exchange, Bytes), CallAttemptError> {
         let _under_way = candidate.begin();
         self.meter.attempt();
         let (inner, peer) = (&self.functions.0, &candidate.entry);
         let mut link = match inner.transport.link(peer.id()) {
             Some(link) => link,
-            // Boxed, as what follows: both are rare, and larger than all the rest.
+            // Boxed, like the retries below: these futures are rare and large.
             None => {
                 let patience = if is_last { LONGEST_CALL } else { PATIENCE };
                 let connecting = inner.transport.connect(peer.address().clone());
@@ -207,7 +210,11 @@ impl Core {
                     .unwrap_or(Err(DialError::TimedOut))
                 {
                     Ok(link) => link,
-                    Err(error) => return Err(Vain::Passed(Missed::Unreachable(error.into()))),
+                    Err(error) => {
+                        return Err(CallAttemptError::Passed(HandlerSkipReason::Unreachable(
+                            error.into(),
+                        )));
+                    }
                 }
             }
         };
@@ -223,35 +230,41 @@ impl Core {
             };
             return Err(match exchange.await {
                 Ok(answered) => return Ok(answered),
-                // It has not heard of this node yet: they compare catalogs, once.
+                // The peer does not know this node yet: sync catalogs and retry once.
                 Err(RequestError::Refused(CloseReason::UnknownPeer)) if is_first => {
                     is_first = false;
                     let _ = Box::pin(inner.discovery.sync_with(peer.address().clone())).await;
                     continue;
                 }
-                // The peer closed the unused connection before the request was there: had it been answered, that
-                // would have come later.
+                // The peer closed the idle connection before the request arrived: had it served the
+                // request, it would have closed later.
                 Err(RequestError::Lost(CloseReason::Idle))
                     if is_first && sent.elapsed() < LEAST_UNUSED =>
                 {
                     is_first = false;
                     link = match Box::pin(inner.transport.connect(peer.address().clone())).await {
                         Ok(link) => link,
-                        Err(error) => return Err(Vain::Passed(Missed::Unreachable(error.into()))),
+                        Err(error) => {
+                            return Err(CallAttemptError::Passed(HandlerSkipReason::Unreachable(
+                                error.into(),
+                            )));
+                        }
                     };
                     continue;
                 }
-                Err(RequestError::Open(error)) => Vain::Passed(Missed::Unreachable(error.into())),
-                Err(RequestError::Refused(reason)) if is_refusal(reason) => {
-                    Vain::Passed(Missed::Refused(reason))
+                Err(RequestError::Open(error)) => {
+                    CallAttemptError::Passed(HandlerSkipReason::Unreachable(error.into()))
                 }
-                Err(error) => Vain::Lost(error),
+                Err(RequestError::Refused(reason)) if is_refusal(reason) => {
+                    CallAttemptError::Passed(HandlerSkipReason::Refused(reason))
+                }
+                Err(error) => CallAttemptError::Lost(error),
             });
         }
     }
 
-    fn head(&self, request: &Bytes, left: Duration) -> Head {
-        Head {
+    fn head(&self, request: &Bytes, left: Duration) -> CallHeader {
+        CallHeader {
             function: prefix(&self.id),
             types: prefix(&self.types),
             wait_ms: u64::try_from(left.as_millis()).unwrap_or(u64::MAX).saturating_add(1),
@@ -261,7 +274,7 @@ impl Core {
     }
 }
 
-/// Whether the function was certainly not called.
+/// Returns true if `reason` guarantees that the function was not called.
 fn is_refusal(reason: CloseReason) -> bool {
     matches!(
         reason,
