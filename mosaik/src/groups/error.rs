@@ -28,8 +28,17 @@ pub enum CommandError<M: StateMachine> {
         /// The index of the command, of several the last; or that of a later one.
         index: Index,
     },
-    /// The command was committed, but [`Group::skip`](super::Group::skip) passed it by: it changed
-    /// nothing on any member.
+    /// The state machine panicked at the command. Each member restored its state and skipped the
+    /// command, and those that were executed together with it. The same command will panic again.
+    #[error("the command at {index} panicked and changed nothing: {message}")]
+    Panicked {
+        /// The index of the command, of several the first.
+        index: Index,
+        /// The first 1,024 characters of the panic's message.
+        message: String,
+    },
+    /// Never returned.
+    #[deprecated(note = "a command that panics returns `CommandError::Panicked`")]
     #[error("the command at {index} was passed by")]
     Skipped {
         /// The index of the command, of several the first.
@@ -91,6 +100,10 @@ impl<M: StateMachine> fmt::Debug for CommandError<M> {
             Self::Offline(commands) => write!(f, "Offline({} commands)", commands.len()),
             Self::Timeout(_) => f.write_str("Timeout"),
             Self::Lagging { index } => write!(f, "Lagging {{ index: {index} }}"),
+            Self::Panicked { index, message } => {
+                write!(f, "Panicked {{ index: {index}, message: {message:?} }}")
+            }
+            #[expect(deprecated, reason = "it can still be constructed")]
             Self::Skipped { index } => write!(f, "Skipped {{ index: {index} }}"),
             Self::TooLarge { size, limit, .. } => {
                 write!(f, "TooLarge {{ size: {size}, limit: {limit} }}")

@@ -178,17 +178,16 @@ pub enum GroupEvent {
         /// Commands that were applied in both.
         repeated: u64,
     },
-    /// This member's state machine panicked; the group is offline here until
-    /// [`Group::skip`](super::Group::skip) passes the command.
+    /// Never emitted.
+    #[deprecated(note = "a command that panics is skipped at once: see `GroupEvent::Skipped`")]
     Poisoned {
-        /// The command; of those that were executed together the first, since `skip` passes all of
-        /// them.
+        /// The command.
         index: Index,
     },
-    /// The command at this index was passed by; told by each member that does it, by none that gets
-    /// the state without it as a snapshot.
+    /// This member's state machine panicked at a command. The member restored its state and skipped
+    /// the command; the caller gets [`CommandError::Panicked`](super::CommandError::Panicked).
     Skipped {
-        /// The command.
+        /// The command; of those that were executed together the first.
         index: Index,
     },
     /// A member's state is another than that of this one after the same commands: the machine is

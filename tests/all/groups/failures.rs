@@ -23,94 +23,53 @@ use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
 use super::{all_equal, all_online, builder, builder_of, event, founded, one_leader, told};
 use crate::tickets::pass;
 
-async fn skip(group: &Group<Counter>, index: u64) {
-    within(secs(5), "the skip", group.skip(Index(index))).await.unwrap();
-}
-
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_panic_stops_the_group_until_the_command_is_skipped(nodes: [Network; 3]) {
+async fn a_command_that_panics_is_skipped_and_the_group_stays_online(nodes: [Network; 3]) {
     let groups = founded(&nodes).await;
-    let mut events: Vec<_> = groups.iter().map(Group::events).collect();
-    let leader = one_leader(&groups).await;
-    let other = &groups[(leader + 1) % 3];
+    let other = &groups[(one_leader(&groups).await + 1) % 3];
     within(secs(5), "a command", other.execute(1)).await.unwrap();
-    let bad = tokio::spawn(other.execute(PANIC));
-    for events in &mut events {
-        told(events, GroupEvent::Poisoned { index: Index(2) }).await;
-    }
-    for group in &groups {
-        within(secs(5), "its end", group.when().offline()).await;
-        let weak = group.query((), Consistency::Weak).await.unwrap();
-        assert_eq!((*weak, weak.state_position()), (1, Index(1)));
-    }
-    assert_eq!(within(secs(5), "a refusal", other.skip(Index(2))).await, Err(Error::NotLeader));
-    skip(&groups[leader], 2).await;
-    for events in &mut events {
-        told(events, GroupEvent::Skipped { index: Index(2) }).await;
-    }
-    let bad = within(secs(5), "its answer", bad).await.unwrap();
-    assert!(matches!(bad, Err(CommandError::Skipped { index }) if index == 2), "{bad:?}");
-    all_online(&groups).await;
-    let next = within(secs(5), "a command", other.execute(1)).await.unwrap();
-    assert_eq!((next.index(), *next), (Index(3), 2));
-    assert_eq!(all_equal(&groups).await, [1, 1]);
-}
-
-#[mosaik::network_test(sim, seed = 1)]
-async fn where_all_have_panicked_whoever_leads_stays(nodes: [Network; 3]) {
-    let groups = founded(&nodes).await;
-    let leader = one_leader(&groups).await;
     let mut events: Vec<_> = groups.iter().map(Group::events).collect();
-    drop(groups[leader].execute(PANIC));
-    for events in &mut events {
-        told(events, GroupEvent::Poisoned { index: Index(1) }).await;
-    }
+    // The first command has changed the state when the second one panics.
+    let bad = within(secs(5), "its answer", other.execute_many([5, PANIC])).await;
+    let Err(CommandError::Panicked { index, message }) = bad else { panic!("{bad:?}") };
+    assert!(index == 2 && message.contains("on purpose"), "{index} {message}");
+    let next = within(secs(5), "a command", other.execute(1)).await.unwrap();
+    assert_eq!((next.index(), *next), (Index(4), 2));
+    assert_eq!(all_equal(&groups).await, [1, 1]);
     pass(secs(20)).await;
     for events in &mut events {
-        while let Ok(event) = events.try_recv() {
-            assert!(!matches!(event, GroupEvent::LeaderChanged { .. }), "{event:?}");
+        let all: Vec<_> = std::iter::from_fn(|| events.try_recv().ok()).collect();
+        assert_eq!(all, [GroupEvent::Skipped { index: Index(2) }]);
+    }
+    #[expect(deprecated, reason = "released programs call it")]
+    let skipped = other.skip(Index(2)).await;
+    assert_eq!(skipped, Err(Error::NotLeader));
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn readers_see_neither_a_half_changed_state_nor_an_older_one(nodes: [Network; 1]) {
+    let group = super::join(&nodes[0]);
+    within(secs(20), "a group's start", group.when().online()).await;
+    let (reader, is_done) = (group.clone(), Arc::new(AtomicBool::new(false)));
+    let stop = is_done.clone();
+    let reading = std::thread::spawn(move || {
+        let mut last = 0;
+        while !stop.load(Ordering::Relaxed) {
+            let sum = reader.read(|state| state.query(()));
+            assert!(sum >= last && sum.is_multiple_of(2), "{sum} after {last}");
+            last = sum;
         }
+    });
+    for _ in 0..50 {
+        group.execute(2).await.unwrap();
+        group.execute_many([1, PANIC]).await.unwrap_err();
     }
-    skip(&groups[leader], 1).await;
-    all_online(&groups).await;
-}
-
-async fn does_not_skip(group: &Group<Counter>, index: u64) {
-    let refused = within(secs(5), "a refusal", group.skip(Index(index))).await;
-    assert!(matches!(refused, Err(Error::Unsuitable(..))), "{refused:?}");
-}
-
-#[mosaik::network_test(sim, seed = 1)]
-async fn nothing_but_the_command_that_panicked_is_skipped(nodes: [Network; 3]) {
-    let groups: Vec<_> = nodes
-        .iter()
-        .map(|node| builder(node).with_quorum(Quorum::Strict(3)).snapshot_every(5).join())
-        .collect();
-    all_online(&groups).await;
-    let leader = one_leader(&groups).await;
-    let mut events = groups[leader].events();
-    for number in 1..=12 {
-        within(secs(5), "a command", groups[0].execute(number)).await.unwrap();
-    }
-    // In the last snapshot, applied after it, not there yet.
-    for index in [3, 12, 14] {
-        does_not_skip(&groups[leader], index).await;
-    }
-    within(secs(5), "a command", groups[0].execute(13)).await.unwrap();
-    drop(groups[0].execute(PANIC));
-    told(&mut events, GroupEvent::Poisoned { index: Index(14) }).await;
-    for index in [3, 13, 15] {
-        does_not_skip(&groups[leader], index).await;
-    }
-    skip(&groups[leader], 14).await;
-    does_not_skip(&groups[leader], 14).await;
-    all_online(&groups).await;
-    assert_eq!(within(secs(5), "a command", groups[0].execute(14)).await.unwrap(), 15);
-    assert_eq!(all_equal(&groups).await, (1..=14).collect::<Vec<u64>>());
+    is_done.store(true, Ordering::Relaxed);
+    reading.join().unwrap();
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_leader_that_panics_alone_hands_leadership_on(nodes: [Network; 3]) {
+async fn a_member_that_panics_alone_is_found_to_differ(nodes: [Network; 3]) {
     let fragile: [Arc<AtomicBool>; 3] = Default::default();
     let groups: Vec<_> = nodes
         .iter()
@@ -126,18 +85,12 @@ async fn a_leader_that_panics_alone_hands_leadership_on(nodes: [Network; 3]) {
     fragile[leader].store(true, Ordering::Relaxed);
     let other = &groups[(leader + 1) % 3];
     assert_eq!(within(secs(5), "a command", other.execute(1)).await.unwrap(), 1);
-    told(&mut events, GroupEvent::Poisoned { index: Index(1) }).await;
-    let changed = groups[leader].when().is_follower();
-    within(secs(10), "another leader", changed).await;
-    let next = one_leader(&groups).await;
-    assert_ne!(next, leader);
-    assert_eq!(within(secs(5), "a command", other.execute(1)).await.unwrap(), 2);
-    // It was applied, and answered.
-    does_not_skip(&groups[next], 1).await;
+    told(&mut events, GroupEvent::Skipped { index: Index(1) }).await;
+    event(&mut events, |event| matches!(event, GroupEvent::Diverged { .. }).then_some(())).await;
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn what_was_committed_after_a_panic_is_applied_after_the_skip(nodes: [Network; 3]) {
+async fn the_commands_around_one_that_panics_are_applied_once(nodes: [Network; 3]) {
     let groups: Vec<_> = nodes
         .iter()
         .map(|node| builder(node).with_quorum(Quorum::Strict(3)).snapshot_every(5).join())
@@ -148,33 +101,21 @@ async fn what_was_committed_after_a_panic_is_applied_after_the_skip(nodes: [Netw
         within(secs(5), "a command", groups[0].execute(number)).await.unwrap();
     }
     let calls = [1, PANIC, 2].map(|number| tokio::spawn(groups[leader].execute(number)));
-    for group in &groups {
-        within(secs(5), "its end", group.when().offline()).await;
-    }
-    skip(&groups[leader], 14).await;
     let [before, bad, after] = calls;
     assert_eq!(within(secs(5), "an answer", before).await.unwrap().unwrap(), 13);
     let bad = within(secs(5), "an answer", bad).await.unwrap();
-    assert!(matches!(bad, Err(CommandError::Skipped { index }) if index == 14), "{bad:?}");
+    assert!(matches!(bad, Err(CommandError::Panicked { index, .. }) if index == 14), "{bad:?}");
     assert_eq!(within(secs(5), "an answer", after).await.unwrap().unwrap(), 15);
     let expected: Vec<u64> = (1..=12).chain([1, 2]).collect();
     assert_eq!(all_equal(&groups).await, expected);
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_joins_a_group_that_stands_still_comes_along_after_the_skip(nodes: [Network; 4]) {
+async fn a_later_member_skips_the_same_command(nodes: [Network; 4]) {
     let mut groups = founded(&nodes[..3]).await;
-    let leader = one_leader(&groups).await;
     within(secs(5), "a command", groups[0].execute(1)).await.unwrap();
-    drop(groups[0].execute(PANIC));
-    for group in &groups {
-        within(secs(5), "its end", group.when().offline()).await;
-    }
-    let late = builder(&nodes[3]).with_quorum(Quorum::Strict(3)).join();
-    let mut events = late.events();
-    event(&mut events, |event| matches!(event, GroupEvent::Bonded(_)).then_some(())).await;
-    skip(&groups[leader], 2).await;
-    groups.push(late);
+    within(secs(5), "its answer", groups[0].execute(PANIC)).await.unwrap_err();
+    groups.push(builder(&nodes[3]).with_quorum(Quorum::Strict(3)).join());
     all_online(&groups).await;
     assert_eq!(within(secs(5), "a command", groups[3].execute(1)).await.unwrap(), 3);
     assert_eq!(all_equal(&groups).await, [1, 1]);

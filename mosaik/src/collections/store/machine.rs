@@ -46,6 +46,8 @@ pub(super) struct StoreMachine {
     answer: BytesMut,
     /// True while readers still see the state that an earlier machine published.
     anew: bool,
+    /// True from a panic until the next `publish`: readers keep the last published state.
+    is_torn: bool,
     /// A refused command was logged since the state was last published; further ones are not.
     warned: bool,
     /// The zone of all members.
@@ -59,7 +61,7 @@ impl StoreMachine {
         let fields = kinds.iter().zip(outlets).map(|(kind, outlet)| kind.work(outlet.clone()));
         let (fields, answer) = (fields.collect(), BytesMut::new());
         let anew = !published.look().version.is_zero();
-        Self { fields, published, tasks, answer, anew, warned: false, zone: None }
+        Self { fields, published, tasks, answer, anew, is_torn: false, warned: false, zone: None }
     }
 
     /// Sets the trust zone of the members.
@@ -113,7 +115,10 @@ impl StoreMachine {
 
     /// Publishes a state that replaces the previous one as a whole. Emits no changes.
     fn begin(&mut self, version: Index) {
-        self.anew = false;
+        self.anew = self.is_torn;
+        if self.is_torn {
+            return;
+        }
         self.show(version);
         self.fields.iter_mut().for_each(|field| field.reset(version));
         self.published.tell(version);
@@ -164,7 +169,8 @@ impl ErasedMachine for StoreMachine {
             for command in call {
                 let zone = self.zone;
                 let done = guarded(|| sealed::within(zone, || self.apply_one(command, ctx)));
-                let done = done.map_err(|message| Panicked { index: ctx.index(), message })?;
+                self.is_torn |= done.is_err();
+                let done = done.map_err(|message| Panicked { index, message })?;
                 if let Err(refusal) = done {
                     malformed = true;
                     self.warn(&refusal, ctx);
@@ -188,7 +194,7 @@ impl ErasedMachine for StoreMachine {
     }
 
     fn publish(&mut self, version: Index) {
-        self.warned = false;
+        (self.warned, self.is_torn) = (false, false);
         if self.anew {
             return self.begin(version);
         }

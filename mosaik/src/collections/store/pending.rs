@@ -90,7 +90,7 @@ fn answered(
             | Settled::Appended { index },
         )) => Err(StoreCallError::Unknown(index)),
         Ok((_, Settled::Lost)) => Err(StoreCallError::Unknown(Index::zero())),
-        Ok((_, Settled::Rejected { .. } | Settled::Skipped { .. })) => failed(Error::Refused(())),
+        Ok((_, Settled::Rejected { .. } | Settled::Panicked { .. })) => failed(Error::Refused(())),
         Ok((_, Settled::Offline)) | Err(Unsettled::NoRoom) => failed(Error::Offline(())),
         Err(Unsettled::Ended) => failed(Error::NetworkDown),
     }

@@ -190,7 +190,7 @@ fn outcome<T>(
             forget();
             Err(Error::Timeout(value))
         }
-        Settled::Rejected { .. } | Settled::Skipped { .. } => Err(Error::Refused(value)),
+        Settled::Rejected { .. } | Settled::Panicked { .. } => Err(Error::Refused(value)),
         // The command was written but not applied here in time, or its response is unknown.
         Settled::Lagging { .. } | Settled::Undecodable { .. } | Settled::Appended { .. } => {
             Err(Error::Timeout(value))

@@ -68,8 +68,8 @@ pub(crate) enum Settled {
     Rejected { index: Index },
     /// Appended by the leader, the first command at this index.
     Appended { index: Index },
-    /// Passed by.
-    Skipped { index: Index },
+    /// Committed, and skipped because the machine panicked.
+    Panicked { index: Index, message: Box<str> },
     /// Given up before it was sent.
     Offline,
     /// Not answered in time; it is still under way.

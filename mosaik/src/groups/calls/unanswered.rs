@@ -265,7 +265,7 @@ impl<W> Calls<W> {
             | Settled::Undecodable { index }
             | Settled::Rejected { index }
             | Settled::Appended { index }
-            | Settled::Skipped { index }
+            | Settled::Panicked { index, .. }
             | Settled::Lagging { index } => *index,
             Settled::Offline | Settled::Timeout | Settled::Lost => Index::zero(),
         };

@@ -143,7 +143,6 @@ impl Formation {
             index: view.logged,
             voters: u16::try_from(view.membership.voters().len()).unwrap_or(u16::MAX),
             timing: self.timing,
-            poisoned: view.poisoned,
         }
     }
 

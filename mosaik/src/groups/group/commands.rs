@@ -207,7 +207,9 @@ impl<M: StateMachine> Shared<M> {
                 CommandError::Timeout(Pending { shared: self.clone(), id, count, kept: true })
             }
             Settled::Lagging { index } => CommandError::Lagging { index },
-            Settled::Skipped { index } => CommandError::Skipped { index },
+            Settled::Panicked { index, message } => {
+                CommandError::Panicked { index, message: message.into() }
+            }
             Settled::Rejected { index } => CommandError::Rejected { index },
             Settled::Lost => CommandError::Lost,
             // An outcome of the other kind of call: it was applied, and what it said is not known.

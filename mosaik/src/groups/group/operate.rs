@@ -64,23 +64,18 @@ impl<M: StateMachine> Group<M> {
         self.core().operate(Operation::Evict(peer)).await
     }
 
-    /// Passes by a command that makes the state machine panic, on every member:
-    /// [`GroupEvent::Poisoned`](crate::groups::GroupEvent::Poisoned) names it. The caller gets
-    /// [`CommandError::Skipped`](crate::groups::CommandError::Skipped), and every member tells
-    /// [`GroupEvent::Skipped`](crate::groups::GroupEvent::Skipped).
-    ///
-    /// Only the command at which the leader's machine has panicked can be skipped: any other was
-    /// applied, and answered. If a machine that is not deterministic panics on one member alone, the
-    /// lead goes to another one, and what helps is to leave the group there and join it again.
-    ///
-    /// Dropping the future does not take back what was asked.
+    /// Does nothing: each member skips a command that panics by itself.
     ///
     /// # Errors
-    /// [`Error::NotLeader`] if this node does not lead, [`Error::Unsuitable`] if its machine did not
-    /// panic at this command, [`Error::Timeout`] if the group did not agree within
-    /// `forward_timeout` (it may still), [`Error::GroupTerminated`] if it has ended on this node.
-    pub async fn skip(&self, index: Index) -> Result<(), Error> {
-        self.core().operate(Operation::Skip(index)).await
+    /// Always: [`Error::GroupTerminated`] if the group has ended on this node, [`Error::NotLeader`] if
+    /// this node does not lead, else [`Error::Unsuitable`].
+    #[deprecated(note = "a command that panics is skipped at once: see `CommandError::Panicked`")]
+    pub async fn skip(&self, _index: Index) -> Result<(), Error> {
+        Err(match self.is_leader() {
+            _ if self.core().is_leaving() => Error::GroupTerminated,
+            true => Error::Unsuitable(self.core().local(), "no command waits to be skipped"),
+            false => Error::NotLeader,
+        })
     }
 
     /// Leaves the group: hands leadership on, and tells the leader that this member does not come

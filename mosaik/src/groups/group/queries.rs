@@ -31,7 +31,7 @@ impl<M: StateMachine> Group<M> {
     /// Asks this member's state.
     ///
     /// With [`Consistency::Weak`] the answer is what this member knows when this is called, without
-    /// asking anybody. If its state machine has panicked, that is the state as the panic left it.
+    /// asking anybody.
     ///
     /// With [`Consistency::Strong`] it reflects every command that was answered anywhere before the
     /// future was first polled: the leader confirms to a quorum that it leads, and this member
@@ -46,8 +46,7 @@ impl<M: StateMachine> Group<M> {
     ///
     /// # Errors
     /// - [`QueryError::Offline`] if it is strong, and within `query_timeout` no leader could confirm
-    ///   it, or this member did not get that far, for example because its state machine has
-    ///   panicked.
+    ///   it, or this member did not get that far.
     /// - [`QueryError::GroupTerminated`] if the group has ended on this node, or was never joined.
     pub fn query(
         &self,
@@ -160,7 +159,7 @@ async fn strong<M: StateMachine>(
             if let Some(answer) = shared.answer_after(&query, &caught_up) {
                 return Some(answer);
             }
-            // This member has begun anew meanwhile, or its machine has panicked.
+            // This member has begun anew meanwhile.
             sleep(AGAIN).await;
         }
     };

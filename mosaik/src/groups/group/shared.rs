@@ -20,7 +20,7 @@ use crate::{
         config::GroupConfig,
         error::Error,
         event::GroupEvent,
-        index::{Cursor, Index, Term},
+        index::{Cursor, Term},
         machine::{LeadershipPreference, Published, StateMachine},
         member::MemberId,
         meter::Counts,
@@ -57,7 +57,6 @@ pub(crate) enum Operation {
     StepDown,
     TransferTo(PeerId),
     Evict(PeerId),
-    Skip(Index),
     /// What was an observer is a member like others.
     Enlist,
     Leave,

@@ -3,7 +3,7 @@
 use std::{
     fmt,
     panic::{AssertUnwindSafe, catch_unwind},
-    sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
+    sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
 };
 
 use bytes::{Bytes, BytesMut};
@@ -38,8 +38,8 @@ pub(crate) trait ErasedMachine: Send + Sync {
     /// Applies calls in order, and says for each the index of its first command and the answer.
     /// `ctx` is that of the first command, and is moved behind the last one.
     ///
-    /// After a panic the calls before it have been answered, and the state is worth nothing until
-    /// it is restored or reset.
+    /// After a panic the state must be restored or reset. Readers see neither the half-changed
+    /// state nor an older one: the next state that they see is that of the next `publish`.
     fn apply(
         &mut self,
         calls: Calls<'_>,
@@ -105,13 +105,19 @@ struct View<M> {
     state: Arc<M>,
     /// The last command that it has seen.
     index: Index,
+    /// Present from a panic until the state is rebuilt; readers wait for it to be set.
+    rebuilt: Option<Arc<OnceLock<()>>>,
 }
 
 impl<M> Published<M> {
     /// Reads the state. The next commands are applied when `read` has returned: it should be quick.
     pub(crate) fn read<R>(&self, read: impl FnOnce(&M, Index) -> R) -> R {
-        let view = self.view();
-        read(&view.state, view.index)
+        loop {
+            let view = self.view();
+            let Some(rebuilt) = view.rebuilt.clone() else { return read(&view.state, view.index) };
+            drop(view);
+            rebuilt.wait();
+        }
     }
 
     /// The last command that the state has seen.
@@ -146,6 +152,8 @@ pub(crate) struct Hosted<M> {
     published: Published<M>,
     /// Responses are encoded here.
     scratch: BytesMut,
+    /// True from a panic until the next `publish`.
+    is_torn: bool,
     /// The zone of all members.
     zone: Option<&'static ZoneLabel>,
 }
@@ -156,21 +164,23 @@ impl<M: StateMachine> Hosted<M> {
     }
 
     pub(crate) fn begin(start: Arc<M>) -> Self {
-        let view = View { state: start.clone(), index: Index::zero() };
+        let view = View { state: start.clone(), index: Index::zero(), rebuilt: None };
         let published = Published(Arc::new(RwLock::new(view)));
-        Self { start, published, scratch: BytesMut::new(), zone: None }
+        Self { start, published, scratch: BytesMut::new(), is_torn: false, zone: None }
     }
 
     /// Begins again in another incarnation, where the same handles read.
     pub(crate) fn again(start: Arc<M>, published: Published<M>) -> Self {
-        let mut hosted = Self { start, published, scratch: BytesMut::new(), zone: None };
+        let mut hosted =
+            Self { start, published, scratch: BytesMut::new(), is_torn: false, zone: None };
         hosted.reset();
         hosted
     }
 
     /// The same for members in this zone.
-    pub(crate) fn in_zone(self, zone: Option<&'static ZoneLabel>) -> Self {
-        Self { zone, ..self }
+    pub(crate) fn in_zone(mut self, zone: Option<&'static ZoneLabel>) -> Self {
+        self.zone = zone;
+        self
     }
 
     /// For handles to read from.
@@ -189,35 +199,39 @@ impl<M: StateMachine> Hosted<M> {
         }
     }
 
-    /// Applies some of the calls; `false` when there are none left.
+    /// Applies some of the calls; returns false when none is left, or the message of a panic.
     fn turn(
         &mut self,
         calls: &mut Calls<'_>,
         ctx: &mut ApplyContext,
         answered: &mut dyn FnMut(Index, Answer),
-    ) -> bool {
+    ) -> Result<bool, String> {
+        let owned = guarded(|| self.own());
         let mut view = self.published.change();
-        let view = &mut *view;
-        let machine = Arc::make_mut(&mut view.state);
-        let mut applied = 0;
-        let mut more = true;
-        while applied < COMMANDS_A_TURN {
-            let Some(call) = calls.next() else {
-                more = false;
-                break;
-            };
-            let commands = call.count_left();
-            let index = ctx.index();
-            let answer = answer(machine, call, ctx, (&mut self.scratch, self.zone));
-            answered(index, answer);
-            applied = applied.saturating_add(commands);
-        }
+        let apply = || {
+            let machine = Arc::make_mut(&mut view.state);
+            let mut applied = 0;
+            while applied < COMMANDS_A_TURN {
+                let Some(call) = calls.next() else { return false };
+                applied = applied.saturating_add(call.count_left());
+                answered(ctx.index(), answer(machine, call, ctx, (&mut self.scratch, self.zone)));
+            }
+            true
+        };
+        let more = owned.and_then(|()| guarded(apply));
         view.index = ctx.index().prev();
+        if more.is_err() {
+            self.is_torn = true;
+            view.rebuilt.get_or_insert_default();
+        }
         more
     }
 
     fn replace(&self, state: Arc<M>, index: Index) {
-        let replaced = std::mem::replace(&mut *self.published.change(), View { state, index });
+        let mut view = self.published.change();
+        view.index = index;
+        let replaced = std::mem::replace(&mut view.state, state);
+        drop(view);
         // It may be large: readers do not wait for that.
         drop(replaced);
     }
@@ -289,11 +303,7 @@ impl<M: StateMachine> ErasedMachine for Hosted<M> {
         answered: &mut dyn FnMut(Index, Answer),
     ) -> Result<(), Panicked> {
         loop {
-            let turn = guarded(|| {
-                self.own();
-                self.turn(&mut calls, ctx, answered)
-            });
-            match turn {
+            match self.turn(&mut calls, ctx, answered) {
                 Ok(true) => {}
                 Ok(false) => return Ok(()),
                 Err(message) => return Err(Panicked { index: ctx.index(), message }),
@@ -305,6 +315,7 @@ impl<M: StateMachine> ErasedMachine for Hosted<M> {
         if self.published.index() != index {
             self.published.change().index = index;
         }
+        self.admit_readers();
     }
 
     fn freeze(&self) -> Box<dyn FrozenMachine> {
@@ -325,6 +336,27 @@ impl<M: StateMachine> ErasedMachine for Hosted<M> {
 
     fn start(&self) -> Option<Arc<dyn FrozenMachine>> {
         Some(Arc::new(FrozenState(self.start.clone(), self.zone)))
+    }
+}
+
+impl<M> Hosted<M> {
+    fn admit_readers(&mut self) {
+        if std::mem::take(&mut self.is_torn)
+            && let Some(rebuilt) = self.published.change().rebuilt.take()
+        {
+            rebuilt.get_or_init(|| ());
+        }
+    }
+}
+
+/// A machine that could not be rebuilt leaves the start value to its readers.
+impl<M> Drop for Hosted<M> {
+    fn drop(&mut self) {
+        if self.is_torn {
+            let mut view = self.published.change();
+            (view.state, view.index) = (self.start.clone(), Index::zero());
+        }
+        self.admit_readers();
     }
 }
 

@@ -166,28 +166,9 @@ impl MemoryLog {
         }
     }
 
-    /// The entries after `after` up to `last`, read a few at a time.
-    pub(super) fn entries_between(
-        &self,
-        after: Option<u64>,
-        last: u64,
-    ) -> impl Iterator<Item = Entry> + use<> {
-        const PAGE: u64 = 256;
-        let log = self.clone();
-        let mut next = after.map_or(0, |index| index + 1);
-        let mut page = Vec::new().into_iter();
-        std::iter::from_fn(move || {
-            if page.len() == 0 && next <= last {
-                page = log.read(next, (next + PAGE).min(last + 1), usize::MAX).into_iter();
-                next += PAGE;
-            }
-            page.next()
-        })
-    }
-
     /// The entries from `start` to before `end`: all that are there, or the first of them up to so
     /// many bytes, but at least one.
-    fn read(&self, start: u64, end: u64, max_bytes: usize) -> Vec<Entry> {
+    pub(super) fn read(&self, start: u64, end: u64, max_bytes: usize) -> Vec<Entry> {
         let inner = self.lock();
         let start = inner.clamped(start);
         let end = inner.clamped(end).max(start);

@@ -28,14 +28,12 @@ use super::{
 use crate::{
     groups::{
         index::Cursor,
+        machine::Panicked,
         state::{Item, Step},
     },
     tasks::Tasks,
 };
 
-/// A state that has panicked here alone is of no use to anybody, and makes no snapshot: after so many
-/// times the bytes of log that one is made after, the member begins anew.
-const POISONED_LOGS: usize = 4;
 /// What was applied is shown, and others get a turn on this thread, after so many commands ...
 const COMMANDS_AT_ONCE: u64 = 4096;
 /// ... or so many bytes of them, or so long.
@@ -122,39 +120,39 @@ impl Machine {
 
     async fn apply_item(&mut self, id: EntryId, item: &Item) -> io::Result<()> {
         let term = term_of(&id);
-        let since = self.since.bytes / self.limits.snapshot_bytes.max(1);
         let replicated = self.replicated()?;
-        if replicated.poisoned() && since >= POISONED_LOGS {
-            return Err(self.fail("the state machine has panicked here, and the others went on"));
-        }
         let step = catch_unwind(AssertUnwindSafe(|| replicated.apply(term, item)));
         match step {
             Ok(Step::Done) => Ok(()),
-            Ok(Step::Rebuild) => self.rebuild(id),
+            Ok(Step::Rebuild(panicked)) => self.rebuild(panicked, id),
             Ok(Step::Begin) => self.elsewhere("raft-begin", |state| state.begin()).await,
             Err(_) => Err(self.fail("the replicated state panicked")),
         }
     }
 
-    /// From the last snapshot and what the log has after it: a log is never purged beyond that.
-    fn rebuild(&mut self, last: EntryId) -> io::Result<()> {
+    /// Rebuilds the state from the last snapshot and the log after it. It does not yield: readers on
+    /// this thread would wait for it for ever.
+    fn rebuild(&mut self, panicked: Panicked, last: EntryId) -> io::Result<()> {
+        // The log first: it is purged only after a newer snapshot is in place.
+        let entries = self.log.read(0, last.index + 1, usize::MAX);
         let snapshot = self.current.get();
-        let after = snapshot.as_ref().and_then(|kept| kept.meta.last_log_id).map(|id| id.index);
-        let mut items = self.log.entries_between(after, last.index).filter_map(|entry| {
-            let term = term_of(&entry.log_id);
-            match entry.payload {
-                EntryPayload::Normal(logged) => Some((term, logged.item)),
-                EntryPayload::Blank | EntryPayload::Membership(_) => None,
+        let covered = snapshot.as_ref().and_then(|kept| kept.meta.last_log_id);
+        let item = |entry: Entry| match entry.payload {
+            EntryPayload::Normal(logged) if Some(entry.log_id) > covered => {
+                Some((term_of(&entry.log_id), logged.item))
             }
-        });
+            _ => None,
+        };
+        let items: Vec<_> = entries.into_iter().filter_map(item).collect();
         let bytes = snapshot.as_ref().map(|kept| &kept.snapshot.bytes[..]);
         let replicated = self.replicated()?;
-        let rebuilt = catch_unwind(AssertUnwindSafe(|| replicated.rebuild(bytes, &mut items)));
-        match rebuilt {
-            Ok(Ok(())) => Ok(()),
-            Ok(Err(error)) => Err(self.fail(&error.0)),
-            Err(_) => Err(self.fail("the replicated state panicked")),
-        }
+        let rebuilt =
+            catch_unwind(AssertUnwindSafe(|| replicated.rebuild(panicked, bytes, &items)))
+                .unwrap_or_else(|_| Err(StateError("the replicated state panicked".into())));
+        rebuilt.map_err(|error| {
+            self.replicated = None;
+            self.fail(&error.0)
+        })
     }
 
     /// The node cannot go on; openraft stops at the error.
@@ -178,7 +176,7 @@ impl Machine {
     /// Freezes the state and has a snapshot made of it, unless one is being made.
     pub(super) fn begin_snapshot(&mut self) {
         let replicated = self.replicated.as_ref();
-        let is_partial = replicated.is_some_and(|state| state.poisoned() || state.is_beginning());
+        let is_partial = replicated.is_some_and(|state| state.is_beginning());
         if is_partial || self.last.is_none() {
             return;
         }

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use crate::groups::{
     index::{Index, Term},
+    machine::Panicked,
     state::{Item, Step},
 };
 
@@ -21,12 +22,13 @@ pub(crate) trait Replicated: Send + Sync + 'static {
     /// Becomes what an encoded snapshot says.
     fn restore(&mut self, bytes: &[u8]) -> Result<(), StateError>;
 
-    /// Becomes the snapshot (or the start value, if there is none) with these items applied. The
-    /// last of them is the one at which [`Step::Rebuild`] was returned.
+    /// Recovers from the panic of a [`Step::Rebuild`]: restores the snapshot, or the start value, and
+    /// applies `items`, the last of which has panicked.
     fn rebuild(
         &mut self,
+        panicked: Panicked,
         snapshot: Option<&[u8]>,
-        items: &mut dyn Iterator<Item = (Term, Item)>,
+        items: &[(Term, Item)],
     ) -> Result<(), StateError>;
 
     /// Becomes the state that the group begins with, which the entry at which [`Step::Begin`] was
@@ -42,12 +44,6 @@ pub(crate) trait Replicated: Send + Sync + 'static {
 
     /// The number of the last command that was applied.
     fn index(&self) -> Index;
-
-    /// Whether the state is behind its index, because a command could not be applied: no snapshot
-    /// is made of it.
-    fn poisoned(&self) -> bool {
-        false
-    }
 }
 
 /// A state that does not change any more.

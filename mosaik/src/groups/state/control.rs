@@ -3,10 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::session::SessionId;
-use crate::{
-    groups::{index::Index, member::IncarnationId},
-    id::PeerId,
-};
+use crate::{groups::member::IncarnationId, id::PeerId};
 
 /// An entry that is no command of a caller. It consumes no application index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,8 +18,6 @@ pub(crate) enum Control {
     Dissolve,
     /// Members compare their states here.
     Checkpoint,
-    /// The command at this index, which makes the machine panic, is not applied.
-    Skip { index: Index },
     /// The incarnation to which this one has yielded is gone: commands are applied again.
     Resume,
     /// Another incarnation has won; nothing is applied after this.

@@ -9,7 +9,7 @@ use super::{Control, EncodedRun, Item, Outcome, Replica, RunBuilder, SessionId, 
 use crate::{
     decoder::Decoder,
     groups::{
-        index::{Index, Term},
+        index::Term,
         machine::{
             ApplyContext, ErasedMachine, Hosted, StateMachine, decode_state, digest_state,
             encode_state,
@@ -125,7 +125,6 @@ pub(super) fn items() -> Vec<Item> {
             &[run(1, &[&[write(1)], &[write(2), write(300)]]), run(3, &[&[write(4)]])],
         ),
         Item::control(4, &Control::Checkpoint),
-        Item::control(5, &Control::Skip { index: Index(9) }),
         Item::control(u64::MAX, &Control::EndSessions { peer: peer() }),
         Item::control(6, &Control::Dissolve),
         Item::control(7, &Control::Yield { winner: IncarnationId::new(5, [3; 16]) }),
@@ -140,7 +139,9 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         let _ = replica.apply(Term(1), &Item::control(0, &open), &mut out);
         match replica.apply(Term(1), &item, &mut out) {
             Step::Done => {}
-            Step::Rebuild => drop(replica.rebuild(None, [(Term(1), item.clone())], &mut out)),
+            Step::Rebuild(panicked) => {
+                drop(replica.rebuild(panicked, None, &[(Term(1), item.clone())], &mut out))
+            }
             Step::Begin => drop(replica.begin()),
         }
         item.content().is_some()

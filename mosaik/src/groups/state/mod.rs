@@ -18,6 +18,8 @@ mod properties;
 mod tests;
 
 pub(crate) use control::Control;
+#[cfg(test)]
+pub(crate) use item::Content;
 pub(crate) use item::Item;
 pub(crate) use outcome::{Answer, Outcome, OutcomeKind, Step};
 pub(crate) use replica::Replica;
@@ -25,5 +27,3 @@ pub(crate) use run::{Call, Calls, EncodedRun, Run, RunBuilder, Runs, call_bytes}
 pub(crate) use session::SessionId;
 pub(crate) use snapshot::{Frozen, RestoreError};
 pub(crate) use start::StartState;
-#[cfg(test)]
-pub(crate) use {item::Content, snapshot::SnapshotError};

@@ -3,7 +3,10 @@
 use serde::{Deserialize, Serialize};
 
 use super::session::SessionId;
-use crate::groups::{index::Index, machine::Reply};
+use crate::groups::{
+    index::Index,
+    machine::{Panicked, Reply},
+};
 
 /// What the machine answered a call. It is kept for as long as the caller may ask again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -14,8 +17,8 @@ pub(crate) enum Answer {
     Unencodable,
     /// It is no command of this machine: nothing was applied.
     Undecodable,
-    /// It was passed over by hand, because it makes the machine panic: nothing was applied.
-    Skipped,
+    /// The machine panicked with this message; the call changed nothing.
+    Panicked(Box<str>),
 }
 
 /// What became of a call, or of several that met the same fate.
@@ -57,14 +60,13 @@ pub(crate) enum OutcomeKind {
 }
 
 /// What is to be done after an item.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub(crate) enum Step {
     /// Nothing.
     Done,
-    /// A command that has been applied, or tried, is to be passed over: the replica must be rebuilt
-    /// from the last snapshot and the items since.
-    Rebuild,
+    /// A command panicked: the replica must be rebuilt from the last snapshot and the log.
+    Rebuild(Panicked),
     /// The state that the group begins with is here: the replica is to begin with it.
     Begin,
 }

@@ -1,13 +1,13 @@
 //! The state that a log leads to: a function of the log alone.
 
-use std::{collections::BTreeSet, fmt, sync::Arc};
+use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use super::{
     Control, Frozen, Item, RestoreError, Run, Runs, SessionId,
     item::Content,
     outcome::{Answer, Outcome, OutcomeKind, Step},
     session::{Opening, Session},
-    snapshot::{self, MAX_SKIPPED, Status},
+    snapshot::{self, Status},
     start::{Assembly, StartPart, StartState},
 };
 use crate::{
@@ -19,26 +19,26 @@ use crate::{
     id::{Digest, GroupId, NetworkId, PeerId},
 };
 
+/// A panic message is cut to this many characters.
+const MAX_PANIC_CHARS: usize = 1024;
+
 /// A machine with everything that the log says beside it.
 ///
 /// Items are applied in the order of the log. Every command in it consumes an index, whatever
 /// becomes of it: indices are a function of the log alone, and so is all the rest.
 ///
-/// If the machine panics, the replica is *poisoned*: it counts on, and applies nothing any more,
-/// until an item says that the command is to be passed over and it is rebuilt.
+/// A command that panics may leave the machine half changed. The replica then asks to be rebuilt,
+/// and skips that command.
 pub(crate) struct Replica {
     machine: Box<dyn ErasedMachine>,
     status: Status,
     ctx: ApplyContext,
-    poisoned: Option<Panicked>,
+    /// The panic messages of the commands to skip, back to the last snapshot.
+    panics: BTreeMap<Index, Box<str>>,
     listening: Option<SessionId>,
     checkpoint: Option<Frozen>,
-    /// The command because of which it is rebuilt, or was.
-    passed: Option<Index>,
     /// The last command of which the machine could not make anything.
     refused: Index,
-    /// The last command before the machine has panicked, or of all.
-    sound: Index,
     /// The last command whose effects readers see; none if they may still see another state.
     shown: Option<Index>,
     /// The parts that have come of the state to begin with.
@@ -65,12 +65,10 @@ impl Replica {
             machine,
             status: Status::default(),
             ctx: ApplyContext::new(group, network),
-            poisoned: None,
+            panics: BTreeMap::new(),
             listening: None,
             checkpoint: None,
-            passed: None,
             refused: Index::zero(),
-            sound: Index::zero(),
             shown: None,
             assembly: Assembly::default(),
             start: None,
@@ -98,52 +96,51 @@ impl Replica {
         self.ctx.begin(before, term, commands, self.status.time_us);
         let step = match item.content() {
             Some(Content::Commands(runs)) => {
-                self.apply_runs(runs, out);
+                let earlier = out.len();
+                if let Err(panicked) = self.apply_runs(runs, out) {
+                    out.truncate(earlier);
+                    return Step::Rebuild(panicked);
+                }
                 Step::Done
             }
-            Some(Content::Control(control)) => self.control(control, out),
+            Some(Content::Control(control)) => {
+                self.control(control, out);
+                Step::Done
+            }
             Some(Content::Start(part)) => self.take_start(part),
             None => Step::Done,
         };
         if commands > 0 {
             self.status.applied = Cursor(term, before.index() + commands);
-            if self.poisoned.is_none() {
-                self.sound = self.status.applied.index();
-            }
         }
         step
     }
 
-    /// Shows readers what was applied; but nothing of a machine that has panicked, whose state may be
-    /// half of one.
+    /// Makes the applied commands visible to readers.
     pub(crate) fn publish(&mut self) {
-        if self.shown != Some(self.sound) && self.poisoned.is_none() {
-            self.machine.publish(self.sound);
-            self.shown = Some(self.sound);
+        let index = self.index();
+        if self.shown.replace(index) != Some(index) {
+            self.machine.publish(index);
         }
     }
 
-    fn apply_runs(&mut self, runs: Runs<'_>, out: &mut Vec<Outcome>) {
+    fn apply_runs(&mut self, runs: Runs<'_>, out: &mut Vec<Outcome>) -> Result<(), Panicked> {
         let closed = self.status.dissolved || self.status.yielded_to.is_some();
         for run in runs {
-            if self.poisoned.is_some() {
-                return;
-            }
-            let applied = if closed {
+            if closed {
                 self.close(run, out);
-                Ok(())
             } else {
-                self.apply_run(run, out)
-            };
-            self.poisoned = applied.err();
+                self.apply_run(run, out)?;
+            }
         }
+        Ok(())
     }
 
     /// The calls of a run have numbers that follow one another: some may have had their turn, and
     /// then it is the turn of all others.
     fn apply_run(&mut self, run: Run<'_>, out: &mut Vec<Outcome>) -> Result<(), Panicked> {
         let heard = self.is_heard(run.session);
-        let Self { machine, status: Status { sessions, skipped, .. }, ctx, refused, .. } = self;
+        let Self { machine, status: Status { sessions, .. }, panics, ctx, refused, .. } = self;
         let Run { session: id, first, lowest_unanswered, mut calls } = run;
         let Some(session) = sessions.open.get_mut(&id) else {
             if heard {
@@ -174,7 +171,7 @@ impl Replica {
 
         ctx.set_caller(session.peer);
         let mut keep = |index, answer: Answer| {
-            if matches!(answer, Answer::Undecodable) {
+            if matches!(answer, Answer::Undecodable | Answer::Panicked(_)) {
                 *refused = index;
             }
             if heard {
@@ -183,15 +180,13 @@ impl Replica {
             }
             session.keep(index, answer);
         };
-        // Not counted where nothing has ever been skipped.
-        let left = if skipped.is_empty() { 0 } else { calls.count_commands() };
-        if !any_skipped(skipped, ctx, left) {
+        if panics.range(ctx.index()..).next().is_none() {
             return machine.apply(calls, ctx, &mut keep);
         }
         while let Some(call) = calls.split_first() {
             let commands = call.count_commands();
-            if any_skipped(skipped, ctx, commands) {
-                keep(ctx.index(), Answer::Skipped);
+            if let Some((_, message)) = panics.range(ctx.index()..ctx.index() + commands).next() {
+                keep(ctx.index(), Answer::Panicked(message.clone()));
                 ctx.skip(commands);
             } else {
                 machine.apply(call, ctx, &mut keep)?;
@@ -213,7 +208,7 @@ impl Replica {
         self.listening.is_none_or(|listening| listening == session)
     }
 
-    fn control(&mut self, control: Control, out: &mut Vec<Outcome>) -> Step {
+    fn control(&mut self, control: Control, out: &mut Vec<Outcome>) {
         let now = self.status.applied.index();
         match control {
             Control::OpenSession { session, peer } => {
@@ -224,7 +219,7 @@ impl Replica {
                     }
                     Opening::Ended => OutcomeKind::UnknownSession,
                     // Its owner has nothing to do with that.
-                    Opening::Foreign => return Step::Done,
+                    Opening::Foreign => return,
                 };
                 if self.is_heard(session) {
                     out.push(Outcome::new(session, 0, now, kind));
@@ -243,14 +238,10 @@ impl Replica {
             Control::Yield { winner } => self.status.yielded_to = Some(winner),
             Control::Resume => self.status.yielded_to = None,
             Control::Checkpoint => {
-                if self.poisoned.is_none() {
-                    self.publish();
-                    self.checkpoint = Some(self.freeze());
-                }
+                self.publish();
+                self.checkpoint = Some(self.freeze());
             }
-            Control::Skip { index } => return self.skip(index),
         }
-        Step::Done
     }
 
     fn tell_ended(&self, ended: Vec<SessionId>, now: Index, out: &mut Vec<Outcome>) {
@@ -300,68 +291,61 @@ impl Replica {
         self.assembly.is_partial()
     }
 
-    fn skip(&mut self, index: Index) -> Step {
-        // What nobody has tried cannot have made anybody panic.
-        if index > self.status.applied.index() {
-            return Step::Done;
-        }
-        let new = self.status.skipped.insert(index);
-        if self.status.skipped.len() > MAX_SKIPPED {
-            self.status.skipped.pop_first();
-        }
-        if !new {
-            return Step::Done;
-        }
-        self.passed = Some(index);
-        Step::Rebuild
-    }
-
-    /// Begins again with a snapshot, or the start value, and applies the items since. What is to be
-    /// passed over is known beforehand this time. Outcomes are told once more.
+    /// Recovers from a panic in the last of `items`: restores the snapshot, or the start value, and
+    /// applies the items again without the commands that panic. Adds the outcomes of the last item to
+    /// `out`, and returns its panics.
     ///
-    /// If the snapshot itself has applied such a command, or is refused, nothing has changed. That
-    /// is an error only for a replica that has panicked: any other has a state that is sound, if
-    /// not that of the others, which the next checkpoint tells.
+    /// After an error the replica is unusable.
     pub(crate) fn rebuild(
         &mut self,
+        mut panicked: Panicked,
         snapshot: Option<&[u8]>,
-        items: impl IntoIterator<Item = (Term, Item)>,
+        items: &[(Term, Item)],
         out: &mut Vec<Outcome>,
+    ) -> Result<Vec<Panicked>, RestoreError> {
+        let ((term, last), earlier) = items.split_last().ok_or(RestoreError::Malformed)?;
+        let mut skipped = Vec::new();
+        loop {
+            let message = panicked.message.chars().take(MAX_PANIC_CHARS).collect();
+            if self.panics.insert(panicked.index, message).is_some() {
+                return Err(RestoreError::PanicsAgain(panicked.index));
+            }
+            skipped.push(panicked);
+            self.replay(snapshot, earlier)?;
+            match self.apply(*term, last, out) {
+                Step::Rebuild(next) => panicked = next,
+                Step::Done | Step::Begin => return Ok(skipped),
+            }
+        }
+    }
+
+    /// Restores the state after `items`, all of which were applied and answered before.
+    fn replay(
+        &mut self,
+        snapshot: Option<&[u8]>,
+        items: &[(Term, Item)],
     ) -> Result<(), RestoreError> {
-        let items: Vec<(Term, Item)> = items.into_iter().collect();
-        let snapshot = snapshot.map(snapshot::split).transpose()?;
-        let begin = snapshot.as_ref().map_or(Index::zero(), |(status, _)| status.applied.index());
-        let mut skipped = self.status.skipped.clone();
-        skipped.extend(skips(begin, &items));
-        if let Some((status, machine)) = snapshot {
-            let seen = |index: &&Index| {
-                **index <= status.applied.index() && !status.skipped.contains(index)
-            };
-            if let Some(index) = skipped.iter().find(seen).copied() {
-                self.passed = None;
-                if self.poisoned.is_some() {
-                    return Err(RestoreError::TooLate(index));
-                }
-                tracing::error!(%index, "a command that is skipped by others stays applied here");
-                return Ok(());
+        let mut repeated = Vec::new();
+        match snapshot {
+            Some(snapshot) => self.restore(snapshot, &mut repeated)?,
+            None => self.reset(),
+        }
+        self.panics = self.panics.split_off(&self.index());
+        for (term, item) in items {
+            // A checkpoint would publish an old state.
+            if item.is_control()
+                && matches!(item.content(), Some(Content::Control(Control::Checkpoint)))
+            {
+                self.status.time_us = self.status.time_us.max(item.time_us());
+                continue;
             }
-            self.machine.restore(machine, status.applied.index())?;
-            self.begin_with(status);
-        } else {
-            self.reset();
-        }
-        while skipped.len() > MAX_SKIPPED {
-            skipped.pop_first();
-        }
-        self.status.skipped = skipped;
-        for (term, item) in &items {
-            // All that is to be passed over is known: nothing is to be rebuilt again.
-            if self.apply(*term, item, out) == Step::Begin {
-                self.begin()?;
+            repeated.clear();
+            match self.apply(*term, item, &mut repeated) {
+                Step::Done => {}
+                Step::Begin => drop(self.begin()?),
+                Step::Rebuild(panicked) => return Err(RestoreError::PanicsAgain(panicked.index)),
             }
         }
-        // That one was compared when it was reached for the first time.
-        self.checkpoint = None;
         Ok(())
     }
 
@@ -389,11 +373,9 @@ impl Replica {
 
     /// The machine shows its new state by itself.
     fn begin_with(&mut self, status: Status) {
-        self.sound = status.applied.index();
-        self.shown = Some(self.sound);
+        self.shown = Some(status.applied.index());
         self.status = status;
         self.assembly = Assembly::default();
-        self.poisoned = None;
         self.checkpoint = None;
         self.refused = Index::zero();
     }
@@ -412,23 +394,14 @@ impl Replica {
         }
     }
 
-    /// The state as it was last published, cheaply. That of a poisoned replica cannot be encoded.
+    /// The state as it was last published, cheaply.
     pub(crate) fn freeze(&self) -> Frozen {
-        Frozen {
-            status: self.status.clone(),
-            machine: self.machine.freeze(),
-            poisoned: self.poisoned.as_ref().map(|panicked| panicked.index),
-        }
+        Frozen { status: self.status.clone(), machine: self.machine.freeze() }
     }
 
     /// The state at the last checkpoint, if it has not been taken yet.
     pub(crate) fn take_checkpoint(&mut self) -> Option<Frozen> {
         self.checkpoint.take()
-    }
-
-    /// The command that was passed by in the last rebuilding, if that has not been asked yet.
-    pub(crate) fn take_passed(&mut self) -> Option<Index> {
-        self.passed.take()
     }
 
     /// The position of the last command in the log.
@@ -460,11 +433,6 @@ impl Replica {
         self.status.yielded_to
     }
 
-    /// At which command the machine panicked; nothing has been applied since.
-    pub(crate) fn poisoned(&self) -> Option<&Panicked> {
-        self.poisoned.as_ref()
-    }
-
     /// How far a session is, if it is open.
     #[cfg(test)]
     pub(crate) fn session(&self, id: SessionId) -> Option<SessionStatus> {
@@ -483,30 +451,6 @@ impl Replica {
     }
 }
 
-/// What these items say is to be passed over, of what had been tried by then: `applied` is the last
-/// command before them.
-fn skips(mut applied: Index, items: &[(Term, Item)]) -> Vec<Index> {
-    let mut skips = Vec::new();
-    for (_, item) in items {
-        if item.is_control()
-            && let Some(Content::Control(Control::Skip { index })) = item.content()
-            && index <= applied
-        {
-            skips.push(index);
-        }
-        applied = applied + item.commands();
-    }
-    skips
-}
-
-/// Whether one of the next commands, so many, is to be passed over.
-fn any_skipped(skipped: &BTreeSet<Index>, ctx: &ApplyContext, commands: u32) -> bool {
-    let first = ctx.index();
-    commands > 0
-        && !skipped.is_empty()
-        && skipped.range(first..=first + (commands - 1)).next().is_some()
-}
-
 impl SessionStatus {
     fn of(session: &Session) -> Self {
         Self { peer: session.peer, lowest: session.lowest, next: session.next() }
@@ -518,7 +462,6 @@ impl fmt::Debug for Replica {
         f.debug_struct("Replica")
             .field("applied", &self.status.applied)
             .field("sessions", &self.status.sessions.open.len())
-            .field("poisoned", &self.poisoned)
             .finish_non_exhaustive()
     }
 }

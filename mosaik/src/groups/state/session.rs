@@ -49,6 +49,7 @@ impl Kept {
     pub(super) fn without_reply(&self) -> Self {
         let answer = match &self.answer {
             Answer::Applied(_) => Answer::Applied(Reply::new(&[])),
+            Answer::Panicked(_) => Answer::Panicked(Box::default()),
             other => other.clone(),
         };
         Self { index: self.index, answer }

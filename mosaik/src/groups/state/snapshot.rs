@@ -3,10 +3,7 @@
 //! Encoded as: the version of the format (1 byte), the length of the head (8 bytes, little-endian),
 //! the head, the machine's own encoding. Damage is looked for by whoever carries the bytes.
 
-use std::{
-    collections::{BTreeSet, VecDeque},
-    fmt,
-};
+use std::{collections::VecDeque, fmt};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
@@ -23,18 +20,6 @@ use crate::{
 };
 
 const VERSION: u8 = 1;
-/// The most commands that are to be passed over.
-pub(super) const MAX_SKIPPED: usize = 1024;
-
-/// Why there is no snapshot. Nothing has changed.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum SnapshotError {
-    /// The machine panicked at this command: its state is worth nothing.
-    #[error("the state machine panicked at command {0}")]
-    Poisoned(Index),
-    #[error("the state could not be encoded: {0}")]
-    Encode(#[from] EncodeError),
-}
 
 /// Why a replica was not restored. Unless it says otherwise nothing has changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -45,9 +30,9 @@ pub(crate) enum RestoreError {
     Malformed,
     #[error("the state machine refused the snapshot: {0}")]
     Machine(#[from] DecodeError),
-    /// The snapshot has seen a command that is to be passed over: another one must be fetched.
-    #[error("the snapshot has applied command {0}, which is to be skipped")]
-    TooLate(Index),
+    /// The machine is not deterministic, or panics outside of `apply`.
+    #[error("the state machine panicked at command {0} while its state was rebuilt")]
+    PanicsAgain(Index),
 }
 
 /// All of a replica but the machine.
@@ -60,8 +45,6 @@ pub(super) struct Status {
     pub(super) open: bool,
     pub(super) dissolved: bool,
     pub(super) yielded_to: Option<IncarnationId>,
-    /// Commands that make the machine panic.
-    pub(super) skipped: BTreeSet<Index>,
     pub(super) sessions: Sessions,
 }
 
@@ -72,7 +55,6 @@ struct Head {
     open: bool,
     dissolved: bool,
     yielded_to: Option<IncarnationId>,
-    skipped: Vec<Index>,
     sessions: Vec<SessionRecord>,
     ended: Vec<SessionId>,
 }
@@ -105,7 +87,6 @@ impl Status {
             open: self.open,
             dissolved: self.dissolved,
             yielded_to: self.yielded_to,
-            skipped: self.skipped.iter().copied().collect(),
             sessions: self.sessions.open.iter().map(session).collect(),
             ended: self.sessions.ended.iter().copied().collect(),
         })
@@ -113,9 +94,7 @@ impl Status {
 
     fn decode(bytes: &[u8]) -> Option<Self> {
         let head: Head = schema::decode(bytes).ok()?;
-        let fits = head.skipped.len() <= MAX_SKIPPED
-            && head.sessions.len() <= MAX_SESSIONS
-            && head.ended.len() <= MAX_ENDED;
+        let fits = head.sessions.len() <= MAX_SESSIONS && head.ended.len() <= MAX_ENDED;
         if !fits {
             return None;
         }
@@ -135,7 +114,6 @@ impl Status {
             open: head.open,
             dissolved: head.dissolved,
             yielded_to: head.yielded_to,
-            skipped: head.skipped.into_iter().collect(),
             sessions,
         })
     }
@@ -146,7 +124,6 @@ impl Status {
 pub(crate) struct Frozen {
     pub(super) status: Status,
     pub(super) machine: Box<dyn FrozenMachine>,
-    pub(super) poisoned: Option<Index>,
 }
 
 impl Frozen {
@@ -156,14 +133,13 @@ impl Frozen {
     }
 
     /// The snapshot.
-    pub(crate) fn encode(self) -> Result<Bytes, SnapshotError> {
-        self.sound()?;
+    pub(crate) fn encode(self) -> Result<Bytes, EncodeError> {
         let head = self.status.encode()?;
         let mut out = BytesMut::with_capacity(1 + 8 + head.len());
         out.put_u8(VERSION);
         out.put_u64_le(head.len() as u64);
         out.extend_from_slice(&head);
-        Ok(self.machine.encode_behind(&out)?)
+        self.machine.encode_behind(&out)
     }
 
     /// A deliberate fault.
@@ -178,14 +154,9 @@ impl Frozen {
     ///
     /// Of the answers that are kept it says only that they are there: a hash map in one of them is
     /// encoded in another order by each member.
-    pub(crate) fn digest(&self) -> Result<Digest, SnapshotError> {
-        self.sound()?;
+    pub(crate) fn digest(&self) -> Result<Digest, EncodeError> {
         let head = Digest::hash(&self.status.encode_with(Kept::without_reply)?);
         Ok(head.derive(self.machine.digest()?))
-    }
-
-    fn sound(&self) -> Result<(), SnapshotError> {
-        self.poisoned.map_or(Ok(()), |index| Err(SnapshotError::Poisoned(index)))
     }
 }
 

@@ -196,117 +196,63 @@ fn the_time_never_goes_back() {
     }
 }
 
-fn feed(replica: &mut Replica, items: &[(Term, Item)], out: &mut Vec<Outcome>) -> Vec<Step> {
-    let steps = items.iter().map(|(term, item)| replica.apply(*term, item, out)).collect();
-    replica.publish();
-    steps
-}
-
-/// Items of which the third makes the machine panic, and a last one that says so.
-fn poison() -> Vec<(Term, Item)> {
-    let items = [
-        Item::control(0, &Control::OpenSession { session: SESSION, peer: peer() }),
-        Item::of_runs(1, &[run(1, &[&[WRITE(1)]])]),
-        Item::of_runs(2, &[run(2, &[&[WRITE(2)], &[Line::Panic], &[WRITE(3)]])]),
-        Item::of_runs(3, &[run(5, &[&[WRITE(4)]])]),
-        Item::control(4, &Control::Skip { index: Index(3) }),
-    ];
-    items.into_iter().map(|item| (Term(1), item)).collect()
+/// Applies a log that follows `snapshot`; returns the outcomes and the skipped commands.
+fn feed(replica: &mut Replica, snapshot: Option<&[u8]>, log: &[Item]) -> (Vec<Outcome>, Vec<u64>) {
+    let log: Vec<_> = log.iter().map(|item| (Term(1), item.clone())).collect();
+    let (mut out, mut skipped) = (Vec::new(), Vec::new());
+    for (at, (term, item)) in log.iter().enumerate() {
+        if let Step::Rebuild(panicked) = replica.apply(*term, item, &mut out) {
+            let panics = replica.rebuild(panicked, snapshot, &log[..=at], &mut out).unwrap();
+            skipped.extend(panics.iter().map(|panicked| panicked.index.0));
+            assert!(replica.take_checkpoint().is_none(), "a checkpoint is compared once");
+        }
+        replica.publish();
+    }
+    (out, skipped)
 }
 
 #[test]
-fn a_panic_poisons_until_the_command_is_skipped() {
+fn calls_that_panic_are_skipped_whole_and_each_call_is_answered_once() {
     let mut replica = replica();
-    let mut out = Vec::new();
-    let steps = feed(&mut replica, &poison(), &mut out);
-    assert_eq!(steps[..4], [Step::Done; 4]);
-    assert_eq!(steps[4], Step::Rebuild);
-    assert_eq!(replica.poisoned().unwrap().index, 3);
-    assert_eq!(replica.freeze().encode(), Err(SnapshotError::Poisoned(Index(3))));
-    assert_eq!((replica.index(), lines(&replica).len()), (Index(5), 2));
-    // Nothing came of the calls behind it.
-    assert_eq!(out.iter().map(|outcome| outcome.sequence).collect::<Vec<_>>(), [0, 1, 2]);
-
-    out.clear();
-    replica.rebuild(None, poison(), &mut out).unwrap();
-    assert_eq!(replica.poisoned(), None);
-    assert_eq!((replica.take_passed(), replica.take_passed()), (Some(Index(3)), None));
-    assert_eq!(lines(&replica), [(1, 1), (2, 2), (4, 3), (5, 4)]);
-    assert_eq!(out[3], Outcome::new(SESSION, 3, Index(3), OutcomeKind::Answered(Answer::Skipped),));
-    // Whoever asks again is told the same.
-    let again = calls(&mut replica, 3, &[&[Line::Panic]]);
-    assert_eq!(again[0].kind, OutcomeKind::Repeated(Answer::Skipped));
+    let log = [
+        Item::control(0, &Control::OpenSession { session: SESSION, peer: peer() }),
+        Item::of_runs(0, &[run(1, &[&[WRITE(1)]])]),
+        Item::control(9, &Control::Checkpoint),
+        Item::of_runs(0, &[run(2, &[&[WRITE(2)], &[WRITE(3), Line::Panic], &[Line::Panic]])]),
+        Item::of_runs(0, &[run(5, &[&[Line::Panic], &[WRITE(4)]])]),
+    ];
+    let (out, skipped) = feed(&mut replica, None, &log);
+    assert_eq!(skipped, [3, 5, 6]);
+    assert_eq!((lines(&replica), replica.time_us()), (vec![(1, 1), (2, 2), (7, 4)], 9));
+    assert!(out.iter().map(|outcome| outcome.sequence).eq(0..=6));
+    let panicked = Answer::Panicked("as it was told to".into());
+    assert_eq!(out[3], Outcome::new(SESSION, 3, Index(3), OutcomeKind::Answered(panicked.clone())));
+    let again = calls(&mut replica, 4, &[&[Line::Panic]]);
+    assert_eq!(again[0].kind, OutcomeKind::Repeated(panicked));
 }
 
 #[test]
 fn a_replica_is_rebuilt_from_a_snapshot_and_the_items_since() {
-    let mut replica = replica();
-    let mut out = Vec::new();
-    let items = poison();
-    feed(&mut replica, &items[..2], &mut out);
-    let snapshot = replica.freeze().encode().unwrap();
-    feed(&mut replica, &items[2..], &mut out);
-    replica.rebuild(Some(&snapshot), items[2..].to_vec(), &mut out).unwrap();
-    assert_eq!(lines(&replica), [(1, 1), (2, 2), (4, 3), (5, 4)]);
-
-    // A replica that did not panic passes over it too.
-    assert_eq!(skip(&mut replica, 2), Step::Rebuild);
-    replica.rebuild(Some(&snapshot), items[2..].to_vec(), &mut out).unwrap();
-    assert_eq!(lines(&replica), [(1, 1), (4, 3), (5, 4)]);
-}
-
-fn skip(replica: &mut Replica, index: u64) -> Step {
-    let skip = Item::control(0, &Control::Skip { index: Index(index) });
-    replica.apply(Term(1), &skip, &mut Vec::new())
-}
-
-#[test]
-fn what_is_not_reached_yet_is_not_skipped() {
     let mut replica = opened();
-    assert_eq!(skip(&mut replica, 2), Step::Done);
-    calls(&mut replica, 1, &[&[WRITE(1)], &[WRITE(2)]]);
-    assert_eq!(lines(&replica), [(1, 1), (2, 2)]);
-    // Nor when all is applied once more because of another one.
-    let log = [
-        Item::control(0, &Control::OpenSession { session: SESSION, peer: peer() }),
-        Item::control(0, &Control::Skip { index: Index(2) }),
-        Item::of_runs(0, &[run(1, &[&[WRITE(1)], &[WRITE(2)]])]),
-        Item::control(0, &Control::Skip { index: Index(1) }),
-    ];
-    assert_eq!(skip(&mut replica, 1), Step::Rebuild);
-    replica.rebuild(None, log.map(|item| (Term(1), item)), &mut Vec::new()).unwrap();
-    assert_eq!(lines(&replica), [(2, 2)]);
-}
-
-#[test]
-fn a_command_in_the_snapshot_stays_applied_where_nothing_has_panicked() {
-    let mut replica = opened();
-    calls(&mut replica, 1, &[&[WRITE(1)], &[WRITE(2)]]);
+    calls(&mut replica, 1, &[&[WRITE(1)]]);
     let snapshot = replica.freeze().encode().unwrap();
-    assert_eq!(skip(&mut replica, 1), Step::Rebuild);
-    replica.rebuild(Some(&snapshot), [], &mut Vec::new()).unwrap();
-    assert_eq!((lines(&replica), replica.take_passed()), (vec![(1, 1), (2, 2)], None));
-    // The rest of the log goes on.
-    calls(&mut replica, 3, &[&[WRITE(3)]]);
-    assert_eq!(lines(&replica), [(1, 1), (2, 2), (3, 3)]);
-
-    calls(&mut replica, 4, &[&[Line::Panic]]);
-    // One that cannot go on needs the state of another member.
-    assert_eq!(skip(&mut replica, 4), Step::Rebuild);
-    let late = replica.rebuild(Some(&snapshot), [], &mut Vec::new());
-    assert_eq!(late, Err(RestoreError::TooLate(Index(1))));
-    assert_eq!(replica.poisoned().unwrap().index, 4);
+    let log = [Item::of_runs(0, &[run(2, &[&[WRITE(2), Line::Panic], &[WRITE(3)]])])];
+    assert_eq!(feed(&mut replica, Some(&snapshot), &log).1, [2]);
+    assert_eq!(lines(&replica), [(1, 1), (4, 3)]);
 }
 
 #[test]
-fn checkpoints_are_not_compared_again_when_all_is_applied_once_more() {
-    let mut replica = replica();
-    let mut items = poison();
-    items.insert(2, (Term(1), Item::control(0, &Control::Checkpoint)));
-    feed(&mut replica, &items, &mut Vec::new());
-    assert!(replica.take_checkpoint().is_some());
-    replica.rebuild(None, items, &mut Vec::new()).unwrap();
-    assert!(replica.take_checkpoint().is_none());
+fn a_panic_at_a_command_that_was_answered_ends_the_rebuild() {
+    let mut replica = opened();
+    let snapshot = replica.freeze().encode().unwrap();
+    calls(&mut replica, 1, &[&[WRITE(1)]]);
+    // The first command behaves differently the second time.
+    let log = [1, 2].map(|first| (Term(1), Item::of_runs(0, &[run(first, &[&[Line::Panic]])])));
+    let Step::Rebuild(panicked) = replica.apply(Term(1), &log[1].1, &mut Vec::new()) else {
+        panic!("the command panics")
+    };
+    let rebuilt = replica.rebuild(panicked, Some(&snapshot), &log, &mut Vec::new());
+    assert_eq!(rebuilt, Err(RestoreError::PanicsAgain(Index(1))));
 }
 
 #[test]

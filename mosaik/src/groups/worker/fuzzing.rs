@@ -55,7 +55,6 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         index: 7,
         voters: 3,
         timing,
-        poisoned: false,
     };
     let statuses = Decoder::new("groups/status", |bytes| decode::<Status>(bytes).is_some())
         .sample(encode(&status));

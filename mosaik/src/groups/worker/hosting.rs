@@ -11,6 +11,7 @@ use crate::{
         event::GroupEvent,
         group::Core,
         index::{Index, Term},
+        machine::Panicked,
         member::IncarnationId,
         raft::{Frozen, Replicated, StateError},
         state::{self, Answer, Item, Outcome, OutcomeKind, Replica, SessionId, Step},
@@ -26,7 +27,6 @@ pub(super) struct Flags {
     pub(super) open: bool,
     pub(super) dissolved: bool,
     pub(super) yielded_to: Option<IncarnationId>,
-    pub(super) poisoned: Option<Index>,
     /// The last command of which the machine could not make anything.
     pub(super) refused: Index,
     /// The digest of the state that the group began with.
@@ -80,20 +80,10 @@ impl Hosting {
             open: self.replica.is_open(),
             dissolved: self.replica.is_dissolved(),
             yielded_to: self.replica.yielded_to(),
-            poisoned: self.replica.poisoned().map(|panicked| panicked.index),
             refused: self.replica.refused(),
             began: self.replica.began(),
         };
-        let poisoned_before = self.outlets.flags.borrow().poisoned;
         self.outlets.flags.send_if_modified(|known| std::mem::replace(known, flags) != flags);
-        if let Some(panicked) = self.replica.poisoned()
-            && poisoned_before != Some(panicked.index)
-        {
-            let (group, index) = (self.core.config().group_id(), panicked.index);
-            let message = &panicked.message;
-            tracing::error!(group = %group.fmt_short(), %index, %message, "the state machine panicked: it stops here");
-            self.core.tell(GroupEvent::Poisoned { index });
-        }
     }
 
     /// Sessions are opened and ended by items that are none of callers.
@@ -167,7 +157,7 @@ fn settle(calls: &mut Calls<Waiter>, outcome: Outcome, last: Index, told: &mut T
         Answer::Applied(reply) => Settled::Applied { index, reply },
         Answer::Unencodable => Settled::Undecodable { index },
         Answer::Undecodable => Settled::Rejected { index },
-        Answer::Skipped => Settled::Skipped { index },
+        Answer::Panicked(message) => Settled::Panicked { index, message },
     };
     calls.settle(sequence, settled, told);
 }
@@ -208,13 +198,16 @@ impl Replicated for Hosting {
 
     fn rebuild(
         &mut self,
+        panicked: Panicked,
         snapshot: Option<&[u8]>,
-        items: &mut dyn Iterator<Item = (Term, Item)>,
+        items: &[(Term, Item)],
     ) -> Result<(), StateError> {
-        let rebuilt = self.replica.rebuild(snapshot, items, &mut self.out);
-        rebuilt.map_err(|error| StateError(error.to_string()))?;
+        let rebuilt = self.replica.rebuild(panicked, snapshot, items, &mut self.out);
+        let skipped = rebuilt.map_err(|error| StateError(error.to_string()))?;
         self.tell();
-        if let Some(index) = self.replica.take_passed() {
+        let group = self.core.config().group_id().fmt_short();
+        for Panicked { index, message } in skipped {
+            tracing::error!(%group, %index, panic = %message, "the state machine panicked; the command is skipped");
             self.core.tell(GroupEvent::Skipped { index });
         }
         Ok(())
@@ -238,10 +231,6 @@ impl Replicated for Hosting {
 
     fn index(&self) -> Index {
         self.replica.index()
-    }
-
-    fn poisoned(&self) -> bool {
-        self.replica.poisoned().is_some()
     }
 }
 

@@ -16,7 +16,6 @@ mod messages;
 mod opening;
 mod operations;
 mod outages;
-mod poisoned;
 mod pump;
 mod reads;
 mod sessions;
@@ -45,7 +44,6 @@ use self::{
     members::{Changed, Members},
     messages::Mark,
     opening::Start,
-    poisoned::Poisoned,
     pump::{Forwarded, Pump},
     sessions::Strangers,
 };
@@ -152,7 +150,6 @@ struct Worker {
     room: Arc<Semaphore>,
     digests: Digests,
     strangers: Strangers,
-    poisoned: Poisoned,
     leader_without_ticket: Option<(PeerId, Instant)>,
     /// Since when it is not known whether these have tickets.
     unclear: BTreeMap<PeerId, Instant>,
@@ -261,7 +258,6 @@ async fn serve(parts: WorkerParts) {
         room: Arc::new(Semaphore::new(pump::FORWARDED_BYTES)),
         digests: Digests::default(),
         strangers: Strangers::default(),
-        poisoned: Poisoned::default(),
         leader_without_ticket: None,
         unclear: BTreeMap::new(),
         quorum_lost_since: None,
@@ -351,7 +347,6 @@ impl Worker {
             self.checkpoint().await;
             self.judge_tickets();
             self.relent();
-            self.hand_on_if_poisoned();
             self.ask_for_start();
             self.look_for_the_dead();
             self.end_sessions().await;

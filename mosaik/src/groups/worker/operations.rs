@@ -1,11 +1,8 @@
 //! What operators ask for by hand.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
-use tokio::{
-    sync::oneshot,
-    time::{sleep, timeout},
-};
+use tokio::{sync::oneshot, time::sleep};
 
 use super::{Worker, messages::encode};
 use crate::groups::{
@@ -13,10 +10,8 @@ use crate::groups::{
     error::Error,
     formation::Input,
     group::{Asked, Operation},
-    index::Index,
     member::MemberId,
     raft::{ChangeError, Node, Role},
-    state::Control,
 };
 
 impl Worker {
@@ -50,7 +45,6 @@ impl Worker {
                 self.hand_over(node, |voter| voter.is_of(&peer), unsuitable, done);
             }
             Operation::Evict(peer) => self.evict(&node, peer, done).await,
-            Operation::Skip(index) => self.skip(node, index, done).await,
         }
     }
 
@@ -93,30 +87,6 @@ impl Worker {
             };
             // Whoever asked may not wait any more.
             let _ = done.send(handed);
-        });
-    }
-
-    /// Only what has made this leader's machine panic: a command that was applied has been answered,
-    /// and is in snapshots.
-    async fn skip(&self, node: Node, index: Index, done: oneshot::Sender<Result<(), Error>>) {
-        let poisoned = self.running.as_ref().and_then(|running| running.flags.borrow().poisoned);
-        if poisoned != Some(index) {
-            let (me, why) = (self.core.local(), "its state machine did not panic at this command");
-            let _ = done.send(Err(Error::Unsuitable(me, why)));
-            return;
-        }
-        let control = Control::Skip { index };
-        let logged = self.logged(&node, &control).await;
-        let limit: Duration = self.core.config().consensus().forward_timeout;
-        self.core.tasks().spawn("groups.skip", async move {
-            let committed = match logged {
-                Ok(proposal) => timeout(limit, proposal.committed()).await,
-                Err(_) => return drop(done.send(Err(Error::NotLeader))),
-            };
-            let _ = done.send(match committed {
-                Ok(Ok(_)) => Ok(()),
-                Ok(Err(_)) | Err(_) => Err(Error::Timeout),
-            });
         });
     }
 }

@@ -37,7 +37,7 @@ impl Worker {
     /// At a member: whether each set of voters has its majority here.
     fn outage_of(&self, running: &Running) -> Option<Outage> {
         let flags = *running.flags.borrow();
-        if flags.dissolved || flags.yielded_to.is_some() || flags.poisoned.is_some() {
+        if flags.dissolved || flags.yielded_to.is_some() {
             return None;
         }
         let me = running.node.me();

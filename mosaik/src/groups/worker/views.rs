@@ -88,7 +88,7 @@ impl Worker {
 }
 
 fn takes_commands(flags: &Flags) -> bool {
-    flags.open && !flags.dissolved && flags.yielded_to.is_none() && flags.poisoned.is_none()
+    flags.open && !flags.dissolved && flags.yielded_to.is_none()
 }
 
 /// Whether this node leads, and has applied the first entry of its own term.
@@ -113,7 +113,6 @@ pub(super) fn formation_view(running: &Running) -> formation::RaftView {
         open: flags.open,
         dissolved: flags.dissolved,
         yielded_to: flags.yielded_to,
-        poisoned: flags.poisoned.is_some(),
         membership: Membership {
             at: view.members.at,
             term: view.members.term.0,

@@ -7,6 +7,7 @@ use super::*;
 use crate::groups::{
     grid::Grid,
     index::{Index, Term},
+    machine::Panicked,
     member::IncarnationId,
     raft::{self, Frozen, Limits, NodeParts, Refusal, Replicated, StateError, Timing},
     state::{Item, Step},
@@ -45,8 +46,9 @@ impl Replicated for Count {
 
     fn rebuild(
         &mut self,
+        _: Panicked,
         _: Option<&[u8]>,
-        _: &mut dyn Iterator<Item = (Term, Item)>,
+        _: &[(Term, Item)],
     ) -> Result<(), StateError> {
         unreachable!("nothing here panics")
     }

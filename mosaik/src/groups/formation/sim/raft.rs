@@ -142,7 +142,6 @@ impl Raft {
             open: applied.open,
             dissolved: applied.dissolved,
             yielded_to: applied.yielded,
-            poisoned: false,
             membership: Membership {
                 at: at as u64,
                 term: self.log.get(at).map_or(0, |entry| entry.term),

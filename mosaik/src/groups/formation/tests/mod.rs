@@ -62,7 +62,6 @@ fn idle(place: usize) -> Status {
         yielded_to: None,
         index: 0,
         voters: 0,
-        poisoned: false,
         timing: Timing::default(),
     }
 }

@@ -15,6 +15,7 @@ use crate::{
     groups::{
         grid::Grid,
         index::{Index, Term},
+        machine::Panicked,
         member::IncarnationId,
         raft::{Frozen, Limits, Node, NodeParts, Refusal, Replicated, Role, StateError},
         state::{Item, Step},
@@ -42,8 +43,9 @@ impl Replicated for Broken {
 
     fn rebuild(
         &mut self,
+        _: Panicked,
         _: Option<&[u8]>,
-        _: &mut dyn Iterator<Item = (Term, Item)>,
+        _: &[(Term, Item)],
     ) -> Result<(), StateError> {
         Err(StateError("on purpose".into()))
     }
@@ -98,58 +100,4 @@ async fn a_state_that_panics_stops_its_node_which_says_so() {
     .await
     .unwrap();
     assert!(!tasks.token().is_cancelled());
-}
-
-/// Has panicked before.
-struct Poisoned;
-
-impl Replicated for Poisoned {
-    fn apply(&mut self, _: Term, _: &Item) -> Step {
-        Step::Done
-    }
-
-    fn publish(&mut self) {}
-
-    fn freeze(&self) -> Box<dyn Frozen> {
-        unreachable!("no snapshot is made of it")
-    }
-
-    fn restore(&mut self, _: &[u8]) -> Result<(), StateError> {
-        Ok(())
-    }
-
-    fn rebuild(
-        &mut self,
-        _: Option<&[u8]>,
-        _: &mut dyn Iterator<Item = (Term, Item)>,
-    ) -> Result<(), StateError> {
-        Ok(())
-    }
-
-    fn index(&self) -> Index {
-        Index(0)
-    }
-
-    fn poisoned(&self) -> bool {
-        true
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_state_that_has_panicked_does_not_keep_the_log_for_ever() {
-    let tasks = Tasks::new();
-    let limits = Limits { snapshot_bytes: 1000, ..Limits::default() };
-    let node = Node::start(alone(Box::new(Poisoned), limits, &tasks)).await.unwrap();
-    node.initialize(set(&[member(1)])).await.unwrap();
-    node.elect().await.unwrap();
-    let mut failed = node.failed();
-    let mut proposed = 0;
-    while failed.borrow_and_update().is_none() {
-        assert!(proposed < 1000, "{} bytes of log", node.log_bytes());
-        if let Ok(proposal) = node.propose(adding(&[1; 10])).await {
-            proposed += 1;
-            let _ = proposal.committed().await;
-        }
-    }
-    assert!(proposed > 4, "it waits for a while");
 }

@@ -93,7 +93,8 @@ async fn a_page_is_limited_but_never_empty() {
     assert_eq!(log.limited_get_log_entries(9, 20).await.unwrap().len(), 1);
     assert_eq!(log.try_get_log_entries(3..).await.unwrap().len(), 17);
     assert_eq!(log.try_get_log_entries(..=3).await.unwrap().len(), 4);
-    let indices: Vec<_> = log.entries_between(Some(3), 9).map(|entry| entry.log_id.index).collect();
+    let indices: Vec<_> =
+        log.read(4, 10, usize::MAX).iter().map(|entry| entry.log_id.index).collect();
     assert_eq!(indices, [4, 5, 6, 7, 8, 9]);
 }
 

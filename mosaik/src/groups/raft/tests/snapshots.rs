@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::{
     Cluster,
     cluster::member,
-    state::{adding, poison, skipping},
+    state::{adding, poison},
 };
 use crate::groups::{
     member::IncarnationId,
@@ -180,25 +180,16 @@ async fn a_snapshot_is_made_when_asked_for() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_command_that_cannot_be_applied_is_skipped_on_request() {
-    for snapshots in [false, true] {
-        let limits = if snapshots { small() } else { Limits::default() };
-        let cluster = Cluster::founded(3, limits).await;
-        for value in 0..150 {
-            cluster.add(value).await;
-        }
-        let place = cluster.commit(&poison()).await;
-        // Nothing is applied after it, and no snapshot is made of that.
-        for value in 0..250 {
-            cluster.add(value).await;
-        }
-        cluster.commit(&skipping(place.1.0)).await;
-        let state = cluster.agree(401).await;
-        assert_eq!(state.sum, (0..150).sum::<u64>() + (0..250).sum::<u64>());
-        assert!(cluster.states.values().all(|sums| sums.get().rebuilt == 1));
+async fn a_panic_is_repaired_from_the_snapshot_and_the_log_after_it() {
+    let cluster = Cluster::founded(3, small()).await;
+    let before = small().snapshot_every + 3;
+    for _ in 0..before {
         cluster.add(1).await;
-        cluster.agree(402).await;
     }
+    cluster.commit(&poison()).await;
+    cluster.add(1).await;
+    assert_eq!(cluster.agree(before + 2).await.sum, before + 1);
+    assert!(cluster.states.values().all(|state| state.get().rebuilt == 1));
 }
 
 #[tokio::test(start_paused = true)]
