@@ -23,12 +23,15 @@ pub(crate) struct Autopilot {
     barred: BTreeMap<MemberId, Reason>,
     needed: BTreeSet<MemberId>,
     transferred: Option<Instant>,
+    /// The end of the log when this leader first saw the incarnation open. Only a learner that has
+    /// this much may vote: with less it could take the incarnation for a founding, and leave it.
+    opened_by: Option<u64>,
 }
 
 impl Autopilot {
     pub(crate) fn new(settings: Settings) -> Self {
         let (health, barred, needed) = (Health::default(), BTreeMap::new(), BTreeSet::new());
-        Self { settings, health, barred, needed, transferred: None }
+        Self { settings, health, barred, needed, transferred: None, opened_by: None }
     }
 
     /// See [`Settings::fresh`].
@@ -42,6 +45,7 @@ impl Autopilot {
         self.barred.clear();
         self.needed.clear();
         self.transferred = None;
+        self.opened_by = None;
     }
 
     /// Voters that should go, and keep their votes only because `Strict(n)` would have too few
@@ -67,7 +71,10 @@ impl Autopilot {
     /// before.
     pub(crate) fn plan(&mut self, view: &View, now: Instant) -> Vec<Action> {
         self.health.observe(&self.settings, view, now);
-        if !view.open || view.yielded {
+        if view.open {
+            self.opened_by.get_or_insert(view.log_end);
+        }
+        if view.yielded {
             self.barred.clear();
             self.needed.clear();
             return Vec::new();
@@ -78,6 +85,13 @@ impl Autopilot {
         }
         if view.joint {
             return vec![Action::FinishJoint { reason: Reason::Unfinished }];
+        }
+        if !view.open {
+            return self
+                .add_learner(view)
+                .or_else(|| self.promote(view, now))
+                .into_iter()
+                .collect();
         }
         self.bar(view, now);
         let action = self
@@ -108,6 +122,7 @@ impl Autopilot {
             .learners
             .iter()
             .filter(|it| self.is_good(view, it, now) && !health::is_observer(view, it))
+            .filter(|it| health::state(view, it).matched >= self.opened_by)
             .copied()
             .collect();
         spares.sort_by_key(|it| (health::state(view, it).preference != Preference::Normal, *it));
@@ -267,13 +282,13 @@ impl Autopilot {
         let stable: Vec<MemberId> = self
             .spares(view, now)
             .into_iter()
-            .filter(|it| self.health.is_stable(&self.settings, it, now))
+            .filter(|it| !view.open || self.health.is_stable(&self.settings, it, now))
             .collect();
         let wanted = wanted_voters(view.voters.len() + stable.len(), self.settings.max_voters);
         let missing = wanted.checked_sub(view.voters.len()).filter(|missing| *missing > 0)?;
         let subjects: BTreeSet<MemberId> = stable.into_iter().take(missing).collect();
         let voters: BTreeSet<MemberId> = view.voters.union(&subjects).copied().collect();
-        self.is_safe(view, &voters, now).then_some(Action::SetVoters {
+        (self.is_enough(wanted) && self.is_safe(view, &voters, now)).then_some(Action::SetVoters {
             voters,
             retain: true,
             subjects,

@@ -136,12 +136,28 @@ fn a_leader_that_leaves_hands_on_and_promotes_first_if_it_must() {
 }
 
 #[test]
-fn nothing_is_changed_before_it_is_open_or_while_a_change_is_under_way() {
-    let mut view = group(1, 2);
-    view.joint = true;
+fn a_joint_configuration_is_finished_once_it_is_committed() {
+    let mut view = View { joint: true, ..group(1, 2) };
     let finish = Some(Action::FinishJoint { reason: Reason::Unfinished });
     assert_eq!(after(&mut pilot(None), &view, LATER), finish);
-    view.open = false;
+    view.changing = true;
+    assert_eq!(after(&mut pilot(None), &view, LATER), None);
+}
+
+#[test]
+fn a_founding_promotes_without_delay_once_there_are_enough_learners() {
+    let plan = |learners| {
+        after(&mut pilot(Some(3)), &View { open: false, ..group(1, learners) }, Duration::ZERO)
+    };
+    assert_eq!(plan(1), None);
+    assert!(matches!(plan(2), Some(Action::SetVoters { voters, .. }) if voters.len() == 3));
+}
+
+#[test]
+fn a_learner_that_may_lack_the_opening_does_not_vote() {
+    let mut view = group(1, 1);
+    assert!(after(&mut pilot(None), &view, LATER).is_some());
+    edit(&mut view, 2, |it| it.matched = Some(99));
     assert_eq!(after(&mut pilot(None), &view, LATER), None);
 }
 

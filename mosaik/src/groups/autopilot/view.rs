@@ -23,7 +23,7 @@ pub(crate) enum Preference {
 pub(crate) struct View {
     /// The leader, which is this node.
     pub(crate) me: MemberId,
-    /// The incarnation takes commands; before that nothing is changed.
+    /// The incarnation takes commands; before that it only grows.
     pub(crate) open: bool,
     /// It has yielded to another incarnation; nothing is changed any more.
     pub(crate) yielded: bool,

@@ -20,12 +20,10 @@ pub(crate) struct Config {
     pub(crate) bootstrap_delay: Duration,
     /// The date at which the formation is made, in microseconds since 1970.
     pub(crate) date_us: u64,
-    /// How much later each next candidate proposes.
+    /// How much later each next candidate founds.
     pub(crate) turn: Duration,
-    /// How long answers to a proposal are waited for, and confirmations.
-    pub(crate) answer_within: Duration,
-    /// How long a grant binds who has given it; longer than twice `answer_within`.
-    pub(crate) grant_for: Duration,
+    /// The longest time that a founder waits for more voters than it needs.
+    pub(crate) gather_for: Duration,
     /// A founder or joiner whose log is empty gives up after so long without a leader.
     pub(crate) abandon_after: Duration,
     /// A leader that has not opened dissolves after so long.
@@ -47,8 +45,7 @@ impl Config {
             bootstrap_delay: Duration::from_secs(1),
             date_us: 0,
             turn: Duration::from_millis(500),
-            answer_within: Duration::from_millis(500),
-            grant_for: Duration::from_secs(3),
+            gather_for: Duration::from_secs(1),
             abandon_after: Duration::from_secs(5),
             dissolve_after: Duration::from_secs(10),
             retry: Duration::from_secs(1),

@@ -11,7 +11,7 @@ use super::{
     input::{Input, RaftView},
     message::{Ending, Message},
     peers::{Ended, Peers},
-    stages::{Idle, Parting, Phase, Tenure},
+    stages::{Parting, Phase, Tenure},
     status::{Stage, Status},
 };
 use crate::{
@@ -41,6 +41,8 @@ pub(crate) struct Formation {
     pub(super) started: Instant,
     /// Since when it has been looked around for long enough.
     pub(super) ready_since: Option<Instant>,
+    /// The time since which nothing keeps this node from founding.
+    pub(super) unblocked_since: Option<Instant>,
     pub(super) too_many_told: bool,
     pub(super) now: Instant,
     wake: Option<Instant>,
@@ -49,7 +51,7 @@ pub(crate) struct Formation {
 }
 
 impl Formation {
-    /// `seed`: for nonces, incarnation ids and pauses.
+    /// `seed`: for nonces and incarnation ids.
     pub(crate) fn new(
         config: Config,
         peer: PeerId,
@@ -65,11 +67,12 @@ impl Formation {
             peers: Peers::default(),
             ended: Ended::default(),
             yields: Ended::default(),
-            phase: Some(Phase::Idle(Idle::new(now))),
+            phase: Some(Phase::Idle(now)),
             raft: None,
             rng: StdRng::from_seed(seed),
             started: now,
             ready_since: None,
+            unblocked_since: None,
             too_many_told: false,
             now,
             wake: None,
@@ -164,7 +167,7 @@ impl Formation {
             }
             Input::Unbonded(peer) => self.peers.unbonded(&peer),
             Input::Heard { from, message } => {
-                if message.is_sane() && self.peers.get(&from).is_some() {
+                if self.peers.get(&from).is_some() {
                     self.heard(from, message);
                 }
             }
@@ -178,7 +181,7 @@ impl Formation {
                 self.me = member;
                 self.raft = None;
                 self.timing = self.config.timing;
-                self.phase = Some(Phase::Idle(Idle::new(self.now)));
+                self.phase = Some(Phase::Idle(self.now));
             }
             Input::Tick => {}
         }
@@ -193,7 +196,7 @@ impl Formation {
     }
 
     /// Tells a peer whose incarnation has ended that it has.
-    fn correct(&mut self, peer: PeerId) {
+    pub(super) fn correct(&mut self, peer: PeerId) {
         let incarnation = self.peers.get(&peer).and_then(|status| status.incarnation);
         let Some(incarnation) = incarnation else { return };
         if let Some(ending) = self.ended.get(incarnation) {
@@ -208,19 +211,11 @@ impl Formation {
         }
         let Some(phase) = self.phase.take() else { return };
         let phase = match phase {
-            Phase::Idle(idle) => self.heard_idle(idle, from, message),
-            Phase::Entering(entering) => {
-                self.heard_entering(&entering, from, message);
-                Phase::Entering(entering)
-            }
             Phase::Member(mut tenure) => {
                 let parted = self.heard_member(&mut tenure, from, message);
                 parted.map_or(Phase::Member(tenure), Phase::Parting)
             }
-            Phase::Parting(parting) => {
-                self.refuse(from, &message);
-                Phase::Parting(parting)
-            }
+            phase => phase,
         };
         self.phase = Some(phase);
     }
@@ -232,9 +227,6 @@ impl Formation {
         }
         let Some(phase) = self.phase.take() else { return };
         let phase = match (phase, ending) {
-            (Phase::Entering(entering), Ending::Aborted) => {
-                Phase::Parting(self.abandon(entering.incarnation, None, Discarded::Aborted))
-            }
             (Phase::Entering(entering), Ending::Dissolved | Ending::Yielded(_)) => {
                 Phase::Parting(self.abandon(entering.incarnation, None, Discarded::NotJoined))
             }
@@ -247,7 +239,6 @@ impl Formation {
                 tenure.yielded_told = Some(winner);
                 Phase::Member(tenure)
             }
-            // Nothing was ever started on what its founder has called off.
             (phase, _) => phase,
         };
         self.phase = Some(phase);
@@ -299,17 +290,6 @@ impl Formation {
         self.out.push(Effect::Tell(status));
     }
 
-    /// Whatever is asked of it, this node cannot do it now.
-    pub(super) fn refuse(&mut self, from: PeerId, message: &Message) {
-        match message {
-            Message::Propose { nonce } => self.send(from, Message::Refused { nonce: *nonce }),
-            Message::Found { incarnation, voters, .. } if voters.contains(&self.me) => {
-                self.send(from, Message::Declined { incarnation: *incarnation });
-            }
-            _ => {}
-        }
-    }
-
     pub(super) fn send(&mut self, to: PeerId, message: Message) {
         self.out.push(Effect::Send { to, message });
     }
@@ -331,11 +311,6 @@ impl Formation {
 
     pub(super) fn nonce(&mut self) -> u64 {
         self.rng.random()
-    }
-
-    /// A pause below `most`.
-    pub(super) fn pause(&mut self, most: Duration) -> Duration {
-        most.mul_f64(self.rng.random_range(0.0..1.0))
     }
 
     /// Leaves an incarnation, whatever is in the log.

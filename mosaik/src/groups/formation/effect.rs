@@ -1,7 +1,5 @@
 //! What a formation wants done.
 
-use std::collections::BTreeSet;
-
 use super::{message::Message, status::Status};
 use crate::{
     groups::{
@@ -20,12 +18,11 @@ pub(crate) enum Effect {
     },
     /// To everybody bonded; what a bond that comes later is told, until the next one.
     Tell(Status),
-    /// Start a Raft node of this incarnation with an empty log. With voters: initialize it with
-    /// them, and call an election at once. The times are those of the incarnation.
+    /// Starts a Raft node with an empty log. The founder initializes it with itself as the only voter.
     Start {
         incarnation: IncarnationId,
         timing: Timing,
-        founding: Option<BTreeSet<MemberId>>,
+        is_founder: bool,
     },
     /// Shut Raft down, drop the log, take a new session, and answer with `Input::Renewed`.
     Discard {
@@ -52,7 +49,7 @@ pub(crate) enum Effect {
 /// What a formation wants logged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Proposal {
-    /// Every founder has stored the first entry: commands may come. No effect after `Dissolve`.
+    /// Every voter has stored the membership: commands may come. No effect after `Dissolve`.
     Open,
     /// It never opens. No effect after `Open`.
     Dissolve,
@@ -66,8 +63,6 @@ pub(crate) enum Proposal {
 pub(crate) enum Discarded {
     /// The founding came to nothing: no leader was seen in time.
     NoLeader,
-    /// The founder called it off.
-    Aborted,
     /// It committed that it never opens, or cannot open any more.
     Dissolved,
     /// The leader took this node out of the membership.

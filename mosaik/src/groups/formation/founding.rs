@@ -1,6 +1,4 @@
-//! Idle: founding, when there is nothing to join.
-
-use std::collections::{BTreeMap, BTreeSet};
+//! The idle phase: joins an incarnation, or founds one with this node as its only voter.
 
 use rand::RngExt;
 use tokio::time::Instant;
@@ -8,37 +6,30 @@ use tokio::time::Instant;
 use super::{
     core::Formation,
     effect::{Effect, FormationEvent},
-    message::{Ending, MAX_FOUNDERS, Message},
-    stages::{Attempt, Found, Idle, Phase},
+    stages::Phase,
 };
-use crate::{
-    groups::member::{IncarnationId, MemberId},
-    id::PeerId,
-};
-
-/// After so many attempts that came to nothing, an elastic founder goes on with whoever has granted;
-/// after one more, alone.
-const PATIENCE: u32 = 2;
+use crate::groups::member::IncarnationId;
 
 impl Formation {
-    pub(super) fn settle_idle(&mut self, mut idle: Idle) -> Phase {
-        self.expire(&mut idle);
+    pub(super) fn settle_idle(&mut self, since: Instant) -> Phase {
         self.look_around();
-        if let Some(attempt) = idle.proposal.take() {
-            return self.advance(idle, attempt);
+        if let Some((leader, incarnation)) = self.peers.best_to_join() {
+            return self.join(*leader, incarnation, false);
         }
-        if let Some((leader, incarnation)) =
-            self.peers.best_to_join().map(|(leader, incarnation)| (*leader, incarnation))
+        if self.config.observer {
+            return Phase::Idle(since);
+        }
+        if let Some((leader, incarnation)) = self.peers.oldest_founding()
+            && !self.sees_too_many()
         {
-            return self.join(leader, incarnation);
+            return self.join(leader, incarnation, true);
         }
-        let Some(turn_at) = self.turn_at(&idle) else { return Phase::Idle(idle) };
-        if self.now < turn_at {
-            self.wake_at(turn_at);
-            return Phase::Idle(idle);
+        match self.turn_at(since) {
+            Some(at) if at <= self.now => return self.found(),
+            Some(at) => self.wake_at(at),
+            None => {}
         }
-        let attempt = self.propose();
-        self.advance(idle, attempt)
+        Phase::Idle(since)
     }
 
     /// Founding waits until others had the time to be found.
@@ -54,153 +45,50 @@ impl Formation {
         }
     }
 
-    /// When it is this node's turn to propose; `None` while it must not at all.
-    fn turn_at(&mut self, idle: &Idle) -> Option<Instant> {
+    /// Returns the time at which this node founds, or `None` while it must not.
+    fn turn_at(&mut self, idle_since: Instant) -> Option<Instant> {
         let ready_since = self.ready_since?;
-        let busy = idle.grant.is_some() || self.peers.any_inside(None);
-        if self.config.observer || busy || self.sees_too_many() {
+        let is_blocked = self.peers.any_inside()
+            || self.sees_too_many()
+            || self.peers.founders().count() + 1 < self.config.strict.unwrap_or(1);
+        if is_blocked {
+            self.unblocked_since = None;
             return None;
         }
-        let others = self.peers.founders().count();
-        if others + 1 < self.config.strict.unwrap_or(1) {
-            return None;
-        }
+        let since = *self.unblocked_since.get_or_insert(self.now);
         let rank = self.peers.founders().filter(|peer| **peer < self.peer).count();
         let turn = self.config.turn * u32::try_from(rank).unwrap_or(u32::MAX);
-        Some(ready_since.max(idle.quiet_since) + turn)
+        Some(ready_since.max(idle_since).max(since) + turn)
     }
 
-    fn propose(&mut self) -> Attempt {
-        let nonce = self.nonce();
-        let asked: BTreeSet<PeerId> =
-            self.peers.founders().take(MAX_FOUNDERS - 1).copied().collect();
-        for to in &asked {
-            self.send(*to, Message::Propose { nonce });
-        }
-        Attempt {
-            nonce,
-            until: self.now + self.config.answer_within,
-            asked,
-            granted: BTreeMap::new(),
-            refused: BTreeSet::new(),
-            found: None,
-        }
-    }
-
-    fn advance(&mut self, idle: Idle, attempt: Attempt) -> Phase {
-        // Never form when there is something to join.
-        let own = attempt.found.as_ref().map(|found| found.incarnation);
-        if self.peers.any_inside(own) {
-            return self.failed(idle, attempt);
-        }
-        match &attempt.found {
-            None => self.collect(idle, attempt),
-            Some(_) => self.confirm(idle, attempt),
-        }
-    }
-
-    /// Waits for grants; goes on when all have answered, or it has taken too long.
-    fn collect(&mut self, idle: Idle, mut attempt: Attempt) -> Phase {
-        let waits = |peer: &PeerId| {
-            !attempt.granted.contains_key(peer)
-                && !attempt.refused.contains(peer)
-                && self.peers.get(peer).is_some()
-        };
-        let waiting = attempt.asked.iter().any(waits);
-        if waiting && self.now < attempt.until {
-            self.wake_at(attempt.until);
-            return Phase::Idle(Idle { proposal: Some(attempt), ..idle });
-        }
-        let peers = &self.peers;
-        let is_present = |peer: &PeerId, member: &MemberId| {
-            peers.get(peer).is_some_and(|status| status.member == *member && status.may_found())
-        };
-        attempt.granted.retain(|peer, member| is_present(peer, member));
-        let size = attempt.granted.len() + 1;
-        let enough = match self.config.strict {
-            Some(n) => size >= n,
-            None => size > attempt.asked.len() || idle.failures >= PATIENCE,
-        };
-        if !enough {
-            return self.failed(idle, attempt);
-        }
-        let found = self.found(&attempt, idle.failures > PATIENCE);
-        attempt.until = self.now + self.config.answer_within;
-        attempt.refused.clear();
-        attempt.found = Some(found);
-        self.confirm(idle, attempt)
-    }
-
-    /// Picks the voters and asks them to confirm. Who is not among them is free again.
-    fn found(&mut self, attempt: &Attempt, alone: bool) -> Found {
+    fn found(&mut self) -> Phase {
         let elapsed = self.now.duration_since(self.started).as_micros();
         let elapsed = u64::try_from(elapsed).unwrap_or(u64::MAX);
         let created_us = self.config.date_us.saturating_add(elapsed);
         let incarnation = IncarnationId::new(created_us, self.rng.random());
-        let mut others: Vec<(bool, PeerId, MemberId)> = attempt
-            .granted
-            .iter()
-            .map(|(peer, member)| {
-                (self.peers.get(peer).is_some_and(|it| it.reluctant), *peer, *member)
-            })
-            .collect();
-        others.sort_unstable();
-        let size = if alone && self.config.strict.is_none() { 1 } else { others.len() + 1 };
-        let voters: BTreeSet<MemberId> = std::iter::once(self.me)
-            .chain(others.into_iter().map(|(_, _, member)| member))
-            .take(self.config.voters_of(size))
-            .collect();
-        for to in attempt.granted.keys() {
-            let voters = voters.iter().copied().collect();
-            let (nonce, timing) = (attempt.nonce, self.config.timing);
-            self.send(*to, Message::Found { nonce, incarnation, voters, timing });
-        }
-        Found { incarnation, voters, confirmed: BTreeSet::from([self.me]) }
+        self.timing = self.config.timing;
+        self.emit(Effect::Start { incarnation, timing: self.timing, is_founder: true });
+        Phase::Entering(self.entering(incarnation, true))
     }
 
-    /// Waits for all confirmations; only then is anything started.
-    fn confirm(&mut self, idle: Idle, attempt: Attempt) -> Phase {
-        let Some(found) = &attempt.found else { return Phase::Idle(idle) };
-        if found.confirmed == found.voters {
-            let incarnation = found.incarnation;
-            let voters = found.voters.clone();
-            self.event(FormationEvent::Founding { incarnation, voters: voters.len() });
-            let timing = self.config.timing;
-            self.emit(Effect::Start { incarnation, timing, founding: Some(voters) });
-            return Phase::Entering(self.entering(incarnation, timing, true));
-        }
-        let missing = attempt.granted.iter().any(|(peer, member)| {
-            found.voters.contains(member)
-                && (attempt.refused.contains(peer)
-                    || self.peers.get(peer).is_none_or(|status| status.member != *member))
+    /// Returns the number of voters that a founding reaches if all bonded candidates take part.
+    pub(super) fn expected_voters(&self, incarnation: IncarnationId) -> usize {
+        let candidates = self.peers.bonded().filter(|(_, status)| {
+            !status.observer && (!status.open || status.incarnation == Some(incarnation))
         });
-        if missing || self.now >= attempt.until {
-            return self.failed(idle, attempt);
-        }
-        self.wake_at(attempt.until);
-        Phase::Idle(Idle { proposal: Some(attempt), ..idle })
+        self.config.voters_of(1 + candidates.count()).max(self.config.strict.unwrap_or(1))
     }
 
-    /// Nothing was started; who has granted or confirmed is told so, and others have their turn.
-    fn failed(&mut self, idle: Idle, attempt: Attempt) -> Phase {
-        self.withdraw(&attempt);
-        let failures = idle.failures.saturating_add(1);
-        let pause = self.pause(self.config.turn * failures.min(4));
-        let quiet_since = self.now + pause;
-        self.wake_at(quiet_since);
-        Phase::Idle(Idle { quiet_since, failures, proposal: None, ..idle })
-    }
-
-    pub(super) fn withdraw(&mut self, attempt: &Attempt) {
-        for to in &attempt.asked {
-            self.send(*to, Message::Withdraw { nonce: attempt.nonce });
+    /// `Strict(n)` is safe among 2n-1 nodes: any two sets of n of them share one.
+    fn sees_too_many(&mut self) -> bool {
+        let Some(n) = self.config.strict else { return false };
+        let seen = self.peers.count(&self.peer, n) + 1;
+        let limit = (2 * n).saturating_sub(1);
+        let too_many = seen > limit;
+        if too_many && !self.too_many_told {
+            self.event(FormationEvent::TooManyFounders { seen, limit });
         }
-        if let Some(found) = &attempt.found {
-            let incarnation = found.incarnation;
-            self.ended.insert(incarnation, Ending::Aborted);
-            for to in attempt.granted.keys() {
-                self.send(*to, Message::Gone { incarnation, ending: Ending::Aborted });
-            }
-        }
+        self.too_many_told = too_many;
+        too_many
     }
 }

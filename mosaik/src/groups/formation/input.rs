@@ -98,6 +98,6 @@ pub(crate) struct RaftView {
     /// The last `Yield` applied.
     pub(crate) yielded_to: Option<IncarnationId>,
     pub(crate) membership: Membership,
-    /// On a leader, while not `open`: whose logs are known to hold the first entry, its own included.
+    /// On a leader, until `open`: the members that have acknowledged `membership`, itself included.
     pub(crate) stored_by: BTreeSet<MemberId>,
 }

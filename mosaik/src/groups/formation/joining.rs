@@ -12,15 +12,29 @@ use crate::{
 };
 
 impl Formation {
-    pub(super) fn join(&mut self, leader: PeerId, incarnation: IncarnationId) -> Phase {
-        // Whatever a leader says, it must be possible.
-        let told = self.peers.get(&leader).map(|status| status.timing);
-        let timing = told.filter(Timing::is_sane).unwrap_or(self.config.timing);
-        self.emit(Effect::Start { incarnation, timing, founding: None });
-        self.event(FormationEvent::Joining { incarnation });
-        self.send(leader, Message::Join { incarnation, member: self.me });
-        let entering = self.entering(incarnation, timing, false);
-        Phase::Entering(Entering { ask_at: self.now + self.config.retry, ..entering })
+    /// Starts an empty log, and asks the leader to add this node. `founds` is true if the
+    /// incarnation is not open yet.
+    pub(super) fn join(
+        &mut self,
+        leader: PeerId,
+        incarnation: IncarnationId,
+        founds: bool,
+    ) -> Phase {
+        let timing = self.peers.get(&leader).map(|status| status.timing);
+        self.timing = timing.filter(Timing::is_sane).unwrap_or(self.config.timing);
+        self.emit(Effect::Start { incarnation, timing: self.timing, is_founder: false });
+        Phase::Entering(self.entering(incarnation, founds))
+    }
+
+    pub(super) fn entering(&mut self, incarnation: IncarnationId, founds: bool) -> Entering {
+        self.raft = None;
+        self.event(match founds {
+            true => {
+                FormationEvent::Founding { incarnation, voters: self.expected_voters(incarnation) }
+            }
+            false => FormationEvent::Joining { incarnation },
+        });
+        Entering { incarnation, founds, leader_seen: self.now, ask_at: self.now }
     }
 
     pub(super) fn settle_entering(&mut self, mut entering: Entering) -> Phase {
@@ -31,17 +45,11 @@ impl Formation {
         }
         if let Some((leader, status)) = self.peers.leader_of(incarnation) {
             let (leader, yielded) = (*leader, status.yielded_to.is_some());
-            if yielded && !entering.founds {
+            if yielded {
                 return Phase::Parting(self.abandon(incarnation, None, Discarded::NotJoined));
             }
             entering.leader_seen = self.now;
-            if !entering.founds {
-                self.ask(&mut entering, leader);
-            }
-        }
-        // The founder may have elected itself before it has told anybody.
-        if self.raft.as_ref().is_some_and(|view| view.leading) {
-            entering.leader_seen = self.now;
+            self.ask(&mut entering, leader);
         }
         let until = entering.leader_seen + self.config.abandon_after;
         if self.now >= until {
@@ -59,18 +67,5 @@ impl Formation {
             entering.ask_at = self.now + self.config.retry;
         }
         self.wake_at(entering.ask_at);
-    }
-
-    pub(super) fn heard_entering(&mut self, entering: &Entering, from: PeerId, message: Message) {
-        match message {
-            Message::Found { incarnation, voters, .. }
-                if entering.founds
-                    && incarnation == entering.incarnation
-                    && voters.contains(&self.me) =>
-            {
-                self.send(from, Message::Confirmed { incarnation, member: self.me });
-            }
-            other => self.refuse(from, &other),
-        }
     }
 }

@@ -2,19 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::groups::{
-    member::{IncarnationId, MemberId},
-    raft::Timing,
-};
-
-/// The most voters that a founding may name.
-pub(super) const MAX_FOUNDERS: usize = 64;
+use crate::groups::member::{IncarnationId, MemberId};
 
 /// How an incarnation ended, which is so for ever.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Ending {
-    /// Its founder called it off before it started anything.
-    Aborted,
     /// It committed that it never opened.
     Dissolved,
     /// It committed that it gives way to another.
@@ -40,21 +32,6 @@ impl Standing {
 /// A message of one formation to another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Message {
-    /// May I found? A grant, if given, is for this nonce.
-    Propose { nonce: u64 },
-    /// You may, and this is who I am.
-    Granted { nonce: u64, member: MemberId },
-    /// Not now: in an incarnation, or granted to another.
-    Refused { nonce: u64 },
-    /// The proposal is void; nothing was founded on it.
-    Withdraw { nonce: u64 },
-    /// These are the voters of the new incarnation, and its times. Who is not among them is free
-    /// again.
-    Found { nonce: u64, incarnation: IncarnationId, voters: Vec<MemberId>, timing: Timing },
-    /// I take part.
-    Confirmed { incarnation: IncarnationId, member: MemberId },
-    /// I do not: the grant has ended.
-    Declined { incarnation: IncarnationId },
     /// This incarnation has ended.
     Gone { incarnation: IncarnationId, ending: Ending },
     /// To a leader: take me in; my log is empty.
@@ -65,16 +42,4 @@ pub(crate) enum Message {
     Challenge { nonce: u64, challenger: Standing, challenged: IncarnationId },
     /// The answer of one that need not give way.
     Prevail { nonce: u64, winner: Standing, loser: IncarnationId },
-}
-
-impl Message {
-    /// Nothing in it is larger than an honest node sends.
-    pub(super) fn is_sane(&self) -> bool {
-        match self {
-            Self::Found { voters, timing, .. } => {
-                !voters.is_empty() && voters.len() <= MAX_FOUNDERS && timing.is_sane()
-            }
-            _ => true,
-        }
-    }
 }

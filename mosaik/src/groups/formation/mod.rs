@@ -4,7 +4,6 @@ mod config;
 mod core;
 mod effect;
 mod founding;
-mod grants;
 mod input;
 mod joining;
 mod message;

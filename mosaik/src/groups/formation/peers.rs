@@ -135,10 +135,16 @@ impl Peers {
         others.peek().is_some() && others.all(|peer| self.bonded.contains_key(peer))
     }
 
-    /// Somebody is in an incarnation, other than this one: there is something to join, or to wait
-    /// for.
-    pub(super) fn any_inside(&self, but: Option<IncarnationId>) -> bool {
-        self.bonded.values().filter_map(Status::inside).any(|inside| Some(inside) != but)
+    /// Returns true if a peer is in an incarnation: there is one to join, or to wait for.
+    pub(super) fn any_inside(&self) -> bool {
+        self.bonded.values().any(|status| status.inside().is_some())
+    }
+
+    /// Returns the leader of the oldest incarnation that is not open yet.
+    pub(super) fn oldest_founding(&self) -> Option<(PeerId, IncarnationId)> {
+        let leaders = self.bonded.iter().filter(|(_, status)| status.leading && !status.open);
+        let foundings = leaders.filter_map(|(peer, status)| Some((*peer, status.inside()?)));
+        foundings.min_by_key(|(_, incarnation)| *incarnation)
     }
 
     /// Somebody who leads this incarnation at present.

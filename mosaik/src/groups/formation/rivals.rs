@@ -34,7 +34,7 @@ impl Formation {
         view.yielded_to.filter(|winner| *winner != tenure.incarnation).or(told)
     }
 
-    fn is_leaderless(&self, tenure: &Tenure, view: &RaftView) -> bool {
+    pub(super) fn is_leaderless(&self, tenure: &Tenure, view: &RaftView) -> bool {
         !view.leading && self.peers.leader_of(tenure.incarnation).is_none()
     }
 

@@ -5,16 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::Instant;
 
 use super::effect::Proposal;
-use crate::{
-    groups::member::{IncarnationId, MemberId},
-    id::PeerId,
-};
+use crate::groups::member::{IncarnationId, MemberId};
 
 /// Where a node stands. Each variant has its rules in a file of its own.
 #[derive(Debug)]
 pub(super) enum Phase {
-    /// In no incarnation (`founding.rs`, `grants.rs`).
-    Idle(Idle),
+    /// In no incarnation since this time (`founding.rs`).
+    Idle(Instant),
     /// Has a Raft node with an empty log, as a founder or to join (`joining.rs`).
     Entering(Entering),
     /// Has something in its log (`tenure.rs`, `rivals.rs`).
@@ -23,55 +20,11 @@ pub(super) enum Phase {
     Parting(Parting),
 }
 
-/// In no incarnation.
-#[derive(Debug)]
-pub(super) struct Idle {
-    /// When the last attempt of anybody came to nothing: the next ones take their turns from here.
-    pub(super) quiet_since: Instant,
-    pub(super) grant: Option<Grant>,
-    pub(super) proposal: Option<Attempt>,
-    /// Own attempts that came to nothing, in a row.
-    pub(super) failures: u32,
-}
-
-impl Idle {
-    pub(super) fn new(quiet_since: Instant) -> Self {
-        Self { quiet_since, grant: None, proposal: None, failures: 0 }
-    }
-}
-
-/// What one has promised to a founder: to confirm nobody else's founding.
-#[derive(Debug)]
-pub(super) struct Grant {
-    pub(super) to: PeerId,
-    pub(super) nonce: u64,
-    pub(super) until: Instant,
-}
-
-/// An attempt of one's own to found.
-#[derive(Debug)]
-pub(super) struct Attempt {
-    pub(super) nonce: u64,
-    pub(super) until: Instant,
-    pub(super) asked: BTreeSet<PeerId>,
-    pub(super) granted: BTreeMap<PeerId, MemberId>,
-    pub(super) refused: BTreeSet<PeerId>,
-    pub(super) found: Option<Found>,
-}
-
-/// The voters of an attempt, who have been asked to confirm.
-#[derive(Debug)]
-pub(super) struct Found {
-    pub(super) incarnation: IncarnationId,
-    pub(super) voters: BTreeSet<MemberId>,
-    pub(super) confirmed: BTreeSet<MemberId>,
-}
-
 /// Has a Raft node with an empty log.
 #[derive(Debug)]
 pub(super) struct Entering {
     pub(super) incarnation: IncarnationId,
-    /// A founder; otherwise it joins.
+    /// The incarnation was not open when this node chose it.
     pub(super) founds: bool,
     /// When a leader was last seen.
     pub(super) leader_seen: Instant,
@@ -88,6 +41,8 @@ pub(super) struct Tenure {
     pub(super) leading_since: Option<Instant>,
     /// What was proposed last, and when; forgotten when leadership ends.
     pub(super) proposed: Option<(Proposal, Instant)>,
+    /// The time since which an incarnation that is not open has had no leader.
+    pub(super) leaderless_since: Option<Instant>,
     /// `Open` was proposed in this leadership: `Dissolve` is not any more.
     pub(super) opening: bool,
     pub(super) challenge: Option<Challenge>,
@@ -120,6 +75,7 @@ impl Tenure {
             enrolled: false,
             leading_since: None,
             proposed: None,
+            leaderless_since: None,
             opening: false,
             challenge: None,
             rivals_told: BTreeSet::new(),

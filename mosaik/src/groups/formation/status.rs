@@ -12,7 +12,7 @@ use crate::groups::{
 pub(crate) enum Stage {
     /// In no incarnation.
     Idle,
-    /// Has confirmed a founding, and has not stored its first entry yet.
+    /// Founds or joins an incarnation that is not open; its log is empty.
     Founding,
     /// Wants to be in the incarnation; its log is empty.
     Joining,

@@ -29,6 +29,8 @@ impl Formation {
         let incarnation = tenure.incarnation;
         if view.dissolved {
             self.ended.insert(incarnation, Ending::Dissolved);
+            let peers: Vec<_> = self.peers.bonded().map(|(peer, _)| *peer).collect();
+            peers.into_iter().for_each(|peer| self.correct(peer));
             return Some(self.discard(incarnation, Discarded::Dissolved));
         }
         #[cfg(any(test, feature = "faults"))]
@@ -45,13 +47,12 @@ impl Formation {
             return Some(parting);
         }
         let lost = view.membership.is_lost(|member| self.peers.is_dead(member));
+        if !view.open {
+            return self.leave_founding(tenure, view, lost);
+        }
         if !lost {
             tenure.lost_told = false;
             return None;
-        }
-        if !view.open {
-            // It can never commit `Open` any more, nor `Dissolve`.
-            return Some(self.discard(incarnation, Discarded::Dissolved));
         }
         if !std::mem::replace(&mut tenure.lost_told, true) {
             let voters = view.membership.voters();
@@ -103,27 +104,55 @@ impl Formation {
         }
     }
 
-    /// An incarnation takes commands once every founder has stored its first entry: from then on
-    /// none of them can be part of another. If one cannot any more, or is not heard of, nobody
-    /// shall wait for it.
+    /// Leaves an incarnation that is not open and has no leader, if it cannot have opened with this
+    /// node's acknowledgement. `is_lost`: too many of its voters are dead to commit anything.
+    fn leave_founding(
+        &mut self,
+        tenure: &mut Tenure,
+        view: &RaftView,
+        is_lost: bool,
+    ) -> Option<Parting> {
+        // The first set of a joint configuration is the one that was committed before it.
+        let voters = view.membership.configs.first().map_or(0, BTreeSet::len);
+        let may_have_opened = voters >= self.config.strict.unwrap_or(1).max(2);
+        if !self.is_leaderless(tenure, view) || may_have_opened && !is_lost {
+            tenure.leaderless_since = None;
+            return None;
+        }
+        let until = *tenure.leaderless_since.get_or_insert(self.now) + self.config.abandon_after;
+        if !is_lost && self.now < until {
+            self.wake_at(until);
+            return None;
+        }
+        Some(self.abandon(tenure.incarnation, view.log_end, Discarded::Dissolved))
+    }
+
+    /// Opens the incarnation once each voter has acknowledged the membership: from then on none of
+    /// them can be part of another. Dissolves it if a rival comes first, or if it cannot open.
     fn open_or_dissolve(&mut self, tenure: &mut Tenure, view: &RaftView) {
-        let founders = view.membership.voters();
-        let stored = founders.iter().all(|founder| view.stored_by.contains(founder));
-        if self.config.strict.is_none() || (stored && !founders.is_empty()) {
-            tenure.opening = true;
-            self.propose_once(tenure, Proposal::Open);
-            return;
-        }
-        // What was logged first counts; but there is no need to give up what is about to open.
+        let since = tenure.leading_since.unwrap_or(self.now);
+        let (gathered_at, dissolve_at) =
+            (since + self.config.gather_for, since + self.config.dissolve_after);
+        let (membership, is_gathered) = (&view.membership, self.now >= gathered_at);
+        let voters = membership.voters();
+        let is_settled = membership.committed && membership.configs.len() == 1;
+        let is_stored = is_settled && voters.is_subset(&view.stored_by);
+        let is_complete = is_stored && voters.len() >= self.expected_voters(tenure.incarnation);
+        let is_enough = self.config.strict.map_or(is_settled, |n| is_stored && voters.len() >= n);
+        let has_rival = self
+            .peers
+            .best_to_join()
+            .is_some_and(|(_, open)| open != tenure.incarnation)
+            || self.peers.oldest_founding().is_some_and(|(_, older)| older < tenure.incarnation);
+        tenure.opening |= !has_rival && (is_complete || is_gathered && is_enough);
         if tenure.opening {
-            return;
+            return self.propose_once(tenure, Proposal::Open);
         }
-        let until = tenure.leading_since.unwrap_or(self.now) + self.config.dissolve_after;
-        let dead = founders.iter().any(|founder| self.peers.is_dead(founder));
-        if dead || self.now >= until {
+        let has_dead = voters.iter().any(|voter| self.peers.is_dead(voter));
+        if has_rival || has_dead || self.now >= dissolve_at {
             self.propose_once(tenure, Proposal::Dissolve);
         } else {
-            self.wake_at(until);
+            self.wake_at(if is_gathered { dissolve_at } else { gathered_at });
         }
     }
 
@@ -195,7 +224,7 @@ impl Formation {
         let view = self.raft.take()?;
         let parted = match message {
             Message::Join { incarnation, member } => {
-                let leads = view.leading && view.open && self.gave_way(tenure, &view).is_none();
+                let leads = view.leading && self.gave_way(tenure, &view).is_none();
                 if leads
                     && incarnation == tenure.incarnation
                     && member.is_of(&from)
@@ -230,10 +259,7 @@ impl Formation {
                 self.lost_contest(tenure, &view, nonce, winner);
                 None
             }
-            other => {
-                self.refuse(from, &other);
-                None
-            }
+            _ => None,
         };
         self.raft = Some(view);
         parted
@@ -243,7 +269,7 @@ impl Formation {
 /// A deliberate fault.
 #[cfg(any(test, feature = "faults"))]
 impl Formation {
-    /// Whether what was granted and stored is forgotten: the leader is out of sight.
+    /// Whether what was stored is forgotten: the leader is out of sight.
     fn forgets(&self, view: &RaftView) -> bool {
         let is_seen = |leader| self.peers.bonded().any(|(_, status)| status.member == leader);
         crate::faults::is_present(crate::faults::Fault::ForgetsGrants)

@@ -45,6 +45,7 @@ mod wire;
 pub(crate) use errors::ReadError;
 pub(crate) use errors::{AnswerError, ChangeError, Refusal};
 pub(crate) use limits::{Limits, SNAPSHOT_LIMIT, Timing};
+#[cfg(test)]
 pub(crate) use membership::Begun;
 pub(crate) use node::{Node, NodeParts};
 pub(crate) use propose::Proposal;

@@ -45,7 +45,7 @@ pub(crate) struct Members {
 }
 
 impl Members {
-    pub(super) fn contains(&self, member: &MemberId) -> bool {
+    pub(crate) fn contains(&self, member: &MemberId) -> bool {
         self.voters.contains(member) || self.learners.contains(member)
     }
 }

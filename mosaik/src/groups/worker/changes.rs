@@ -78,7 +78,11 @@ impl Worker {
         drop(view);
         let reasons = std::mem::take(&mut told.reasons);
         // Who founds a group, or comes to it, tells of no changes.
-        let Some(before) = told.members.replace(now.clone()) else { return };
+        let Some(before) =
+            told.members.replace(now.clone()).filter(|_| running.flags.borrow().open)
+        else {
+            return;
+        };
         for (member, change) in difference(&before, &now) {
             // A leader before had begun with it: what it was for is not known any more.
             let unfinished = leads.then_some(MembershipReason::Unfinished);

@@ -23,7 +23,7 @@ use crate::groups::{
     formation::{Discarded, Effect, FormationEvent, Input, Proposal, Stage},
     index::Cursor,
     member::{IncarnationId, MemberId},
-    raft::{self, Begun, Node, NodeParts, Timing},
+    raft::{self, Node, NodeParts, Timing},
     state::{Control, Item, SessionId},
 };
 
@@ -47,8 +47,8 @@ impl Worker {
                     self.bonds.tell(encode(&status));
                     None
                 }
-                Effect::Start { incarnation, timing, founding } => {
-                    self.start(incarnation, timing, founding).await
+                Effect::Start { incarnation, timing, is_founder } => {
+                    self.start(incarnation, timing, is_founder).await
                 }
                 Effect::Discard { reason, .. } => Some(self.discard(reason).await),
                 Effect::Abandon { incarnation, log_end, reason } => {
@@ -60,8 +60,7 @@ impl Worker {
                 }
                 Effect::AddMember(member) => {
                     self.members.joining.insert(member);
-                    self.forget_who_is_gone();
-                    self.tick_soon();
+                    self.look_after_members().await;
                     None
                 }
                 Effect::Event(event) => {
@@ -80,7 +79,7 @@ impl Worker {
         &mut self,
         incarnation: IncarnationId,
         timing: Timing,
-        founding: Option<BTreeSet<MemberId>>,
+        is_founder: bool,
     ) -> Option<Input> {
         self.begin_session(incarnation);
         let (flags_told, flags) = watch::channel(Flags::default());
@@ -110,14 +109,8 @@ impl Worker {
         let Ok(node) = started.await else { return Some(self.discard(Discarded::NoLeader).await) };
         self.core.set_node(Some(Arc::new(node.clone())));
         self.bonds.serve(Some(Arc::new(node.clone())));
-        if let Some(voters) = founding {
-            match node.initialize(voters).await {
-                Ok(Begun::Now) => {}
-                Ok(Begun::Before) => {
-                    tracing::warn!("a group was founded before its founder did it")
-                }
-                Err(error) => tracing::warn!(%error, "a group was not founded"),
-            }
+        if is_founder && let Err(error) = node.initialize(BTreeSet::from([node.me()])).await {
+            tracing::warn!(%error, "a group was not founded");
         }
         self.autopilot.set_fresh(spec::fresh(&timing));
         let (view, failed) = (node.view(), node.failed());
@@ -290,10 +283,7 @@ impl From<Discarded> for LeaveReason {
         match reason {
             Discarded::Removed => Self::Removed,
             // Of those who have entered, founders alone: while it is not open, and holds nothing.
-            Discarded::Dissolved
-            | Discarded::NoLeader
-            | Discarded::Aborted
-            | Discarded::NotJoined => Self::Dissolved,
+            Discarded::Dissolved | Discarded::NoLeader | Discarded::NotJoined => Self::Dissolved,
             Discarded::Yielded { .. } => Self::Yielded,
             Discarded::Deserted => Self::Deserted,
             Discarded::Failed => Self::Failed,

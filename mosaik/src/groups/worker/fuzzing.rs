@@ -18,11 +18,11 @@ use crate::{
 pub(crate) fn decoders() -> Vec<Decoder> {
     let (incarnation, member) = (IncarnationId::new(7, [7; 16]), MemberId::default());
     let timing = Timing::default();
-    let found = Message::Found { nonce: 7, incarnation, voters: vec![member; 3], timing };
+    let join = Message::Join { incarnation, member };
     let mark = Mark { index: Index(7), term: Term(7), time_us: 7 };
     let digest = Word::Digest { incarnation, mark, digest: Digest::zero() };
     let words = Decoder::new("groups/word", |bytes| decode::<Word>(bytes).is_some())
-        .sample(encode(&Word::Formation(found)))
+        .sample(encode(&Word::Formation(join)))
         .sample(encode(&Word::Leaving { incarnation }))
         .sample(encode(&digest))
         .sample(encode(&Word::Unwanted { incarnation, evict: vec![member], barred: vec![member] }))

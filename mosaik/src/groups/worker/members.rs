@@ -148,7 +148,9 @@ impl Worker {
 
     /// Who is not here any more, or as another member, is not to be taken in.
     pub(super) fn forget_who_is_gone(&mut self) {
-        self.members.keep_joining(|member| self.bonds.member(member).is_some());
+        let members = self.running.as_ref().map(|it| it.view.borrow().members.clone());
+        let is_new = |member: &MemberId| !members.as_ref().is_some_and(|all| all.contains(member));
+        self.members.keep_joining(|member| is_new(member) && self.bonds.member(member).is_some());
     }
 
     /// At the leader: sees whether somebody is to be taken in, or out, and begins with it.

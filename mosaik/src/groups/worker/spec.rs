@@ -44,9 +44,8 @@ pub(super) fn formation(core: &Core, clock: &Clock) -> formation::Config {
     formation.date_us = u64::try_from(clock.now().timestamp_micros()).unwrap_or(0);
     // A lease is a few round trips.
     let lease = consensus.lease();
-    formation.answer_within = formation.answer_within.max(lease / 2);
-    formation.turn = formation.turn.max(formation.answer_within);
-    formation.grant_for = formation.grant_for.max(formation.answer_within * 3);
+    formation.gather_for = formation.gather_for.max(lease * 2);
+    formation.turn = formation.turn.max(lease / 2);
     formation.retry = formation.retry.max(lease);
     formation.abandon_after = formation.abandon_after.max(lease * 4);
     formation.dissolve_after = formation.dissolve_after.max(lease * 8);

@@ -120,13 +120,17 @@ pub(super) fn formation_view(running: &Running) -> formation::RaftView {
             learners: view.members.learners.clone(),
             committed: !view.changing,
         },
-        stored_by: if leading && !flags.open { stored_by(running) } else { BTreeSet::new() },
+        stored_by: if leading && !flags.open {
+            stored_by(running, view.members.at)
+        } else {
+            BTreeSet::new()
+        },
     }
 }
 
-/// Whose logs are known to hold the first entry.
-fn stored_by(running: &Running) -> BTreeSet<MemberId> {
+/// Returns the members that have acknowledged the log entry at `index`.
+fn stored_by(running: &Running, index: u64) -> BTreeSet<MemberId> {
     let others = running.node.progress().into_iter();
-    let stored = others.filter(|other| other.matched.is_some()).map(|other| other.member);
+    let stored = others.filter(|other| other.matched >= Some(index)).map(|other| other.member);
     stored.chain([running.node.me()]).collect()
 }

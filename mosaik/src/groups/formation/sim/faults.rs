@@ -61,6 +61,14 @@ impl World {
         self.push(at, Event::Fault);
     }
 
+    /// Splits the network within the step that has just begun, with this probability.
+    pub(super) fn split_soon(&mut self, chance: f64) {
+        if self.rng.random_bool(chance) {
+            let at = self.soon(200);
+            self.push(at, Event::Split);
+        }
+    }
+
     pub(super) fn heal(&mut self) {
         self.note(|| "the network is whole".to_owned());
         self.cut.clear();

@@ -6,7 +6,6 @@ use rand::RngExt;
 use tokio::time::Instant;
 
 use super::{
-    plan::FAULTS,
     raft::Kind,
     world::{Event, World},
 };
@@ -70,13 +69,10 @@ impl World {
                     self.send_status(host, other, status.clone());
                 }
             }
-            Effect::Start { incarnation, founding, .. } => {
+            Effect::Start { incarnation, is_founder, .. } => {
                 let member = self.me(host);
-                let splits = founding.is_some() && self.rng.random_bool(0.4);
-                if splits && self.now < self.base + FAULTS {
-                    let at = self.soon(200);
-                    self.push(at, Event::Split);
-                }
+                let founding = is_founder.then(|| BTreeSet::from([member]));
+                self.split_soon(0.15);
                 let at = self.soon(60);
                 self.push(at, Event::Start { host, member, incarnation, founding });
             }
@@ -89,6 +85,7 @@ impl World {
                 self.push(at, Event::Drop { host, life, incarnation, only_at: Some(log_end) });
             }
             Effect::Propose(proposal) => {
+                self.split_soon(0.15);
                 let (at, member) = (self.soon(60), self.me(host));
                 self.push(at, Event::Propose { host, member, kind: Kind::Log(proposal) });
             }

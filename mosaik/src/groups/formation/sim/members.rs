@@ -49,6 +49,9 @@ impl World {
         for action in actions {
             self.note(|| format!("{host}: {action:?}"));
             self.act(host, action);
+            if !view.open {
+                self.split_soon(0.25);
+            }
         }
     }
 

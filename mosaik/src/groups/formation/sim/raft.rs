@@ -124,7 +124,7 @@ impl Raft {
         let commands = |log: &[Entry]| {
             log.iter().filter(|entry| matches!(entry.kind, Kind::Command(_))).count() as u64
         };
-        let stored = self.matched.iter().filter(|(_, (len, _))| *len > 0).map(|(it, _)| *it);
+        let stored = self.matched.iter().filter(|(_, (len, _))| *len > at).map(|(it, _)| *it);
         let stored_by = if self.leading && !applied.open {
             stored.chain([self.member]).collect()
         } else {

@@ -2,7 +2,6 @@
 //! all of them together is the simulation's.
 
 mod founding;
-mod grants;
 mod rivals;
 mod tenure;
 
@@ -174,10 +173,10 @@ fn proposed(effects: &[Effect]) -> Vec<Proposal> {
     proposed.collect()
 }
 
-/// What is started: with whom, if this node founds.
-fn started(effects: &[Effect]) -> Option<Option<BTreeSet<MemberId>>> {
+/// Returns `Some(true)` if the node founds, `Some(false)` if it joins.
+fn started(effects: &[Effect]) -> Option<bool> {
     effects.iter().find_map(|effect| match effect {
-        Effect::Start { founding, .. } => Some(founding.clone()),
+        Effect::Start { is_founder, .. } => Some(*is_founder),
         _ => None,
     })
 }

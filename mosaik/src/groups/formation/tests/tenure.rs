@@ -10,7 +10,7 @@ fn closed(stored: &[usize]) -> RaftView {
 }
 
 #[test]
-fn a_strict_group_opens_once_all_founders_have_stored_the_first_entry() {
+fn a_strict_group_opens_once_all_voters_have_stored_the_membership() {
     let mut node = Node::inside(0, strict(3), closed(&[0]));
     assert_eq!(proposed(&node.view(closed(&[0, 1]))), []);
     assert_eq!(proposed(&node.view(closed(&[0, 1, 2]))), [Proposal::Open]);
@@ -36,11 +36,50 @@ fn a_strict_group_that_cannot_open_is_dissolved() {
     assert_eq!(discarded(&node.view(dissolved)), Some(Discarded::Dissolved));
 }
 
+fn with_voters(configs: &[&[usize]], mut view: RaftView) -> RaftView {
+    let set = |places: &&[usize]| places.iter().copied().map(member).collect();
+    view.membership.configs = configs.iter().map(set).collect();
+    view
+}
+
 #[test]
-fn an_elastic_group_opens_at_once() {
-    let mut node = Node::new(0, elastic());
-    node.formation.phase = Some(Phase::Member(Tenure::new(OURS())));
-    assert_eq!(proposed(&node.view(closed(&[0]))), [Proposal::Open]);
+fn an_elastic_group_opens_at_once_or_waits_a_second_for_the_candidates_in_sight() {
+    for (candidates, delay) in [(0, 0), (2, 1000)] {
+        let mut node = Node::new(0, elastic());
+        node.formation.phase = Some(Phase::Member(Tenure::new(OURS())));
+        (1..=candidates).for_each(|place| drop(node.bonded(idle(place))));
+        let at_once = node.view(with_voters(&[&[0]], closed(&[0])));
+        assert_eq!(proposed(&at_once).is_empty(), delay > 0);
+        assert_eq!(proposed(&[at_once, node.waits(ms(delay))].concat()), [Proposal::Open]);
+    }
+}
+
+#[test]
+fn a_strict_group_does_not_open_with_too_few_voters_or_a_joint_configuration() {
+    for configs in [&[&[0][..]][..], &[&[0], &[0, 1, 2]]] {
+        let mut node = Node::inside(0, strict(3), with_voters(configs, closed(&[0, 1, 2])));
+        assert_eq!(proposed(&node.waits(ms(10_500))), [Proposal::Dissolve]);
+    }
+}
+
+#[test]
+fn a_founding_dissolves_for_an_older_one_and_for_an_open_one() {
+    for (rival, open, dissolves) in [(0, false, true), (2, false, false), (2, true, true)] {
+        let mut node = Node::inside(0, strict(3), closed(&[0]));
+        let effects = node.bonded(Status { open, ..leading(3, incarnation(rival)) });
+        assert_eq!(proposed(&effects) == [Proposal::Dissolve], dissolves);
+    }
+}
+
+#[test]
+fn a_member_leaves_a_leaderless_founding_only_before_its_promise() {
+    let leaves = |configs| {
+        let view = RaftView { open: false, ..following(1, 0, OURS()) };
+        let effects = Node::inside(1, strict(3), with_voters(configs, view)).waits(ms(60_000));
+        effects.iter().any(|effect| matches!(effect, Effect::Abandon { log_end: Some(5), .. }))
+    };
+    assert!(leaves(&[&[0]]) && leaves(&[&[0], &[0, 1, 2]]));
+    assert!(!leaves(&[&[0, 1, 2]]) && !leaves(&[&[0, 1, 2], &[0, 1, 2, 3, 4]]));
 }
 
 #[test]
