@@ -495,7 +495,9 @@ impl DiscoveryState {
         let interval = guard.state.announce_interval();
         let is_recent = |time: u64| time.saturating_add(guard.state.beat_step()) > now;
         let version = local.update_version();
-        let is_alive = |beat: &Beat| beat.version() == version && is_recent(beat.time());
+        let is_alive = |beat: &Beat| {
+            beat.version() == version && is_recent(beat.time()) && !guard.state.has_outgrown(beat)
+        };
         // A new record serves as a heartbeat, unless peers need the stretched interval or must
         // fetch the record.
         let is_enough = local.beat().is_none()

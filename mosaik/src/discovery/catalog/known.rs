@@ -2,7 +2,7 @@
 
 use std::cmp::max;
 
-use super::rules::{Rules, TOLD_AT_ONCE};
+use super::rules::{Rules, TOLD_AT_ONCE, has_outgrown};
 use crate::{
     discovery::{
         beat::{Beat, Departure},
@@ -64,6 +64,8 @@ struct GossipedState {
     /// The newest version that a heartbeat named.
     version: PeerEntryVersion,
     alive_at: u64,
+    /// The interval that the heartbeat named, in microseconds.
+    interval: u64,
 }
 
 /// The kind of update to gossip about a peer.
@@ -183,12 +185,14 @@ impl CatalogPeer {
             departed: self.departed.clone(),
             version: self.beat.as_ref().map(Beat::version).unwrap_or_default(),
             alive_at: self.alive_at(),
+            interval: self.beat.as_ref().map_or(0, Beat::interval),
         };
         let told = &self.told;
         let news = if (known.entry, &known.departed) != (told.entry, &told.departed) {
             News::Record
         } else if known.version > told.version
             || known.alive_at > told.alive_at.saturating_add(step)
+            || has_outgrown(known.interval, told.interval, rules)
         {
             News::Beat
         } else {

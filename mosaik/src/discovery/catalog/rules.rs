@@ -116,6 +116,12 @@ impl Rules {
     }
 }
 
+/// Returns true if a node's interval has grown by more than an eighth since it announced `named`.
+/// Its peers would then miss its next heartbeat, and may purge it.
+pub(super) fn has_outgrown(interval: u64, named: u64, rules: &Rules) -> bool {
+    interval - interval / 9 > max(named, rules.announce_interval)
+}
+
 fn stretched(size: usize) -> u64 {
     INTERVAL_PER_PEER.saturating_mul(size as u64)
 }

@@ -410,6 +410,15 @@ impl CatalogState {
         span_micros(self.announce_interval()) / BEAT_STEPS
     }
 
+    /// Returns true if the network has grown so much that `beat` names too short an interval.
+    pub(crate) fn has_outgrown(&self, beat: &Beat) -> bool {
+        super::rules::has_outgrown(
+            span_micros(self.announce_interval()),
+            beat.interval(),
+            &self.rules,
+        )
+    }
+
     /// Returns true if the rate limit allows gossip about a peer.
     pub(crate) fn may_tell(&self, peer: &PeerId, now: u64) -> bool {
         self.known.get(peer).is_none_or(|known| known.may_tell(now, &self.rules))

@@ -114,3 +114,25 @@ async fn what_breaks_the_rules_of_a_sync_is_refused_and_counted() {
     assert_eq!(refusals.of(Refusal::Oversized), 1);
     assert_eq!(SyncError::TooMuch.refusal(), Some(Refusal::Flooded));
 }
+
+/// The configured interval is an eighth of the stretched one, as it is among 3,600 nodes.
+#[tokio::test(start_paused = true)]
+async fn no_node_is_missed_while_the_interval_stretches_after_a_common_start() {
+    let world = World::new(620);
+    let config = || Config::builder().with_announce_interval(SECOND / 2);
+    let mut nodes = vec![world.node(1, config())];
+    let first = nodes[0].id();
+    nodes.extend((2..=40).map(|seed| world.node(seed, config().with_bootstrap(first))));
+    converged(&nodes, SECOND).await;
+    sleep(SECOND).await;
+    for _ in 0..8 {
+        for node in &nodes {
+            let shared = node.discovery.shared();
+            let is_missed = |peer: &&Node| {
+                shared.read(|state| state.missed_at(&peer.id())).is_some_and(|at| at < shared.now())
+            };
+            assert_eq!(nodes.iter().filter(is_missed).count(), 0);
+        }
+        sleep(SECOND / 2).await;
+    }
+}
