@@ -4,25 +4,14 @@
 use bytes::{BufMut, BytesMut};
 use serde::Serialize;
 
+use crate::schema::varint;
+pub(crate) use crate::schema::varint::{len as number_len, put as put_number};
 use crate::schema::{self, EncodeError};
 
 /// The bytes are not a valid command.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Malformed;
-
-pub(crate) fn put_number(out: &mut BytesMut, mut number: u64) {
-    while number >= 0x80 {
-        out.put_u8(number as u8 | 0x80);
-        number >>= 7;
-    }
-    out.put_u8(number as u8);
-}
-
-/// Returns the encoded length of a number, in bytes.
-pub(crate) fn number_len(number: u64) -> usize {
-    (64 - (number | 1).leading_zeros() as usize).div_ceil(7)
-}
 
 pub(crate) fn put_bytes(out: &mut BytesMut, bytes: &[u8]) {
     put_number(out, bytes.len() as u64);
@@ -47,10 +36,7 @@ pub(crate) fn put_value<T: Serialize + ?Sized>(
     let end = start + number_len(len as u64);
     out.put_bytes(0, end - start - 1);
     out.copy_within(start + 1..start + 1 + len, end);
-    for (place, byte) in out[start..end].iter_mut().enumerate() {
-        *byte = (len >> (7 * place)) as u8 | 0x80;
-    }
-    out[end - 1] &= 0x7f;
+    put_number(&mut &mut out[start..end], len as u64);
     Ok(())
 }
 
@@ -93,19 +79,9 @@ impl<'a> CommandReader<'a> {
     /// Reads a varint, which must be in its shortest form.
     #[inline]
     pub(crate) fn number(&mut self) -> Result<u64, Malformed> {
-        let mut number = 0_u64;
-        for place in 0..10 {
-            let byte = self.byte()?;
-            let bits = u64::from(byte & 0x7f);
-            if place == 9 && bits > 1 {
-                return Err(Malformed);
-            }
-            number |= bits << (7 * place);
-            if byte < 0x80 {
-                return if place > 0 && byte == 0 { Err(Malformed) } else { Ok(number) };
-            }
-        }
-        Err(Malformed)
+        let (number, rest) = varint::take_u64(self.0).map_err(|_| Malformed)?;
+        self.0 = rest;
+        Ok(number)
     }
 
     #[inline]

@@ -11,6 +11,7 @@ mod tests;
 
 pub use error::DecodeError;
 
+use super::varint;
 use std::cell::Cell;
 
 use serde::de::{self, Visitor};
@@ -85,31 +86,15 @@ pub(super) struct BoundedDecoder<'de> {
 }
 
 macro_rules! varint {
-    ($($name:ident: $integer:ty),* $(,)?) => {$(
-        /// Reads a varint: seven bits per byte, lowest first. Accepts only the shortest form.
+    ($($name:ident: $integer:ty = $take:ident),* $(,)?) => {$(
         #[inline]
         fn $name(&mut self) -> Result<$integer> {
-            const MAX_BYTES: usize = <$integer>::BITS.div_ceil(7) as usize;
-            const LAST_BYTE_MAX: u8 = (1 << (<$integer>::BITS % 7)) - 1;
-
-            let mut value = 0;
-            for (i, &byte) in self.input.iter().take(MAX_BYTES).enumerate() {
-                value |= <$integer>::from(byte & 0x7f) << (7 * i);
-                if byte < 0x80 {
-                    let too_long = i > 0 && byte == 0;
-                    let too_large = i == MAX_BYTES - 1 && byte > LAST_BYTE_MAX;
-                    if too_long || too_large {
-                        return Err(DecodeError::BadInteger);
-                    }
-                    self.input = &self.input[i + 1..];
-                    return Ok(value);
-                }
-            }
-            Err(if self.input.len() < MAX_BYTES {
-                DecodeError::UnexpectedEnd
-            } else {
-                DecodeError::BadInteger
-            })
+            let (number, rest) = varint::$take(self.input).map_err(|error| match error {
+                varint::VarintError::Incomplete => DecodeError::UnexpectedEnd,
+                varint::VarintError::Invalid => DecodeError::BadInteger,
+            })?;
+            self.input = rest;
+            Ok(number)
         }
     )*};
 }
@@ -128,7 +113,12 @@ impl<'de> BoundedDecoder<'de> {
         }
     }
 
-    varint! { varint_u16: u16, varint_u32: u32, varint_u64: u64, varint_u128: u128 }
+    varint! {
+        varint_u16: u16 = take_u16,
+        varint_u32: u32 = take_u32,
+        varint_u64: u64 = take_u64,
+        varint_u128: u128 = take_u128,
+    }
 
     #[inline]
     fn byte(&mut self) -> Result<u8> {

@@ -14,6 +14,7 @@ mod shape;
 mod std_types;
 mod symmetry;
 mod trace;
+pub(crate) mod varint;
 
 #[cfg(test)]
 mod tests;

@@ -7,6 +7,8 @@
 use bytes::Bytes;
 use thiserror::Error;
 
+use crate::schema::varint::{self, VarintError};
+
 /// The largest encoded datum, in bytes: 16 MiB. Sending a larger one fails and returns the datum.
 pub(crate) const MAX_DATUM_BYTES: usize = 16 * 1024 * 1024;
 /// The longest length prefix: four groups of seven bits hold [`MAX_DATUM_BYTES`].
@@ -117,15 +119,9 @@ pub(super) enum FrameError {
 /// The length prefix of a frame: its bytes, and how many there are.
 pub(super) fn prefix(length: usize) -> ([u8; MAX_PREFIX], usize) {
     let mut out = [0; MAX_PREFIX];
-    let mut rest = length;
-    let mut at = 0;
-    while rest >= 0x80 && at < MAX_PREFIX - 1 {
-        out[at] = (rest as u8 & 0x7f) | 0x80;
-        rest >>= 7;
-        at += 1;
-    }
-    out[at] = rest as u8;
-    (out, at + 1)
+    let length = length.min(MARK_LENGTH) as u64;
+    varint::put(&mut &mut out[..], length);
+    (out, varint::len(length))
 }
 
 /// Parses the length prefix at the start of `bytes`; `None` if it is incomplete.
@@ -141,22 +137,16 @@ fn read_prefix(bytes: &[u8]) -> Result<Option<FramePrefix>, FrameError> {
 }
 
 fn read_long_prefix(bytes: &[u8]) -> Result<Option<FramePrefix>, FrameError> {
-    let mut length = 0;
-    for (at, byte) in bytes.iter().take(MAX_PREFIX).enumerate() {
-        length |= usize::from(byte & 0x7f) << (7 * at);
-        if byte & 0x80 == 0 {
-            return match length {
-                0..=MAX_DATUM_BYTES => {
-                    Ok(Some(FramePrefix { length, prefix: at + 1, is_mark: false }))
-                }
-                MARK_LENGTH => {
-                    Ok(Some(FramePrefix { length: MARK_BODY, prefix: at + 1, is_mark: true }))
-                }
-                _ => Err(FrameError::TooLong),
-            };
-        }
+    let (length, prefix) = match varint::take_u32(bytes) {
+        Ok((length, rest)) => (length as usize, bytes.len() - rest.len()),
+        Err(VarintError::Incomplete) if bytes.len() < MAX_PREFIX => return Ok(None),
+        Err(_) => return Err(FrameError::TooLong),
+    };
+    match length {
+        0..=MAX_DATUM_BYTES => Ok(Some(FramePrefix { length, prefix, is_mark: false })),
+        MARK_LENGTH => Ok(Some(FramePrefix { length: MARK_BODY, prefix, is_mark: true })),
+        _ => Err(FrameError::TooLong),
     }
-    if bytes.len() < MAX_PREFIX { Ok(None) } else { Err(FrameError::TooLong) }
 }
 
 /// Splits what arrives on a data stream into frames.

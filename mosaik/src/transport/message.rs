@@ -15,7 +15,10 @@ use super::{
     link::Link,
     stream::{RecvStream, SendStream},
 };
-use crate::schema::{self, DecodeError};
+use crate::schema::{
+    self, DecodeError,
+    varint::{self, VarintError},
+};
 
 /// Longest length prefix: 32 bits in groups of seven.
 const MAX_PREFIX: usize = 5;
@@ -203,12 +206,8 @@ impl MessageReader {
     }
 }
 
-pub(super) fn put_length(buf: &mut BytesMut, mut length: u32) {
-    while length >= 0x80 {
-        buf.extend_from_slice(&[(length as u8) | 0x80]);
-        length >>= 7;
-    }
-    buf.extend_from_slice(&[length as u8]);
+pub(super) fn put_length(buf: &mut BytesMut, length: u32) {
+    varint::put(buf, length.into());
 }
 
 /// Splits one whole message off the front of what has arrived.
@@ -237,14 +236,11 @@ fn within(length: u64, limit: usize) -> Result<usize, MessageError> {
 
 /// Parses a length prefix into its value and its size; `None` if it is incomplete.
 fn read_length(bytes: &[u8]) -> Result<Option<(u64, usize)>, MessageError> {
-    let mut length = 0u64;
-    for (i, byte) in bytes.iter().take(MAX_PREFIX).enumerate() {
-        length |= u64::from(byte & 0x7f) << (7 * i);
-        if byte & 0x80 == 0 {
-            return Ok(Some((length, i + 1)));
-        }
+    match varint::take_u32(bytes) {
+        Ok((length, rest)) => Ok(Some((length.into(), bytes.len() - rest.len()))),
+        Err(VarintError::Incomplete) => Ok(None),
+        Err(VarintError::Invalid) => Err(MessageError::Malformed),
     }
-    if bytes.len() < MAX_PREFIX { Ok(None) } else { Err(MessageError::Malformed) }
 }
 
 #[cfg(test)]

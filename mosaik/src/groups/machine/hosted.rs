@@ -10,10 +10,11 @@ use bytes::{Bytes, BytesMut};
 use serde::Serialize;
 
 use super::{ApplyContext, Reply, StateMachine, restored};
+use crate::schema::varint;
 use crate::{
     groups::{
         index::Index,
-        state::{Answer, Call, Calls, varint},
+        state::{Answer, Call, Calls},
     },
     id::Digest,
     schema::{self, DecodeError, EncodeError},
@@ -289,7 +290,7 @@ fn encode_all<R: Serialize>(responses: &[R], scratch: &mut BytesMut) -> Answer {
         if schema::encode_into(response, scratch).is_err() {
             return Answer::Unencodable;
         }
-        varint::put(&mut out, scratch.len() as u32);
+        varint::put(&mut out, scratch.len() as u64);
         out.extend_from_slice(scratch);
     }
     Answer::Applied(Reply::new(&out))

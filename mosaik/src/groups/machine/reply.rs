@@ -5,10 +5,8 @@ use std::fmt;
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, de::DeserializeOwned};
 
-use crate::{
-    groups::state::varint,
-    schema::{self, DecodeError},
-};
+use crate::schema::varint;
+use crate::schema::{self, DecodeError};
 
 /// Most responses are a number or two: these are kept without an allocation.
 const SMALL: usize = 22;
@@ -57,7 +55,7 @@ impl Reply {
         let mut rest = self.as_bytes();
         let mut responses = Vec::with_capacity(commands.min(rest.len()));
         while !rest.is_empty() {
-            let (len, after) = varint::take(rest).ok_or(DecodeError::BadInteger)?;
+            let (len, after) = varint::take_u32(rest).map_err(|_| DecodeError::BadInteger)?;
             let (response, after) =
                 after.split_at_checked(len as usize).ok_or(DecodeError::UnexpectedEnd)?;
             responses.push(schema::decode(response)?);

@@ -10,7 +10,6 @@ mod run;
 mod session;
 mod snapshot;
 mod start;
-pub(super) mod varint;
 
 #[cfg(test)]
 mod properties;

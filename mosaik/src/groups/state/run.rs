@@ -2,7 +2,8 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::{session::SessionId, varint};
+use super::session::SessionId;
+use crate::schema::varint;
 
 /// The session, the first sequence number, the lowest unanswered one, the number of calls.
 const HEAD_BYTES: usize = 8 + 8 + 8 + 4;
@@ -49,12 +50,12 @@ impl RunBuilder {
     fn call(&mut self, commands: u32) {
         self.calls += 1;
         self.commands += commands;
-        varint::put(&mut self.out, commands);
+        varint::put(&mut self.out, commands.into());
     }
 
     fn command(&mut self, command: &[u8]) {
         // A command is limited to some megabytes where it is taken.
-        varint::put(&mut self.out, command.len() as u32);
+        varint::put(&mut self.out, command.len() as u64);
         self.out.extend_from_slice(command);
     }
 
@@ -128,10 +129,8 @@ pub(crate) struct Call<'a> {
 
 /// What a call of commands of these lengths takes in a run.
 pub(crate) fn call_bytes(count: u32, lengths: impl Iterator<Item = usize>) -> usize {
-    let command = |length: usize| {
-        varint::len(u32::try_from(length).unwrap_or(u32::MAX)).saturating_add(length)
-    };
-    lengths.map(command).fold(varint::len(count), usize::saturating_add)
+    let command = |length: usize| varint::len(length as u64).saturating_add(length);
+    lengths.map(command).fold(varint::len(count.into()), usize::saturating_add)
 }
 
 impl<'a> Runs<'a> {
@@ -207,7 +206,7 @@ impl<'a> Iterator for Calls<'a> {
         if self.left == 0 {
             return None;
         }
-        let (commands, rest) = varint::take(self.rest)?;
+        let (commands, rest) = varint::take_u32(self.rest).ok()?;
         let call = Call { rest, left: commands };
         let mut end = call;
         for _ in 0..commands {
@@ -239,7 +238,7 @@ impl<'a> Iterator for Call<'a> {
         if self.left == 0 {
             return None;
         }
-        let (len, rest) = varint::take(self.rest)?;
+        let (len, rest) = varint::take_u32(self.rest).ok()?;
         let (command, rest) = rest.split_at_checked(len as usize)?;
         self.rest = rest;
         self.left -= 1;
