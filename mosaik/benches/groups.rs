@@ -20,6 +20,7 @@ async fn main() {
     // What a command or a strong read of three members cannot do without.
     let round_trip = ("round-trip", Unit::Seconds, Goal::None);
     figures.alone_all([round_trip], async |span| [raw::ping_pong(span).await]).await;
+    load::latencies(&mut figures).await;
     load::all_commands(&mut figures).await;
     load::all_reads(&mut figures).await;
     life::all_online(&mut figures).await;

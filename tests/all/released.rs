@@ -9,16 +9,12 @@ use std::{
 };
 
 use mosaik::{
-    Bytes, Network,
-    collections::Version,
+    Network,
     discovery::NodeTicket,
     futures::StreamExt,
-    groups::{ConsensusConfig, Group, GroupKey, Index, Quorum},
+    groups::{ConsensusConfig, Group, GroupEvent, GroupKey, Quorum},
 };
-use mosaik_tests::{
-    Counter, NodeProcess, eventually, lone, map_node, private_dir, secs, surely, unique_name,
-    within,
-};
+use mosaik_tests::{Counter, NodeProcess, lone, private_dir, secs, unique_name, within};
 
 /// Starts the test node of the other release.
 fn released(arguments: &[&str]) -> NodeProcess {
@@ -110,119 +106,21 @@ fn join(node: &Network) -> Group<Counter> {
         .join()
 }
 
-/// Two members of the other release and one of today.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs a node of an earlier release: tests/released.sh nodes"]
-async fn they_are_one_group_whoever_leads() {
+async fn its_members_of_groups_are_refused_with_both_versions() {
     let name = unique_name();
     let node = lone(&name).build().await.unwrap();
-    let mut others = [released(&[&name, "group", "fast"]), released(&[&name, "group", "fast"])];
-    let known = others[0].ticket().clone();
-    others[1].say(&format!("know {known}"));
-    for other in &others {
-        meet(&node, other.ticket()).await;
-    }
     let group = join(&node);
-    within(secs(30), "the group's start", group.when().online()).await;
-
-    let us = node.local().id();
-    let (mut total, mut we_led, mut they_led) = (0, false, false);
-    while !(we_led && they_led) {
-        let leader = group.leader().expect("the group is online");
-        total += 2;
-        let added = within(secs(20), "our command", surely(&group, 1)).await.unwrap();
-        assert_eq!(added, total - 1);
-        others[0].say("add 1");
-        let answer = format!("added {total}");
-        while others[0].line() != answer {}
-
-        if leader == us {
-            we_led = true;
-            within(secs(10), "handing over", group.step_down()).await.unwrap();
-        } else {
-            they_led = true;
-            let leads = others.iter().find(|other| other.ticket().address().id == leader);
-            let paused = leads.expect("one of the three leads");
-            paused.pause();
-            eventually(secs(20), "another leader", || group.leader() != Some(leader)).await;
-            paused.resume();
-        }
-        within(secs(20), "the next leader", group.when().online()).await;
-    }
-    eventually(secs(10), "the last command", || group.read(|counter| counter.total) == total).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs a node of an earlier release: tests/released.sh nodes"]
-async fn they_share_a_map() {
-    let name = unique_name();
-    let node = lone(&name).build().await.unwrap();
-    let mut other = released(&[&name, "map", "elastic"]);
+    let mut events = group.events();
+    let other = released(&[&name, "group", "fast"]);
     meet(&node, other.ticket()).await;
-    other.say("write");
-    assert_eq!(other.line(), "online");
-    let map = map_node::Entries::writer_with_config(
-        &node,
-        map_node::ID,
-        map_node::config(Quorum::Elastic),
-    );
-    within(secs(20), "the map", map.when().online()).await;
-
-    for line in ["insert theirs", "insert-for brief 60000", "insert-while-member bound"] {
-        other.say(line);
-        let version = Version(Index(other.line().parse().unwrap()));
-        within(secs(10), "their write", map.when().reaches(version)).await;
-    }
-    for key in ["theirs", "brief", "bound"] {
-        assert!(map.contains_key(&key.to_owned()), "{key} is missing");
-    }
-
-    // Enough for a snapshot, from which a reader of the other release begins.
-    let entries = (0..2 * map_node::SNAPSHOT_EVERY).map(|key| (key.to_string(), Bytes::new()));
-    let mut version = Version::default();
-    for (key, value) in entries {
-        version = within(secs(10), "our write", map.insert(key, value)).await.unwrap();
-    }
-    let mut reader = released(&[&name, "map", "elastic"]);
-    reader.say(&format!("know {}", node.local().ticket()));
-    reader.say("read");
-    assert_eq!(reader.line(), "reading");
-    for node in [&mut other, &mut reader] {
-        node.say("read");
-        assert_eq!(node.line(), "reading");
-        node.say(&format!("reach {}", version.0.0));
-        assert_eq!(node.line(), map.len().to_string());
-    }
-}
-
-/// Renewing is written in words that the earlier release knows: both end entries at the same time.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs a node of an earlier release: tests/released.sh nodes"]
-async fn they_agree_on_entries_that_today_renews() {
-    let name = unique_name();
-    let node = lone(&name).build().await.unwrap();
-    let mut other = released(&[&name, "map", "elastic"]);
-    meet(&node, other.ticket()).await;
-    other.say("write");
-    assert_eq!(other.line(), "online");
-    let config = map_node::config(Quorum::Elastic);
-    let map = map_node::Entries::writer_with_config(&node, map_node::ID, config);
-    within(secs(20), "the map", map.when().online()).await;
-    for line in ["insert-for short 60000", "insert-for long 3000"] {
-        other.say(line);
-        let version = Version(Index(other.line().parse().unwrap()));
-        within(secs(10), "their write", map.when().reaches(version)).await;
-    }
-    for (key, seconds) in [("short", 4), ("long", 60)] {
-        let renewed = map.renew(&key.to_owned(), secs(seconds));
-        assert!(within(secs(10), "a renewal", renewed).await.unwrap().1);
-    }
-    // The other one would be over by then.
-    eventually(secs(20), "the end of the short one", || map.len() == 1).await;
-    let version =
-        within(secs(10), "a write", map.insert("new".into(), Bytes::new())).await.unwrap();
-    other.say("read");
-    assert_eq!(other.line(), "reading");
-    other.say(&format!("reach {}", version.0.0));
-    assert_eq!((other.line(), map.len()), ("2".to_owned(), 2));
+    let refusal = GroupEvent::ConfigMismatch {
+        peer: other.ticket().address().id,
+        field: "protocol version",
+        ours: "3".into(),
+        theirs: "1".into(),
+    };
+    assert_eq!(within(secs(10), "the refusal", events.recv()).await, Ok(refusal));
+    assert!(group.bonds().is_empty());
 }

@@ -1,8 +1,7 @@
 //! Whether heartbeats come in time beside other traffic of the same nodes.
 //!
 //! What is measured is a strong read, at its leader, of a group that does nothing else: that is one
-//! heartbeat to each of the two other members, and the answer of the first that does, through the
-//! same tasks, streams and queues as the heartbeats of the clock.
+//! request to another member on the control lane, as the shared heartbeat is.
 
 use std::{
     sync::{

@@ -48,12 +48,17 @@ pub async fn all(figures: &mut Figures) {
     let seconds = if figures.is_quick() { 2 } else { 5 };
     let run = |members, groups| move |_| measure(members, groups, seconds);
     let cases = [
-        ("idle/100-over-3-memory", Unit::Bytes, Goal::None),
-        ("idle/100-over-3-cpu", Unit::Share, Goal::Itself(0.15)),
+        ("idle/100-over-3-memory", Unit::Bytes, Goal::Itself(60e6)),
+        ("idle/100-over-3-cpu", Unit::Share, Goal::Itself(0.02)),
     ];
     figures.compare_all(cases, run(3, 100), run(3, 0)).await;
     let cases = [
-        ("idle/1000-single-memory", Unit::Bytes, Goal::Itself(150e6)),
+        ("idle/1000-over-3-memory", Unit::Bytes, Goal::Itself(400e6)),
+        ("idle/1000-over-3-cpu", Unit::Share, Goal::Itself(0.04)),
+    ];
+    figures.compare_all(cases, run(3, 1000), run(3, 0)).await;
+    let cases = [
+        ("idle/1000-single-memory", Unit::Bytes, Goal::Itself(50e6)),
         ("idle/1000-single-cpu", Unit::Share, Goal::Itself(0.05)),
     ];
     figures.compare_all(cases, run(1, 1000), run(1, 0)).await;

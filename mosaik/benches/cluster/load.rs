@@ -81,7 +81,7 @@ async fn queries(
 /// The goals are for three members, small commands, and a caller at the leader.
 fn command_goals(in_flight: usize) -> [Goal; 2] {
     match in_flight {
-        1 => [Goal::None, Goal::Itself(200e-6)],
+        1 => [Goal::None; 2],
         64 => [Goal::Itself(80e3), Goal::None],
         _ => [Goal::Itself(250e3), Goal::None],
     }
@@ -89,7 +89,7 @@ fn command_goals(in_flight: usize) -> [Goal; 2] {
 
 fn strong_goals(in_flight: usize) -> [Goal; 2] {
     match in_flight {
-        1 => [Goal::None, Goal::Itself(150e-6)],
+        1 => [Goal::None; 2],
         _ => [Goal::Itself(100e3), Goal::None],
     }
 }
@@ -115,6 +115,37 @@ async fn print<O>(
 /// In a quick run there are too many of these for the usual span.
 fn short(figures: &Figures, span: Duration) -> Duration {
     if figures.is_quick() { span * 3 / 7 } else { span }
+}
+
+/// One write or strong read at a time in a group of three. The twin is a raw round trip between two
+/// runtimes, so the ratios count round trips.
+pub async fn latencies(figures: &mut Figures) {
+    let cases = [
+        ("write", "leader", 2.5),
+        ("write", "follower", 3.5),
+        ("read", "leader", 1.3),
+        ("read", "follower", 2.3),
+    ];
+    let other = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_all()
+        .build()
+        .expect("a runtime");
+    for (call, from, goal) in cases {
+        let name = format!("latency/{call}-{from}");
+        if !figures.wants(&name) {
+            continue;
+        }
+        let cluster = Cluster::<Counter>::found(3).await;
+        let group = if from == "leader" { cluster.leader() } else { cluster.follower() };
+        let ours = async |span| match call {
+            "write" => commands(group, span, 1, 64).await[1],
+            _ => queries(group, span, 1, Consistency::Strong).await[1],
+        };
+        let twin = |span| crate::raw::round_trip(span, other.handle());
+        figures.compare(&name, Unit::Seconds, Goal::Ratio(goal), ours, twin).await;
+    }
+    other.shutdown_background();
 }
 
 /// Commands, from the leader and from a follower.

@@ -9,6 +9,7 @@ use mosaik::{
         endpoint::{Connection, presets},
     },
 };
+use tokio::runtime::Handle;
 
 use crate::figures::{Meter, median, rate_of};
 
@@ -26,11 +27,11 @@ async fn endpoint() -> Endpoint {
     builder.bind().await.expect("an endpoint")
 }
 
-/// Two endpoints, and a connection as seen from both.
-async fn pair() -> ([Endpoint; 2], [Connection; 2]) {
-    let (a, b) = (endpoint().await, endpoint().await);
+/// Two endpoints, and a connection as seen from both. The second runs on `other`.
+async fn pair(other: &Handle) -> ([Endpoint; 2], [Connection; 2]) {
+    let (a, b) = (endpoint().await, other.spawn(endpoint()).await.expect("an endpoint"));
     let addr = EndpointAddr::new(b.id()).with_ip_addr(b.bound_sockets()[0]);
-    let accepting = tokio::spawn({
+    let accepting = other.spawn({
         let b = b.clone();
         async move { b.accept().await.expect("a dial").await.expect("a connection") }
     });
@@ -42,7 +43,7 @@ async fn pair() -> ([Endpoint; 2], [Connection; 2]) {
 /// Frames a second, each a length and `size` bytes, gathered into chunks by the sender.
 #[allow(dead_code, reason = "each bench uses some")]
 pub async fn rate(span: Duration, size: usize) -> f64 {
-    let (endpoints, [there, here]) = pair().await;
+    let (endpoints, [there, here]) = pair(&Handle::current()).await;
     let begun = Instant::now();
     let sending = tokio::spawn(async move {
         let mut stream = there.open_uni().await.expect("a stream");
@@ -115,12 +116,7 @@ pub async fn rate(span: Duration, size: usize) -> f64 {
 /// Requests a second of `size` bytes, so many in flight, each answered with `answer` on a stream of its own
 /// by a task of its own, on the other runtime.
 #[allow(dead_code, reason = "each bench uses some")]
-pub async fn requests(
-    span: Duration,
-    in_flight: usize,
-    answer: Bytes,
-    other: &tokio::runtime::Handle,
-) -> f64 {
+pub async fn requests(span: Duration, in_flight: usize, answer: Bytes, other: &Handle) -> f64 {
     let here = endpoint().await;
     let there = other.spawn(endpoint()).await.expect("an endpoint");
     let addr = EndpointAddr::new(there.id()).with_ip_addr(there.bound_sockets()[0]);
@@ -158,8 +154,13 @@ pub async fn requests(
 /// The median time of 64 bytes there and back on one open stream, in seconds.
 #[allow(dead_code, reason = "each bench uses some")]
 pub async fn ping_pong(span: Duration) -> f64 {
-    let (endpoints, [there, here]) = pair().await;
-    let echo = tokio::spawn(async move {
+    round_trip(span, &Handle::current()).await
+}
+
+/// The same with the other end on the runtime `other`.
+pub async fn round_trip(span: Duration, other: &Handle) -> f64 {
+    let (endpoints, [there, here]) = pair(other).await;
+    let echo = other.spawn(async move {
         let (mut send, mut recv) = here.accept_bi().await.expect("a stream");
         while let Ok(Some(chunk)) = recv.read_chunk(usize::MAX).await {
             send.write_chunk(chunk).await.expect("written");

@@ -80,8 +80,7 @@ pub enum GroupEvent {
         reason: LeaveReason,
     },
     /// The group began with another state than the one that this member has joined with: with that of
-    /// its founder, which counts for all. Told before the group is online, or soon after it to a
-    /// member that has got the state as a snapshot.
+    /// its founder, which counts for all. Told before the group is online.
     StartReplaced,
     /// The group takes commands.
     Online,
@@ -119,7 +118,8 @@ pub enum GroupEvent {
         #[debug("{}", peer.fmt_short())]
         peer: PeerId,
         /// What they differ in: `"quorum"` (with the rule for rivals), `"storage"`,
-        /// `"validators"`, `"machine version"` or `"schema"`. Of several it is the first.
+        /// `"validators"`, `"machine version"` or `"schema"`. Of several it is the first. For a node
+        /// of an earlier release it is `"protocol version"`.
         field: &'static str,
         /// What this member has.
         ours: String,

@@ -3,7 +3,11 @@
 //! Later versions may extend messages: trailing fields are ignored, and an unknown variant is
 //! distinguished from malformed bytes.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::{
+    future::poll_fn,
+    sync::atomic::{AtomicBool, Ordering},
+    task::{Context, Poll, ready},
+};
 
 use bytes::{Buf, Bytes, BytesMut};
 use futures::FutureExt;
@@ -19,9 +23,6 @@ use crate::schema::{
     self, DecodeError,
     varint::{self, VarintError},
 };
-
-/// Longest length prefix: 32 bits in groups of seven.
-const MAX_PREFIX: usize = 5;
 
 /// Decodes a message; fields that a later version has appended to it are skipped.
 pub(crate) fn decode_message<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, MessageError> {
@@ -71,15 +72,23 @@ pub(crate) fn tell_refused(link: &Link, reason: CloseReason, protocol: &'static 
     }
 }
 
-/// Writes messages to a stream.
+/// A longer message is queued as it is; a shorter one is copied behind its length.
+const COPIED_BYTES: usize = 4 * 1024;
+/// The most chunks that are read at once to complete a message.
+const READ_CHUNKS: usize = 16;
+
+/// Writes messages to a stream. Dropping it unfinished resets the stream.
 #[derive(Debug)]
 pub(crate) struct MessageWriter {
     stream: SendStream,
+    /// The queue: `chunks`, then `tail`.
+    chunks: Vec<Bytes>,
+    tail: BytesMut,
 }
 
 impl MessageWriter {
     pub(crate) fn new(stream: SendStream) -> Self {
-        Self { stream }
+        Self { stream, chunks: Vec::new(), tail: BytesMut::new() }
     }
 
     /// Encodes and writes one message. Not cancel safe: after a cancelled call, reset the stream.
@@ -91,13 +100,44 @@ impl MessageWriter {
         self.send_bytes(body).await
     }
 
-    /// Writes one message that is encoded already.
+    /// Writes one encoded message. If the call is cancelled, the message stays queued.
     pub(crate) async fn send_bytes(&mut self, body: Bytes) -> Result<(), MessageError> {
-        let mut head = BytesMut::with_capacity(MAX_PREFIX);
+        self.push(body)?;
+        self.flush().await
+    }
+
+    /// Queues an encoded message for the next flush.
+    pub(crate) fn push(&mut self, body: Bytes) -> Result<(), MessageError> {
         let length = u32::try_from(body.len()).map_err(|_| MessageError::Encoding)?;
-        put_length(&mut head, length);
-        self.stream.write_all_chunks(&mut [head.freeze(), body]).await?;
+        put_length(&mut self.tail, length);
+        if body.len() <= COPIED_BYTES {
+            self.tail.extend_from_slice(&body);
+        } else {
+            self.chunks.extend([std::mem::take(&mut self.tail).freeze(), body]);
+        }
         Ok(())
+    }
+
+    pub(crate) fn queued_bytes(&self) -> usize {
+        self.tail.len() + self.chunks.iter().map(Bytes::len).sum::<usize>()
+    }
+
+    /// Hands the queued messages to the connection. Cancel safe.
+    pub(crate) async fn flush(&mut self) -> Result<(), MessageError> {
+        poll_fn(|cx| self.poll_flush(cx)).await
+    }
+
+    pub(crate) fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), MessageError>> {
+        if !self.tail.is_empty() {
+            self.chunks.push(std::mem::take(&mut self.tail).freeze());
+        }
+        while !self.chunks.is_empty() {
+            let mut rest = &mut self.chunks[..];
+            ready!(self.stream.poll_write_chunks(cx, &mut rest))?;
+            let left = rest.len();
+            self.chunks.drain(..self.chunks.len() - left);
+        }
+        Poll::Ready(Ok(()))
     }
 
     pub(crate) fn finish(&mut self) {
@@ -145,12 +185,19 @@ impl MessageReader {
     /// The bytes of the next message; they may hold the memory of the packets that they came in.
     /// Cancel safe.
     pub(crate) async fn next_bytes(&mut self) -> Result<Option<Bytes>, MessageError> {
+        poll_fn(|cx| self.poll_next_bytes(cx)).await
+    }
+
+    pub(crate) fn poll_next_bytes(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<Option<Bytes>, MessageError>> {
         loop {
             if let Some(message) = take_message(&mut self.arrived, self.limit)? {
-                return Ok(Some(message));
+                return Poll::Ready(Ok(Some(message)));
             }
-            if !self.read_more().await? {
-                return Ok(None);
+            if !ready!(self.poll_more(cx))? {
+                return Poll::Ready(Ok(None));
             }
         }
     }
@@ -174,26 +221,27 @@ impl MessageReader {
                     }
                 }
             }
-            if !self.read_more().await? {
+            if !poll_fn(|cx| self.poll_more(cx)).await? {
                 return Ok(None);
             }
         }
     }
 
-    /// Buffers the next chunk. Returns false if the stream ended between two messages.
-    async fn read_more(&mut self) -> Result<bool, MessageError> {
-        match self.stream.read_chunk().await? {
-            Some(chunk) if self.arrived.is_empty() => self.arrived = chunk,
-            Some(chunk) => {
-                // Copied once; from then on it grows in place.
-                let mut joined = BytesMut::from(std::mem::take(&mut self.arrived));
-                joined.extend_from_slice(&chunk);
-                self.arrived = joined.freeze();
-            }
-            None if self.arrived.is_empty() => return Ok(false),
-            None => return Err(MessageError::Truncated),
+    /// Returns false if the stream has ended between two messages.
+    fn poll_more(&mut self, cx: &mut Context<'_>) -> Poll<Result<bool, MessageError>> {
+        if self.arrived.is_empty() {
+            let read = self.stream.poll_read_chunks(cx, std::slice::from_mut(&mut self.arrived));
+            return Poll::Ready(Ok(ready!(read)?.is_some()));
         }
-        Ok(true)
+        let mut chunks = [const { Bytes::new() }; READ_CHUNKS];
+        let read = ready!(self.stream.poll_read_chunks(cx, &mut chunks))?;
+        let chunks = &chunks[..read.ok_or(MessageError::Truncated)?];
+        // Copied once; from then on it grows in place.
+        let mut joined = BytesMut::from(std::mem::take(&mut self.arrived));
+        joined.reserve(chunks.iter().map(Bytes::len).sum());
+        chunks.iter().for_each(|chunk| joined.extend_from_slice(chunk));
+        self.arrived = joined.freeze();
+        Poll::Ready(Ok(true))
     }
 
     /// Consumes the end of the stream if it has arrived, so that a drop sends no `STOP_SENDING`.

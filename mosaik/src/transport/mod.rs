@@ -120,10 +120,12 @@ pub(crate) enum StreamKind {
     Heartbeat = 6,
     /// A call of a function.
     Call = 7,
+    /// A request of one member of a group to another.
+    Group = 8,
 }
 
 impl StreamKind {
-    pub(crate) const ALL: [Self; 7] = [
+    pub(crate) const ALL: [Self; 8] = [
         Self::Gossip,
         Self::Sync,
         Self::Subscribe,
@@ -131,6 +133,7 @@ impl StreamKind {
         Self::Bond,
         Self::Heartbeat,
         Self::Call,
+        Self::Group,
     ];
 
     fn from_byte(byte: u8) -> Option<Self> {
@@ -144,11 +147,11 @@ impl StreamKind {
             Self::Gossip | Self::Sync => 8,
             Self::Ask => 16,
             Self::Subscribe => 4096,
-            Self::Call => 1024,
+            Self::Call | Self::Group => 1024,
             // One per group, and a second during a simultaneous open or a reopen.
             Self::Bond => 4096,
-            // One, and its successor.
-            Self::Heartbeat => 4,
+            // They overlap where the round trip is longer than their interval.
+            Self::Heartbeat => 64,
         }
     }
 }

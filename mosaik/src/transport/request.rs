@@ -15,7 +15,7 @@ use super::{
     BulkSlot, Link, StreamKind,
     close::CloseReason,
     error::{MessageError, OpenError, StreamError},
-    message::{MessageHead, MessageReader, put_length},
+    message::{MessageHead, MessageReader, MessageWriter, put_length},
     stream::{RecvStream, SendStream},
 };
 use crate::tasks::{timeout, timeout_at};
@@ -92,6 +92,21 @@ impl Link {
             Ok((response, took))
         };
         timeout(limits.time, pin!(exchange)).await.unwrap_or(Err(RequestError::TimedOut))
+    }
+
+    /// Sends a request behind a header, and waits for a response of at most 64 KiB. The stream ends
+    /// with the request, which saves a packet; the peer does not notice if the future is dropped.
+    pub(crate) async fn short_request(
+        &self,
+        kind: StreamKind,
+        header: Option<&[u8]>,
+        request: Bytes,
+    ) -> Result<Bytes, RequestError> {
+        let mut exchange = self.send_request(kind, header, request).await?;
+        exchange.send.finish();
+        let response = exchange.receive(SHORT_BYTES).await?.ok_or(RequestError::NoResponse)?;
+        exchange.conclude();
+        Ok(response)
     }
 
     /// Sends a request, and returns the exchange to read the response from. The optional `head` is
@@ -190,7 +205,7 @@ impl Exchange {
     /// Opens a stream of messages on the bulk lane, once the peer [accepts](Self::receive_stream)
     /// it.
     pub(crate) async fn send_stream(&mut self) -> Result<MessageSender, RequestError> {
-        Ok(MessageSender { send: self.open_bulk().await?, unsent: BytesMut::new() })
+        Ok(MessageSender(MessageWriter::new(self.open_bulk().await?)))
     }
 
     /// As [`Exchange::receive`], with a timeout.
@@ -264,7 +279,7 @@ impl Exchange {
                     self.flush().await
                 };
                 timeout_at(end, pin!(sending)).await.unwrap_or(Err(RequestError::TimedOut))?;
-                self.finish();
+                self.conclude();
             }
             Err(reason) => self.refuse(reason),
         }
@@ -306,41 +321,26 @@ impl Messages {
 
 /// Sends messages over the bulk lane. Dropping it unfinished resets the stream.
 #[derive(Debug)]
-pub(crate) struct MessageSender {
-    send: SendStream,
-    unsent: BytesMut,
-}
+pub(crate) struct MessageSender(MessageWriter);
 
 impl MessageSender {
-    /// Sends a message, at the latest with the next [`flush`](Self::flush). Not cancel safe.
+    /// Sends a message, at the latest with the next [`flush`](Self::flush).
     pub(crate) async fn push(&mut self, message: Bytes) -> Result<(), RequestError> {
-        let length = u32::try_from(message.len()).map_err(|_| MessageError::Encoding)?;
-        put_length(&mut self.unsent, length);
-        if message.len() > SHORT_BYTES {
-            let head = self.unsent.split().freeze();
-            return Ok(self.send.write_all_chunks(&mut [head, message]).await?);
-        }
-        self.unsent.extend_from_slice(&message);
-        if self.unsent.len() < SHORT_BYTES { Ok(()) } else { self.flush().await }
+        self.0.push(message)?;
+        if self.0.queued_bytes() < SHORT_BYTES { Ok(()) } else { self.flush().await }
     }
 
-    /// Sends what was pushed. Not cancel safe.
     pub(crate) async fn flush(&mut self) -> Result<(), RequestError> {
-        if self.unsent.is_empty() {
-            return Ok(());
-        }
-        let unsent = self.unsent.split().freeze();
-        Ok(self.send.write_all_chunks(&mut [unsent]).await?)
+        Ok(self.0.flush().await?)
     }
 
-    /// Ends the stream as complete.
+    /// Ends the stream: the flushed messages are all.
     pub(crate) fn finish(mut self) {
-        self.send.finish();
+        self.0.finish();
     }
 
-    /// Aborts the stream with a reason.
     pub(crate) fn reset(mut self, reason: CloseReason) {
-        self.send.reset(reason);
+        self.0.reset(reason);
     }
 }
 

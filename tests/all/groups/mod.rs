@@ -20,6 +20,7 @@ mod events;
 mod failures;
 mod handles;
 mod identity;
+mod idle;
 mod leadership;
 mod loopback;
 mod membership;

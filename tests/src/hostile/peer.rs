@@ -111,7 +111,7 @@ impl Attacker {
     /// What an honest node says first.
     pub(super) fn opening(&self, conn: &Connection, role: u8) -> anyhow::Result<Opening> {
         Ok(Opening {
-            version: 2,
+            version: 3,
             capabilities: 0,
             start: self.start,
             clock_ms: i64::try_from(wire::now() / 1000)?,

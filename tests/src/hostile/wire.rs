@@ -18,6 +18,7 @@ pub(super) const SYNC: u8 = 2;
 pub(super) const SUBSCRIBE: u8 = 3;
 pub(super) const BOND: u8 = 5;
 pub(super) const HEARTBEAT: u8 = 6;
+pub(super) const GROUP: u8 = 8;
 
 pub(super) type Version = (u64, u64);
 

@@ -67,6 +67,19 @@ impl Autopilot {
         others || view.joint || !view.joining.is_empty()
     }
 
+    /// Returns true if no change becomes due as long as all members stay well.
+    pub(crate) fn is_settled(&self, view: &View, now: Instant) -> bool {
+        let spares = view.learners.iter().filter(|it| !health::is_observer(view, it)).count();
+        let is_willing = |it: &MemberId| health::state(view, it).preference == Preference::Normal;
+        !view.changing
+            && !view.joint
+            && self.add_learner(view).is_none()
+            && view.voters.union(&view.learners).all(|it| self.is_good(view, it, now))
+            && view.voters.len()
+                == wanted_voters(view.voters.len() + spares, self.settings.max_voters)
+            && (is_willing(&view.me) || !view.voters.iter().any(is_willing))
+    }
+
     /// What to do now: at most one change. To be asked again when it is done, or has failed; not
     /// before.
     pub(crate) fn plan(&mut self, view: &View, now: Instant) -> Vec<Action> {

@@ -4,26 +4,23 @@
 //! Raft's. Frames are written and read where they are made and used, without a task in between.
 
 use std::{
-    collections::VecDeque,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
     time::Duration,
 };
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures::{Sink, Stream};
 use tokio::time::timeout;
 
-use super::{
-    frames::{FrameReader, prefix},
-    line::Line,
-    served::Served,
-    traffic::Traffic,
-};
+use super::{bond::Line, served::Served, traffic::Traffic};
 use crate::{
     groups::{member::MemberId, raft::WireError},
-    transport::{CloseReason, MessageError, OpenError, RecvStream, SendStream, StreamError},
+    transport::{
+        CloseReason, MessageError, MessageReader, MessageWriter, OpenError, RecvStream, SendStream,
+        StreamError,
+    },
 };
 
 /// The largest append, and the largest answer.
@@ -36,48 +33,26 @@ const GATHERED_BYTES: usize = 64 * 1024;
 /// given up.
 #[derive(Debug)]
 pub(crate) struct AppendSink {
-    stream: SendStream,
-    chunks: VecDeque<Bytes>,
-    bytes: usize,
-    prefixes: BytesMut,
+    writer: MessageWriter,
     traffic: Arc<Traffic>,
 }
 
 impl AppendSink {
     pub(super) fn new(stream: SendStream, traffic: Arc<Traffic>) -> Self {
-        let prefixes = BytesMut::with_capacity(1024);
-        Self { stream, chunks: VecDeque::new(), bytes: 0, prefixes, traffic }
+        Self { writer: MessageWriter::new(stream), traffic }
     }
 
     fn push(&mut self, message: Bytes) -> Result<(), WireError> {
-        let prefix = prefix(message.len()).filter(|_| message.len() <= APPEND_LIMIT);
-        let prefix = prefix.ok_or_else(|| WireError::Broken("an append is too large".into()))?;
+        if message.len() > APPEND_LIMIT {
+            return Err(WireError::Broken("an append is too large".into()));
+        }
         self.traffic.sent.add(message.len());
-        self.bytes += prefix.len() + message.len();
-        self.prefixes.extend_from_slice(&prefix);
-        let prefix = self.prefixes.split().freeze();
-        self.chunks.push_back(prefix);
-        if !message.is_empty() {
-            self.chunks.push_back(message);
-        }
-        Ok(())
-    }
-
-    fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), WireError>> {
-        while !self.chunks.is_empty() {
-            let mut rest = self.chunks.make_contiguous();
-            let before = rest.len();
-            let written = self.stream.poll_write_chunks(cx, &mut rest);
-            let done = before - rest.len();
-            self.chunks.drain(..done);
-            self.bytes -= ready!(written).map_err(broken)?.min(self.bytes);
-        }
-        Poll::Ready(Ok(()))
+        self.writer.push(message).map_err(lost)
     }
 
     /// Gives the stream up, and tells the other side why.
     pub(super) fn reset(&mut self, reason: CloseReason) {
-        self.stream.reset(reason);
+        self.writer.reset(reason);
     }
 }
 
@@ -85,7 +60,11 @@ impl Sink<Bytes> for AppendSink {
     type Error = WireError;
 
     fn poll_ready(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<(), WireError>> {
-        if self.bytes < GATHERED_BYTES { Poll::Ready(Ok(())) } else { self.poll_write(cx) }
+        if self.writer.queued_bytes() < GATHERED_BYTES {
+            Poll::Ready(Ok(()))
+        } else {
+            self.writer.poll_flush(cx).map_err(lost)
+        }
     }
 
     fn start_send(mut self: Pin<&mut Self>, message: Bytes) -> Result<(), WireError> {
@@ -93,12 +72,12 @@ impl Sink<Bytes> for AppendSink {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<(), WireError>> {
-        self.poll_write(cx)
+        self.writer.poll_flush(cx).map_err(lost)
     }
 
     fn poll_close(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<(), WireError>> {
-        ready!(self.poll_write(cx))?;
-        self.stream.finish();
+        ready!(self.writer.poll_flush(cx).map_err(lost))?;
+        self.writer.finish();
         Poll::Ready(Ok(()))
     }
 }
@@ -106,17 +85,17 @@ impl Sink<Bytes> for AppendSink {
 /// Where appends come from, or their answers. It ends when the other side has closed its sink.
 #[derive(Debug)]
 pub(crate) struct AppendSource {
-    frames: FrameReader,
+    reader: MessageReader,
     traffic: Arc<Traffic>,
 }
 
 impl AppendSource {
     pub(super) fn new(stream: RecvStream, traffic: Arc<Traffic>) -> Self {
-        Self { frames: FrameReader::new(stream, APPEND_LIMIT), traffic }
+        Self { reader: MessageReader::new(stream, APPEND_LIMIT), traffic }
     }
 
     fn stop(&mut self, reason: CloseReason) {
-        self.frames.stop(reason);
+        self.reader.stop(reason);
     }
 }
 
@@ -124,13 +103,15 @@ impl Stream for AppendSource {
     type Item = Result<Bytes, WireError>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        let frame = ready!(self.frames.poll_next(cx));
+        let frame = ready!(self.reader.poll_next_bytes(cx));
         match &frame {
             Ok(Some(message)) => self.traffic.received.add(message.len()),
             Err(error) if error.is_violation() => self.stop(CloseReason::ProtocolViolation),
             Ok(None) | Err(_) => {}
         }
-        Poll::Ready(frame.map_err(lost).transpose())
+        // The log keeps slices of an append, which must not keep the packets around it.
+        let copied = frame.map(|frame| frame.map(|frame| Bytes::copy_from_slice(&frame)));
+        Poll::Ready(copied.map_err(lost).transpose())
     }
 }
 
@@ -148,7 +129,7 @@ pub(super) async fn open(
         let traffic = &line.traffic;
         let sink = AppendSink::new(send, traffic.clone());
         let mut source = AppendSource::new(recv, traffic.clone());
-        match source.frames.next().await {
+        match source.reader.next_bytes().await {
             Ok(Some(taken)) if taken.is_empty() => Ok((sink, source)),
             Ok(_) => Err(WireError::Unreachable("the member has not taken a stream".into())),
             Err(error) => Err(WireError::Unreachable(error.to_string())),
@@ -171,15 +152,9 @@ pub(super) async fn serve(
         sink.reset(CloseReason::GroupRefused);
         return source.stop(CloseReason::GroupRefused);
     };
-    if sink.push(Bytes::new()).is_ok()
-        && std::future::poll_fn(|cx| sink.poll_write(cx)).await.is_ok()
-    {
+    if sink.push(Bytes::new()).is_ok() && sink.writer.flush().await.is_ok() {
         served.serve_append(from, source, sink).await;
     }
-}
-
-fn broken(error: StreamError) -> WireError {
-    lost(error.into())
 }
 
 fn lost(error: MessageError) -> WireError {

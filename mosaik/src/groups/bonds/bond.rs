@@ -1,14 +1,24 @@
 //! A bond as the group's worker holds it, and what it hears.
 
-use std::{fmt, future::Future, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    sync::{Arc, Mutex, OnceLock},
+    time::Duration,
+};
 
 use bytes::Bytes;
+use tokio::sync::{
+    Semaphore,
+    mpsc::{self, error::TrySendError},
+};
+use tokio_util::sync::CancellationToken;
 
 use super::{
     handshake::Mismatch,
-    line::Line,
-    protocol::{BODY_LIMIT, Head, Kind, Outcome},
-    transfer,
+    protocol::{BondMessage, MESSAGE_LIMIT, RequestKind, encode},
+    registry::Number,
+    requests,
+    traffic::Traffic,
 };
 use crate::{
     groups::{member::MemberId, raft::WireError},
@@ -27,8 +37,6 @@ pub(crate) enum BondEvent {
     Status { from: MemberId, status: Bytes },
     /// A member says something else.
     Message { from: MemberId, message: Bytes },
-    /// A member asks something.
-    Asked { from: MemberId, question: Bytes, reply: Reply },
     /// A peer has proved the group's key, but has configured it differently. Told once until the
     /// difference is another one.
     Mismatch { peer: PeerId, mismatch: Mismatch },
@@ -45,12 +53,6 @@ pub(crate) enum SendError {
     TooLarge,
 }
 
-impl From<SendError> for WireError {
-    fn from(error: SendError) -> Self {
-        Self::Unreachable(error.to_string())
-    }
-}
-
 /// The link with another member. Clones share it.
 #[derive(Clone)]
 pub(crate) struct Bond {
@@ -61,9 +63,6 @@ pub(crate) struct Bond {
 }
 
 impl Bond {
-    /// The largest message for [`Bond::send`]; what is larger needs [`Bond::deliver`].
-    pub(crate) const SMALL: usize = BODY_LIMIT;
-
     pub(super) fn new(member: MemberId, observer: bool, status: Bytes, line: Arc<Line>) -> Self {
         Self { member, observer, status, line }
     }
@@ -111,42 +110,16 @@ impl Bond {
     /// Says something small to the member's worker. It does not wait: a member that does not read
     /// loses it. Messages arrive in order.
     pub(crate) fn send(&self, message: Bytes) -> Result<(), SendError> {
-        self.line.send(&Head::Message, message)
+        self.line.send(&BondMessage::Notice(message))
     }
 
-    /// Says something of up to 16 MiB to the member's worker. What is larger than [`Bond::SMALL`]
-    /// goes over the bulk lane, where smaller messages may overtake it; this then waits until the
-    /// worker has taken it. The limit is for each part of the way.
-    ///
-    /// Dropped early, it may have arrived or not.
-    pub(crate) fn deliver(
+    /// Sends a request of up to 9 MiB to the member's request handler, and returns the response.
+    pub(crate) async fn request(
         &self,
-        message: Bytes,
+        request: Bytes,
         limit: Duration,
-    ) -> impl Future<Output = Result<(), WireError>> + Send + 'static {
-        let line = self.line.clone();
-        async move {
-            if message.len() <= BODY_LIMIT {
-                return Ok(line.send(&Head::Message, message)?);
-            }
-            transfer::give(line, Kind::Message, Bytes::new(), message, limit).await.map(drop)
-        }
-    }
-
-    /// Asks the member's worker something of up to 16 MiB. A worker must not wait for the answer
-    /// before it hears its next event: that may be what the answer stands behind.
-    pub(crate) fn ask(
-        &self,
-        question: Bytes,
-        limit: Duration,
-    ) -> impl Future<Output = Result<Bytes, WireError>> + Send + 'static {
-        let line = self.line.clone();
-        async move {
-            if question.len() <= BODY_LIMIT {
-                return put(line, |id| Head::Question { id }, question, limit).await;
-            }
-            transfer::give(line, Kind::Question, Bytes::new(), question, limit).await
-        }
+    ) -> Result<Bytes, WireError> {
+        requests::send(&self.line, RequestKind::Member, request, limit).await
     }
 
     /// Waits for the end of the bond.
@@ -160,18 +133,6 @@ impl Bond {
     }
 }
 
-/// Puts a small question and waits for the answer.
-pub(super) async fn put(
-    line: Arc<Line>,
-    head: impl FnOnce(u64) -> Head + Send,
-    question: Bytes,
-    limit: Duration,
-) -> Result<Bytes, WireError> {
-    let mut asked = line.question()?;
-    line.send(&head(asked.id), question)?;
-    asked.answer(limit).await
-}
-
 impl fmt::Debug for Bond {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Bond")
@@ -181,34 +142,67 @@ impl fmt::Debug for Bond {
     }
 }
 
-/// Where the answer to a question goes. Dropped unused, it tells that there will be none.
-#[derive(Debug)]
-pub(crate) struct Reply {
-    line: Arc<Line>,
-    id: u64,
-    open: bool,
+/// The state that all handles of a bond share.
+pub(super) struct Line {
+    /// The same on both ends.
+    pub(super) id: UniqueId,
+    pub(super) link: Link,
+    pub(super) traffic: Arc<Traffic>,
+    pub(super) opener: PeerId,
+    /// The number by which the peer names this bond in requests and heartbeats.
+    pub(super) _number: Number,
+    pub(super) their_number: u64,
+    /// The slot on the log lane in which the peer expects appends.
+    pub(super) their_log_slot: u64,
+    /// Encoded messages for the bond's stream.
+    pub(super) queue: mpsc::Sender<Bytes>,
+    /// Limits the peer's requests that are served at once.
+    pub(super) permits: Semaphore,
+    /// Cancels the snapshot that is being received.
+    pub(super) snapshot: Mutex<Option<CancellationToken>>,
+    pub(super) ended: CancellationToken,
+    pub(super) reason: OnceLock<CloseReason>,
 }
 
-impl Reply {
-    pub(super) fn new(line: Arc<Line>, id: u64) -> Self {
-        Self { line, id, open: true }
+impl Line {
+    pub(super) fn peer(&self) -> PeerId {
+        self.link.peer()
     }
 
-    /// Answers, with at most [`Bond::SMALL`] bytes. It does not wait.
-    pub(crate) fn send(mut self, answer: Bytes) -> Result<(), SendError> {
-        let head = Head::Answer { id: self.id, outcome: Outcome::Answered };
-        self.line.send(&head, answer)?;
-        self.open = false;
-        Ok(())
+    /// Ends the bond and its requests; the first reason counts.
+    pub(super) fn end(&self, reason: CloseReason) {
+        self.reason.get_or_init(|| reason);
+        self.ended.cancel();
     }
-}
 
-impl Drop for Reply {
-    fn drop(&mut self) {
-        if self.open {
-            let head = Head::Answer { id: self.id, outcome: Outcome::Gone };
-            // If the peer does not read, it learns of it by the time-out.
-            let _ = self.line.send(&head, Bytes::new());
+    pub(super) fn is_over(&self) -> bool {
+        self.ended.is_cancelled() || self.link.is_closed()
+    }
+
+    pub(super) async fn ended(&self) -> CloseReason {
+        self.ended.cancelled().await;
+        self.reason()
+    }
+
+    pub(super) fn reason(&self) -> CloseReason {
+        self.reason.get().copied().unwrap_or(CloseReason::UnexpectedClose)
+    }
+
+    /// Queues a message without waiting.
+    pub(super) fn send(&self, message: &BondMessage) -> Result<(), SendError> {
+        let message = encode(message);
+        let length = message.len();
+        if length > MESSAGE_LIMIT {
+            return Err(SendError::TooLarge);
         }
+        if self.is_over() {
+            return Err(SendError::Closed);
+        }
+        self.queue.try_send(message).map_err(|error| match error {
+            TrySendError::Full(_) => SendError::Full,
+            TrySendError::Closed(_) => SendError::Closed,
+        })?;
+        self.traffic.sent.add(length);
+        Ok(())
     }
 }

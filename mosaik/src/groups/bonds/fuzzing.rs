@@ -1,15 +1,14 @@
-//! The decoders of bonds: the handshake, frames and their heads, heartbeats.
+//! The decoders of bonds: the handshake, messages, headers of requests, heartbeats.
 
 use bytes::Bytes;
 
 use super::{
-    frames::{Assembler, prefix},
     handshake::{Claim, Greeting, Hello, read, read_claim},
-    heartbeats,
-    protocol::{self, VERSION},
+    heartbeats::{HeartbeatRequest, HeartbeatResponse},
+    protocol::{BondMessage, RequestHeader, RequestKind, VERSION},
     samples,
 };
-use crate::{decoder::Decoder, id::GroupId, schema::fuzzing::encoded};
+use crate::{decoder::Decoder, groups::raft::Heartbeat, id::GroupId, schema::fuzzing::encoded};
 
 pub(crate) fn decoders() -> Vec<Decoder> {
     let claim = Claim { version: VERSION, group: GroupId::from("a group"), proof: [7; 32] };
@@ -22,42 +21,20 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         Decoder::new("groups/hello", |bytes| read::<Hello>(bytes).is_ok()).sample(encoded(&hello));
     let greetings = Decoder::new("groups/greeting", |bytes| read::<Greeting>(bytes).is_ok())
         .sample(encoded(&Greeting { proof: [7; 32], hello }));
-    let mut bonds = Decoder::new("groups/bond", |bytes| {
-        protocol::read_frame(&Bytes::copy_from_slice(bytes)).is_ok()
-    });
-    bonds.samples = samples::frames();
-    let frames = Decoder::new("groups/frames", assemble)
-        .sample(framed(&[0, 1, 300, 0]))
-        .sample(framed(&[LIMIT]));
-    let [beats, echoes] = heartbeats::samples();
-    let beats = Decoder::new("groups/heartbeats", heartbeats::are_beats).sample(beats);
-    let echoes = Decoder::new("groups/heartbeat-answers", heartbeats::are_echoes).sample(echoes);
-    vec![claims, hellos, greetings, bonds, frames, beats, echoes]
-}
-
-/// A limit that mutated lengths are on both sides of.
-const LIMIT: usize = 4096;
-
-fn framed(sizes: &[usize]) -> Vec<u8> {
-    let frame = |size: &usize| {
-        let mut frame = prefix(*size).map_or_else(Vec::new, |prefix| prefix.to_vec());
-        frame.extend(std::iter::repeat_n(7, *size));
-        frame
-    };
-    sizes.iter().flat_map(frame).collect()
-}
-
-/// Takes frames from a stream that arrives in chunks, whose size the first byte gives.
-fn assemble(bytes: &[u8]) -> bool {
-    let size = bytes.first().map_or(1, |byte| usize::from(*byte) * 7 + 1);
-    let mut assembler = Assembler::new(LIMIT);
-    for chunk in bytes.chunks(size) {
-        let mut chunk = Bytes::copy_from_slice(chunk);
-        while !chunk.is_empty() {
-            if assembler.take(&mut chunk).is_err() {
-                return false;
-            }
-        }
-    }
-    assembler.is_between()
+    let status = Bytes::from_static(&[9; 5]);
+    let messages = Decoder::new("groups/bond", |bytes| read::<BondMessage>(bytes).is_ok())
+        .sample(encoded(&BondMessage::Notice(status.clone())))
+        .sample(encoded(&BondMessage::Identity { session: 7, observer: true, status }));
+    let headers =
+        Decoder::new("groups/header", |bytes| read::<RequestHeader>(bytes).is_ok()).sample(
+            encoded(&RequestHeader { bond: 7, kind: RequestKind::Snapshot { length: 1 << 30 } }),
+        );
+    let heartbeats = vec![(u64::MAX, Heartbeat { term: 7, has_quorum: true }); 3];
+    let requests =
+        Decoder::new("groups/heartbeats", |bytes| read::<HeartbeatRequest>(bytes).is_ok())
+            .sample(encoded(&HeartbeatRequest { list: 7, heartbeats }));
+    let responses =
+        Decoder::new("groups/heartbeat-answers", |bytes| read::<HeartbeatResponse>(bytes).is_ok())
+            .sample(encoded(&HeartbeatResponse { count: 3, refused: [1, u64::MAX].into() }));
+    vec![claims, hellos, greetings, messages, headers, requests, responses]
 }

@@ -3,7 +3,10 @@
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     fmt,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use arc_swap::ArcSwapOption;
@@ -12,10 +15,9 @@ use futures::future::BoxFuture;
 use tokio::sync::{mpsc, watch};
 
 use super::{
-    bond::{Bond, BondEvent},
+    bond::{Bond, BondEvent, Line},
     handshake::{Agreement, Mismatch},
-    line::Line,
-    protocol::Head,
+    protocol::BondMessage,
     registry::{Number, Shared},
     served::{Gone, Served, Serving},
     traffic::Traffic,
@@ -36,6 +38,10 @@ const MAX_MISMATCHES: usize = 256;
 /// yet; who takes longer than 3 s is refused.
 pub(crate) type Judge = Arc<dyn Fn(PeerId) -> BoxFuture<'static, bool> + Send + Sync>;
 
+/// Answers a request of a member; `None` refuses it.
+pub(crate) type RequestHandler =
+    Box<dyn Fn(MemberId, Bytes) -> BoxFuture<'static, Option<Bytes>> + Send + Sync>;
+
 /// What a group's bonds are made of.
 pub(crate) struct GroupSpec {
     pub(crate) id: GroupId,
@@ -48,6 +54,7 @@ pub(crate) struct GroupSpec {
     /// What is said of this member when a bond is made; at most 32 KiB.
     pub(crate) status: Bytes,
     pub(crate) judge: Judge,
+    pub(crate) handler: RequestHandler,
 }
 
 /// What this side is to the others.
@@ -62,15 +69,15 @@ pub(super) struct Me {
 
 impl Me {
     fn tell(&self, line: &Line) {
-        let head = Head::Identity { session: self.session, observer: self.observer };
-        say(line, &head, self.status.clone());
+        let Self { session, observer, status, .. } = self.clone();
+        say(line, &BondMessage::Identity { session, observer, status });
     }
 }
 
 /// Says something that must not be missed: a member that cannot be told loses its bond, and learns
 /// it with the next one.
-fn say(line: &Line, head: &Head, body: Bytes) {
-    if let Err(error) = line.send(head, body) {
+fn say(line: &Line, message: &BondMessage) {
+    if let Err(error) = line.send(message) {
         tracing::debug!(peer = %line.peer().fmt_short(), %error, "a bond is given up");
         line.end(CloseReason::Timeout);
     }
@@ -81,6 +88,9 @@ pub(super) struct Group {
     pub(super) secret: UniqueId,
     pub(super) agreement: Agreement,
     pub(super) judge: Judge,
+    pub(super) handler: RequestHandler,
+    /// A group that has never had a bond needs no heartbeat task.
+    was_bonded: AtomicBool,
     pub(super) local: PeerId,
     pub(super) shared: Arc<Shared>,
     pub(super) tasks: Tasks,
@@ -110,6 +120,8 @@ impl Group {
             secret: spec.secret,
             agreement: spec.agreement,
             judge: spec.judge,
+            handler: spec.handler,
+            was_bonded: AtomicBool::new(false),
             local: shared.transport.id(),
             shared,
             tasks,
@@ -140,6 +152,17 @@ impl Group {
 
     pub(super) fn serve(&self, served: Option<Arc<dyn Served>>) {
         self.serving.store(served.map(|served| Arc::new(Serving(served))));
+        self.shared.start_heartbeats(self);
+    }
+
+    /// Returns the Raft node, if it takes part in heartbeats.
+    pub(super) fn ticked(&self) -> Option<Arc<dyn Served>> {
+        self.was_bonded.load(Ordering::SeqCst).then(|| self.served())?
+    }
+
+    /// Returns the member that a bonded peer is.
+    pub(super) fn member_of(&self, peer: &PeerId) -> Option<MemberId> {
+        lock(&self.bonds).get(peer).map(Bond::member)
     }
 
     pub(super) fn bonds(&self) -> Vec<Bond> {
@@ -207,6 +230,8 @@ impl Group {
         }
         tell(&mut room, BondEvent::Up(bond.clone()));
         drop(bonds);
+        self.was_bonded.store(true, Ordering::SeqCst);
+        self.shared.start_heartbeats(self);
         lock(&self.mismatches).remove(&peer);
         self.changes.send_replace(());
         let me = self.me();
@@ -287,7 +312,7 @@ impl Group {
             me.version += 1;
         }
         for bond in self.bonds() {
-            say(bond.line(), &Head::Status, status.clone());
+            say(bond.line(), &BondMessage::Status(status.clone()));
         }
     }
 }

@@ -47,6 +47,9 @@ pub(crate) struct Mismatch {
 }
 
 impl Mismatch {
+    /// The field by which releases of mosaik differ.
+    pub(crate) const PROTOCOL: &str = "protocol version";
+
     fn of(field: &'static str, ours: impl Display, theirs: impl Display) -> Option<Self> {
         let (ours, theirs) = (ours.to_string(), theirs.to_string());
         (ours != theirs).then(|| Self { field, ours: shown(ours), theirs: shown(theirs) })

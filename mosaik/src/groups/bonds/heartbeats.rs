@@ -1,298 +1,164 @@
-//! Heartbeats of all groups that two nodes have in common, on one stream each way: what becomes due
-//! within a short while goes out in one frame.
+//! The heartbeat that all groups of two nodes share.
+//!
+//! A group has no timer and sends no heartbeat of its own. One task for each heartbeat interval in
+//! use asks the groups that this node leads for their terms, and sends each peer one request with
+//! the list. While the list stays the same, the request carries only its number, so its size does
+//! not depend on the number of groups. Neither side wakes a task of a group unless something has
+//! changed.
 
 use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex},
+    collections::{BTreeMap, BTreeSet},
+    pin::pin,
+    sync::{Arc, Weak},
     time::Duration,
 };
 
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use tokio::{
-    sync::{Notify, oneshot},
-    time::{Instant, sleep_until, timeout},
-};
+use tokio::time::{Instant, sleep_until, timeout};
 
-use super::{
-    frames::{FrameReader, FrameWriter},
-    group::lock,
-    line::{Answer, read_answer},
-    protocol::Outcome,
-    registry::Shared,
-};
+use super::{group::lock, protocol::encode, registry::Shared, served::Served};
 use crate::{
-    groups::raft::WireError,
+    groups::{member::MemberId, raft::Heartbeat},
     id::PeerId,
-    schema,
-    transport::{Link, MessageError, StreamKind, decode_message},
+    transport::{
+        CloseReason, Exchange, Limits, Link, RecvStream, SendStream, StreamKind, decode_message,
+    },
 };
 
-mod answering;
+/// The limits of a request, which hold a heartbeat for each bond of two nodes.
+const LIMITS: Limits = Limits { bytes: 128 * 1024, time: Duration::from_secs(5) };
 
-pub(super) use answering::serve;
-
-/// A heartbeat, and an answer, waits so long for those of other groups: they are sent at the same
-/// moment.
-const GATHER: Duration = Duration::from_millis(2);
-/// The largest heartbeat, and the largest answer.
-const BEAT_LIMIT: usize = 16 * 1024;
-/// A frame with so much in it is full.
-const FRAME_BYTES: usize = 48 * 1024;
-/// The largest frame: a full one, one heartbeat more, and what is around them.
-const FRAME_LIMIT: usize = 128 * 1024;
-/// Heartbeats to one peer that wait to be sent or answered.
-const MAX_BEATS: usize = 4096;
-/// Without heartbeats for so long the stream is closed.
-const IDLE: Duration = Duration::from_secs(30);
-/// How long it is remembered when a group's last heartbeat was.
-const REMEMBERED: Duration = Duration::from_secs(10);
-
-/// A heartbeat of one group.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Beat {
-    id: u64,
-    /// What the receiver calls the bond.
-    bond: u64,
-    request: Bytes,
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct HeartbeatRequest {
+    /// Changes with the list.
+    pub(super) list: u64,
+    /// The heartbeats by the receiver's numbers for the bonds; empty to repeat the list.
+    pub(super) heartbeats: Vec<(u64, Heartbeat)>,
 }
 
-/// Its answer.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Echo {
-    id: u64,
-    outcome: Outcome,
-    answer: Bytes,
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct HeartbeatResponse {
+    /// The length of the list at the receiver. If it differs, the sender sends the list again.
+    pub(super) count: usize,
+    /// The bonds whose members do not follow the sender in that term.
+    pub(super) refused: BTreeSet<u64>,
 }
 
-fn read<T: serde::de::DeserializeOwned>(frame: &[u8]) -> Result<Vec<T>, MessageError> {
-    decode_message(frame)
-}
-
-#[cfg(any(test, feature = "fuzzing"))]
-pub(super) fn samples() -> [Vec<u8>; 2] {
-    let beat = |id| Beat { id, bond: u64::MAX, request: Bytes::from_static(&[1; 40]) };
-    let echo = |id, outcome| Echo { id, outcome, answer: Bytes::from_static(&[2; 30]) };
-    let beats = [beat(0), beat(u64::MAX)];
-    let echoes = [echo(0, Outcome::Answered), echo(u64::MAX, Outcome::Gone)];
-    [
-        crate::schema::fuzzing::encoded(&beats.to_vec()),
-        crate::schema::fuzzing::encoded(&echoes.to_vec()),
-    ]
-}
-
-#[cfg(any(test, feature = "fuzzing"))]
-pub(super) fn are_beats(bytes: &[u8]) -> bool {
-    read::<Beat>(bytes).is_ok()
-}
-
-#[cfg(any(test, feature = "fuzzing"))]
-pub(super) fn are_echoes(bytes: &[u8]) -> bool {
-    read::<Echo>(bytes).is_ok()
-}
-
-/// Heartbeats to one peer.
-pub(super) struct Beats {
+/// The heartbeats of one interval for one peer.
+struct HeartbeatRound {
     link: Link,
-    queue: Mutex<Queue>,
-    changed: Notify,
+    heartbeats: Vec<(u64, Heartbeat)>,
+    /// For each heartbeat, the leader and its follower.
+    members: Vec<(Arc<dyn Served>, MemberId)>,
 }
 
-#[derive(Default)]
-struct Queue {
-    waiting: Vec<Beat>,
-    bytes: usize,
-    /// When what waits is to be sent.
-    due: Option<Instant>,
-    /// When the last one of each bond came.
-    last: HashMap<u64, Instant>,
-    answers: HashMap<u64, oneshot::Sender<Answer>>,
-    next_id: u64,
-    /// Frames that were written.
-    frames: u64,
-    over: bool,
-}
-
-impl Queue {
-    /// When a heartbeat that comes now is to be sent. One that comes before its group's next tick
-    /// is for somebody who waits to read, and goes at once.
-    fn due(&mut self, bond: u64, now: Instant, interval: Duration) -> Instant {
-        if self.last.len() >= MAX_BEATS {
-            self.last.retain(|_, last| now - *last < REMEMBERED);
-        }
-        let before = self.last.insert(bond, now);
-        let urgent = before.is_some_and(|before| now - before < interval / 2);
-        if urgent || self.bytes >= FRAME_BYTES { now } else { now + GATHER }
-    }
-
-    /// What fits into a frame.
-    fn take(&mut self, now: Instant) -> Vec<Beat> {
-        let mut bytes = 0;
-        let fits = |beat: &&Beat| {
-            bytes += beat.request.len();
-            bytes < FRAME_BYTES
-        };
-        let count = self.waiting.iter().take_while(fits).count().max(1);
-        let taken: Vec<_> = self.waiting.drain(..count.min(self.waiting.len())).collect();
-        self.bytes = self.waiting.iter().map(|beat| beat.request.len()).sum();
-        self.due = (!self.waiting.is_empty()).then_some(now);
-        self.frames += 1;
-        taken
-    }
-}
-
-impl Beats {
-    /// Opens the way to a peer.
-    pub(super) fn begin(shared: &Arc<Shared>, link: Link) -> Arc<Self> {
-        let beats = Arc::new(Self { link, queue: Mutex::default(), changed: Notify::new() });
-        let (running, known) = (beats.clone(), Arc::downgrade(shared));
-        shared.tasks.spawn("groups.heartbeats", async move {
-            if let Err(error) = running.exchange().await {
-                tracing::debug!(peer = %running.peer().fmt_short(), %error, "no way for heartbeats");
-            }
-            running.end();
-            if let Some(shared) = known.upgrade() {
-                shared.forget_beats(&running);
-            }
-        });
-        beats
-    }
-
-    pub(super) fn peer(&self) -> PeerId {
-        self.link.peer()
-    }
-
-    pub(super) fn is_over(&self) -> bool {
-        self.link.is_closed() || lock(&self.queue).over
-    }
-
-    #[cfg(test)]
-    pub(super) fn frames(&self) -> u64 {
-        lock(&self.queue).frames
-    }
-
-    /// Nothing is sent any more; whoever waits for an answer learns of it.
-    fn end(&self) {
-        let mut queue = lock(&self.queue);
-        queue.over = true;
-        let answers = std::mem::take(&mut queue.answers);
-        drop(queue);
-        drop(answers);
-    }
-
-    /// Sends a heartbeat of the group that the peer calls `bond`, which has one in each interval, and
-    /// waits for the answer.
-    pub(super) async fn ask(
-        self: Arc<Self>,
-        bond: u64,
-        request: Bytes,
-        interval: Duration,
-        limit: Duration,
-    ) -> Result<Bytes, WireError> {
-        let mut asked = self.put(bond, request, interval)?;
-        match timeout(limit, &mut asked.answer).await {
-            Ok(answer) => read_answer(answer),
-            Err(_) => Err(WireError::Timeout),
-        }
-    }
-
-    fn put(
-        self: &Arc<Self>,
-        bond: u64,
-        request: Bytes,
-        interval: Duration,
-    ) -> Result<Asked, WireError> {
-        let mut queue = lock(&self.queue);
-        if queue.over || queue.answers.len() >= MAX_BEATS || request.len() > BEAT_LIMIT {
-            return Err(WireError::Unreachable("a heartbeat cannot be sent".into()));
-        }
+/// Sends the heartbeats of all groups that have this interval, until there is no such group.
+pub(super) async fn run(shared: Arc<Shared>, interval: Duration) {
+    let mut lists: BTreeMap<PeerId, HeartbeatRequest> = BTreeMap::new();
+    loop {
         let now = Instant::now();
-        let due = queue.due(bond, now, interval);
-        let is_next = queue.due.is_none_or(|before| due < before);
-        if is_next {
-            queue.due = Some(due);
-        }
-        let id = queue.next_id;
-        queue.next_id += 1;
-        queue.bytes += request.len();
-        queue.waiting.push(Beat { id, bond, request });
-        let (answered, answer) = oneshot::channel();
-        queue.answers.insert(id, answered);
-        drop(queue);
-        if is_next {
-            self.changed.notify_one();
-        }
-        Ok(Asked { beats: self.clone(), id, answer })
-    }
-
-    async fn exchange(&self) -> Result<(), MessageError> {
-        let Ok((send, recv)) = self.link.open(StreamKind::Heartbeat).await else { return Ok(()) };
-        let mut writer = FrameWriter::new(send);
-        tokio::select! {
-            written = self.write(&mut writer) => written,
-            read = self.read(FrameReader::new(recv, FRAME_LIMIT)) => read,
-        }
-    }
-
-    async fn write(&self, writer: &mut FrameWriter) -> Result<(), MessageError> {
-        loop {
-            let due = lock(&self.queue).due;
-            match due {
-                None => {
-                    if timeout(IDLE, self.changed.notified()).await.is_err() && self.is_idle() {
-                        writer.finish();
-                        return Ok(());
-                    }
+        let Some(rounds) = collect(&shared, interval, now) else { return };
+        lists.retain(|peer, _| rounds.contains_key(peer));
+        for (peer, round) in rounds {
+            let request = match lists.get(&peer) {
+                Some(last) if last.heartbeats == round.heartbeats => {
+                    HeartbeatRequest { list: last.list, heartbeats: Vec::new() }
                 }
-                Some(due) if due > Instant::now() => tokio::select! {
-                    () = sleep_until(due) => {}
-                    () = self.changed.notified() => {}
-                },
-                Some(_) => {
-                    let beats = lock(&self.queue).take(Instant::now());
-                    let frame = schema::encode(&beats).map_err(|_| MessageError::Encoding)?;
-                    writer.send(frame).await?;
+                _ => {
+                    let request = HeartbeatRequest {
+                        list: shared.next_number(),
+                        heartbeats: round.heartbeats.clone(),
+                    };
+                    lists.insert(peer, request.clone());
+                    request
                 }
-            }
+            };
+            shared.tasks.spawn("groups.heartbeat", async move {
+                // A heartbeat that fails shows as silence.
+                let _ =
+                    timeout(LIMITS.time.max(interval * 4), pin!(round.send(request, now))).await;
+            });
         }
-    }
-
-    /// Whether nothing waits; then nothing is taken any more.
-    fn is_idle(&self) -> bool {
-        let mut queue = lock(&self.queue);
-        queue.over |= queue.waiting.is_empty();
-        queue.over
-    }
-
-    async fn read(&self, mut reader: FrameReader) -> Result<(), MessageError> {
-        while let Some(frame) = reader.next().await? {
-            for Echo { id, outcome, answer } in read(&frame)? {
-                let asker = lock(&self.queue).answers.remove(&id);
-                if let Some(asker) = asker {
-                    let _ = asker.send((outcome, answer));
-                }
-            }
-        }
-        Ok(())
+        sleep_until(now + interval).await;
     }
 }
 
-/// A heartbeat whose answer is waited for.
-struct Asked {
-    beats: Arc<Beats>,
-    id: u64,
-    answer: oneshot::Receiver<Answer>,
+fn collect(
+    shared: &Shared,
+    interval: Duration,
+    now: Instant,
+) -> Option<BTreeMap<PeerId, HeartbeatRound>> {
+    let mut rounds = BTreeMap::new();
+    for (group, served) in shared.groups_with(interval)? {
+        served.tick(now, &mut |member, heartbeat| {
+            let Some(line) = group.line_of(&member) else { return };
+            let round = rounds.entry(line.peer()).or_insert_with(|| HeartbeatRound {
+                link: line.link.clone(),
+                heartbeats: Vec::new(),
+                members: Vec::new(),
+            });
+            round.heartbeats.push((line.their_number, heartbeat));
+            round.members.push((served.clone(), member));
+        });
+    }
+    Some(rounds)
 }
 
-impl Drop for Asked {
-    fn drop(&mut self) {
-        let mut queue = lock(&self.beats.queue);
-        if queue.answers.remove(&self.id).is_some()
-            && let Some(at) = queue.waiting.iter().position(|beat| beat.id == self.id)
-        {
-            // It was never sent, and comes too late now.
-            let beat = queue.waiting.swap_remove(at);
-            queue.bytes -= beat.request.len().min(queue.bytes);
+impl HeartbeatRound {
+    async fn send(self, mut request: HeartbeatRequest, sent: Instant) -> Option<()> {
+        let mut response = self.exchange(&request).await?;
+        if response.count != self.heartbeats.len() {
+            request.heartbeats.clone_from(&self.heartbeats);
+            response = self.exchange(&request).await?;
+        }
+        for ((bond, heartbeat), (leader, member)) in self.heartbeats.iter().zip(&self.members) {
+            let accepted = (!response.refused.contains(bond)).then_some(sent);
+            leader.heartbeat_answered(*member, *heartbeat, accepted);
+        }
+        Some(())
+    }
+
+    async fn exchange(&self, request: &HeartbeatRequest) -> Option<HeartbeatResponse> {
+        let response = self.link.short_request(StreamKind::Heartbeat, None, encode(request)).await;
+        decode_message(&response.ok()?).ok()
+    }
+}
+
+/// Serves one heartbeat of a peer.
+pub(super) async fn serve(shared: Weak<Shared>, link: Link, send: SendStream, recv: RecvStream) {
+    let peer = link.peer();
+    let mut exchange = Exchange::new(StreamKind::Heartbeat, link, (send, recv));
+    let response = async {
+        let request = decode_message(&exchange.receive_within(LIMITS).await.ok()??).ok()?;
+        Some(encode(&accept(&*shared.upgrade()?, peer, request)))
+    };
+    let response = response.await.ok_or(CloseReason::ProtocolViolation);
+    // A peer that does not take the response sees silence.
+    let _ = exchange.respond(response, Instant::now() + LIMITS.time).await;
+}
+
+fn accept(shared: &Shared, peer: PeerId, request: HeartbeatRequest) -> HeartbeatResponse {
+    let (mut refused, mut listed) = (BTreeSet::new(), Vec::new());
+    let mut numbers = lock(&shared.numbers);
+    for (bond, heartbeat) in request.heartbeats {
+        match numbers.get_mut(&(peer, bond)) {
+            Some(known) => known.heartbeat = Some((request.list, heartbeat)),
+            None => drop(refused.insert(bond)),
         }
     }
+    for ((_, bond), known) in numbers.range((peer, 0)..=(peer, u64::MAX)) {
+        if let Some((_, heartbeat)) = known.heartbeat.filter(|(list, _)| *list == request.list) {
+            listed.push((*bond, known.group.upgrade(), heartbeat));
+        }
+    }
+    // A group that is dropped below takes this lock.
+    drop(numbers);
+    let (count, now) = (refused.len() + listed.len(), Instant::now());
+    for (bond, group, heartbeat) in listed {
+        let follower = group.and_then(|group| Some((group.served()?, group.member_of(&peer)?)));
+        if !follower.is_some_and(|(node, from)| node.accept_heartbeat(from, heartbeat, now)) {
+            refused.insert(bond);
+        }
+    }
+    HeartbeatResponse { count, refused }
 }

@@ -7,16 +7,18 @@ use std::{
 
 use bytes::Bytes;
 use serde::Serialize;
-use tokio::{sync::mpsc, time::timeout};
+use tokio::{
+    sync::{Semaphore, mpsc},
+    time::timeout,
+};
 
 use super::{
-    bond::Bond,
-    frames::{FrameReader, FrameWriter},
+    bond::{Bond, Line},
     group::Group,
-    handshake::{Claim, Greeting, Hello, Proofs, Side, read, read_claim},
-    line::{Line, LineParts},
-    protocol::{FRAME_LIMIT, Frame, Head, PROTOCOL, VERSION, read_frame},
+    handshake::{Claim, Greeting, Hello, Mismatch, Proofs, Side, read, read_claim},
+    protocol::{BondMessage, MESSAGE_LIMIT, PROTOCOL, VERSION},
     registry::{Number, Shared},
+    requests,
     session::{Session, reason_of},
     traffic::Traffic,
 };
@@ -24,17 +26,22 @@ use crate::{
     groups::member::MemberId,
     id::{PeerId, UniqueId},
     schema,
-    transport::{CloseReason, Link, LogSlot, RecvStream, SendStream, StreamKind, tell_refused},
+    transport::{
+        CloseReason, Link, LogSlot, MessageReader, MessageWriter, RecvStream, SendStream,
+        StreamKind, tell_refused,
+    },
 };
 
 /// How long it may take to judge somebody's tickets, beside the time for the step.
 const JUDGEMENT: Duration = Duration::from_secs(3);
+/// The most messages that wait for the stream of a bond; further notices are dropped.
+const QUEUE: usize = 256;
 
 /// The two directions of a stream on which two members meet.
 struct Meeting {
     link: Link,
-    reader: FrameReader,
-    writer: FrameWriter,
+    reader: MessageReader,
+    writer: MessageWriter,
     /// How long the other side may take for one step.
     step: Duration,
 }
@@ -51,7 +58,7 @@ struct Introduction {
 /// A bond that is made, and not served yet.
 struct Made {
     bond: Bond,
-    frames: mpsc::Receiver<Frame>,
+    frames: mpsc::Receiver<Bytes>,
     log_slot: LogSlot,
     version: u64,
 }
@@ -74,14 +81,20 @@ impl Introduction {
 
     /// Both sides have introduced themselves.
     fn meet(self, link: &Link, theirs: Hello, opener: PeerId, id: UniqueId) -> Made {
-        let (line, frames) = Line::new(LineParts {
+        let (queue, frames) = mpsc::channel(QUEUE);
+        let line = Arc::new(Line {
             id,
             link: link.clone(),
             traffic: self.traffic,
             opener,
-            number: self.number,
+            _number: self.number,
             their_number: theirs.number,
             their_log_slot: theirs.log_slot,
+            queue,
+            permits: Semaphore::new(requests::PERMITS),
+            snapshot: Default::default(),
+            ended: Default::default(),
+            reason: Default::default(),
         });
         let member = MemberId::new(&link.peer(), theirs.session);
         let bond = Bond::new(member, theirs.observer, theirs.status.into(), line);
@@ -94,8 +107,18 @@ async fn judge(group: &Group, link: &Link) -> bool {
     timeout(JUDGEMENT, (group.judge)(link.peer())).await.unwrap_or(false)
 }
 
+/// Earlier releases frame their messages differently, so their version is taken from the hello.
+fn is_of_earlier_release(link: &Link) -> bool {
+    link.version() < u32::from(VERSION)
+}
+
 /// Makes a bond with whom the link leads to.
 pub(super) async fn open(group: &Arc<Group>, link: Link) -> Result<Session, CloseReason> {
+    if is_of_earlier_release(&link) {
+        let (ours, theirs) = (VERSION.to_string(), link.version().to_string());
+        group.differs(link.peer(), Mismatch { field: Mismatch::PROTOCOL, ours, theirs }).await;
+        return Err(CloseReason::UnsupportedVersion);
+    }
     let _opening = group.opening(link.peer());
     let opened = link.open(StreamKind::Bond).await;
     let (send, recv) = opened.map_err(|_| CloseReason::UnexpectedClose)?;
@@ -111,6 +134,9 @@ pub(super) async fn open(group: &Arc<Group>, link: Link) -> Result<Session, Clos
 pub(super) async fn accept(shared: Weak<Shared>, link: Link, send: SendStream, recv: RecvStream) {
     let Some(step) = shared.upgrade().map(|shared| shared.handshake_timeout) else { return };
     let mut meeting = Meeting::new(link, send, recv, step);
+    if is_of_earlier_release(&meeting.link) {
+        return meeting.refuse(CloseReason::UnsupportedVersion);
+    }
     let claim = meeting.next(step).await.and_then(|claim| read_claim(&claim));
     let found = claim.and_then(|claim| {
         let group = shared.upgrade().and_then(|shared| shared.group(&claim.group));
@@ -119,7 +145,7 @@ pub(super) async fn accept(shared: Weak<Shared>, link: Link, send: SendStream, r
     drop(shared);
     match found {
         Ok((claim, group)) => {
-            let made = meeting.accept(&group, &claim).await;
+            let made = Box::pin(meeting.accept(&group, &claim)).await;
             if let Ok(session) = meeting.end(&group, made) {
                 drop(group);
                 session.run().await;
@@ -131,8 +157,8 @@ pub(super) async fn accept(shared: Weak<Shared>, link: Link, send: SendStream, r
 
 impl Meeting {
     fn new(link: Link, send: SendStream, recv: RecvStream, step: Duration) -> Self {
-        let reader = FrameReader::new(recv, FRAME_LIMIT);
-        Self { link, reader, writer: FrameWriter::new(send), step }
+        let reader = MessageReader::new(recv, MESSAGE_LIMIT);
+        Self { link, reader, writer: MessageWriter::new(send), step }
     }
 
     async fn open(&mut self, group: &Arc<Group>) -> Result<Made, CloseReason> {
@@ -153,9 +179,8 @@ impl Meeting {
             return Err(reason);
         }
         let last = self.next(self.step).await?;
-        match read_frame(&last) {
-            Ok((Head::Welcome, _)) => {}
-            _ => return Err(CloseReason::ProtocolViolation),
+        if read::<BondMessage>(&last)? != BondMessage::Welcome {
+            return Err(CloseReason::ProtocolViolation);
         }
         let id = proofs.bond_id(ours.hello.number, greeting.hello.number);
         let made = ours.meet(&self.link, greeting.hello, group.local, id);
@@ -184,7 +209,7 @@ impl Meeting {
         let id = proofs.bond_id(theirs.number, ours.hello.number);
         let made = ours.meet(&self.link, theirs, peer, id);
         // The first frame in the queue.
-        let said = made.bond.line().send(&Head::Welcome, Bytes::new());
+        let said = made.bond.line().send(&BondMessage::Welcome);
         said.map_err(|_| CloseReason::UnexpectedClose)?;
         group.join(&made.bond, made.version).await?;
         Ok(made)
@@ -210,14 +235,14 @@ impl Meeting {
 
     async fn say<T: Serialize>(&mut self, message: &T) -> Result<(), CloseReason> {
         let body = schema::encode(message).map_err(|_| CloseReason::Cancelled)?;
-        match timeout(self.step, self.writer.send(body)).await {
+        match timeout(self.step, self.writer.send_bytes(body)).await {
             Ok(said) => said.map_err(|error| reason_of(&error)),
             Err(_) => Err(CloseReason::Timeout),
         }
     }
 
     async fn next(&mut self, limit: Duration) -> Result<Bytes, CloseReason> {
-        match timeout(limit, self.reader.next()).await {
+        match timeout(limit, self.reader.next_bytes()).await {
             Ok(Ok(Some(message))) => Ok(message),
             Ok(Ok(None)) => Err(CloseReason::UnexpectedClose),
             Ok(Err(error)) => Err(reason_of(&error)),

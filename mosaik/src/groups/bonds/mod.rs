@@ -1,25 +1,24 @@
 //! Bonds: the authenticated links between members of a group, and everything that Raft and the
 //! group's worker say over them.
 //!
-//! A bond is one stream on the control lane for a group and a peer: questions with answers, words
-//! that need none, and offers of what is too large for control. Beside it belong to it streams on
-//! the log lane, for appends, and on the bulk lane, for snapshots and large messages. Heartbeats of
-//! all groups with one peer share one stream.
+//! A bond is one stream on the control lane for a group and a peer. It carries the handshake, then
+//! statuses and notices in order, and its end tells both sides the reason. Each request has a
+//! stream of its own (`requests.rs`), replication a long-lived one on the log lane (`append.rs`).
+//! All groups of two nodes share one heartbeat (`heartbeats.rs`).
 
 mod append;
 mod bond;
-mod frames;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 mod group;
 mod handle;
 mod handshake;
 mod heartbeats;
-mod line;
 mod meet;
 mod node;
 mod protocol;
 mod registry;
+mod requests;
 #[cfg(any(test, feature = "fuzzing"))]
 mod samples;
 mod seek;
@@ -28,7 +27,6 @@ mod session;
 #[cfg(test)]
 mod tests;
 mod traffic;
-mod transfer;
 mod wire;
 
 #[cfg(test)]
@@ -38,8 +36,8 @@ pub(crate) use self::{
     served::{Gone, Served},
 };
 pub(crate) use self::{
-    bond::{Bond, BondEvent, Reply},
-    group::{GroupSpec, Judge},
+    bond::{Bond, BondEvent},
+    group::{GroupSpec, Judge, RequestHandler},
     handle::GroupBonds,
     handshake::{Agreement, Mismatch},
     registry::{Bonds, BondsParts},

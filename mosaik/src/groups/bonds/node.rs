@@ -1,12 +1,16 @@
 //! Raft's node as what bonds serve.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use tokio::time::Instant;
 
 use super::{
     append::{AppendSink, AppendSource},
     served::{Gone, Served},
 };
+use crate::groups::raft::Heartbeat;
 use crate::groups::{
     member::MemberId,
     raft::{AnswerError, Node},
@@ -19,6 +23,27 @@ fn gone(error: AnswerError) -> Gone {
 }
 
 impl Served for Node {
+    fn heartbeat_interval(&self) -> Duration {
+        self.timing().heartbeat
+    }
+
+    fn tick(&self, now: Instant, send: &mut dyn FnMut(MemberId, Heartbeat)) {
+        Self::tick(self, now, send);
+    }
+
+    fn accept_heartbeat(&self, from: MemberId, heartbeat: Heartbeat, now: Instant) -> bool {
+        Self::accept_heartbeat(self, from, heartbeat, now)
+    }
+
+    fn heartbeat_answered(
+        &self,
+        member: MemberId,
+        heartbeat: Heartbeat,
+        accepted: Option<Instant>,
+    ) {
+        self.contact().answered(member, heartbeat, accepted);
+    }
+
     fn answer(&self, from: MemberId, request: Bytes) -> BoxFuture<'static, Result<Bytes, Gone>> {
         let node = self.clone();
         Box::pin(async move { Self::answer(&node, from, request).await.map_err(gone) })

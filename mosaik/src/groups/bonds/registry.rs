@@ -1,7 +1,7 @@
 //! All bonds of a node: which groups it is in, and what peers name their bonds by.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeMap, BTreeSet},
     fmt,
     sync::{
         Arc, Mutex, Weak,
@@ -16,14 +16,15 @@ use super::{
     bond::BondEvent,
     group::{Group, GroupSpec, lock},
     handle::GroupBonds,
-    heartbeats::{self, Beats},
-    meet,
+    heartbeats, meet, requests,
+    served::Served,
 };
 use crate::{
+    groups::raft::Heartbeat,
     id::{GroupId, PeerId},
     random::Random,
     tasks::Tasks,
-    transport::{Link, StreamKind, Transport},
+    transport::{StreamKind, Transport},
 };
 
 /// Events that a group's worker may be behind; then its bonds are not read.
@@ -50,12 +51,21 @@ pub(super) struct Shared {
     pub(super) tasks: Tasks,
     pub(super) random: Random,
     pub(super) handshake_timeout: Duration,
-    groups: Mutex<HashMap<GroupId, Weak<Group>>>,
-    /// Who may name a group by which number.
-    numbers: Mutex<HashMap<u64, (PeerId, Weak<Group>)>>,
+    groups: Mutex<BTreeMap<GroupId, Weak<Group>>>,
+    /// The bonds by their peers and numbers.
+    pub(super) numbers: Mutex<BTreeMap<(PeerId, u64), NumberedBond>>,
     next_number: AtomicU64,
-    /// Heartbeats that go out.
-    beats: Mutex<HashMap<PeerId, Arc<Beats>>>,
+    /// The heartbeat intervals for which a task runs.
+    intervals: Mutex<BTreeSet<Duration>>,
+}
+
+type ServedGroup = (Arc<Group>, Arc<dyn Served>);
+
+/// A bond as a peer's requests find it.
+pub(super) struct NumberedBond {
+    pub(super) group: Weak<Group>,
+    /// The peer's last heartbeat for the group, and the number of the list that had it.
+    pub(super) heartbeat: Option<(u64, Heartbeat)>,
 }
 
 /// This node is in the group already.
@@ -75,7 +85,7 @@ impl Bonds {
             groups: Mutex::default(),
             numbers: Mutex::default(),
             next_number: AtomicU64::new(1),
-            beats: Mutex::default(),
+            intervals: Mutex::default(),
         });
         // The transport keeps its handlers for good: they must not hold what holds the transport.
         let known = Arc::downgrade(&shared);
@@ -85,6 +95,10 @@ impl Bonds {
         let known = Arc::downgrade(&shared);
         transport.serve(StreamKind::Heartbeat, move |link, send, recv| {
             heartbeats::serve(known.clone(), link, send, recv)
+        });
+        let known = Arc::downgrade(&shared);
+        transport.serve(StreamKind::Group, move |link, send, recv| {
+            requests::serve(known.clone(), link, send, recv)
         });
         Self(shared)
     }
@@ -121,38 +135,43 @@ impl Shared {
     }
 
     pub(super) fn number(self: &Arc<Self>, peer: PeerId, group: Weak<Group>) -> Number {
-        let number = self.next_number.fetch_add(1, Ordering::Relaxed);
-        lock(&self.numbers).insert(number, (peer, group));
-        Number { number, shared: Arc::downgrade(self) }
+        let number = self.next_number();
+        lock(&self.numbers).insert((peer, number), NumberedBond { group, heartbeat: None });
+        Number { peer, number, shared: Arc::downgrade(self) }
     }
 
-    /// The group that this peer names so.
+    /// Returns a number that this node has not used before.
+    pub(super) fn next_number(&self) -> u64 {
+        self.next_number.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// Returns the group that this peer names by `number`.
     pub(super) fn numbered(&self, number: u64, peer: &PeerId) -> Option<Arc<Group>> {
-        let numbers = lock(&self.numbers);
-        numbers.get(&number).filter(|(known, _)| known == peer)?.1.upgrade()
+        lock(&self.numbers).get(&(*peer, number))?.group.upgrade()
     }
 
-    /// The way for heartbeats over this link, which all groups share.
-    pub(super) fn beats(self: &Arc<Self>, link: &Link) -> Arc<Beats> {
-        let mut beats = lock(&self.beats);
-        if let Some(known) = beats.get(&link.peer()).filter(|beats| !beats.is_over()) {
-            return known.clone();
+    /// Starts the heartbeat task for a group's interval, if the group needs one and none runs.
+    pub(super) fn start_heartbeats(self: &Arc<Self>, group: &Group) {
+        if let Some(interval) = group.ticked().map(|served| served.heartbeat_interval())
+            && lock(&self.intervals).insert(interval)
+        {
+            self.tasks.spawn("groups.heartbeats", heartbeats::run(self.clone(), interval));
         }
-        let fresh = Beats::begin(self, link.clone());
-        beats.insert(link.peer(), fresh.clone());
-        fresh
     }
 
-    #[cfg(test)]
-    pub(super) fn frames_of_heartbeats(&self, peer: &PeerId) -> u64 {
-        lock(&self.beats).get(peer).map_or(0, |beats| beats.frames())
-    }
-
-    pub(super) fn forget_beats(&self, beats: &Arc<Beats>) {
-        let mut known = lock(&self.beats);
-        if known.get(&beats.peer()).is_some_and(|it| Arc::ptr_eq(it, beats)) {
-            known.remove(&beats.peer());
+    /// Returns the groups that have this heartbeat interval. Without any, the interval's task must end.
+    pub(super) fn groups_with(&self, interval: Duration) -> Option<Vec<ServedGroup>> {
+        let mut intervals = lock(&self.intervals);
+        let groups: Vec<_> = lock(&self.groups).values().filter_map(Weak::upgrade).collect();
+        let served =
+            groups.into_iter().filter_map(|group| group.ticked().map(|served| (group, served)));
+        let found: Vec<_> =
+            served.filter(|(_, served)| served.heartbeat_interval() == interval).collect();
+        if found.is_empty() {
+            intervals.remove(&interval);
+            return None;
         }
+        Some(found)
     }
 }
 
@@ -164,6 +183,7 @@ impl fmt::Debug for Bonds {
 
 /// What a peer names a bond by, as long as there is that bond.
 pub(super) struct Number {
+    peer: PeerId,
     number: u64,
     shared: Weak<Shared>,
 }
@@ -177,7 +197,7 @@ impl Number {
 impl Drop for Number {
     fn drop(&mut self) {
         if let Some(shared) = self.shared.upgrade() {
-            lock(&shared.numbers).remove(&self.number);
+            lock(&shared.numbers).remove(&(self.peer, self.number));
         }
     }
 }

@@ -56,11 +56,11 @@ struct Seeker {
 impl Seeker {
     async fn run(mut self, group: Arc<Group>) {
         let stop = self.stop.clone();
-        while let Some(attempt) = stop.run_until_cancelled(self.attempt(&group)).await {
+        while let Some(attempt) = stop.run_until_cancelled(Box::pin(self.attempt(&group))).await {
             let reason = match attempt {
                 Ok(session) => {
                     let begun = Instant::now();
-                    let reason = session.run().await;
+                    let reason = Box::pin(session.run()).await;
                     if begun.elapsed() >= STABLE_AFTER {
                         self.pause = PAUSE;
                     }

@@ -9,14 +9,7 @@ use std::{
 use bytes::Bytes;
 use futures::future::BoxFuture;
 
-use super::{
-    append,
-    bond::put,
-    group::Group,
-    line::Line,
-    protocol::{Head, Kind},
-    transfer,
-};
+use super::{append, bond::Line, group::Group, protocol::RequestKind, requests};
 use crate::groups::{
     member::MemberId,
     raft::{MessageSink, MessageSource, Wire, WireError},
@@ -32,11 +25,8 @@ impl GroupWire {
         Self(Arc::downgrade(group))
     }
 
-    fn find(&self, to: &MemberId) -> Result<(Arc<Group>, Arc<Line>), WireError> {
-        let found = self.0.upgrade().and_then(|group| {
-            let line = group.line_of(to)?;
-            Some((group, line))
-        });
+    fn find(&self, to: &MemberId) -> Result<Arc<Line>, WireError> {
+        let found = self.0.upgrade().and_then(|group| group.line_of(to));
         found.ok_or_else(|| WireError::Unreachable(format!("no bond with {to}")))
     }
 }
@@ -49,23 +39,7 @@ impl Wire for GroupWire {
         limit: Duration,
     ) -> BoxFuture<'static, Result<Bytes, WireError>> {
         let found = self.find(&to);
-        Box::pin(async move { put(found?.1, |id| Head::Request { id }, request, limit).await })
-    }
-
-    fn heartbeat(
-        &self,
-        to: MemberId,
-        request: Bytes,
-        interval: Duration,
-        limit: Duration,
-    ) -> BoxFuture<'static, Result<Bytes, WireError>> {
-        let found = self.find(&to);
-        Box::pin(async move {
-            let (group, line) = found?;
-            let beats = group.shared.beats(&line.link);
-            drop(group);
-            beats.ask(line.their_number, request, interval, limit).await
-        })
+        Box::pin(async move { requests::send(&*found?, RequestKind::Raft, request, limit).await })
     }
 
     fn open_append(
@@ -75,7 +49,7 @@ impl Wire for GroupWire {
     ) -> BoxFuture<'static, Result<(MessageSink, MessageSource), WireError>> {
         let found = self.find(&to);
         Box::pin(async move {
-            let (sink, source) = append::open(found?.1, limit).await?;
+            let (sink, source) = append::open(found?, limit).await?;
             Ok((Box::pin(sink) as MessageSink, Box::pin(source) as MessageSource))
         })
     }
@@ -88,9 +62,7 @@ impl Wire for GroupWire {
         progress_limit: Duration,
     ) -> BoxFuture<'static, Result<Bytes, WireError>> {
         let found = self.find(&to);
-        Box::pin(async move {
-            transfer::give(found?.1, Kind::Snapshot, head, body, progress_limit).await
-        })
+        Box::pin(async move { requests::send_snapshot(&*found?, head, body, progress_limit).await })
     }
 }
 

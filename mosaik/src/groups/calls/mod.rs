@@ -14,7 +14,7 @@ mod unanswered;
 
 pub use self::pending::Pending;
 pub(crate) use self::{
-    call::{Batch, Call, Kind, Settled},
+    call::{Call, Kind, Settled},
     queue::{Queue, Submitted, Waiter},
     unanswered::{Calls, Told},
 };

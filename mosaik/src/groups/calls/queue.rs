@@ -61,6 +61,8 @@ pub(crate) struct Queue {
     calls: Mutex<Calls<Waiter>>,
     /// There is something to send.
     wake: Notify,
+    /// A call has a deadline.
+    deadline_added: Notify,
     /// There is room again, for who is at the head of the line.
     room: Notify,
     /// Where others wait for room, in order: small calls do not pass a large one by.
@@ -75,6 +77,7 @@ impl Queue {
         Self {
             calls: Mutex::default(),
             wake: Notify::new(),
+            deadline_added: Notify::new(),
             room: Notify::new(),
             line: tokio::sync::Mutex::default(),
             waiting: AtomicUsize::new(0),
@@ -115,11 +118,12 @@ impl Queue {
             // The waiter is dropped: the group has ended.
             return Ok(Submitted { queue: self.clone(), id: 0, outcome, is_told: true });
         }
-        // Whoever sends them waits for work, or until the first one expires.
-        let is_first = calls.next_expiry().is_none_or(|first| until < first);
-        let is_news = is_first || !calls.has_work();
+        let (is_first, is_news) = (calls.next_expiry().is_none(), !calls.has_work());
         let id = calls.push(call, kind, waiter, until);
         drop(calls);
+        if is_first {
+            self.deadline_added.notify_one();
+        }
         if is_news {
             self.wake.notify_one();
         }
@@ -162,8 +166,7 @@ impl Queue {
             Err(Resumed::Settled(waiter, settled)) => drop(waiter.send(settled)),
             Err(Resumed::Unknown(_)) => return None,
         }
-        // There is another deadline now.
-        self.wake.notify_one();
+        self.deadline_added.notify_one();
         Some(Submitted { queue: self.clone(), id, outcome, is_told: false })
     }
 
@@ -236,9 +239,14 @@ impl Queue {
         changed
     }
 
-    /// When the next call's time is over.
-    pub(crate) fn next_expiry(&self) -> Option<Instant> {
-        self.lock().next_expiry()
+    /// Returns the earliest deadline of a call; waits while there is none.
+    pub(crate) async fn next_expiry(&self) -> Instant {
+        loop {
+            if let Some(at) = self.lock().next_expiry() {
+                return at;
+            }
+            self.deadline_added.notified().await;
+        }
     }
 
     /// The group has ended: nobody is told anything any more.

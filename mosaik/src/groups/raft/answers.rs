@@ -1,46 +1,19 @@
 //! What members answer, judged before openraft hears of it: it asserts that nobody acknowledges what
 //! was not sent, nor loses what was acknowledged.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
-};
-
 use openraft::raft::{SnapshotResponse, StreamAppendError, VoteResponse};
+use tokio::time::Instant;
 
 use super::{
+    contact::Contact,
     messages::{Answer, AppendAnswer, WireEntryId, WireVote},
     type_config::{AppendRequest, AppendResult, EntryId, Types, Vote},
     wire::WireError,
 };
 use crate::groups::member::MemberId;
 
-/// More members are not remembered.
-const MAX_MEMBERS: usize = 1024;
-
 pub(super) fn malformed() -> WireError {
     WireError::Unreachable("a malformed answer".into())
-}
-
-/// How far the members have acknowledged the log to the leader of a term. Clones share it.
-#[derive(Clone, Default)]
-pub(super) struct Acknowledged(Arc<Mutex<(u64, BTreeMap<MemberId, u64>)>>);
-
-impl Acknowledged {
-    /// A member has stored the log up to an entry.
-    pub(super) fn add(&self, term: u64, member: MemberId, entry: EntryId) {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if known.0 != term || known.1.len() >= MAX_MEMBERS {
-            *known = (term, BTreeMap::new());
-        }
-        let index = known.1.entry(member).or_default();
-        *index = entry.index.max(*index);
-    }
-
-    fn covers(&self, term: u64, member: &MemberId, entry: &WireEntryId) -> bool {
-        let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        known.0 == term && known.1.get(member).is_some_and(|index| *index >= entry.index)
-    }
 }
 
 /// Who asks whom, and by which vote.
@@ -59,13 +32,14 @@ pub(super) struct Sent {
     last: Option<EntryId>,
     /// What they take.
     pub(super) bytes: usize,
+    pub(super) at: Instant,
 }
 
 impl Sent {
     pub(super) fn new(request: &AppendRequest, bytes: usize) -> Self {
         let previous = request.prev_log_id;
         let last = request.entries.last().map(|entry| entry.log_id).or(previous);
-        Self { previous, last, bytes }
+        Self { previous, last, bytes, at: Instant::now() }
     }
 }
 
@@ -84,19 +58,19 @@ impl Exchange {
         &self,
         sent: &Sent,
         answer: AppendAnswer,
-        acknowledged: &Acknowledged,
+        contact: &Contact,
     ) -> Result<AppendResult, WireError> {
         let is = |id: Option<EntryId>, told: WireEntryId| id.map(WireEntryId::from) == Some(told);
         match answer {
             AppendAnswer::Matching(last) if last == sent.last.map(Into::into) => {
                 if let Some(last) = sent.last {
-                    acknowledged.add(self.term(), self.member, last);
+                    contact.stored(self.term(), self.member, last.index, Some(sent.at));
                 }
                 Ok(Ok(sent.last))
             }
             AppendAnswer::Conflict(at)
                 if is(sent.previous, at)
-                    && !acknowledged.covers(self.term(), &self.member, &at) =>
+                    && contact.follower(self.term(), &self.member).matched < Some(at.index) =>
             {
                 Ok(Err(StreamAppendError::Conflict(at.into())))
             }
@@ -124,7 +98,7 @@ impl Exchange {
                 self.other_vote(answer.vote)?;
                 Ok(answer.into())
             }
-            Answer::Heartbeat(_) | Answer::Transfer(_) => Err(malformed()),
+            _ => Err(malformed()),
         }
     }
 

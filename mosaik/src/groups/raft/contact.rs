@@ -1,69 +1,297 @@
-//! Whether a node is in touch with its group: openraft keeps a leader that nobody hears, and a
-//! follower keeps one that it does not hear, until somebody with a higher vote comes along.
+//! The leases between a leader and its followers.
+//!
+//! Heartbeats bypass openraft, so that an idle group wakes no task. A follower that accepts a
+//! heartbeat or an append from a leader with a quorum promises not to vote for one lease
+//! (`election_max`). Leases decide only who is online and when elections start: neither commits nor
+//! linearizable reads depend on them.
 
 use std::{
-    sync::atomic::{AtomicU64, Ordering},
+    collections::BTreeMap,
+    sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
 use openraft::{Instant as _, async_runtime::WatchReceiver};
-use tokio::time::Instant;
-
-use super::{
-    limits::Timing,
-    node::{Node, Raft},
-    view::{RaftView, Role},
+use serde::{Deserialize, Serialize};
+use tokio::{
+    sync::Notify,
+    time::{Instant, timeout},
 };
 
-/// When something last came from a leader that has a quorum.
-#[derive(Debug)]
-pub(super) struct Heard {
-    begun: Instant,
-    /// In microseconds since then.
-    at: AtomicU64,
+use super::{
+    node::Node,
+    type_config::{Types, Vote},
+    view::{RaftView, Role},
+};
+use crate::groups::member::MemberId;
+
+/// Beyond this many followers, those that are no members any more are forgotten.
+const MAX_FOLLOWERS: usize = 128;
+
+/// A leader's claim to lead.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Heartbeat {
+    pub(crate) term: u64,
+    /// A quorum responds to the leader. Without one, its followers may elect another.
+    pub(crate) has_quorum: bool,
 }
 
-impl Heard {
-    pub(super) fn new() -> Self {
-        Self { begun: Instant::now(), at: AtomicU64::new(0) }
-    }
-
-    pub(super) fn now(&self) {
-        let at = u64::try_from(self.begun.elapsed().as_micros()).unwrap_or(u64::MAX);
-        self.at.fetch_max(at, Ordering::Relaxed);
-    }
-
-    pub(super) fn age(&self) -> Duration {
-        let at = Duration::from_micros(self.at.load(Ordering::Relaxed));
-        self.begun.elapsed().saturating_sub(at)
-    }
+/// The last contact of a member with its leader, or with its followers.
+pub(crate) struct Contact {
+    me: MemberId,
+    lease: Duration,
+    state: Mutex<ContactState>,
+    /// Wakes the supervisor.
+    pub(super) changed: Notify,
 }
 
-/// Whether a quorum has lately answered this leader: nobody else has been elected then.
-pub(super) fn has_quorum(raft: &Raft, view: &RaftView, timing: &Timing) -> bool {
-    if view.members.voters.len() == 1 {
-        return true;
+struct ContactState {
+    /// The start of this member's last promise.
+    heard: Instant,
+    /// The leader that holds it; `None` once this member takes part in an election.
+    leader: Option<MemberId>,
+    /// The term that `followers` are of.
+    term: u64,
+    followers: BTreeMap<MemberId, FollowerContact>,
+}
+
+/// A leader's contact with one member. The times of responses are those at which it sent.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct FollowerContact {
+    /// The last log entry that the member has acknowledged.
+    pub(super) matched: Option<u64>,
+    pub(super) responded: Option<Instant>,
+    promised: Option<Instant>,
+    /// The member refused the last heartbeat; openraft has to ask it for its vote.
+    has_refused: bool,
+    /// The time of the member's last forwarded command or read.
+    pub(super) requested: Option<Instant>,
+}
+
+impl Contact {
+    pub(super) fn new(me: MemberId, lease: Duration) -> Self {
+        let state = ContactState {
+            heard: Instant::now(),
+            leader: None,
+            term: 0,
+            followers: BTreeMap::new(),
+        };
+        Self { me, lease, state: Mutex::new(state), changed: Notify::new() }
     }
-    let metrics = raft.metrics();
-    let acked = metrics.borrow_watched().last_quorum_acked;
-    // None: nobody has answered in this term, as when it has just been elected.
-    let age = acked.map(|at| at.into_inner().elapsed());
-    let age = age.or_else(|| Some(view.led_since?.elapsed()));
-    age.is_some_and(|age| age <= timing.election_max)
+
+    fn lock(&self) -> MutexGuard<'_, ContactState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn is_fresh(&self, since: Option<Instant>, now: Instant) -> bool {
+        since.is_some_and(|since| now <= since + self.lease)
+    }
+
+    /// Records that openraft has accepted a message of this leader.
+    pub(super) fn heard(&self, leader: MemberId) {
+        let mut state = self.lock();
+        (state.heard, state.leader) = (Instant::now(), Some(leader));
+    }
+
+    /// Ends this member's promise if its leader has been silent for `silence`; else returns the time
+    /// at which it will have been.
+    pub(super) fn end_promise_after(&self, silence: Duration) -> Result<(), Instant> {
+        let mut state = self.lock();
+        let due = state.heard + silence;
+        if Instant::now() < due {
+            return Err(due);
+        }
+        state.leader = None;
+        Ok(())
+    }
+
+    /// Returns false if a lease forbids a vote for `candidate`. A vote that `is_binding` ends the
+    /// promise; a pre-vote does not.
+    pub(super) fn admits_vote(
+        &self,
+        view: &RaftView,
+        candidate: MemberId,
+        is_binding: bool,
+    ) -> bool {
+        let now = Instant::now();
+        if view.role == Role::Leader {
+            return !self.has_quorum(view, now, |follower| follower.promised);
+        }
+        let mut state = self.lock();
+        let is_bound = state.leader.is_some_and(|leader| leader != candidate)
+            && self.is_fresh(Some(state.heard), now);
+        state.leader.take_if(|_| is_binding && !is_bound);
+        !is_bound
+    }
+
+    pub(super) fn follower(&self, term: u64, member: &MemberId) -> FollowerContact {
+        let state = self.lock();
+        state.followers.get(member).filter(|_| state.term == term).copied().unwrap_or_default()
+    }
+
+    pub(super) fn update(
+        &self,
+        term: u64,
+        member: MemberId,
+        change: impl FnOnce(&mut FollowerContact),
+    ) {
+        let mut state = self.lock();
+        if term > state.term {
+            (state.term, state.followers) = (term, BTreeMap::new());
+        }
+        if term == state.term {
+            change(state.followers.entry(member).or_default());
+        }
+    }
+
+    /// Records the response to a heartbeat; `accepted` is the time of sending, or `None` for a refusal.
+    pub(crate) fn answered(
+        &self,
+        member: MemberId,
+        heartbeat: Heartbeat,
+        accepted: Option<Instant>,
+    ) {
+        self.update(heartbeat.term, member, |follower| {
+            follower.has_refused = accepted.is_none();
+            follower.responded = follower.responded.max(accepted);
+            follower.promised = follower.promised.max(accepted.filter(|_| heartbeat.has_quorum));
+        });
+        if accepted.is_none() {
+            self.changed.notify_one();
+        }
+    }
+
+    /// Records that a member has stored the log up to `index`, by an append or a snapshot.
+    pub(super) fn stored(&self, term: u64, member: MemberId, index: u64, sent: Option<Instant>) {
+        self.update(term, member, |follower| {
+            follower.matched = follower.matched.max(Some(index));
+            follower.responded = follower.responded.max(sent);
+            follower.promised = follower.promised.max(sent);
+        });
+    }
+
+    /// Returns true if the member accepts this leader's heartbeats.
+    pub(super) fn is_following(&self, term: u64, member: &MemberId) -> bool {
+        let follower = self.follower(term, member);
+        !follower.has_refused && self.is_fresh(follower.responded, Instant::now())
+    }
+
+    pub(super) fn has_refusals(&self, view: &RaftView) -> bool {
+        view.members.iter().any(|member| self.follower(view.term.0, member).has_refused)
+    }
+
+    pub(super) fn forget_former_members(&self, view: &RaftView) {
+        let followers = &mut self.lock().followers;
+        if followers.len() > MAX_FOLLOWERS {
+            followers.retain(|member, _| view.members.contains(member));
+        }
+    }
+
+    /// Returns true if `time` is within a lease for a quorum. The election counts as the first contact.
+    fn has_quorum(
+        &self,
+        view: &RaftView,
+        now: Instant,
+        time: fn(FollowerContact) -> Option<Instant>,
+    ) -> bool {
+        let is_fresh = |member: &MemberId| {
+            *member == self.me || self.is_fresh(time(self.follower(view.term.0, member)), now)
+        };
+        self.is_fresh(view.led_since, now) || view.members.is_quorum(is_fresh)
+    }
+
+    pub(super) fn heartbeat(&self, view: &RaftView, now: Instant) -> Heartbeat {
+        Heartbeat {
+            term: view.term.0,
+            has_quorum: self.has_quorum(view, now, |follower| follower.responded),
+        }
+    }
+
+    /// See [`RaftView::is_healthy`].
+    pub(super) fn is_healthy(&self, view: &RaftView, now: Instant) -> bool {
+        let has_promised = |member: &MemberId| {
+            *member == self.me || self.is_fresh(self.follower(view.term.0, member).promised, now)
+        };
+        match view.role {
+            Role::Leader => view.members.iter().all(has_promised),
+            Role::Follower | Role::Learner => self.is_fresh(Some(self.lock().heard), now),
+            Role::Candidate | Role::Stopped => false,
+        }
+    }
 }
 
 impl Node {
-    /// Whether a leader has lately been answered by a quorum, and another member has lately heard
-    /// from its leader.
+    /// Returns true if a leader has a quorum, or if another member hears a leader that has one.
     pub(crate) fn is_in_touch(&self) -> bool {
-        let view = self.view();
-        let view = view.borrow();
-        // Nobody else is elected within that time.
-        let lease = self.timing().election_max;
+        let (view, contact) = (self.current_view(), self.contact());
         match view.role {
-            Role::Leader => has_quorum(self.raft(), &view, self.timing()),
-            Role::Follower | Role::Learner => self.heard().age() <= lease * 2,
+            Role::Leader => contact.has_quorum(&view, Instant::now(), |follower| follower.promised),
+            Role::Follower | Role::Learner => contact.lock().heard.elapsed() <= contact.lease * 2,
             Role::Candidate | Role::Stopped => false,
         }
+    }
+
+    /// Checks the leases; a leader calls `send` for each other member. Must run once in each
+    /// heartbeat interval while the group has other members.
+    pub(crate) fn tick(&self, now: Instant, send: &mut dyn FnMut(MemberId, Heartbeat)) {
+        let (view, contact) = (self.current_view(), self.contact());
+        if view.is_healthy != contact.is_healthy(&view, now) {
+            contact.changed.notify_one();
+        }
+        if view.role == Role::Leader {
+            let heartbeat = contact.heartbeat(&view, now);
+            let others = view.members.iter().filter(|member| **member != contact.me);
+            others.for_each(|member| send(*member, heartbeat));
+        }
+    }
+
+    /// Returns true if this member's stored vote is that of the heartbeat, and renews its promise.
+    pub(crate) fn accept_heartbeat(
+        &self,
+        from: MemberId,
+        heartbeat: Heartbeat,
+        now: Instant,
+    ) -> bool {
+        let follows = self.log().vote() == Some(Vote::new_committed(heartbeat.term, from))
+            && !self.tasks().token().is_cancelled();
+        if !follows || !heartbeat.has_quorum {
+            return follows;
+        }
+        let mut state = self.contact().lock();
+        let is_promised = state.leader == Some(from);
+        if is_promised {
+            state.heard = state.heard.max(now);
+        }
+        is_promised
+    }
+
+    /// Records that a member waits for commits: it has forwarded commands, or reads.
+    pub(crate) fn requested_by(&self, member: MemberId) {
+        let view = self.current_view();
+        if view.members.contains(&member) {
+            self.contact().update(view.term.0, member, |it| it.requested = Some(Instant::now()));
+        }
+    }
+
+    /// Renews openraft's own lease after a pause, since it takes no write without one. Its heartbeats
+    /// are answered from the [`Contact`], so this costs no round trip.
+    pub(super) async fn renew_lease(&self) {
+        let (mut metrics, half) = (self.raft().metrics(), self.contact().lease / 2);
+        let is_stale = |metrics: &openraft::RaftMetrics<Types>| {
+            metrics.last_quorum_acked.is_some_and(|at| at.into_inner().elapsed() > half)
+        };
+        let is_needed = is_stale(&metrics.borrow_watched());
+        if !is_needed || self.current_view().members.voters.len() == 1 || !self.is_in_touch() {
+            return;
+        }
+        let renewed = async {
+            self.ask(self.raft().trigger().heartbeat()).await.ok()?;
+            while is_stale(&metrics.borrow_watched()) {
+                metrics.changed().await.ok()?;
+            }
+            Some(())
+        };
+        // Without the lease, openraft refuses the write, and the caller tries again.
+        let _ = timeout(self.timing().heartbeat, Box::pin(renewed)).await;
     }
 }

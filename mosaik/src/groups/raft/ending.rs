@@ -3,7 +3,7 @@
 
 use std::{
     future::{Future, poll_fn},
-    pin::pin,
+    pin::{Pin, pin},
     sync::{
         Arc, PoisonError, RwLock,
         atomic::{AtomicBool, Ordering},
@@ -37,8 +37,11 @@ impl Ending {
     }
 
     /// A call of openraft, which is given up when the node ends. Calls do not nest.
-    pub(super) async fn call<F: Future>(&self, call: F) -> Result<F::Output, Stopped> {
-        let (mut ended, mut call) = (pin!(self.token.cancelled()), pin!(call));
+    pub(super) async fn call<F: Future>(
+        &self,
+        mut call: Pin<&mut F>,
+    ) -> Result<F::Output, Stopped> {
+        let mut ended = pin!(self.token.cancelled());
         poll_fn(|cx| {
             let _calling = self.calling.read().unwrap_or_else(PoisonError::into_inner);
             match ended.as_mut().poll(cx) {

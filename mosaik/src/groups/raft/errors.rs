@@ -47,23 +47,6 @@ pub(crate) enum ChangeError {
     Stopped,
 }
 
-/// No read point can be given.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum ReadError {
-    /// This member does not lead.
-    #[error("this member is not the leader")]
-    NotLeader {
-        /// Who does, if known.
-        leader: Option<MemberId>,
-    },
-    /// No quorum has confirmed that this member leads.
-    #[error("no quorum has confirmed the leader")]
-    NoQuorum,
-    /// The node has stopped.
-    #[error("the node has stopped")]
-    Stopped,
-}
-
 /// The node has stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the node has stopped")]
@@ -76,12 +59,6 @@ impl From<Stopped> for Refusal {
 }
 
 impl From<Stopped> for ChangeError {
-    fn from(_: Stopped) -> Self {
-        Self::Stopped
-    }
-}
-
-impl From<Stopped> for ReadError {
     fn from(_: Stopped) -> Self {
         Self::Stopped
     }

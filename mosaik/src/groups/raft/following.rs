@@ -4,7 +4,6 @@
 use std::{
     collections::VecDeque,
     future::poll_fn,
-    sync::Arc,
     task::{Context, Poll, ready},
 };
 
@@ -16,7 +15,6 @@ use tokio::sync::watch;
 use super::{
     admission::{Admission, Told},
     append::decode_append,
-    contact::Heard,
     errors::AnswerError,
     messages::{AppendAnswer, WireVote, encode},
     node::Node,
@@ -34,6 +32,7 @@ type Response = AppendEntriesResponse<Types>;
 
 /// A request that openraft has.
 struct Pending {
+    leader: MemberId,
     previous: Option<EntryId>,
     last: Option<EntryId>,
     /// All that openraft was given of it is the vote: only that can be refused.
@@ -57,7 +56,6 @@ impl Pending {
 pub(super) struct Sender {
     pub(super) member: MemberId,
     pub(super) view: watch::Receiver<RaftView>,
-    pub(super) heard: Arc<Heard>,
 }
 
 impl Sender {
@@ -116,10 +114,10 @@ impl Following {
             None if self.ended.is_some() => Poll::Ready(None),
             None => Poll::Pending,
             Some(first) => {
-                let answer = ready!(first.poll(cx));
+                let (leader, answer) = (first.leader, ready!(first.poll(cx)));
                 self.pending.pop_front();
                 if matches!(answer, Ok(Ok(_))) {
-                    self.sender.heard.now();
+                    self.node.contact().heard(leader);
                 }
                 Poll::Ready(Some(answer))
             }
@@ -158,7 +156,7 @@ impl Following {
 
     /// The first poll puts the request into openraft's queue: their order is that of the stream.
     fn submit(&mut self, request: AppendRequest, is_impossible: bool, cx: &mut Context<'_>) {
-        let previous = request.prev_log_id;
+        let (leader, previous) = (request.vote.leader_id.voted_for, request.prev_log_id);
         let last = request.entries.last().map(|entry| entry.log_id).or(previous);
         let node = self.node.clone();
         let response = async move { Ok(node.ask(node.raft().append_entries(request)).await?) };
@@ -167,7 +165,7 @@ impl Following {
             Poll::Ready(response) => std::future::ready(response).boxed(),
             Poll::Pending => response,
         };
-        self.pending.push_back(Pending { previous, last, is_impossible, response });
+        self.pending.push_back(Pending { leader, previous, last, is_impossible, response });
     }
 }
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use openraft::EntryPayload;
 
 use super::{
-    append::{self, decode_append, encode_append},
+    append::{decode_append, encode_append},
     messages::{
         Address, Answer, AppendAnswer, Request, SnapshotHead, WireMembership, decode, encode,
     },
@@ -27,10 +27,12 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     })
     .sample(encode_append(&sample_append()))
     .sample(encode_append(&AppendRequest { entries: Vec::new(), ..sample_append() }));
-    let heartbeat = Request::Heartbeat(true, append::head(&sample_append()));
+    let heartbeat = Request::Heartbeat { vote: sample_head().vote, has_quorum: true };
+    let read = Request::ReadIndex { vote: sample_head().vote, reader: MemberId::default() };
     let requests =
         Decoder::new("groups/raft/request", |bytes| decode::<(Address, Request)>(bytes).is_ok())
-            .sample(encode(&(sample_head().address, heartbeat)));
+            .sample(encode(&(sample_head().address, heartbeat)))
+            .sample(encode(&(sample_head().address, read)));
     let answers = Decoder::new("groups/raft/answer", |bytes| decode::<Answer>(bytes).is_ok())
         .sample(encode(&Answer::Heartbeat(AppendAnswer::Matching(None))))
         .sample(encode(&Answer::Heartbeat(AppendAnswer::Conflict(entry_id(1, 2).into()))));

@@ -53,7 +53,7 @@ impl Timing {
 const SLOWEST_LINK: u32 = 32 * 1024;
 
 /// How long so many bytes may be under way.
-pub(super) fn transmission_limit(bytes: usize) -> Duration {
+pub(crate) fn transmission_limit(bytes: usize) -> Duration {
     Duration::from_secs(1) * u32::try_from(bytes).unwrap_or(u32::MAX) / SLOWEST_LINK
 }
 
@@ -108,7 +108,7 @@ pub(super) fn config(timing: &Timing, limits: &Limits) -> Config {
     // What it refuses to start with is put right instead: the time-outs must grow in this order.
     let election_min = ms(timing.election_min).max(ms(timing.heartbeat).saturating_add(1));
     // Openraft looks at its clocks 13 times in 64 of these. It need not do so for heartbeats, which
-    // `supervise.rs` sends, only to see that an election is due. And it waits so long for the answer
+    // all groups share, only to see that an election is due. And it waits so long for the answer
     // to a heartbeat: that takes a round trip, however often heartbeats are sent.
     let heartbeat = (election_min * 3 / 4).max(1);
     let election_max = ms(timing.election_max).max(election_min.saturating_add(1));
@@ -119,7 +119,6 @@ pub(super) fn config(timing: &Timing, limits: &Limits) -> Config {
         election_timeout_min: election_min,
         election_timeout_max: election_max,
         enable_pre_vote: Some(true),
-        quorum_loss_probe_interval: Some(election_max.saturating_mul(3)),
         max_payload_entries: 1024,
         replication_lag_threshold: 16,
         // We say when, see `machine.rs`: openraft counts entries, not commands or bytes.

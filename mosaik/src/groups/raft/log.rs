@@ -112,6 +112,20 @@ impl MemoryLog {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub(super) fn vote(&self) -> Option<Vote> {
+        self.lock().vote
+    }
+
+    /// Records that the log is committed up to this entry.
+    pub(super) fn commit(&self, last: Option<EntryId>) {
+        self.committed.fetch_max(last.map_or(0, |id| id.index + 1), Ordering::SeqCst);
+    }
+
+    /// Returns the last entry that is known to be committed.
+    pub(super) fn committed_id(&self) -> Option<EntryId> {
+        self.id_at(self.committed.load(Ordering::SeqCst).checked_sub(1)?)
+    }
+
     /// Where the log ends.
     pub(super) fn last(&self) -> Cursor {
         self.lock().last()
@@ -321,8 +335,7 @@ impl RaftLogStorage<Types> for MemoryLog {
 
     /// For who asks how far the group is; it is not read again, since the log does not outlive it.
     async fn save_committed(&mut self, committed: Option<EntryId>) -> Result<(), io::Error> {
-        let end = committed.map_or(0, |id| id.index + 1);
-        self.committed.store(end, Ordering::Relaxed);
+        self.commit(committed);
         Ok(())
     }
 

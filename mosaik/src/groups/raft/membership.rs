@@ -51,6 +51,7 @@ impl Node {
     /// Sends the log to a member that does not vote. Returns when that is committed, not when the
     /// member has caught up: see [`Node::progress`].
     pub(crate) async fn add_learner(&self, member: MemberId) -> Result<(), ChangeError> {
+        self.renew_lease().await;
         let added = self.call(self.raft().add_learner(member, (), false)).await;
         added?.map(|_| ()).map_err(change_error)
     }
@@ -82,6 +83,7 @@ impl Node {
     }
 
     async fn change(&self, change: Change, retain: bool) -> Result<(), ChangeError> {
+        self.renew_lease().await;
         let changed = self.call(self.raft().change_membership(change, retain)).await;
         changed?.map(|_| ()).map_err(change_error)
     }

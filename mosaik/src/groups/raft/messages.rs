@@ -6,7 +6,7 @@ use openraft::raft::{
     StreamAppendError, TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse,
     VoteRequest, VoteResponse,
 };
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{
     errors::AnswerError,
@@ -19,6 +19,7 @@ use crate::groups::{
     index::{Index, Term},
     member::{IncarnationId, MemberId},
 };
+use crate::schema;
 
 /// No group is near that; a list in a message has at most so many members.
 const MAX_MEMBERS: usize = 4096;
@@ -118,7 +119,7 @@ impl From<WireEntryId> for EntryId {
     }
 }
 
-/// The beginning of an append, which its entries follow; a heartbeat has none.
+/// The beginning of an append, which its entries follow.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct AppendHead {
     pub(super) vote: WireVote,
@@ -269,8 +270,16 @@ pub(super) enum Request {
     Vote(WireVoteRequest),
     PreVote(WireVoteRequest),
     Transfer(WireTransfer),
-    /// Whether the leader has a quorum, as far as it knows, and what any append begins with.
-    Heartbeat(bool, AppendHead),
+    /// Asks a member to confirm the vote of its leader.
+    Heartbeat {
+        vote: WireVote,
+        has_quorum: bool,
+    },
+    /// Asks the leader for a read index. `reader` has confirmed `vote` since the reads began.
+    ReadIndex {
+        vote: WireVote,
+        reader: MemberId,
+    },
 }
 
 impl Request {
@@ -283,7 +292,9 @@ impl Request {
             }
             Self::Vote(asked) | Self::PreVote(asked) => asked.vote.check(from, known),
             Self::Transfer(asked) => asked.from.check_leader(from, known),
-            Self::Heartbeat(_, head) => head.vote.check_leader(from, known),
+            Self::Heartbeat { vote, .. } => vote.check_leader(from, known),
+            Self::ReadIndex { reader, .. } if reader == from => Ok(()),
+            Self::ReadIndex { .. } => Err(AnswerError::Malformed),
         }
     }
 }
@@ -293,6 +304,7 @@ pub(super) enum Answer {
     Vote(WireVoteAnswer),
     Transfer(TransferAnswer),
     Heartbeat(AppendAnswer),
+    ReadIndex(Option<u64>),
 }
 
 /// Who votes, and who listens.
@@ -360,16 +372,12 @@ impl SnapshotHead {
     }
 }
 
-/// The messages above always encode.
+/// Encodes a message; all of them are plain data, which cannot fail.
 pub(super) fn encode<T: Serialize>(message: &T) -> Bytes {
-    postcard::to_allocvec(message).map(Bytes::from).unwrap_or_default()
+    schema::encode(message).unwrap_or_default()
 }
 
-/// Nothing may follow it. Lists are not longer than what is left of the bytes, so that nothing is
-/// allocated that was not sent.
-pub(super) fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, AnswerError> {
-    match postcard::take_from_bytes(bytes) {
-        Ok((message, [])) => Ok(message),
-        Ok(_) | Err(_) => Err(AnswerError::Malformed),
-    }
+/// Decodes a message that nothing follows.
+pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, AnswerError> {
+    schema::decode(bytes).map_err(|_| AnswerError::Malformed)
 }

@@ -10,6 +10,8 @@
 mod admission;
 mod answers;
 mod append;
+mod channel;
+mod commit_delay;
 mod contact;
 #[cfg(any(test, feature = "faults"))]
 mod early;
@@ -29,27 +31,24 @@ mod propose;
 mod reads;
 mod replicated;
 mod replication;
-mod reserve;
 mod runtime;
 mod serve;
 mod snapshot;
 mod supervise;
 #[cfg(test)]
 mod tests;
-mod ticks;
 mod type_config;
 mod view;
 mod wire;
 
+pub(crate) use contact::Heartbeat;
 #[cfg(test)]
-pub(crate) use errors::ReadError;
-pub(crate) use errors::{AnswerError, ChangeError, Refusal};
-pub(crate) use limits::{Limits, SNAPSHOT_LIMIT, Timing};
+pub(crate) use errors::Refusal;
+pub(crate) use errors::{AnswerError, ChangeError};
+pub(crate) use limits::{Limits, SNAPSHOT_LIMIT, Timing, transmission_limit};
 #[cfg(test)]
 pub(crate) use membership::Begun;
 pub(crate) use node::{Node, NodeParts};
-pub(crate) use propose::Proposal;
-pub(crate) use reads::ReadPoint;
 pub(crate) use replicated::{Frozen, Replicated, StateError};
 pub(crate) use view::{MemberProgress, Members, RaftView, Role};
 pub(crate) use wire::{MessageSink, MessageSource, Wire, WireError};

@@ -6,11 +6,9 @@
 //! answer, and is opened again after a pause.
 
 use std::{
+    collections::BTreeSet,
     future::Future,
-    sync::{
-        Arc, Mutex, PoisonError,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
@@ -28,11 +26,11 @@ use openraft::{
     },
 };
 
-use tokio::sync::watch;
+use tokio::{sync::watch, time::Instant};
 
 use super::{
-    answers::{Acknowledged, Exchange, malformed},
-    append,
+    answers::{Exchange, malformed},
+    contact::{Contact, Heartbeat},
     limits::{Limits, Timing},
     log::MemoryLog,
     messages::{Address, Answer, Request, SnapshotHead, WireMembership, decode, encode},
@@ -57,7 +55,7 @@ fn answered_within(option: &RPCOption) -> Duration {
     option.hard_ttl() * 15 / 16
 }
 
-/// Makes a client for each member that is written to.
+/// Sends a Raft node's requests to the other members.
 pub(super) struct Network {
     pub(super) me: MemberId,
     pub(super) incarnation: IncarnationId,
@@ -65,31 +63,65 @@ pub(super) struct Network {
     pub(super) limits: Limits,
     pub(super) wire: Arc<dyn Wire>,
     pub(super) log: MemoryLog,
-    pub(super) acknowledged: Acknowledged,
+    pub(super) contact: Arc<Contact>,
     pub(super) view: watch::Receiver<RaftView>,
-    /// Whether this member, if it leads, has a quorum.
-    pub(super) has_quorum: Arc<AtomicBool>,
+    /// The members whose responses to a pre-vote are outstanding.
+    pub(super) pre_votes: Mutex<BTreeSet<MemberId>>,
 }
 
 impl Network {
-    fn client(&self, to: MemberId, heartbeats: bool) -> Client {
+    fn client(self: &Arc<Self>, to: MemberId, heartbeats: bool) -> Client {
         Client {
-            me: self.me,
+            network: self.clone(),
             address: Address { incarnation: self.incarnation, to },
-            timing: self.timing,
-            limits: self.limits,
-            wire: self.wire.clone(),
-            log: self.log.clone(),
-            acknowledged: self.acknowledged.clone(),
-            view: self.view.clone(),
-            has_quorum: self.has_quorum.clone(),
             heartbeats,
             lane: Mutex::new(None),
         }
     }
+
+    pub(super) async fn request(
+        &self,
+        to: MemberId,
+        request: Request,
+        limit: Duration,
+    ) -> Result<Answer, WireError> {
+        let request = encode(&(Address { incarnation: self.incarnation, to }, request));
+        decode(&self.wire.request(to, request, limit).await?).map_err(|_| malformed())
+    }
+
+    /// Asks a member to confirm this leader's vote.
+    pub(super) async fn heartbeat(
+        &self,
+        to: MemberId,
+        vote: Vote,
+        limit: Duration,
+    ) -> Result<AppendResult, WireError> {
+        let sent = Instant::now();
+        let has_quorum = self.contact.heartbeat(&self.view.borrow(), sent).has_quorum;
+        let answer = self
+            .request(to, Request::Heartbeat { vote: (&vote).into(), has_quorum }, limit)
+            .await?;
+        let result = Exchange { me: self.me, member: to, vote }.heartbeat(answer)?;
+        if result.is_ok() {
+            self.contact.answered(
+                to,
+                Heartbeat { term: vote.leader_id.term, has_quorum },
+                Some(sent),
+            );
+        }
+        Ok(result)
+    }
+
+    fn pre_votes(&self) -> MutexGuard<'_, BTreeSet<MemberId>> {
+        self.pre_votes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn awaits_pre_vote(&self, member: &MemberId) -> bool {
+        self.pre_votes().contains(member)
+    }
 }
 
-impl RaftNetworkFactory<Types> for Network {
+impl RaftNetworkFactory<Types> for Arc<Network> {
     type Network = Client;
 
     async fn new_client(&mut self, target: MemberId, _node: &()) -> Client {
@@ -101,37 +133,19 @@ impl RaftNetworkFactory<Types> for Network {
     }
 }
 
-/// Writes to one member. Nothing is opened before it is needed.
+/// Sends openraft's requests to one member.
 pub(super) struct Client {
-    me: MemberId,
+    network: Arc<Network>,
     address: Address,
-    timing: Timing,
-    limits: Limits,
-    wire: Arc<dyn Wire>,
-    log: MemoryLog,
-    acknowledged: Acknowledged,
-    view: watch::Receiver<RaftView>,
-    has_quorum: Arc<AtomicBool>,
     /// Its appends are heartbeats.
     heartbeats: bool,
-    /// A stream of appends on which everything has been answered. The lock is only there to make
-    /// the client `Sync`.
+    /// An idle stream of appends. The lock only makes the client `Sync`.
     lane: Mutex<Option<Lane>>,
 }
 
 impl Client {
-    async fn ask(&self, request: Request, limit: Duration) -> Result<Answer, WireError> {
-        let interval = matches!(request, Request::Heartbeat(..)).then_some(self.timing.heartbeat);
-        let request = encode(&(self.address, request));
-        let asked = match interval {
-            Some(interval) => self.wire.heartbeat(self.address.to, request, interval, limit),
-            None => self.wire.request(self.address.to, request, limit),
-        };
-        decode(&asked.await?).map_err(|_| malformed())
-    }
-
     fn exchange(&self, vote: Vote) -> Exchange {
-        Exchange { me: self.me, member: self.address.to, vote }
+        Exchange { me: self.network.me, member: self.address.to, vote }
     }
 
     fn failed(&self, what: &str, error: &WireError) {
@@ -140,17 +154,19 @@ impl Client {
 
     /// Lower than that of any leader.
     fn no_vote(&self) -> Vote {
-        Vote { leader_id: LeaderId { term: 0, voted_for: self.me }, committed: false }
+        Vote { leader_id: LeaderId { term: 0, voted_for: self.network.me }, committed: false }
     }
 
     async fn heartbeat(&self, request: AppendRequest, limit: Duration) -> AppendResult {
-        let has_quorum = self.has_quorum.load(Ordering::Relaxed);
-        let heartbeat = Request::Heartbeat(has_quorum, append::head(&request));
-        let answer = self.ask(heartbeat, limit).await;
-        let answer = answer.and_then(|answer| self.exchange(request.vote).heartbeat(answer));
+        let (to, vote) = (self.address.to, request.vote);
+        // The shared heartbeat has asked already. Reads must therefore not rely on this answer.
+        let answer = match self.network.contact.is_following(vote.leader_id.term, &to) {
+            true => Ok(Ok(None)),
+            false => self.network.heartbeat(to, vote, limit).await,
+        };
         match answer {
             // Openraft knows nothing any more of a member that was taken out meanwhile.
-            Ok(Ok(_)) if !self.view.borrow().members.contains(&self.address.to) => {
+            Ok(Ok(_)) if !self.network.view.borrow().members.contains(&self.address.to) => {
                 Err(StreamAppendError::HigherVote(self.no_vote()))
             }
             Ok(result) => result,
@@ -167,7 +183,7 @@ impl Client {
         vote: Vote,
         option: &RPCOption,
     ) -> VoteResponse<Types> {
-        let answer = self.ask(request, answered_within(option)).await;
+        let answer = self.network.request(self.address.to, request, answered_within(option)).await;
         let answer = answer.and_then(|answer| self.exchange(vote).vote(answer));
         answer.unwrap_or_else(|error| {
             self.failed("a request for a vote", &error);
@@ -181,7 +197,7 @@ impl Client {
         if let Some(lane) = kept {
             return Ok(lane);
         }
-        let (sink, source) = self.wire.open_append(self.address.to, limit).await?;
+        let (sink, source) = self.network.wire.open_append(self.address.to, limit).await?;
         Ok(Lane::new(sink, source, self.address))
     }
 }
@@ -202,7 +218,7 @@ fn rpc_error(
 
 impl NetBackoff<Types> for Client {
     fn backoff(&self) -> Option<Backoff> {
-        Some(backoff(&self.timing))
+        Some(backoff(&self.network.timing))
     }
 }
 
@@ -228,12 +244,15 @@ impl NetStreamAppend<Types> for Client {
             // Openraft waits within the requests before it tries somebody again who could not be
             // reached: without the first there is nothing to open a lane for.
             let Some(first) = input.next().await else { return Ok(none()) };
-            let (me, to, limit) = (self.me, self.address.to, self.timing.append_limit());
+            let (me, to, limit) =
+                (self.network.me, self.address.to, self.network.timing.append_limit());
             let error =
                 move |error: WireError| rpc_error(error, RPCTypes::AppendEntries, me, to, limit);
             let lane = match self.lane(limit).await {
                 Ok(lane) => lane,
-                Err(lost) if self.log.has_given_up(first.prev_log_id) => return Err(error(lost)),
+                Err(lost) if self.network.log.has_given_up(first.prev_log_id) => {
+                    return Err(error(lost));
+                }
                 Err(lost) => {
                     self.failed("opening a stream of appends", &lost);
                     return Ok(none());
@@ -241,9 +260,9 @@ impl NetStreamAppend<Types> for Client {
             };
             let session = Session {
                 exchange: self.exchange(first.vote),
-                log: self.log.clone(),
-                acknowledged: self.acknowledged.clone(),
-                most_in_flight: self.limits.appends_in_flight.max(1),
+                log: self.network.log.clone(),
+                contact: self.network.contact.clone(),
+                most_in_flight: self.network.limits.appends_in_flight.max(1),
                 limit,
             };
             let input = stream::iter([first]).chain(input);
@@ -270,7 +289,10 @@ impl NetVote<Types> for Client {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RpcError> {
-        Ok(self.ask_for_vote(Request::PreVote((&rpc).into()), rpc.vote, &option).await)
+        self.network.pre_votes().insert(self.address.to);
+        let response = self.ask_for_vote(Request::PreVote((&rpc).into()), rpc.vote, &option).await;
+        self.network.pre_votes().remove(&self.address.to);
+        Ok(response)
     }
 }
 
@@ -280,7 +302,11 @@ impl NetTransferLeader<Types> for Client {
         req: TransferLeaderRequest<Types>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RpcError> {
-        match self.ask(Request::Transfer((&req).into()), answered_within(&option)).await {
+        match self
+            .network
+            .request(self.address.to, Request::Transfer((&req).into()), answered_within(&option))
+            .await
+        {
             Ok(Answer::Transfer(answer)) => return Ok(answer.into()),
             Ok(_) => self.failed("handing over", &malformed()),
             Err(error) => self.failed("handing over", &error),
@@ -313,19 +339,19 @@ impl NetSnapshot<Types> for Client {
         };
         let limit = option.hard_ttl();
         let (exchange, last) = (self.exchange(vote), meta.last_log_id);
-        let sent = self.wire.snapshot(self.address.to, encode(&head), body.bytes, limit);
+        let sent = self.network.wire.snapshot(self.address.to, encode(&head), body.bytes, limit);
         let answered = async {
             let told = decode(&sent.await?).map_err(|_| malformed())?;
             let answer = exchange.snapshot(told)?;
             if let Some(last) = last.filter(|_| answer.vote.leader_id == vote.leader_id) {
-                self.acknowledged.add(vote.leader_id.term, self.address.to, last);
+                self.network.contact.stored(vote.leader_id.term, self.address.to, last.index, None);
             }
             Ok(answer)
         };
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
             answer = answered => answer.map_err(|error: WireError| {
-                rpc_error(error, RPCTypes::InstallSnapshot, self.me, self.address.to, limit).into()
+                rpc_error(error, RPCTypes::InstallSnapshot, self.network.me, self.address.to, limit).into()
             }),
         }
     }

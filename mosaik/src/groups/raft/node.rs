@@ -1,16 +1,13 @@
 //! The node: one member in one incarnation of a group.
 
-use std::{
-    fmt,
-    sync::{Arc, atomic::AtomicBool},
-};
+use std::{fmt, sync::Arc};
 
-use openraft::{Instant, async_runtime::WatchReceiver};
+use futures::FutureExt;
+use openraft::async_runtime::WatchReceiver;
 use tokio::sync::{mpsc, watch};
 
 use super::{
-    answers::Acknowledged,
-    contact::Heard,
+    contact::Contact,
     ending::{Ending, Silence},
     errors::Stopped,
     limits::{Limits, Timing, config},
@@ -20,22 +17,20 @@ use super::{
     network::Network,
     reads::Rounds,
     replicated::Replicated,
-    reserve::Reserve,
     runtime::Runtime,
     snapshot::Current,
     supervise::Supervisor,
-    ticks::Ticks,
     type_config::Types,
     view::{Applied, MemberProgress, RaftView},
     wire::Wire,
 };
 use crate::{
     groups::{
-        grid::Grid,
         index::Cursor,
         member::{IncarnationId, MemberId},
         watched::Watched,
     },
+    random::Random,
     tasks::Tasks,
 };
 
@@ -47,8 +42,6 @@ pub(crate) struct NodeParts {
     pub(crate) me: MemberId,
     pub(crate) incarnation: IncarnationId,
     pub(crate) timing: Timing,
-    /// When heartbeats are sent.
-    pub(crate) grid: Grid,
     /// How many election times it lets pass before it stands for election; 1 for most.
     pub(crate) patience: u32,
     pub(crate) limits: Limits,
@@ -72,7 +65,7 @@ struct Inner {
     raft: Raft,
     log: MemoryLog,
     rounds: Rounds,
-    heard: Arc<Heard>,
+    network: Arc<Network>,
     view: watch::Receiver<RaftView>,
     applied: watch::Receiver<Applied>,
     failed: watch::Receiver<Option<String>>,
@@ -84,7 +77,7 @@ impl Node {
     /// Starts with an empty log, as a learner of nothing: it waits for a leader, or for
     /// [`Node::initialize`].
     pub(crate) async fn start(parts: NodeParts) -> Result<Self, Stopped> {
-        let NodeParts { me, incarnation, timing, grid, patience, limits, .. } = parts;
+        let NodeParts { me, incarnation, timing, patience, limits, .. } = parts;
         let NodeParts { replicated, wire, seed, tasks, logged, .. } = parts;
         let tasks = tasks.child();
         let log = MemoryLog::new(limits.page_bytes, logged);
@@ -95,31 +88,30 @@ impl Node {
         let outlets = Outlets { applied: applied_tx, drafts: drafts_tx, failed: failed_tx.clone() };
         let machine =
             Machine::new(replicated, log.clone(), current.clone(), limits, tasks.clone(), outlets);
-        let has_quorum = Arc::new(AtomicBool::new(true));
         let (view_tx, view) = watch::channel(RaftView::default());
-        let network = Network {
+        let contact = Arc::new(Contact::new(me, timing.election_max));
+        let network = Arc::new(Network {
             me,
             incarnation,
             timing,
             limits,
             wire,
             log: log.clone(),
-            acknowledged: Acknowledged::default(),
+            contact: contact.clone(),
             view: view.clone(),
-            has_quorum: has_quorum.clone(),
-        };
+            pre_votes: Default::default(),
+        });
         let config = config(&timing, &limits).validate().map_err(|error| {
             tracing::error!(%error, "the timing of a group is not possible");
             Stopped
         })?;
-        let started = Raft::new(me, Arc::new(config), network, log.clone(), machine);
+        let started = Raft::new(me, Arc::new(config), network.clone(), log.clone(), machine);
         let silence = Silence::default();
         let ending = Ending::new(tasks.token().clone(), silence.clone());
         let raft = Runtime::seeded(seed, silence, started).await.map_err(|error| {
             tracing::error!(%error, "a group's node did not start");
             Stopped
         })?;
-        let heard = Arc::new(Heard::new());
         let supervisor = Supervisor {
             me,
             raft: raft.clone(),
@@ -127,12 +119,10 @@ impl Node {
             current,
             limits,
             timing,
-            grid,
-            ticks: Ticks::new(&timing, heard.clone()),
-            has_quorum,
-            reserve: Reserve::new(patience, &timing, heard.clone(), seed),
+            contact,
+            patience,
+            random: Random::from_seed(seed),
             view: view_tx,
-            applied: applied.clone(),
             failed: failed_tx,
             tasks: tasks.clone(),
             ending: ending.clone(),
@@ -147,7 +137,7 @@ impl Node {
             raft,
             log,
             rounds,
-            heard,
+            network,
             view,
             applied,
             failed,
@@ -173,16 +163,21 @@ impl Node {
     }
 
     /// A call of openraft, which is given up when the node ends. Calls do not nest.
-    pub(super) async fn call<F: Future>(&self, call: F) -> Result<F::Output, Stopped> {
-        self.0.ending.call(call).await
+    pub(super) fn call<F: Future>(
+        &self,
+        call: F,
+    ) -> impl Future<Output = Result<F::Output, Stopped>> {
+        // Boxed: it is large, and each future around it would hold a copy.
+        let mut call = Box::pin(call);
+        async move { self.0.ending.call(call.as_mut()).await }
     }
 
     /// The same for one that fails only when openraft has stopped.
-    pub(super) async fn ask<T, E>(
+    pub(super) fn ask<T, E>(
         &self,
         call: impl Future<Output = Result<T, E>>,
-    ) -> Result<T, Stopped> {
-        self.call(call).await?.map_err(|_| Stopped)
+    ) -> impl Future<Output = Result<T, Stopped>> {
+        self.call(call).map(|result| result?.map_err(|_| Stopped))
     }
 
     pub(super) fn log(&self) -> &MemoryLog {
@@ -193,8 +188,17 @@ impl Node {
         &self.0.rounds
     }
 
-    pub(super) fn heard(&self) -> &Arc<Heard> {
-        &self.0.heard
+    pub(crate) fn contact(&self) -> &Contact {
+        &self.0.network.contact
+    }
+
+    pub(super) fn network(&self) -> &Network {
+        &self.0.network
+    }
+
+    /// Borrows the view. The node publishes no new one meanwhile, and borrows must not nest.
+    pub(crate) fn current_view(&self) -> watch::Ref<'_, RaftView> {
+        self.0.view.borrow()
     }
 
     pub(super) fn tasks(&self) -> &Tasks {
@@ -268,20 +272,17 @@ impl Node {
     /// At the leader: how far the other members are; empty elsewhere.
     pub(crate) fn progress(&self) -> Vec<MemberProgress> {
         let metrics = self.0.raft.metrics();
-        let (replication, heartbeat) = {
+        let (replication, term) = {
             let metrics = metrics.borrow_watched();
-            (metrics.replication.clone(), metrics.heartbeat.clone())
-        };
-        let (Some(replication), Some(heartbeat)) = (replication, heartbeat) else {
-            return Vec::new();
+            (metrics.replication.clone().unwrap_or_default(), metrics.current_term)
         };
         let end = self.0.log.last_entry().map_or(0, |last| last + 1);
         let others = replication.into_iter().filter(|(member, _)| *member != self.me());
         let progress = others.map(|(member, matched)| {
             let matched = matched.map(|id| id.index);
             let behind = end.saturating_sub(matched.map_or(0, |index| index + 1));
-            let sent = heartbeat.get(&member).copied().flatten();
-            let acknowledged = sent.map(|sent| sent.into_inner().elapsed());
+            let sent = self.contact().follower(term, &member).responded;
+            let acknowledged = sent.map(|sent| sent.elapsed());
             MemberProgress { member, matched, behind, acknowledged }
         });
         progress.collect()

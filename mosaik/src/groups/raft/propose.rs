@@ -57,8 +57,19 @@ impl Node {
     /// Proposes an item. The order of calls is the order in the log. It waits only if tens of
     /// thousands of proposals are queued.
     pub(crate) async fn propose(&self, item: Item) -> Result<Proposal, Refusal> {
+        self.propose_holding(item, ()).await
+    }
+
+    /// As [`Node::propose`]; `guard` is dropped when the item is applied or refused.
+    pub(crate) async fn propose_holding(
+        &self,
+        item: Item,
+        guard: impl Send + 'static,
+    ) -> Result<Proposal, Refusal> {
+        self.renew_lease().await;
         let (told, outcome) = oneshot::channel();
         let tell = move |result: WriteResult| {
+            drop(guard);
             // Whoever proposed it may not wait any more.
             let _ = told.send(result.map(|_| ()).map_err(refusal));
         };

@@ -1,113 +1,141 @@
-//! Linearizable reads: a point in the log that is not before anything that was answered.
+//! Linearizable reads by a read index (Ongaro's dissertation, section 6.4).
+//!
+//! The index is the leader's commit index. It is valid once a majority has confirmed the leader's
+//! vote after the read began: no later leader can have committed anything before that. The member
+//! that reads is one of this majority, so in a group of three a read takes one round trip anywhere.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::{
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
 
 use futures::{
-    FutureExt,
-    future::{BoxFuture, Shared},
+    FutureExt, StreamExt,
+    future::{BoxFuture, Shared, WeakShared},
+    stream::FuturesUnordered,
 };
-use openraft::{
-    ReadPolicy,
-    errors::{LinearizableReadError, RaftError},
-};
-use serde::{Deserialize, Serialize};
+use openraft::async_runtime::WatchReceiver;
+use tokio::time::{Instant, sleep};
 
 use super::{
-    errors::{ReadError, Stopped},
-    node::{Node, Raft},
-    type_config::{Types, term_of},
+    errors::Stopped,
+    messages::{Answer, Request},
+    node::Node,
+    type_config::{Vote, term_of},
+    view::is_quorum,
 };
-use crate::groups::index::{Cursor, Term};
+use crate::groups::{index::Cursor, member::MemberId};
 
-/// Where a state must have been applied to, to be read. Made by a leader, good at any member of the
-/// same incarnation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ReadPoint {
-    pub(crate) term: Term,
-    /// The entry, as Raft counts.
-    pub(crate) entry: u64,
-}
+/// The other voters are asked when the fastest ones take twice their usual time, and this much.
+const HEDGE: Duration = Duration::from_millis(10);
 
-type Round = Shared<BoxFuture<'static, Result<ReadPoint, ReadError>>>;
+type ReadRound = BoxFuture<'static, Option<u64>>;
 
-/// Reads share rounds: those that come while a round is under way have the next one together, since
-/// a round is good only for what came before it.
-#[derive(Clone, Default)]
+/// Concurrent reads share rounds. A round is valid only for reads that began before it, so those
+/// that arrive during one share the next.
+#[derive(Default)]
 pub(super) struct Rounds {
-    next: Arc<Mutex<Option<Round>>>,
-    running: Arc<tokio::sync::Mutex<()>>,
+    next: Mutex<Option<WeakShared<ReadRound>>>,
+    running: tokio::sync::Mutex<()>,
+    /// The voters that completed the last round, and the round trip of the slowest.
+    fastest: Mutex<(Vec<MemberId>, Duration)>,
 }
 
-impl Rounds {
-    fn lock(&self) -> MutexGuard<'_, Option<Round>> {
-        self.next.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// The round that has not begun yet.
-    fn join(&self, raft: &Raft) -> Round {
-        let mut next = self.lock();
-        next.get_or_insert_with(|| {
-            let (rounds, raft) = (self.clone(), raft.clone());
-            async move {
-                let _running = rounds.running.lock().await;
-                // From here on others must have another one.
-                rounds.lock().take();
-                ask(&raft).await
-            }
-            .boxed()
-            .shared()
-        })
-        .clone()
-    }
-}
-
-async fn ask(raft: &Raft) -> Result<ReadPoint, ReadError> {
-    #[cfg(any(test, feature = "faults"))]
-    if crate::faults::is_present(crate::faults::Fault::ReadsUnchecked) {
-        return unchecked(raft);
-    }
-    match raft.get_read_log_id(ReadPolicy::ReadIndex).await {
-        Ok((point, _)) => {
-            let id = point.log_id();
-            Ok(ReadPoint { term: term_of(id), entry: id.index })
-        }
-        Err(RaftError::APIError(error)) => Err(refused(error)),
-        Err(RaftError::Fatal(_)) => Err(ReadError::Stopped),
-    }
-}
-
-/// A deliberate fault: as far as this node is, whether it leads or not.
-#[cfg(any(test, feature = "faults"))]
-fn unchecked(raft: &Raft) -> Result<ReadPoint, ReadError> {
-    use openraft::async_runtime::WatchReceiver;
-
-    let applied = raft.metrics().borrow_watched().last_applied;
-    let id = applied.ok_or(ReadError::NoQuorum)?;
-    Ok(ReadPoint { term: term_of(&id), entry: id.index })
-}
-
-fn refused(error: LinearizableReadError<Types>) -> ReadError {
-    match error {
-        LinearizableReadError::ForwardToLeader(forward) => {
-            ReadError::NotLeader { leader: forward.leader_id }
-        }
-        LinearizableReadError::QuorumNotEnough(_) => ReadError::NoQuorum,
-    }
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Node {
-    /// At the leader: a point that is not before anything that was answered before this call. It
-    /// takes a round trip to a quorum, at most two with others waiting, and gives up within a
-    /// lease.
-    pub(crate) async fn read_index(&self) -> Result<ReadPoint, ReadError> {
-        self.call(self.rounds().join(self.raft())).await?
+    /// Returns a log index that is not before any command that was answered before this call, or
+    /// `None` if no leader is confirmed within a lease.
+    pub(crate) fn read_index(&self) -> Shared<ReadRound> {
+        let mut next = lock(&self.rounds().next);
+        if let Some(round) = next.as_ref().and_then(WeakShared::upgrade) {
+            return round;
+        }
+        let round = self.clone().read_round().boxed().shared();
+        *next = round.downgrade();
+        round
     }
 
-    /// At any member: waits until a read point is applied here. It ends with the node; how long to
-    /// wait is the caller's to say.
-    pub(crate) async fn wait_applied(&self, point: ReadPoint) -> Result<Cursor, Stopped> {
+    async fn read_round(self) -> Option<u64> {
+        let _running = self.rounds().running.lock().await;
+        lock(&self.rounds().next).take();
+        let vote = self.log().vote().filter(|vote| vote.committed)?;
+        let (leader, reader) = (vote.leader_id.voted_for, self.me());
+        if leader == reader {
+            return self.confirmed_index(vote, reader).await;
+        }
+        let request = Request::ReadIndex { vote: (&vote).into(), reader };
+        match self.network().request(leader, request, self.timing().election_max).await {
+            Ok(Answer::ReadIndex(index)) => index,
+            _ => None,
+        }
+    }
+
+    /// Returns the commit index if this member leads by `vote`, which `reader` has confirmed.
+    pub(super) async fn confirmed_index(&self, vote: Vote, reader: MemberId) -> Option<u64> {
+        let leads = vote.committed
+            && vote.leader_id.voted_for == self.me()
+            && self.log().vote() == Some(vote)
+            && !self.tasks().token().is_cancelled();
+        // Until it has committed an entry of its own term, a leader may not know all commits.
+        let committed =
+            self.log().committed_id().filter(|id| leads && term_of(id).0 == vote.leader_id.term)?;
+        #[cfg(any(test, feature = "faults"))]
+        if crate::faults::is_present(crate::faults::Fault::ReadsUnchecked) {
+            return Some(committed.index);
+        }
+        self.confirm(vote, reader).await.then_some(committed.index)
+    }
+
+    /// Returns true once a quorum has confirmed `vote`. Asks no more voters than it needs.
+    async fn confirm(&self, vote: Vote, reader: MemberId) -> bool {
+        // From the core itself: the published view may be several membership changes behind.
+        let stored = self.raft().server_metrics().borrow_watched().membership_config.clone();
+        let is_known = |voter: &MemberId| *voter == self.me() || *voter == reader;
+        let completes = |others: &[MemberId]| {
+            is_quorum(stored.membership().get_joint_config(), |voter| {
+                is_known(voter) || others.contains(voter)
+            })
+        };
+        if completes(&[]) {
+            return true;
+        }
+        let (fastest, usual) = lock(&self.rounds().fastest).clone();
+        let request = |voter: MemberId| {
+            let is_spare = !fastest.contains(&voter) && completes(&fastest);
+            async move {
+                if is_spare {
+                    sleep(usual * 2 + HEDGE).await;
+                }
+                let sent = Instant::now();
+                self.network()
+                    .heartbeat(voter, vote, self.timing().election_max)
+                    .await
+                    .ok()?
+                    .ok()?;
+                Some((voter, sent.elapsed()))
+            }
+        };
+        let others = stored.membership().voter_ids().filter(|voter| !is_known(voter));
+        let mut responses: FuturesUnordered<_> = others.map(request).collect();
+        let mut confirmed = Vec::new();
+        while let Some(response) = responses.next().await {
+            let Some((voter, round_trip)) = response else { continue };
+            confirmed.push(voter);
+            if completes(&confirmed) {
+                *lock(&self.rounds().fastest) = (confirmed, round_trip);
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Waits until the log is applied up to a read index, or the node stops.
+    pub(crate) async fn wait_applied(&self, index: u64) -> Result<Cursor, Stopped> {
         let mut applied = self.applied_watch();
-        let reached = applied.wait_for(|applied| applied.entry >= Some(point.entry)).await;
+        let reached = applied.wait_for(|applied| applied.entry >= Some(index)).await;
         reached.map(|applied| applied.cursor).map_err(|_| Stopped)
     }
 }

@@ -4,6 +4,7 @@
 use std::{
     collections::VecDeque,
     pin::Pin,
+    sync::Arc,
     task::{Context, Poll, ready},
     time::Duration,
 };
@@ -13,8 +14,10 @@ use futures::{Future, Stream, StreamExt};
 use tokio::time::{Instant, Sleep};
 
 use super::{
-    answers::{Acknowledged, Exchange, Sent, malformed},
+    answers::{Exchange, Sent, malformed},
     append::encode_append,
+    commit_delay::CommitDelay,
+    contact::Contact,
     limits::transmission_limit,
     log::MemoryLog,
     messages::{Address, decode, encode},
@@ -40,7 +43,7 @@ impl Lane {
 pub(super) struct Session {
     pub(super) exchange: Exchange,
     pub(super) log: MemoryLog,
-    pub(super) acknowledged: Acknowledged,
+    pub(super) contact: Arc<Contact>,
     pub(super) most_in_flight: usize,
     /// How long the oldest request may be without an answer, beside the time that its bytes take.
     pub(super) limit: Duration,
@@ -58,6 +61,9 @@ pub(super) struct Replication<'s, S> {
     /// What is not answered yet.
     in_flight: VecDeque<Sent>,
     unflushed: bool,
+    delay: CommitDelay,
+    /// An append without entries that `delay` holds back.
+    held: Option<AppendRequest>,
     /// When the last answer came, or the first request of those that wait was sent.
     progress: Instant,
     /// The log is not kept for this member any more: it needs the snapshot.
@@ -79,6 +85,8 @@ where
             session,
             in_flight: VecDeque::new(),
             unflushed: false,
+            delay: CommitDelay::default(),
+            held: None,
             progress: Instant::now(),
             is_given_up: false,
             timer: None,
@@ -87,40 +95,60 @@ where
         }
     }
 
-    /// Takes requests while the lane takes them.
+    /// Writes requests while the stream takes them.
     fn poll_send(&mut self, cx: &mut Context<'_>) -> Result<(), WireError> {
-        let Some(lane) = self.lane.as_mut() else { return Ok(()) };
         while self.in_flight.len() < self.session.most_in_flight {
-            let Some(input) = self.input.as_mut() else { break };
-            match lane.sink.as_mut().poll_ready(cx)? {
-                Poll::Pending => break,
-                Poll::Ready(()) => {}
+            let Some(lane) = self.lane.as_mut() else { break };
+            if lane.sink.as_mut().poll_ready(cx)?.is_pending() {
+                break;
             }
             if let Some(greeting) = lane.greeting.take() {
                 lane.sink.as_mut().start_send(greeting)?;
                 continue;
             }
-            match input.poll_next_unpin(cx) {
-                Poll::Pending => break,
-                Poll::Ready(None) => self.input = None,
-                Poll::Ready(Some(request)) => {
-                    let encoded = encode_append(&request);
-                    let sent = Sent::new(&request, encoded.len());
-                    lane.sink.as_mut().start_send(encoded)?;
-                    #[cfg(any(test, feature = "faults"))]
-                    self.early.sent(&request);
-                    if self.in_flight.is_empty() {
-                        self.progress = Instant::now();
-                    }
-                    self.in_flight.push_back(sent);
-                    self.unflushed = true;
-                }
-            }
+            let Some(request) = self.next_request(cx) else { break };
+            self.send(&request)?;
         }
-        if self.unflushed && lane.sink.as_mut().poll_flush(cx)?.is_ready() {
-            self.unflushed = false;
+        if let Some(lane) = self.lane.as_mut().filter(|_| self.unflushed) {
+            self.unflushed = lane.sink.as_mut().poll_flush(cx)?.is_pending();
         }
         Ok(())
+    }
+
+    /// Returns the next request that is due. A held one is dropped when another follows: that has the
+    /// commit index too, and openraft takes its response for both.
+    fn next_request(&mut self, cx: &mut Context<'_>) -> Option<AppendRequest> {
+        let Session { contact, exchange, .. } = &self.session;
+        let requested =
+            || contact.follower(exchange.vote.leader_id.term, &exchange.member).requested;
+        while let Poll::Ready(request) = self.input.as_mut()?.poll_next_unpin(cx) {
+            let Some(request) = request else {
+                self.input = None;
+                return self.held.take();
+            };
+            let holds = self.delay.holds(request.entries.is_empty(), Instant::now(), requested);
+            self.held = Some(request);
+            if !holds {
+                return self.held.take();
+            }
+        }
+        self.held.take_if(|_| self.delay.poll_due(cx).is_ready())
+    }
+
+    fn send(&mut self, request: &AppendRequest) -> Result<(), WireError> {
+        let Some(lane) = self.lane.as_mut() else { return Ok(()) };
+        // Before the member can act on it: a read here must not get an earlier index.
+        self.session.log.commit(request.leader_commit);
+        let encoded = encode_append(request);
+        let sent = Sent::new(request, encoded.len());
+        #[cfg(any(test, feature = "faults"))]
+        self.early.sent(request);
+        if self.in_flight.is_empty() {
+            self.progress = sent.at;
+        }
+        self.in_flight.push_back(sent);
+        self.unflushed = true;
+        lane.sink.as_mut().start_send(encoded)
     }
 
     fn poll_answer(&mut self, cx: &mut Context<'_>) -> Poll<Result<AppendResult, WireError>> {
@@ -137,8 +165,8 @@ where
         let answer = decode(message).map_err(|_| malformed())?;
         let sent = self.in_flight.pop_front().ok_or_else(malformed)?;
         self.progress = Instant::now();
-        let Session { exchange, acknowledged, log, .. } = &self.session;
-        let result = exchange.append(&sent, answer, acknowledged)?;
+        let Session { exchange, contact, log, .. } = &self.session;
+        let result = exchange.append(&sent, answer, contact)?;
         self.is_given_up = result.as_ref().is_ok_and(|last| log.has_given_up(*last));
         Ok(result)
     }

@@ -3,11 +3,10 @@
 use std::{cell::Cell, fmt, future::Future, time::Duration};
 
 use openraft::{AsyncRuntime, Instant, OptionalSend};
-use openraft_rt_tokio::{
-    TokioInstant, TokioMpsc, TokioMutex, TokioOneshot, TokioRuntime, TokioWatch,
-};
+use openraft_rt_tokio::{TokioInstant, TokioMutex, TokioOneshot, TokioRuntime, TokioWatch};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
+use super::channel::BoxedChannel;
 use super::ending::Silence;
 
 /// So long openraft waits before it tells itself what was stored, to tell more at once.
@@ -85,7 +84,7 @@ impl AsyncRuntime for Runtime {
     type Timeout<R, T: Future<Output = R> + OptionalSend> =
         <TokioRuntime as AsyncRuntime>::Timeout<R, T>;
     type ThreadLocalRng = StdRng;
-    type Mpsc = TokioMpsc;
+    type Mpsc = BoxedChannel;
     type Watch = TokioWatch;
     type Oneshot = TokioOneshot;
     type Mutex<T: OptionalSend + 'static> = TokioMutex<T>;
@@ -97,7 +96,8 @@ impl AsyncRuntime for Runtime {
     {
         let silence = TASK.try_with(|task| task.silence.clone()).unwrap_or_default();
         let task = Task::new(next_seed(), silence.clone());
-        TokioRuntime::spawn(TASK.scope(task, silence.over(future)))
+        // Boxed: the future around it would hold it twice.
+        TokioRuntime::spawn(TASK.scope(task, silence.over(Box::pin(future))))
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

@@ -2,9 +2,11 @@
 
 use bytes::Bytes;
 use futures::{SinkExt, StreamExt};
-use openraft::raft::{AppendEntriesResponse, TransferLeaderRequest, VoteRequest};
+use openraft::raft::{AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse};
+use tokio::time::Instant;
 
 use super::{
+    contact::Heartbeat,
     errors::AnswerError,
     following::{Following, Sender, vote_alone},
     log::Standing,
@@ -26,8 +28,7 @@ impl From<WireError> for AnswerError {
 }
 
 impl Node {
-    /// Answers what came by [`Wire::request`](super::Wire::request) or
-    /// [`Wire::heartbeat`](super::Wire::heartbeat).
+    /// Answers what came by [`Wire::request`](super::Wire::request).
     pub(crate) async fn answer(
         &self,
         from: MemberId,
@@ -37,29 +38,18 @@ impl Node {
         self.check(&address)?;
         request.check(&from, self.view().borrow().term)?;
         let answer = match request {
-            Request::Heartbeat(has_quorum, head) => {
-                // What the leader knows of the log, and what is committed, comes with appends.
-                let heartbeat = vote_alone(head.vote.into());
-                Answer::Heartbeat(match self.ask(self.raft().append_entries(heartbeat)).await? {
-                    AppendEntriesResponse::HigherVote(vote) => {
-                        AppendAnswer::HigherVote((&vote).into())
-                    }
-                    // Nothing is in conflict with a vote alone.
-                    _ => {
-                        if has_quorum {
-                            self.heard().now();
-                        }
-                        AppendAnswer::Matching(head.previous)
-                    }
-                })
+            Request::Heartbeat { vote, has_quorum } => {
+                Answer::Heartbeat(self.heartbeat(vote, has_quorum).await?)
             }
-            Request::Vote(asked) => {
-                let answer = self.ask(self.raft().vote(VoteRequest::from(asked))).await?;
-                Answer::Vote((&answer).into())
+            Request::ReadIndex { vote, reader } => {
+                self.requested_by(reader);
+                Answer::ReadIndex(self.confirmed_index(vote.into(), reader).await)
             }
-            Request::PreVote(asked) => {
-                let answer = self.ask(self.raft().pre_vote(VoteRequest::from(asked))).await?;
-                Answer::Vote((&answer).into())
+            Request::Vote(request) => {
+                Answer::Vote((&self.vote(request.into(), true).await?).into())
+            }
+            Request::PreVote(request) => {
+                Answer::Vote((&self.vote(request.into(), false).await?).into())
             }
             Request::Transfer(asked) => {
                 let asked = TransferLeaderRequest::<Types>::from(asked);
@@ -68,6 +58,47 @@ impl Node {
             }
         };
         Ok(encode(&answer))
+    }
+
+    async fn heartbeat(
+        &self,
+        vote: WireVote,
+        has_quorum: bool,
+    ) -> Result<AppendAnswer, AnswerError> {
+        let heartbeat = Heartbeat { term: vote.term(), has_quorum };
+        if !self.accept_heartbeat(vote.leader(), heartbeat, Instant::now()) {
+            let response = self.ask(self.raft().append_entries(vote_alone(vote.into())));
+            if let AppendEntriesResponse::HigherVote(higher) = response.await? {
+                return Ok(AppendAnswer::HigherVote((&higher).into()));
+            }
+            if has_quorum {
+                self.contact().heard(vote.leader());
+            }
+        }
+        Ok(AppendAnswer::Matching(None))
+    }
+
+    /// Answers a request for a vote, or for a pre-vote unless it `is_binding`.
+    async fn vote(
+        &self,
+        request: VoteRequest<Types>,
+        is_binding: bool,
+    ) -> Result<VoteResponse<Types>, AnswerError> {
+        let candidate = request.vote.leader_id.voted_for;
+        let last = self.log().last_entry().and_then(|index| self.log().id_at(index));
+        // Two members that ask each other at once would split the vote: the smaller id goes on.
+        let is_outranked = !is_binding
+            && self.me() < candidate
+            && request.last_log_id <= last
+            && self.network().awaits_pre_vote(&candidate);
+        let is_admitted = request.leadership_transfer
+            || !is_outranked
+                && self.contact().admits_vote(&self.current_view(), candidate, is_binding);
+        Ok(match self.log().vote() {
+            Some(vote) if !is_admitted => VoteResponse::new(vote, last, false),
+            _ if is_binding => self.ask(self.raft().vote(request)).await?,
+            _ => self.ask(self.raft().pre_vote(request)).await?,
+        })
     }
 
     /// Serves a stream of appends, as [`Wire::open_append`](super::Wire::open_append) opens one,
@@ -90,7 +121,7 @@ impl Node {
     ) -> Result<(), AnswerError> {
         let greeting = source.next().await.ok_or(AnswerError::Broken)??;
         self.check(&decode(&greeting)?)?;
-        let sender = Sender { member: from, view: self.view(), heard: self.heard().clone() };
+        let sender = Sender { member: from, view: self.view() };
         Following::new(self.clone(), source, sender).serve(&mut sink).await?;
         sink.close().await?;
         Ok(())

@@ -1,37 +1,26 @@
-//! The task beside a node: publishes what it is, sends a leader's heartbeats, makes snapshots, notices
+//! The task beside a node: publishes what it is, starts elections, makes snapshots, notices
 //! the node's end.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use futures::future::{BoxFuture, OptionFuture};
 use openraft::async_runtime::WatchReceiver;
 use tokio::{
     sync::{mpsc, watch},
-    time::{Instant, sleep, sleep_until, timeout},
+    time::{Instant, sleep_until, timeout},
 };
 
 use super::{
-    contact,
+    contact::Contact,
     ending::Ending,
     limits::{Limits, Timing},
     log::MemoryLog,
     node::Raft,
-    reserve::Reserve,
     snapshot::{Current, Draft, Snapshot},
-    ticks::Ticks,
     type_config::EntryId,
-    view::{Applied, RaftView, Role},
+    view::{RaftView, Role},
 };
-use crate::{
-    groups::{grid::Grid, member::MemberId},
-    tasks::Tasks,
-};
+use crate::{groups::member::MemberId, random::Random, tasks::Tasks};
 
 /// Openraft hears of a snapshot within the queue of what it has to apply.
 const SNAPSHOT_KNOWN: Duration = Duration::from_secs(10);
@@ -43,28 +32,25 @@ pub(super) struct Supervisor {
     pub(super) current: Current,
     pub(super) limits: Limits,
     pub(super) timing: Timing,
-    pub(super) grid: Grid,
-    pub(super) ticks: Ticks,
-    /// Whether this member, if it leads, has a quorum: its heartbeats say so.
-    pub(super) has_quorum: Arc<AtomicBool>,
-    pub(super) reserve: Option<Reserve>,
+    pub(super) contact: Arc<Contact>,
+    /// The number of election times that this member waits before it stands for election.
+    pub(super) patience: u32,
+    pub(super) random: Random,
     pub(super) view: watch::Sender<RaftView>,
-    pub(super) applied: watch::Receiver<Applied>,
     pub(super) failed: watch::Sender<Option<String>>,
     pub(super) tasks: Tasks,
     pub(super) ending: Ending,
 }
 
 impl Supervisor {
-    pub(super) async fn run(mut self, mut drafts: mpsc::Receiver<Draft>) {
+    pub(super) async fn run(self, mut drafts: mpsc::Receiver<Draft>) {
         let token = self.tasks.token().clone();
         let mut metrics = self.raft.server_metrics();
-        let mut reserve = self.reserve.take();
         let mut making: OptionFuture<BoxFuture<'_, ()>> = None.into();
         let mut busy = false;
-        let mut next_beat = Instant::now();
+        let mut silence = self.draw_silence();
         loop {
-            let tick = self.tick();
+            let due = self.schedule_election(silence);
             tokio::select! {
                 () = token.cancelled() => break,
                 changed = metrics.changed() => {
@@ -76,16 +62,16 @@ impl Supervisor {
                         break;
                     }
                     self.publish();
+                    silence = self.draw_silence();
                 }
-                () = sleep_until(next_beat), if self.has_followers() => {
-                    let has_quorum = contact::has_quorum(&self.raft, &self.view.borrow(), &self.timing);
-                    self.has_quorum.store(has_quorum, Ordering::Relaxed);
-                    // It fails only when the core has stopped, which the metrics tell.
-                    let _ = self.raft.trigger().heartbeat().await;
-                    next_beat = self.grid.after(Instant::now(), self.timing.heartbeat);
+                () = self.contact.changed.notified() => {
+                    self.publish();
+                    if self.contact.has_refusals(&self.view.borrow()) {
+                        // It fails only when the core has stopped, which the metrics tell.
+                        let _ = Box::pin(self.raft.trigger().heartbeat()).await;
+                    }
                 }
-                () = sleep(tick.unwrap_or_default()), if tick.is_some() => {}
-                stand = Reserve::decided(&mut reserve) => self.raft.runtime_config().elect(stand),
+                () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
                 Some(draft) = drafts.recv(), if !busy => {
                     making = Some(Box::pin(self.make(draft)) as BoxFuture<'_, ()>).into();
                     busy = true;
@@ -97,21 +83,34 @@ impl Supervisor {
             }
         }
         drop(making);
-        self.ending.end(&self.raft).await;
+        Box::pin(self.ending.end(&self.raft)).await;
         self.view.send_modify(|view| view.role = Role::Stopped);
     }
 
-    /// Whether somebody waits for heartbeats.
-    fn has_followers(&self) -> bool {
-        let view = self.view.borrow();
-        view.role == Role::Leader && !view.is_alone(&self.me)
+    /// Draws the silence of the leader after which this member stands for election.
+    fn draw_silence(&self) -> Duration {
+        let Timing { election_min, election_max, .. } = self.timing;
+        let share = self.random.below(1000) as f64 / 1000.0;
+        let wait = election_min + election_max.saturating_sub(election_min).mul_f64(share);
+        election_max + wait.saturating_mul(self.patience)
     }
 
-    /// Lets openraft look at its clock if it has to; says when to judge that again.
-    fn tick(&self) -> Option<Duration> {
+    /// Runs openraft's timer only while this member stands for election. Returns the time at which
+    /// that will be due, if the leader is silent.
+    fn schedule_election(&self, silence: Duration) -> Option<Instant> {
         let view = self.view.borrow();
-        self.raft.runtime_config().tick(self.ticks.are_needed(&view));
-        self.ticks.judged_again(&view)
+        let (stands, due) = match view.role {
+            Role::Leader | Role::Stopped => (false, None),
+            Role::Candidate => (true, None),
+            _ if view.members.is_quorum(|voter| *voter == self.me) => (true, None),
+            _ if view.is_healthy => (false, None),
+            _ => {
+                let due = self.contact.end_promise_after(silence).err();
+                (due.is_none(), due)
+            }
+        };
+        self.raft.runtime_config().tick(stands);
+        due
     }
 
     /// The machine may have said why before.
@@ -125,18 +124,12 @@ impl Supervisor {
 
     pub(super) fn publish(&self) {
         let metrics = self.raft.server_metrics();
-        let (last, applied) = (self.log.last(), self.applied.borrow().cursor);
-        let before = self.view.borrow().clone();
-        let view = RaftView::new(&metrics.borrow_watched(), last, applied, &before);
-        self.view.send_if_modified(|published| {
-            let places =
-                RaftView { last_log: view.last_log, applied: view.applied, ..published.clone() };
-            let changed = places != view;
-            if changed {
-                *published = view;
-            }
-            changed
-        });
+        let mut view = RaftView::new(&metrics.borrow_watched(), &self.view.borrow());
+        view.is_healthy = self.contact.is_healthy(&view, Instant::now());
+        self.contact.forget_former_members(&view);
+        if *self.view.borrow() != view {
+            self.view.send_replace(view);
+        }
     }
 
     async fn make(&self, draft: Draft) {

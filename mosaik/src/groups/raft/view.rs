@@ -45,9 +45,29 @@ pub(crate) struct Members {
 }
 
 impl Members {
+    /// Returns the voters, then the learners.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &MemberId> {
+        self.voters.iter().chain(&self.learners)
+    }
+
+    /// Returns true if `counts` holds for a majority of each set of voters.
+    pub(super) fn is_quorum(&self, counts: impl Fn(&MemberId) -> bool) -> bool {
+        is_quorum(&self.configs, counts)
+    }
+
     pub(crate) fn contains(&self, member: &MemberId) -> bool {
         self.voters.contains(member) || self.learners.contains(member)
     }
+}
+
+pub(super) fn is_quorum(
+    configs: &[BTreeSet<MemberId>],
+    counts: impl Fn(&MemberId) -> bool,
+) -> bool {
+    let has_majority = |voters: &BTreeSet<_>| {
+        voters.iter().filter(|voter| counts(voter)).count() > voters.len() / 2
+    };
+    !configs.is_empty() && configs.iter().all(has_majority)
 }
 
 impl From<&StoredMembership> for Members {
@@ -64,9 +84,7 @@ impl From<&StoredMembership> for Members {
     }
 }
 
-/// A node's state; published when the role, the leader, the term or the members change. The two
-/// places are those of that moment: [`Node::last`](super::Node::last) and
-/// [`Node::applied`](super::Node::applied) tell the present ones.
+/// The state of a Raft node, published when it changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RaftView {
     pub(crate) role: Role,
@@ -81,19 +99,13 @@ pub(crate) struct RaftView {
     pub(crate) committed: Members,
     /// Whether a change of members is under way.
     pub(crate) changing: bool,
-    /// The end of the log.
-    pub(crate) last_log: Cursor,
-    pub(crate) applied: Cursor,
+    /// Within the last lease a leader has heard all members, or another member its leader.
+    pub(crate) is_healthy: bool,
 }
 
 impl RaftView {
     /// `before` is what was published before this.
-    pub(super) fn new(
-        metrics: &RaftServerMetrics<Types>,
-        last_log: Cursor,
-        applied: Cursor,
-        before: &Self,
-    ) -> Self {
+    pub(super) fn new(metrics: &RaftServerMetrics<Types>, before: &Self) -> Self {
         let (effective, committed) =
             (&metrics.membership_config, &metrics.committed_membership_config);
         let role = match metrics.state {
@@ -113,16 +125,8 @@ impl RaftView {
             members: (&**effective).into(),
             committed: (&**committed).into(),
             changing: effective.log_id() != committed.log_id(),
-            last_log,
-            applied,
+            is_healthy: false,
         }
-    }
-
-    /// Whether `me` leads, with nobody to lead.
-    pub(super) fn is_alone(&self, me: &MemberId) -> bool {
-        let Members { voters, learners, joint, .. } = &self.members;
-        let only_me = voters.len() == 1 && voters.contains(me) && learners.is_empty();
-        self.role == Role::Leader && only_me && !joint && !self.changing
     }
 }
 

@@ -26,16 +26,6 @@ pub(crate) trait Wire: Send + Sync + 'static {
         limit: Duration,
     ) -> BoxFuture<'static, Result<Bytes, WireError>>;
 
-    /// The same for a heartbeat, on a lane that nothing else delays. One is sent in each interval,
-    /// unless somebody waits for it.
-    fn heartbeat(
-        &self,
-        to: MemberId,
-        request: Bytes,
-        interval: Duration,
-        limit: Duration,
-    ) -> BoxFuture<'static, Result<Bytes, WireError>>;
-
     /// Opens a stream, both ways; the other side gives it to
     /// [`Node::serve_append`](super::Node::serve_append). The limit is for opening it.
     fn open_append(

@@ -45,8 +45,6 @@ pub(crate) struct Replica {
     assembly: Assembly,
     /// The state to begin with, until [`Replica::begin`].
     start: Option<StartState>,
-    /// The digest of the state that the group began with, if the log has told it.
-    began: Option<Digest>,
 }
 
 /// How far a session is.
@@ -72,7 +70,6 @@ impl Replica {
             shown: None,
             assembly: Assembly::default(),
             start: None,
-            began: None,
         }
     }
 
@@ -276,14 +273,14 @@ impl Replica {
         } else {
             self.machine.restore(&start.bytes, Index::zero())?;
         }
-        self.began = Some(start.digest());
+        self.status.began = Some(start.digest());
         // A hash map is encoded in another order by each member.
         Ok(!is_own && StartState::of(&*own).is_ok_and(|own| own.digest() != start.digest()))
     }
 
     /// The digest of the state that the group began with, if the log has told it.
     pub(crate) fn began(&self) -> Option<Digest> {
-        self.began
+        self.status.began
     }
 
     /// Whether a part of the state to begin with is here, and not all: a snapshot would lose it.

@@ -19,7 +19,7 @@ use crate::{
     schema::{self, DecodeError, EncodeError},
 };
 
-const VERSION: u8 = 1;
+const VERSION: u8 = 2;
 
 /// Why a replica was not restored. Unless it says otherwise nothing has changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -45,6 +45,8 @@ pub(super) struct Status {
     pub(super) open: bool,
     pub(super) dissolved: bool,
     pub(super) yielded_to: Option<IncarnationId>,
+    /// The digest of the state that the group began with.
+    pub(super) began: Option<Digest>,
     pub(super) sessions: Sessions,
 }
 
@@ -55,6 +57,7 @@ struct Head {
     open: bool,
     dissolved: bool,
     yielded_to: Option<IncarnationId>,
+    began: Option<Digest>,
     sessions: Vec<SessionRecord>,
     ended: Vec<SessionId>,
 }
@@ -87,6 +90,7 @@ impl Status {
             open: self.open,
             dissolved: self.dissolved,
             yielded_to: self.yielded_to,
+            began: self.began,
             sessions: self.sessions.open.iter().map(session).collect(),
             ended: self.sessions.ended.iter().copied().collect(),
         })
@@ -114,6 +118,7 @@ impl Status {
             open: head.open,
             dissolved: head.dissolved,
             yielded_to: head.yielded_to,
+            began: head.began,
             sessions,
         })
     }

@@ -80,6 +80,21 @@ pub(super) async fn digest(
 }
 
 impl Worker {
+    /// Returns true if a leader has a checkpoint to log, or another member one to ask for.
+    pub(super) fn owes_checkpoint(&self) -> bool {
+        let Some(running) = &self.running else { return false };
+        if running.view.borrow().role != Role::Leader {
+            return running.flags.borrow().refused > self.digests.refused;
+        }
+        let index = self.core.applied().index();
+        match self.digests.last {
+            None => !index.is_zero(),
+            Some((_, before)) => {
+                self.digests.doubted || index >= before + self.core.config().snapshot_every()
+            }
+        }
+    }
+
     /// At the leader: has all members compare their states, now and then.
     pub(super) async fn checkpoint(&mut self) {
         let Some(running) = &self.running else { return };
@@ -90,14 +105,10 @@ impl Worker {
             self.digests.doubt();
         }
         let (now, index) = (Instant::now(), self.core.applied().index());
-        let due = match self.digests.last {
-            None => !index.is_zero(),
-            Some((at, before)) => {
-                let enough = before + self.core.config().snapshot_every();
-                at + EVERY <= now && (index >= enough || self.digests.doubted)
-            }
-        };
-        if due && leads {
+        if leads
+            && self.owes_checkpoint()
+            && self.digests.last.is_none_or(|(at, _)| at + EVERY <= now)
+        {
             let node = running.node.clone();
             self.digests.last = Some((now, index));
             self.digests.doubted = false;

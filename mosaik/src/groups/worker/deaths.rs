@@ -70,7 +70,7 @@ impl Worker {
         }
         self.deaths.looked_for.clone_from(&missing);
         self.deaths.next_look = Some(now + EVERY);
-        self.next_tick = self.next_tick.min(now + EVERY);
+        self.tick_within(EVERY);
         let (discovery, inner) = (self.discovery.clone(), self.inner.clone());
         self.core.tasks().spawn("groups.deaths", async move {
             let lives = discovery.died_here(missing).await;

@@ -13,7 +13,7 @@ use tokio::{
 use super::{
     Running, Worker, checkpoints,
     hosting::{Callers, Flags, Hosting, Outlets},
-    messages::{Word, encode},
+    messages::{Word, encode, now_us},
     opening::Start,
     sessions::Strangers,
     spec,
@@ -23,7 +23,7 @@ use crate::groups::{
     formation::{Discarded, Effect, FormationEvent, Input, Proposal, Stage},
     index::Cursor,
     member::{IncarnationId, MemberId},
-    raft::{self, Node, NodeParts, Timing},
+    raft::{Node, NodeParts, Timing},
     state::{Control, Item, SessionId},
 };
 
@@ -84,7 +84,8 @@ impl Worker {
         self.begin_session(incarnation);
         let (flags_told, flags) = watch::channel(Flags::default());
         let (checkpoints_told, checkpoints) = mpsc::channel(1);
-        let (callers_told, callers) = watch::channel(Callers::default());
+        self.callers.send_replace(Callers::default());
+        let (callers_told, callers) = (self.callers.clone(), self.callers.subscribe());
         let outlets =
             Outlets { flags: flags_told, callers: callers_told, checkpoints: checkpoints_told };
         let replica = (self.make_replica)();
@@ -97,7 +98,6 @@ impl Worker {
             me: self.formation.me(),
             incarnation,
             timing,
-            grid: self.grid,
             patience: spec::patience(config),
             limits: spec::limits(config),
             replicated: Box::new(hosting),
@@ -205,16 +205,7 @@ impl Worker {
 
     /// Logs something, if this node leads; whoever wants it asks again if it does not come.
     pub(super) async fn log(&self, node: &Node, control: &Control) {
-        drop(self.logged(node, control).await);
-    }
-
-    pub(super) async fn logged(
-        &self,
-        node: &Node,
-        control: &Control,
-    ) -> Result<raft::Proposal, raft::Refusal> {
-        let now_us = u64::try_from(self.clock.now().timestamp_micros()).unwrap_or(0);
-        node.propose(Item::control(now_us, control)).await
+        drop(Box::pin(node.propose(Item::control(now_us(&self.clock), control))).await);
     }
 
     /// Which nodes could found the group, and for how long those count that are not connected.

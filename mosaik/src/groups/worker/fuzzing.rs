@@ -2,14 +2,14 @@
 
 use bytes::Bytes;
 
-use super::messages::{Answer, Mark, Question, Word, decode, encode};
+use super::messages::{Mark, MemberRequest, Word, decode, encode};
 use crate::{
     decoder::Decoder,
     groups::{
         formation::{Message, Stage, Status},
         index::{Index, Term},
         member::{IncarnationId, MemberId},
-        raft::{ReadPoint, Timing},
+        raft::Timing,
         state::SessionId,
     },
     id::Digest,
@@ -23,7 +23,6 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     let digest = Word::Digest { incarnation, mark, digest: Digest::zero() };
     let words = Decoder::new("groups/word", |bytes| decode::<Word>(bytes).is_some())
         .sample(encode(&Word::Formation(join)))
-        .sample(encode(&Word::Leaving { incarnation }))
         .sample(encode(&digest))
         .sample(encode(&Word::Unwanted { incarnation, evict: vec![member], barred: vec![member] }))
         .sample(encode(&Word::Refused { incarnation, index: Index(7) }))
@@ -31,17 +30,11 @@ pub(crate) fn decoders() -> Vec<Decoder> {
             lives: [(iroh::SecretKey::from_bytes(&[7; 32]).public(), 7)].into(),
         }));
     let run = Bytes::from_static(&[7; 40]);
-    let questions = Decoder::new("groups/question", |bytes| decode::<Question>(bytes).is_some())
-        .sample(encode(&Question::Append { incarnation, run }))
-        .sample(encode(&Question::Open { incarnation, session: SessionId(7) }))
-        .sample(encode(&Question::Read { incarnation }))
-        .sample(encode(&Question::Heard))
-        .sample(encode(&Question::Start { incarnation }));
-    let point = ReadPoint { term: Term(7), entry: 7 };
-    let answers = Decoder::new("groups/answer", |bytes| decode::<Answer>(bytes).is_some())
-        .sample(encode(&Answer::Appended { first: Index(7) }))
-        .sample(encode(&Answer::Read(point)))
-        .sample(encode(&Answer::Start { digest: Digest::zero() }));
+    let requests = Decoder::new("groups/request", |bytes| {
+        decode::<(IncarnationId, MemberRequest)>(bytes).is_some()
+    })
+    .sample(encode(&(incarnation, MemberRequest::Forward(run))))
+    .sample(encode(&(incarnation, MemberRequest::OpenSession(SessionId(7)))));
     let status = Status {
         member,
         observer: false,
@@ -58,5 +51,5 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     };
     let statuses = Decoder::new("groups/status", |bytes| decode::<Status>(bytes).is_some())
         .sample(encode(&status));
-    vec![words, questions, answers, statuses]
+    vec![words, requests, statuses]
 }

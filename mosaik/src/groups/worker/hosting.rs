@@ -34,7 +34,7 @@ pub(super) struct Flags {
 }
 
 /// A state that was reached at a checkpoint.
-pub(super) type Checkpoint = (Mark, state::Frozen);
+pub(super) type Checkpoint = (Mark, Box<state::Frozen>);
 
 /// What a replica is applied to with, and tells.
 pub(super) struct Hosting {
@@ -168,7 +168,7 @@ impl Replicated for Hosting {
         if let Some(frozen) = self.replica.take_checkpoint() {
             // Whoever compares is still busy with the last one: this one is passed over.
             let mark = Mark { index: self.replica.index(), term, time_us: item.time_us() };
-            let _ = self.outlets.checkpoints.try_send((mark, frozen));
+            let _ = self.outlets.checkpoints.try_send((mark, Box::new(frozen)));
         }
         if item.is_control() {
             self.tell_sessions();
@@ -189,8 +189,15 @@ impl Replicated for Hosting {
     }
 
     fn restore(&mut self, bytes: &[u8]) -> Result<(), StateError> {
+        let knew_start = self.replica.began().is_some();
         let restored = self.replica.restore(bytes, &mut self.out);
         restored.map_err(|error| StateError(error.to_string()))?;
+        if !knew_start
+            && let Some((began, own)) = self.replica.began().zip(self.replica.own_start())
+            && state::StartState::of(&*own).is_ok_and(|own| own.digest() != began)
+        {
+            self.core.tell(GroupEvent::StartReplaced);
+        }
         self.tell_sessions();
         self.tell();
         Ok(())

@@ -188,9 +188,22 @@ impl Worker {
                     drop(node.view().wait_for(is_seen).await);
                 }
                 // The worker has ended otherwise.
-                let _ = done.send(Inner::Changed(Changed { action, before, outcome })).await;
+                let _ =
+                    done.send(Inner::Changed(Box::new(Changed { action, before, outcome }))).await;
             });
         }
+    }
+
+    /// Returns true if the group is online, its members are in contact, and no change is due.
+    pub(super) fn is_settled(&self) -> bool {
+        let is_healthy = self.running.as_ref().is_some_and(|it| it.view.borrow().is_healthy);
+        let is_online = self.core.seen().borrow().online;
+        let is_final = |view: View| self.autopilot.is_settled(&view, Instant::now());
+        is_healthy
+            && is_online
+            && self.members.evictions.is_empty()
+            && !self.owes_checkpoint()
+            && (self.is_following() || self.members_view().is_some_and(is_final))
     }
 
     /// Whether the leader has to look after anybody, now or soon.

@@ -5,11 +5,11 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::deaths::Lives;
 use crate::{
+    clock::Clock,
     groups::{
         formation,
         index::{Index, Term},
         member::{IncarnationId, MemberId},
-        raft::ReadPoint,
         state::SessionId,
     },
     id::Digest,
@@ -22,8 +22,6 @@ use crate::{
 pub(super) enum Word {
     /// From one formation to the other.
     Formation(formation::Message),
-    /// This member goes for good: its log is in memory, and its node stops, or it leaves the group.
-    Leaving { incarnation: IncarnationId },
     /// The state at this checkpoint has this digest.
     Digest { incarnation: IncarnationId, mark: Mark, digest: Digest },
     /// From the leader: whom the operator wants out, and whose bonds are to be closed since they keep
@@ -48,32 +46,21 @@ pub(super) struct Mark {
     pub(super) time_us: u64,
 }
 
-/// Something that is asked of a leader.
+/// A request to the leader, sent behind the id of the incarnation. If the request is logged, the
+/// response is the index of the last command up to its entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Question {
-    /// Append these calls of mine.
-    Append { incarnation: IncarnationId, run: Bytes },
-    /// Open this session for me.
-    Open { incarnation: IncarnationId, session: SessionId },
-    /// How far must a state be that is read now?
-    Read { incarnation: IncarnationId },
-    /// Has what was said before been heard? Any answer says so.
-    Heard,
-    /// What did the group begin with?
-    Start { incarnation: IncarnationId },
+pub(super) enum MemberRequest {
+    /// Appends an encoded run of the sender's calls.
+    Forward(Bytes),
+    /// Opens a client session for the sender.
+    OpenSession(SessionId),
+    /// The sender leaves the group for good.
+    Leave,
 }
 
-/// The leader's answer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Answer {
-    /// Appended; of calls, the index of the first command.
-    Appended { first: Index },
-    /// As far as this.
-    Read(ReadPoint),
-    /// The member that was asked does not lead, or not yet: ask again, or another.
-    NotNow,
-    /// A state with this digest.
-    Start { digest: Digest },
+/// Returns the time for a log entry, in microseconds since 1970.
+pub(super) fn now_us(clock: &Clock) -> u64 {
+    u64::try_from(clock.now().timestamp_micros()).unwrap_or(0)
 }
 
 /// Encodes a message; none of these refuses to be encoded.

@@ -16,8 +16,9 @@ mod messages;
 mod opening;
 mod operations;
 mod outages;
-mod pump;
+mod proposer;
 mod reads;
+mod service;
 mod sessions;
 mod spec;
 mod tickets;
@@ -29,8 +30,9 @@ use std::{
     time::Duration,
 };
 
+use futures::future::OptionFuture;
 use tokio::{
-    sync::{Semaphore, mpsc, watch},
+    sync::{mpsc, watch},
     time::{Instant, sleep, sleep_until},
 };
 use tokio_util::sync::CancellationToken;
@@ -44,7 +46,7 @@ use self::{
     members::{Changed, Members},
     messages::Mark,
     opening::Start,
-    pump::{Forwarded, Pump},
+    proposer::Proposer,
     sessions::Strangers,
 };
 use super::{
@@ -145,9 +147,8 @@ struct Worker {
     left_waiting: BTreeSet<IncarnationId>,
     candidates: BTreeSet<PeerId>,
     members: Members,
-    forwarded: mpsc::Sender<Forwarded>,
-    /// For the bytes of what is forwarded.
-    room: Arc<Semaphore>,
+    /// The open client sessions, for the request handler.
+    callers: watch::Sender<Callers>,
     digests: Digests,
     strangers: Strangers,
     leader_without_ticket: Option<(PeerId, Instant)>,
@@ -164,7 +165,8 @@ struct Worker {
     /// Barred members whose bonds were closed before anybody was told of them.
     turned_away: BTreeSet<MemberId>,
     inner: mpsc::Sender<Inner>,
-    next_tick: Instant,
+    /// `None` while the group is quiet: only an event wakes the worker.
+    next_tick: Option<Instant>,
     left: bool,
 }
 
@@ -172,11 +174,11 @@ struct Worker {
 #[derive(Debug)]
 enum Inner {
     /// A change of members has been made, or not.
-    Changed(Changed),
+    Changed(Box<Changed>),
     /// A checkpoint's digest.
     Digest { incarnation: IncarnationId, mark: Mark, digest: Digest },
-    /// What the group began with, and whether this member has brought another state.
-    Start { incarnation: IncarnationId, digest: Digest, is_another: bool },
+    /// A member has announced that it leaves.
+    Leaving(MemberId),
     /// Nodes that have died on this machine.
     Died(Lives),
 }
@@ -196,7 +198,7 @@ pub(crate) async fn run(parts: WorkerParts) {
     // The last thing that is done, also after a panic.
     let _gone = parts.turn.gone.clone().drop_guard();
     let ended = core.tasks().token().clone();
-    ended.run_until_cancelled(serve(parts)).await;
+    ended.run_until_cancelled(Box::pin(serve(parts))).await;
     core.set_node(None);
     core.queue().end();
     core.seen().send_replace(super::group::Seen::default());
@@ -222,8 +224,12 @@ async fn serve(parts: WorkerParts) {
         Instant::now(),
     );
     let status = messages::encode(&formation.status());
+    let (inner_told, inner) = mpsc::channel(INNER);
+    let callers = watch::Sender::default();
     let (bonds, events) = loop {
-        let spec = spec::bonds(&core, &discovery, me.session(), status.clone());
+        let handler =
+            service::handler(core.clone(), clock.clone(), callers.subscribe(), inner_told.clone());
+        let spec = spec::bonds(&core, &discovery, me.session(), status.clone(), handler);
         match bonds.join(spec) {
             Ok(joined) => break joined,
             // An earlier member of this node has panicked, and its tasks are not at their end yet.
@@ -233,10 +239,8 @@ async fn serve(parts: WorkerParts) {
     // Sampled until this member ends.
     let meter = Arc::new(Meter { core: core.clone(), traffic: bonds.traffic() });
     telemetry.add(meter.clone());
-    let (forwarded, received) = mpsc::channel(pump::FORWARDED);
-    let pump = Pump::new(core.clone(), clock.clone(), received);
-    core.tasks().spawn("groups.pump", pump.run());
-    let (inner_told, inner) = mpsc::channel(INNER);
+    let proposer = Proposer { core: core.clone(), clock: clock.clone() };
+    core.tasks().spawn("groups.proposer", proposer.run());
     let peers = discovery.group_peers(*core.config().group_id());
     let begin = formation.on(Input::Tick, Instant::now());
     let mut worker = Worker {
@@ -254,8 +258,7 @@ async fn serve(parts: WorkerParts) {
         session_of: None,
         left_waiting: BTreeSet::new(),
         candidates: BTreeSet::new(),
-        forwarded,
-        room: Arc::new(Semaphore::new(pump::FORWARDED_BYTES)),
+        callers,
         digests: Digests::default(),
         strangers: Strangers::default(),
         leader_without_ticket: None,
@@ -267,7 +270,7 @@ async fn serve(parts: WorkerParts) {
         barred_told: BTreeSet::new(),
         turned_away: BTreeSet::new(),
         inner: inner_told,
-        next_tick: Instant::now(),
+        next_tick: Some(Instant::now()),
         left: false,
     };
     worker.do_all(begin).await;
@@ -286,7 +289,10 @@ fn announce(core: &Core) {
 impl Worker {
     async fn run(&mut self, mut inputs: Inputs) {
         let leave = inputs.leave.clone();
+        let mut applied = self.core.applied_watch().subscribe();
         while !self.left {
+            let is_resting = self.members.is_leading()
+                && self.next_tick.is_none_or(|at| at > Instant::now() + TICK);
             let next_wakeup = self.next_wakeup();
             let mut heard = true;
             tokio::select! {
@@ -297,67 +303,83 @@ impl Worker {
                     Box::pin(self.farewell()).await;
                     return;
                 }
-                Some(event) = inputs.events.recv() => self.heard(event).await,
-                Some(deltas) = inputs.peers.next() => self.seek(deltas).await,
-                Some(asked) = inputs.asked.recv() => self.operate(asked).await,
-                Some(inner) = inputs.inner.recv() => self.hear(inner).await,
-                () = running_changed(&mut self.running) => self.look().await,
-                () = sleep_until(next_wakeup) => {
+                Some(event) = inputs.events.recv() => Box::pin(self.heard(event)).await,
+                Some(deltas) = inputs.peers.next() => Box::pin(self.seek(deltas)).await,
+                Some(asked) = inputs.asked.recv() => Box::pin(self.operate(asked)).await,
+                Some(inner) = inputs.inner.recv() => Box::pin(self.hear(inner)).await,
+                () = running_changed(&mut self.running) => Box::pin(self.look()).await,
+                // Commands make a checkpoint and a new status due.
+                Ok(()) = applied.changed(), if is_resting => {}
+                Some(()) = OptionFuture::from(next_wakeup.map(sleep_until)) => {
                     heard = false;
-                    self.tick().await;
+                    Box::pin(self.tick()).await;
                 }
             }
             self.watch_for_outages();
             if heard {
                 // It may not be alone any more, or have something to wait for.
                 let within = if self.is_about_to_open() { OPENING } else { TICK };
-                self.next_tick = self.next_tick.min(Instant::now() + within);
+                self.tick_within(within);
             }
         }
     }
 
     async fn hear(&mut self, inner: Inner) {
         match inner {
-            Inner::Changed(changed) => self.changed(changed).await,
+            Inner::Changed(changed) => self.changed(*changed).await,
             Inner::Digest { incarnation, mark, digest } => {
                 self.digested(incarnation, mark, digest);
             }
-            Inner::Start { incarnation, digest, is_another } => {
-                self.told_start(incarnation, digest, is_another);
+            Inner::Leaving(member) => {
+                if self.is_member(&member) {
+                    self.members.leaving.insert(member);
+                    self.look_after_members().await;
+                }
             }
             Inner::Died(lives) => self.died(lives).await,
         }
     }
 
-    fn next_wakeup(&self) -> Instant {
-        let others = [self.formation.next_wakeup(), self.outages.due()];
-        others.into_iter().flatten().fold(self.next_tick, Instant::min)
+    fn next_wakeup(&self) -> Option<Instant> {
+        [self.next_tick, self.formation.next_wakeup(), self.outages.due()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
-    /// There is something to look after that was not there when the next tick was set.
     fn tick_soon(&mut self) {
-        self.next_tick = self.next_tick.min(Instant::now() + TICK / 10);
+        self.tick_within(TICK / 10);
+    }
+
+    fn tick_within(&mut self, span: Duration) {
+        let at = Instant::now() + span;
+        self.next_tick = Some(self.next_tick.map_or(at, |next| next.min(at)));
+    }
+
+    /// Returns the pause until the next tick, or `None` if nothing can become due without an event.
+    fn pause(&self) -> Option<Duration> {
+        let has_tickets = !self.core.config().auth().is_empty();
+        match self.wants_ticks() {
+            _ if self.is_about_to_open() => Some(OPENING),
+            _ if !has_tickets && self.is_settled() => self.strangers.are_waiting().then_some(REST),
+            _ if !has_tickets && self.is_following() => Some(FOLLOWING),
+            // A leader notices soon after its lease that it has lost its quorum.
+            true => Some(TICK.min(self.core.config().consensus().lease() / 4)),
+            false => Some(REST),
+        }
     }
 
     async fn tick(&mut self) {
         let now = Instant::now();
-        if self.next_tick <= now {
+        if self.next_tick.is_some_and(|at| at <= now) {
             self.look().await;
             self.look_after_members().await;
             self.checkpoint().await;
             self.judge_tickets();
             self.relent();
-            self.ask_for_start();
             self.look_for_the_dead();
             self.end_sessions().await;
-            let pause = match self.wants_ticks() {
-                _ if self.is_about_to_open() => OPENING,
-                _ if self.is_following() && self.core.config().auth().is_empty() => FOLLOWING,
-                // A leader notices soon after its lease that it has lost its quorum.
-                true => TICK.min(self.core.config().consensus().lease() / 4),
-                false => REST,
-            };
-            self.next_tick = self.grid.after(now, pause);
+            self.next_tick = self.pause().map(|pause| self.grid.after(now, pause));
         }
         if self.formation.next_wakeup().is_some_and(|wakeup| wakeup <= now) {
             self.tell(Input::Tick).await;
@@ -418,6 +440,7 @@ async fn running_changed(running: &mut Option<Running>) {
     tokio::select! {
         Ok(()) = running.view.changed() => {}
         Ok(()) = running.flags.changed() => {}
+        Ok(()) = running.callers.changed() => {}
         Ok(()) = running.failed.changed() => {}
         else => std::future::pending().await,
     }

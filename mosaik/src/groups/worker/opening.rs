@@ -4,29 +4,21 @@
 //! the log, in front of the first command: the founder's, or that of the next leader if the founder
 //! was lost before.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use tokio::sync::Semaphore;
 
-use super::{
-    Inner, Running, Worker,
-    messages::{Answer, Question, decode, encode},
-};
+use super::{Running, Worker, messages::now_us};
 use crate::{
     clock::Clock,
     groups::{
-        event::GroupEvent,
         machine::FrozenMachine,
-        member::{IncarnationId, MemberId},
         raft::Node,
         state::{Control, Item, StartState},
     },
-    id::{Digest, GroupId},
+    id::GroupId,
     tasks::Tasks,
 };
-
-/// How long the leader has to say what the group began with.
-const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 
 /// What a member knows of the state that its group began with.
 pub(super) struct Start {
@@ -34,22 +26,11 @@ pub(super) struct Start {
     own: Option<Arc<dyn FrozenMachine>>,
     /// Has a permit while the group is not being opened.
     turn: Arc<Semaphore>,
-    /// Which leader was asked.
-    asked: Option<MemberId>,
-    /// What it has said.
-    told: Option<Digest>,
 }
 
 impl Start {
     pub(super) fn new(own: Option<Arc<dyn FrozenMachine>>) -> Self {
-        Self { own, turn: Arc::new(Semaphore::new(1)), asked: None, told: None }
-    }
-}
-
-impl Running {
-    /// The digest of the state that the group began with, as the log or a leader has told it.
-    pub(super) fn began(&self) -> Option<Digest> {
-        self.flags.borrow().began.or(self.start.told)
+        Self { own, turn: Arc::new(Semaphore::new(1)) }
     }
 }
 
@@ -58,7 +39,9 @@ impl Worker {
     /// show, the formation asks for it again.
     pub(super) async fn open(&self, running: &Running) {
         let node = running.node.clone();
-        let Some(start) = running.start.own.clone().filter(|_| running.began().is_none()) else {
+        let Some(start) =
+            running.start.own.clone().filter(|_| running.flags.borrow().began.is_none())
+        else {
             return self.log(&node, &Control::Open).await;
         };
         // One at a time: the parts of two would make none.
@@ -68,51 +51,11 @@ impl Worker {
         let opening = Opening { group, node, clock, tasks };
         self.core.tasks().spawn("groups.opening", async move {
             if opening.begin_with(start).await.is_some() {
-                let open = Item::control(opening.now_us(), &Control::Open);
+                let open = Item::control(now_us(&opening.clock), &Control::Open);
                 drop(opening.node.propose(open).await);
             }
             drop(turn);
         });
-    }
-
-    /// Who got the state by a snapshot has not seen in the log what the group began with: the leader
-    /// is asked, once.
-    pub(super) fn ask_for_start(&mut self) {
-        let Some(running) = &mut self.running else { return };
-        let is_open = running.flags.borrow().open;
-        let own = running.start.own.clone().filter(|_| is_open && running.began().is_none());
-        let leader = running.view.borrow().leader;
-        let bond = leader.and_then(|leader| self.bonds.member(&leader));
-        let (Some(own), Some(bond)) = (own, bond) else { return };
-        if running.start.asked == leader {
-            return;
-        }
-        running.start.asked = leader;
-        let incarnation = running.node.incarnation();
-        let asked = bond.ask(encode(&Question::Start { incarnation }), ANSWER_WITHIN);
-        let (tasks, inner) = (self.core.tasks().clone(), self.inner.clone());
-        self.core.tasks().spawn("groups.start", async move {
-            let answer = asked.await.ok().and_then(|answer| decode(&answer));
-            let Some(Answer::Start { digest }) = answer else { return };
-            let own = tasks.blocking("groups.start", move || StartState::of(&*own)).await;
-            let is_another = matches!(own, Some(Ok(own)) if own.digest() != digest);
-            drop(inner.send(Inner::Start { incarnation, digest, is_another }).await);
-        });
-    }
-
-    /// The leader has said what the group began with.
-    pub(super) fn told_start(
-        &mut self,
-        incarnation: IncarnationId,
-        digest: Digest,
-        is_another: bool,
-    ) {
-        let running = self.running.as_mut().filter(|it| it.node.incarnation() == incarnation);
-        let Some(running) = running.filter(|running| running.began().is_none()) else { return };
-        running.start.told = Some(digest);
-        if is_another {
-            self.core.tell(GroupEvent::StartReplaced);
-        }
     }
 }
 
@@ -136,7 +79,7 @@ impl Opening {
             }
         };
         let mut last = None;
-        for part in start.items(self.now_us()) {
+        for part in start.items(now_us(&self.clock)) {
             let mut proposal = self.node.propose(part).await.ok()?;
             proposal.appended().await.ok()?;
             last = Some(proposal);
@@ -147,9 +90,5 @@ impl Opening {
             return Some(());
         };
         last.committed().await.ok().map(drop)
-    }
-
-    fn now_us(&self) -> u64 {
-        u64::try_from(self.clock.now().timestamp_micros()).unwrap_or(0)
     }
 }

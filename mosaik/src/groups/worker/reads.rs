@@ -4,13 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::time::sleep;
 
-use super::messages::{Answer, Question, decode, encode};
-use crate::groups::{
-    group::Core,
-    index::Index,
-    member::MemberId,
-    raft::{Node, ReadPoint, Role},
-};
+use crate::groups::{group::Core, index::Index, member::MemberId};
 
 /// The pause before a leader is asked again that was not ready, or another is known.
 const AGAIN: Duration = Duration::from_millis(10);
@@ -39,7 +33,7 @@ pub(crate) async fn catch_up(core: &Arc<Core>) -> Option<CaughtUp> {
         loop {
             if core.seen().borrow().online
                 && let Some(node) = core.node()
-                && let Some(point) = point(core, &node).await
+                && let Some(point) = node.read_index().await
                 && let Ok(cursor) = node.wait_applied(point).await
             {
                 return CaughtUp { member: node.me(), applied: cursor.index() };
@@ -48,23 +42,4 @@ pub(crate) async fn catch_up(core: &Arc<Core>) -> Option<CaughtUp> {
         }
     };
     ended.run_until_cancelled(caught_up).await
-}
-
-/// Asks the leader how far a state must be that is read now.
-async fn point(core: &Core, node: &Node) -> Option<ReadPoint> {
-    let view = node.view();
-    let (leader, leads) = {
-        let view = view.borrow();
-        (view.leader?, view.role == Role::Leader)
-    };
-    if leads {
-        return node.read_index().await.ok();
-    }
-    let bond = core.bond_with(&leader)?;
-    let question = Question::Read { incarnation: node.incarnation() };
-    let limit = node.timing().election_max;
-    match decode(&bond.ask(encode(&question), limit).await.ok()?)? {
-        Answer::Read(point) => Some(point),
-        Answer::Appended { .. } | Answer::NotNow | Answer::Start { .. } => None,
-    }
 }

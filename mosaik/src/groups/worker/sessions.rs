@@ -23,6 +23,11 @@ pub(super) struct Strangers {
 }
 
 impl Strangers {
+    /// Returns true if a session will end by time.
+    pub(super) fn are_waiting(&self) -> bool {
+        !self.since.is_empty()
+    }
+
     /// A member has left, and does not come back.
     pub(super) fn leave(&mut self, peer: PeerId) {
         self.left.insert(peer);

@@ -11,7 +11,7 @@ use crate::{
     discovery::Discovery,
     groups::{
         autopilot,
-        bonds::{Agreement, GroupSpec, Judge},
+        bonds::{Agreement, GroupSpec, Judge, RequestHandler},
         config::{GroupConfig, Quorum, Storage},
         formation,
         group::Core,
@@ -93,6 +93,7 @@ pub(super) fn bonds(
     discovery: &Discovery,
     session: u64,
     status: Bytes,
+    handler: RequestHandler,
 ) -> GroupSpec {
     let config = core.config();
     GroupSpec {
@@ -102,6 +103,7 @@ pub(super) fn bonds(
         session,
         observer: core.is_observer(),
         status,
+        handler,
         judge: judge(config.auth().to_vec().into(), discovery.clone()),
     }
 }

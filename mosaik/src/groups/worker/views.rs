@@ -97,10 +97,11 @@ pub(super) fn is_leading(running: &Running, view: &RaftView) -> bool {
 }
 
 pub(super) fn formation_view(running: &Running) -> formation::RaftView {
+    let in_touch = running.node.is_in_touch();
     let (view, flags) = (running.view.borrow(), *running.flags.borrow());
     let node = &running.node;
     // Only who has a quorum can take others in, or win against a rival.
-    let leading = is_leading(running, &view) && node.is_in_touch();
+    let leading = is_leading(running, &view) && in_touch;
     formation::RaftView {
         member: node.me(),
         incarnation: node.incarnation(),

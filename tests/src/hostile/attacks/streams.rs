@@ -18,8 +18,17 @@ pub(super) fn header(slot: u64) -> Vec<u8> {
 }
 
 /// First bytes of streams: kinds that are known, and some that are not.
-const KINDS: [u8; 8] =
-    [wire::GOSSIP, wire::SYNC, wire::SUBSCRIBE, 4, wire::BOND, wire::HEARTBEAT, 0, 255];
+const KINDS: [u8; 9] = [
+    wire::GOSSIP,
+    wire::SYNC,
+    wire::SUBSCRIBE,
+    4,
+    wire::BOND,
+    wire::HEARTBEAT,
+    wire::GROUP,
+    0,
+    255,
+];
 
 pub(super) async fn stream_garbage(aim: &Aim<'_>) -> u64 {
     aim.inside(async |_, session| {

@@ -2,13 +2,16 @@
 
 use super::{
     super::{
-        frames::{FrameReader, FrameWriter},
         handshake::{Claim, Proofs, Side},
         meet,
         protocol::VERSION,
         session::Session,
     },
     *,
+};
+use crate::{
+    groups::bonds::protocol::{RequestHeader, RequestKind, encode},
+    transport::{MessageReader, MessageWriter, RequestError},
 };
 use crate::{schema, transport::StreamKind};
 
@@ -37,7 +40,7 @@ async fn raw() -> Raw {
 
 async fn ends_with(chunk: Bytes, expected: CloseReason) {
     let mut raw = raw().await;
-    raw.session.writer.write(&mut [chunk]).await.unwrap();
+    raw.session.writer.send_bytes(chunk).await.ok();
     let (bond, reason) = raw.b.down().await;
     assert_eq!((bond.peer(), reason), (raw.a.id, expected));
     assert_eq!(raw.b.bonds.bonds().len(), 1, "the others go on");
@@ -53,47 +56,36 @@ async fn ends_with(chunk: Bytes, expected: CloseReason) {
 async fn oversized_frames_and_garbage_end_the_bond() {
     let violation = CloseReason::ProtocolViolation;
     ends_with(vec![0xff; 100].into(), violation).await;
-    ends_with(Bytes::from_static(&[1, 0, 1, 0]), violation).await;
-    // A head that is longer than its frame, none at all, and one that is cut off.
-    ends_with(Bytes::from_static(&[2, 0, 0, 0, 9, 1]), violation).await;
-    ends_with(Bytes::from_static(&[0, 0, 0, 0]), violation).await;
-    ends_with(Bytes::from_static(&[2, 0, 0, 0, 1, 4]), violation).await;
+    // Too long, empty, and cut off.
+    for message in [vec![3; 65_537], vec![], vec![3, 9, 1]] {
+        ends_with(message.into(), violation).await;
+    }
 }
 
 #[tokio::test(start_paused = true)]
 async fn what_a_later_version_says_is_passed_over() {
     let mut raw = raw().await;
-    let later = Bytes::from_static(&[3, 0, 0, 0, 1, 99, 5]);
-    raw.session.writer.write(&mut [later]).await.unwrap();
+    let later = Bytes::from_static(&[99, 5]);
+    raw.session.writer.send_bytes(later).await.unwrap();
     raw.session.bond.send("still here".into()).unwrap();
     let message = raw.session.frames.recv().await.unwrap();
-    raw.session.writer.write(&mut message.into_chunks()).await.unwrap();
+    raw.session.writer.send_bytes(message).await.unwrap();
     assert_eq!(raw.b.message().await.1, "still here");
 }
 
 #[tokio::test(start_paused = true)]
-async fn answers_and_slots_that_nobody_waits_for_are_passed_over() {
-    use super::super::protocol::{Frame, Head, Kind, Outcome};
-    let mut raw = raw().await;
-    let heads = [
-        Head::Answer { id: 9, outcome: Outcome::Answered },
-        Head::Take { id: 9, slot: 9 },
-        Head::Welcome,
-        Head::Offer { id: 1, length: u64::MAX, kind: Kind::Snapshot },
-        Head::Offer { id: 2, length: u64::MAX, kind: Kind::Message },
-    ];
-    for head in heads {
-        let frame = Frame::new(&head, Bytes::new()).unwrap();
-        raw.session.writer.write(&mut frame.into_chunks()).await.unwrap();
-    }
-    // Many offers that are never sent.
-    for id in 0..100 {
-        let head = Head::Offer { id, length: 1000, kind: Kind::Message };
-        let frame = Frame::new(&head, Bytes::new()).unwrap();
-        raw.session.writer.write(&mut frame.into_chunks()).await.unwrap();
-    }
-    raw.b.stays_silent(Duration::from_secs(30)).await;
-    assert_eq!(raw.b.bonds.bonds().len(), 2);
+async fn a_request_needs_a_bond_of_its_sender() {
+    let raw = raw().await;
+    let bond = raw.session.bond.line().their_number;
+    let header = encode(&RequestHeader { bond, kind: RequestKind::Member });
+    let request = async |from: usize, header: &[u8]| {
+        let link = raw.nodes[from].link(&raw.nodes[1]).await;
+        soon(link.short_request(StreamKind::Group, Some(header), "x".into())).await
+    };
+    let refused = Err(RequestError::Refused(CloseReason::GroupRefused));
+    assert_eq!(request(2, &header).await, refused);
+    assert_eq!(request(0, &[0xff; 20]).await, refused);
+    assert_eq!(request(0, &header).await.unwrap(), "1 bytes of 1");
 }
 
 #[tokio::test(start_paused = true)]
@@ -109,20 +101,21 @@ async fn a_handshake_of_garbage_is_refused() {
     };
     let cases: [(Vec<Bytes>, CloseReason); 5] = [
         (vec![Bytes::from_static(&[0xff; 40])], CloseReason::ProtocolViolation),
-        (vec![Bytes::from_static(&[1])], CloseReason::ProtocolViolation),
+        (vec![Bytes::from_static(&[VERSION as u8])], CloseReason::ProtocolViolation),
         (vec![claim(VERSION + 1)], CloseReason::UnsupportedVersion),
         (vec![claim(VERSION), Bytes::from_static(&[0x80; 7])], CloseReason::ProtocolViolation),
         (vec![claim(VERSION)], CloseReason::Timeout),
     ];
     for (messages, expected) in cases {
         let (send, recv) = link.open(StreamKind::Bond).await.unwrap();
-        let (mut writer, mut reader) = (FrameWriter::new(send), FrameReader::new(recv, 1 << 16));
+        let (mut writer, mut reader) =
+            (MessageWriter::new(send), MessageReader::new(recv, 1 << 16));
         for message in messages {
-            writer.send(message).await.unwrap();
+            writer.send_bytes(message).await.unwrap();
         }
         let ended = soon(async {
             loop {
-                match reader.next().await {
+                match reader.next_bytes().await {
                     Ok(Some(_)) => {}
                     Ok(None) => panic!("it is refused without a reason"),
                     Err(error) => return error,
@@ -138,17 +131,12 @@ async fn a_handshake_of_garbage_is_refused() {
 
 #[tokio::test(start_paused = true)]
 async fn heartbeats_of_garbage_end_their_stream_only() {
-    let Pair { nodes, mut b, a, to_b, .. } = pair().await;
-    b.bonds.serve(Some(Arc::new(Toy::default())));
+    let Pair { nodes, mut b, a: _a, .. } = pair().await;
     let link = nodes[0].link(&nodes[1]).await;
-    for garbage in [vec![0xff; 60], vec![3, 0, 0, 0, 0xff, 0xff, 0xff]] {
-        let (send, recv) = link.open(StreamKind::Heartbeat).await.unwrap();
-        let (mut writer, mut reader) = (FrameWriter::new(send), FrameReader::new(recv, 1 << 17));
-        writer.write(&mut [garbage.into()]).await.unwrap();
-        assert!(soon(reader.next()).await.is_err());
+    for garbage in [vec![0xff; 60], vec![1, 0xff, 0xff, 0x7f], vec![0; 1 << 20]] {
+        let response = soon(link.short_request(StreamKind::Heartbeat, None, garbage.into())).await;
+        assert_eq!(response, Err(RequestError::Refused(CloseReason::ProtocolViolation)));
     }
-    let beat = a.bonds.wire().heartbeat(to_b.member(), "beat".into(), LIMIT, LIMIT).await;
-    assert_eq!(beat.as_deref(), Ok(&b"beat"[..]));
     b.stays_silent(Duration::from_secs(1)).await;
 }
 
@@ -179,16 +167,15 @@ async fn a_peer_has_a_limited_time_for_each_step_of_the_handshake() {
     // For the first message, and for the second, before which tickets may have to be judged.
     for (messages, limit) in [(0, STEP), (1, STEP + Duration::from_secs(3))] {
         let (send, recv) = link.open(StreamKind::Bond).await.unwrap();
-        let (mut writer, mut reader) = (FrameWriter::new(send), FrameReader::new(recv, 1 << 16));
-        // Something that shows the stream to the other side.
-        writer.write(&mut [Bytes::from_static(&[])]).await.unwrap();
+        let (mut writer, mut reader) =
+            (MessageWriter::new(send), MessageReader::new(recv, 1 << 16));
         let begun = Instant::now();
         for _ in 0..messages {
-            writer.send(claim.clone()).await.unwrap();
+            writer.send_bytes(claim.clone()).await.unwrap();
         }
         let ended = soon(async {
             loop {
-                if let Err(error) = reader.next().await {
+                if let Err(error) = reader.next_bytes().await {
                     return error;
                 }
             }
@@ -202,26 +189,24 @@ async fn a_peer_has_a_limited_time_for_each_step_of_the_handshake() {
 
 #[tokio::test(start_paused = true)]
 async fn a_snapshot_is_judged_by_its_head_and_taken_one_at_a_time() {
-    use super::super::protocol::{Frame, Head, Kind, Outcome, read_frame};
-    let mut raw = raw().await;
+    let raw = raw().await;
     raw.b.bonds.serve(Some(Arc::new(Toy::default())));
-    let said = |head: &Head, body: &'static [u8]| {
-        Frame::new(head, Bytes::from_static(body)).unwrap().into_chunks()
+    let line = raw.session.bond.line();
+    let offer = async |head: &'static str, length| {
+        let header = encode(&RequestHeader {
+            bond: line.their_number,
+            kind: RequestKind::Snapshot { length },
+        });
+        let mut exchange =
+            line.link.send_request(StreamKind::Group, Some(&header), head.into()).await?;
+        exchange.send_stream().await.map(|parts| (exchange, parts))
     };
-    let offer = |id| Head::Offer { id, length: 1 << 30, kind: Kind::Snapshot };
-    raw.session.writer.write(&mut said(&offer(1), b"stranger")).await.unwrap();
-    let refused = soon(raw.session.reader.next()).await.unwrap().unwrap();
-    let (head, _) = read_frame(&refused).unwrap();
-    assert_eq!(head, Head::Answer { id: 1, outcome: Outcome::Gone });
-    for id in 2..5 {
-        raw.session.writer.write(&mut said(&offer(id), b"head")).await.unwrap();
-        let taken = soon(raw.session.reader.next()).await.unwrap().unwrap();
-        let (head, _) = read_frame(&taken).unwrap();
-        assert!(matches!(head, Head::Take { id: taken, .. } if taken == id), "{head:?}");
-    }
-    // Only the last one is still waited for, and fails alone.
-    let failed = soon(raw.session.reader.next()).await.unwrap().unwrap();
-    let (head, _) = read_frame(&failed).unwrap();
-    assert_eq!(head, Head::Answer { id: 4, outcome: Outcome::Failed });
-    assert!(timeout(Duration::from_secs(60), raw.session.reader.next()).await.is_err());
+    assert!(offer("stranger", 9).await.is_err() && offer("head", u64::MAX).await.is_err());
+    let (mut first, _parts) = offer("head", 9).await.unwrap();
+    let (mut second, mut parts) = offer("head", 9).await.unwrap();
+    assert!(timeout(LIMIT, first.receive(64)).await.unwrap().is_err());
+    // More than it has announced.
+    parts.push(vec![0; 10].into()).await.unwrap();
+    parts.flush().await.unwrap();
+    assert!(timeout(LIMIT, second.receive(64)).await.unwrap().is_err());
 }

@@ -15,7 +15,7 @@ async fn two_members_meet_and_talk() {
     for i in 0..100u8 {
         assert_eq!(b.message().await, (to_a.member(), vec![i; 600].into()));
     }
-    assert_eq!(to_b.send(vec![0; Bond::SMALL + 1].into()), Err(SendError::TooLarge));
+    assert_eq!(to_b.send(vec![0; protocol::MESSAGE_LIMIT].into()), Err(SendError::TooLarge));
     b.bonds.tell("news".into());
     match a.event().await {
         BondEvent::Status { from, status } => {

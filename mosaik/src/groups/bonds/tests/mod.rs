@@ -26,6 +26,7 @@ use tokio::{
 };
 
 use super::{samples::agreement, *};
+use crate::groups::raft::Heartbeat;
 use crate::{
     clock::Clock,
     groups::{
@@ -131,6 +132,10 @@ fn spec_of(name: &str, session: u64) -> GroupSpec {
         observer: false,
         status: Bytes::from(format!("status {session}")),
         judge: Arc::new(|_| std::future::ready(true).boxed()),
+        handler: Box::new(|from, request| {
+            let response = format!("{} bytes of {}", request.len(), from.session());
+            std::future::ready((!request.is_empty()).then(|| response.into())).boxed()
+        }),
     }
 }
 
@@ -222,14 +227,32 @@ const STEP: Duration = Duration::from_millis(1700);
 struct Toy {
     delay: Duration,
     gone: bool,
-    asked: AtomicUsize,
+    /// The member to which it sends heartbeats.
+    follower: Option<MemberId>,
+    /// The responses to them: true for each that was accepted.
+    responses: Mutex<Vec<bool>>,
     streams: AtomicUsize,
     snapshot: Arc<Mutex<Option<(Bytes, Bytes)>>>,
 }
 
 impl Served for Toy {
+    fn heartbeat_interval(&self) -> Duration {
+        LIMIT
+    }
+
+    fn tick(&self, _: Instant, send: &mut dyn FnMut(MemberId, Heartbeat)) {
+        self.follower.inspect(|to| send(*to, Heartbeat { term: 1, has_quorum: true }));
+    }
+
+    fn accept_heartbeat(&self, _: MemberId, _: Heartbeat, _: Instant) -> bool {
+        !self.gone
+    }
+
+    fn heartbeat_answered(&self, _: MemberId, _: Heartbeat, accepted: Option<Instant>) {
+        self.responses.lock().unwrap().push(accepted.is_some());
+    }
+
     fn answer(&self, _: MemberId, request: Bytes) -> BoxFuture<'static, Result<Bytes, Gone>> {
-        self.asked.fetch_add(1, Ordering::Relaxed);
         let (delay, gone) = (self.delay, self.gone);
         async move {
             sleep(delay).await;

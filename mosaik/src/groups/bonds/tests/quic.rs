@@ -42,8 +42,6 @@ async fn members_talk_over_quic() {
     let toy = Arc::new(Toy::default());
     b.bonds.serve(Some(toy.clone()));
     let (wire, limit) = (a.bonds.wire(), Duration::from_secs(20));
-    let beat = wire.heartbeat(to_b.member(), "beat".into(), limit, limit).await;
-    assert_eq!(beat.as_deref(), Ok(&b"beat"[..]));
     let vote = wire.request(to_b.member(), "vote".into(), limit).await;
     assert_eq!(vote.as_deref(), Ok(&b"vote"[..]));
     let body = Bytes::from(vec![7; 20_000_000]);

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 
 use super::*;
 use crate::groups::{
-    grid::Grid,
     index::{Index, Term},
     machine::Panicked,
     member::IncarnationId,
@@ -112,7 +111,6 @@ impl Cluster {
             me: bonds.me(),
             incarnation: IncarnationId::new(1, [7; 16]),
             timing: Timing::default(),
-            grid: Grid::new(),
             patience: 1,
             limits: self.limits,
             replicated: Box::new(count.clone()),

@@ -3,44 +3,15 @@
 use super::*;
 
 #[tokio::test(start_paused = true)]
-async fn a_worker_asks_another_one() {
-    let Pair { a: _a, mut b, to_b, to_a, .. } = pair().await;
-    let asking = to_b.ask("how are you?".into(), LIMIT);
-    let answering = async {
-        match b.event().await {
-            BondEvent::Asked { from, question, reply } => {
-                assert_eq!((from, &question[..]), (to_a.member(), &b"how are you?"[..]));
-                reply.send("well".into()).unwrap();
-            }
-            other => panic!("{other:?}"),
-        }
-    };
-    let (answer, ()) = tokio::join!(asking, answering);
-    assert_eq!(answer.as_deref(), Ok(&b"well"[..]));
-    let again = to_b.ask("again?".into(), LIMIT);
-    let (unanswered, ()) = tokio::join!(again, async { drop(b.event().await) });
-    assert!(matches!(unanswered, Err(WireError::Unreachable(_))), "{unanswered:?}");
-}
-
-#[tokio::test(start_paused = true)]
-async fn large_messages_and_questions_go_over_the_bulk_lane() {
-    let Pair { a: _a, mut b, to_b, .. } = pair().await;
-    let large = Bytes::from(vec![5; 3_000_000]);
-    let (delivered, message) = tokio::join!(to_b.deliver(large.clone(), LIMIT), b.message());
-    assert_eq!(delivered, Ok(()));
-    assert_eq!(message.1, large);
-    let (answer, ()) = tokio::join!(to_b.ask(large.clone(), LIMIT), async {
-        match b.event().await {
-            BondEvent::Asked { question, reply, .. } => {
-                assert_eq!(question, large);
-                reply.send("large".into()).unwrap();
-            }
-            other => panic!("{other:?}"),
-        }
-    });
-    assert_eq!(answer.as_deref(), Ok(&b"large"[..]));
-    let too_large = to_b.deliver(vec![0; (16 << 20) + 1].into(), LIMIT).await;
-    assert!(matches!(too_large, Err(WireError::Unreachable(_))));
+async fn the_handler_gets_requests_of_any_size_up_to_the_limit() {
+    let Pair { a: _a, b: _b, to_b, .. } = pair().await;
+    let request = |size| to_b.request(vec![5; size].into(), LIMIT * 10);
+    for size in [1, 3_000_000] {
+        assert_eq!(request(size).await.unwrap(), format!("{size} bytes of 1"));
+    }
+    for size in [0, (9 << 20) + 1] {
+        assert!(matches!(request(size).await, Err(WireError::Unreachable(_))), "{size}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -82,83 +53,37 @@ async fn a_member_that_asks_too_much_at_once_is_refused_the_rest() {
     assert_eq!(answers.iter().filter(|answer| answer.is_ok()).count(), 64);
 }
 
-/// Members of many groups on two nodes, each of which serves.
-async fn many_groups(count: u64) -> (Vec<Node>, Vec<(Member, Member, Arc<Toy>)>) {
-    let nodes = nodes(&net(1), 2);
-    let mut groups = Vec::new();
-    for number in 0..count {
+#[tokio::test(start_paused = true)]
+async fn all_groups_of_two_nodes_share_one_short_heartbeat() {
+    let net = net(1);
+    let (nodes, mut groups) = (nodes(&net, 2), Vec::new());
+    for number in 0..50 {
         let name = format!("group {number}");
-        let mut a = nodes[0].join(spec_of(&name, number));
-        let mut b = nodes[1].join(spec_of(&name, number));
+        let [mut a, mut b] = [0, 1].map(|node| nodes[node].join(spec_of(&name, number)));
         a.seek(&[b.id]);
-        a.up().await;
+        let leader = Arc::new(Toy { follower: Some(a.up().await.member()), ..Toy::default() });
         b.up().await;
-        let toy = Arc::new(Toy::default());
-        b.bonds.serve(Some(toy.clone()));
-        groups.push((a, b, toy));
+        a.bonds.serve(Some(leader.clone()));
+        b.bonds.serve(Some(Arc::new(Toy { gone: number == 7, ..Toy::default() })));
+        groups.push((a, b, leader));
     }
-    (nodes, groups)
-}
-
-#[tokio::test(start_paused = true)]
-async fn heartbeats_of_many_groups_share_few_frames() {
-    const TICK: Duration = Duration::from_millis(200);
-    let (nodes, groups) = many_groups(50).await;
-    let mut beating = Vec::new();
-    for (number, (a, b, _)) in groups.iter().enumerate() {
-        let (wire, to) = (a.bonds.wire(), b.bonds.me());
-        beating.push(tokio::spawn(async move {
-            for _ in 0..20 {
-                let begun = Instant::now();
-                let request = Bytes::from(format!("beat {number}"));
-                assert_eq!(wire.heartbeat(to, request.clone(), TICK, TICK).await, Ok(request));
-                let took = begun.elapsed();
-                assert!(took < Duration::from_millis(40), "{took:?}");
-                sleep(TICK - took).await;
-            }
-        }));
-    }
-    for beating in beating {
-        beating.await.unwrap();
-    }
-    for (_, _, toy) in &groups {
-        assert_eq!(toy.asked.load(Ordering::Relaxed), 20);
-    }
-    let frames = groups[0].0.bonds.group().shared.frames_of_heartbeats(&nodes[1].id);
-    // 1,000 heartbeats in 20 ticks.
-    assert!(frames <= 22, "{frames}");
-}
-
-#[tokio::test(start_paused = true)]
-async fn who_waits_to_read_does_not_wait_for_other_groups() {
-    const TICK: Duration = Duration::from_millis(200);
-    let (_nodes, groups) = many_groups(1).await;
-    let (a, b, _) = &groups[0];
-    let wire = a.bonds.wire();
-    for round in 0..20 {
-        let begun = Instant::now();
-        wire.heartbeat(b.bonds.me(), "read".into(), TICK, TICK).await.unwrap();
-        // There and back.
-        assert!(round == 0 || begun.elapsed() < Duration::from_millis(14), "{:?}", begun.elapsed());
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn heartbeats_end_in_time_and_with_their_bond() {
-    let Pair { a, b, to_b, .. } = pair().await;
-    let wire = a.bonds.wire();
-    let beat = || wire.heartbeat(to_b.member(), "beat".into(), LIMIT, LIMIT);
-    assert!(matches!(beat().await, Err(WireError::Unreachable(_))), "nobody serves");
-    b.bonds.serve(Some(Arc::new(Toy { delay: LIMIT * 2, ..Toy::default() })));
-    assert_eq!(beat().await, Err(WireError::Timeout));
-    b.bonds.serve(Some(Arc::new(Toy::default())));
-    assert_eq!(beat().await.as_deref(), Ok(&b"beat"[..]));
-    // The stream is closed meanwhile.
-    sleep(Duration::from_secs(100)).await;
-    assert_eq!(beat().await.as_deref(), Ok(&b"beat"[..]));
-    drop(b);
-    sleep(Duration::from_secs(1)).await;
-    assert!(matches!(beat().await, Err(WireError::Unreachable(_))));
+    let check = async |messages: u64| {
+        groups.iter().for_each(|(_, _, leader)| leader.responses.lock().unwrap().clear());
+        let before = net.traffic(&nodes[0].id);
+        sleep(LIMIT * 20).await;
+        for (number, (_, _, leader)) in groups.iter().enumerate() {
+            assert_eq!(*leader.responses.lock().unwrap(), [number != 7; 20]);
+        }
+        let after = net.traffic(&nodes[0].id);
+        assert_eq!(after.messages - before.messages, messages);
+        after.bytes - before.bytes
+    };
+    sleep(LIMIT * 2).await;
+    assert!(check(20).await <= 20 * 5);
+    // A receiver that lacks a part of the list gets it again.
+    let numbers = &groups[0].1.bonds.group().shared.numbers;
+    numbers.lock().unwrap().values_mut().next().unwrap().heartbeat = None;
+    check(21).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -10,7 +10,6 @@ use super::{
 };
 use crate::{
     groups::{
-        grid::Grid,
         index::Cursor,
         member::{IncarnationId, MemberId},
         raft::{Limits, Node, NodeParts, RaftView, Refusal, Timing},
@@ -79,7 +78,6 @@ impl Cluster {
             me: member(number),
             incarnation: IncarnationId::new(1, [7; 16]),
             timing: fast(),
-            grid: Grid::new(),
             patience: self.patience,
             limits: self.limits,
             replicated: Box::new(state.clone()),
@@ -114,7 +112,7 @@ impl Cluster {
             loop {
                 for (number, node) in &self.nodes {
                     let leads = node.view().borrow().leader == Some(node.me());
-                    if leads && node.read_index().await.is_ok() {
+                    if leads && node.read_index().await.is_some() {
                         return *number;
                     }
                 }

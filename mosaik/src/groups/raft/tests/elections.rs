@@ -14,7 +14,7 @@ use super::{
 use crate::groups::{
     index::{Cursor, Index},
     raft::{
-        AnswerError, ChangeError, Limits, Node, ReadError, Refusal, Role,
+        AnswerError, ChangeError, Limits, Node, Refusal, Role,
         messages::{Request, encode},
         type_config::{LeaderId, Types, Vote, entry_id},
     },
@@ -56,8 +56,7 @@ async fn a_follower_refuses_and_names_the_leader() {
     assert_eq!(proposal.appended().await, Err(refusal.clone()));
     let proposal = node.propose(adding(&[1])).await.unwrap();
     assert_eq!(proposal.committed().await, Err(refusal));
-    let read = node.read_index().await;
-    assert_eq!(read, Err(ReadError::NotLeader { leader: Some(member(leader)) }));
+    assert_eq!(node.read_index().await, cluster.nodes[&leader].log_end());
     assert_eq!(node.view().borrow().role, Role::Follower);
 }
 
@@ -97,7 +96,7 @@ async fn a_leader_in_a_minority_commits_nothing_and_yields_when_it_is_healed() {
                 **number != first && node.view().borrow().leader == Some(node.me())
             });
             if let Some((number, node)) = found
-                && node.read_index().await.is_ok()
+                && node.read_index().await.is_some()
             {
                 break *number;
             }
@@ -107,7 +106,7 @@ async fn a_leader_in_a_minority_commits_nothing_and_yields_when_it_is_healed() {
     let place = cluster.nodes[&second].propose(adding(&[7])).await.unwrap();
     assert_eq!(place.committed().await.unwrap().1, Index(2));
     // Who is alone takes nothing any more, after a while, and answers no reads.
-    assert!(node.read_index().await.is_err());
+    assert!(node.read_index().await.is_none());
     let refused = node.propose(adding(&[51])).await.unwrap().committed().await;
     assert!(matches!(refused, Err(Refusal::NotReady | Refusal::NotLeader { .. })), "{refused:?}");
 
@@ -181,7 +180,7 @@ async fn reads_share_rounds_and_see_what_was_answered() {
         let reads = (0..10).map(|_| leader.read_index());
         for point in futures::future::join_all(reads).await {
             let point = point.unwrap();
-            assert!(leader.position(point.entry).unwrap() >= place);
+            assert!(leader.position(point).unwrap() >= place);
             assert!(leader.wait_applied(point).await.unwrap() >= place);
             assert!(follower.wait_applied(point).await.unwrap() >= place);
         }
@@ -227,7 +226,7 @@ async fn who_is_not_meant_does_not_answer() {
     // A member that another one takes for somebody else.
     let other = cluster.start(2).await;
     cluster.kill(2).await;
-    assert!(other.read_index().await.is_err());
+    assert!(other.read_index().await.is_none());
     assert_eq!(other.view().borrow().role, Role::Stopped);
     assert_eq!(*other.failed().borrow(), None);
 }

@@ -13,7 +13,6 @@ use super::{
 };
 use crate::{
     groups::{
-        grid::Grid,
         index::{Index, Term},
         machine::Panicked,
         member::IncarnationId,
@@ -61,7 +60,6 @@ fn alone(replicated: Box<dyn Replicated>, limits: Limits, tasks: &Tasks) -> Node
         me: member(1),
         incarnation: IncarnationId::new(1, [7; 16]),
         timing: fast(),
-        grid: Grid::new(),
         patience: 1,
         limits,
         replicated,

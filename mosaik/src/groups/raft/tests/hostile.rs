@@ -11,7 +11,7 @@ use super::{
     cluster::{fast, member},
 };
 use crate::groups::raft::{
-    AnswerError, Limits, Node, Role, append,
+    AnswerError, Limits, Node, Role,
     append::encode_append,
     fuzzing::sample_head,
     messages::{Address, AppendAnswer, Request, SnapshotHead, WireEntryId, decode, encode},
@@ -157,13 +157,8 @@ async fn votes_of_the_wrong_kind_are_refused() {
         assert_eq!(ask(request).await, Err(AnswerError::Malformed));
     }
     let leader_id = LeaderId { term, voted_for: member(leader) };
-    let heartbeat = AppendRequest {
-        vote: Vote { leader_id, committed: false },
-        prev_log_id: None,
-        entries: Vec::new(),
-        leader_commit: None,
-    };
-    let heartbeat = Request::Heartbeat(true, append::head(&heartbeat));
+    let vote = (&Vote { leader_id, committed: false }).into();
+    let heartbeat = Request::Heartbeat { vote, has_quorum: true };
     assert_eq!(ask(heartbeat).await, Err(AnswerError::Malformed));
     goes_on(&cluster, 11).await;
 }

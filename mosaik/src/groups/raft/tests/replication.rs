@@ -13,7 +13,8 @@ use super::cluster::{fast, member};
 use crate::groups::{
     member::IncarnationId,
     raft::{
-        answers::{Acknowledged, Exchange},
+        answers::Exchange,
+        contact::Contact,
         fuzzing::sample_append,
         log::MemoryLog,
         messages::{Address, AppendAnswer, encode},
@@ -44,7 +45,7 @@ async fn is_waited_for(request: AppendRequest, delay: Duration) -> bool {
     let session = Session {
         exchange: Exchange { me: member(1), member: member(2), vote: request.vote },
         log: MemoryLog::new(1 << 20, watch::Sender::default()),
-        acknowledged: Acknowledged::default(),
+        contact: Contact::new(member(1), fast().election_max).into(),
         most_in_flight: 8,
         limit: fast().append_limit(),
     };

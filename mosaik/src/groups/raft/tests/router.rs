@@ -8,14 +8,17 @@ use std::{
 
 use bytes::Bytes;
 use futures::{FutureExt, SinkExt, StreamExt, future::BoxFuture};
-use tokio::{sync::mpsc, time::timeout};
+use tokio::{
+    sync::mpsc,
+    time::{Instant, timeout},
+};
 use tokio_util::sync::{CancellationToken, PollSender};
 
 use crate::groups::{
     member::MemberId,
     raft::{
-        AnswerError, MessageSink, MessageSource, Node, Wire, WireError,
-        messages::{Answer, AppendAnswer, encode},
+        AnswerError, Heartbeat, MessageSink, MessageSource, Node, Wire, WireError,
+        messages::{Address, Answer, AppendAnswer, Request, decode, encode},
     },
 };
 
@@ -50,7 +53,35 @@ impl Router {
     }
 
     pub(super) fn add(&self, node: Node) {
-        self.lock().nodes.insert(node.me(), node);
+        self.lock().nodes.insert(node.me(), node.clone());
+        let router = self.clone();
+        tokio::spawn(node.tasks().token().clone().run_until_cancelled_owned(async move {
+            drop(node.view().wait_for(|view| view.members.iter().count() > 1).await);
+            loop {
+                node.tick(Instant::now(), &mut |to, heartbeat| {
+                    tokio::spawn(router.clone().heartbeat(node.clone(), to, heartbeat));
+                });
+                tokio::time::sleep(node.timing().heartbeat).await;
+            }
+        }));
+    }
+
+    /// Stands in for the heartbeat that the groups of two nodes share.
+    async fn heartbeat(
+        self,
+        leader: Node,
+        to: MemberId,
+        heartbeat: Heartbeat,
+    ) -> Result<(), WireError> {
+        self.leads()?;
+        let (sent, (follower, delay)) = (Instant::now(), self.reach(leader.me(), to)?);
+        pass(delay).await;
+        let is_accepted = self.lie_of(to).is_none()
+            && follower.accept_heartbeat(leader.me(), heartbeat, Instant::now());
+        pass(delay).await;
+        self.reach(leader.me(), to)?;
+        leader.contact().answered(to, heartbeat, is_accepted.then_some(sent));
+        Ok(())
     }
 
     pub(super) fn remove(&self, member: MemberId) {
@@ -166,6 +197,12 @@ impl Wire for Routed {
     ) -> BoxFuture<'static, Result<Bytes, WireError>> {
         let (router, from) = (self.router.clone(), self.from);
         async move {
+            if let Ok((_, Request::Heartbeat { .. })) = decode::<(Address, Request)>(&request) {
+                router.leads()?;
+                if let Some(lie) = router.lie_of(to) {
+                    return Ok(encode(&Answer::Heartbeat(lie)));
+                }
+            }
             let asked = async {
                 let (node, delay) = router.reach(from, to)?;
                 pass(delay).await;
@@ -175,25 +212,6 @@ impl Wire for Routed {
                 Ok(answer)
             };
             timeout(limit, asked).await.unwrap_or(Err(WireError::Timeout))
-        }
-        .boxed()
-    }
-
-    fn heartbeat(
-        &self,
-        to: MemberId,
-        request: Bytes,
-        _: Duration,
-        limit: Duration,
-    ) -> BoxFuture<'static, Result<Bytes, WireError>> {
-        let (leads, lie) = (self.router.leads(), self.router.lie_of(to));
-        let answer = self.request(to, request, limit);
-        async move {
-            leads?;
-            match lie {
-                Some(lie) => Ok(encode(&Answer::Heartbeat(lie))),
-                None => answer.await,
-            }
         }
         .boxed()
     }

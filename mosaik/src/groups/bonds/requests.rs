@@ -1,0 +1,176 @@
+//! Requests between members: each is one exchange on a stream of its own.
+
+use std::{pin::pin, sync::Weak, time::Duration};
+
+use bytes::{Bytes, BytesMut};
+use tokio::time::Instant;
+
+use super::{
+    bond::{Bond, Line},
+    group::{Group, lock},
+    protocol::{RequestHeader, RequestKind, encode},
+    registry::Shared,
+};
+use crate::{
+    groups::{
+        config::MAX_COMMAND_BYTES,
+        raft::{SNAPSHOT_LIMIT, WireError, transmission_limit},
+    },
+    tasks::timeout,
+    transport::{
+        CloseReason, Exchange, Limits, Link, RecvStream, RequestError, SendStream, StreamKind,
+        decode_message,
+    },
+};
+
+/// The permits for the requests of one member; a request that finds too few is refused.
+pub(super) const PERMITS: usize = 64;
+/// The permits that a request for the handler takes, since it may be large. Others take one.
+const MEMBER_PERMITS: u32 = 10;
+/// The longest pause of a sender, and the longest time to produce a response.
+const STALL: Duration = Duration::from_secs(10);
+/// The longest time to install a snapshot that has arrived.
+const INSTALL_TIMEOUT: Duration = Duration::from_secs(60);
+/// The size of the parts of a snapshot; each must be sent in time.
+const PART_BYTES: usize = 64 * 1024;
+const HEADER: Limits = Limits { bytes: 64, time: STALL };
+const SHORT: Limits = Limits { bytes: 64 * 1024, time: STALL };
+/// The largest request for the handler: one call, and what surrounds it.
+const MEMBER_BYTES: usize = MAX_COMMAND_BYTES + 1024 * 1024;
+
+impl From<RequestError> for WireError {
+    fn from(error: RequestError) -> Self {
+        match error {
+            RequestError::TimedOut => Self::Timeout,
+            RequestError::Message(_) | RequestError::NoResponse => Self::Broken(error.to_string()),
+            _ => Self::Unreachable(error.to_string()),
+        }
+    }
+}
+
+/// Runs one step of an exchange, which ends with the bond or after `limit`.
+async fn step<T>(
+    line: &Line,
+    limit: Duration,
+    step: impl Future<Output = Result<T, RequestError>>,
+) -> Result<T, WireError> {
+    match timeout(limit, pin!(line.ended.run_until_cancelled(step))).await {
+        Ok(Some(result)) => Ok(result?),
+        Ok(None) => Err(WireError::Broken("the bond has ended".into())),
+        Err(_) => Err(WireError::Timeout),
+    }
+}
+
+/// Sends a request, and returns the response.
+pub(super) async fn send(
+    line: &Line,
+    kind: RequestKind,
+    request: Bytes,
+    limit: Duration,
+) -> Result<Bytes, WireError> {
+    let header = encode(&RequestHeader { bond: line.their_number, kind });
+    line.traffic.sent.add(request.len());
+    let exchange = pin!(line.link.short_request(StreamKind::Group, Some(&header), request));
+    let response = step(line, limit, exchange).await?;
+    line.traffic.received.add(response.len());
+    Ok(response)
+}
+
+/// Sends a snapshot, and returns the response. `progress` limits each step, not the whole.
+pub(super) async fn send_snapshot(
+    line: &Line,
+    head: Bytes,
+    mut body: Bytes,
+    progress: Duration,
+) -> Result<Bytes, WireError> {
+    let kind = RequestKind::Snapshot { length: body.len() as u64 };
+    let header = encode(&RequestHeader { bond: line.their_number, kind });
+    let request = line.link.send_request(StreamKind::Group, Some(&header), head);
+    let mut exchange = step(line, progress, request).await?;
+    let mut parts = step(line, progress, exchange.send_stream()).await?;
+    line.traffic.sent.add(body.len());
+    while !body.is_empty() {
+        step(line, progress, parts.push(body.split_to(body.len().min(PART_BYTES)))).await?;
+    }
+    step(line, progress, parts.flush()).await?;
+    parts.finish();
+    let response = step(line, progress.max(INSTALL_TIMEOUT), exchange.receive(SHORT.bytes)).await?;
+    exchange.conclude();
+    Ok(response.ok_or(RequestError::NoResponse)?)
+}
+
+/// Serves one request of a peer. All refusals look the same from outside.
+pub(super) async fn serve(shared: Weak<Shared>, link: Link, send: SendStream, recv: RecvStream) {
+    let peer = link.peer();
+    let mut exchange = Exchange::new(StreamKind::Group, link, (send, recv));
+    let response = async {
+        let header = exchange.receive_within(HEADER).await.ok()??;
+        let RequestHeader { bond, kind } = decode_message(&header).ok()?;
+        let group = shared.upgrade()?.numbered(bond, &peer)?;
+        let bond = group.bond(&peer)?;
+        let response = pin!(respond(&group, &bond, kind, &mut exchange));
+        let response = bond.line().ended.run_until_cancelled(response).await??;
+        group.traffic.sent.add(response.len());
+        Some(response)
+    };
+    let response = response.await.ok_or(CloseReason::GroupRefused);
+    // A peer that does not take the response learns of it by its timeout.
+    let _ = exchange.respond(response, Instant::now() + STALL).await;
+}
+
+async fn respond(
+    group: &Group,
+    bond: &Bond,
+    kind: RequestKind,
+    exchange: &mut Exchange,
+) -> Option<Bytes> {
+    let (permits, limits) = match kind {
+        RequestKind::Member => {
+            (MEMBER_PERMITS, Limits { bytes: MEMBER_BYTES, time: transmission_limit(MEMBER_BYTES) })
+        }
+        RequestKind::Raft | RequestKind::Snapshot { .. } => (1, SHORT),
+    };
+    let _permits = bond.line().permits.try_acquire_many(permits).ok()?;
+    let request = exchange.receive_within(limits).await.ok()??;
+    group.traffic.received.add(request.len());
+    match kind {
+        RequestKind::Raft => {
+            timeout(STALL, pin!(group.served()?.answer(bond.member(), request))).await.ok()?.ok()
+        }
+        RequestKind::Member => {
+            timeout(STALL, pin!((group.handler)(bond.member(), request))).await.ok()?
+        }
+        RequestKind::Snapshot { length } => {
+            Box::pin(receive_snapshot(group, bond, request, length, exchange)).await
+        }
+    }
+}
+
+/// Reads a snapshot only from the leader, and one at a time: a new one cancels the one before.
+async fn receive_snapshot(
+    group: &Group,
+    bond: &Bond,
+    head: Bytes,
+    length: u64,
+    exchange: &mut Exchange,
+) -> Option<Bytes> {
+    let (line, served) = (bond.line(), group.served()?);
+    if length > SNAPSHOT_LIMIT || !served.admits(bond.member(), &head, length) {
+        return None;
+    }
+    let replaced = line.ended.child_token();
+    lock(&line.snapshot).replace(replaced.clone()).inspect(|earlier| earlier.cancel());
+    let receive = async {
+        let mut parts = step(line, STALL, exchange.receive_stream(PART_BYTES)).await.ok()?;
+        let mut body = BytesMut::new();
+        while let Some(part) = step(line, STALL, parts.next_bytes()).await.ok()? {
+            if part.is_empty() || (body.len() + part.len()) as u64 > length {
+                return None;
+            }
+            body.extend_from_slice(&part);
+        }
+        group.traffic.received.add(body.len());
+        served.install(head, body.freeze()).await.ok()
+    };
+    replaced.run_until_cancelled(receive).await?
+}

@@ -1,0 +1,186 @@
+//! Moves this node's calls from the queue into the leader's log.
+//!
+//! There is no timer: the calls that were queued while earlier ones were under way become one log
+//! entry, or one request to the leader.
+
+use std::{sync::Arc, time::Duration};
+
+use futures::{StreamExt, stream::FuturesUnordered};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::messages::{MemberRequest, decode, encode, now_us};
+use crate::{
+    clock::Clock,
+    groups::{
+        bonds::Bond,
+        group::Core,
+        index::{Index, Term},
+        raft::{Node, Role, transmission_limit},
+        state::{Control, Item},
+    },
+};
+
+/// The most uncommitted log entries with the leader's own calls.
+const MAX_UNCOMMITTED: usize = 4;
+/// The most calls in one log entry.
+pub(super) const MAX_CALLS: u64 = 4096;
+/// The most bytes in one log entry, unless it has a single call.
+const MAX_ITEM_BYTES: usize = 1024 * 1024;
+/// The pause after a refusal.
+const AGAIN: Duration = Duration::from_millis(5);
+/// The time after which a client session is requested again; half a lease if that is longer.
+const OPEN_AGAIN: Duration = Duration::from_millis(500);
+
+/// The way to the leader of one term.
+struct LeaderRoute {
+    node: Arc<Node>,
+    term: Term,
+    /// `None` if this node leads.
+    bond: Option<Bond>,
+}
+
+impl PartialEq for LeaderRoute {
+    fn eq(&self, other: &Self) -> bool {
+        let key = |route: &Self| (route.node.me(), route.term, route.bond.as_ref().map(Bond::id));
+        key(self) == key(other)
+    }
+}
+
+pub(super) struct Proposer {
+    pub(super) core: Arc<Core>,
+    pub(super) clock: Clock,
+}
+
+impl Proposer {
+    /// Runs until it is cancelled.
+    pub(super) async fn run(self) {
+        tokio::join!(self.follow_leaders(), self.expire_calls());
+    }
+
+    /// Sends all unanswered calls again whenever the route changes. The client session makes each
+    /// apply once.
+    async fn follow_leaders(&self) {
+        let (mut seen, mut bonds) = (self.core.seen().subscribe(), self.core.bonds().subscribe());
+        loop {
+            let route = self.route();
+            let changed = async {
+                while self.route() == route {
+                    tokio::select! {
+                        _ = seen.changed() => {}
+                        _ = bonds.changed() => {}
+                    }
+                }
+            };
+            self.core.queue().rewind();
+            tokio::select! {
+                biased;
+                () = changed => {}
+                Some(()) = self.send(route.as_ref()) => {}
+            }
+        }
+    }
+
+    fn route(&self) -> Option<LeaderRoute> {
+        let node = self.core.node().filter(|_| self.core.seen().borrow().online)?;
+        let (role, leader, term) = {
+            let view = node.current_view();
+            (view.role, view.leader?, view.term)
+        };
+        let bond = if role == Role::Leader { None } else { Some(self.core.bond_with(&leader)?) };
+        Some(LeaderRoute { node, term, bond })
+    }
+
+    /// Sends calls until the leader refuses some or the session ends. `None` without a route.
+    async fn send(&self, route: Option<&LeaderRoute>) -> Option<()> {
+        let route = route?;
+        while self.core.queue().session().is_none() {
+            Box::pin(self.open_session(route)).await;
+        }
+        match &route.bond {
+            None => Box::pin(self.propose(&route.node)).await,
+            Some(bond) => Box::pin(self.forward(&route.node, bond)).await,
+        };
+        sleep(AGAIN).await;
+        Some(())
+    }
+
+    /// Requests a client session, and waits a while for the log to open it.
+    async fn open_session(&self, LeaderRoute { node, bond, .. }: &LeaderRoute) {
+        let (queue, session) = (self.core.queue(), self.core.session());
+        let limit = OPEN_AGAIN.max(self.core.config().consensus().lease() / 2);
+        let opened = async {
+            let is_accepted = match bond {
+                None => {
+                    let open = Control::OpenSession { session, peer: self.core.local() };
+                    node.propose(Item::control(now_us(&self.clock), &open)).await.is_ok()
+                }
+                Some(bond) => {
+                    let request =
+                        encode(&(node.incarnation(), MemberRequest::OpenSession(session)));
+                    bond.request(request, limit).await.is_ok()
+                }
+            };
+            if !is_accepted {
+                return sleep(node.timing().heartbeat / 4).await;
+            }
+            while queue.session().is_none() && self.core.session() == session {
+                queue.woken().await;
+            }
+        };
+        let _ = timeout(limit, opened).await;
+    }
+
+    /// Appends calls to this leader's log; returns `None` at the first refusal.
+    async fn propose(&self, node: &Node) -> Option<()> {
+        let (queue, mut uncommitted) = (self.core.queue(), FuturesUnordered::new());
+        loop {
+            queue.session()?;
+            while uncommitted.len() < MAX_UNCOMMITTED
+                && let Some(batch) = queue.take(MAX_CALLS, MAX_ITEM_BYTES)
+            {
+                let item = Item::of_runs(now_us(&self.clock), std::slice::from_ref(&batch.run));
+                let mut proposal = node.propose(item).await.ok()?;
+                uncommitted.push(async move {
+                    let last = proposal.appended().await.ok()?.index();
+                    queue.appended(&batch, last - u64::from(batch.run.commands() - 1));
+                    proposal.committed().await.ok()
+                });
+            }
+            tokio::select! {
+                biased;
+                Some(committed) = uncommitted.next() => { committed?; }
+                () = queue.woken() => {}
+            }
+        }
+    }
+
+    /// Forwards calls to the leader; returns `None` at the first refusal. One request is under way
+    /// at a time, since a second one could overtake it.
+    async fn forward(&self, node: &Node, leader: &Bond) -> Option<()> {
+        let queue = self.core.queue();
+        loop {
+            queue.session()?;
+            let Some(batch) = queue.take(MAX_CALLS, MAX_ITEM_BYTES) else {
+                queue.woken().await;
+                continue;
+            };
+            let request =
+                encode(&(node.incarnation(), MemberRequest::Forward(batch.run.bytes().clone())));
+            let limit = self.core.limit().saturating_add(transmission_limit(request.len()));
+            let last: Index = decode(&leader.request(request, limit).await.ok()?)?;
+            queue.appended(&batch, last - u64::from(batch.run.commands() - 1));
+        }
+    }
+
+    /// Answers the calls whose time is over.
+    async fn expire_calls(&self) {
+        let queue = self.core.queue();
+        loop {
+            sleep_until(queue.next_expiry().await).await;
+            // Without a leader nothing is promised.
+            let node = self.core.node().filter(|_| self.core.seen().borrow().online);
+            let committed = node.map_or(Index::zero(), |node| node.committed().index());
+            queue.settle(|calls, told| calls.expire(Instant::now(), committed, told));
+        }
+    }
+}

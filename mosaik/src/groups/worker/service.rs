@@ -1,0 +1,183 @@
+//! Serves the requests of other members: the leader appends their calls to its log.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::FutureExt;
+use tokio::sync::{Semaphore, mpsc, watch};
+
+use super::{
+    Inner,
+    hosting::Callers,
+    messages::{MemberRequest, decode, encode, now_us},
+    proposer::MAX_CALLS,
+};
+use crate::{
+    clock::Clock,
+    groups::{
+        bonds::RequestHandler,
+        config::{MAX_COMMAND_BYTES, MAX_COMMANDS},
+        group::Core,
+        member::{IncarnationId, MemberId},
+        state::{Call, Control, EncodedRun, Item},
+    },
+};
+
+/// The most uncommitted log entries with calls of other members; further requests wait.
+const MAX_UNCOMMITTED: usize = 128;
+/// An entry counts once more for each time that it has this many bytes.
+const PERMIT_BYTES: usize = 512 * 1024;
+
+struct MemberService {
+    core: Arc<Core>,
+    clock: Clock,
+    callers: watch::Receiver<Callers>,
+    worker: mpsc::Sender<Inner>,
+    uncommitted: Arc<Semaphore>,
+}
+
+pub(super) fn handler(
+    core: Arc<Core>,
+    clock: Clock,
+    callers: watch::Receiver<Callers>,
+    worker: mpsc::Sender<Inner>,
+) -> RequestHandler {
+    let uncommitted = Arc::new(Semaphore::new(MAX_UNCOMMITTED));
+    let service = Arc::new(MemberService { core, clock, callers, worker, uncommitted });
+    Box::new(move |from, request| service.clone().respond(from, request).boxed())
+}
+
+impl MemberService {
+    /// Returns the response, or `None` for a refusal.
+    async fn respond(self: Arc<Self>, from: MemberId, request: Bytes) -> Option<Bytes> {
+        let (incarnation, request): (IncarnationId, MemberRequest) = decode(&request)?;
+        let node = self.core.node().filter(|node| node.incarnation() == incarnation)?;
+        let now_us = now_us(&self.clock);
+        let (session, item) = match request {
+            MemberRequest::Leave => {
+                self.worker.send(Inner::Leaving(from)).await.ok()?;
+                return Some(Bytes::new());
+            }
+            MemberRequest::OpenSession(session) => {
+                let peer = self.core.peer_of(&from)?;
+                (session, Item::control(now_us, &Control::OpenSession { session, peer }))
+            }
+            MemberRequest::Forward(run) => {
+                let run = EncodedRun::parse(run).filter(fits)?;
+                node.requested_by(from);
+                (run.view()?.session, Item::of_runs(now_us, &[run]))
+            }
+        };
+        // An unknown session is refused when the entry is applied.
+        let is_foreign =
+            self.callers.borrow().get(&session).is_some_and(|owner| !from.is_of(owner));
+        if is_foreign || !self.core.seen().borrow().online {
+            return None;
+        }
+        let permits = u32::try_from(1 + item.0.len() / PERMIT_BYTES).ok()?;
+        let permits = self.uncommitted.clone().acquire_many_owned(permits).await.ok()?;
+        let mut proposal = node.propose_holding(item, permits).await.ok()?;
+        Some(encode(&proposal.appended().await.ok()?.index()))
+    }
+}
+
+/// Whether there are no more calls, and none is larger, than may be: a node that keeps to it does not
+/// send such.
+fn fits(run: &EncodedRun) -> bool {
+    let is_call = |call: Call<'_>| {
+        call.count_left() as usize <= MAX_COMMANDS && call.bytes() <= MAX_COMMAND_BYTES
+    };
+    let Some(mut run) = run.view() else { return false };
+    run.calls.by_ref().take(MAX_CALLS as usize).all(is_call) && run.calls.next().is_none()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::groups::{
+        Group,
+        group::Core,
+        state::{RunBuilder, SessionId},
+        tests::{join, nodes, sum::Sum, within},
+    };
+
+    /// How many commands there are, and how long one is.
+    const LENGTHS: usize = 1 + 4;
+
+    /// A group of three: the leader, two others, and what these are inside.
+    async fn group() -> (Vec<crate::Network>, [Group<Sum>; 3], [Arc<Core>; 2]) {
+        let nodes = nodes(3).await;
+        let mut groups: Vec<_> = nodes.iter().map(join).collect();
+        for group in &groups {
+            within(20, group.when().online()).await;
+            within(5, group.execute(1)).await.unwrap();
+        }
+        groups.sort_by_key(|group| !group.is_leader());
+        let groups: [_; 3] = groups.try_into().unwrap();
+        let cores = [1, 2].map(|place: usize| groups[place].shared().core().clone());
+        (nodes, groups, cores)
+    }
+
+    /// Returns true if the leader accepts this request of a member.
+    async fn is_accepted(core: &Core, request: MemberRequest) -> bool {
+        let node = core.node().unwrap();
+        let bond = core.bond_with(&node.current_view().leader.unwrap()).unwrap();
+        bond.request(encode(&(node.incarnation(), request)), Duration::from_secs(5)).await.is_ok()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn nobody_opens_the_session_of_another() {
+        let (_nodes, groups, [owner, other]) = group().await;
+        let theirs = other.session();
+        for _ in 0..5 {
+            let calls: Vec<_> = (0..20).map(|_| groups[1].execute(1)).collect();
+            assert!(!is_accepted(&other, MemberRequest::OpenSession(owner.session())).await);
+            for call in calls {
+                within(5, call).await.unwrap();
+            }
+        }
+        assert_eq!(owner.queue().session(), Some(owner.session()));
+        assert_eq!((other.session(), other.queue().session()), (theirs, Some(theirs)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_call_that_no_node_makes_does_not_get_into_the_log() {
+        let (_nodes, groups, [member, _]) = group().await;
+        let before = groups[0].log_position();
+        let append = |bytes: usize| {
+            let mut run = RunBuilder::new(member.session(), 2, 2);
+            run.push(&vec![0; bytes]);
+            MemberRequest::Forward(run.finish().bytes().clone())
+        };
+        assert!(!is_accepted(&member, append(MAX_COMMAND_BYTES - LENGTHS + 1)).await);
+        assert_eq!(groups[0].log_position(), before);
+        assert!(is_accepted(&member, append(MAX_COMMAND_BYTES - LENGTHS)).await);
+    }
+
+    #[test]
+    fn a_call_is_limited_as_at_the_node_that_makes_it() {
+        let run = |commands: &[usize]| {
+            let mut run = RunBuilder::new(SessionId(1), 1, 1);
+            run.push(&[1]);
+            run.push_many(&commands.iter().map(|bytes| vec![7; *bytes]).collect::<Vec<_>>());
+            run.finish()
+        };
+        let half = MAX_COMMAND_BYTES / 2;
+        assert!(fits(&run(&[half, half - 2 * LENGTHS])) && fits(&run(&[0; MAX_COMMANDS])));
+        assert!(!fits(&run(&[half, half])) && !fits(&run(&[MAX_COMMAND_BYTES + 1])));
+        // Without content they take room, too, and as many answers.
+        assert!(!fits(&run(&[0; MAX_COMMANDS + 1])));
+    }
+
+    #[test]
+    fn calls_are_no_more_than_a_node_sends_at_once() {
+        let run = |calls| {
+            let mut run = RunBuilder::new(SessionId(1), 1, 1);
+            (0..calls).for_each(|_| run.push(&[1]));
+            run.finish()
+        };
+        assert!(fits(&run(MAX_CALLS)) && !fits(&run(MAX_CALLS + 1)));
+    }
+}
