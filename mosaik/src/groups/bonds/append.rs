@@ -1,7 +1,7 @@
-//! Appends: long-lived streams on the log lane, one for a group and direction.
+//! Append streams: long-lived streams on the log lane, one for each bond and direction.
 //!
-//! The opener of a stream waits for one empty frame, which says that somebody takes it; what follows is
-//! Raft's. Frames are written and read where they are made and used, without a task in between.
+//! The opener waits for one empty frame, which confirms that the stream is accepted; all later
+//! frames are Raft's. Raft's tasks write and read them directly, without a task in between.
 
 use std::{
     pin::Pin,
@@ -14,7 +14,7 @@ use bytes::Bytes;
 use futures::{Sink, Stream};
 use tokio::time::timeout;
 
-use super::{bond::Line, served::Served, traffic::Traffic};
+use super::{bond::BondState, raft_handler::RaftHandler, traffic::Traffic};
 use crate::{
     groups::{member::MemberId, raft::WireError},
     transport::{
@@ -23,14 +23,14 @@ use crate::{
     },
 };
 
-/// The largest append, and the largest answer.
+/// The largest append request or response; a larger one ends the stream.
 pub(super) const APPEND_LIMIT: usize = 32 * 1024 * 1024;
-/// As much is gathered before it is written without having been flushed.
+/// The number of buffered bytes at which the sink flushes by itself.
 const GATHERED_BYTES: usize = 64 * 1024;
 
-/// Where appends go, or their answers. A flush gives everything to the connection; it does not wait
-/// until it has arrived. Closed, it tells the other side that all is said; dropped, that it is
-/// given up.
+/// The sending half of an append stream, for requests or responses. A flush hands all frames to the
+/// connection and does not wait for delivery. Closing the sink finishes the stream; dropping it
+/// aborts the stream.
 #[derive(Debug)]
 pub(crate) struct AppendSink {
     writer: MessageWriter,
@@ -50,7 +50,7 @@ impl AppendSink {
         self.writer.push(message).map_err(lost)
     }
 
-    /// Gives the stream up, and tells the other side why.
+    /// Aborts the stream, and sends the reason to the peer.
     pub(super) fn reset(&mut self, reason: CloseReason) {
         self.writer.reset(reason);
     }
@@ -82,7 +82,7 @@ impl Sink<Bytes> for AppendSink {
     }
 }
 
-/// Where appends come from, or their answers. It ends when the other side has closed its sink.
+/// The receiving half of an append stream. It ends when the peer has closed its sink.
 #[derive(Debug)]
 pub(crate) struct AppendSource {
     reader: MessageReader,
@@ -109,15 +109,15 @@ impl Stream for AppendSource {
             Err(error) if error.is_violation() => self.stop(CloseReason::ProtocolViolation),
             Ok(None) | Err(_) => {}
         }
-        // The log keeps slices of an append, which must not keep the packets around it.
+        // The log keeps slices of an append; without a copy they would retain whole packets.
         let copied = frame.map(|frame| frame.map(|frame| Bytes::copy_from_slice(&frame)));
         Poll::Ready(copied.map_err(lost).transpose())
     }
 }
 
-/// Opens a stream to a member, and waits until it is taken.
+/// Opens an append stream to a member, and waits until the member accepts it.
 pub(super) async fn open(
-    line: Arc<Line>,
+    line: Arc<BondState>,
     limit: Duration,
 ) -> Result<(AppendSink, AppendSource), WireError> {
     let opening = async {
@@ -138,9 +138,9 @@ pub(super) async fn open(
     timeout(limit, opening).await.unwrap_or(Err(WireError::Timeout))
 }
 
-/// Takes a stream that a member has opened, until it ends.
+/// Serves an append stream that a member has opened, until it ends.
 pub(super) async fn serve(
-    served: Option<Arc<dyn Served>>,
+    served: Option<Arc<dyn RaftHandler>>,
     from: MemberId,
     traffic: Arc<Traffic>,
     send: SendStream,
@@ -159,7 +159,7 @@ pub(super) async fn serve(
 
 fn lost(error: MessageError) -> WireError {
     match error {
-        // The member is there, but nobody takes this stream any more.
+        // The connection is lost, not just this stream.
         MessageError::Stream(StreamError::Lost(_)) => WireError::Unreachable(error.to_string()),
         error => WireError::Broken(error.to_string()),
     }

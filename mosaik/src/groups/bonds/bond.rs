@@ -1,4 +1,4 @@
-//! A bond as the group's worker holds it, and what it hears.
+//! The handle of one bond, and the events that bonds send to the group's worker.
 
 use std::{
     fmt,
@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     handshake::Mismatch,
     protocol::{BondMessage, MESSAGE_LIMIT, RequestKind, encode},
-    registry::Number,
+    registry::BondNumber,
     requests,
     traffic::Traffic,
 };
@@ -26,25 +26,25 @@ use crate::{
     transport::{CloseReason, Link},
 };
 
-/// What a group's worker hears of its bonds.
+/// An event that the bonds of a group send to its worker.
 #[derive(Debug)]
 pub(crate) enum BondEvent {
-    /// A member is bonded. If the peer was bonded as somebody else, that has gone down before.
+    /// A member is bonded. If the peer was bonded before, `Down` for that bond comes first.
     Up(Bond),
-    /// The bond has ended, or the peer is another member from now on.
+    /// The bond has ended, or the peer has announced a new identity.
     Down { bond: Bond, reason: CloseReason },
-    /// A member says something new of itself.
+    /// A member has sent a new status.
     Status { from: MemberId, status: Bytes },
-    /// A member says something else.
+    /// A member has sent a notice with [`Bond::send`].
     Message { from: MemberId, message: Bytes },
-    /// A peer has proved the group's key, but has configured it differently. Told once until the
-    /// difference is another one.
+    /// A peer has proved the group's key, but has configured the group differently. Reported again
+    /// only if the difference changes.
     Mismatch { peer: PeerId, mismatch: Mismatch },
 }
 
-/// Something could not be said; the peer has not heard it.
+/// The reason why a message was not queued; the peer does not receive it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum SendError {
+pub(crate) enum BondSendError {
     #[error("the bond has ended")]
     Closed,
     #[error("the peer does not read fast enough")]
@@ -59,24 +59,29 @@ pub(crate) struct Bond {
     member: MemberId,
     observer: bool,
     status: Bytes,
-    line: Arc<Line>,
+    line: Arc<BondState>,
 }
 
 impl Bond {
-    pub(super) fn new(member: MemberId, observer: bool, status: Bytes, line: Arc<Line>) -> Self {
+    pub(super) fn new(
+        member: MemberId,
+        observer: bool,
+        status: Bytes,
+        line: Arc<BondState>,
+    ) -> Self {
         Self { member, observer, status, line }
     }
 
-    pub(super) fn line(&self) -> &Arc<Line> {
+    pub(super) fn line(&self) -> &Arc<BondState> {
         &self.line
     }
 
-    /// Whether it is the same one, with the same member.
+    /// Returns true if both handles are of the same bond and the same member id.
     pub(super) fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.line, &other.line) && self.member == other.member
     }
 
-    /// The same on both ends.
+    /// Returns the id of the bond, which is the same on both ends.
     pub(crate) fn id(&self) -> UniqueId {
         self.line.id
     }
@@ -94,7 +99,7 @@ impl Bond {
         self.observer
     }
 
-    /// What the member said of itself when the bond was made; later words are events.
+    /// Returns the member's status at the time of bonding; updates arrive as events.
     pub(crate) fn status(&self) -> &Bytes {
         &self.status
     }
@@ -107,9 +112,9 @@ impl Bond {
         self.line.is_over()
     }
 
-    /// Says something small to the member's worker. It does not wait: a member that does not read
-    /// loses it. Messages arrive in order.
-    pub(crate) fn send(&self, message: Bytes) -> Result<(), SendError> {
+    /// Sends a small notice to the member's worker without waiting; fails if the queue is full.
+    /// Notices arrive in order.
+    pub(crate) fn send(&self, message: Bytes) -> Result<(), BondSendError> {
         self.line.send(&BondMessage::Notice(message))
     }
 
@@ -127,7 +132,7 @@ impl Bond {
         self.line.ended().await
     }
 
-    /// Ends the bond. As long as the peer is sought here or there, there will be another one.
+    /// Ends the bond. A new one is established as long as either side keeps dialing.
     pub(crate) fn close(&self, reason: CloseReason) {
         self.line.end(reason);
     }
@@ -143,14 +148,14 @@ impl fmt::Debug for Bond {
 }
 
 /// The state that all handles of a bond share.
-pub(super) struct Line {
+pub(super) struct BondState {
     /// The same on both ends.
     pub(super) id: UniqueId,
     pub(super) link: Link,
     pub(super) traffic: Arc<Traffic>,
     pub(super) opener: PeerId,
     /// The number by which the peer names this bond in requests and heartbeats.
-    pub(super) _number: Number,
+    pub(super) _number: BondNumber,
     pub(super) their_number: u64,
     /// The slot on the log lane in which the peer expects appends.
     pub(super) their_log_slot: u64,
@@ -164,7 +169,7 @@ pub(super) struct Line {
     pub(super) reason: OnceLock<CloseReason>,
 }
 
-impl Line {
+impl BondState {
     pub(super) fn peer(&self) -> PeerId {
         self.link.peer()
     }
@@ -189,18 +194,18 @@ impl Line {
     }
 
     /// Queues a message without waiting.
-    pub(super) fn send(&self, message: &BondMessage) -> Result<(), SendError> {
+    pub(super) fn send(&self, message: &BondMessage) -> Result<(), BondSendError> {
         let message = encode(message);
         let length = message.len();
         if length > MESSAGE_LIMIT {
-            return Err(SendError::TooLarge);
+            return Err(BondSendError::TooLarge);
         }
         if self.is_over() {
-            return Err(SendError::Closed);
+            return Err(BondSendError::Closed);
         }
         self.queue.try_send(message).map_err(|error| match error {
-            TrySendError::Full(_) => SendError::Full,
-            TrySendError::Closed(_) => SendError::Closed,
+            TrySendError::Full(_) => BondSendError::Full,
+            TrySendError::Closed(_) => BondSendError::Closed,
         })?;
         self.traffic.sent.add(length);
         Ok(())

@@ -14,7 +14,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     let claim = Claim { version: VERSION, group: GroupId::from("a group"), proof: [7; 32] };
     let mut claims =
         Decoder::new("groups/claim", |bytes| read_claim(bytes).is_ok()).sample(encoded(&claim));
-    // Another version is answered as such.
+    // A claim of another version is refused.
     claims.refused = vec![encoded(&(VERSION + 1, "whatever"))];
     let hello = samples::hello();
     let hellos =

@@ -1,4 +1,4 @@
-//! One group's bonds: who is bonded, who is sought, who serves.
+//! The state that all bonds of one group share: the bond table, the local identity, the Raft node.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -15,11 +15,11 @@ use futures::future::BoxFuture;
 use tokio::sync::{mpsc, watch};
 
 use super::{
-    bond::{Bond, BondEvent, Line},
+    bond::{Bond, BondEvent, BondState},
     handshake::{Agreement, Mismatch},
     protocol::BondMessage,
-    registry::{Number, Shared},
-    served::{Gone, Served, Serving},
+    raft_handler::{CurrentRaftHandler, HandlerGone, RaftHandler},
+    registry::{BondNumber, BondRegistryState},
     traffic::Traffic,
 };
 use crate::{
@@ -29,88 +29,89 @@ use crate::{
     transport::CloseReason,
 };
 
-/// Members that one is bonded with at most.
+/// The most bonds of one member; further peers are refused with `NoCapacity`.
 pub(super) const MAX_BONDS: usize = 64;
-/// Peers whose differences are remembered, so that each is told once.
+/// The most peers whose configuration mismatch is remembered, so that it is reported once. Beyond
+/// it all are forgotten, and reported again.
 const MAX_MISMATCHES: usize = 256;
 
-/// Whether a peer has the tickets that the group requires. It may look for some that are not here
-/// yet; who takes longer than 3 s is refused.
-pub(crate) type Judge = Arc<dyn Fn(PeerId) -> BoxFuture<'static, bool> + Send + Sync>;
+/// Returns true if a peer has the tickets that the group requires. It may fetch missing tickets; if
+/// it takes longer than 3 s, the peer is refused.
+pub(crate) type BondTicketCheck = Arc<dyn Fn(PeerId) -> BoxFuture<'static, bool> + Send + Sync>;
 
 /// Answers a request of a member; `None` refuses it.
 pub(crate) type RequestHandler =
     Box<dyn Fn(MemberId, Bytes) -> BoxFuture<'static, Option<Bytes>> + Send + Sync>;
 
-/// What a group's bonds are made of.
+/// The parameters of a group's bonds.
 pub(crate) struct GroupSpec {
     pub(crate) id: GroupId,
     /// The group's key.
     pub(crate) secret: UniqueId,
     pub(crate) agreement: Agreement,
-    /// With the node's own id it is the `MemberId`.
+    /// Forms the `MemberId` together with the node's id.
     pub(crate) session: u64,
     pub(crate) observer: bool,
-    /// What is said of this member when a bond is made; at most 32 KiB.
+    /// The encoded status that is sent in the handshake; at most 32 KiB.
     pub(crate) status: Bytes,
-    pub(crate) judge: Judge,
+    pub(crate) judge: BondTicketCheck,
     pub(crate) handler: RequestHandler,
 }
 
-/// What this side is to the others.
+/// The identity and status that this member announces to its peers.
 #[derive(Clone, Debug)]
-pub(super) struct Me {
+pub(super) struct LocalMemberIdentity {
     pub(super) session: u64,
     pub(super) observer: bool,
     pub(super) status: Bytes,
-    /// Counts the changes.
+    /// Incremented at each change.
     pub(super) version: u64,
 }
 
-impl Me {
-    fn tell(&self, line: &Line) {
+impl LocalMemberIdentity {
+    fn tell(&self, line: &BondState) {
         let Self { session, observer, status, .. } = self.clone();
         say(line, &BondMessage::Identity { session, observer, status });
     }
 }
 
-/// Says something that must not be missed: a member that cannot be told loses its bond, and learns
-/// it with the next one.
-fn say(line: &Line, message: &BondMessage) {
+/// Sends a message that must not be lost. If it cannot be queued, the bond ends, and the next
+/// handshake carries the information.
+fn say(line: &BondState, message: &BondMessage) {
     if let Err(error) = line.send(message) {
-        tracing::debug!(peer = %line.peer().fmt_short(), %error, "a bond is given up");
+        tracing::debug!(peer = %line.peer().fmt_short(), %error, "closing a bond: an update cannot be sent");
         line.end(CloseReason::Timeout);
     }
 }
 
-pub(super) struct Group {
+pub(super) struct BondGroup {
     pub(super) id: GroupId,
     pub(super) secret: UniqueId,
     pub(super) agreement: Agreement,
-    pub(super) judge: Judge,
+    pub(super) judge: BondTicketCheck,
     pub(super) handler: RequestHandler,
     /// A group that has never had a bond needs no heartbeat task.
     was_bonded: AtomicBool,
     pub(super) local: PeerId,
-    pub(super) shared: Arc<Shared>,
+    pub(super) shared: Arc<BondRegistryState>,
     pub(super) tasks: Tasks,
     pub(super) traffic: Arc<Traffic>,
-    /// For the worker. Events of who is bonded are sent while `bonds` is locked, into room that was
-    /// reserved before: they come in the order in which it happened.
+    /// Events for the worker. `Up` and `Down` are sent while `bonds` is locked, with permits
+    /// reserved beforehand, so they arrive in the order of the changes.
     pub(super) events: mpsc::Sender<BondEvent>,
     bonds: Mutex<BTreeMap<PeerId, Bond>>,
     changes: watch::Sender<()>,
-    me: Mutex<Me>,
-    serving: ArcSwapOption<Serving>,
-    /// Peers towards which a handshake is under way.
+    me: Mutex<LocalMemberIdentity>,
+    serving: ArcSwapOption<CurrentRaftHandler>,
+    /// The peers with an outgoing handshake in progress.
     opening: Mutex<BTreeSet<PeerId>>,
     mismatches: Mutex<HashMap<PeerId, Mismatch>>,
 }
 
-impl Group {
+impl BondGroup {
     pub(super) fn new(
         spec: GroupSpec,
-        shared: Arc<Shared>,
+        shared: Arc<BondRegistryState>,
         tasks: Tasks,
         events: mpsc::Sender<BondEvent>,
     ) -> Self {
@@ -129,38 +130,38 @@ impl Group {
             events,
             bonds: Mutex::default(),
             changes: watch::Sender::default(),
-            me: Mutex::new(Me { session, observer, status, version: 0 }),
+            me: Mutex::new(LocalMemberIdentity { session, observer, status, version: 0 }),
             serving: ArcSwapOption::empty(),
             opening: Mutex::default(),
             mismatches: Mutex::default(),
         }
     }
 
-    /// What a peer is to name a new bond by in heartbeats.
-    pub(super) fn number(self: &Arc<Self>, peer: PeerId) -> Number {
+    /// Allocates the number by which a peer names a new bond in requests and heartbeats.
+    pub(super) fn number(self: &Arc<Self>, peer: PeerId) -> BondNumber {
         self.shared.number(peer, Arc::downgrade(self))
     }
 
-    pub(super) fn me(&self) -> Me {
+    pub(super) fn me(&self) -> LocalMemberIdentity {
         lock(&self.me).clone()
     }
 
-    /// The Raft node that runs now.
-    pub(super) fn served(&self) -> Option<Arc<dyn Served>> {
+    /// Returns the current Raft node.
+    pub(super) fn served(&self) -> Option<Arc<dyn RaftHandler>> {
         self.serving.load().as_ref().map(|serving| serving.0.clone())
     }
 
-    pub(super) fn serve(&self, served: Option<Arc<dyn Served>>) {
-        self.serving.store(served.map(|served| Arc::new(Serving(served))));
+    pub(super) fn serve(&self, served: Option<Arc<dyn RaftHandler>>) {
+        self.serving.store(served.map(|served| Arc::new(CurrentRaftHandler(served))));
         self.shared.start_heartbeats(self);
     }
 
     /// Returns the Raft node, if it takes part in heartbeats.
-    pub(super) fn ticked(&self) -> Option<Arc<dyn Served>> {
+    pub(super) fn ticked(&self) -> Option<Arc<dyn RaftHandler>> {
         self.was_bonded.load(Ordering::SeqCst).then(|| self.served())?
     }
 
-    /// Returns the member that a bonded peer is.
+    /// Returns the member id of a bonded peer.
     pub(super) fn member_of(&self, peer: &PeerId) -> Option<MemberId> {
         lock(&self.bonds).get(peer).map(Bond::member)
     }
@@ -174,7 +175,7 @@ impl Group {
         lock(&self.bonds).get(peer).filter(|bond| !bond.is_over()).cloned()
     }
 
-    pub(super) fn line_of(&self, member: &MemberId) -> Option<Arc<Line>> {
+    pub(super) fn line_of(&self, member: &MemberId) -> Option<Arc<BondState>> {
         let bonds = lock(&self.bonds);
         let bond = bonds.values().find(|bond| bond.member() == *member && !bond.is_over())?;
         Some(bond.line().clone())
@@ -189,28 +190,28 @@ impl Group {
         let mut changes = self.changes();
         while let Some(bond) = self.bond(peer) {
             tokio::select! {
-                // The sender lives in this group.
+                // Cannot fail: `self` owns the sender.
                 _ = changes.changed() => {}
                 _ = bond.link().closed() => {}
             }
         }
     }
 
-    /// Whether the peer's attempt must give way to this side's.
+    /// Returns true if the peer's handshake must yield to this node's: the smaller id wins.
     pub(super) fn prefers_own(&self, peer: &PeerId) -> bool {
         let opened_here = |bond: Bond| bond.line().opener == self.local;
         self.local < *peer
             && (lock(&self.opening).contains(peer) || self.bond(peer).is_some_and(opened_here))
     }
 
-    /// A handshake that this side begins.
-    pub(super) fn opening(&self, peer: PeerId) -> Opening<'_> {
+    /// Records an outgoing handshake until the guard is dropped.
+    pub(super) fn opening(&self, peer: PeerId) -> OutgoingHandshakeGuard<'_> {
         lock(&self.opening).insert(peer);
-        Opening { group: self, peer }
+        OutgoingHandshakeGuard { group: self, peer }
     }
 
-    /// Takes in a bond that was just made, or says why not. `told`: the version of this side that
-    /// the peer knows.
+    /// Adds a new bond, or returns the reason to refuse it. `told` is the version of the local
+    /// identity that the handshake carried.
     pub(super) async fn join(&self, bond: &Bond, told: u64) -> Result<(), CloseReason> {
         let room = self.events.reserve_many(2).await;
         let mut room = room.map_err(|_| CloseReason::GracefulShutdown)?;
@@ -241,15 +242,15 @@ impl Group {
         Ok(())
     }
 
-    /// The peer of a bond is another member from now on.
+    /// Applies a peer's new identity to its bond, and reports that as `Down` and `Up`.
     pub(super) async fn renamed(
         &self,
         bond: &Bond,
         session: u64,
         observer: bool,
         status: Bytes,
-    ) -> Result<Bond, Gone> {
-        let mut room = self.events.reserve_many(2).await.map_err(|_| Gone)?;
+    ) -> Result<Bond, HandlerGone> {
+        let mut room = self.events.reserve_many(2).await.map_err(|_| HandlerGone)?;
         let (peer, line) = (bond.peer(), bond.line().clone());
         let renamed = Bond::new(MemberId::new(&peer, session), observer, status, line);
         let mut bonds = lock(&self.bonds);
@@ -263,9 +264,9 @@ impl Group {
         Ok(renamed)
     }
 
-    /// A bond has ended.
-    pub(super) async fn part(&self, bond: &Line) {
-        // Without the worker nobody is told.
+    /// Removes a bond that has ended, and reports it to the worker.
+    pub(super) async fn part(&self, bond: &BondState) {
+        // Fails only if the worker has ended.
         let room = self.events.reserve().await.ok();
         let mut bonds = lock(&self.bonds);
         let current = bonds.get(&bond.peer()).is_some_and(|it| std::ptr::eq(&**it.line(), bond));
@@ -279,7 +280,7 @@ impl Group {
         self.changes.send_replace(());
     }
 
-    /// A peer has configured the group differently.
+    /// Reports that a peer has configured the group differently, unless that was reported before.
     pub(super) async fn differs(&self, peer: PeerId, mismatch: Mismatch) {
         tracing::debug!(group = %self.id.fmt_short(), peer = %peer.fmt_short(), ?mismatch, "the group is configured differently");
         {
@@ -291,15 +292,15 @@ impl Group {
                 return;
             }
         }
-        // Without the worker nobody is told.
+        // Fails only if the worker has ended.
         let _ = self.events.send(BondEvent::Mismatch { peer, mismatch }).await;
     }
 
-    /// This side is another member from now on.
+    /// Changes the local identity, and announces it over all bonds.
     pub(super) fn rename(&self, session: u64, observer: bool, status: Bytes) {
         let me = {
             let mut me = lock(&self.me);
-            *me = Me { session, observer, status, version: me.version + 1 };
+            *me = LocalMemberIdentity { session, observer, status, version: me.version + 1 };
             me.clone()
         };
         self.bonds().iter().for_each(|bond| me.tell(bond.line()));
@@ -323,19 +324,19 @@ fn tell(room: &mut mpsc::PermitIterator<'_, BondEvent>, event: BondEvent) {
     }
 }
 
-impl fmt::Debug for Group {
+impl fmt::Debug for BondGroup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Group").field("id", &self.id).finish_non_exhaustive()
+        f.debug_struct("BondGroup").field("id", &self.id).finish_non_exhaustive()
     }
 }
 
-/// A handshake that this side has begun.
-pub(super) struct Opening<'a> {
-    group: &'a Group,
+/// Marks an outgoing handshake as in progress until it is dropped.
+pub(super) struct OutgoingHandshakeGuard<'a> {
+    group: &'a BondGroup,
     peer: PeerId,
 }
 
-impl Drop for Opening<'_> {
+impl Drop for OutgoingHandshakeGuard<'_> {
     fn drop(&mut self) {
         lock(&self.group.opening).remove(&self.peer);
     }

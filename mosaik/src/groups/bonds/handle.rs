@@ -1,4 +1,4 @@
-//! A group's bonds as its worker holds them.
+//! The worker's handle to the bonds of its group.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,56 +10,55 @@ use bytes::Bytes;
 
 use super::{
     bond::Bond,
-    group::{Group, lock},
-    seek::{self, Sought},
-    served::Served,
+    dialer::{self, BondDialerHandle},
+    group::{BondGroup, lock},
+    raft_handler::RaftHandler,
     traffic::Traffic,
     wire::GroupWire,
 };
 use crate::{groups::member::MemberId, id::PeerId};
 
-/// All bonds of one group. Dropped, the node takes leave of the other members and is none any more.
+/// All bonds of one group. Dropping it closes them gracefully and unregisters the group.
 pub(crate) struct GroupBonds {
-    group: Arc<Group>,
-    sought: Mutex<BTreeMap<PeerId, Sought>>,
+    group: Arc<BondGroup>,
+    sought: Mutex<BTreeMap<PeerId, BondDialerHandle>>,
 }
 
 impl GroupBonds {
-    pub(super) fn new(group: Arc<Group>) -> Self {
+    pub(super) fn new(group: Arc<BondGroup>) -> Self {
         Self { group, sought: Mutex::default() }
     }
 
-    /// This node as a member.
+    /// Returns this node's member id.
     pub(crate) fn me(&self) -> MemberId {
         MemberId::new(&self.group.local, self.group.me().session)
     }
 
-    /// Bonds are made with these peers from now on, and made again when they end, until they are
-    /// left out here. Bonds with others, who have sought this node, stay. The node itself is passed
-    /// over.
+    /// Sets the peers to dial, and to dial again whenever their bond ends. Existing bonds with
+    /// other peers stay. This node's own id is ignored.
     pub(crate) fn seek(&self, peers: &BTreeSet<PeerId>) {
         let mut sought = lock(&self.sought);
         sought.retain(|peer, _| peers.contains(peer));
         for peer in peers.iter().filter(|peer| **peer != self.group.local) {
             if !sought.contains_key(peer) {
-                sought.insert(*peer, seek::begin(self.group.clone(), *peer));
+                sought.insert(*peer, dialer::begin(self.group.clone(), *peer));
             }
         }
     }
 
-    /// Something is new about a peer, such as a ticket: if it is sought, it is tried at once.
+    /// Skips the backoff of a peer that is being dialed, for example because it has a new ticket.
     pub(crate) fn nudge(&self, peer: &PeerId) {
         if let Some(sought) = lock(&self.sought).get(peer) {
             sought.nudge();
         }
     }
 
-    /// What is counted of all that is said over the bonds.
+    /// Returns the traffic counters of the group.
     pub(crate) fn traffic(&self) -> Arc<Traffic> {
         self.group.traffic.clone()
     }
 
-    /// All bonds, in the order of the peers.
+    /// Returns all bonds, ordered by peer id.
     pub(crate) fn bonds(&self) -> Vec<Bond> {
         self.group.bonds()
     }
@@ -68,36 +67,34 @@ impl GroupBonds {
         self.group.bond(peer)
     }
 
-    /// The bond with a peer, if it is this member now.
+    /// Returns the live bond with exactly this member id.
     pub(crate) fn member(&self, member: &MemberId) -> Option<Bond> {
         self.bonds().into_iter().find(|bond| bond.member() == *member && !bond.is_over())
     }
 
-    /// Tells all members what this one says of itself, and those that will be bonded; at most
-    /// 32 KiB.
+    /// Sets this member's status (at most 32 KiB), and sends it over current and future bonds.
     pub(crate) fn tell(&self, status: Bytes) {
         self.group.tell_status(status);
     }
 
-    /// This node is another member from now on, because its log is another one. The others see the
-    /// old member go down, and the new one come up with this status.
+    /// Changes this node's identity, for example because it has discarded its log. The peers see
+    /// the old member go down, and the new one come up with this status.
     pub(crate) fn renew(&self, session: u64, observer: bool, status: Bytes) -> MemberId {
         self.group.rename(session, observer, status);
         self.me()
     }
 
-    /// Requests of other members' Raft nodes are given to this one from now on; without one they
-    /// are answered as gone.
-    pub(crate) fn serve(&self, served: Option<Arc<dyn Served>>) {
+    /// Sets the Raft node that serves other members' Raft requests; without one they are refused.
+    pub(crate) fn serve(&self, served: Option<Arc<dyn RaftHandler>>) {
         self.group.serve(served);
     }
 
     #[cfg(test)]
-    pub(super) fn group(&self) -> &Arc<Group> {
+    pub(super) fn group(&self) -> &Arc<BondGroup> {
         &self.group
     }
 
-    /// The way to the other members' Raft nodes.
+    /// Returns the transport for the group's Raft node.
     pub(crate) fn wire(&self) -> GroupWire {
         GroupWire::new(&self.group)
     }

@@ -1,12 +1,12 @@
-//! How two members find out that they are of the same group.
+//! The messages and proofs by which two members verify that they belong to the same group.
 //!
 //! 1. The opener names the group and proves that it holds the key.
-//! 2. The other side proves the same, and says who it is and how the group is configured here.
-//! 3. The opener says the same of itself.
-//! 4. The other side says that the bond is made.
+//! 2. The accepter proves the same, and sends its identity and its configuration of the group.
+//! 3. The opener sends its identity and configuration.
+//! 4. The accepter confirms the bond.
 //!
-//! Nothing but the group's id is told to anybody who has not proved the key. A proof is bound to
-//! the connection, so that it is worth nothing anywhere else.
+//! A peer that has not proved the key learns nothing but the group's id. A proof is bound to the
+//! connection, so it cannot be replayed on another.
 
 use std::fmt::Display;
 
@@ -18,12 +18,12 @@ use crate::{
     transport::{Binding, CloseReason, Link, decode_message, decode_opening},
 };
 
-/// What the key for proofs is derived from the group's key with.
+/// The context string for deriving the proof key from the group's key.
 const PROOF: &str = "mosaik 2026-01 proof of a group's key";
-/// As much is told of a value that differs.
+/// The most characters reported of a value that differs; the rest is cut.
 const SHOWN_CHARS: usize = 200;
 
-/// What must be the same at all members of a group.
+/// The settings that must be equal on all members of a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Agreement {
     /// The quorum mode, as text.
@@ -38,7 +38,7 @@ pub(crate) struct Agreement {
     pub(crate) storage: String,
 }
 
-/// Two members have configured the group differently.
+/// A setting in which two members differ.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Mismatch {
     pub(crate) field: &'static str,
@@ -47,7 +47,7 @@ pub(crate) struct Mismatch {
 }
 
 impl Mismatch {
-    /// The field by which releases of mosaik differ.
+    /// The `field` of a mismatch between releases of mosaik.
     pub(crate) const PROTOCOL: &str = "protocol version";
 
     fn of(field: &'static str, ours: impl Display, theirs: impl Display) -> Option<Self> {
@@ -56,7 +56,7 @@ impl Mismatch {
     }
 }
 
-/// The other side may say anything at any length.
+/// Truncates a value for display, since a peer can send text of any length.
 fn shown(text: String) -> String {
     match text.char_indices().nth(SHOWN_CHARS) {
         Some((end, _)) => format!("{}...", &text[..end]),
@@ -65,7 +65,7 @@ fn shown(text: String) -> String {
 }
 
 impl Agreement {
-    /// The first thing in which two members differ.
+    /// Returns the first setting that differs.
     pub(crate) fn differs_from(&self, theirs: &Self) -> Option<Mismatch> {
         let list = |names: &[String]| format!("{names:?}");
         Mismatch::of("quorum", &self.quorum, &theirs.quorum)
@@ -87,9 +87,9 @@ impl Agreement {
     }
 }
 
-/// Who speaks.
+/// A node's role in the handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Side {
+pub(super) enum HandshakeSide {
     Opener = 1,
     Accepter = 2,
 }
@@ -124,16 +124,16 @@ impl Proofs {
     }
 
     /// The proof that one side gives.
-    pub(super) fn of(&self, side: Side) -> [u8; 32] {
+    pub(super) fn of(&self, side: HandshakeSide) -> [u8; 32] {
         *self.hasher(side as u8).finalize().as_bytes()
     }
 
-    /// Whether the other side's proof is right; takes the same time in any case.
-    pub(super) fn are_right(&self, side: Side, proof: [u8; 32]) -> bool {
+    /// Verifies the proof of `side` in constant time.
+    pub(super) fn are_right(&self, side: HandshakeSide, proof: [u8; 32]) -> bool {
         self.hasher(side as u8).finalize() == blake3::Hash::from_bytes(proof)
     }
 
-    /// What both ends call the bond.
+    /// Derives the id of the bond from the bond numbers of both ends.
     pub(super) fn bond_id(&self, opener: u64, accepter: u64) -> UniqueId {
         let mut hasher = self.hasher(0);
         hasher.update(&opener.to_le_bytes()).update(&accepter.to_le_bytes());
@@ -149,33 +149,33 @@ pub(super) struct Claim {
     pub(super) proof: [u8; 32],
 }
 
-/// What a member says of itself.
+/// A member's identity, configuration and status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Hello {
     pub(super) session: u64,
     pub(super) observer: bool,
     pub(super) agreement: Agreement,
-    /// What the other side names the bond by in heartbeats.
+    /// The number by which the receiver names this bond in requests and heartbeats.
     pub(super) number: u64,
     /// The slot on the log lane in which appends are expected.
     pub(super) log_slot: u64,
-    /// What the worker says.
+    /// The worker's encoded status.
     pub(super) status: Vec<u8>,
 }
 
-/// The answer to a claim.
+/// The response to a claim.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Greeting {
     pub(super) proof: [u8; 32],
     pub(super) hello: Hello,
 }
 
-/// Reads a claim; says what to refuse it with if it is none that this version understands.
+/// Decodes a claim; the error is the reason to refuse it with.
 pub(super) fn read_claim(bytes: &[u8]) -> Result<Claim, CloseReason> {
     decode_opening(bytes, PROTOCOL, VERSION)
 }
 
-/// Reads one of the other messages.
+/// Decodes a later message of the handshake.
 pub(super) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CloseReason> {
     decode_message(bytes).map_err(|_| CloseReason::ProtocolViolation)
 }
@@ -221,15 +221,15 @@ mod tests {
             accepter: peer(accepter),
         };
         let right = proofs(1, 1, "group", 1, 2);
-        assert!(right.are_right(Side::Opener, right.of(Side::Opener)));
-        assert!(!right.are_right(Side::Opener, right.of(Side::Accepter)));
+        assert!(right.are_right(HandshakeSide::Opener, right.of(HandshakeSide::Opener)));
+        assert!(!right.are_right(HandshakeSide::Opener, right.of(HandshakeSide::Accepter)));
         for other in [
             proofs(2, 1, "group", 1, 2),
             proofs(1, 2, "group", 1, 2),
             proofs(1, 1, "other", 1, 2),
             proofs(1, 1, "group", 2, 1),
         ] {
-            assert!(!right.are_right(Side::Opener, other.of(Side::Opener)));
+            assert!(!right.are_right(HandshakeSide::Opener, other.of(HandshakeSide::Opener)));
         }
         assert_ne!(right.bond_id(1, 2), right.bond_id(2, 1));
     }

@@ -16,7 +16,9 @@ use std::{
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::{group::lock, protocol::encode, registry::Shared, served::Served};
+use super::{
+    group::lock, protocol::encode, raft_handler::RaftHandler, registry::BondRegistryState,
+};
 use crate::{
     groups::{member::MemberId, raft::Heartbeat},
     id::PeerId,
@@ -25,12 +27,13 @@ use crate::{
     },
 };
 
-/// The limits of a request, which hold a heartbeat for each bond of two nodes.
+/// The limits of a request, sized for a heartbeat for each bond of two nodes. A larger or slower
+/// request is refused.
 const LIMITS: Limits = Limits { bytes: 128 * 1024, time: Duration::from_secs(5) };
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct HeartbeatRequest {
-    /// Changes with the list.
+    /// The number of the list; it changes whenever the list does.
     pub(super) list: u64,
     /// The heartbeats by the receiver's numbers for the bonds; empty to repeat the list.
     pub(super) heartbeats: Vec<(u64, Heartbeat)>,
@@ -49,11 +52,11 @@ struct HeartbeatRound {
     link: Link,
     heartbeats: Vec<(u64, Heartbeat)>,
     /// For each heartbeat, the leader and its follower.
-    members: Vec<(Arc<dyn Served>, MemberId)>,
+    members: Vec<(Arc<dyn RaftHandler>, MemberId)>,
 }
 
 /// Sends the heartbeats of all groups that have this interval, until there is no such group.
-pub(super) async fn run(shared: Arc<Shared>, interval: Duration) {
+pub(super) async fn run(shared: Arc<BondRegistryState>, interval: Duration) {
     let mut lists: BTreeMap<PeerId, HeartbeatRequest> = BTreeMap::new();
     loop {
         let now = Instant::now();
@@ -74,7 +77,7 @@ pub(super) async fn run(shared: Arc<Shared>, interval: Duration) {
                 }
             };
             shared.tasks.spawn("groups.heartbeat", async move {
-                // A heartbeat that fails shows as silence.
+                // A failed heartbeat counts as unacknowledged.
                 let _ =
                     timeout(LIMITS.time.max(interval * 4), pin!(round.send(request, now))).await;
             });
@@ -84,7 +87,7 @@ pub(super) async fn run(shared: Arc<Shared>, interval: Duration) {
 }
 
 fn collect(
-    shared: &Shared,
+    shared: &BondRegistryState,
     interval: Duration,
     now: Instant,
 ) -> Option<BTreeMap<PeerId, HeartbeatRound>> {
@@ -125,7 +128,12 @@ impl HeartbeatRound {
 }
 
 /// Serves one heartbeat of a peer.
-pub(super) async fn serve(shared: Weak<Shared>, link: Link, send: SendStream, recv: RecvStream) {
+pub(super) async fn serve(
+    shared: Weak<BondRegistryState>,
+    link: Link,
+    send: SendStream,
+    recv: RecvStream,
+) {
     let peer = link.peer();
     let mut exchange = Exchange::new(StreamKind::Heartbeat, link, (send, recv));
     let response = async {
@@ -133,11 +141,15 @@ pub(super) async fn serve(shared: Weak<Shared>, link: Link, send: SendStream, re
         Some(encode(&accept(&*shared.upgrade()?, peer, request)))
     };
     let response = response.await.ok_or(CloseReason::ProtocolViolation);
-    // A peer that does not take the response sees silence.
+    // If the response is lost, the peer counts the heartbeat as unacknowledged.
     let _ = exchange.respond(response, Instant::now() + LIMITS.time).await;
 }
 
-fn accept(shared: &Shared, peer: PeerId, request: HeartbeatRequest) -> HeartbeatResponse {
+fn accept(
+    shared: &BondRegistryState,
+    peer: PeerId,
+    request: HeartbeatRequest,
+) -> HeartbeatResponse {
     let (mut refused, mut listed) = (BTreeSet::new(), Vec::new());
     let mut numbers = lock(&shared.numbers);
     for (bond, heartbeat) in request.heartbeats {

@@ -1,29 +1,29 @@
-//! Bonds: the authenticated links between members of a group, and everything that Raft and the
-//! group's worker say over them.
+//! Bonds: the authenticated links between members of a group, which carry the messages of Raft and
+//! of the group's worker.
 //!
 //! A bond is one stream on the control lane for a group and a peer. It carries the handshake, then
-//! statuses and notices in order, and its end tells both sides the reason. Each request has a
+//! statuses and notices in order, and closes with a reason that both sides see. Each request has a
 //! stream of its own (`requests.rs`), replication a long-lived one on the log lane (`append.rs`).
 //! All groups of two nodes share one heartbeat (`heartbeats.rs`).
 
 mod append;
 mod bond;
+mod dialer;
+mod establish;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 mod group;
 mod handle;
 mod handshake;
 mod heartbeats;
-mod meet;
 mod node;
 mod protocol;
+mod raft_handler;
 mod registry;
 mod requests;
 #[cfg(any(test, feature = "fuzzing"))]
 mod samples;
-mod seek;
-mod served;
-mod session;
+mod stream;
 #[cfg(test)]
 mod tests;
 mod traffic;
@@ -32,12 +32,12 @@ mod wire;
 #[cfg(test)]
 pub(crate) use self::{
     append::{AppendSink, AppendSource},
-    bond::SendError,
-    served::{Gone, Served},
+    bond::BondSendError,
+    raft_handler::{HandlerGone, RaftHandler},
 };
 pub(crate) use self::{
     bond::{Bond, BondEvent},
-    group::{GroupSpec, Judge, RequestHandler},
+    group::{BondTicketCheck, GroupSpec, RequestHandler},
     handle::GroupBonds,
     handshake::{Agreement, Mismatch},
     registry::{Bonds, BondsParts},

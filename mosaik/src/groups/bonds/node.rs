@@ -1,4 +1,4 @@
-//! Raft's node as what bonds serve.
+//! Implements [`RaftHandler`] for the Raft node.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::{
     append::{AppendSink, AppendSource},
-    served::{Gone, Served},
+    raft_handler::{HandlerGone, RaftHandler},
 };
 use crate::groups::raft::Heartbeat;
 use crate::groups::{
@@ -16,13 +16,13 @@ use crate::groups::{
     raft::{AnswerError, Node},
 };
 
-/// What cannot be answered is answered as gone, whatever the reason is.
-fn gone(error: AnswerError) -> Gone {
-    tracing::debug!(%error, "not answered");
-    Gone
+/// Logs the error and discards it: the peer gets the same refusal for every cause.
+fn gone(error: AnswerError) -> HandlerGone {
+    tracing::debug!(%error, "refused a Raft request");
+    HandlerGone
 }
 
-impl Served for Node {
+impl RaftHandler for Node {
     fn heartbeat_interval(&self) -> Duration {
         self.timing().heartbeat
     }
@@ -44,7 +44,11 @@ impl Served for Node {
         self.contact().answered(member, heartbeat, accepted);
     }
 
-    fn answer(&self, from: MemberId, request: Bytes) -> BoxFuture<'static, Result<Bytes, Gone>> {
+    fn answer(
+        &self,
+        from: MemberId,
+        request: Bytes,
+    ) -> BoxFuture<'static, Result<Bytes, HandlerGone>> {
         let node = self.clone();
         Box::pin(async move { Self::answer(&node, from, request).await.map_err(gone) })
     }
@@ -59,7 +63,7 @@ impl Served for Node {
         Box::pin(async move {
             let served = Self::serve_append(&node, from, Box::pin(source), Box::pin(sink)).await;
             if let Err(error) = served {
-                tracing::debug!(%error, "appends are not taken any more");
+                tracing::debug!(%error, "an append stream has failed");
             }
         })
     }
@@ -67,12 +71,12 @@ impl Served for Node {
     fn admits(&self, from: MemberId, head: &[u8], length: u64) -> bool {
         let admitted = Self::admits(self, from, head, length);
         if let Err(error) = &admitted {
-            tracing::debug!(%from, length, %error, "a snapshot is not taken");
+            tracing::debug!(%from, length, %error, "refused a snapshot");
         }
         admitted.is_ok()
     }
 
-    fn install(&self, head: Bytes, body: Bytes) -> BoxFuture<'static, Result<Bytes, Gone>> {
+    fn install(&self, head: Bytes, body: Bytes) -> BoxFuture<'static, Result<Bytes, HandlerGone>> {
         let node = self.clone();
         Box::pin(async move { Self::install(&node, head, body).await.map_err(gone) })
     }

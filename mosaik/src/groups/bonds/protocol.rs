@@ -10,7 +10,8 @@ pub(super) const PROTOCOL: &str = "groups";
 /// The version of the handshake and of all that follows it.
 pub(super) const VERSION: u16 = 3;
 const _: () = assert!(VERSION as u32 <= transport::VERSION);
-/// The largest message on the stream of a bond; a larger one ends the bond.
+/// The largest message on the stream of a bond; a larger one ends the bond with
+/// `ProtocolViolation`.
 pub(super) const MESSAGE_LIMIT: usize = 64 * 1024;
 
 /// A message on the stream of a bond. The receiver ignores a variant that it does not know.
@@ -26,7 +27,7 @@ pub(super) enum BondMessage {
     Notice(Bytes),
 }
 
-/// The first message of a request; the receiver judges it before it reads the rest.
+/// The first message of a request; the receiver checks it before it reads the rest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct RequestHeader {
     /// The receiver's number for the bond.
@@ -40,7 +41,7 @@ pub(super) enum RequestKind {
     Raft,
     /// For the group's request handler.
     Member,
-    /// The head of a snapshot, whose bytes follow on the bulk lane.
+    /// The metadata of a snapshot, whose bytes follow on the bulk lane.
     Snapshot { length: u64 },
 }
 

@@ -1,4 +1,4 @@
-//! All bonds of a node: which groups it is in, and what peers name their bonds by.
+//! The bond registry of a node: its groups by id, and its bonds by peer and number.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,10 +14,12 @@ use tokio::sync::mpsc;
 
 use super::{
     bond::BondEvent,
-    group::{Group, GroupSpec, lock},
+    establish,
+    group::{BondGroup, GroupSpec, lock},
     handle::GroupBonds,
-    heartbeats, meet, requests,
-    served::Served,
+    heartbeats,
+    raft_handler::RaftHandler,
+    requests,
 };
 use crate::{
     groups::raft::Heartbeat,
@@ -27,31 +29,31 @@ use crate::{
     transport::{StreamKind, Transport},
 };
 
-/// Events that a group's worker may be behind; then its bonds are not read.
+/// The most events queued for a group's worker; beyond it the streams of its bonds are not read.
 const EVENTS: usize = 1024;
 
-/// What bonds are made of.
+/// The dependencies of [`Bonds`].
 #[derive(Debug)]
 pub(crate) struct BondsParts {
-    /// Not yet listening: the handlers of bonds and heartbeats are set here.
+    /// Not yet listening: the handlers of bonds, requests and heartbeats are registered on it.
     pub(crate) transport: Transport,
     /// Cancelled before the connections are closed.
     pub(crate) tasks: Tasks,
     pub(crate) random: Random,
-    /// How long the other side may take for one step of the handshake.
+    /// The timeout for one step of the handshake.
     pub(crate) handshake_timeout: Duration,
 }
 
 /// The bonds of a node. Clones share them.
 #[derive(Clone)]
-pub(crate) struct Bonds(Arc<Shared>);
+pub(crate) struct Bonds(Arc<BondRegistryState>);
 
-pub(super) struct Shared {
+pub(super) struct BondRegistryState {
     pub(super) transport: Transport,
     pub(super) tasks: Tasks,
     pub(super) random: Random,
     pub(super) handshake_timeout: Duration,
-    groups: Mutex<BTreeMap<GroupId, Weak<Group>>>,
+    groups: Mutex<BTreeMap<GroupId, Weak<BondGroup>>>,
     /// The bonds by their peers and numbers.
     pub(super) numbers: Mutex<BTreeMap<(PeerId, u64), NumberedBond>>,
     next_number: AtomicU64,
@@ -59,11 +61,11 @@ pub(super) struct Shared {
     intervals: Mutex<BTreeSet<Duration>>,
 }
 
-type ServedGroup = (Arc<Group>, Arc<dyn Served>);
+type ServedGroup = (Arc<BondGroup>, Arc<dyn RaftHandler>);
 
-/// A bond as a peer's requests find it.
+/// The state that a bond number in a request or heartbeat refers to.
 pub(super) struct NumberedBond {
-    pub(super) group: Weak<Group>,
+    pub(super) group: Weak<BondGroup>,
     /// The peer's last heartbeat for the group, and the number of the list that had it.
     pub(super) heartbeat: Option<(u64, Heartbeat)>,
 }
@@ -74,10 +76,10 @@ pub(super) struct NumberedBond {
 pub(crate) struct AlreadyJoined;
 
 impl Bonds {
-    /// Begins to answer peers that want to make bonds.
+    /// Registers the handlers for incoming handshakes, heartbeats and requests.
     pub(crate) fn start(parts: BondsParts) -> Self {
         let BondsParts { transport, tasks, random, handshake_timeout } = parts;
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(BondRegistryState {
             transport: transport.clone(),
             tasks,
             random,
@@ -87,10 +89,10 @@ impl Bonds {
             next_number: AtomicU64::new(1),
             intervals: Mutex::default(),
         });
-        // The transport keeps its handlers for good: they must not hold what holds the transport.
+        // The transport never drops its handlers, so a strong reference would form a cycle.
         let known = Arc::downgrade(&shared);
         transport.serve(StreamKind::Bond, move |link, send, recv| {
-            meet::accept(known.clone(), link, send, recv)
+            establish::accept(known.clone(), link, send, recv)
         });
         let known = Arc::downgrade(&shared);
         transport.serve(StreamKind::Heartbeat, move |link, send, recv| {
@@ -103,8 +105,8 @@ impl Bonds {
         Self(shared)
     }
 
-    /// Takes part in a group: peers that prove its key are bonded from now on. The events are for
-    /// the group's worker; when it drops their receiver, all bonds end.
+    /// Registers a group: peers that prove its key are bonded from now on. The events are for the
+    /// group's worker; when it drops their receiver, all bonds end.
     pub(crate) fn join(
         &self,
         spec: GroupSpec,
@@ -115,29 +117,29 @@ impl Bonds {
         }
         let (events, heard) = mpsc::channel(EVENTS);
         let tasks = self.0.tasks.child();
-        let group = Arc::new(Group::new(spec, self.0.clone(), tasks, events));
+        let group = Arc::new(BondGroup::new(spec, self.0.clone(), tasks, events));
         groups.insert(group.id, Arc::downgrade(&group));
         Ok((GroupBonds::new(group), heard))
     }
 }
 
-impl Shared {
-    pub(super) fn group(&self, id: &GroupId) -> Option<Arc<Group>> {
+impl BondRegistryState {
+    pub(super) fn group(&self, id: &GroupId) -> Option<Arc<BondGroup>> {
         lock(&self.groups).get(id)?.upgrade()
     }
 
-    /// The node leaves a group.
-    pub(super) fn forget(&self, group: &Group) {
+    /// Unregisters a group that the node leaves.
+    pub(super) fn forget(&self, group: &BondGroup) {
         let mut groups = lock(&self.groups);
         if groups.get(&group.id).is_some_and(|it| std::ptr::eq(it.as_ptr(), group)) {
             groups.remove(&group.id);
         }
     }
 
-    pub(super) fn number(self: &Arc<Self>, peer: PeerId, group: Weak<Group>) -> Number {
+    pub(super) fn number(self: &Arc<Self>, peer: PeerId, group: Weak<BondGroup>) -> BondNumber {
         let number = self.next_number();
         lock(&self.numbers).insert((peer, number), NumberedBond { group, heartbeat: None });
-        Number { peer, number, shared: Arc::downgrade(self) }
+        BondNumber { peer, number, shared: Arc::downgrade(self) }
     }
 
     /// Returns a number that this node has not used before.
@@ -146,12 +148,12 @@ impl Shared {
     }
 
     /// Returns the group that this peer names by `number`.
-    pub(super) fn numbered(&self, number: u64, peer: &PeerId) -> Option<Arc<Group>> {
+    pub(super) fn numbered(&self, number: u64, peer: &PeerId) -> Option<Arc<BondGroup>> {
         lock(&self.numbers).get(&(*peer, number))?.group.upgrade()
     }
 
     /// Starts the heartbeat task for a group's interval, if the group needs one and none runs.
-    pub(super) fn start_heartbeats(self: &Arc<Self>, group: &Group) {
+    pub(super) fn start_heartbeats(self: &Arc<Self>, group: &BondGroup) {
         if let Some(interval) = group.ticked().map(|served| served.heartbeat_interval())
             && lock(&self.intervals).insert(interval)
         {
@@ -159,7 +161,8 @@ impl Shared {
         }
     }
 
-    /// Returns the groups that have this heartbeat interval. Without any, the interval's task must end.
+    /// Returns the groups that have this heartbeat interval. On `None`, the interval's task must
+    /// end.
     pub(super) fn groups_with(&self, interval: Duration) -> Option<Vec<ServedGroup>> {
         let mut intervals = lock(&self.intervals);
         let groups: Vec<_> = lock(&self.groups).values().filter_map(Weak::upgrade).collect();
@@ -181,20 +184,20 @@ impl fmt::Debug for Bonds {
     }
 }
 
-/// What a peer names a bond by, as long as there is that bond.
-pub(super) struct Number {
+/// The number by which a peer names a bond. Dropping it unregisters the number.
+pub(super) struct BondNumber {
     peer: PeerId,
     number: u64,
-    shared: Weak<Shared>,
+    shared: Weak<BondRegistryState>,
 }
 
-impl Number {
+impl BondNumber {
     pub(super) fn get(&self) -> u64 {
         self.number
     }
 }
 
-impl Drop for Number {
+impl Drop for BondNumber {
     fn drop(&mut self) {
         if let Some(shared) = self.shared.upgrade() {
             lock(&shared.numbers).remove(&(self.peer, self.number));

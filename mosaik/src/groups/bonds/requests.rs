@@ -6,10 +6,10 @@ use bytes::{Bytes, BytesMut};
 use tokio::time::Instant;
 
 use super::{
-    bond::{Bond, Line},
-    group::{Group, lock},
+    bond::{Bond, BondState},
+    group::{BondGroup, lock},
     protocol::{RequestHeader, RequestKind, encode},
-    registry::Shared,
+    registry::BondRegistryState,
 };
 use crate::{
     groups::{
@@ -27,15 +27,16 @@ use crate::{
 pub(super) const PERMITS: usize = 64;
 /// The permits that a request for the handler takes, since it may be large. Others take one.
 const MEMBER_PERMITS: u32 = 10;
-/// The longest pause of a sender, and the longest time to produce a response.
+/// The longest pause of a sender, and the longest time to produce a response. Beyond it the request
+/// is refused.
 const STALL: Duration = Duration::from_secs(10);
-/// The longest time to install a snapshot that has arrived.
+/// The time that the sender waits for a delivered snapshot to be installed; then it times out.
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// The size of the parts of a snapshot; each must be sent in time.
 const PART_BYTES: usize = 64 * 1024;
 const HEADER: Limits = Limits { bytes: 64, time: STALL };
 const SHORT: Limits = Limits { bytes: 64 * 1024, time: STALL };
-/// The largest request for the handler: one call, and what surrounds it.
+/// The largest request for the handler: one call and its envelope. A larger one is refused.
 const MEMBER_BYTES: usize = MAX_COMMAND_BYTES + 1024 * 1024;
 
 impl From<RequestError> for WireError {
@@ -50,7 +51,7 @@ impl From<RequestError> for WireError {
 
 /// Runs one step of an exchange, which ends with the bond or after `limit`.
 async fn step<T>(
-    line: &Line,
+    line: &BondState,
     limit: Duration,
     step: impl Future<Output = Result<T, RequestError>>,
 ) -> Result<T, WireError> {
@@ -63,7 +64,7 @@ async fn step<T>(
 
 /// Sends a request, and returns the response.
 pub(super) async fn send(
-    line: &Line,
+    line: &BondState,
     kind: RequestKind,
     request: Bytes,
     limit: Duration,
@@ -78,7 +79,7 @@ pub(super) async fn send(
 
 /// Sends a snapshot, and returns the response. `progress` limits each step, not the whole.
 pub(super) async fn send_snapshot(
-    line: &Line,
+    line: &BondState,
     head: Bytes,
     mut body: Bytes,
     progress: Duration,
@@ -100,7 +101,12 @@ pub(super) async fn send_snapshot(
 }
 
 /// Serves one request of a peer. All refusals look the same from outside.
-pub(super) async fn serve(shared: Weak<Shared>, link: Link, send: SendStream, recv: RecvStream) {
+pub(super) async fn serve(
+    shared: Weak<BondRegistryState>,
+    link: Link,
+    send: SendStream,
+    recv: RecvStream,
+) {
     let peer = link.peer();
     let mut exchange = Exchange::new(StreamKind::Group, link, (send, recv));
     let response = async {
@@ -114,12 +120,12 @@ pub(super) async fn serve(shared: Weak<Shared>, link: Link, send: SendStream, re
         Some(response)
     };
     let response = response.await.ok_or(CloseReason::GroupRefused);
-    // A peer that does not take the response learns of it by its timeout.
+    // If the response is lost, the peer's request times out.
     let _ = exchange.respond(response, Instant::now() + STALL).await;
 }
 
 async fn respond(
-    group: &Group,
+    group: &BondGroup,
     bond: &Bond,
     kind: RequestKind,
     exchange: &mut Exchange,
@@ -148,7 +154,7 @@ async fn respond(
 
 /// Reads a snapshot only from the leader, and one at a time: a new one cancels the one before.
 async fn receive_snapshot(
-    group: &Group,
+    group: &BondGroup,
     bond: &Bond,
     head: Bytes,
     length: u64,

@@ -1,24 +1,24 @@
-//! What goes between a member and the others.
+//! Counters for the traffic between a member and its peers.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// What a member has said and heard in one group, whatever the lane: messages, and their bytes
-/// without framing and encryption. Heartbeats are left out: those of all groups travel together.
+/// The messages that a member has sent and received in one group on all lanes, and their bytes
+/// without framing and encryption. Heartbeats are not counted, since all groups share them.
 #[derive(Debug, Default)]
 pub(crate) struct Traffic {
-    pub(crate) sent: Count,
-    pub(crate) received: Count,
+    pub(crate) sent: BondTrafficCounter,
+    pub(crate) received: BondTrafficCounter,
 }
 
-/// Messages of one direction.
+/// The counters of one direction.
 #[derive(Debug, Default)]
-pub(crate) struct Count {
+pub(crate) struct BondTrafficCounter {
     messages: AtomicU64,
     bytes: AtomicU64,
 }
 
-impl Count {
-    /// One message of this length.
+impl BondTrafficCounter {
+    /// Counts one message of this length.
     pub(super) fn add(&self, bytes: usize) {
         self.messages.fetch_add(1, Ordering::Relaxed);
         self.bytes.fetch_add(bytes as u64, Ordering::Relaxed);

@@ -1,4 +1,4 @@
-//! How Raft reaches the other members: over their bonds.
+//! Raft's transport, implemented over bonds.
 
 use std::{
     fmt,
@@ -9,23 +9,23 @@ use std::{
 use bytes::Bytes;
 use futures::future::BoxFuture;
 
-use super::{append, bond::Line, group::Group, protocol::RequestKind, requests};
+use super::{append, bond::BondState, group::BondGroup, protocol::RequestKind, requests};
 use crate::groups::{
     member::MemberId,
     raft::{MessageSink, MessageSource, Wire, WireError},
 };
 
-/// The way to the other members of one group. Clones share it.
+/// Sends Raft's messages to the other members of one group. Clones share it.
 #[derive(Clone)]
-pub(crate) struct GroupWire(Weak<Group>);
+pub(crate) struct GroupWire(Weak<BondGroup>);
 
 impl GroupWire {
-    /// The group holds what holds this.
-    pub(super) fn new(group: &Arc<Group>) -> Self {
+    /// Keeps a weak reference, since the group owns the Raft node that owns this.
+    pub(super) fn new(group: &Arc<BondGroup>) -> Self {
         Self(Arc::downgrade(group))
     }
 
-    fn find(&self, to: &MemberId) -> Result<Arc<Line>, WireError> {
+    fn find(&self, to: &MemberId) -> Result<Arc<BondState>, WireError> {
         let found = self.0.upgrade().and_then(|group| group.line_of(to));
         found.ok_or_else(|| WireError::Unreachable(format!("no bond with {to}")))
     }

@@ -1,11 +1,11 @@
-//! Telling who comes and goes, at the member that leads.
+//! Reports membership changes as events, at the leader.
 //!
-//! What is told is the difference between the members as they were told last and as they are: so
-//! nothing is left out whose leader was lost before it could tell it.
+//! The events are the difference between the last reported membership and the current one. So a
+//! change is reported even if the leader that began it was lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Worker, members::Changed, views};
+use super::{Worker, members::MembershipChangeResult, views};
 use crate::{
     groups::{
         autopilot::{Action, Reason},
@@ -17,34 +17,34 @@ use crate::{
     transport::CloseReason,
 };
 
-/// What is known of the members beside who they are.
+/// The last reported membership, and the reasons for the changes since.
 #[derive(Debug, Default)]
-pub(super) struct Told {
-    /// Those that were told last, by this member or by whoever led then; none at the beginning.
+pub(super) struct ReportedMembership {
+    /// The membership last reported by this member or by the leader of that time; `None` at first.
     members: Option<InRaft>,
-    /// Why this leader has changed them since.
+    /// The reason for each change that this leader has made since.
     reasons: BTreeMap<MemberId, MembershipReason>,
 }
 
-/// What has become of one member.
+/// The change in one member's role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Change {
+enum MemberRoleChange {
     LearnerAdded,
     VoterAdded,
     VoterRemoved,
     MemberRemoved,
 }
 
-impl Told {
+impl ReportedMembership {
     fn knows(&self, members: &InRaft) -> bool {
         self.members.as_ref().is_some_and(|told| told.at == members.at)
     }
 }
 
 impl Worker {
-    /// A change has been made, or not.
-    pub(super) async fn changed(&mut self, changed: Changed) {
-        let Changed { action, before, outcome } = changed;
+    /// Handles the result of a membership change.
+    pub(super) async fn changed(&mut self, changed: MembershipChangeResult) {
+        let MembershipChangeResult { action, before, outcome } = changed;
         self.members.changing = false;
         match outcome {
             Ok(()) => {
@@ -53,16 +53,16 @@ impl Worker {
                 self.settle_evictions();
                 self.look_after_members().await;
             }
-            // It is tried again at the next tick: what kept it from being made is still there now.
+            // Retried at the next tick, since an immediate retry would fail for the same cause.
             Err(error) => {
                 let group = self.core.config().group_id();
-                tracing::debug!(group = %group.fmt_short(), ?action, %error, "a change of members was not made");
+                tracing::debug!(group = %group.fmt_short(), ?action, %error, "a membership change has failed");
             }
         }
     }
 
-    /// Tells what has changed since it was told last, if nothing is about to change: at the leader, and
-    /// what this member has changed while it led.
+    /// Reports the changes since the last report, unless a change is in progress. A leader reports
+    /// all of them; another member only those that it made while it led.
     pub(super) fn tell_changes(&mut self) {
         let Some(running) = &self.running else { return };
         let view = running.view.borrow();
@@ -77,14 +77,14 @@ impl Worker {
         let now = now.clone();
         drop(view);
         let reasons = std::mem::take(&mut told.reasons);
-        // Who founds a group, or comes to it, tells of no changes.
+        // The first membership that a member sees, and changes during founding, are not reported.
         let Some(before) =
             told.members.replace(now.clone()).filter(|_| running.flags.borrow().open)
         else {
             return;
         };
         for (member, change) in difference(&before, &now) {
-            // A leader before had begun with it: what it was for is not known any more.
+            // A change that an earlier leader began has no known reason.
             let unfinished = leads.then_some(MembershipReason::Unfinished);
             let reason = reasons.get(&member).copied().or(unfinished);
             if let (Some(peer), Some(reason)) = (member.peer(), reason) {
@@ -95,23 +95,23 @@ impl Worker {
 
     fn tell_change(
         &mut self,
-        change: Change,
+        change: MemberRoleChange,
         member: &MemberId,
         peer: PeerId,
         reason: MembershipReason,
     ) {
         match change {
-            Change::LearnerAdded => {
+            MemberRoleChange::LearnerAdded => {
                 self.members.joining.remove(member);
                 self.tell_of(GroupEvent::LearnerAdded, peer, reason);
             }
-            Change::VoterAdded => self.tell_of(GroupEvent::VoterAdded, peer, reason),
-            Change::VoterRemoved => self.tell_of(GroupEvent::VoterRemoved, peer, reason),
-            Change::MemberRemoved => self.removed(member, peer, reason),
+            MemberRoleChange::VoterAdded => self.tell_of(GroupEvent::VoterAdded, peer, reason),
+            MemberRoleChange::VoterRemoved => self.tell_of(GroupEvent::VoterRemoved, peer, reason),
+            MemberRoleChange::MemberRemoved => self.removed(member, peer, reason),
         }
     }
 
-    /// Tells of a change, and counts it.
+    /// Emits the event for a change, and counts it in the metrics.
     fn tell_of(
         &self,
         event: impl FnOnce(PeerId, MembershipReason) -> GroupEvent,
@@ -122,7 +122,7 @@ impl Worker {
         self.core.tell(event(peer, reason));
     }
 
-    /// Somebody is no member any more.
+    /// Reports a member's removal, and clears the state kept for it.
     fn removed(&mut self, member: &MemberId, peer: PeerId, reason: MembershipReason) {
         self.tell_of(GroupEvent::MemberRemoved, peer, reason);
         self.members.leaving.remove(member);
@@ -138,28 +138,28 @@ impl Worker {
     }
 }
 
-/// What makes these members of those, in the order in which it is told.
-fn difference(before: &InRaft, now: &InRaft) -> Vec<(MemberId, Change)> {
+/// Returns the changes from `before` to `now`, in the order in which they are reported.
+fn difference(before: &InRaft, now: &InRaft) -> Vec<(MemberId, MemberRoleChange)> {
     let all = |members: &InRaft| -> BTreeSet<MemberId> { &members.voters | &members.learners };
     let (all_before, all_now) = (all(before), all(now));
     let mut changes = Vec::new();
     let mut add = |members: BTreeSet<MemberId>, change| {
         changes.extend(members.into_iter().map(|member| (member, change)));
     };
-    add(&now.learners - &all_before, Change::LearnerAdded);
-    add(&now.voters - &before.voters, Change::VoterAdded);
-    add(&before.voters - &now.voters, Change::VoterRemoved);
-    add(&all_before - &all_now, Change::MemberRemoved);
+    add(&now.learners - &all_before, MemberRoleChange::LearnerAdded);
+    add(&now.voters - &before.voters, MemberRoleChange::VoterAdded);
+    add(&before.voters - &now.voters, MemberRoleChange::VoterRemoved);
+    add(&all_before - &all_now, MemberRoleChange::MemberRemoved);
     changes
 }
 
-/// Why each of these members is another than before.
+/// Returns the reason for each member that `action` affects.
 fn reasons(action: &Action, before: &InRaft) -> BTreeMap<MemberId, MembershipReason> {
     match action {
         Action::Transfer { .. } | Action::FinishJoint { .. } => BTreeMap::new(),
         Action::AddLearner { member, reason } => BTreeMap::from([(*member, (*reason).into())]),
         Action::SetVoters { voters, subjects, reason, .. } => {
-            // The rest has come because of them.
+            // Voters other than the subjects change only as a consequence.
             let why = |member: &MemberId| match subjects.contains(member) {
                 true => (*reason).into(),
                 false => MembershipReason::Replacement,
@@ -207,15 +207,15 @@ mod tests {
         let changes =
             difference(&members(&[1, 2, 3], &[4, 5, 6]), &members(&[1, 2, 4], &[3, 5, 7]));
         let expected = [
-            (7, Change::LearnerAdded),
-            (4, Change::VoterAdded),
-            (3, Change::VoterRemoved),
-            (6, Change::MemberRemoved),
+            (7, MemberRoleChange::LearnerAdded),
+            (4, MemberRoleChange::VoterAdded),
+            (3, MemberRoleChange::VoterRemoved),
+            (6, MemberRoleChange::MemberRemoved),
         ];
         assert_eq!(changes, expected.map(|(member, change)| (MemberId::from(member), change)));
         let gone = difference(&members(&[1, 2], &[]), &members(&[1], &[]));
         let changes: Vec<_> = gone.iter().map(|(_, change)| *change).collect();
-        assert_eq!(changes, [Change::VoterRemoved, Change::MemberRemoved]);
+        assert_eq!(changes, [MemberRoleChange::VoterRemoved, MemberRoleChange::MemberRemoved]);
     }
 
     #[test]

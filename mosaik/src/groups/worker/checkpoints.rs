@@ -1,13 +1,13 @@
-//! Comparing states: whether all members have come to the same by the same commands.
+//! Checkpoints: members compare digests of their states to detect divergence.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use tokio::{sync::mpsc, time::Instant};
 
 use super::{
-    Inner, Worker,
-    hosting::Checkpoint,
-    messages::{Mark, Word, encode},
+    Worker, WorkerTaskReport,
+    applier::Checkpoint,
+    messages::{CheckpointId, WorkerNotice, encode},
 };
 use crate::{
     groups::{event::GroupEvent, index::Index, member::IncarnationId, raft::Role, state::Control},
@@ -17,29 +17,29 @@ use crate::{
 
 /// The shortest time between two checkpoints.
 const EVERY: std::time::Duration = std::time::Duration::from_secs(10);
-/// So many are remembered.
+/// The number of checkpoints whose digests are kept; beyond it the oldest is dropped.
 const KEPT: usize = 8;
 
 /// The digests of the last checkpoints, this member's and the others'.
 #[derive(Debug, Default)]
 pub(super) struct Digests {
-    of: VecDeque<(Mark, BTreeMap<PeerId, Digest>)>,
-    /// When the last one was logged here, or reached, and after which command.
+    of: VecDeque<(CheckpointId, BTreeMap<PeerId, Digest>)>,
+    /// The time and the command index of the last checkpoint logged or reached here.
     last: Option<(Instant, Index)>,
-    /// The last command of which this member could not make anything.
+    /// The last command that was undecodable or panicked here, and that the leader was notified of.
     refused: Index,
-    /// A member could not make anything of a command, and no checkpoint has followed yet.
+    /// True if a command was undecodable or panicked at a member, and no checkpoint has followed.
     doubted: bool,
 }
 
 impl Digests {
-    /// The states are to be compared soon: a member could not make anything of a command.
+    /// Requests an early checkpoint, because a member could not apply a command.
     pub(super) fn doubt(&mut self) {
         self.doubted = true;
     }
 
-    /// Takes a digest in; says who has another one than `me`.
-    fn add(&mut self, me: PeerId, peer: PeerId, mark: Mark, digest: Digest) -> Vec<PeerId> {
+    /// Records a digest, and returns the peers newly found to differ from `me`.
+    fn add(&mut self, me: PeerId, peer: PeerId, mark: CheckpointId, digest: Digest) -> Vec<PeerId> {
         let place = match self.of.iter().position(|(known, _)| *known == mark) {
             Some(place) => place,
             None => {
@@ -53,7 +53,7 @@ impl Digests {
         let digests = &mut self.of[place].1;
         digests.insert(peer, digest);
         let Some(own) = digests.get(&me).copied() else { return Vec::new() };
-        // Each is told once: when the later of the two has come.
+        // Each peer is reported once, when the later of the two digests arrives.
         let differs = |(other, theirs): (&PeerId, &Digest)| {
             let is_new = peer == me || *other == peer;
             (is_new && *other != me && *theirs != own).then_some(*other)
@@ -62,17 +62,17 @@ impl Digests {
     }
 }
 
-/// Makes digests of checkpoints, on a thread of its own, until the Raft node ends.
+/// Computes the digest of each checkpoint on a blocking thread, until the Raft node ends.
 pub(super) async fn digest(
     incarnation: IncarnationId,
     mut checkpoints: mpsc::Receiver<Checkpoint>,
     tasks: Tasks,
-    told: mpsc::Sender<Inner>,
+    told: mpsc::Sender<WorkerTaskReport>,
 ) {
     while let Some((mark, frozen)) = checkpoints.recv().await {
         let digest = tasks.blocking("groups.digest", move || frozen.digest()).await;
         if let Some(Ok(digest)) = digest
-            && told.send(Inner::Digest { incarnation, mark, digest }).await.is_err()
+            && told.send(WorkerTaskReport::Digest { incarnation, mark, digest }).await.is_err()
         {
             return;
         }
@@ -95,7 +95,8 @@ impl Worker {
         }
     }
 
-    /// At the leader: has all members compare their states, now and then.
+    /// Logs a checkpoint if this member leads and one is due. Another member requests one after a
+    /// command that it could not apply.
     pub(super) async fn checkpoint(&mut self) {
         let Some(running) = &self.running else { return };
         let leads = running.view.borrow().role == Role::Leader;
@@ -116,34 +117,39 @@ impl Worker {
         }
     }
 
-    /// Whether the others could not make anything of a command either is for the leader to find out.
-    /// False if there is none to be told.
+    /// Notifies the leader of a command that this member could not apply, so that it checks the
+    /// states. Returns false if the notice was not sent.
     fn tell_refused(&self, index: Index) -> bool {
         let Some(running) = &self.running else { return false };
         let leader = running.view.borrow().leader;
         let bond = leader.and_then(|leader| self.bonds.member(&leader));
-        let word = Word::Refused { incarnation: running.node.incarnation(), index };
+        let word = WorkerNotice::Refused { incarnation: running.node.incarnation(), index };
         bond.is_some_and(|bond| bond.send(encode(&word)).is_ok())
     }
 
-    /// This member's state has a digest: the others are told.
-    pub(super) fn digested(&mut self, incarnation: IncarnationId, mark: Mark, digest: Digest) {
+    /// Sends this member's digest to its peers, and compares it with theirs.
+    pub(super) fn digested(
+        &mut self,
+        incarnation: IncarnationId,
+        mark: CheckpointId,
+        digest: Digest,
+    ) {
         if !self.is_in(incarnation) {
             return;
         }
-        // If this member is to lead, the next one is not due at once.
+        // If this member becomes leader, the next checkpoint is not due at once.
         self.digests.last = Some((Instant::now(), mark.index));
         self.digests.doubted &= mark.index < self.digests.refused;
-        let word = encode(&Word::Digest { incarnation, mark, digest });
+        let word = encode(&WorkerNotice::Digest { incarnation, mark, digest });
         for bond in self.bonds.bonds() {
-            // One that does not read compares the next one.
+            // If this fails, the peer compares at the next checkpoint.
             let _ = bond.send(word.clone());
         }
         let me = self.core.local();
         self.compare(me, mark, digest);
     }
 
-    pub(super) fn compare(&mut self, from: PeerId, mark: Mark, digest: Digest) {
+    pub(super) fn compare(&mut self, from: PeerId, mark: CheckpointId, digest: Digest) {
         let me = self.core.local();
         for peer in self.digests.add(me, from, mark, digest) {
             let (group, index) = (self.core.config().group_id(), mark.index);
@@ -169,7 +175,7 @@ mod tests {
         let [me, a, b] = [1, 2, 3].map(|seed| SecretKey::from_bytes(&[seed; 32]).public());
         let (same, other) = (Digest::from("same"), Digest::from("other"));
         let mut digests = Digests::default();
-        let mark = |index| Mark { index: Index(index), term: Term(1), time_us: 5 };
+        let mark = |index| CheckpointId { index: Index(index), term: Term(1), time_us: 5 };
         assert_eq!(digests.add(me, a, mark(1), other), []);
         assert_eq!(digests.add(me, me, mark(1), same), [a]);
         assert_eq!(digests.add(me, b, mark(1), same), []);
@@ -184,10 +190,10 @@ mod tests {
     #[test]
     fn checkpoints_after_the_same_command_are_not_mixed_up() {
         let [me, a] = [1, 2].map(|seed| SecretKey::from_bytes(&[seed; 32]).public());
-        let mark = |term, time_us| Mark { index: Index(7), term: Term(term), time_us };
+        let mark = |term, time_us| CheckpointId { index: Index(7), term: Term(term), time_us };
         let mut digests = Digests::default();
         assert_eq!(digests.add(me, me, mark(1, 10), Digest::from("first")), []);
-        // The other one is further on.
+        // The peer is ahead.
         assert_eq!(digests.add(me, a, mark(2, 20), Digest::from("second")), []);
         assert_eq!(digests.add(me, a, mark(1, 20), Digest::from("third")), []);
         assert_eq!(digests.add(me, a, mark(1, 10), Digest::from("first")), []);

@@ -1,4 +1,4 @@
-//! Carrying out what the formation wants.
+//! Executes the effects of the formation.
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -11,11 +11,12 @@ use tokio::{
 };
 
 use super::{
-    Running, Worker, checkpoints,
-    hosting::{Callers, Flags, Hosting, Outlets},
-    messages::{Word, encode, now_us},
-    opening::Start,
-    sessions::Strangers,
+    ActiveIncarnation, Worker,
+    applier::{IncarnationFlags, ReplicaApplier, ReplicaApplierChannels, SessionOwners},
+    checkpoints,
+    messages::{WorkerNotice, encode, now_us},
+    opening::LocalInitialState,
+    sessions::OrphanedSessions,
     spec,
 };
 use crate::groups::{
@@ -27,19 +28,20 @@ use crate::groups::{
     state::{Control, Item, SessionId},
 };
 
-/// So many incarnations are remembered that this node has left while it waited for answers.
+/// The most incarnations remembered as left with unanswered calls. Beyond it the oldest is
+/// forgotten, and calls that were sent in it may be applied there again.
 const MAX_LEFT: usize = 64;
 
 impl Worker {
-    /// Does what the formation wants, in order, and what it wants because of that.
+    /// Executes the effects in order, followed by those that their results cause.
     pub(super) async fn carry_out(&mut self, effects: Vec<Effect>) {
         let mut effects = VecDeque::from(effects);
         while let Some(effect) = effects.pop_front() {
             let input = match effect {
                 Effect::Send { to, message } => {
                     if let Some(bond) = self.bonds.get(&to) {
-                        // A peer that does not read hears it again, or loses its bond.
-                        let _ = bond.send(encode(&Word::Formation(message)));
+                        // If this fails, the formation repeats the message or the bond ends.
+                        let _ = bond.send(encode(&WorkerNotice::Formation(message)));
                     }
                     None
                 }
@@ -82,16 +84,19 @@ impl Worker {
         is_founder: bool,
     ) -> Option<Input> {
         self.begin_session(incarnation);
-        let (flags_told, flags) = watch::channel(Flags::default());
+        let (flags_told, flags) = watch::channel(IncarnationFlags::default());
         let (checkpoints_told, checkpoints) = mpsc::channel(1);
-        self.callers.send_replace(Callers::default());
+        self.callers.send_replace(SessionOwners::default());
         let (callers_told, callers) = (self.callers.clone(), self.callers.subscribe());
-        let outlets =
-            Outlets { flags: flags_told, callers: callers_told, checkpoints: checkpoints_told };
+        let outlets = ReplicaApplierChannels {
+            flags: flags_told,
+            callers: callers_told,
+            checkpoints: checkpoints_told,
+        };
         let replica = (self.make_replica)();
-        let start = Start::new(replica.own_start());
-        let hosting = Hosting::new(replica, self.core.clone(), self.random.clone(), outlets);
-        // The state has begun anew with the replica.
+        let start = LocalInitialState::new(replica.own_start());
+        let hosting = ReplicaApplier::new(replica, self.core.clone(), self.random.clone(), outlets);
+        // The new replica has applied nothing.
         self.core.applied_watch().send_if_modified(|known| known.set(Cursor::zero()));
         let config = self.core.config();
         let started = Node::start(NodeParts {
@@ -110,7 +115,7 @@ impl Worker {
         self.core.set_node(Some(Arc::new(node.clone())));
         self.bonds.serve(Some(Arc::new(node.clone())));
         if is_founder && let Err(error) = node.initialize(BTreeSet::from([node.me()])).await {
-            tracing::warn!(%error, "a group was not founded");
+            tracing::warn!(%error, "cannot initialize the Raft log to found a group");
         }
         self.autopilot.set_fresh(spec::fresh(&timing));
         let (view, failed) = (node.view(), node.failed());
@@ -122,18 +127,26 @@ impl Worker {
         );
         self.core.tasks().spawn("groups.checkpoints", digests);
         let reach = self.members.commands_of(incarnation);
-        self.running =
-            Some(Running { node, view, flags, callers, failed, start, reach, entered: false });
+        self.running = Some(ActiveIncarnation {
+            node,
+            view,
+            flags,
+            callers,
+            failed,
+            start,
+            reach,
+            entered: false,
+        });
         self.tick_soon();
         self.forget_members();
         self.forget_digests();
-        self.strangers = Strangers::default();
+        self.strangers = OrphanedSessions::default();
         None
     }
 
-    /// Calls go in another session, unless some are under way in this incarnation: they must not be
-    /// applied twice if this member comes back to it. If it was in another one meanwhile, it is not
-    /// known whether they were.
+    /// Begins a new client session, unless this member rejoins the same incarnation with calls in
+    /// progress: the old session keeps them from being applied twice. If it was in another
+    /// incarnation meanwhile, their outcome is unknown and they fail as lost.
     fn begin_session(&mut self, incarnation: IncarnationId) {
         let before = self.session_of.replace(incarnation);
         let (is_another, queue) = (before != Some(incarnation), self.core.queue());
@@ -148,13 +161,13 @@ impl Worker {
         if self.left_waiting.contains(&incarnation) {
             let fed = queue.settle(|calls, told| calls.lose_all_sent(told));
             let group = self.core.config().group_id();
-            tracing::warn!(group = %group.fmt_short(), fed, "back in a group that was left before it had answered");
+            tracing::warn!(group = %group.fmt_short(), fed, "rejoined an incarnation that was left with unanswered calls; their outcome is unknown");
         }
         queue.close_session();
         self.core.set_session(SessionId(u64::from_le_bytes(self.random.bytes())));
     }
 
-    /// Ends the Raft node; this node is another member from now on.
+    /// Shuts the Raft node down, and gives this node a new member id.
     pub(super) async fn discard(&mut self, reason: Discarded) -> Input {
         tracing::debug!(group = %self.core.config().group_id().fmt_short(), ?reason, "leaving an incarnation");
         self.bonds.serve(None);
@@ -171,7 +184,7 @@ impl Worker {
         }
         let session = u64::from_le_bytes(self.random.bytes());
         let observer = self.core.is_observer();
-        // The status names the old member until the formation has heard of the new one.
+        // The formation's status has the old member id until it gets `Input::Renewed`.
         let member = MemberId::new(&self.core.local(), session);
         let mut status = self.formation.status();
         status.member = member;
@@ -181,7 +194,7 @@ impl Worker {
         Input::Renewed(member)
     }
 
-    /// The same, unless the log has grown.
+    /// Discards the Raft node, unless its log has grown beyond `log_end`.
     async fn abandon(
         &mut self,
         incarnation: IncarnationId,
@@ -203,12 +216,12 @@ impl Worker {
         self.log(&running.node, &control).await;
     }
 
-    /// Logs something, if this node leads; whoever wants it asks again if it does not come.
+    /// Proposes a control entry if this node leads. The caller retries if it is not applied.
     pub(super) async fn log(&self, node: &Node, control: &Control) {
         drop(Box::pin(node.propose(Item::control(now_us(&self.clock), control))).await);
     }
 
-    /// Which nodes could found the group, and for how long those count that are not connected.
+    /// Lists the nodes that could found the group, and for how long disconnected ones still count.
     fn describe_founders(&self) -> String {
         let own = (!self.core.is_observer()).then(|| self.core.local());
         let (mut connected, mut remembered) = (Vec::new(), Vec::new());
@@ -245,21 +258,21 @@ impl Worker {
             }
             FormationEvent::Merged { kept, dropped, .. } => {
                 if dropped > 0 {
-                    tracing::error!(group = %group.fmt_short(), dropped, "commands are lost: a rival group stays");
+                    tracing::error!(group = %group.fmt_short(), dropped, "commands are lost: this incarnation has yielded to a rival");
                 }
                 let kept = self.members.commands_of(kept);
                 self.core.tell(GroupEvent::Merged { kept, merged: 0, dropped, repeated: 0 });
             }
             FormationEvent::Entered { incarnation } => {
-                tracing::debug!(group = %group.fmt_short(), %incarnation, "a member");
+                tracing::debug!(group = %group.fmt_short(), %incarnation, "joined an incarnation");
                 if let Some(running) = &mut self.running {
                     running.entered = true;
                 }
                 self.core.tell(GroupEvent::Entered);
             }
             FormationEvent::Left { reason: Discarded::Deserted, .. } => {
-                tracing::warn!(group = %group.fmt_short(), "who wrote is gone, and the group begins anew: what was read \
-                    here is given up");
+                tracing::warn!(group = %group.fmt_short(), "all voters are gone, and the group restarts: the state \
+                    on this node is discarded");
             }
             FormationEvent::Founding { voters, .. } => {
                 self.core.tell(GroupEvent::Founding { voters });
@@ -273,7 +286,7 @@ impl From<Discarded> for LeaveReason {
     fn from(reason: Discarded) -> Self {
         match reason {
             Discarded::Removed => Self::Removed,
-            // Of those who have entered, founders alone: while it is not open, and holds nothing.
+            // After `Entered`, these occur only during founding, when the group has no commands.
             Discarded::Dissolved | Discarded::NoLeader | Discarded::NotJoined => Self::Dissolved,
             Discarded::Yielded { .. } => Self::Yielded,
             Discarded::Deserted => Self::Deserted,

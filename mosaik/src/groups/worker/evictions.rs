@@ -1,4 +1,4 @@
-//! Whom the operator wants out, and who waits for it.
+//! Evictions that an operator has requested, and the callers that wait for them.
 
 use tokio::{sync::oneshot, time::Instant};
 
@@ -12,25 +12,25 @@ use crate::{
     id::PeerId,
 };
 
-type Done = oneshot::Sender<Result<(), Error>>;
+type EvictionResponder = oneshot::Sender<Result<(), Error>>;
 
-/// Somebody waits until a member is out.
+/// A caller that waits for a member's eviction.
 #[derive(Debug)]
 pub(super) struct Eviction {
     peer: PeerId,
     member: MemberId,
     until: Instant,
-    done: Done,
+    done: EvictionResponder,
 }
 
 impl Worker {
-    /// Begins with it. It is over when the group has agreed on it, whoever leads then, or when the
-    /// member is barred.
-    pub(super) async fn evict(&mut self, node: &Node, peer: PeerId, done: Done) {
+    /// Begins an eviction. It completes when the removal is committed, under any leader, or when
+    /// the member is barred.
+    pub(super) async fn evict(&mut self, node: &Node, peer: PeerId, done: EvictionResponder) {
         let members = node.view().borrow().members.clone();
         let mut all = members.voters.iter().chain(&members.learners);
         let Some(member) = all.find(|member| member.is_of(&peer)).copied() else {
-            // Whoever asked may not wait any more, here and below.
+            // Here and below, the caller may have stopped waiting.
             let _ = done.send(Err(Error::Unsuitable(peer, "it is no member")));
             return;
         };
@@ -39,11 +39,11 @@ impl Worker {
         self.members.evictions.push(Eviction { peer, member, until, done });
         self.tell_unwanted();
         self.look_after_members().await;
-        // It may be barred already.
+        // The member may be barred already.
         self.settle_evictions();
     }
 
-    /// Tells those who wait what there is to tell.
+    /// Responds to the callers whose evictions have completed or timed out.
     pub(super) fn settle_evictions(&mut self) {
         if self.members.evictions.is_empty() {
             return;
@@ -67,11 +67,11 @@ impl Worker {
         }
     }
 
-    /// This member is in another incarnation from now on, or another member.
+    /// Ends all pending evictions, because this node's incarnation or member id changes.
     pub(super) fn end_evictions(&mut self) {
         let me = self.formation.me();
         for Eviction { member, done, .. } in std::mem::take(&mut self.members.evictions) {
-            // It has been taken out itself.
+            // Only the eviction of this member itself has succeeded.
             let _ = done.send(if member == me { Ok(()) } else { Err(Error::Timeout) });
         }
     }

@@ -1,8 +1,8 @@
-//! The decoders of what workers say to each other.
+//! The decoders of the messages between workers.
 
 use bytes::Bytes;
 
-use super::messages::{Mark, MemberRequest, Word, decode, encode};
+use super::messages::{CheckpointId, MemberRequest, WorkerNotice, decode, encode};
 use crate::{
     decoder::Decoder,
     groups::{
@@ -19,14 +19,18 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     let (incarnation, member) = (IncarnationId::new(7, [7; 16]), MemberId::default());
     let timing = Timing::default();
     let join = Message::Join { incarnation, member };
-    let mark = Mark { index: Index(7), term: Term(7), time_us: 7 };
-    let digest = Word::Digest { incarnation, mark, digest: Digest::zero() };
-    let words = Decoder::new("groups/word", |bytes| decode::<Word>(bytes).is_some())
-        .sample(encode(&Word::Formation(join)))
+    let mark = CheckpointId { index: Index(7), term: Term(7), time_us: 7 };
+    let digest = WorkerNotice::Digest { incarnation, mark, digest: Digest::zero() };
+    let words = Decoder::new("groups/word", |bytes| decode::<WorkerNotice>(bytes).is_some())
+        .sample(encode(&WorkerNotice::Formation(join)))
         .sample(encode(&digest))
-        .sample(encode(&Word::Unwanted { incarnation, evict: vec![member], barred: vec![member] }))
-        .sample(encode(&Word::Refused { incarnation, index: Index(7) }))
-        .sample(encode(&Word::Died {
+        .sample(encode(&WorkerNotice::Unwanted {
+            incarnation,
+            evict: vec![member],
+            barred: vec![member],
+        }))
+        .sample(encode(&WorkerNotice::Refused { incarnation, index: Index(7) }))
+        .sample(encode(&WorkerNotice::Died {
             lives: [(iroh::SecretKey::from_bytes(&[7; 32]).public(), 7)].into(),
         }));
     let run = Bytes::from_static(&[7; 40]);

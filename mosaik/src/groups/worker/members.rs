@@ -1,10 +1,10 @@
-//! Who is in the group: what the leader does about it, by its autopilot.
+//! Membership management: the leader runs the autopilot and executes its changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::{sync::mpsc, time::Instant};
 
-use super::{Inner, Worker, changes::Told, evictions::Eviction};
+use super::{Worker, WorkerTaskReport, changes::ReportedMembership, evictions::Eviction};
 use crate::{
     groups::{
         autopilot::{Action, Autopilot, Member, Preference, View},
@@ -15,40 +15,40 @@ use crate::{
     id::PeerId,
 };
 
-/// What the leader knows of its members beside what Raft knows.
-pub(super) struct Members {
-    /// Who wants to be taken in.
+/// The state of the members that Raft does not track.
+pub(super) struct MemberTracker {
+    /// The members that have asked to join.
     pub(super) joining: BTreeSet<MemberId>,
-    /// Who has said that it goes.
+    /// The members that have announced that they leave.
     pub(super) leaving: BTreeSet<MemberId>,
-    /// Whom the operator wants out.
+    /// The members whose eviction an operator has requested.
     pub(super) evict: BTreeSet<MemberId>,
-    /// Voters whose bonds are closed; see `barring.rs`.
+    /// Voters whose bonds are closed; see `barred_voters.rs`.
     pub(super) barred: BTreeSet<MemberId>,
-    /// The others have heard from this leader who is not wanted.
+    /// True once this leader has announced `evict` and `barred`.
     pub(super) unwanted_told: bool,
-    /// Who waits until somebody is out.
+    /// The callers that wait for an eviction.
     pub(super) evictions: Vec<Eviction>,
-    /// What peers say of themselves.
+    /// The last status of each bonded peer.
     pub(super) statuses: BTreeMap<PeerId, Status>,
-    /// This node led when it was last looked.
+    /// True if this node led at the last check.
     leading: bool,
-    /// A change is under way.
+    /// True while a membership change is in progress.
     pub(super) changing: bool,
-    pub(super) told: Told,
-    done: mpsc::Sender<Inner>,
+    pub(super) told: ReportedMembership,
+    done: mpsc::Sender<WorkerTaskReport>,
 }
 
-/// What came of a change.
+/// The result of a membership change.
 #[derive(Debug)]
-pub(super) struct Changed {
+pub(super) struct MembershipChangeResult {
     pub(super) action: Action,
     pub(super) before: InRaft,
     pub(super) outcome: Result<(), ChangeError>,
 }
 
-impl Members {
-    pub(super) fn new(done: mpsc::Sender<Inner>) -> Self {
+impl MemberTracker {
+    pub(super) fn new(done: mpsc::Sender<WorkerTaskReport>) -> Self {
         Self {
             joining: BTreeSet::new(),
             leaving: BTreeSet::new(),
@@ -59,7 +59,7 @@ impl Members {
             statuses: BTreeMap::new(),
             leading: false,
             changing: false,
-            told: Told::default(),
+            told: ReportedMembership::default(),
             done,
         }
     }
@@ -68,12 +68,13 @@ impl Members {
         self.leading
     }
 
-    /// Of those who want to be taken in only they remain who are here.
+    /// Keeps only the join requests for which `is_here` returns true.
     fn keep_joining(&mut self, is_here: impl Fn(&MemberId) -> bool) {
         self.joining.retain(is_here);
     }
 
-    /// What was asked of a leader is asked again of the next one, which may be this one.
+    /// Drops the requests to join and leave when leadership ends; they must be made again to the
+    /// next leader, even if that is this node.
     fn lead_no_more(&mut self) {
         if std::mem::replace(&mut self.leading, false) {
             self.joining.clear();
@@ -81,13 +82,13 @@ impl Members {
         }
     }
 
-    /// How many commands an incarnation has, as far as its members have said.
+    /// Returns the highest command count that a member of the incarnation has reported.
     pub(super) fn commands_of(&self, incarnation: IncarnationId) -> u64 {
         let of_it = |status: &&Status| status.incarnation == Some(incarnation);
         self.statuses.values().filter(of_it).map(|status| status.index).max().unwrap_or(0)
     }
 
-    /// The same by what its leader has said, if that is known.
+    /// Returns the command count that the incarnation's leader has reported, if any.
     pub(super) fn commands_of_leader(&self, incarnation: IncarnationId) -> Option<u64> {
         let leads = |status: &&Status| status.incarnation == Some(incarnation) && status.leading;
         self.statuses.values().find(leads).map(|status| status.index)
@@ -101,14 +102,14 @@ impl Members {
         }
     }
 
-    /// The voter that is fit to lead beside this one, if there is one.
+    /// Returns the best other voter to lead, if there is one.
     pub(super) fn successor(&self, node: &Node) -> Option<MemberId> {
         let voters = node.view().borrow().members.voters.clone();
         self.fittest(node, &voters)
     }
 
-    /// That of these others which has most of the log, of those who have answered lately, and rather
-    /// one that wants to lead.
+    /// Picks one of the other members in `among` that have responded recently. It prefers one that
+    /// is willing to lead, then the longest log.
     fn fittest(&self, node: &Node, among: &BTreeSet<MemberId>) -> Option<MemberId> {
         let fresh = node.timing().election_max;
         let progress = node.progress().into_iter();
@@ -123,7 +124,7 @@ impl Members {
 }
 
 impl Worker {
-    /// Who could vote in place of the only voter.
+    /// Returns a learner that can replace the only voter.
     pub(super) fn heir(&self, node: &Node) -> Option<MemberId> {
         let mut learners = node.view().borrow().members.learners.clone();
         learners.retain(|member| {
@@ -134,7 +135,7 @@ impl Worker {
         self.members.fittest(node, &learners)
     }
 
-    /// Another Raft node begins, or none is left.
+    /// Resets the membership state when a Raft node starts or ends.
     pub(super) fn forget_members(&mut self) {
         self.end_evictions();
         let members = &mut self.members;
@@ -143,17 +144,17 @@ impl Worker {
         members.evict.clear();
         members.barred.clear();
         members.leading = false;
-        members.told = Told::default();
+        members.told = ReportedMembership::default();
     }
 
-    /// Who is not here any more, or as another member, is not to be taken in.
+    /// Drops the join requests of members that have joined, or are no longer bonded under that id.
     pub(super) fn forget_who_is_gone(&mut self) {
         let members = self.running.as_ref().map(|it| it.view.borrow().members.clone());
         let is_new = |member: &MemberId| !members.as_ref().is_some_and(|all| all.contains(member));
         self.members.keep_joining(|member| is_new(member) && self.bonds.member(member).is_some());
     }
 
-    /// At the leader: sees whether somebody is to be taken in, or out, and begins with it.
+    /// At the leader: asks the autopilot for the next membership change, and starts it.
     pub(super) async fn look_after_members(&mut self) {
         self.forget_who_is_gone();
         self.tell_changes();
@@ -163,7 +164,7 @@ impl Worker {
         if !std::mem::replace(&mut self.members.leading, true) {
             self.autopilot.begin();
             self.members.unwanted_told = false;
-            // A leader before may have told of them.
+            // These may date from an earlier leader, and name members that are removed by now.
             let is_member =
                 |member: &MemberId| view.voters.contains(member) || view.learners.contains(member);
             self.members.evict.retain(is_member);
@@ -183,13 +184,18 @@ impl Worker {
                 let before = node.view().borrow().members.clone();
                 let outcome = change(&node, &action, &before).await;
                 if outcome.is_ok() {
-                    // Nothing else is begun with before it is seen that this is over.
+                    // The next change must not start before the view shows this one as complete.
                     let is_seen = |view: &RaftView| !view.changing || view.role != Role::Leader;
                     drop(node.view().wait_for(is_seen).await);
                 }
-                // The worker has ended otherwise.
-                let _ =
-                    done.send(Inner::Changed(Box::new(Changed { action, before, outcome }))).await;
+                // Fails only if the worker has ended.
+                let _ = done
+                    .send(WorkerTaskReport::Changed(Box::new(MembershipChangeResult {
+                        action,
+                        before,
+                        outcome,
+                    })))
+                    .await;
             });
         }
     }
@@ -206,7 +212,7 @@ impl Worker {
             && (self.is_following() || self.members_view().is_some_and(is_final))
     }
 
-    /// Whether the leader has to look after anybody, now or soon.
+    /// Returns true if the membership needs periodic checks, now or soon.
     pub(super) fn wants_ticks(&self) -> bool {
         match (self.members_view(), &self.running) {
             (Some(view), _) => Autopilot::wants_ticks(&view) || view.alive.len() > 1,
@@ -225,7 +231,7 @@ impl Worker {
         let InRaft { voters, learners, joint, .. } = raft.members.clone();
         let progress: BTreeMap<_, _> =
             node.progress().into_iter().map(|it| (it.member, it)).collect();
-        // Nobody judges himself in a group of one.
+        // A sole voter does not check its own tickets.
         let alone = voters.len() == 1 && voters.contains(&node.me());
         let member = |id: &MemberId| {
             let progress = progress.get(id);
@@ -293,20 +299,20 @@ mod tests {
             Group,
             formation::Message,
             tests::{join, nodes, within},
-            worker::messages::{Word, encode},
+            worker::messages::{WorkerNotice, encode},
         },
         testing::Faults,
     };
 
     #[test]
     fn who_has_asked_to_come_or_go_is_forgotten_with_its_bond_or_the_lead() {
-        let mut members = Members::new(mpsc::channel(1).0);
+        let mut members = MemberTracker::new(mpsc::channel(1).0);
         let [one, two] = [1, 2].map(MemberId::from);
         members.joining.extend([one, two]);
         members.leaving.insert(one);
         members.keep_joining(|member| *member == two);
         assert_eq!(members.joining, BTreeSet::from([two]));
-        // A follower hears it before it takes over.
+        // A follower keeps a request that arrives before it becomes leader.
         members.lead_no_more();
         assert_eq!(members.leaving, BTreeSet::from([one]));
         members.leading = true;
@@ -329,10 +335,10 @@ mod tests {
         for session in 1..=3 {
             let member = MemberId::new(&peer, session);
             let join = Message::Join { incarnation: node.incarnation(), member };
-            bond.send(encode(&Word::Formation(join))).unwrap();
+            bond.send(encode(&WorkerNotice::Formation(join))).unwrap();
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
-        // While its bond is up, another name of it is known to be dead.
+        // While the peer is bonded, its other member ids are known to be dead.
         nodes.crash(other);
         let at_leader = groups[leader].shared().core().node().unwrap();
         for _ in 0..200 {

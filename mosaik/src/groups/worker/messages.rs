@@ -1,9 +1,9 @@
-//! What the workers of a group say to each other over bonds.
+//! The messages that the workers of a group exchange over bonds.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::deaths::Lives;
+use super::dead_peers::DeadPeerStartTimes;
 use crate::{
     clock::Clock,
     groups::{
@@ -17,27 +17,27 @@ use crate::{
     transport::decode_message,
 };
 
-/// Something that needs no answer.
+/// A one-way message to another member's worker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Word {
-    /// From one formation to the other.
+pub(super) enum WorkerNotice {
+    /// A message for the receiver's formation.
     Formation(formation::Message),
     /// The state at this checkpoint has this digest.
-    Digest { incarnation: IncarnationId, mark: Mark, digest: Digest },
-    /// From the leader: whom the operator wants out, and whose bonds are to be closed since they keep
-    /// their votes only because there would be too few voters without them.
+    Digest { incarnation: IncarnationId, mark: CheckpointId, digest: Digest },
+    /// From the leader: the pending evictions, and the barred voters, whose bonds are to be closed.
+    /// Those keep their votes only because there would be too few voters without them.
     Unwanted { incarnation: IncarnationId, evict: Vec<MemberId>, barred: Vec<MemberId> },
-    /// To the leader: this member could not make anything of a command. Whether all others could not
-    /// either is seen at a checkpoint after it.
+    /// To the leader: a command was undecodable or panicked at the sender. The next checkpoint
+    /// shows whether the other members skipped it too.
     Refused { incarnation: IncarnationId, index: Index },
     /// These nodes have died on the machine of a member.
-    Died { lives: Lives },
+    Died { lives: DeadPeerStartTimes },
 }
 
-/// Which checkpoint is meant. After one command there may be several of them, by leaders that
-/// followed one another, and the state is not the same at each: it knows the time, for one.
+/// Identifies a checkpoint. Successive leaders may each log one after the same command, and the
+/// states differ between them, for example in their time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Mark {
+pub(super) struct CheckpointId {
     /// The last command before it.
     pub(super) index: Index,
     /// The term of the leader that has logged it.
@@ -46,7 +46,7 @@ pub(super) struct Mark {
     pub(super) time_us: u64,
 }
 
-/// A request to the leader, sent behind the id of the incarnation. If the request is logged, the
+/// A request to the leader, preceded by the id of the incarnation. If the request is logged, the
 /// response is the index of the last command up to its entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum MemberRequest {
@@ -63,12 +63,12 @@ pub(super) fn now_us(clock: &Clock) -> u64 {
     u64::try_from(clock.now().timestamp_micros()).unwrap_or(0)
 }
 
-/// Encodes a message; none of these refuses to be encoded.
+/// Encodes a message; this cannot fail for the worker's types.
 pub(super) fn encode<T: Serialize>(message: &T) -> Bytes {
     schema::encode(message).unwrap_or_default()
 }
 
-/// Decodes a message; `None` if it is garbage, or of a later version.
+/// Decodes a message; `None` if it is malformed, or of a later version.
 pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     decode_message(bytes).ok()
 }

@@ -1,16 +1,16 @@
-//! The task that drives a member: it tells formation and autopilot what happens, and carries out
-//! what they want.
+//! The task that drives a member: it passes events to the formation and the autopilot, and executes
+//! their decisions.
 
-mod barring;
+mod applier;
+mod barred_voters;
 mod changes;
 mod checkpoints;
-mod deaths;
+mod dead_peers;
 mod effects;
 mod evictions;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
-mod hosting;
-mod life;
+mod lifecycle;
 mod members;
 mod messages;
 mod opening;
@@ -40,14 +40,14 @@ use tokio_util::sync::CancellationToken;
 pub(crate) use self::reads::{CaughtUp, catch_up};
 pub(crate) use self::spec::agreement;
 use self::{
+    applier::{IncarnationFlags, SessionOwners},
     checkpoints::Digests,
-    deaths::{Deaths, Lives},
-    hosting::{Callers, Flags},
-    members::{Changed, Members},
-    messages::Mark,
-    opening::Start,
+    dead_peers::{DeadPeerStartTimes, DeadPeerTracker},
+    members::{MemberTracker, MembershipChangeResult},
+    messages::CheckpointId,
+    opening::LocalInitialState,
     proposer::Proposer,
-    sessions::Strangers,
+    sessions::OrphanedSessions,
 };
 use super::{
     autopilot::Autopilot,
@@ -69,28 +69,31 @@ use crate::{
     telemetry::Meters,
 };
 
-/// How often the leader looks after its members, and everybody tells how far it is.
+/// The tick interval of a group that is not quiet. At each tick the leader checks the membership,
+/// and each member updates its status.
 const TICK: Duration = Duration::from_millis(250);
-/// The same while a leader waits until its founders have all stored the first entry, and while who
-/// has joined does not have all that there was.
+/// The tick interval while a leader has not opened its group yet, and while a new member catches
+/// up.
 const OPENING: Duration = Duration::from_millis(20);
-/// How often a member looks that follows: Raft tells it of all that matters.
+/// The tick interval of a follower, which Raft notifies of all important changes.
 const FOLLOWING: Duration = Duration::from_secs(1);
-/// How often a member looks that is alone.
+/// The tick interval without a Raft node, at a lone leader, and while only client sessions are left
+/// to expire.
 const REST: Duration = Duration::from_secs(10);
-/// What tasks have to tell the worker.
+/// The most task reports queued for the worker; further senders wait.
 const INNER: usize = 8;
-/// How long leaving in good order may take.
+/// The timeout for each step of a graceful leave, unless the election timeout is longer. Beyond it
+/// the others detect the departure by the member's silence.
 const FAREWELL: Duration = Duration::from_millis(400);
-/// How long the last answer of who leaves may take to arrive.
+/// The time that a leaving member allows for its last acknowledgement to reach the leader.
 const LAST_WORDS: Duration = Duration::from_millis(50);
-/// The pause until an earlier member of this node in the same group is gone.
+/// The pause before retrying to register the group's bonds, or to transfer leadership.
 const AGAIN: Duration = Duration::from_millis(10);
 
-/// Makes a replica that has applied nothing, of the state that the group began with.
+/// Creates a replica in the initial state, with nothing applied.
 pub(crate) type MakeReplica = Box<dyn Fn() -> Replica + Send + Sync>;
 
-/// What a member's worker is made of.
+/// The dependencies of a member's worker.
 pub(crate) struct WorkerParts {
     pub(crate) core: Arc<Core>,
     pub(crate) make_replica: MakeReplica,
@@ -101,32 +104,33 @@ pub(crate) struct WorkerParts {
     pub(crate) grid: Grid,
     pub(crate) random: Random,
     pub(crate) telemetry: Meters,
-    /// Cancelled when the member is to leave in good order.
+    /// Cancelled to make the member leave gracefully.
     pub(crate) leave: CancellationToken,
     pub(crate) turn: Turn,
 }
 
-/// The place among the members that this node has been in one group: one begins when the one before
-/// it has gone.
+/// Orders the successive workers of one group on this node: each starts when the previous one has
+/// ended.
 pub(crate) struct Turn {
-    /// Cancelled when the member before has gone.
+    /// Cancelled when the previous worker has ended.
     pub(crate) earlier: Option<CancellationToken>,
-    /// To be cancelled when this one has.
+    /// Cancelled by this worker when it ends.
     pub(crate) gone: CancellationToken,
 }
 
-/// The Raft node of the incarnation that this member is in, and what it tells.
-struct Running {
+/// The Raft node of this member's current incarnation, and the channels that report its state.
+struct ActiveIncarnation {
     node: Node,
     view: watch::Receiver<RaftView>,
-    flags: watch::Receiver<Flags>,
-    /// Whose sessions are open.
-    callers: watch::Receiver<Callers>,
+    flags: watch::Receiver<IncarnationFlags>,
+    /// The open client sessions.
+    callers: watch::Receiver<SessionOwners>,
     failed: watch::Receiver<Option<String>>,
-    start: Start,
-    /// How many commands there were when it joined: they are here before it is online.
+    start: LocalInitialState,
+    /// The group's command count at the time of joining; the member applies that many before it is
+    /// online.
     reach: u64,
-    /// The application was told that this node is a member.
+    /// True once `GroupEvent::Entered` has been emitted.
     entered: bool,
 }
 
@@ -140,70 +144,70 @@ struct Worker {
     random: Random,
     formation: Formation,
     autopilot: Autopilot,
-    running: Option<Running>,
-    /// The incarnation that the session of this node's calls belongs to.
+    running: Option<ActiveIncarnation>,
+    /// The incarnation that this node's client session belongs to.
     session_of: Option<IncarnationId>,
-    /// Those that this node has left while calls of its were under way.
+    /// The incarnations that this node has left with unanswered calls.
     left_waiting: BTreeSet<IncarnationId>,
     candidates: BTreeSet<PeerId>,
-    members: Members,
+    members: MemberTracker,
     /// The open client sessions, for the request handler.
-    callers: watch::Sender<Callers>,
+    callers: watch::Sender<SessionOwners>,
     digests: Digests,
-    strangers: Strangers,
+    strangers: OrphanedSessions,
     leader_without_ticket: Option<(PeerId, Instant)>,
-    /// Since when it is not known whether these have tickets.
+    /// The peers whose tickets or records are missing, and since when.
     unclear: BTreeMap<PeerId, Instant>,
-    /// Since when the voters with tickets are no quorum.
+    /// The time since which the voters with valid tickets have not formed a quorum.
     quorum_lost_since: Option<Instant>,
-    /// The group takes no commands because of that.
+    /// True while the group refuses commands for lack of such a quorum.
     tickets_expired: bool,
     outages: OutageWatch,
-    deaths: Deaths,
-    /// Voters that were said to be barred.
+    deaths: DeadPeerTracker,
+    /// The voters for which `GroupEvent::VoterBarred` has been emitted.
     barred_told: BTreeSet<MemberId>,
-    /// Barred members whose bonds were closed before anybody was told of them.
+    /// Barred members whose bonds were closed without `Bonded`, and so need no `Unbonded` event.
     turned_away: BTreeSet<MemberId>,
-    inner: mpsc::Sender<Inner>,
+    inner: mpsc::Sender<WorkerTaskReport>,
     /// `None` while the group is quiet: only an event wakes the worker.
     next_tick: Option<Instant>,
     left: bool,
 }
 
-/// What tasks of this member tell its worker.
+/// A report from one of the member's tasks to its worker.
 #[derive(Debug)]
-enum Inner {
-    /// A change of members has been made, or not.
-    Changed(Box<Changed>),
+enum WorkerTaskReport {
+    /// A membership change has succeeded or failed.
+    Changed(Box<MembershipChangeResult>),
     /// A checkpoint's digest.
-    Digest { incarnation: IncarnationId, mark: Mark, digest: Digest },
+    Digest { incarnation: IncarnationId, mark: CheckpointId, digest: Digest },
     /// A member has announced that it leaves.
     Leaving(MemberId),
     /// Nodes that have died on this machine.
-    Died(Lives),
+    Died(DeadPeerStartTimes),
 }
 
-/// What a worker hears, beside what its Raft node tells.
-struct Inputs {
+/// The worker's input channels, apart from those of its Raft node.
+struct GroupWorkerInputs {
     events: mpsc::Receiver<BondEvent>,
     peers: PeerDeltas,
     asked: mpsc::Receiver<Asked>,
-    inner: mpsc::Receiver<Inner>,
+    inner: mpsc::Receiver<WorkerTaskReport>,
     leave: CancellationToken,
 }
 
 /// Runs a member until it leaves or its node ends.
 pub(crate) async fn run(parts: WorkerParts) {
     let core = parts.core.clone();
-    // The last thing that is done, also after a panic.
+    // Signals the end of this worker last, even after a panic.
     let _gone = parts.turn.gone.clone().drop_guard();
     let ended = core.tasks().token().clone();
     ended.run_until_cancelled(Box::pin(serve(parts))).await;
     core.set_node(None);
     core.queue().end();
     core.seen().send_replace(super::group::Seen::default());
-    // Removing never makes an entry too large. If the node has joined again meanwhile, that member
-    // begins after this, and announces the group itself.
+    // A removal cannot make the record too large. If the node has joined again meanwhile, the new
+    // worker starts after this, and announces the group itself.
     let _ = core.discovery().remove_group(*core.config().group_id());
     core.tasks().cancel();
 }
@@ -232,7 +236,7 @@ async fn serve(parts: WorkerParts) {
         let spec = spec::bonds(&core, &discovery, me.session(), status.clone(), handler);
         match bonds.join(spec) {
             Ok(joined) => break joined,
-            // An earlier member of this node has panicked, and its tasks are not at their end yet.
+            // An earlier worker of this group has panicked, and its tasks have not ended yet.
             Err(_) => sleep(AGAIN).await,
         }
     };
@@ -245,7 +249,7 @@ async fn serve(parts: WorkerParts) {
     let begin = formation.on(Input::Tick, Instant::now());
     let mut worker = Worker {
         autopilot: Autopilot::new(spec::autopilot(core.config())),
-        members: Members::new(inner_told.clone()),
+        members: MemberTracker::new(inner_told.clone()),
         core,
         make_replica,
         bonds,
@@ -260,13 +264,13 @@ async fn serve(parts: WorkerParts) {
         candidates: BTreeSet::new(),
         callers,
         digests: Digests::default(),
-        strangers: Strangers::default(),
+        strangers: OrphanedSessions::default(),
         leader_without_ticket: None,
         unclear: BTreeMap::new(),
         quorum_lost_since: None,
         tickets_expired: false,
         outages: OutageWatch::default(),
-        deaths: Deaths::default(),
+        deaths: DeadPeerTracker::default(),
         barred_told: BTreeSet::new(),
         turned_away: BTreeSet::new(),
         inner: inner_told,
@@ -274,20 +278,20 @@ async fn serve(parts: WorkerParts) {
         left: false,
     };
     worker.do_all(begin).await;
-    worker.run(Inputs { events, peers, asked, inner, leave }).await;
+    worker.run(GroupWorkerInputs { events, peers, asked, inner, leave }).await;
     drop(meter);
 }
 
-/// Says again that this node is in the group, after an earlier member has taken that back.
+/// Adds the group to this node's record again, after the previous worker has removed it.
 fn announce(core: &Core) {
     let group = *core.config().group_id();
     if let Err(error) = core.discovery().add_group(group) {
-        tracing::error!(group = %group.fmt_short(), %error, "a group cannot be announced: nobody will find this node");
+        tracing::error!(group = %group.fmt_short(), %error, "a group cannot be announced: peers will not find this node");
     }
 }
 
 impl Worker {
-    async fn run(&mut self, mut inputs: Inputs) {
+    async fn run(&mut self, mut inputs: GroupWorkerInputs) {
         let leave = inputs.leave.clone();
         let mut applied = self.core.applied_watch().subscribe();
         while !self.left {
@@ -296,10 +300,10 @@ impl Worker {
             let next_wakeup = self.next_wakeup();
             let mut heard = true;
             tokio::select! {
-                // In this order: what is said over bonds comes as the peers said it.
+                // Fixed priority: bond events are handled in order, ahead of the inputs below.
                 biased;
                 () = leave.cancelled() => {
-                    // Nobody is there to be told that nobody has heard it.
+                    // No caller waits for the result.
                     Box::pin(self.farewell()).await;
                     return;
                 }
@@ -317,26 +321,26 @@ impl Worker {
             }
             self.watch_for_outages();
             if heard {
-                // It may not be alone any more, or have something to wait for.
+                // The event may have made periodic work necessary.
                 let within = if self.is_about_to_open() { OPENING } else { TICK };
                 self.tick_within(within);
             }
         }
     }
 
-    async fn hear(&mut self, inner: Inner) {
+    async fn hear(&mut self, inner: WorkerTaskReport) {
         match inner {
-            Inner::Changed(changed) => self.changed(*changed).await,
-            Inner::Digest { incarnation, mark, digest } => {
+            WorkerTaskReport::Changed(changed) => self.changed(*changed).await,
+            WorkerTaskReport::Digest { incarnation, mark, digest } => {
                 self.digested(incarnation, mark, digest);
             }
-            Inner::Leaving(member) => {
+            WorkerTaskReport::Leaving(member) => {
                 if self.is_member(&member) {
                     self.members.leaving.insert(member);
                     self.look_after_members().await;
                 }
             }
-            Inner::Died(lives) => self.died(lives).await,
+            WorkerTaskReport::Died(lives) => self.died(lives).await,
         }
     }
 
@@ -386,8 +390,8 @@ impl Worker {
         }
     }
 
-    /// Tells the formation something, and does what it wants. It judges by how far the log is at
-    /// this moment: of two rivals the one with more commands stays.
+    /// Passes an input to the formation, and executes its effects. The current Raft view goes
+    /// first, because of two rival incarnations the one with more commands survives.
     async fn tell(&mut self, input: Input) {
         if let Some(running) = self.running.as_ref().filter(|_| !matches!(input, Input::Raft(_))) {
             let view = views::formation_view(running);
@@ -398,14 +402,14 @@ impl Worker {
         self.do_all(effects).await;
     }
 
-    /// There is seldom anything to do, and what that takes is large: it is not kept in this task.
+    /// Executes effects. They are rare and their future is large, so it is boxed.
     async fn do_all(&mut self, effects: Vec<Effect>) {
         if !effects.is_empty() {
             Box::pin(self.carry_out(effects)).await;
         }
     }
 
-    /// Who takes part in the group has changed in the catalog.
+    /// Handles changes to the group's peers in the catalog.
     async fn seek(&mut self, deltas: Vec<PeerDelta>) {
         for delta in deltas {
             match delta {
@@ -424,18 +428,18 @@ impl Worker {
         }
         self.bonds.seek(&self.candidates);
         if self.core.bonds().borrow().iter().any(|bonded| bonded.entry.is_none()) {
-            // It may be here now.
+            // The missing record of a bonded peer may have arrived.
             self.publish_bonds();
         }
         self.tell(Input::Candidates(self.candidates.clone())).await;
         self.look_for_the_dead();
-        // One of them may be back.
+        // A dead peer may have restarted.
         self.count_the_dead().await;
     }
 }
 
-/// Waits until the Raft node tells something; for ever without one.
-async fn running_changed(running: &mut Option<Running>) {
+/// Waits until the state of the Raft node changes; never returns without a node.
+async fn running_changed(running: &mut Option<ActiveIncarnation>) {
     let Some(running) = running else { return std::future::pending().await };
     tokio::select! {
         Ok(()) = running.view.changed() => {}

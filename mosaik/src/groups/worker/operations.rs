@@ -1,4 +1,4 @@
-//! What operators ask for by hand.
+//! Operations requested through a group's handle: leave, enlist, step down, transfer, evict.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ impl Worker {
             self.core.set_leaving();
             let heard = self.farewell().await;
             self.left = true;
-            // Whoever asked may not wait any more.
+            // The caller may have stopped waiting.
             let _ = done.send(heard.then_some(()).ok_or(Error::Timeout));
             return;
         }
@@ -48,13 +48,13 @@ impl Worker {
         }
     }
 
-    /// The others learn that it is an observer no more: it may vote, and found the group.
+    /// Turns this observer into a member that may vote and found the group, and announces that.
     async fn enlist(&mut self) {
         self.formation.enlist();
         let session = self.formation.me().session();
         self.bonds.renew(session, false, encode(&self.formation.status()));
         for peer in &self.candidates {
-            // Observers had no use for each other.
+            // Other observers have refused a bond so far.
             self.bonds.nudge(peer);
         }
         self.tell(Input::Tick).await;
@@ -66,8 +66,9 @@ impl Worker {
         leads.then(|| node.clone())
     }
 
-    /// Hands leadership to one of these voters; who asked is told when it has been taken, by nobody
-    /// else if there is no choice.
+    /// Transfers leadership to a voter for which `may` returns true, and sends the result to
+    /// `done`. If only one voter qualifies, the transfer succeeds only if that voter becomes
+    /// leader.
     fn hand_over(
         &self,
         node: Node,
@@ -85,14 +86,14 @@ impl Worker {
                 None if node.view().borrow().role != Role::Leader => Err(Error::NotLeader),
                 None => Err(unsuitable),
             };
-            // Whoever asked may not wait any more.
+            // The caller may have stopped waiting.
             let _ = done.send(handed);
         });
     }
 }
 
-/// The most suitable of these voters, of those that have answered lately. A leader that was elected a
-/// moment ago waits for answers, at most for a lease.
+/// Returns the most suitable of these voters that has responded recently. A newly elected leader
+/// waits for responses, at most for a lease.
 async fn successor(node: &Node, voters: &BTreeMap<MemberId, bool>) -> Option<MemberId> {
     let timing = *node.timing();
     loop {

@@ -1,15 +1,15 @@
-//! Sees what keeps the group from taking commands, and tells it: an event, and a line in the log.
+//! Detects why the group cannot accept commands, and reports it as an event and a log line.
 
 use tokio::time::Instant;
 
-use super::{Running, Worker, spec};
+use super::{ActiveIncarnation, Worker, spec};
 use crate::groups::{
     formation::{Stage, Status},
     outage::Outage,
 };
 
 impl Worker {
-    /// Looks whether there is an outage that is to be told.
+    /// Reports the current outage, if a report is due.
     pub(super) fn watch_for_outages(&mut self) {
         if self.core.seen().borrow().online {
             return self.outages.recovered();
@@ -34,8 +34,8 @@ impl Worker {
         if is_member { members } else { self.outage_in_sight() }
     }
 
-    /// At a member: whether each set of voters has its majority here.
-    fn outage_of(&self, running: &Running) -> Option<Outage> {
+    /// At a member: returns an outage if no majority of some voter set is reachable.
+    fn outage_of(&self, running: &ActiveIncarnation) -> Option<Outage> {
         let flags = *running.flags.borrow();
         if flags.dissolved || flags.yielded_to.is_some() {
             return None;
@@ -48,7 +48,8 @@ impl Worker {
         })
     }
 
-    /// At a node that is in no incarnation: whether there is one to join, or enough nodes to found one.
+    /// At a node that is in no incarnation: returns an outage if there is none to join, and there
+    /// are too few nodes to found one.
     fn outage_in_sight(&self) -> Option<Outage> {
         let statuses = || self.members.statuses.values();
         if statuses().any(|status| status.leading) {
@@ -56,7 +57,7 @@ impl Worker {
         }
         let members = || statuses().filter(|status| status.stage == Stage::Member);
         if let Some(longest) = members().max_by_key(|status| (status.open, status.index)) {
-            // Who votes is known to its members only: at most so many.
+            // Only members know the voter set, so this count is an upper bound.
             let votes =
                 |status: &&Status| status.incarnation == longest.incarnation && !status.observer;
             let voters = usize::from(longest.voters);

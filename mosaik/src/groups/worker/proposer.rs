@@ -20,18 +20,20 @@ use crate::{
     },
 };
 
-/// The most uncommitted log entries with the leader's own calls.
+/// The most uncommitted log entries with the leader's own calls; further calls wait in the queue.
 const MAX_UNCOMMITTED: usize = 4;
-/// The most calls in one log entry.
+/// The most calls in one log entry or forwarded request. Further calls go into the next; the leader
+/// refuses a request with more.
 pub(super) const MAX_CALLS: u64 = 4096;
-/// The most bytes in one log entry, unless it has a single call.
+/// The most bytes of calls in one log entry. Further calls go into the next; a larger call gets an
+/// entry of its own.
 const MAX_ITEM_BYTES: usize = 1024 * 1024;
 /// The pause after a refusal.
 const AGAIN: Duration = Duration::from_millis(5);
 /// The time after which a client session is requested again; half a lease if that is longer.
 const OPEN_AGAIN: Duration = Duration::from_millis(500);
 
-/// The way to the leader of one term.
+/// The route to the leader of one term.
 struct LeaderRoute {
     node: Arc<Node>,
     term: Term,
@@ -172,12 +174,12 @@ impl Proposer {
         }
     }
 
-    /// Answers the calls whose time is over.
+    /// Completes the calls that have timed out.
     async fn expire_calls(&self) {
         let queue = self.core.queue();
         loop {
             sleep_until(queue.next_expiry().await).await;
-            // Without a leader nothing is promised.
+            // While the group is offline, no call counts as committed.
             let node = self.core.node().filter(|_| self.core.seen().borrow().online);
             let committed = node.map_or(Index::zero(), |node| node.committed().index());
             queue.settle(|calls, told| calls.expire(Instant::now(), committed, told));

@@ -1,4 +1,4 @@
-//! Linearizable reads, from whichever member.
+//! Linearizable reads on any member.
 
 use std::{sync::Arc, time::Duration};
 
@@ -6,10 +6,10 @@ use tokio::time::sleep;
 
 use crate::groups::{group::Core, index::Index, member::MemberId};
 
-/// The pause before a leader is asked again that was not ready, or another is known.
+/// The pause before a retry, if the leader was unknown or not ready.
 const AGAIN: Duration = Duration::from_millis(10);
 
-/// How far this member was, and as whom.
+/// The member id and the applied index with which this node caught up for a read.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CaughtUp {
     member: MemberId,
@@ -17,16 +17,16 @@ pub(crate) struct CaughtUp {
 }
 
 impl CaughtUp {
-    /// Whether a state that has seen this command may be read: it is that of the same member, who
-    /// has not begun anew meanwhile. To be asked while the state cannot change: a member that
-    /// begins anew is nobody before its state does.
+    /// Returns true if the state at `index` may serve the read: it is recent enough, and the member
+    /// id is unchanged. Call it while the state cannot change; a member that restarts drops its
+    /// Raft node before it resets its state.
     pub(crate) fn covers(&self, core: &Core, index: Index) -> bool {
         index >= self.applied && core.node().is_some_and(|node| node.me() == self.member)
     }
 }
 
-/// Waits until this member has applied all that was answered, anywhere, before this call. `None`:
-/// the group has ended here. It goes on for as long as no leader answers.
+/// Waits until this member has applied every command that was answered on any node before this
+/// call. Retries until a leader responds; returns `None` if the group has ended on this node.
 pub(crate) async fn catch_up(core: &Arc<Core>) -> Option<CaughtUp> {
     let ended = core.tasks().token().clone();
     let caught_up = async {

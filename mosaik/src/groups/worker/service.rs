@@ -7,8 +7,8 @@ use futures::FutureExt;
 use tokio::sync::{Semaphore, mpsc, watch};
 
 use super::{
-    Inner,
-    hosting::Callers,
+    WorkerTaskReport,
+    applier::SessionOwners,
     messages::{MemberRequest, decode, encode, now_us},
     proposer::MAX_CALLS,
 };
@@ -25,22 +25,23 @@ use crate::{
 
 /// The most uncommitted log entries with calls of other members; further requests wait.
 const MAX_UNCOMMITTED: usize = 128;
-/// An entry counts once more for each time that it has this many bytes.
+/// An entry counts once more towards `MAX_UNCOMMITTED` for each multiple of this size, which bounds
+/// the uncommitted bytes at 64 MiB.
 const PERMIT_BYTES: usize = 512 * 1024;
 
 struct MemberService {
     core: Arc<Core>,
     clock: Clock,
-    callers: watch::Receiver<Callers>,
-    worker: mpsc::Sender<Inner>,
+    callers: watch::Receiver<SessionOwners>,
+    worker: mpsc::Sender<WorkerTaskReport>,
     uncommitted: Arc<Semaphore>,
 }
 
 pub(super) fn handler(
     core: Arc<Core>,
     clock: Clock,
-    callers: watch::Receiver<Callers>,
-    worker: mpsc::Sender<Inner>,
+    callers: watch::Receiver<SessionOwners>,
+    worker: mpsc::Sender<WorkerTaskReport>,
 ) -> RequestHandler {
     let uncommitted = Arc::new(Semaphore::new(MAX_UNCOMMITTED));
     let service = Arc::new(MemberService { core, clock, callers, worker, uncommitted });
@@ -55,7 +56,7 @@ impl MemberService {
         let now_us = now_us(&self.clock);
         let (session, item) = match request {
             MemberRequest::Leave => {
-                self.worker.send(Inner::Leaving(from)).await.ok()?;
+                self.worker.send(WorkerTaskReport::Leaving(from)).await.ok()?;
                 return Some(Bytes::new());
             }
             MemberRequest::OpenSession(session) => {
@@ -81,8 +82,8 @@ impl MemberService {
     }
 }
 
-/// Whether there are no more calls, and none is larger, than may be: a node that keeps to it does not
-/// send such.
+/// Returns true if the number and the sizes of the calls are within the limits, which a correct
+/// sender never exceeds.
 fn fits(run: &EncodedRun) -> bool {
     let is_call = |call: Call<'_>| {
         call.count_left() as usize <= MAX_COMMANDS && call.bytes() <= MAX_COMMAND_BYTES
@@ -103,10 +104,11 @@ mod tests {
         tests::{join, nodes, sum::Sum, within},
     };
 
-    /// How many commands there are, and how long one is.
+    /// The encoded size of a call's command count and of one command's length.
     const LENGTHS: usize = 1 + 4;
 
-    /// A group of three: the leader, two others, and what these are inside.
+    /// Starts a group of three. Returns its nodes, its handles (leader first) and the followers'
+    /// internals.
     async fn group() -> (Vec<crate::Network>, [Group<Sum>; 3], [Arc<Core>; 2]) {
         let nodes = nodes(3).await;
         let mut groups: Vec<_> = nodes.iter().map(join).collect();
@@ -167,7 +169,7 @@ mod tests {
         let half = MAX_COMMAND_BYTES / 2;
         assert!(fits(&run(&[half, half - 2 * LENGTHS])) && fits(&run(&[0; MAX_COMMANDS])));
         assert!(!fits(&run(&[half, half])) && !fits(&run(&[MAX_COMMAND_BYTES + 1])));
-        // Without content they take room, too, and as many answers.
+        // Empty commands count too: each takes memory and needs a reply.
         assert!(!fits(&run(&[0; MAX_COMMANDS + 1])));
     }
 

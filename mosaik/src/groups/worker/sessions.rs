@@ -1,4 +1,4 @@
-//! The end of sessions whose callers are gone.
+//! Ends the client sessions of peers that are no longer members.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,30 +10,30 @@ use tokio::time::Instant;
 use super::{Worker, views};
 use crate::{groups::state::Control, id::PeerId};
 
-/// A caller that is no member keeps its session for so long: it may come back to ask what became
-/// of its calls.
+/// The time for which a former member keeps its client session, since it may return for the results
+/// of its calls. Then the session ends; at once if the member has left gracefully.
 const KEPT: Duration = Duration::from_secs(600);
 
-/// Callers that are no members, as this node has seen it while it led.
+/// The peers that have a client session but are not members, as seen by this node while it leads.
 #[derive(Debug, Default)]
-pub(super) struct Strangers {
+pub(super) struct OrphanedSessions {
     since: BTreeMap<PeerId, Instant>,
-    /// These have left for good.
+    /// The peers that have left gracefully.
     left: BTreeSet<PeerId>,
 }
 
-impl Strangers {
-    /// Returns true if a session will end by time.
+impl OrphanedSessions {
+    /// Returns true if a session is waiting to expire.
     pub(super) fn are_waiting(&self) -> bool {
         !self.since.is_empty()
     }
 
-    /// A member has left, and does not come back.
+    /// Records that a member has left for good.
     pub(super) fn leave(&mut self, peer: PeerId) {
         self.left.insert(peer);
     }
 
-    /// Whose sessions are to end, of those that are open.
+    /// Returns the peers in `open` whose sessions are due to end.
     fn due(
         &mut self,
         open: &BTreeSet<PeerId>,
@@ -54,12 +54,12 @@ impl Strangers {
 }
 
 impl Worker {
-    /// At the leader: ends the sessions of those who are gone.
+    /// At the leader: ends the expired sessions of former members.
     pub(super) async fn end_sessions(&mut self) {
         let Some(running) = &self.running else { return };
         let leads = views::is_leading(running, &running.view.borrow());
         if !leads {
-            self.strangers = Strangers::default();
+            self.strangers = OrphanedSessions::default();
             return;
         }
         let node = running.node.clone();
@@ -68,7 +68,7 @@ impl Worker {
         let members = members.filter_map(|member| member.peer()).collect();
         let open = running.callers.borrow().values().copied().collect();
         for peer in self.strangers.due(&open, &members, Instant::now()) {
-            // If it does not come into the log, it is still due at the next look.
+            // If the entry is not logged, the next tick retries.
             self.log(&node, &Control::EndSessions { peer }).await;
         }
     }
@@ -84,11 +84,11 @@ mod tests {
     fn a_stranger_keeps_its_session_for_a_while_and_one_that_has_left_does_not() {
         let [a, b, c] = [1, 2, 3].map(|seed| SecretKey::from_bytes(&[seed; 32]).public());
         let (open, members) = (BTreeSet::from([a, b, c]), BTreeSet::from([a]));
-        let (mut strangers, now) = (Strangers::default(), Instant::now());
+        let (mut strangers, now) = (OrphanedSessions::default(), Instant::now());
         assert!(strangers.due(&open, &members, now).is_empty());
         strangers.leave(b);
         assert_eq!(strangers.due(&open, &members, now), [b]);
-        // One that comes back in time begins anew when it goes again.
+        // A peer that returns in time gets the full period when it goes again.
         let back = BTreeSet::from([a, c]);
         assert!(strangers.due(&BTreeSet::from([a, c]), &back, now + KEPT).is_empty());
         assert!(strangers.due(&open, &BTreeSet::from([a, b]), now + KEPT).is_empty());

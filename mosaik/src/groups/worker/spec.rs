@@ -1,4 +1,4 @@
-//! What the parts of a member are told of its configuration.
+//! Derives the settings of formation, autopilot, Raft and bonds from the group's configuration.
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,7 +11,7 @@ use crate::{
     discovery::Discovery,
     groups::{
         autopilot,
-        bonds::{Agreement, GroupSpec, Judge, RequestHandler},
+        bonds::{Agreement, BondTicketCheck, GroupSpec, RequestHandler},
         config::{GroupConfig, Quorum, Storage},
         formation,
         group::Core,
@@ -23,7 +23,7 @@ use crate::{
     tickets::{self, TicketValidator},
 };
 
-/// How long tickets are waited for that are not here yet.
+/// The timeout for fetching a peer's missing tickets; beyond it the bond is refused.
 const FETCH: Duration = Duration::from_secs(2);
 
 pub(super) fn strict(config: &GroupConfig) -> Option<usize> {
@@ -61,12 +61,12 @@ pub(super) fn autopilot(config: &GroupConfig) -> autopilot::Settings {
     settings
 }
 
-/// Who has acknowledged something within this time is well.
+/// Returns the time for which a member counts as healthy after an acknowledgement.
 pub(super) fn fresh(timing: &Timing) -> Duration {
     timing.heartbeat.saturating_mul(4).max(timing.election_max)
 }
 
-/// The times of an incarnation that this member founds.
+/// Returns the Raft timing of an incarnation that this member founds.
 fn timing(config: &GroupConfig) -> Timing {
     let consensus = config.consensus();
     Timing {
@@ -76,7 +76,7 @@ fn timing(config: &GroupConfig) -> Timing {
     }
 }
 
-/// How many election times this member lets pass before it stands for election.
+/// Returns the number of election timeouts that this member waits before it becomes a candidate.
 pub(super) fn patience(config: &GroupConfig) -> u32 {
     match config.preference {
         LeadershipPreference::Reluctant { factor } => factor.max(1),
@@ -108,7 +108,7 @@ pub(super) fn bonds(
     }
 }
 
-/// What all members must agree on.
+/// Returns the settings that must be equal on all members.
 pub(crate) fn agreement(config: &GroupConfig) -> Agreement {
     Agreement {
         quorum: match config.quorum() {
@@ -124,8 +124,8 @@ pub(crate) fn agreement(config: &GroupConfig) -> Agreement {
     }
 }
 
-/// Whether a peer has the tickets. Those that are not here yet are fetched.
-fn judge(validators: Arc<[Arc<dyn TicketValidator>]>, discovery: Discovery) -> Judge {
+/// Builds the ticket check for handshakes, which fetches missing tickets.
+fn judge(validators: Arc<[Arc<dyn TicketValidator>]>, discovery: Discovery) -> BondTicketCheck {
     Arc::new(move |peer| {
         let (validators, discovery) = (validators.clone(), discovery.clone());
         async move {
@@ -136,7 +136,7 @@ fn judge(validators: Arc<[Arc<dyn TicketValidator>]>, discovery: Discovery) -> J
                         Some(Verdict::Valid(_)) => return true,
                         Some(Verdict::Invalid) => return false,
                         Some(Verdict::Pending) => discovery.want_tickets(peer),
-                        // It has found us before its entry has.
+                        // The peer has connected before its record arrived.
                         None => {}
                     }
                     if catalog.changed().await.is_err() {
@@ -150,7 +150,7 @@ fn judge(validators: Arc<[Arc<dyn TicketValidator>]>, discovery: Discovery) -> J
     })
 }
 
-/// What the validators say of a peer now; `None` if it is not in the catalog.
+/// Validates a peer's tickets at the current time; `None` if the peer is not in the catalog.
 pub(super) fn verdict(
     validators: &[Arc<dyn TicketValidator>],
     discovery: &Discovery,
@@ -168,8 +168,8 @@ pub(super) fn verdict(
     ))
 }
 
-/// The same, with leeway for clocks that differ: for members, who are not to be taken out too early.
-/// A ticket is good for so much longer, and from no other moment on than elsewhere.
+/// Like [`verdict`], with leeway for clock drift so that members are not removed too early. The
+/// leeway extends the end of a ticket's validity and does not move its start.
 pub(super) fn verdict_with_leeway(
     validators: &[Arc<dyn TicketValidator>],
     discovery: &Discovery,

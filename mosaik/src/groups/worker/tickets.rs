@@ -1,12 +1,12 @@
-//! Members whose tickets have ended.
+//! Handles members whose tickets have expired.
 //!
-//! The leader takes them out (see `members.rs`), and their bonds end then. A leader whose own ticket
-//! ends hands leadership on, as its autopilot wants. It is judged by the others, too: if it stays, they
-//! part with it, so that another is elected and takes it out.
+//! The leader removes them (see `members.rs`), which ends their bonds. If the leader's own ticket
+//! expires, its autopilot transfers leadership. The followers check the leader too: if it stays,
+//! they close their bonds with it, so that a new leader is elected and removes it.
 //!
-//! If no quorum of voters has tickets, nobody can be taken out. The group takes no commands then, and
-//! the bonds stay up, until enough of them have new tickets. In a trust zone those bonds end: the others may
-//! not know of a revocation, and go on.
+//! If the voters with tickets are not a quorum, no member can be removed. The group then refuses
+//! commands and keeps its bonds until enough voters have new tickets. In a trust zone the bonds
+//! with peers without tickets end, since those may not know of a revocation and carry on.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,16 +23,18 @@ use crate::{
     transport::CloseReason,
 };
 
-/// So long the leader may take for taking out those without tickets, if that leaves a quorum.
+/// The time that the leader has to remove voters without tickets when the rest is not a quorum.
+/// Beyond it the group goes offline with `TicketsExpired`.
 const TAKE_OUT: Duration = Duration::from_secs(1);
-/// A leader without a ticket may hand leadership on for so long.
+/// The time that a leader without a ticket has to transfer leadership. Beyond it the others close
+/// their bonds with it.
 const HAND_ON: Duration = Duration::from_secs(5);
 
-/// Whose tickets, or entry, did not come for so long has none.
+/// A peer whose tickets or record are missing for this long counts as having no ticket.
 const UNCLEAR: Duration = Duration::from_secs(10);
 
 impl Worker {
-    /// Ends bonds with those who may not be here.
+    /// Checks the tickets of all peers, and closes the bonds that are no longer allowed.
     pub(super) fn judge_tickets(&mut self) {
         if self.core.config().auth().is_empty() {
             return;
@@ -55,7 +57,7 @@ impl Worker {
                 let member = bond.member();
                 members.voters.contains(&member) || members.learners.contains(&member)
             });
-            // The leader sees to members: until they are taken out they are needed to decide that.
+            // The leader removes members; they keep their bonds, since the removal may need them.
             if !is_member && self.has_no_ticket(&bond.peer()) {
                 bond.close(CloseReason::GroupRefused);
             }
@@ -73,8 +75,8 @@ impl Worker {
         }
     }
 
-    /// A ticket that is announced and does not come must not be as good as one that is here; nor is
-    /// an entry that is gone.
+    /// Tracks since when a peer's announced tickets or its record have been missing, so that it
+    /// does not count as valid indefinitely.
     fn see_who_is_unclear(&mut self) {
         let auth = self.core.config().auth();
         let members = self.running.as_ref().map(|it| it.view.borrow().members.clone());
@@ -118,7 +120,7 @@ impl Worker {
         }
     }
 
-    /// Whether a member's tickets have ended, clocks that differ allowed for.
+    /// Returns true if a member's tickets have expired, allowing for clock drift.
     pub(super) fn is_expired(&self, member: &MemberId) -> bool {
         if self.core.config().auth().is_empty() {
             return false;
@@ -126,12 +128,12 @@ impl Worker {
         self.core.peer_of(member).is_none_or(|peer| self.has_no_ticket(&peer))
     }
 
-    /// Sees whether voters with tickets are a quorum.
+    /// Updates `tickets_expired` by checking that the voters with tickets form a quorum.
     fn judge_quorum(&mut self) {
         let configs = self.running.as_ref().map(|it| it.view.borrow().members.configs.clone());
         let is_lost = |voters: &BTreeSet<MemberId>| {
             let with = voters.iter().filter(|member| !self.is_expired(member)).count();
-            // Nobody judges himself in a group of one.
+            // A sole voter does not check its own tickets.
             voters.len() > 1 && with <= voters.len() / 2
         };
         let now = Instant::now();

@@ -1,8 +1,8 @@
-//! What the Raft node says, for the formation and for the application.
+//! Translates the Raft node's state for the formation and for the application.
 
 use std::collections::BTreeSet;
 
-use super::{Running, Worker, hosting::Flags};
+use super::{ActiveIncarnation, Worker, applier::IncarnationFlags};
 use crate::groups::{
     event::GroupEvent,
     formation::{self, Discarded, Input, Membership},
@@ -12,17 +12,17 @@ use crate::groups::{
 };
 
 impl Worker {
-    /// Looks at the Raft node, tells the formation and the application, and replaces a node that
+    /// Passes the Raft node's state to the formation and the application, and replaces a node that
     /// has failed.
     pub(super) async fn look(&mut self) {
         let Some(running) = &mut self.running else { return self.update_seen() };
-        // Before anything is read: what changes from here on is looked at again.
+        // Marked before reading, so that any later change wakes the worker again.
         running.flags.mark_unchanged();
         running.view.mark_unchanged();
         let failure = running.failed.borrow_and_update().clone();
         self.update_seen();
         if let Some(failure) = failure {
-            tracing::error!(%failure, "a group's Raft node has stopped; it begins anew");
+            tracing::error!(%failure, "a group's Raft node has failed; rejoining as a new member");
             return self.begin_anew().await;
         }
         let Some(running) = &self.running else { return };
@@ -37,33 +37,32 @@ impl Worker {
         self.tell(renewed).await;
     }
 
-    /// Whether it leads a group that takes no commands yet, or still gets what there was before it
-    /// joined.
+    /// Returns true if this member leads a group that is not open yet, or catches up after joining.
     pub(super) fn is_about_to_open(&self) -> bool {
         let Some(running) = &self.running else { return false };
         let opens = || !running.flags.borrow().open && is_leading(running, &running.view.borrow());
         self.is_behind(running) || opens()
     }
 
-    /// Whether it has joined, and does not have all commands that there were then. Some of those may
-    /// have been lost with their leader: the next one does not have them either.
-    fn is_behind(&self, running: &Running) -> bool {
+    /// Returns true if this member lacks commands that the group had when it joined. Commands that
+    /// the current leader lacks too were lost with an earlier leader, and do not count.
+    fn is_behind(&self, running: &ActiveIncarnation) -> bool {
         let applied = running.node.applied().cursor.index().0;
         let led = || self.members.commands_of_leader(running.node.incarnation());
         applied < running.reach && led().is_some_and(|commands| applied < commands)
     }
 
-    /// Whether it follows in a group that takes commands: what happens there is told by Raft.
+    /// Returns true if the group is open and this member does not lead it.
     pub(super) fn is_following(&self) -> bool {
         let Some(running) = &self.running else { return false };
         running.flags.borrow().open && running.view.borrow().role != Role::Leader
     }
 
-    fn seen(&self, running: &Running) -> Seen {
+    fn seen(&self, running: &ActiveIncarnation) -> Seen {
         let in_touch = running.node.is_in_touch();
         let (view, flags) = (running.view.borrow(), *running.flags.borrow());
         let leader = view.leader.and_then(|leader| self.core.peer_of(&leader));
-        // Who leads and is heard by nobody knows that it cannot lead.
+        // A leader without contact to a quorum does not report itself as leader.
         let leader = leader.filter(|_| in_touch || view.role != Role::Leader);
         let allowed = takes_commands(&flags) && !self.tickets_expired;
         let online = in_touch && leader.is_some() && allowed && !self.is_behind(running);
@@ -71,7 +70,7 @@ impl Worker {
         Seen { leader, term: view.term, founded_ms, online }
     }
 
-    /// Publishes what the application sees, and tells what has changed.
+    /// Publishes the state that the application sees, and emits events for its changes.
     pub(super) fn update_seen(&self) {
         let now = self.running.as_ref().map_or_else(Seen::default, |it| self.seen(it));
         let before = self.core.seen().send_replace(now);
@@ -87,20 +86,20 @@ impl Worker {
     }
 }
 
-fn takes_commands(flags: &Flags) -> bool {
+fn takes_commands(flags: &IncarnationFlags) -> bool {
     flags.open && !flags.dissolved && flags.yielded_to.is_none()
 }
 
-/// Whether this node leads, and has applied the first entry of its own term.
-pub(super) fn is_leading(running: &Running, view: &RaftView) -> bool {
+/// Returns true if this node leads, and has applied the first entry of its own term.
+pub(super) fn is_leading(running: &ActiveIncarnation, view: &RaftView) -> bool {
     view.role == Role::Leader && running.node.applied().cursor.term() >= view.term
 }
 
-pub(super) fn formation_view(running: &Running) -> formation::RaftView {
+pub(super) fn formation_view(running: &ActiveIncarnation) -> formation::RaftView {
     let in_touch = running.node.is_in_touch();
     let (view, flags) = (running.view.borrow(), *running.flags.borrow());
     let node = &running.node;
-    // Only who has a quorum can take others in, or win against a rival.
+    // Only a leader with a quorum can add members, or win against a rival.
     let leading = is_leading(running, &view) && in_touch;
     formation::RaftView {
         member: node.me(),
@@ -130,7 +129,7 @@ pub(super) fn formation_view(running: &Running) -> formation::RaftView {
 }
 
 /// Returns the members that have acknowledged the log entry at `index`.
-fn stored_by(running: &Running, index: u64) -> BTreeSet<MemberId> {
+fn stored_by(running: &ActiveIncarnation, index: u64) -> BTreeSet<MemberId> {
     let others = running.node.progress().into_iter();
     let stored = others.filter(|other| other.matched >= Some(index)).map(|other| other.member);
     stored.chain([running.node.me()]).collect()

@@ -2,10 +2,10 @@
 
 use super::{
     super::{
-        handshake::{Claim, Proofs, Side},
-        meet,
+        establish,
+        handshake::{Claim, HandshakeSide, Proofs},
         protocol::VERSION,
-        session::Session,
+        stream::BondStream,
     },
     *,
 };
@@ -22,7 +22,7 @@ struct Raw {
     a: Member,
     b: Member,
     _c: Member,
-    session: Session,
+    session: BondStream,
 }
 
 async fn raw() -> Raw {
@@ -33,7 +33,7 @@ async fn raw() -> Raw {
     b.up().await;
     c.up().await;
     let link = nodes[0].link(&nodes[1]).await;
-    let session = soon(meet::open(a.bonds.group(), link)).await.unwrap();
+    let session = soon(establish::open(a.bonds.group(), link)).await.unwrap();
     b.up().await;
     Raw { nodes, a, b, _c: c, session }
 }
@@ -48,7 +48,7 @@ async fn ends_with(chunk: Bytes, expected: CloseReason) {
     assert!(raw.nodes[0].transport.link(&raw.b.id).is_some());
     drop(raw.session);
     let link = raw.nodes[0].link(&raw.nodes[1]).await;
-    let session = soon(meet::open(raw.a.bonds.group(), link)).await.unwrap();
+    let session = soon(establish::open(raw.a.bonds.group(), link)).await.unwrap();
     assert_eq!(raw.b.up().await.id(), session.bond.id());
 }
 
@@ -96,7 +96,7 @@ async fn a_handshake_of_garbage_is_refused() {
     let group = a.bonds.group();
     let proofs = Proofs::new(&group.secret, group.id, &link, a.id, b.id);
     let claim = |version| {
-        let proof = proofs.of(Side::Opener);
+        let proof = proofs.of(HandshakeSide::Opener);
         schema::encode(&Claim { version, group: group.id, proof }).unwrap()
     };
     let cases: [(Vec<Bytes>, CloseReason); 5] = [
@@ -123,7 +123,7 @@ async fn a_handshake_of_garbage_is_refused() {
             }
         })
         .await;
-        assert_eq!(super::super::session::reason_of(&ended), expected);
+        assert_eq!(super::super::stream::reason_of(&ended), expected);
     }
     b.stays_silent(Duration::from_secs(10)).await;
     assert!(b.bonds.bonds().is_empty() && !link.is_closed());
@@ -146,7 +146,7 @@ async fn a_member_that_does_not_read_loses_messages_and_holds_up_nobody() {
     let bond = raw.b.bonds.get(&raw.a.id).unwrap();
     let sent = (0..2000).take_while(|_| bond.send(vec![0; 60_000].into()).is_ok()).count();
     assert!(sent < 2000, "nothing is bounded");
-    assert_eq!(bond.send(Bytes::new()), Err(SendError::Full));
+    assert_eq!(bond.send(Bytes::new()), Err(BondSendError::Full));
     raw.b.stays_silent(Duration::from_secs(60)).await;
     // What must be known ends the bond if it cannot be told.
     while bond.send(vec![0; 60_000].into()).is_ok() {}
@@ -162,7 +162,7 @@ async fn a_peer_has_a_limited_time_for_each_step_of_the_handshake() {
     let link = nodes[0].link(&nodes[1]).await;
     let group = a.bonds.group();
     let proofs = Proofs::new(&group.secret, group.id, &link, a.id, nodes[1].id);
-    let proof = proofs.of(Side::Opener);
+    let proof = proofs.of(HandshakeSide::Opener);
     let claim = schema::encode(&Claim { version: VERSION, group: group.id, proof }).unwrap();
     // For the first message, and for the second, before which tickets may have to be judged.
     for (messages, limit) in [(0, STEP), (1, STEP + Duration::from_secs(3))] {
@@ -181,7 +181,7 @@ async fn a_peer_has_a_limited_time_for_each_step_of_the_handshake() {
             }
         })
         .await;
-        assert_eq!(super::super::session::reason_of(&ended), CloseReason::Timeout);
+        assert_eq!(super::super::stream::reason_of(&ended), CloseReason::Timeout);
         let took = begun.elapsed();
         assert!(took >= limit && took < limit + Duration::from_millis(200), "{took:?}");
     }

@@ -1,4 +1,4 @@
-//! Who is bonded, and who is not.
+//! Tests of establishing and refusing bonds.
 
 use super::*;
 
@@ -15,7 +15,7 @@ async fn two_members_meet_and_talk() {
     for i in 0..100u8 {
         assert_eq!(b.message().await, (to_a.member(), vec![i; 600].into()));
     }
-    assert_eq!(to_b.send(vec![0; protocol::MESSAGE_LIMIT].into()), Err(SendError::TooLarge));
+    assert_eq!(to_b.send(vec![0; protocol::MESSAGE_LIMIT].into()), Err(BondSendError::TooLarge));
     b.bonds.tell("news".into());
     match a.event().await {
         BondEvent::Status { from, status } => {
@@ -45,7 +45,7 @@ async fn three_members_are_all_bonded() {
 #[tokio::test(start_paused = true)]
 async fn without_the_key_the_group_or_a_ticket_there_is_no_bond_and_all_look_the_same() {
     let nodes = nodes(&net(1), 2);
-    let refusing: Judge = Arc::new(|_| std::future::ready(false).boxed());
+    let refusing: BondTicketCheck = Arc::new(|_| std::future::ready(false).boxed());
     let others = [
         GroupSpec { secret: UniqueId::from("another key"), ..spec(2) },
         spec_of("another group", 2),
@@ -54,7 +54,7 @@ async fn without_the_key_the_group_or_a_ticket_there_is_no_bond_and_all_look_the
     for other in others {
         let (mut a, mut b) = (nodes[0].join(spec(1)), nodes[1].join(other));
         let link = nodes[0].link(&nodes[1]).await;
-        let refused = super::super::meet::open(a.bonds.group(), link).await;
+        let refused = super::super::establish::open(a.bonds.group(), link).await;
         assert_eq!(refused.err(), Some(CloseReason::GroupRefused));
         a.seek(&[b.id]);
         b.seek(&[a.id]);
@@ -69,7 +69,8 @@ async fn who_judges_last_counts_too_and_a_ticket_that_comes_later_helps() {
     for judging in 0..2 {
         let paid = Arc::new(Mutex::new(false));
         let known = paid.clone();
-        let judge: Judge = Arc::new(move |_| std::future::ready(*known.lock().unwrap()).boxed());
+        let judge: BondTicketCheck =
+            Arc::new(move |_| std::future::ready(*known.lock().unwrap()).boxed());
         let mut specs = [spec(1), spec(2)];
         specs[judging].judge = judge;
         let [first, second] = specs;
@@ -151,7 +152,7 @@ async fn the_smaller_one_replaces_a_bond_of_the_larger_one() {
     b.seek(&[a.id]);
     let (of_b, _) = (a.up().await, b.up().await);
     let link = nodes[0].link(&nodes[1]).await;
-    let session = soon(super::super::meet::open(a.bonds.group(), link)).await.unwrap();
+    let session = soon(super::super::establish::open(a.bonds.group(), link)).await.unwrap();
     let bond = session.bond.clone();
     tokio::spawn(session.run());
     assert_eq!(a.down().await.0.id(), of_b.id());
@@ -175,7 +176,7 @@ async fn a_bond_is_made_again_when_its_link_breaks() {
         assert!(begun.elapsed() < Duration::from_secs(3), "{:?}", begun.elapsed());
     }
     assert!(to_b.is_over());
-    assert_eq!(to_b.send("nothing".into()), Err(SendError::Closed));
+    assert_eq!(to_b.send("nothing".into()), Err(BondSendError::Closed));
 }
 
 #[tokio::test(start_paused = true)]

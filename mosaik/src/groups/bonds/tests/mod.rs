@@ -213,13 +213,13 @@ async fn pair_on(net: &SimNet) -> Pair {
     Pair { nodes, a, b, to_b, to_a }
 }
 
-/// What should not take long, does not.
+/// Awaits a future that must complete soon.
 async fn soon<T>(future: impl Future<Output = T>) -> T {
     timeout(Duration::from_secs(30), future).await.expect("it takes too long")
 }
 
 const LIMIT: Duration = Duration::from_secs(1);
-/// What the other side may take for a step of the handshake; not the default.
+/// The timeout for one step of the handshake; not the default.
 const STEP: Duration = Duration::from_millis(1700);
 
 /// Answers with what it is asked, a while later; echoes appends; keeps snapshots.
@@ -235,7 +235,7 @@ struct Toy {
     snapshot: Arc<Mutex<Option<(Bytes, Bytes)>>>,
 }
 
-impl Served for Toy {
+impl RaftHandler for Toy {
     fn heartbeat_interval(&self) -> Duration {
         LIMIT
     }
@@ -252,11 +252,15 @@ impl Served for Toy {
         self.responses.lock().unwrap().push(accepted.is_some());
     }
 
-    fn answer(&self, _: MemberId, request: Bytes) -> BoxFuture<'static, Result<Bytes, Gone>> {
+    fn answer(
+        &self,
+        _: MemberId,
+        request: Bytes,
+    ) -> BoxFuture<'static, Result<Bytes, HandlerGone>> {
         let (delay, gone) = (self.delay, self.gone);
         async move {
             sleep(delay).await;
-            if gone { Err(Gone) } else { Ok(request) }
+            if gone { Err(HandlerGone) } else { Ok(request) }
         }
         .boxed()
     }
@@ -279,9 +283,9 @@ impl Served for Toy {
         head != b"stranger"
     }
 
-    fn install(&self, head: Bytes, body: Bytes) -> BoxFuture<'static, Result<Bytes, Gone>> {
+    fn install(&self, head: Bytes, body: Bytes) -> BoxFuture<'static, Result<Bytes, HandlerGone>> {
         *self.snapshot.lock().unwrap() = Some((head.clone(), body));
         let gone = self.gone;
-        async move { if gone { Err(Gone) } else { Ok(head) } }.boxed()
+        async move { if gone { Err(HandlerGone) } else { Ok(head) } }.boxed()
     }
 }

@@ -1,8 +1,8 @@
-//! Voters that should not be here, and keep their votes because a strict group would have too few
-//! without them.
+//! Barred voters: voters that are due for removal, but keep their votes because a strict group
+//! would have too few without them.
 //!
-//! Their bonds are closed, at the leader and, since it says so, at the others. The leader also says
-//! whom the operator wants out: so whoever leads next goes on with it.
+//! The leader closes its bonds with them, and instructs the other members to do the same. It also
+//! announces the pending evictions, so that the next leader continues them.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use super::{
     Worker,
-    messages::{Word, encode},
+    messages::{WorkerNotice, encode},
 };
 use crate::{
     groups::{autopilot::Reason, bonds::Bond, event::GroupEvent, member::MemberId, raft::Role},
@@ -18,7 +18,7 @@ use crate::{
 };
 
 impl Worker {
-    /// At the leader: does what follows from what the autopilot has found out.
+    /// At the leader: reports the voters that the autopilot has barred, and closes their bonds.
     pub(super) fn bar(&mut self) {
         let found = self.autopilot.barred().clone();
         for (member, reason) in &found {
@@ -29,8 +29,7 @@ impl Worker {
             }
         }
         self.barred_told = found.keys().copied().collect();
-        // Who is silent, leaves or has come back as another has no bond that could be closed, or is
-        // welcome to speak again.
+        // A voter that is silent, leaving or restarted has no bond to close, or may reconnect.
         let unwelcome = |reason: &Reason| matches!(reason, Reason::Evicted | Reason::TicketExpired);
         let closed = found.into_iter().filter(|(_, reason)| unwelcome(reason));
         let barred = closed.map(|(member, _)| member).collect();
@@ -40,8 +39,8 @@ impl Worker {
         }
     }
 
-    /// Closes the bonds with these, and lets in again whom it was closed with before. Says whether
-    /// that is another thing than it was.
+    /// Replaces the set of barred voters: closes the bonds of new ones, and redials those that are
+    /// no longer barred. Returns true if the set has changed.
     fn close_barred(&mut self, barred: BTreeSet<MemberId>) -> bool {
         if self.members.barred == barred {
             return false;
@@ -59,8 +58,8 @@ impl Worker {
         true
     }
 
-    /// At a member that has lost its leader: lets in again who was barred, since the next leader may
-    /// need its vote. That one bars it again if it does not.
+    /// At a member that has lost its leader: readmits the barred voters, since the next leader may
+    /// need their votes. Otherwise that leader bars them again.
     pub(super) fn relent(&mut self) {
         let Some(running) = &self.running else { return };
         let leads = running.view.borrow().role == Role::Leader;
@@ -69,7 +68,7 @@ impl Worker {
         }
     }
 
-    /// Whether this bond is one that is closed at once.
+    /// Closes a new bond if its member is barred, and returns true in that case.
     pub(super) fn turns_away(&mut self, bond: &Bond) -> bool {
         let unwelcome = self.members.barred.contains(&bond.member());
         if unwelcome {
@@ -83,29 +82,29 @@ impl Worker {
         let incarnation = self.running.as_ref()?.node.incarnation();
         let evict = self.members.evict.iter().copied().collect();
         let barred = self.members.barred.iter().copied().collect();
-        Some(encode(&Word::Unwanted { incarnation, evict, barred }))
+        Some(encode(&WorkerNotice::Unwanted { incarnation, evict, barred }))
     }
 
-    /// At the leader: tells all members whom it does not want.
+    /// At the leader: sends the pending evictions and the barred voters to all members.
     pub(super) fn tell_unwanted(&self) {
         let Some(word) = self.unwanted() else { return };
         for bond in self.bonds.bonds() {
-            // A member that does not read hears it again with its next bond.
+            // If this fails, the member gets the notice with its next bond.
             let _ = bond.send(word.clone());
         }
     }
 
-    /// At the leader: tells it to somebody who may not have heard it.
+    /// At the leader: sends the pending evictions and the barred voters over a new bond.
     pub(super) fn tell_unwanted_to(&self, bond: &Bond) {
         let nobody = self.members.evict.is_empty() && self.members.barred.is_empty();
         let word = self.unwanted().filter(|_| !nobody && self.members.is_leading());
         if let Some(word) = word {
-            // The same.
+            // If this fails, the member gets the notice with its next bond.
             let _ = bond.send(word);
         }
     }
 
-    /// The leader has said whom it does not want.
+    /// Adopts the pending evictions and the barred voters, if the sender is the leader.
     pub(super) fn heard_unwanted(
         &mut self,
         from: MemberId,
@@ -121,7 +120,7 @@ impl Worker {
         let is_voter = |member: &MemberId| members.voters.contains(member);
         let is_member = |member: &MemberId| is_voter(member) || members.learners.contains(member);
         self.members.evict = evict.into_iter().filter(is_member).collect();
-        // It is judged by the others, and not by what it does itself.
+        // A member bars neither the leader nor itself; if it is barred, its peers enforce that.
         let others = |member: &MemberId| is_voter(member) && *member != from && *member != me;
         self.close_barred(barred.into_iter().filter(others).collect());
     }

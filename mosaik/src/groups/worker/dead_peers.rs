@@ -1,7 +1,7 @@
-//! Nodes that have died without a word. Discovery remembers them for minutes, and until then they
-//! would count where a strict group is founded.
+//! Detects peers that have crashed. Discovery keeps their records for minutes, during which they
+//! would count as founders of a strict group.
 //!
-//! Who runs on the same machine sees that a process has ended, and tells the others.
+//! A member on the same machine sees that the process has ended, and notifies the others.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,8 +11,8 @@ use std::{
 use tokio::time::Instant;
 
 use super::{
-    Inner, Worker,
-    messages::{Word, encode},
+    Worker, WorkerTaskReport,
+    messages::{WorkerNotice, encode},
     spec,
 };
 use crate::{
@@ -20,25 +20,27 @@ use crate::{
     id::PeerId,
 };
 
-/// How often they are looked for.
+/// The interval between two checks of the same missing peers.
 const EVERY: Duration = Duration::from_secs(1);
-/// So many are remembered.
+/// The most dead peers that are remembered; further ones count as founders until discovery has
+/// forgotten them.
 const MAX_DEAD: usize = 256;
 
-/// When the last life of a node had begun, in microseconds since 1970: a later one is not over.
-pub(super) type Lives = BTreeMap<PeerId, u64>;
+/// The start time of each dead peer's process, in microseconds since 1970. A peer with a later
+/// start time has restarted.
+pub(super) type DeadPeerStartTimes = BTreeMap<PeerId, u64>;
 
 #[derive(Debug, Default)]
-pub(super) struct Deaths {
-    lives: Lives,
-    /// Who was missing when they were looked for last, and when that is done again.
+pub(super) struct DeadPeerTracker {
+    lives: DeadPeerStartTimes,
+    /// The peers that were missing at the last check.
     looked_for: Vec<PeerId>,
     next_look: Option<Instant>,
 }
 
-impl Deaths {
-    /// Takes in who has died; says whether that is news.
-    fn add(&mut self, lives: Lives) -> bool {
+impl DeadPeerTracker {
+    /// Records dead peers; returns true if any of them is new.
+    fn add(&mut self, lives: DeadPeerStartTimes) -> bool {
         let mut is_news = false;
         for (peer, start) in lives {
             if self.lives.get(&peer).is_some_and(|known| *known >= start) {
@@ -55,8 +57,8 @@ impl Deaths {
 }
 
 impl Worker {
-    /// While a strict group is not founded: looks who has died on this machine, of those that are
-    /// missing.
+    /// Until a strict group is founded: checks which of the unbonded peers have died on this
+    /// machine.
     pub(super) fn look_for_the_dead(&mut self) {
         if self.running.is_some() || spec::strict(self.core.config()).is_none() {
             return;
@@ -75,13 +77,13 @@ impl Worker {
         self.core.tasks().spawn("groups.deaths", async move {
             let lives = discovery.died_here(missing).await;
             if !lives.is_empty() {
-                drop(inner.send(Inner::Died(lives)).await);
+                drop(inner.send(WorkerTaskReport::Died(lives)).await);
             }
         });
     }
 
-    /// Some nodes have died, as this one or another member has seen.
-    pub(super) async fn died(&mut self, lives: Lives) {
+    /// Handles dead peers that this member or another has detected.
+    pub(super) async fn died(&mut self, lives: DeadPeerStartTimes) {
         if self.deaths.add(lives) {
             self.bonds.bonds().iter().for_each(|bond| self.tell_deaths_to(bond));
             self.count_the_dead().await;
@@ -91,12 +93,12 @@ impl Worker {
     pub(super) fn tell_deaths_to(&self, bond: &Bond) {
         if !self.deaths.lives.is_empty() {
             let lives = self.deaths.lives.clone();
-            // A peer that does not read has to wait until they are forgotten.
-            let _ = bond.send(encode(&Word::Died { lives }));
+            // If this fails, the peer has to wait until discovery forgets them.
+            let _ = bond.send(encode(&WorkerNotice::Died { lives }));
         }
     }
 
-    /// Tells the formation who is dead still.
+    /// Passes the dead peers that have not restarted to the formation.
     pub(super) async fn count_the_dead(&mut self) {
         if self.deaths.lives.is_empty() {
             return;

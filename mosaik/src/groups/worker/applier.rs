@@ -1,4 +1,4 @@
-//! The replica at work: the log is applied to it, and its outcomes go to those who wait.
+//! Applies the log to the replica, and delivers the outcomes to the waiting calls.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -15,68 +15,68 @@ use crate::{
         member::IncarnationId,
         raft::{Frozen, Replicated, StateError},
         state::{self, Answer, Item, Outcome, OutcomeKind, Replica, SessionId, Step},
-        worker::messages::Mark,
+        worker::messages::CheckpointId,
     },
     id::{Digest, PeerId},
     random::Random,
 };
 
-/// What the log has said of the incarnation so far.
+/// The state of the incarnation according to the applied log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Flags {
+pub(super) struct IncarnationFlags {
     pub(super) open: bool,
     pub(super) dissolved: bool,
     pub(super) yielded_to: Option<IncarnationId>,
-    /// The last command of which the machine could not make anything.
+    /// The last command that was undecodable or panicked.
     pub(super) refused: Index,
     /// The digest of the state that the group began with.
     pub(super) began: Option<Digest>,
 }
 
 /// A state that was reached at a checkpoint.
-pub(super) type Checkpoint = (Mark, Box<state::Frozen>);
+pub(super) type Checkpoint = (CheckpointId, Box<state::Frozen>);
 
-/// What a replica is applied to with, and tells.
-pub(super) struct Hosting {
+/// Applies committed log entries to the replica and reports each result.
+pub(super) struct ReplicaApplier {
     replica: Replica,
     core: Arc<Core>,
     random: Random,
-    /// In which this node's calls go.
+    /// The client session of this node's calls.
     session: SessionId,
-    outlets: Outlets,
+    outlets: ReplicaApplierChannels,
     out: Vec<Outcome>,
 }
 
-/// Where a replica's worker hears of it.
-pub(super) struct Outlets {
-    pub(super) flags: watch::Sender<Flags>,
-    pub(super) callers: watch::Sender<Callers>,
+/// The channels on which the applier reports to the worker.
+pub(super) struct ReplicaApplierChannels {
+    pub(super) flags: watch::Sender<IncarnationFlags>,
+    pub(super) callers: watch::Sender<SessionOwners>,
     pub(super) checkpoints: mpsc::Sender<Checkpoint>,
 }
 
-/// Which sessions are open, and whose they are.
-pub(super) type Callers = BTreeMap<SessionId, PeerId>;
+/// The open client sessions, and the peer that owns each.
+pub(super) type SessionOwners = BTreeMap<SessionId, PeerId>;
 
-impl Hosting {
+impl ReplicaApplier {
     /// `replica` has applied nothing yet.
     pub(super) fn new(
         mut replica: Replica,
         core: Arc<Core>,
         random: Random,
-        outlets: Outlets,
+        outlets: ReplicaApplierChannels,
     ) -> Self {
         let session = core.session();
         replica.listen_to(session);
         Self { replica, core, random, session, outlets, out: Vec::new() }
     }
 
-    /// Tells what has changed, once it is to be seen: who is told may read it.
+    /// Publishes the state before the outcomes and flags, so that a caller can read its own write.
     fn tell(&mut self) {
         self.replica.publish();
         let applied = self.replica.applied();
         self.core.applied_watch().send_if_modified(|known| known.set(applied));
         self.tell_callers();
-        let flags = Flags {
+        let flags = IncarnationFlags {
             open: self.replica.is_open(),
             dissolved: self.replica.is_dissolved(),
             yielded_to: self.replica.yielded_to(),
@@ -86,9 +86,9 @@ impl Hosting {
         self.outlets.flags.send_if_modified(|known| std::mem::replace(known, flags) != flags);
     }
 
-    /// Sessions are opened and ended by items that are none of callers.
+    /// Publishes the open client sessions. Among log entries, only control entries change them.
     fn tell_sessions(&self) {
-        let callers: Callers =
+        let callers: SessionOwners =
             self.replica.sessions().map(|(id, session)| (id, session.peer)).collect();
         self.outlets.callers.send_if_modified(|known| {
             let changed = *known != callers;
@@ -125,23 +125,23 @@ impl Hosting {
         }
     }
 
-    /// The group has ended this node's session: from now on its calls go in another.
+    /// Begins a new client session after the group has ended this node's previous one.
     fn begin_session(&mut self, fed: usize) {
         let group = self.core.config().group_id();
         if fed > 0 {
-            tracing::error!(group = %group.fmt_short(), fed, "the group has forgotten this node; fed commands are lost");
+            tracing::error!(group = %group.fmt_short(), fed, "the group has ended this node's client session; fed commands are lost");
         } else {
-            tracing::debug!(group = %group.fmt_short(), "the group has forgotten this node");
+            tracing::debug!(group = %group.fmt_short(), "the group has ended this node's client session");
         }
         self.session = SessionId(u64::from_le_bytes(self.random.bytes()));
         self.core.set_session(self.session);
         self.replica.listen_to(self.session);
-        // The pump has to ask for it: calls that were never sent wait for that.
+        // Wakes the proposer to request the session, for which unsent calls wait.
         self.core.queue().rewind();
     }
 }
 
-/// What an outcome means for the calls of this node. `last` is how far the group is.
+/// Applies an outcome to this node's calls. `last` is the index of the last applied command.
 fn settle(calls: &mut Calls<Waiter>, outcome: Outcome, last: Index, told: &mut Told<Waiter>) {
     let Outcome { sequence, index, kind, .. } = outcome;
     let answer = match kind {
@@ -150,7 +150,7 @@ fn settle(calls: &mut Calls<Waiter>, outcome: Outcome, last: Index, told: &mut T
         OutcomeKind::Forgotten => {
             return calls.settle(sequence, Settled::Lagging { index: last }, told);
         }
-        // The incarnation has ended, and the calls begin anew in another.
+        // After `Closed` the incarnation has ended, and the calls are sent again in the next.
         OutcomeKind::Closed | OutcomeKind::Opened | OutcomeKind::UnknownSession => return,
     };
     let settled = match answer {
@@ -162,12 +162,12 @@ fn settle(calls: &mut Calls<Waiter>, outcome: Outcome, last: Index, told: &mut T
     calls.settle(sequence, settled, told);
 }
 
-impl Replicated for Hosting {
+impl Replicated for ReplicaApplier {
     fn apply(&mut self, term: Term, item: &Item) -> Step {
         let step = self.replica.apply(term, item, &mut self.out);
         if let Some(frozen) = self.replica.take_checkpoint() {
-            // Whoever compares is still busy with the last one: this one is passed over.
-            let mark = Mark { index: self.replica.index(), term, time_us: item.time_us() };
+            // If the digest task is still busy, this checkpoint is skipped.
+            let mark = CheckpointId { index: self.replica.index(), term, time_us: item.time_us() };
             let _ = self.outlets.checkpoints.try_send((mark, Box::new(frozen)));
         }
         if item.is_control() {
@@ -183,9 +183,9 @@ impl Replicated for Hosting {
     fn freeze(&self) -> Box<dyn Frozen> {
         #[cfg(any(test, feature = "faults"))]
         if crate::faults::is_present(crate::faults::Fault::ForgetsSessions) {
-            return Box::new(Encodes(self.replica.freeze().without_sessions()));
+            return Box::new(ReplicaSnapshotEncoder(self.replica.freeze().without_sessions()));
         }
-        Box::new(Encodes(self.replica.freeze()))
+        Box::new(ReplicaSnapshotEncoder(self.replica.freeze()))
     }
 
     fn restore(&mut self, bytes: &[u8]) -> Result<(), StateError> {
@@ -226,7 +226,7 @@ impl Replicated for Hosting {
         })?;
         if is_another {
             let group = self.core.config().group_id();
-            tracing::info!(group = %group.fmt_short(), "the group begins with another state than this member has brought");
+            tracing::info!(group = %group.fmt_short(), "the group's initial state replaces this member's own");
             self.core.tell(GroupEvent::StartReplaced);
         }
         Ok(())
@@ -241,9 +241,9 @@ impl Replicated for Hosting {
     }
 }
 
-struct Encodes(state::Frozen);
+struct ReplicaSnapshotEncoder(state::Frozen);
 
-impl Frozen for Encodes {
+impl Frozen for ReplicaSnapshotEncoder {
     fn encode(self: Box<Self>) -> Result<Bytes, StateError> {
         self.0.encode().map_err(|error| StateError(error.to_string()))
     }

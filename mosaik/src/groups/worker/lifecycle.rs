@@ -1,4 +1,4 @@
-//! What a member hears over its bonds, and how it takes its leave.
+//! Handles bond events, and leaves the group gracefully.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{
     AGAIN, FAREWELL, LAST_WORDS, Worker,
-    messages::{MemberRequest, Word, decode, encode},
+    messages::{MemberRequest, WorkerNotice, decode, encode},
 };
 use crate::groups::{
     bonds::{Bond, BondEvent, Mismatch},
@@ -92,28 +92,28 @@ impl Worker {
         self.core.set_bonds(self.bonds.bonds());
     }
 
-    async fn heard_word(&mut self, from: MemberId, word: Word) {
+    async fn heard_word(&mut self, from: MemberId, word: WorkerNotice) {
         match word {
-            // Who wants to be taken in names itself, as it is bonded.
-            Word::Formation(Message::Join { member, .. }) if member != from => {}
-            Word::Formation(message) => {
+            // A peer may ask to join only under the member id of its bond.
+            WorkerNotice::Formation(Message::Join { member, .. }) if member != from => {}
+            WorkerNotice::Formation(message) => {
                 if let Some(peer) = from.peer() {
                     self.tell(Input::Heard { from: peer, message }).await;
                 }
             }
-            Word::Unwanted { incarnation, evict, barred } => {
+            WorkerNotice::Unwanted { incarnation, evict, barred } => {
                 if self.is_in(incarnation) {
                     self.heard_unwanted(from, evict, barred);
                 }
             }
-            Word::Died { lives } => self.died(lives).await,
-            Word::Refused { incarnation, index } => {
+            WorkerNotice::Died { lives } => self.died(lives).await,
+            WorkerNotice::Refused { incarnation, index } => {
                 if self.is_in(incarnation) && self.is_member(&from) {
                     tracing::debug!(member = %from, %index, "a member has refused a command");
                     self.digests.doubt();
                 }
             }
-            Word::Digest { incarnation, mark, digest } => {
+            WorkerNotice::Digest { incarnation, mark, digest } => {
                 if self.is_in(incarnation)
                     && let Some(peer) = from.peer()
                 {
@@ -132,14 +132,14 @@ impl Worker {
         members.is_some_and(|it| it.voters.contains(member) || it.learners.contains(member))
     }
 
-    /// Leaves in good order: hands leadership on, and says that this member does not come back.
-    /// `false` if there are others, and the one who is to take it out has not heard it.
+    /// Leaves gracefully: transfers leadership, and asks the leader to remove this member. Returns
+    /// false if there are other members and no leader has acknowledged the request.
     pub(super) async fn farewell(&mut self) -> bool {
         let Some(running) = &self.running else { return true };
         let node = running.node.clone();
         node.silence();
         let leaving = encode(&(node.incarnation(), MemberRequest::Leave));
-        // It takes a few round trips, of which an election time has more.
+        // Each step takes a few round trips, which fit into an election timeout.
         let limit = FAREWELL.max(node.timing().election_max);
         let handed_on = timeout(limit, self.hand_on(&node)).await.is_ok();
         tracing::debug!(group = %self.core.config().group_id().fmt_short(), handed_on, "leaving a group");
@@ -152,7 +152,7 @@ impl Worker {
         let bond = leader.and_then(|leader| self.bonds.member(&leader));
         let mut heard = others == 0;
         if let Some(bond) = bond {
-            // A leader that does not hear it sees by itself that this member is silent.
+            // If the request is lost, the leader removes this member for its silence.
             heard |= bond.request(leaving, limit).await.is_ok();
             drop(timeout(limit, released(&node)).await);
         }
@@ -160,12 +160,12 @@ impl Worker {
         heard
     }
 
-    /// If this node leads, hands leadership to another, and waits until that leads.
+    /// If this node leads, transfers leadership and waits until the successor leads.
     async fn hand_on(&self, node: &Node) {
         while node.view().borrow().role == Role::Leader {
             match self.hand_on_now(node).await {
                 Ok(()) => return,
-                // A change of members comes to its end first.
+                // A membership change must complete first.
                 Err(ChangeError::Busy) => sleep(AGAIN).await,
                 Err(_) => return,
             }
@@ -178,8 +178,8 @@ impl Worker {
         if !is_settled(&view.borrow()) {
             return Err(ChangeError::Busy);
         }
-        // Without its only voter a group could do nothing: somebody else votes before it goes, however
-        // new he is.
+        // A group cannot work without its only voter, so a learner is promoted first, however
+        // recently it has joined.
         let is_alone = view.borrow().members.voters.len() == 1;
         let to = if is_alone { self.heir(node) } else { self.members.successor(node) };
         let Some(to) = to else { return Ok(()) };
@@ -193,8 +193,8 @@ impl Worker {
     }
 }
 
-/// Waits until this member is not needed any more. Of two voters the other one cannot do anything
-/// alone: that it is alone from now on takes both.
+/// Waits until this member's vote is no longer needed. In a group of two voters, both must
+/// acknowledge the removal of one.
 async fn released(node: &Node) {
     let mut view = node.view();
     let me = node.me();
@@ -204,7 +204,7 @@ async fn released(node: &Node) {
     }
     let is_out = |view: &RaftView| !view.members.configs.last().is_some_and(|it| it.contains(&me));
     if view.wait_for(is_out).await.is_ok() {
-        // It is in the log here, and the leader is yet to hear that; it may say nothing after that.
+        // The leader still needs this member's acknowledgement, and may never report the commit.
         drop(timeout(LAST_WORDS, view.wait_for(|view| !view.changing)).await);
     }
 }

@@ -1,4 +1,4 @@
-//! The handshake as it goes on between two members.
+//! Establishes a bond: runs the handshake as the opener or as the accepter.
 
 use std::{
     sync::{Arc, Weak},
@@ -13,13 +13,13 @@ use tokio::{
 };
 
 use super::{
-    bond::{Bond, Line},
-    group::Group,
-    handshake::{Claim, Greeting, Hello, Mismatch, Proofs, Side, read, read_claim},
+    bond::{Bond, BondState},
+    group::BondGroup,
+    handshake::{Claim, Greeting, HandshakeSide, Hello, Mismatch, Proofs, read, read_claim},
     protocol::{BondMessage, MESSAGE_LIMIT, PROTOCOL, VERSION},
-    registry::{Number, Shared},
+    registry::{BondNumber, BondRegistryState},
     requests,
-    session::{Session, reason_of},
+    stream::{BondStream, reason_of},
     traffic::Traffic,
 };
 use crate::{
@@ -32,39 +32,41 @@ use crate::{
     },
 };
 
-/// How long it may take to judge somebody's tickets, beside the time for the step.
+/// The timeout for validating a peer's tickets, in addition to that of the handshake step. Beyond
+/// it the bond is refused, and the dialer retries.
 const JUDGEMENT: Duration = Duration::from_secs(3);
-/// The most messages that wait for the stream of a bond; further notices are dropped.
+/// The most messages queued for the stream of a bond. Beyond it notices are dropped, and a new
+/// status or identity ends the bond.
 const QUEUE: usize = 256;
 
-/// The two directions of a stream on which two members meet.
-struct Meeting {
+/// Both directions of a bond's stream during the handshake.
+struct BondHandshake {
     link: Link,
     reader: MessageReader,
     writer: MessageWriter,
-    /// How long the other side may take for one step.
+    /// The timeout for one step of the handshake.
     step: Duration,
 }
 
-/// What this side says of itself, and what it promises by that.
-struct Introduction {
+/// This node's `Hello`, with the bond number and the log slot that are reserved for it.
+struct LocalBondHello {
     hello: Hello,
-    number: Number,
+    number: BondNumber,
     log_slot: LogSlot,
     version: u64,
     traffic: Arc<Traffic>,
 }
 
-/// A bond that is made, and not served yet.
-struct Made {
+/// A bond whose handshake is complete, and whose stream is not served yet.
+struct EstablishedBond {
     bond: Bond,
     frames: mpsc::Receiver<Bytes>,
     log_slot: LogSlot,
     version: u64,
 }
 
-impl Introduction {
-    fn new(group: &Arc<Group>, link: &Link) -> Self {
+impl LocalBondHello {
+    fn new(group: &Arc<BondGroup>, link: &Link) -> Self {
         let me = group.me();
         let (number, log_slot) = (group.number(link.peer()), link.reserve_log());
         let hello = Hello {
@@ -79,10 +81,10 @@ impl Introduction {
         Self { hello, number, log_slot, version: me.version, traffic }
     }
 
-    /// Both sides have introduced themselves.
-    fn meet(self, link: &Link, theirs: Hello, opener: PeerId, id: UniqueId) -> Made {
+    /// Builds the bond from the `Hello` of both sides.
+    fn meet(self, link: &Link, theirs: Hello, opener: PeerId, id: UniqueId) -> EstablishedBond {
         let (queue, frames) = mpsc::channel(QUEUE);
-        let line = Arc::new(Line {
+        let line = Arc::new(BondState {
             id,
             link: link.clone(),
             traffic: self.traffic,
@@ -98,12 +100,12 @@ impl Introduction {
         });
         let member = MemberId::new(&link.peer(), theirs.session);
         let bond = Bond::new(member, theirs.observer, theirs.status.into(), line);
-        Made { bond, frames, log_slot: self.log_slot, version: self.version }
+        EstablishedBond { bond, frames, log_slot: self.log_slot, version: self.version }
     }
 }
 
-/// Whether the group's tickets are there. Everybody is judged by whoever is asked.
-async fn judge(group: &Group, link: &Link) -> bool {
+/// Returns true if the peer has the group's tickets. Each side of a handshake checks the other.
+async fn judge(group: &BondGroup, link: &Link) -> bool {
     timeout(JUDGEMENT, (group.judge)(link.peer())).await.unwrap_or(false)
 }
 
@@ -112,8 +114,8 @@ fn is_of_earlier_release(link: &Link) -> bool {
     link.version() < u32::from(VERSION)
 }
 
-/// Makes a bond with whom the link leads to.
-pub(super) async fn open(group: &Arc<Group>, link: Link) -> Result<Session, CloseReason> {
+/// Establishes a bond with the peer of `link`.
+pub(super) async fn open(group: &Arc<BondGroup>, link: Link) -> Result<BondStream, CloseReason> {
     if is_of_earlier_release(&link) {
         let (ours, theirs) = (VERSION.to_string(), link.version().to_string());
         group.differs(link.peer(), Mismatch { field: Mismatch::PROTOCOL, ours, theirs }).await;
@@ -122,7 +124,7 @@ pub(super) async fn open(group: &Arc<Group>, link: Link) -> Result<Session, Clos
     let _opening = group.opening(link.peer());
     let opened = link.open(StreamKind::Bond).await;
     let (send, recv) = opened.map_err(|_| CloseReason::UnexpectedClose)?;
-    let mut meeting = Meeting::new(link, send, recv, group.shared.handshake_timeout);
+    let mut meeting = BondHandshake::new(link, send, recv, group.shared.handshake_timeout);
     let made = meeting.open(group).await;
     if let Err(reason) = &made {
         tell_refused(&meeting.link, *reason, PROTOCOL, VERSION);
@@ -130,10 +132,15 @@ pub(super) async fn open(group: &Arc<Group>, link: Link) -> Result<Session, Clos
     meeting.end(group, made)
 }
 
-/// Answers somebody who wants to make a bond, and serves it until it ends.
-pub(super) async fn accept(shared: Weak<Shared>, link: Link, send: SendStream, recv: RecvStream) {
+/// Accepts a peer's handshake, and serves the bond until it ends.
+pub(super) async fn accept(
+    shared: Weak<BondRegistryState>,
+    link: Link,
+    send: SendStream,
+    recv: RecvStream,
+) {
     let Some(step) = shared.upgrade().map(|shared| shared.handshake_timeout) else { return };
-    let mut meeting = Meeting::new(link, send, recv, step);
+    let mut meeting = BondHandshake::new(link, send, recv, step);
     if is_of_earlier_release(&meeting.link) {
         return meeting.refuse(CloseReason::UnsupportedVersion);
     }
@@ -155,25 +162,27 @@ pub(super) async fn accept(shared: Weak<Shared>, link: Link, send: SendStream, r
     }
 }
 
-impl Meeting {
+impl BondHandshake {
     fn new(link: Link, send: SendStream, recv: RecvStream, step: Duration) -> Self {
         let reader = MessageReader::new(recv, MESSAGE_LIMIT);
         Self { link, reader, writer: MessageWriter::new(send), step }
     }
 
-    async fn open(&mut self, group: &Arc<Group>) -> Result<Made, CloseReason> {
+    async fn open(&mut self, group: &Arc<BondGroup>) -> Result<EstablishedBond, CloseReason> {
         let peer = self.link.peer();
         let proofs = Proofs::new(&group.secret, group.id, &self.link, group.local, peer);
-        let proof = proofs.of(Side::Opener);
+        let proof = proofs.of(HandshakeSide::Opener);
         self.say(&Claim { version: VERSION, group: group.id, proof }).await?;
         let greeting: Greeting = read(&self.next(self.step + JUDGEMENT).await?)?;
-        if !proofs.are_right(Side::Accepter, greeting.proof) || !judge(group, &self.link).await {
+        if !proofs.are_right(HandshakeSide::Accepter, greeting.proof)
+            || !judge(group, &self.link).await
+        {
             return Err(CloseReason::GroupRefused);
         }
-        let ours = Introduction::new(group, &self.link);
+        let ours = LocalBondHello::new(group, &self.link);
         self.say(&ours.hello).await?;
         if let Err(reason) = self.compare(group, &ours.hello, &greeting.hello).await {
-            // What was said must arrive, so that the other side can see for itself.
+            // The `Hello` must arrive, so that the peer detects the mismatch too.
             self.writer.finish();
             let _ = self.next(self.step).await;
             return Err(reason);
@@ -188,10 +197,14 @@ impl Meeting {
         Ok(made)
     }
 
-    async fn accept(&mut self, group: &Arc<Group>, claim: &Claim) -> Result<Made, CloseReason> {
+    async fn accept(
+        &mut self,
+        group: &Arc<BondGroup>,
+        claim: &Claim,
+    ) -> Result<EstablishedBond, CloseReason> {
         let peer = self.link.peer();
         let proofs = Proofs::new(&group.secret, group.id, &self.link, peer, group.local);
-        if !proofs.are_right(Side::Opener, claim.proof) {
+        if !proofs.are_right(HandshakeSide::Opener, claim.proof) {
             return Err(CloseReason::GroupRefused);
         }
         if group.prefers_own(&peer) {
@@ -200,25 +213,25 @@ impl Meeting {
         if !judge(group, &self.link).await {
             return Err(CloseReason::GroupRefused);
         }
-        let ours = Introduction::new(group, &self.link);
-        let proof = proofs.of(Side::Accepter);
+        let ours = LocalBondHello::new(group, &self.link);
+        let proof = proofs.of(HandshakeSide::Accepter);
         let greeting = Greeting { proof, hello: ours.hello.clone() };
         self.say(&greeting).await?;
         let theirs: Hello = read(&self.next(self.step + JUDGEMENT).await?)?;
         self.compare(group, &ours.hello, &theirs).await?;
         let id = proofs.bond_id(theirs.number, ours.hello.number);
         let made = ours.meet(&self.link, theirs, peer, id);
-        // The first frame in the queue.
+        // Queued before the bond is published, so that it is the first message.
         let said = made.bond.line().send(&BondMessage::Welcome);
         said.map_err(|_| CloseReason::UnexpectedClose)?;
         group.join(&made.bond, made.version).await?;
         Ok(made)
     }
 
-    /// Two members that cannot be bonded part.
+    /// Refuses the bond if the configurations differ, or if both sides are observers.
     async fn compare(
         &mut self,
-        group: &Group,
+        group: &BondGroup,
         ours: &Hello,
         theirs: &Hello,
     ) -> Result<(), CloseReason> {
@@ -227,7 +240,7 @@ impl Meeting {
             return Err(CloseReason::GroupMismatch);
         }
         if ours.observer && theirs.observer {
-            // Neither has anything that the other one may take from it.
+            // Observers never replicate from each other.
             return Err(CloseReason::GroupRefused);
         }
         Ok(())
@@ -257,13 +270,13 @@ impl Meeting {
 
     fn end(
         mut self,
-        group: &Arc<Group>,
-        made: Result<Made, CloseReason>,
-    ) -> Result<Session, CloseReason> {
+        group: &Arc<BondGroup>,
+        made: Result<EstablishedBond, CloseReason>,
+    ) -> Result<BondStream, CloseReason> {
         match made {
-            Ok(Made { bond, frames, log_slot, .. }) => {
+            Ok(EstablishedBond { bond, frames, log_slot, .. }) => {
                 let Self { reader, writer, .. } = self;
-                Ok(Session { group: group.clone(), bond, reader, writer, frames, log_slot })
+                Ok(BondStream { group: group.clone(), bond, reader, writer, frames, log_slot })
             }
             Err(reason) => {
                 self.refuse(reason);

@@ -8,7 +8,7 @@ use tokio::{sync::mpsc, time::timeout};
 use super::{
     append,
     bond::{Bond, BondEvent},
-    group::Group,
+    group::BondGroup,
     protocol::BondMessage,
 };
 use crate::{
@@ -21,8 +21,8 @@ use crate::{
 const GOODBYE: Duration = Duration::from_millis(200);
 
 /// A new bond, and both directions of its stream.
-pub(super) struct Session {
-    pub(super) group: Arc<Group>,
+pub(super) struct BondStream {
+    pub(super) group: Arc<BondGroup>,
     pub(super) bond: Bond,
     pub(super) reader: MessageReader,
     pub(super) writer: MessageWriter,
@@ -30,7 +30,7 @@ pub(super) struct Session {
     pub(super) log_slot: LogSlot,
 }
 
-impl Session {
+impl BondStream {
     /// Serves the bond until it ends, then removes it from the group.
     pub(super) async fn run(self) -> CloseReason {
         let Self { group, bond, mut reader, mut writer, mut frames, log_slot } = self;
@@ -73,7 +73,7 @@ async fn write(
 }
 
 /// Passes the peer's messages to the group's worker, until the stream or the worker ends.
-async fn read(group: &Group, mut bond: Bond, reader: &mut MessageReader) -> CloseReason {
+async fn read(group: &BondGroup, mut bond: Bond, reader: &mut MessageReader) -> CloseReason {
     loop {
         let message = match reader.next_bytes().await {
             Ok(Some(message)) => message,
@@ -102,10 +102,9 @@ async fn read(group: &Group, mut bond: Bond, reader: &mut MessageReader) -> Clos
     }
 }
 
-/// Takes the streams that the member opens for appends. One that opens another has given up the
-/// one before.
+/// Accepts the member's append streams. A new stream cancels the one before.
 async fn take_appends(
-    group: &Group,
+    group: &BondGroup,
     from: MemberId,
     mut slot: LogSlot,
     tasks: &Tasks,
@@ -115,7 +114,7 @@ async fn take_appends(
         let (send, recv) = match slot.accept().await {
             Ok(stream) => stream,
             Err(error) => {
-                tracing::debug!(%error, "no more appends");
+                tracing::debug!(%error, "cannot accept append streams");
                 return CloseReason::UnexpectedClose;
             }
         };
@@ -128,7 +127,7 @@ async fn take_appends(
     }
 }
 
-/// Why a stream has ended, by what reading or writing it says.
+/// Maps a read or write error to the reason why the stream has ended.
 pub(super) fn reason_of(error: &MessageError) -> CloseReason {
     match error {
         error if error.is_violation() => CloseReason::ProtocolViolation,

@@ -1,4 +1,4 @@
-//! Seeking a bond with a peer, and making it again whenever it ends.
+//! Dials a peer to establish a bond, and dials again whenever the bond ends.
 
 use std::{sync::Arc, time::Duration};
 
@@ -9,52 +9,52 @@ use tokio::{
 };
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::{group::Group, meet, session::Session};
+use super::{establish, group::BondGroup, stream::BondStream};
 use crate::{
     id::PeerId,
     transport::{CloseReason, DialError},
 };
 
-/// The one with the larger id waits for the other one to begin.
+/// The time that the node with the larger id waits for its peer to dial; then it dials itself.
 const HEAD_START: Duration = Duration::from_millis(500);
-/// The first pause between two attempts, and the longest.
+/// The first pause between two attempts; it doubles up to `LONGEST_PAUSE`.
 const PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
-/// The pause after a refusal that another attempt will hardly change.
+/// The pause after a refusal that is likely to repeat.
 const REFUSED_PAUSE: Duration = Duration::from_secs(5);
-/// A bond that lasted this long was a success: the next failure is a new one.
+/// A bond that has lasted this long resets the backoff.
 const STABLE_AFTER: Duration = Duration::from_secs(5);
 
-/// A peer that is sought, as long as this is kept.
-pub(super) struct Sought {
+/// The handle of a peer's dialer; dropping it stops the dialing.
+pub(super) struct BondDialerHandle {
     nudge: Arc<Notify>,
     _stop: DropGuard,
 }
 
-impl Sought {
+impl BondDialerHandle {
     pub(super) fn nudge(&self) {
         self.nudge.notify_one();
     }
 }
 
-pub(super) fn begin(group: Arc<Group>, peer: PeerId) -> Sought {
+pub(super) fn begin(group: Arc<BondGroup>, peer: PeerId) -> BondDialerHandle {
     let (nudge, stop) = (Arc::new(Notify::new()), group.tasks.token().child_token());
-    let seeker = Seeker { peer, nudge: nudge.clone(), stop: stop.clone(), pause: PAUSE };
+    let seeker = BondDialer { peer, nudge: nudge.clone(), stop: stop.clone(), pause: PAUSE };
     let tasks = group.tasks.clone();
-    // It takes leave of the peer when it is cancelled.
+    // The task handles cancellation itself, to close the bond gracefully.
     tasks.spawn_uncancelled("groups.seek", async move { seeker.run(group).await });
-    Sought { nudge, _stop: stop.drop_guard() }
+    BondDialerHandle { nudge, _stop: stop.drop_guard() }
 }
 
-struct Seeker {
+struct BondDialer {
     peer: PeerId,
     nudge: Arc<Notify>,
     stop: CancellationToken,
     pause: Duration,
 }
 
-impl Seeker {
-    async fn run(mut self, group: Arc<Group>) {
+impl BondDialer {
+    async fn run(mut self, group: Arc<BondGroup>) {
         let stop = self.stop.clone();
         while let Some(attempt) = stop.run_until_cancelled(Box::pin(self.attempt(&group))).await {
             let reason = match attempt {
@@ -75,8 +75,8 @@ impl Seeker {
         }
     }
 
-    /// One attempt, as soon as it is this side's turn.
-    async fn attempt(&self, group: &Arc<Group>) -> Result<Session, CloseReason> {
+    /// Dials once, when there is no bond and the node with the smaller id has had its head start.
+    async fn attempt(&self, group: &Arc<BondGroup>) -> Result<BondStream, CloseReason> {
         loop {
             group.unbonded(&self.peer).await;
             if group.local < self.peer {
@@ -92,10 +92,10 @@ impl Seeker {
             DialError::Refused(reason) => reason,
             _ => CloseReason::TimedOut,
         })?;
-        meet::open(group, link).await
+        establish::open(group, link).await
     }
 
-    async fn wait(&mut self, group: &Group, reason: CloseReason) {
+    async fn wait(&mut self, group: &BondGroup, reason: CloseReason) {
         let pause = match reason {
             CloseReason::GroupRefused
             | CloseReason::GroupMismatch
