@@ -1,36 +1,40 @@
-//! What a formation is told once.
+//! The configuration of a formation.
 
 use std::time::Duration;
 
 use crate::groups::raft::Timing;
 
-/// What a formation is told once. Times have the defaults of the design.
+/// The configuration of a formation. The worker lengthens most of the default timeouts for groups
+/// with a long leader lease.
 #[derive(Clone, Debug)]
 pub(crate) struct Config {
     /// `Strict(n)`; `None` is elastic.
     pub(crate) strict: Option<usize>,
     pub(crate) max_voters: usize,
-    /// This node only reads.
+    /// True if this node only reads.
     pub(crate) observer: bool,
-    /// This node would rather not vote.
+    /// True if this node prefers not to vote.
     pub(crate) reluctant: bool,
-    /// The times of an incarnation that this node founds.
+    /// The Raft timing of an incarnation that this node founds.
     pub(crate) timing: Timing,
-    /// How long others are looked for before anything is founded without them.
+    /// The longest wait for other candidates to bond before this node may found without them.
     pub(crate) bootstrap_delay: Duration,
-    /// The date at which the formation is made, in microseconds since 1970.
+    /// The time at which the formation is created, in microseconds since 1970.
     pub(crate) date_us: u64,
-    /// How much later each next candidate founds.
+    /// The founding delay that this node adds for each idle candidate with a smaller `PeerId`.
     pub(crate) turn: Duration,
     /// The longest time that a founder waits for more voters than it needs.
     pub(crate) gather_for: Duration,
-    /// A founder or joiner whose log is empty gives up after so long without a leader.
+    /// The time without a leader after which a node leaves and becomes idle again. Applies while
+    /// its log is empty, or while the founding has too few voters to have opened.
     pub(crate) abandon_after: Duration,
-    /// A leader that has not opened dissolves after so long.
+    /// The time after which a leader dissolves an incarnation that has not opened, so that the
+    /// group is founded again.
     pub(crate) dissolve_after: Duration,
-    /// What was asked for is asked for again after so long.
+    /// The interval at which requests and proposals are repeated.
     pub(crate) retry: Duration,
-    /// A loser whose winner is not seen for so long takes its yielding back.
+    /// The time after which a yield is withdrawn if the winner is not seen. An observer of an
+    /// elastic group waits equally long for a voter before it leaves for a new founding.
     pub(crate) winner_gone_after: Duration,
 }
 
@@ -53,13 +57,14 @@ impl Config {
         }
     }
 
-    /// How many of so many shall vote: at most `max_voters`, an odd number when three or more.
+    /// Returns [`wanted_voters`] for the configured `max_voters`.
     pub(crate) fn voters_of(&self, members: usize) -> usize {
         wanted_voters(members, self.max_voters)
     }
 }
 
-/// How many of so many members shall vote.
+/// Returns the target number of voters among `members`: at most `max_voters`, and odd if it is
+/// three or more.
 pub(crate) fn wanted_voters(members: usize, max_voters: usize) -> usize {
     let most = members.min(max_voters);
     if most < 3 { most } else { most - (most + 1) % 2 }

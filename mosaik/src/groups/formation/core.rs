@@ -1,4 +1,4 @@
-//! The value that is told and asks: what is common to all phases.
+//! The formation state machine: input handling and the state that all phases share.
 
 use std::{fmt, time::Duration};
 
@@ -9,9 +9,9 @@ use super::{
     config::Config,
     effect::{Discarded, Effect, FormationEvent},
     input::{Input, RaftView},
-    message::{Ending, Message},
-    peers::{Ended, Peers},
-    stages::{Parting, Phase, Tenure},
+    message::{IncarnationEnd, Message},
+    peers::{EndedIncarnations, Peers},
+    phase::{MemberPhase, PartingPhase, Phase},
     status::{Stage, Status},
 };
 use crate::{
@@ -22,24 +22,25 @@ use crate::{
     id::PeerId,
 };
 
-/// How one node founds, joins and leaves incarnations of one group. See the module's protocol.
+/// Decides when this node founds, joins and leaves the incarnations of one group. `protocol.md`
+/// describes the protocol.
 pub(crate) struct Formation {
     pub(super) config: Config,
     pub(super) peer: PeerId,
     pub(super) me: MemberId,
     pub(super) peers: Peers,
-    pub(super) ended: Ended,
-    /// Who has given way to whom, by what their members said: a chain is followed when those in it
-    /// have moved on.
-    pub(super) yields: Ended,
-    /// `None` only while a rule holds it in its hands.
+    pub(super) ended: EndedIncarnations,
+    /// The yields reported in peers' statuses, kept so that a chain of yields can be followed after
+    /// those peers have left their incarnations.
+    pub(super) yields: EndedIncarnations,
+    /// `None` only during a phase transition.
     pub(super) phase: Option<Phase>,
     pub(super) raft: Option<RaftView>,
-    /// The times of the incarnation.
+    /// The Raft timing of the incarnation.
     pub(super) timing: Timing,
     pub(super) rng: StdRng,
     pub(super) started: Instant,
-    /// Since when it has been looked around for long enough.
+    /// The time at which the initial wait for other candidates ended.
     pub(super) ready_since: Option<Instant>,
     /// The time since which nothing keeps this node from founding.
     pub(super) unblocked_since: Option<Instant>,
@@ -51,7 +52,7 @@ pub(crate) struct Formation {
 }
 
 impl Formation {
-    /// `seed`: for nonces and incarnation ids.
+    /// Creates an idle formation. `seed` seeds the generator of nonces and incarnation ids.
     pub(crate) fn new(
         config: Config,
         peer: PeerId,
@@ -65,8 +66,8 @@ impl Formation {
             peer,
             me,
             peers: Peers::default(),
-            ended: Ended::default(),
-            yields: Ended::default(),
+            ended: EndedIncarnations::default(),
+            yields: EndedIncarnations::default(),
             phase: Some(Phase::Idle(now)),
             raft: None,
             rng: StdRng::from_seed(seed),
@@ -83,7 +84,7 @@ impl Formation {
         formation
     }
 
-    /// Takes in what has happened, and says what is to be done.
+    /// Handles an input and returns the effects to carry out.
     pub(crate) fn on(&mut self, input: Input, now: Instant) -> Vec<Effect> {
         self.now = self.now.max(now);
         self.take_in(input);
@@ -92,38 +93,39 @@ impl Formation {
         std::mem::take(&mut self.out)
     }
 
-    /// When it wants [`Input::Tick`]; `None` if there is nothing to wait for.
+    /// Returns the time of the next [`Input::Tick`], or `None` if no timer is pending.
     pub(crate) fn next_wakeup(&self) -> Option<Instant> {
         self.wake
     }
 
-    /// Who this node is at present.
+    /// Returns this node's current member id.
     pub(crate) fn me(&self) -> MemberId {
         self.me
     }
 
-    /// What has only read until now founds and votes from now on.
+    /// Turns an observer into a node that may found and vote.
     pub(crate) fn enlist(&mut self) {
         self.config.observer = false;
     }
 
-    /// Who else could take part in founding, and whether it is bonded; the others may be gone.
+    /// Returns the peers that could take part in founding, each with true if it is bonded. Those
+    /// that are not bonded may be gone.
     pub(crate) fn other_founders(&self) -> impl Iterator<Item = (&PeerId, bool)> {
         let others = self.peers.eligible(&self.peer);
         others.map(move |peer| (peer, self.peers.get(peer).is_some()))
     }
 
-    /// The incarnation that it has a Raft node of.
+    /// Returns the incarnation of the local Raft node, if there is one.
     pub(crate) fn incarnation(&self) -> Option<IncarnationId> {
         match self.phase.as_ref()? {
             Phase::Idle(_) => None,
             Phase::Entering(entering) => Some(entering.incarnation),
-            Phase::Member(tenure) => Some(tenure.incarnation),
+            Phase::Member(state) => Some(state.incarnation),
             Phase::Parting(parting) => Some(parting.incarnation),
         }
     }
 
-    /// What this node says of itself to a bond that comes up.
+    /// Returns this node's current status, as sent to a new bond.
     pub(crate) fn status(&self) -> Status {
         let stage = match &self.phase {
             None | Some(Phase::Idle(_)) => Stage::Idle,
@@ -158,7 +160,9 @@ impl Formation {
                 let leads = status.leads_open();
                 if peer != self.peer && self.peers.tell(peer, status) {
                     match (of, winner) {
-                        (Some(of), Some(winner)) => self.yields.insert(of, Ending::Yielded(winner)),
+                        (Some(of), Some(winner)) => {
+                            self.yields.insert(of, IncarnationEnd::Yielded(winner))
+                        }
                         (Some(of), None) if leads => self.yields.remove(of),
                         _ => {}
                     }
@@ -187,15 +191,15 @@ impl Formation {
         }
     }
 
-    /// The log has grown before it could be dropped: it stays.
+    /// Returns to the member phase because the log grew before it could be abandoned.
     fn kept(&mut self, incarnation: IncarnationId) {
         if matches!(&self.phase, Some(Phase::Parting(parting)) if parting.incarnation == incarnation)
         {
-            self.phase = Some(Phase::Member(Tenure::new(incarnation)));
+            self.phase = Some(Phase::Member(MemberPhase::new(incarnation)));
         }
     }
 
-    /// Tells a peer whose incarnation has ended that it has.
+    /// Sends `Gone` to the peer if its status names an incarnation that has ended.
     pub(super) fn correct(&mut self, peer: PeerId) {
         let incarnation = self.peers.get(&peer).and_then(|status| status.incarnation);
         let Some(incarnation) = incarnation else { return };
@@ -211,33 +215,33 @@ impl Formation {
         }
         let Some(phase) = self.phase.take() else { return };
         let phase = match phase {
-            Phase::Member(mut tenure) => {
-                let parted = self.heard_member(&mut tenure, from, message);
-                parted.map_or(Phase::Member(tenure), Phase::Parting)
+            Phase::Member(mut state) => {
+                let parted = self.heard_member(&mut state, from, message);
+                parted.map_or(Phase::Member(state), Phase::Parting)
             }
             phase => phase,
         };
         self.phase = Some(phase);
     }
 
-    fn gone(&mut self, incarnation: IncarnationId, ending: Ending) {
+    fn gone(&mut self, incarnation: IncarnationId, ending: IncarnationEnd) {
         if self.incarnation() != Some(incarnation) {
             self.ended.insert(incarnation, ending);
             return;
         }
         let Some(phase) = self.phase.take() else { return };
         let phase = match (phase, ending) {
-            (Phase::Entering(entering), Ending::Dissolved | Ending::Yielded(_)) => {
+            (Phase::Entering(entering), IncarnationEnd::Dissolved | IncarnationEnd::Yielded(_)) => {
                 Phase::Parting(self.abandon(entering.incarnation, None, Discarded::NotJoined))
             }
-            // One that has opened never dissolves, whoever says so.
-            (Phase::Member(tenure), Ending::Dissolved) if !self.is_open() => {
+            // An open incarnation never dissolves, so such a report about one is ignored.
+            (Phase::Member(state), IncarnationEnd::Dissolved) if !self.is_open() => {
                 self.ended.insert(incarnation, ending);
-                Phase::Parting(self.discard(tenure.incarnation, Discarded::Dissolved))
+                Phase::Parting(self.discard(state.incarnation, Discarded::Dissolved))
             }
-            (Phase::Member(mut tenure), Ending::Yielded(winner)) => {
-                tenure.yielded_told = Some(winner);
-                Phase::Member(tenure)
+            (Phase::Member(mut state), IncarnationEnd::Yielded(winner)) => {
+                state.yielded_told = Some(winner);
+                Phase::Member(state)
             }
             (phase, _) => phase,
         };
@@ -248,9 +252,9 @@ impl Formation {
         self.raft.as_ref().is_some_and(|view| view.open)
     }
 
-    /// Applies the rules of the phase until nothing changes any more.
+    /// Applies the rules of the current phase until the phase stops changing.
     fn settle(&mut self) {
-        // Idle, entering, member, parting: no more than that happen at once.
+        // One input leads through at most four phases: idle, entering, member, parting.
         for _ in 0..4 {
             self.wake = None;
             let Some(phase) = self.phase.take() else { return };
@@ -258,7 +262,7 @@ impl Formation {
             let phase = match phase {
                 Phase::Idle(idle) => self.settle_idle(idle),
                 Phase::Entering(entering) => self.settle_entering(entering),
-                Phase::Member(tenure) => self.settle_member(tenure),
+                Phase::Member(state) => self.settle_member(state),
                 Phase::Parting(parting) => Phase::Parting(parting),
             };
             let settled = before == std::mem::discriminant(&phase);
@@ -269,7 +273,8 @@ impl Formation {
         }
     }
 
-    /// Tells everybody what has changed; a leader's index alone at most every `retry`.
+    /// Broadcasts the status if it has changed. If only the index has changed, only a leader sends
+    /// it, at most once per `retry`.
     fn tell(&mut self) {
         if matches!(self.phase, Some(Phase::Parting(_))) {
             return;
@@ -302,9 +307,9 @@ impl Formation {
         self.out.push(Effect::Event(event));
     }
 
-    /// Some rule waits for this moment.
+    /// Requests a tick at `at`, unless an earlier one is already requested.
     pub(super) fn wake_at(&mut self, at: Instant) {
-        // Never again at once, whatever the rules say.
+        // The minimum delay prevents a busy loop.
         let at = at.max(self.now + Duration::from_millis(1));
         self.wake = Some(self.wake.map_or(at, |before| before.min(at)));
     }
@@ -313,22 +318,26 @@ impl Formation {
         self.rng.random()
     }
 
-    /// Leaves an incarnation, whatever is in the log.
-    pub(super) fn discard(&mut self, incarnation: IncarnationId, reason: Discarded) -> Parting {
+    /// Leaves an incarnation unconditionally.
+    pub(super) fn discard(
+        &mut self,
+        incarnation: IncarnationId,
+        reason: Discarded,
+    ) -> PartingPhase {
         self.out.push(Effect::Discard { incarnation, reason });
         self.event(FormationEvent::Left { incarnation, reason });
-        Parting { incarnation }
+        PartingPhase { incarnation }
     }
 
-    /// Leaves an incarnation if the log still ends there.
+    /// Leaves an incarnation if the log still ends at `log_end`.
     pub(super) fn abandon(
         &mut self,
         incarnation: IncarnationId,
         log_end: Option<u64>,
         reason: Discarded,
-    ) -> Parting {
+    ) -> PartingPhase {
         self.out.push(Effect::Abandon { incarnation, log_end, reason });
-        Parting { incarnation }
+        PartingPhase { incarnation }
     }
 }
 

@@ -1,4 +1,4 @@
-//! What a formation wants done.
+//! The effects and events that a formation produces.
 
 use super::{message::Message, status::Status};
 use crate::{
@@ -9,87 +9,91 @@ use crate::{
     id::PeerId,
 };
 
-/// What a formation wants done, in this order.
+/// An action that a formation asks of the worker. Effects must be carried out in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
     Send {
         to: PeerId,
         message: Message,
     },
-    /// To everybody bonded; what a bond that comes later is told, until the next one.
+    /// Sends the status to all bonded peers, and to each new bond until the next status.
     Tell(Status),
-    /// Starts a Raft node with an empty log. The founder initializes it with itself as the only voter.
+    /// Starts a Raft node with an empty log. The founder initializes it with itself as the only
+    /// voter.
     Start {
         incarnation: IncarnationId,
         timing: Timing,
         is_founder: bool,
     },
-    /// Shut Raft down, drop the log, take a new session, and answer with `Input::Renewed`.
+    /// Stops Raft, drops the log and starts a new session. The worker responds with
+    /// `Input::Renewed`.
     Discard {
         incarnation: IncarnationId,
         reason: Discarded,
     },
-    /// The same, but only if the log still ends at `log_end`. That has to be decided in the log
-    /// itself, under its lock: from then on it takes no entry. If it has grown: `Input::Kept`.
+    /// Like `Discard`, but only if the log still ends at `log_end`. The log must check this under
+    /// its lock, and accept no entry afterwards. If it has grown, the worker responds with
+    /// `Input::Kept`.
     ///
-    /// Founding for `Strict(n)` rests on this: what was acknowledged to a leader as stored is
-    /// never abandoned.
+    /// The safety of `Strict(n)` depends on this: a node never leaves on the basis of a view that
+    /// lacks an entry which it has acknowledged.
     Abandon {
         incarnation: IncarnationId,
         log_end: Option<u64>,
         reason: Discarded,
     },
-    /// Log this, as the leader. It is asked for again if it does not show in a view.
+    /// Proposes a log entry as the leader. Repeated until a Raft view shows the result.
     Propose(Proposal),
-    /// For the autopilot: this peer wants to be a learner. Told again and again until it is one.
+    /// Passes a join request to the autopilot. Repeated until the peer is a learner.
     AddMember(MemberId),
     Event(FormationEvent),
 }
 
-/// What a formation wants logged.
+/// A control entry that a formation proposes to the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Proposal {
-    /// Every voter has stored the membership: commands may come. No effect after `Dissolve`.
+    /// Ends the founding: the incarnation accepts commands. No effect after `Dissolve`.
     Open,
-    /// It never opens. No effect after `Open`.
+    /// Cancels the founding: the incarnation never opens. No effect after `Open`.
     Dissolve,
-    /// Gives way to the winner: no command that is logged later is applied. The last one counts;
-    /// one that names the own incarnation takes it back.
+    /// Yields to the winner: commands that are logged later are not applied. The last `Yield`
+    /// counts, and one that names its own incarnation withdraws the yield.
     Yield { winner: IncarnationId },
 }
 
-/// Why a node left an incarnation.
+/// The reason for which a node left an incarnation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Discarded {
-    /// The founding came to nothing: no leader was seen in time.
+    /// The founding failed because no leader was seen in time.
     NoLeader,
-    /// It committed that it never opens, or cannot open any more.
+    /// The founding was dissolved, or lost its leader before it could open.
     Dissolved,
-    /// The leader took this node out of the membership.
+    /// The leader removed this node from the membership.
     Removed,
-    /// The one that it wanted to join is not there any more.
+    /// The incarnation ended or lost its leader while this node was joining it.
     NotJoined,
-    /// It only reads, those who vote are gone, and somebody wants to begin anew.
+    /// This node is an observer, the voters are gone, and other nodes wait to found again.
     Deserted,
-    /// Its Raft node has stopped at an error.
+    /// The local Raft node stopped with an error.
     Failed,
-    /// It has given way to another, or cannot commit anything any more while another is alive.
+    /// The incarnation yielded, or lost its quorum for good while another one is alive.
     Yielded { winner: IncarnationId },
 }
 
-/// What the application is told.
+/// An event that the worker logs or reports to the application.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FormationEvent {
-    /// Takes part in a founding.
+    /// This node founds an incarnation, or joins one that is not open yet. `voters` is the expected
+    /// number of voters.
     Founding {
         incarnation: IncarnationId,
         voters: usize,
     },
-    /// Asks to be taken in.
+    /// This node asks to join an open incarnation.
     Joining {
         incarnation: IncarnationId,
     },
-    /// Its log holds something: it is a member.
+    /// This node stored its first log entry, and is now a member.
     Entered {
         incarnation: IncarnationId,
     },
@@ -108,18 +112,18 @@ pub(crate) enum FormationEvent {
         dead: usize,
         voters: usize,
     },
-    /// Another incarnation is alive, and one of the two has to give way.
+    /// Another incarnation is alive, and one of the two must yield.
     RivalMet {
         ours: IncarnationId,
         theirs: IncarnationId,
     },
-    /// This node's incarnation gave way: its commands up to this index are not in the winner.
+    /// This node left `merged` for `kept`, which lacks the commands up to index `dropped`.
     Merged {
         kept: IncarnationId,
         merged: IncarnationId,
         dropped: u64,
     },
-    /// A winner that was not seen for long is not waited for any more.
+    /// The leader withdraws the yield because the winner was not seen for `winner_gone_after`.
     YieldWithdrawn {
         incarnation: IncarnationId,
     },

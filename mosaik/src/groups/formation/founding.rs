@@ -6,7 +6,7 @@ use tokio::time::Instant;
 use super::{
     core::Formation,
     effect::{Effect, FormationEvent},
-    stages::Phase,
+    phase::Phase,
 };
 use crate::groups::member::IncarnationId;
 
@@ -32,7 +32,7 @@ impl Formation {
         Phase::Idle(since)
     }
 
-    /// Founding waits until others had the time to be found.
+    /// Allows founding once all known candidates are bonded, or after `bootstrap_delay`.
     fn look_around(&mut self) {
         if self.ready_since.is_some() {
             return;
@@ -79,7 +79,8 @@ impl Formation {
         self.config.voters_of(1 + candidates.count()).max(self.config.strict.unwrap_or(1))
     }
 
-    /// `Strict(n)` is safe among 2n-1 nodes: any two sets of n of them share one.
+    /// Returns true if more than 2n-1 nodes could found a `Strict(n)` group. Only up to that number
+    /// do any two sets of n nodes overlap.
     fn sees_too_many(&mut self) -> bool {
         let Some(n) = self.config.strict else { return false };
         let seen = self.peers.count(&self.peer, n) + 1;

@@ -1,4 +1,4 @@
-//! What a formation is told.
+//! The inputs of a formation.
 
 use std::collections::BTreeSet;
 
@@ -8,12 +8,12 @@ use crate::{
     id::PeerId,
 };
 
-/// What a formation is told. Messages and statuses come from bonds in use, in order.
+/// An input to a formation. Messages and statuses come from each peer's current bond, in order.
 #[derive(Clone, Debug)]
 pub(crate) enum Input {
-    /// Who advertises the group in the catalog (this node may be among them).
+    /// The nodes that advertise the group in the catalog, possibly including this one.
     Candidates(BTreeSet<PeerId>),
-    /// Who of them has died: its process has ended, and it has not been started again.
+    /// The candidates whose process has ended and has not restarted.
     Dead(BTreeSet<PeerId>),
     /// A bond is up, or one has replaced another; the handshake carries the status.
     Bonded {
@@ -29,25 +29,25 @@ pub(crate) enum Input {
         from: PeerId,
         message: Message,
     },
-    /// What this node's Raft says; after every change of any field but the indices, and for those
-    /// about once a second.
+    /// The state of the local Raft node. Sent after every change, but only about once a second if
+    /// nothing but the indices changed.
     Raft(RaftView),
     /// The [`Effect::Abandon`](super::Effect::Abandon) of this incarnation came too late: the log
     /// has grown.
     Kept(IncarnationId),
-    /// An [`Effect::Discard`](super::Effect::Discard) or `Abandon` has been carried out: Raft is
-    /// down, the log is gone, and this is who the node is from now on.
+    /// An [`Effect::Discard`](super::Effect::Discard) or `Abandon` has completed: Raft is stopped,
+    /// the log is dropped, and the node has this new member id.
     Renewed(MemberId),
-    /// It is [`Formation::next_wakeup`](super::Formation::next_wakeup).
+    /// The time of [`Formation::next_wakeup`](super::Formation::next_wakeup) is reached.
     Tick,
 }
 
-/// Who takes part, as the last membership entry in the log says.
+/// The voters and learners of the last membership entry in the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Membership {
-    /// Where in the Raft log the entry is, ...
+    /// The Raft index of the entry.
     pub(crate) at: u64,
-    /// ... and the term of the leader that has logged it.
+    /// The term of the entry.
     pub(crate) term: u64,
     /// The voters: one set, or the two of a joint configuration; none in an empty log.
     pub(crate) configs: Vec<BTreeSet<MemberId>>,
@@ -64,7 +64,8 @@ impl Membership {
         self.learners.contains(member) || self.configs.iter().any(|voters| voters.contains(member))
     }
 
-    /// Whether nothing can be committed any more when these are no more.
+    /// Returns true if a voter set has no majority without the `dead` members, so that nothing can
+    /// be committed any more.
     pub(super) fn is_lost(&self, dead: impl Fn(&MemberId) -> bool) -> bool {
         self.configs.iter().any(|voters| {
             let alive = voters.iter().filter(|voter| !dead(voter)).count();
@@ -73,15 +74,15 @@ impl Membership {
     }
 }
 
-/// What this node's Raft says.
+/// The state of the local Raft node that a formation needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RaftView {
-    /// Who this Raft node is.
+    /// The member id of the Raft node.
     pub(crate) member: MemberId,
     pub(crate) incarnation: IncarnationId,
-    /// The present term.
+    /// The current term.
     pub(crate) term: u64,
-    /// The leader of the present term, as far as it is known; it need not be alive.
+    /// The leader of the current term, if known. It may be dead.
     pub(crate) leader: Option<MemberId>,
     /// This node leads, and has applied the first entry of its own term.
     pub(crate) leading: bool,
@@ -95,7 +96,7 @@ pub(crate) struct RaftView {
     pub(crate) open: bool,
     /// `Dissolve` has been applied, and no `Open` before it.
     pub(crate) dissolved: bool,
-    /// The last `Yield` applied.
+    /// The winner named by the last applied `Yield`.
     pub(crate) yielded_to: Option<IncarnationId>,
     pub(crate) membership: Membership,
     /// On a leader, until `open`: the members that have acknowledged `membership`, itself included.

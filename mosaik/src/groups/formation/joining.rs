@@ -1,10 +1,10 @@
-//! Entering: a Raft node with an empty log, as a founder or to join.
+//! The entering phase: a founder or joiner waits for its first log entry.
 
 use super::{
     core::Formation,
     effect::{Discarded, Effect, FormationEvent},
     message::Message,
-    stages::{Entering, Phase, Tenure},
+    phase::{EnteringPhase, MemberPhase, Phase},
 };
 use crate::{
     groups::{member::IncarnationId, raft::Timing},
@@ -26,7 +26,7 @@ impl Formation {
         Phase::Entering(self.entering(incarnation, founds))
     }
 
-    pub(super) fn entering(&mut self, incarnation: IncarnationId, founds: bool) -> Entering {
+    pub(super) fn entering(&mut self, incarnation: IncarnationId, founds: bool) -> EnteringPhase {
         self.raft = None;
         self.event(match founds {
             true => {
@@ -34,14 +34,14 @@ impl Formation {
             }
             false => FormationEvent::Joining { incarnation },
         });
-        Entering { incarnation, founds, leader_seen: self.now, ask_at: self.now }
+        EnteringPhase { incarnation, founds, leader_seen: self.now, ask_at: self.now }
     }
 
-    pub(super) fn settle_entering(&mut self, mut entering: Entering) -> Phase {
+    pub(super) fn settle_entering(&mut self, mut entering: EnteringPhase) -> Phase {
         let incarnation = entering.incarnation;
         if self.raft.as_ref().is_some_and(|view| view.log_end.is_some()) {
             self.event(FormationEvent::Entered { incarnation });
-            return Phase::Member(Tenure::new(incarnation));
+            return Phase::Member(MemberPhase::new(incarnation));
         }
         if let Some((leader, status)) = self.peers.leader_of(incarnation) {
             let (leader, yielded) = (*leader, status.yielded_to.is_some());
@@ -60,7 +60,7 @@ impl Formation {
         Phase::Entering(entering)
     }
 
-    fn ask(&mut self, entering: &mut Entering, leader: PeerId) {
+    fn ask(&mut self, entering: &mut EnteringPhase, leader: PeerId) {
         if self.now >= entering.ask_at {
             let incarnation = entering.incarnation;
             self.send(leader, Message::Join { incarnation, member: self.me });

@@ -1,45 +1,45 @@
-//! What formations say to each other over bonds.
+//! The messages that formations exchange over bonds.
 
 use serde::{Deserialize, Serialize};
 
 use crate::groups::member::{IncarnationId, MemberId};
 
-/// How an incarnation ended, which is so for ever.
+/// The way in which an incarnation ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Ending {
-    /// It committed that it never opened.
+pub(crate) enum IncarnationEnd {
+    /// It committed `Dissolve`, and never opened.
     Dissolved,
-    /// It committed that it gives way to another.
+    /// It committed a `Yield` to this winner.
     Yielded(IncarnationId),
 }
 
-/// What a contest of two incarnations is judged by.
+/// The figures that decide a contest between two incarnations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Standing {
+pub(crate) struct ContestScore {
     pub(crate) incarnation: IncarnationId,
     /// The last application index in its log.
     pub(crate) index: u64,
     pub(crate) voters: u16,
 }
 
-impl Standing {
+impl ContestScore {
     /// The longer log wins, then more voters, then the smaller id.
     pub(super) fn beats(&self, other: &Self) -> bool {
         (self.index, self.voters, other.incarnation) > (other.index, other.voters, self.incarnation)
     }
 }
 
-/// A message of one formation to another.
+/// A message from one node's formation to another's.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Message {
     /// This incarnation has ended.
-    Gone { incarnation: IncarnationId, ending: Ending },
-    /// To a leader: take me in; my log is empty.
+    Gone { incarnation: IncarnationId, ending: IncarnationEnd },
+    /// Asks the leader to add the sender, whose log is empty, as a learner.
     Join { incarnation: IncarnationId, member: MemberId },
-    /// From the leader of this term: the membership committed at `at` has you no more.
+    /// Sent by the leader of `term`: the membership committed at index `at` excludes `member`.
     Removed { incarnation: IncarnationId, member: MemberId, term: u64, at: u64 },
-    /// From the leader of one incarnation to that of another: one of us has to give way.
-    Challenge { nonce: u64, challenger: Standing, challenged: IncarnationId },
-    /// The answer of one that need not give way.
-    Prevail { nonce: u64, winner: Standing, loser: IncarnationId },
+    /// Starts a contest between the leaders of two incarnations. The loser yields.
+    Challenge { nonce: u64, challenger: ContestScore, challenged: IncarnationId },
+    /// The response to a `Challenge` if the challenged incarnation wins.
+    Prevail { nonce: u64, winner: ContestScore, loser: IncarnationId },
 }

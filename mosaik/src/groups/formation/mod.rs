@@ -6,12 +6,12 @@ mod effect;
 mod founding;
 mod input;
 mod joining;
+mod member_phase;
 mod message;
 mod peers;
+mod phase;
 mod rivals;
-mod stages;
 mod status;
-mod tenure;
 
 #[cfg(test)]
 mod sim;

@@ -1,9 +1,9 @@
-//! Who is bonded, what they last said of themselves, and which of their lives are over.
+//! The statuses and past sessions of peers, and the incarnations known to have ended.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{
-    message::Ending,
+    message::IncarnationEnd,
     status::{Stage, Status},
 };
 use crate::{
@@ -11,34 +11,35 @@ use crate::{
     id::PeerId,
 };
 
-/// So many peers are remembered, bonded or not.
+/// The most peers that are remembered, bonded or not. Beyond it, one that is not bonded is
+/// forgotten.
 const MAX_PEERS: usize = 1024;
-/// So many former lives of one peer are remembered.
+/// The most past sessions that are remembered per peer. Beyond it, the oldest is forgotten.
 const MAX_LIVES: usize = 16;
-/// So many ended incarnations are remembered.
+/// The most ended incarnations that are remembered. Beyond it, the oldest is forgotten.
 const MAX_ENDED: usize = 64;
 
-/// What is known of peers that are, or once were, bonded.
+/// The group's candidates, and the state of the peers that are or were bonded.
 #[derive(Debug, Default)]
 pub(super) struct Peers {
     bonded: BTreeMap<PeerId, Status>,
-    lives: BTreeMap<PeerId, Lives>,
+    lives: BTreeMap<PeerId, PeerSessionHistory>,
     observers: BTreeSet<PeerId>,
-    /// Who advertises the group.
+    /// The nodes that advertise the group.
     pub(super) candidates: BTreeSet<PeerId>,
-    /// Who has died, of those that advertise it still.
+    /// The candidates whose process has ended.
     pub(super) dead: BTreeSet<PeerId>,
 }
 
 #[derive(Debug)]
-struct Lives {
+struct PeerSessionHistory {
     present: u64,
     over: VecDeque<u64>,
 }
 
 impl Peers {
-    /// Takes in what a bonded peer says of itself. False if it is not worth anything: about
-    /// somebody else, or from a life that is known to be over.
+    /// Records the status of a bonded peer. Ignores it and returns false if it describes another
+    /// peer or a session that has ended.
     pub(super) fn tell(&mut self, from: PeerId, status: Status) -> bool {
         if !status.member.is_of(&from) || !self.is_present(&from, status.member.session()) {
             return false;
@@ -73,7 +74,7 @@ impl Peers {
                 self.observers.remove(&stranger);
             }
         }
-        self.lives.insert(*peer, Lives { present: session, over: VecDeque::new() });
+        self.lives.insert(*peer, PeerSessionHistory { present: session, over: VecDeque::new() });
         true
     }
 
@@ -89,33 +90,33 @@ impl Peers {
         self.bonded.iter()
     }
 
-    /// The peer has been seen in a later life: this log is gone.
+    /// Returns true if the member's node was last seen with another session, so its log is gone.
     pub(super) fn is_dead(&self, member: &MemberId) -> bool {
         self.lives
             .iter()
             .any(|(peer, lives)| member.is_of(peer) && lives.present != member.session())
     }
 
-    /// Returns true if the log of a member is gone, or nobody would wait for the member to found a
-    /// group: its process has died, or discovery has forgotten its node.
+    /// Returns true if the member's log is gone, or if no founder would wait for the member: its
+    /// process has died, or discovery has forgotten its node.
     pub(super) fn is_forgotten(&self, member: &MemberId) -> bool {
         let is_candidate = |peer: &PeerId| !self.dead.contains(peer) && member.is_of(peer);
         let is_bonded = || self.bonded.values().any(|status| status.member.is_same_peer(member));
         self.is_dead(member) || !self.candidates.iter().any(is_candidate) && !is_bonded()
     }
 
-    /// Every peer that could take part in founding, as far as this node can know, without itself.
+    /// Returns all known peers that could take part in founding, excluding this node.
     pub(super) fn eligible<'a>(&'a self, me: &'a PeerId) -> impl Iterator<Item = &'a PeerId> {
         let bonded = self.bonded.keys();
         let others = self.candidates.iter().filter(|peer| !self.bonded.contains_key(*peer));
         bonded.chain(others).filter(move |peer| *peer != me && !self.observers.contains(*peer))
     }
 
-    /// How many others count where a strict group of `founders` is to be founded.
+    /// Returns the number of peers that count towards the 2n-1 limit of `Strict(founders)`.
     ///
-    /// The dead take part in nothing. But what they have founded may live on without them, out of
-    /// sight: they are left out only where too few are silent for that, since it takes a majority of
-    /// at least `founders` voters.
+    /// Dead peers cannot found, but an incarnation that they founded may survive among unreachable
+    /// peers. They are therefore excluded only if the unreachable peers are too few to be a
+    /// majority of `founders` voters.
     pub(super) fn count(&self, me: &PeerId, founders: usize) -> usize {
         let (bonded, others): (Vec<_>, Vec<_>) =
             self.eligible(me).partition(|peer| self.bonded.contains_key(*peer));
@@ -124,12 +125,12 @@ impl Peers {
         bonded.len() + counted
     }
 
-    /// Bonded peers that could found now.
+    /// Returns the bonded peers that can found now.
     pub(super) fn founders(&self) -> impl Iterator<Item = &PeerId> {
         self.bonded.iter().filter(|(_, status)| status.may_found()).map(|(peer, _)| peer)
     }
 
-    /// There is at least one candidate beside this node, and each of them is bonded.
+    /// Returns true if there are other candidates and all of them are bonded.
     pub(super) fn all_answered(&self, me: &PeerId) -> bool {
         let mut others = self.candidates.iter().filter(|peer| *peer != me).peekable();
         others.peek().is_some() && others.all(|peer| self.bonded.contains_key(peer))
@@ -147,7 +148,7 @@ impl Peers {
         foundings.min_by_key(|(_, incarnation)| *incarnation)
     }
 
-    /// Somebody who leads this incarnation at present.
+    /// Returns a bonded peer that reports itself as the leader of this incarnation.
     pub(super) fn leader_of(&self, incarnation: IncarnationId) -> Option<(&PeerId, &Status)> {
         self.bonded.iter().find(|(_, status)| {
             status.leading
@@ -156,7 +157,7 @@ impl Peers {
         })
     }
 
-    /// The leader whose incarnation is the best one to join, if any: what would win a contest.
+    /// Returns the leader of the open incarnation that would win a contest, if there is one.
     pub(super) fn best_to_join(&self) -> Option<(&PeerId, IncarnationId)> {
         self.bonded
             .iter()
@@ -170,15 +171,15 @@ impl Peers {
     }
 }
 
-/// Incarnations that are known to have ended, and how; the last few.
+/// The last [`MAX_ENDED`] incarnations known to have ended, and how each ended.
 #[derive(Debug, Default)]
-pub(super) struct Ended {
+pub(super) struct EndedIncarnations {
     order: VecDeque<IncarnationId>,
-    endings: BTreeMap<IncarnationId, Ending>,
+    endings: BTreeMap<IncarnationId, IncarnationEnd>,
 }
 
-impl Ended {
-    pub(super) fn insert(&mut self, incarnation: IncarnationId, ending: Ending) {
+impl EndedIncarnations {
+    pub(super) fn insert(&mut self, incarnation: IncarnationId, ending: IncarnationEnd) {
         if self.endings.insert(incarnation, ending).is_none() {
             self.order.push_back(incarnation);
         }
@@ -189,13 +190,13 @@ impl Ended {
         }
     }
 
-    /// A yielding that was taken back.
+    /// Forgets an incarnation that has withdrawn its yield.
     pub(super) fn remove(&mut self, incarnation: IncarnationId) {
         self.order.retain(|other| *other != incarnation);
         self.endings.remove(&incarnation);
     }
 
-    pub(super) fn get(&self, incarnation: IncarnationId) -> Option<Ending> {
+    pub(super) fn get(&self, incarnation: IncarnationId) -> Option<IncarnationEnd> {
         self.endings.get(&incarnation).copied()
     }
 }

@@ -1,4 +1,4 @@
-//! A member: two incarnations meet, and one gives way.
+//! Contests between incarnations of one group: when two meet, one yields.
 
 use std::collections::BTreeSet;
 
@@ -8,86 +8,90 @@ use super::{
     core::Formation,
     effect::{Discarded, FormationEvent, Proposal},
     input::RaftView,
-    message::{Ending, Message, Standing},
-    stages::{Challenge, Parting, Tenure},
+    message::{ContestScore, IncarnationEnd, Message},
+    phase::{Challenge, MemberPhase, PartingPhase},
 };
 use crate::{groups::member::IncarnationId, id::PeerId};
 
-/// So many rivals are remembered as told of.
+/// The most rivals reported with `RivalMet` per incarnation. Further ones are not reported.
 const MAX_TOLD: usize = 64;
 
-/// Where a chain of incarnations that gave way ends.
+/// The end of a chain of yields.
 enum Winner {
-    /// Here, with a leader.
+    /// An open incarnation whose leader is bonded.
     Alive(IncarnationId),
-    /// Nowhere: it comes back to where it began. The smallest of those in it.
+    /// The chain runs into a cycle. Holds the smallest id in the chain.
     Cycle(IncarnationId),
-    /// Out of sight.
+    /// An incarnation with no bonded leader that accepts commands, and no known yield.
     Unseen,
 }
 
 impl Formation {
-    /// Whom this incarnation has given way to, if it has.
-    pub(super) fn gave_way(&self, tenure: &Tenure, view: &RaftView) -> Option<IncarnationId> {
-        let told = tenure.yielded_told.filter(|_| self.is_leaderless(tenure, view));
-        // One that names itself has taken it back.
-        view.yielded_to.filter(|winner| *winner != tenure.incarnation).or(told)
+    /// Returns the winner if this incarnation has yielded.
+    pub(super) fn gave_way(&self, state: &MemberPhase, view: &RaftView) -> Option<IncarnationId> {
+        let told = state.yielded_told.filter(|_| self.is_leaderless(state, view));
+        // A `Yield` that names its own incarnation is a withdrawal.
+        view.yielded_to.filter(|winner| *winner != state.incarnation).or(told)
     }
 
-    pub(super) fn is_leaderless(&self, tenure: &Tenure, view: &RaftView) -> bool {
-        !view.leading && self.peers.leader_of(tenure.incarnation).is_none()
+    pub(super) fn is_leaderless(&self, state: &MemberPhase, view: &RaftView) -> bool {
+        !view.leading && self.peers.leader_of(state.incarnation).is_none()
     }
 
-    /// What there is to do about other incarnations.
-    pub(super) fn rivalry(&mut self, tenure: &mut Tenure, view: &RaftView) -> Option<Parting> {
-        if let Some(winner) = self.gave_way(tenure, view) {
-            return self.follow(tenure, view, winner);
+    /// Applies the rules for rivals: follows a yield, holds a contest, or leaves if stuck.
+    pub(super) fn rivalry(
+        &mut self,
+        state: &mut MemberPhase,
+        view: &RaftView,
+    ) -> Option<PartingPhase> {
+        if let Some(winner) = self.gave_way(state, view) {
+            return self.follow(state, view, winner);
         }
-        tenure.winner_seen = None;
+        state.winner_seen = None;
         if view.yielded_to.is_some() {
-            self.ended.remove(tenure.incarnation);
+            self.ended.remove(state.incarnation);
         }
         let rivals: Vec<(PeerId, IncarnationId)> = self
             .peers
             .bonded()
             .filter(|(_, status)| status.leads_open())
             .filter_map(|(peer, status)| Some((*peer, status.incarnation?)))
-            .filter(|(_, incarnation)| *incarnation != tenure.incarnation)
+            .filter(|(_, incarnation)| *incarnation != state.incarnation)
             .collect();
         if rivals.is_empty() {
-            tenure.stuck_since = None;
-            tenure.challenge = None;
+            state.stuck_since = None;
+            state.challenge = None;
             return None;
         }
         if view.leading && view.open {
-            tenure.stuck_since = None;
-            self.contest(tenure, view, &rivals);
+            state.stuck_since = None;
+            self.contest(state, view, &rivals);
             return None;
         }
-        self.stuck(tenure, view)
+        self.stuck(state, view)
     }
 
-    /// The smaller id asks; one rival at a time, any of them.
+    /// Challenges the rivals with a larger incarnation id, one at a time, chosen at random.
     fn contest(
         &mut self,
-        tenure: &mut Tenure,
+        state: &mut MemberPhase,
         view: &RaftView,
         rivals: &[(PeerId, IncarnationId)],
     ) {
-        let ours = tenure.incarnation;
+        let ours = state.incarnation;
         for (_, theirs) in rivals {
-            if tenure.rivals_told.len() < MAX_TOLD && tenure.rivals_told.insert(*theirs) {
+            if state.rivals_told.len() < MAX_TOLD && state.rivals_told.insert(*theirs) {
                 self.event(FormationEvent::RivalMet { ours, theirs: *theirs });
             }
         }
-        if self.is_yielding(tenure) {
+        if self.is_yielding(state) {
             return;
         }
         let larger: Vec<_> = rivals.iter().filter(|(_, theirs)| ours < *theirs).collect();
         if larger.is_empty() {
             return;
         }
-        if let Some(challenge) = &tenure.challenge {
+        if let Some(challenge) = &state.challenge {
             let waits = larger.iter().any(|(_, theirs)| *theirs == challenge.rival);
             if waits && self.now < challenge.again_at {
                 self.wake_at(challenge.again_at);
@@ -96,17 +100,17 @@ impl Formation {
         }
         let (peer, rival) = *larger[self.rng.random_range(0..larger.len())];
         let nonce = self.nonce();
-        let challenger = standing(tenure, view);
+        let challenger = score(state, view);
         self.send(peer, Message::Challenge { nonce, challenger, challenged: rival });
         let again_at = self.now + self.config.retry;
-        tenure.challenge = Some(Challenge { nonce, rival, again_at });
+        state.challenge = Some(Challenge { nonce, rival, again_at });
         self.wake_at(again_at);
     }
 
-    /// A yielding was proposed, and may still be committed.
-    fn is_yielding(&mut self, tenure: &Tenure) -> bool {
-        let Some((Proposal::Yield { winner }, at)) = tenure.proposed else { return false };
-        if winner == tenure.incarnation {
+    /// Returns true if a `Yield` was proposed and may still be committed.
+    fn is_yielding(&mut self, state: &MemberPhase) -> bool {
+        let Some((Proposal::Yield { winner }, at)) = state.proposed else { return false };
+        if winner == state.incarnation {
             return false;
         }
         let until = at + self.config.dissolve_after;
@@ -116,80 +120,82 @@ impl Formation {
         self.now < until
     }
 
-    /// The challenged one judges, by what it was told and by what is here now.
+    /// Handles a `Challenge`: yields if the challenger's score beats the current local one, and
+    /// responds with `Prevail` otherwise.
     pub(super) fn challenged(
         &mut self,
-        tenure: &mut Tenure,
+        state: &mut MemberPhase,
         view: &RaftView,
         from: PeerId,
         nonce: u64,
-        challenger: Standing,
+        challenger: ContestScore,
     ) {
-        let able = view.leading && view.open && self.gave_way(tenure, view).is_none();
-        if !able || self.is_yielding(tenure) || challenger.incarnation == tenure.incarnation {
+        let able = view.leading && view.open && self.gave_way(state, view).is_none();
+        if !able || self.is_yielding(state) || challenger.incarnation == state.incarnation {
             return;
         }
-        let winner = standing(tenure, view);
+        let winner = score(state, view);
         if challenger.beats(&winner) {
-            self.propose_once(tenure, Proposal::Yield { winner: challenger.incarnation });
+            self.propose_once(state, Proposal::Yield { winner: challenger.incarnation });
         } else {
             let loser = challenger.incarnation;
             self.send(from, Message::Prevail { nonce, winner, loser });
         }
     }
 
-    /// The challenged one need not give way, so this one does.
+    /// Handles a `Prevail`: yields if it is the response to the pending challenge.
     pub(super) fn lost_contest(
         &mut self,
-        tenure: &mut Tenure,
+        state: &mut MemberPhase,
         view: &RaftView,
         nonce: u64,
-        winner: Standing,
+        winner: ContestScore,
     ) {
-        let asked = tenure.challenge.as_ref().is_some_and(|challenge| {
+        let asked = state.challenge.as_ref().is_some_and(|challenge| {
             challenge.nonce == nonce
                 && challenge.rival == winner.incarnation
                 && self.now < challenge.again_at
         });
-        let able = view.leading && view.open && self.gave_way(tenure, view).is_none();
-        if asked && able && !self.is_yielding(tenure) {
-            tenure.challenge = None;
-            self.propose_once(tenure, Proposal::Yield { winner: winner.incarnation });
+        let able = view.leading && view.open && self.gave_way(state, view).is_none();
+        if asked && able && !self.is_yielding(state) {
+            state.challenge = None;
+            self.propose_once(state, Proposal::Yield { winner: winner.incarnation });
         }
     }
 
-    /// It has given way: its log is kept until a winner is there that is alive.
+    /// Keeps the log after a yield until a winner is seen alive, then leaves. The leader withdraws
+    /// the yield if the winner stays unseen, or to break a cycle.
     fn follow(
         &mut self,
-        tenure: &mut Tenure,
+        state: &mut MemberPhase,
         view: &RaftView,
         winner: IncarnationId,
-    ) -> Option<Parting> {
-        let ours = tenure.incarnation;
-        let seen = *tenure.winner_seen.get_or_insert(self.now);
+    ) -> Option<PartingPhase> {
+        let ours = state.incarnation;
+        let seen = *state.winner_seen.get_or_insert(self.now);
         let take_back = Proposal::Yield { winner: ours };
         match self.end_of_chain(ours, winner) {
             Winner::Alive(kept) => {
-                // The others first: they need the leader to hear of it.
+                // The leader leaves last, because the followers learn of the yield from it.
                 if view.leading && self.now < seen + self.config.retry {
                     self.wake_at(seen + self.config.retry);
                     return None;
                 }
-                self.ended.insert(ours, Ending::Yielded(winner));
+                self.ended.insert(ours, IncarnationEnd::Yielded(winner));
                 Some(self.give_way(ours, kept, view))
             }
             Winner::Cycle(smallest) if smallest == ours && view.leading => {
-                self.propose_once(tenure, take_back);
+                self.propose_once(state, take_back);
                 None
             }
             Winner::Cycle(_) | Winner::Unseen => {
                 let until = seen + self.config.winner_gone_after;
                 if view.leading && self.now >= until {
-                    let proposed = tenure.proposed.map(|(proposal, _)| proposal);
+                    let proposed = state.proposed.map(|(proposal, _)| proposal);
                     if proposed != Some(take_back) {
                         self.event(FormationEvent::YieldWithdrawn { incarnation: ours });
                     }
-                    self.propose_once(tenure, take_back);
+                    self.propose_once(state, take_back);
                 } else if view.leading {
                     self.wake_at(until);
                 }
@@ -198,7 +204,12 @@ impl Formation {
         }
     }
 
-    fn give_way(&mut self, merged: IncarnationId, kept: IncarnationId, view: &RaftView) -> Parting {
+    fn give_way(
+        &mut self,
+        merged: IncarnationId,
+        kept: IncarnationId,
+        view: &RaftView,
+    ) -> PartingPhase {
         self.event(FormationEvent::Merged { kept, merged, dropped: view.applied });
         self.discard(merged, Discarded::Yielded { winner: kept })
     }
@@ -215,7 +226,7 @@ impl Formation {
                 status.yielded_to.filter(|_| status.incarnation == Some(at))
             });
             let remembered = match self.ended.get(at).or_else(|| self.yields.get(at)) {
-                Some(Ending::Yielded(next)) => Some(next),
+                Some(IncarnationEnd::Yielded(next)) => Some(next),
                 _ => None,
             };
             match told.or(remembered) {
@@ -226,22 +237,22 @@ impl Formation {
         passed.first().map_or(Winner::Unseen, |smallest| Winner::Cycle(*smallest))
     }
 
-    /// A rival is alive, and this incarnation may be past help.
-    fn stuck(&mut self, tenure: &mut Tenure, view: &RaftView) -> Option<Parting> {
-        let ours = tenure.incarnation;
+    /// Leaves for an open rival if this incarnation cannot make progress.
+    fn stuck(&mut self, state: &mut MemberPhase, view: &RaftView) -> Option<PartingPhase> {
+        let ours = state.incarnation;
         let kept = self.peers.best_to_join().map(|(_, incarnation)| incarnation)?;
         let lost = view.membership.is_lost(|member| self.peers.is_dead(member));
         if lost && kept != ours {
-            // It can commit nothing any more, not even that it yields.
+            // Without a quorum, not even `Yield` can be committed.
             return Some(self.give_way(ours, kept, view));
         }
-        // An elastic founder that never saw it open, and whose log holds no command.
+        // An elastic founding that has not opened here and holds no command is safe to leave.
         let empty = !view.open && view.logged == 0 && self.config.strict.is_none();
-        if !empty || !self.is_leaderless(tenure, view) {
-            tenure.stuck_since = None;
+        if !empty || !self.is_leaderless(state, view) {
+            state.stuck_since = None;
             return None;
         }
-        let until = *tenure.stuck_since.get_or_insert(self.now) + self.config.dissolve_after;
+        let until = *state.stuck_since.get_or_insert(self.now) + self.config.dissolve_after;
         if self.now >= until {
             return Some(self.abandon(ours, view.log_end, Discarded::NoLeader));
         }
@@ -250,9 +261,9 @@ impl Formation {
     }
 }
 
-fn standing(tenure: &Tenure, view: &RaftView) -> Standing {
-    Standing {
-        incarnation: tenure.incarnation,
+fn score(state: &MemberPhase, view: &RaftView) -> ContestScore {
+    ContestScore {
+        incarnation: state.incarnation,
         index: view.logged,
         voters: u16::try_from(view.membership.voters().len()).unwrap_or(u16::MAX),
     }

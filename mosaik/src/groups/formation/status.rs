@@ -1,4 +1,4 @@
-//! What a member says of itself to everybody whom it is bonded with.
+//! The status that a node sends to its bonded peers.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,50 +7,50 @@ use crate::groups::{
     raft::Timing,
 };
 
-/// How far a member is in the incarnation that it names.
+/// A node's progress in entering an incarnation, as its peers see it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Stage {
     /// In no incarnation.
     Idle,
     /// Founds or joins an incarnation that is not open; its log is empty.
     Founding,
-    /// Wants to be in the incarnation; its log is empty.
+    /// Joins an open incarnation; its log is empty.
     Joining,
-    /// Its log holds something.
+    /// Its log is not empty.
     Member,
 }
 
-/// What a member says of itself. It is told at the beginning of each bond, and when it changes.
+/// A node's state in the group, sent at the start of each bond and on each change.
 ///
-/// Who receives it takes it from the bond that is in use at present, in order. A member that names
-/// another [`MemberId`] than before says that the one before is dead.
+/// The receiver accepts statuses only from the current bond, in order. A new [`MemberId`] proves
+/// that the node's previous member is dead.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Status {
     pub(crate) member: MemberId,
     /// Only reads: neither founds nor votes.
     pub(crate) observer: bool,
-    /// Would rather not vote or lead.
+    /// Prefers not to vote or lead.
     pub(crate) reluctant: bool,
     pub(crate) stage: Stage,
     /// `None` exactly if idle.
     pub(crate) incarnation: Option<IncarnationId>,
-    /// Whom it follows, as far as it knows; itself included.
+    /// The leader known to the node, which may be the node itself.
     pub(crate) leader: Option<MemberId>,
-    /// It leads, and has applied the first entry of its own term.
+    /// The node leads, and has applied the first entry of its own term.
     pub(crate) leading: bool,
-    /// The incarnation takes commands.
+    /// The incarnation has opened for commands.
     pub(crate) open: bool,
-    /// It takes none any more: it has given way to this one.
+    /// The winner, if the incarnation has yielded and so accepts no more commands.
     pub(crate) yielded_to: Option<IncarnationId>,
-    /// The last application index in its log; exact only from a leader, and then about a second old.
+    /// The last application index in its log. Only a leader keeps it current, to about a second.
     pub(crate) index: u64,
     pub(crate) voters: u16,
-    /// The times of the incarnation, which who joins it takes; in none, its own.
+    /// The Raft timing of the incarnation, which joiners adopt. An idle node sends its own.
     pub(crate) timing: Timing,
 }
 
 impl Status {
-    /// The incarnation, if this member can no longer be thought out of it.
+    /// Returns the incarnation if the node is one of its founders or members.
     pub(super) fn inside(&self) -> Option<IncarnationId> {
         match self.stage {
             Stage::Founding | Stage::Member => self.incarnation,
@@ -58,12 +58,12 @@ impl Status {
         }
     }
 
-    /// It leads an incarnation that takes commands.
+    /// Returns true if the node leads an incarnation that accepts commands.
     pub(super) fn leads_open(&self) -> bool {
         self.leading && self.open && self.yielded_to.is_none() && self.stage == Stage::Member
     }
 
-    /// Could take part in a founding now.
+    /// Returns true if the node can take part in a founding now.
     pub(super) fn may_found(&self) -> bool {
         !self.observer && self.stage == Stage::Idle
     }

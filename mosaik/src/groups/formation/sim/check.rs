@@ -1,4 +1,4 @@
-//! What must hold at the end of a run.
+//! The invariants that are checked at the end of a run.
 
 use std::{collections::BTreeSet, time::Duration};
 

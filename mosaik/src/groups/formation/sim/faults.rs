@@ -1,4 +1,4 @@
-//! What is done to the hosts and the network between them.
+//! The faults injected into hosts and the network.
 
 use std::collections::BTreeSet;
 

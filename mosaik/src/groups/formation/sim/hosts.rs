@@ -1,4 +1,4 @@
-//! The hosts: what becomes of the effects of their formations, and how they start and end.
+//! Starts and stops hosts, and carries out the effects of their formations.
 
 use std::collections::BTreeSet;
 

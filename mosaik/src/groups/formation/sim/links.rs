@@ -1,4 +1,4 @@
-//! What gets from one host to another, and the bonds between them.
+//! Message delivery and bonds between hosts.
 
 use std::time::Duration;
 

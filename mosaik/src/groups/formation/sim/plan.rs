@@ -1,4 +1,4 @@
-//! What a run is about, by its seed alone.
+//! The scenario of a run, derived from its seed alone.
 
 use std::time::Duration;
 

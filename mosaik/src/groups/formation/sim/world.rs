@@ -1,4 +1,4 @@
-//! What there is, and what happens next.
+//! The state and the event loop of the simulation.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,9 +1,8 @@
-//! Single rules of formations, one node at a time: what it does about what it is told. What comes of
-//! all of them together is the simulation's.
+//! Tests of single formation rules on one node. The simulation tests the rules together.
 
 mod founding;
+mod member_phase;
 mod rivals;
-mod tenure;
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -11,8 +10,8 @@ use iroh::SecretKey;
 use tokio::time::Instant;
 
 use super::{
-    message::{Ending, Standing},
-    stages::{Phase, Tenure},
+    message::{ContestScore, IncarnationEnd},
+    phase::{MemberPhase, Phase},
     *,
 };
 use crate::{
@@ -117,7 +116,7 @@ impl Node {
     /// One that is in an incarnation, as Raft says.
     fn inside(place: usize, config: Config, view: RaftView) -> Self {
         let mut node = Self::new(place, config);
-        node.formation.phase = Some(Phase::Member(Tenure::new(view.incarnation)));
+        node.formation.phase = Some(Phase::Member(MemberPhase::new(view.incarnation)));
         node.view(view);
         node
     }

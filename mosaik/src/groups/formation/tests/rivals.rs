@@ -6,13 +6,13 @@ fn led(place: usize, of: u64, index: u64) -> RaftView {
     RaftView { logged: index, applied: index, ..led_by(place, incarnation(of)) }
 }
 
-fn standing(of: u64, index: u64) -> Standing {
-    Standing { incarnation: incarnation(of), index, voters: 3 }
+fn score(of: u64, index: u64) -> ContestScore {
+    ContestScore { incarnation: incarnation(of), index, voters: 3 }
 }
 
 fn challenge(of: u64, index: u64, challenged: u64) -> Message {
     let challenged = incarnation(challenged);
-    Message::Challenge { nonce: 7, challenger: standing(of, index), challenged }
+    Message::Challenge { nonce: 7, challenger: score(of, index), challenged }
 }
 
 const fn yields(winner: IncarnationId) -> Proposal {
@@ -26,7 +26,7 @@ fn the_older_incarnation_challenges_the_younger_one() {
     let [(3, Message::Challenge { challenger, challenged, .. })] = asked[..] else {
         panic!("{asked:?}")
     };
-    assert_eq!((challenger, challenged), (standing(1, 10), incarnation(2)));
+    assert_eq!((challenger, challenged), (score(1, 10), incarnation(2)));
     assert_eq!(said(&older.waits(ms(900))), []);
     assert_eq!(said(&older.waits(ms(200))).len(), 1);
     let mut younger = Node::inside(0, elastic(), led(0, 2, 10));
@@ -43,7 +43,7 @@ fn the_challenged_one_judges_by_what_is_there_now() {
         (proposed(&effects), said(&effects))
     };
     assert_eq!(judged(1, 11), (vec![yields(incarnation(1))], vec![]));
-    let prevails = Message::Prevail { nonce: 7, winner: standing(5, 10), loser: incarnation(1) };
+    let prevails = Message::Prevail { nonce: 7, winner: score(5, 10), loser: incarnation(1) };
     assert_eq!(judged(1, 9), (vec![], vec![(3, prevails)]));
     // Of equals the older one.
     assert_eq!(judged(1, 10), (vec![yields(incarnation(1))], vec![]));
@@ -62,8 +62,7 @@ fn a_challenge_is_nothing_to_who_does_not_lead_or_is_not_meant() {
 
 #[test]
 fn who_has_challenged_yields_to_the_answer_to_that_in_time() {
-    let prevails =
-        |nonce| Message::Prevail { nonce, winner: standing(2, 20), loser: incarnation(1) };
+    let prevails = |nonce| Message::Prevail { nonce, winner: score(2, 20), loser: incarnation(1) };
     let challenged = || {
         let mut node = Node::inside(0, elastic(), led(0, 1, 10));
         let asked = said(&node.bonded(leading(3, incarnation(2))));

@@ -46,7 +46,7 @@ fn with_voters(configs: &[&[usize]], mut view: RaftView) -> RaftView {
 fn an_elastic_group_opens_at_once_or_waits_a_second_for_the_candidates_in_sight() {
     for (candidates, delay) in [(0, 0), (2, 1000)] {
         let mut node = Node::new(0, elastic());
-        node.formation.phase = Some(Phase::Member(Tenure::new(OURS())));
+        node.formation.phase = Some(Phase::Member(MemberPhase::new(OURS())));
         (1..=candidates).for_each(|place| drop(node.bonded(idle(place))));
         let at_once = node.view(with_voters(&[&[0]], closed(&[0])));
         assert_eq!(proposed(&at_once).is_empty(), delay > 0);
@@ -84,7 +84,7 @@ fn a_member_leaves_a_leaderless_founding_only_before_its_promise() {
 
 #[test]
 fn nobody_can_say_that_an_open_group_was_dissolved() {
-    let gone = || Message::Gone { incarnation: OURS(), ending: Ending::Dissolved };
+    let gone = || Message::Gone { incarnation: OURS(), ending: IncarnationEnd::Dissolved };
     let mut node = Node::inside(0, strict(3), following(0, 1, OURS()));
     node.bonded(leading(1, OURS()));
     assert_eq!(discarded(&node.hears(1, gone())), None);

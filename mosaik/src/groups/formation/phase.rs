@@ -1,4 +1,4 @@
-//! Where a node stands between being alone and being a member.
+//! The phases of a formation and their state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,60 +7,60 @@ use tokio::time::Instant;
 use super::effect::Proposal;
 use crate::groups::member::{IncarnationId, MemberId};
 
-/// Where a node stands. Each variant has its rules in a file of its own.
+/// The phase of a formation. Each variant names the files that hold its rules.
 #[derive(Debug)]
 pub(super) enum Phase {
     /// In no incarnation since this time (`founding.rs`).
     Idle(Instant),
     /// Has a Raft node with an empty log, as a founder or to join (`joining.rs`).
-    Entering(Entering),
-    /// Has something in its log (`tenure.rs`, `rivals.rs`).
-    Member(Tenure),
-    /// Has asked for its log to be dropped.
-    Parting(Parting),
+    Entering(EnteringPhase),
+    /// Has a log that is not empty (`member_phase.rs`, `rivals.rs`).
+    Member(MemberPhase),
+    /// Waits for the worker to drop the log.
+    Parting(PartingPhase),
 }
 
-/// Has a Raft node with an empty log.
+/// The state of a founder or joiner whose log is still empty.
 #[derive(Debug)]
-pub(super) struct Entering {
+pub(super) struct EnteringPhase {
     pub(super) incarnation: IncarnationId,
     /// The incarnation was not open when this node chose it.
     pub(super) founds: bool,
-    /// When a leader was last seen.
+    /// The time at which a leader was last seen.
     pub(super) leader_seen: Instant,
-    /// When the leader is asked again to take this node in.
+    /// The time of the next `Join` request.
     pub(super) ask_at: Instant,
 }
 
-/// Has something in its log.
+/// The state of a member of an incarnation.
 #[derive(Debug)]
-pub(super) struct Tenure {
+pub(super) struct MemberPhase {
     pub(super) incarnation: IncarnationId,
-    /// It has seen itself in the membership: if it is in it no more, it was removed.
+    /// True once a membership has included this node. From then on, absence means removal.
     pub(super) enrolled: bool,
     pub(super) leading_since: Option<Instant>,
-    /// What was proposed last, and when; forgotten when leadership ends.
+    /// The last proposal and its time. Cleared when leadership ends.
     pub(super) proposed: Option<(Proposal, Instant)>,
     /// The time since which an incarnation that is not open has had no leader.
     pub(super) leaderless_since: Option<Instant>,
-    /// `Open` was proposed in this leadership: `Dissolve` is not any more.
+    /// True once this leader has proposed `Open`. It then no longer proposes `Dissolve`.
     pub(super) opening: bool,
     pub(super) challenge: Option<Challenge>,
     pub(super) rivals_told: BTreeSet<IncarnationId>,
-    /// Whom it was told that they are removed, and when.
+    /// The time at which `Removed` was last sent to each removed member.
     pub(super) removals_told: BTreeMap<MemberId, Instant>,
-    /// When the winner that this one has yielded to was last seen alive.
+    /// The start of the wait for the winner to which this incarnation has yielded.
     pub(super) winner_seen: Option<Instant>,
-    /// Told by others that it has yielded, and committed it.
+    /// The winner of a committed yield that a peer reported with `Gone`.
     pub(super) yielded_told: Option<IncarnationId>,
     pub(super) lost_told: bool,
-    /// Since when it could be left for a living rival.
+    /// The time since which this elastic founding has had no leader while a rival is open.
     pub(super) stuck_since: Option<Instant>,
-    /// Since when nobody who votes was seen, while somebody waits to found.
+    /// The time since which this observer has seen no voter while other nodes wait to found.
     pub(super) deserted_since: Option<Instant>,
 }
 
-/// A challenge that waits for its answer.
+/// A challenge that waits for its response.
 #[derive(Debug)]
 pub(super) struct Challenge {
     pub(super) nonce: u64,
@@ -68,7 +68,7 @@ pub(super) struct Challenge {
     pub(super) again_at: Instant,
 }
 
-impl Tenure {
+impl MemberPhase {
     pub(super) fn new(incarnation: IncarnationId) -> Self {
         Self {
             incarnation,
@@ -89,8 +89,8 @@ impl Tenure {
     }
 }
 
-/// Has asked for its log to be dropped, and waits for a new session.
+/// The state of a node that waits for its log to be dropped and for a new session.
 #[derive(Debug)]
-pub(super) struct Parting {
+pub(super) struct PartingPhase {
     pub(super) incarnation: IncarnationId,
 }
