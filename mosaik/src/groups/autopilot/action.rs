@@ -1,31 +1,31 @@
-//! What an autopilot wants done.
+//! The actions that the autopilot plans, and their reasons.
 
 use std::{collections::BTreeSet, fmt};
 
 use crate::groups::member::MemberId;
 
-/// Why a membership is changed.
+/// The reason for a membership change or a leadership transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) enum Reason {
-    /// A leader before left a joint configuration.
+    /// A previous leader did not finish a joint configuration.
     Unfinished,
-    /// It asked to be taken in.
+    /// The node asked to join.
     Asked,
-    /// It has caught up, and was well for long enough.
+    /// The learner has caught up and has been healthy for long enough.
     Stable,
     /// There is an even number of voters.
     Even,
-    /// Its peer is here with another session: this log is gone.
+    /// The member's node is bonded with another session, so the member's log is gone.
     Restarted,
-    /// It has said that it goes.
+    /// The member announced that it is leaving.
     Leaving,
-    /// The operator wants it out.
+    /// The operator evicted the member.
     Evicted,
-    /// Its ticket has run out.
+    /// The member's ticket has expired.
     TicketExpired,
-    /// It did not acknowledge anything for too long.
+    /// The member acknowledged nothing for `evict_after`.
     Silent,
-    /// The leader would rather not lead.
+    /// The leader prefers not to lead.
     Reluctant,
 }
 
@@ -33,7 +33,7 @@ impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Unfinished => "a change of membership was not finished",
-            Self::Asked => "it asked to be taken in",
+            Self::Asked => "it asked to join",
             Self::Stable => "it has caught up and is stable",
             Self::Even => "the number of voters was even",
             Self::Restarted => "it has restarted without its log",
@@ -46,10 +46,10 @@ impl fmt::Display for Reason {
     }
 }
 
-/// What an autopilot wants done.
+/// A membership change or leadership transfer for the worker to carry out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
-    /// Leave the joint configuration (`AddVoterIds` of nobody).
+    /// Leaves the joint configuration (`AddVoterIds` with an empty set).
     FinishJoint {
         reason: Reason,
     },
@@ -57,8 +57,8 @@ pub(crate) enum Action {
         member: MemberId,
         reason: Reason,
     },
-    /// These shall vote and nobody else, by one joint change. Voters that are not among them stay
-    /// as learners, or leave the membership. `subjects`: whom the reason is about.
+    /// Replaces the voter set in one joint change. Former voters stay as learners if `retain` is
+    /// true, and are removed otherwise. `subjects` are the members that `reason` applies to.
     SetVoters {
         voters: BTreeSet<MemberId>,
         retain: bool,
@@ -69,7 +69,7 @@ pub(crate) enum Action {
         members: BTreeSet<MemberId>,
         reason: Reason,
     },
-    /// Hand leadership to this voter, which is well and has caught up.
+    /// Transfers leadership to this voter, which is healthy and has caught up.
     Transfer {
         to: MemberId,
         reason: Reason,

@@ -1,4 +1,4 @@
-//! Who is well, who has caught up, and who has to go: what a leader remembers of its members.
+//! Tracks which members are healthy, caught up or due for removal.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,30 +14,30 @@ use super::{
 };
 use crate::{groups::member::MemberId, id::PeerId};
 
-/// So many peers are remembered as evicted.
+/// The most peers that are remembered as evicted. Beyond it, the oldest eviction is forgotten.
 const MAX_EVICTED: usize = 256;
-/// An eviction so long ago is forgotten.
+/// The time after which an eviction is forgotten.
 const FORGET: Duration = Duration::from_secs(3_600);
 
-/// What a leader remembers of its members.
+/// The leader's history of its members' health and evictions.
 #[derive(Debug, Default)]
 pub(super) struct Health {
-    /// Since when each has been a member, as far as this leadership goes.
+    /// The time at which each member was first seen during this leadership.
     known_since: BTreeMap<MemberId, Instant>,
-    /// Since when each has been well and caught up without a break.
+    /// The time since which each member has been continuously healthy and caught up.
     well_since: BTreeMap<MemberId, Instant>,
-    evicted: BTreeMap<PeerId, Evicted>,
+    evicted: BTreeMap<PeerId, EvictionRecord>,
 }
 
 #[derive(Debug)]
-struct Evicted {
+struct EvictionRecord {
     times: u32,
     last: MemberId,
     at: Instant,
 }
 
 impl Health {
-    /// Another leadership: what was seen in the one before is out of date.
+    /// Clears the observations of the previous leadership. Evictions are kept.
     pub(super) fn begin(&mut self) {
         self.known_since.clear();
         self.well_since.clear();
@@ -58,7 +58,7 @@ impl Health {
         self.evicted.retain(|_, evicted| now.duration_since(evicted.at) < FORGET);
     }
 
-    /// Why this member should not be one, if anything speaks against it.
+    /// Returns the reason to remove this member, if there is one.
     pub(super) fn cause(
         &self,
         settings: &Settings,
@@ -85,14 +85,14 @@ impl Health {
         let silent = match (state.acknowledged, self.known_since.get(member)) {
             (None, None) => Duration::ZERO,
             (None, Some(since)) => now.duration_since(*since),
-            // What is older than this leadership says nothing.
+            // Silence before this leadership does not count.
             (Some(age), Some(since)) => age.min(now.duration_since(*since)),
             (Some(age), None) => age,
         };
         (silent >= settings.evict_after).then_some(Reason::Silent)
     }
 
-    /// Has been well and caught up for long enough to vote.
+    /// Returns true if the member has been healthy and caught up for long enough to vote.
     pub(super) fn is_stable(&self, settings: &Settings, member: &MemberId, now: Instant) -> bool {
         let evicted = self.evicted.iter().find(|(peer, _)| member.is_of(peer));
         let times = evicted.map_or(0, |(_, evicted)| evicted.times.min(20));
@@ -101,7 +101,7 @@ impl Health {
         self.well_since.get(member).is_some_and(|since| now.duration_since(*since) >= needed)
     }
 
-    /// Counted once for each life of its log.
+    /// Records an eviction of the member's node, once per member id.
     pub(super) fn evicted(&mut self, member: MemberId, now: Instant) {
         let Some(peer) = member.peer() else { return };
         if self.evicted.len() >= MAX_EVICTED && !self.evicted.contains_key(&peer) {
@@ -113,10 +113,11 @@ impl Health {
         match self.evicted.get_mut(&peer) {
             Some(before) if before.last == member => {}
             Some(before) => {
-                *before = Evicted { times: before.times.saturating_add(1), last: member, at: now };
+                *before =
+                    EvictionRecord { times: before.times.saturating_add(1), last: member, at: now };
             }
             None => {
-                self.evicted.insert(peer, Evicted { times: 1, last: member, at: now });
+                self.evicted.insert(peer, EvictionRecord { times: 1, last: member, at: now });
             }
         }
     }
@@ -126,7 +127,7 @@ pub(super) fn state(view: &View, member: &MemberId) -> Member {
     view.members.get(member).copied().unwrap_or_default()
 }
 
-/// The leader is well; others are as long as they acknowledge.
+/// Returns true if the member is healthy: it is the leader, or has acknowledged recently.
 pub(super) fn is_fresh(settings: &Settings, view: &View, member: &MemberId) -> bool {
     let acknowledged = state(view, member).acknowledged;
     *member == view.me || acknowledged.is_some_and(|age| age < settings.fresh)
@@ -137,7 +138,7 @@ pub(super) fn is_caught_up(settings: &Settings, view: &View, member: &MemberId) 
     *member == view.me || matched.is_some_and(|at| at.saturating_add(settings.lag) >= view.log_end)
 }
 
-/// Its peer is here with another session.
+/// Returns true if the member's node is bonded with another session.
 pub(super) fn has_restarted(view: &View, member: &MemberId) -> bool {
     view.alive.iter().any(|(peer, present)| member.is_of(peer) && present != member)
 }

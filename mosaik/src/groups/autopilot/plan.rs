@@ -1,4 +1,4 @@
-//! What a leader does about its group's membership.
+//! The rules by which a leader chooses the next membership change.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,7 +15,7 @@ use super::{
 };
 use crate::groups::{formation::wanted_voters, member::MemberId};
 
-/// What a leader does about its group's membership, one change at a time.
+/// Plans a leader's membership changes, one at a time.
 #[derive(Debug)]
 pub(crate) struct Autopilot {
     settings: Settings,
@@ -23,8 +23,8 @@ pub(crate) struct Autopilot {
     barred: BTreeMap<MemberId, Reason>,
     needed: BTreeSet<MemberId>,
     transferred: Option<Instant>,
-    /// The end of the log when this leader first saw the incarnation open. Only a learner that has
-    /// this much may vote: with less it could take the incarnation for a founding, and leave it.
+    /// The end of the log when this leader first saw the incarnation open. A learner must reach it
+    /// before it votes, or it could mistake the incarnation for a founding and leave it.
     opened_by: Option<u64>,
 }
 
@@ -39,7 +39,7 @@ impl Autopilot {
         self.settings.fresh = fresh;
     }
 
-    /// This node has become leader.
+    /// Resets the per-leadership state. Call it when this node becomes leader.
     pub(crate) fn begin(&mut self) {
         self.health.begin();
         self.barred.clear();
@@ -48,26 +48,26 @@ impl Autopilot {
         self.opened_by = None;
     }
 
-    /// Voters that should go, and keep their votes only because `Strict(n)` would have too few
-    /// without them; the others are a quorum. Their bonds may be closed; who can catch up first
-    /// replaces them.
+    /// Returns the voters that are due for removal, and stay only because `Strict(n)` needs n
+    /// voters. The others form a quorum, so the bonds to these may be closed. The first learners to
+    /// catch up replace them.
     pub(crate) fn barred(&self) -> &BTreeMap<MemberId, Reason> {
         &self.barred
     }
 
-    /// Whether a voter should go, and its vote is needed: without it nothing could be agreed on.
+    /// Returns true if the voter is due for removal, but there is no quorum without it.
     pub(crate) fn is_needed(&self, member: &MemberId) -> bool {
         self.needed.contains(member)
     }
 
-    /// Whether [`Autopilot::plan`] has to be asked from time to time (a few times a second), and not
-    /// only when the view has changed.
+    /// Returns true if [`Autopilot::plan`] must be called periodically (a few times a second), and
+    /// not only when the view changes.
     pub(crate) fn wants_ticks(view: &View) -> bool {
         let others = view.voters.union(&view.learners).any(|member| *member != view.me);
         others || view.joint || !view.joining.is_empty()
     }
 
-    /// Returns true if no change becomes due as long as all members stay well.
+    /// Returns true if no change becomes due as long as all members stay healthy.
     pub(crate) fn is_settled(&self, view: &View, now: Instant) -> bool {
         let spares = view.learners.iter().filter(|it| !health::is_observer(view, it)).count();
         let is_willing = |it: &MemberId| health::state(view, it).preference == Preference::Normal;
@@ -80,8 +80,8 @@ impl Autopilot {
             && (is_willing(&view.me) || !view.voters.iter().any(is_willing))
     }
 
-    /// What to do now: at most one change. To be asked again when it is done, or has failed; not
-    /// before.
+    /// Returns the next action, at most one. Call it again only after that action has completed or
+    /// failed.
     pub(crate) fn plan(&mut self, view: &View, now: Instant) -> Vec<Action> {
         self.health.observe(&self.settings, view, now);
         if view.open {
@@ -92,7 +92,7 @@ impl Autopilot {
             self.needed.clear();
             return Vec::new();
         }
-        // What was found out before holds until the change is made.
+        // `barred` and `needed` keep their values until the change is committed.
         if view.changing {
             return Vec::new();
         }
@@ -122,14 +122,14 @@ impl Autopilot {
         self.health.cause(&self.settings, view, member, now)
     }
 
-    /// Well, caught up, and nothing speaks against it.
+    /// Returns true if the member is healthy, caught up and not due for removal.
     fn is_good(&self, view: &View, member: &MemberId, now: Instant) -> bool {
         health::is_fresh(&self.settings, view, member)
             && health::is_caught_up(&self.settings, view, member)
             && self.cause(view, member, now).is_none()
     }
 
-    /// The learners that could vote at once, the most willing first.
+    /// Returns the learners that could vote at once, reluctant ones last.
     fn spares(&self, view: &View, now: Instant) -> Vec<MemberId> {
         let mut spares: Vec<MemberId> = view
             .learners
@@ -142,13 +142,13 @@ impl Autopilot {
         spares
     }
 
-    /// The change can be committed, and the group goes on after it.
+    /// Returns true if there is a healthy quorum both before and after the change to `voters`.
     fn is_safe(&self, view: &View, voters: &BTreeSet<MemberId>, now: Instant) -> bool {
         let answers = |it: &&MemberId| {
             health::is_fresh(&self.settings, view, it) && !health::has_restarted(view, it)
         };
         let before = view.voters.iter().filter(answers).count();
-        // The leader counts until it has handed on, whatever speaks against it.
+        // The leader counts until it has transferred leadership, even if it is due for removal.
         let stays = |it: &&MemberId| {
             answers(it) && (**it == view.me || self.cause(view, it, now).is_none())
         };
@@ -160,7 +160,8 @@ impl Autopilot {
         voters >= self.settings.strict.unwrap_or(1)
     }
 
-    /// A leader that has to go hands on; if there is nobody else who votes, somebody has to first.
+    /// Transfers leadership if the leader is due for removal. If it is the only voter, promotes a
+    /// learner first.
     fn step_down(&mut self, view: &View, now: Instant) -> Option<Action> {
         let reason = self.cause(view, &view.me, now)?;
         if let Some(to) = self.successor(view, now, |_| true) {
@@ -206,8 +207,8 @@ impl Autopilot {
         Some(Action::Transfer { to, reason })
     }
 
-    /// The other voters that should go, the surest reason first, and who would vote without each. A
-    /// learner that has caught up takes its place.
+    /// Returns the other voters that are due for removal, the most certain reason first. Each comes
+    /// with the resulting voter set, in which a caught-up learner, if any, replaces it.
     fn due(&self, view: &View, now: Instant) -> Vec<(Reason, MemberId, BTreeSet<MemberId>)> {
         let spare = self.spares(view, now).first().copied();
         let others = view.voters.iter().filter(|it| **it != view.me);
@@ -222,11 +223,11 @@ impl Autopilot {
         due
     }
 
-    /// Of those that should go, finds out who cannot be taken out as things are.
+    /// Recomputes `barred` and `needed`: the voters that are due for removal but must stay for now.
     fn bar(&mut self, view: &View, now: Instant) {
         let mut barred = BTreeMap::new();
         let mut needed = BTreeSet::new();
-        // A leader that has to go itself is not what others can rely on: the next one sees to it.
+        // A leader that is itself due for removal cannot be counted on, so its successor decides.
         let due = match self.cause(view, &view.me, now) {
             None => self.due(view, now),
             Some(_) => Vec::new(),
@@ -247,7 +248,7 @@ impl Autopilot {
         (self.barred, self.needed) = (barred, needed);
     }
 
-    /// One at a time.
+    /// Removes or replaces the first voter that is due for removal and can safely go.
     fn remove_voter(&mut self, view: &View, now: Instant) -> Option<Action> {
         let possible = |(reason, _, voters): &(Reason, MemberId, BTreeSet<MemberId>)| {
             let kept = self.settings.disk && *reason == Reason::Silent;
@@ -268,7 +269,7 @@ impl Autopilot {
         let reason = due.iter().map(|(reason, _)| *reason).min()?;
         let members: BTreeSet<MemberId> =
             due.iter().filter(|(other, _)| *other == reason).map(|(_, it)| *it).collect();
-        // Who went before it had anything of the log was hardly there.
+        // Removing a learner that never received an entry does not count as an eviction.
         let was_here = |it: &&MemberId| health::state(view, it).matched.is_some();
         if counts(reason) {
             members.iter().filter(was_here).for_each(|it| self.health.evicted(*it, now));
@@ -290,7 +291,8 @@ impl Autopilot {
         Some(Action::AddLearner { member, reason: Reason::Asked })
     }
 
-    /// As many as shall vote, if there are stable learners; an odd number at once where it can be.
+    /// Promotes stable learners in one change, up to the target number of voters. During founding,
+    /// a learner only needs to be healthy and caught up.
     fn promote(&self, view: &View, now: Instant) -> Option<Action> {
         let stable: Vec<MemberId> = self
             .spares(view, now)
@@ -309,7 +311,8 @@ impl Autopilot {
         })
     }
 
-    /// Of four voters the fourth adds nothing but another one that can fail.
+    /// Demotes one voter if there are more than the target number: four voters tolerate no more
+    /// failures than three.
     fn even_out(&self, view: &View, now: Instant) -> Option<Action> {
         let wanted = wanted_voters(view.voters.len(), self.settings.max_voters);
         let fewer = view.voters.len().saturating_sub(1);
@@ -340,7 +343,7 @@ impl Autopilot {
     }
 }
 
-/// Whether its peer has to be stable for longer before it votes again.
+/// Returns true if a removal for this reason doubles the peer's stabilization time.
 fn counts(reason: Reason) -> bool {
     matches!(reason, Reason::Silent | Reason::Restarted | Reason::Evicted)
 }

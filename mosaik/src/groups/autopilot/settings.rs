@@ -1,28 +1,29 @@
-//! What an autopilot is told once.
+//! The settings of the autopilot.
 
 use std::time::Duration;
 
-/// What an autopilot is told once.
+/// The limits and timeouts of the autopilot.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     /// `Strict(n)`: never fewer voters than n.
     pub(crate) strict: Option<usize>,
     pub(crate) max_voters: usize,
-    /// Logs are on disk: a voter that is silent comes back, and is only ever replaced.
+    /// True if logs are on disk. A silent voter may then return, so it is removed only if a learner
+    /// replaces it.
     pub(crate) disk: bool,
-    /// Who has acknowledged something within this time is well. About three heartbeats.
+    /// The time for which a member counts as healthy after an acknowledgement: a few heartbeats.
     pub(crate) fresh: Duration,
-    /// Who has acknowledged nothing for so long is taken out.
+    /// The time without an acknowledgement after which a member is removed.
     pub(crate) evict_after: Duration,
-    /// So long a learner must be well and caught up before it votes; doubled by each eviction of the
-    /// same peer, up to `stabilization_max`.
+    /// The time for which a learner must be healthy and caught up before it votes. Each eviction of
+    /// the same peer doubles it, up to `stabilization_max`.
     pub(crate) stabilization: Duration,
     pub(crate) stabilization_max: Duration,
-    /// So many entries behind is caught up.
+    /// The most log entries by which a member may lag and still count as caught up.
     pub(crate) lag: u64,
-    /// Members of a group, learners among them.
+    /// The most members of a group, including learners. Beyond it, nodes that ask to join wait.
     pub(crate) max_members: usize,
-    /// A leader that would rather not lead tries to hand on at most so often.
+    /// The shortest interval between a reluctant leader's attempts to transfer leadership.
     pub(crate) transfer_every: Duration,
 }
 

@@ -1,4 +1,4 @@
-//! What an autopilot judges by.
+//! The input of the autopilot.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -7,27 +7,27 @@ use std::{
 
 use crate::{groups::member::MemberId, id::PeerId};
 
-/// Whether a member would vote and lead.
+/// A member's willingness to vote and lead.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Preference {
     #[default]
     Normal,
-    /// Votes if there is nobody better, and hands leadership on.
+    /// Votes only if no willing member is available, and transfers leadership when it can.
     Reluctant,
     /// Never votes.
     Observer,
 }
 
-/// What an autopilot judges by: the leader's view of its group at one moment.
+/// The leader's view of its group at one moment, from which the autopilot plans.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct View {
     /// The leader, which is this node.
     pub(crate) me: MemberId,
-    /// The incarnation takes commands; before that it only grows.
+    /// True once the incarnation is open. Until then, members are only added and promoted.
     pub(crate) open: bool,
-    /// It has yielded to another incarnation; nothing is changed any more.
+    /// True if the incarnation has yielded, which stops all membership changes.
     pub(crate) yielded: bool,
-    /// All voters; of a joint configuration those of both halves.
+    /// All voters, including both sets of a joint configuration.
     pub(crate) voters: BTreeSet<MemberId>,
     pub(crate) learners: BTreeSet<MemberId>,
     /// The configuration is joint.
@@ -36,27 +36,27 @@ pub(crate) struct View {
     pub(crate) changing: bool,
     /// The Raft index of the leader's last entry.
     pub(crate) log_end: u64,
-    /// About voters and learners. Who is missing here has never been heard of.
+    /// The state of voters and learners. A member is absent if nothing is known about it.
     pub(crate) members: BTreeMap<MemberId, Member>,
-    /// Who wants to be a learner, and is none yet (`Effect::AddMember` of formation).
+    /// The nodes that asked to join and are not learners yet (the formation's `Effect::AddMember`).
     pub(crate) joining: BTreeSet<MemberId>,
-    /// Who bonded peers say they are at present: another session of the same peer proves the one
-    /// before dead.
+    /// The current member id of each bonded peer. A new session proves that the peer's previous
+    /// member is dead.
     pub(crate) alive: BTreeMap<PeerId, MemberId>,
 }
 
-/// What the leader knows of one member.
+/// The leader's view of one member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Member {
     /// Its log is known to equal the leader's up to this Raft index.
     pub(crate) matched: Option<u64>,
-    /// How long ago it acknowledged anything; `None`: never in this term.
+    /// The time since its last acknowledgement, or `None` if there was none in this term.
     pub(crate) acknowledged: Option<Duration>,
     pub(crate) preference: Preference,
-    /// A ticket has run out, leeway included.
+    /// One of its tickets has expired, leeway included.
     pub(crate) expired: bool,
-    /// It has said that it goes for good: a graceful stop with its log in memory, or `leave()`.
+    /// It announced that it leaves for good: a graceful stop with its log in memory, or `leave()`.
     pub(crate) leaving: bool,
-    /// The operator wants it out.
+    /// The operator has requested its eviction.
     pub(crate) evict: bool,
 }
