@@ -1,4 +1,4 @@
-//! A call, what is sent of several, and what becomes of one.
+//! Calls, batches of calls, and their outcomes.
 
 use bytes::Bytes;
 
@@ -16,7 +16,7 @@ pub(crate) enum Call {
 }
 
 impl Call {
-    /// How many commands there are: so many indices it takes.
+    /// Returns the number of commands, each of which takes one index.
     pub(crate) fn count(&self) -> u64 {
         match self {
             Self::One(_) => 1,
@@ -24,7 +24,7 @@ impl Call {
         }
     }
 
-    /// What they take together on their way and in the log, with the lengths that stand there.
+    /// Returns the size of the call on the wire and in the log, including length prefixes.
     pub(crate) fn bytes(&self) -> usize {
         let count = u32::try_from(self.count()).unwrap_or(u32::MAX);
         match self {
@@ -34,48 +34,49 @@ impl Call {
     }
 }
 
-/// Calls on their way to a leader.
+/// Consecutive calls that are sent to the leader together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Batch {
     pub(crate) session: SessionId,
-    /// The number of the first one.
+    /// The sequence number of the first call.
     pub(crate) first: u64,
-    /// How many there are.
+    /// The number of calls.
     pub(crate) calls: u64,
     pub(crate) run: EncodedRun,
 }
 
-/// When the caller is told.
+/// The point at which a call completes for its caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// Once the commands were applied here.
     Execute,
-    /// The same. Whoever is told of a time-out comes back for the answer, be the command committed or
-    /// not.
+    /// Like `Execute`, but a timeout is never reported as `Lagging`, so the caller can resume
+    /// waiting for the response even if the command is already committed.
     Answer,
     /// Once the leader has appended them.
     Feed,
 }
 
-/// What has become of a call.
+/// The outcome of a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Settled {
     /// Applied here; the index of the first command, and the encoded replies.
     Applied { index: Index, reply: Reply },
-    /// Applied here, but the answer could not be encoded.
+    /// Applied here, but the response could not be encoded.
     Undecodable { index: Index },
-    /// Committed, but no command of this machine: it changed nothing.
+    /// Committed, but the state machine could not decode the command, so nothing changed.
     Rejected { index: Index },
     /// Appended by the leader, the first command at this index.
     Appended { index: Index },
     /// Committed, and skipped because the machine panicked.
     Panicked { index: Index, message: Box<str> },
-    /// Given up before it was sent.
+    /// Timed out before it was sent, and will not be applied.
     Offline,
-    /// Not answered in time; it is still under way.
+    /// Timed out after it was sent, and may still be applied.
     Timeout,
-    /// Committed, and the answer is not known here. No later than at this index.
+    /// Committed at or before this index, but the response is not known here.
     Lagging { index: Index },
-    /// The group has forgotten the session in which it was sent: nobody knows.
+    /// The group has forgotten the call's client session. The call may or may not have been
+    /// applied.
     Lost,
 }

@@ -1,9 +1,10 @@
-//! What this node has asked of a group and was not answered yet.
+//! This node's unanswered calls to a group.
 //!
 //! A node opens a client session in the replicated state (Ongaro's dissertation, section 6.3) and
-//! numbers its calls. They go to the leader in order, again from the first unanswered one whenever
-//! the leader changes, and the state machine applies each number once. So a call has exactly one
-//! outcome however often it was sent.
+//! gives each call a sequence number. The proposer (`worker/proposer.rs`) sends the calls to the
+//! leader in order, and resends from the first unanswered one whenever the leader changes. The
+//! state machine applies each sequence number once, so a call has exactly one outcome however often
+//! it was sent.
 
 mod call;
 mod pending;

@@ -1,4 +1,4 @@
-//! A command that was not answered in time.
+//! The handle to a command that timed out.
 
 use std::{fmt, sync::Arc};
 
@@ -6,28 +6,27 @@ use crate::groups::{
     committed::CommittedMany, error::CommandError, group::Shared, machine::StateMachine,
 };
 
-/// A command that is under way although its caller was told that it took too long. See
-/// [`CommandError::Timeout`].
+/// A command that timed out and may still be applied. See [`CommandError::Timeout`].
 ///
-/// Dropping it gives up on the answer, not on the command.
+/// Dropping it discards the response, but does not cancel the command.
 pub struct Pending<M: StateMachine> {
     pub(crate) shared: Arc<Shared<M>>,
     pub(crate) id: u64,
-    /// How many commands there are.
+    /// The number of commands in the call.
     pub(crate) count: usize,
-    /// Whether anybody may come back for the outcome.
+    /// True while the queue keeps the outcome for this handle, which must release it on drop.
     pub(crate) kept: bool,
 }
 
 impl<M: StateMachine> Pending<M> {
-    /// Goes on waiting for the same command, for another `forward_timeout`. It is applied once,
-    /// however often this is called. Of one command there is one answer.
+    /// Waits for the same command for another `forward_timeout`. The command is applied once,
+    /// however often this is called. For a single command, the result holds one response.
     ///
-    /// Cancel safe in that the command stays under way; its answer is lost then.
+    /// Dropping the future does not cancel the command, but loses its response.
     ///
     /// # Errors
-    /// As those of [`Group::execute`](crate::groups::Group::execute), but never `Offline`; and
-    /// [`CommandError::Lost`] if the group has forgotten this node meanwhile.
+    /// Those of [`Group::execute`](crate::groups::Group::execute), except `Offline`. Returns
+    /// [`CommandError::Lost`] if the group has forgotten this node's client session meanwhile.
     pub async fn retry(mut self) -> Result<CommittedMany<M::Response>, CommandError<M>> {
         self.kept = false;
         self.shared.clone().resume(self.id, self.count).await

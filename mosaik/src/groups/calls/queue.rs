@@ -1,4 +1,4 @@
-//! Where handles leave their calls and the group's pump takes them from.
+//! The queue that passes calls from group handles to the proposer.
 
 use std::{
     fmt,
@@ -16,18 +16,19 @@ use tokio::{
 
 use super::{
     call::{Batch, Call, Kind, Settled},
-    unanswered::{Calls, Resumed, Told},
+    unanswered::{Calls, ResumeError, Told},
 };
 use crate::groups::{index::Index, state::SessionId};
 
-/// Calls of this node that may be unanswered at once; more wait until one is.
+/// The most unanswered calls of this node in one group. Beyond it, the next call waits.
 pub(crate) const MAX_CALLS: usize = 65_536;
-/// What their commands may take, in bytes; a call alone may always be made.
+/// The most bytes of commands in unanswered calls. Beyond it, the next call waits. An empty queue
+/// accepts a call of any size.
 pub(crate) const MAX_CALL_BYTES: usize = 256 * 1024 * 1024;
 
 pub(crate) type Waiter = oneshot::Sender<Settled>;
 
-/// A call that was taken in. Whoever drops this does not want to know the outcome.
+/// A call that the queue has accepted. Dropping this discards the outcome.
 #[derive(Debug)]
 pub(crate) struct Submitted {
     queue: Arc<Queue>,
@@ -37,9 +38,9 @@ pub(crate) struct Submitted {
 }
 
 impl Submitted {
-    /// The call's number, and its outcome; `None` if the group has ended.
+    /// Waits for the outcome and returns it with the call's id, or `None` if the group has ended.
     ///
-    /// After a time-out the caller may come back by the number, or has to say that it will not.
+    /// After a timeout, the caller must pass the id to [`Queue::resume`] or [`Queue::forget`].
     pub(crate) async fn outcome(mut self) -> Option<(u64, Settled)> {
         let settled = (&mut self.outcome).await;
         self.is_told = true;
@@ -55,19 +56,19 @@ impl Drop for Submitted {
     }
 }
 
-/// The calls of this node, shared by its handles, the pump that sends them, and the apply task
-/// that answers them.
+/// The calls of this node, shared by its handles, the proposer that sends them, and the apply task
+/// that completes them.
 pub(crate) struct Queue {
     calls: Mutex<Calls<Waiter>>,
-    /// There is something to send.
+    /// Wakes the proposer when there is something to send.
     wake: Notify,
-    /// A call has a deadline.
+    /// Wakes [`Queue::next_expiry`] when a deadline is added.
     deadline_added: Notify,
-    /// There is room again, for who is at the head of the line.
+    /// Wakes the first waiting caller when capacity is freed.
     room: Notify,
-    /// Where others wait for room, in order: small calls do not pass a large one by.
+    /// Orders the callers that wait for capacity, so that small calls do not overtake a large one.
     line: tokio::sync::Mutex<()>,
-    /// How many wait for room: those that come later wait behind them.
+    /// The number of callers that wait for capacity. New calls wait behind them.
     waiting: AtomicUsize,
     closed: AtomicBool,
 }
@@ -89,7 +90,7 @@ impl Queue {
         self.calls.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes a call in; gives it back if there is no room, or others wait for room.
+    /// Enqueues a call. Returns it as the error if the queue is full or others wait for capacity.
     pub(crate) fn submit(
         self: &Arc<Self>,
         call: Call,
@@ -130,8 +131,8 @@ impl Queue {
         Ok(Submitted { queue: self.clone(), id, outcome, is_told: false })
     }
 
-    /// As [`Queue::submit`], once there is room; the call does not come back if there is none in
-    /// time. Cancel safe: the call is not made then.
+    /// Like [`Queue::submit`], but waits for capacity. Drops the call and returns `None` if there
+    /// is none within `limit`. Cancel safe: a cancelled call is not enqueued.
     pub(crate) async fn submit_later(
         self: &Arc<Self>,
         mut call: Call,
@@ -139,7 +140,7 @@ impl Queue {
         limit: Duration,
     ) -> Option<Submitted> {
         let until = deadline(limit);
-        let _waiting = Waiting::new(self);
+        let _waiting = CapacityWaitGuard::new(self);
         let _head = timeout_at(until, self.line.lock()).await.ok()?;
         loop {
             let room = self.room.notified();
@@ -151,7 +152,7 @@ impl Queue {
         }
     }
 
-    /// Waits again for a call that was not answered in time. `None`: it is not known.
+    /// Resumes waiting for a call that timed out. Returns `None` if the id is unknown.
     pub(crate) fn resume(
         self: &Arc<Self>,
         id: u64,
@@ -162,15 +163,15 @@ impl Queue {
         let resumed = self.lock().resume(id, kind, waiter, deadline(limit));
         match resumed {
             Ok(()) => {}
-            // The receiver is right here.
-            Err(Resumed::Settled(waiter, settled)) => drop(waiter.send(settled)),
-            Err(Resumed::Unknown(_)) => return None,
+            // Cannot fail: `outcome` is the receiver.
+            Err(ResumeError::Settled(waiter, settled)) => drop(waiter.send(settled)),
+            Err(ResumeError::Unknown(_)) => return None,
         }
         self.deadline_added.notify_one();
         Some(Submitted { queue: self.clone(), id, outcome, is_told: false })
     }
 
-    /// Whether the group has ended here.
+    /// Returns true if the group has ended on this node.
     pub(crate) fn is_closed(&self) -> bool {
         self.closed.load(Ordering::Relaxed)
     }
@@ -197,7 +198,7 @@ impl Queue {
         self.lock().session()
     }
 
-    /// Whether calls were sent in the session that are not answered.
+    /// Returns true if a call that was sent in this session is unanswered.
     pub(crate) fn is_under_way(&self) -> bool {
         self.lock().is_under_way()
     }
@@ -211,14 +212,14 @@ impl Queue {
         self.lock().close();
     }
 
-    /// The leader has appended calls, the first command of them at `index`.
+    /// Records that the leader has appended the batch, with its first command at `index`.
     pub(crate) fn appended(&self, batch: &Batch, index: Index) {
         let mut told = Vec::new();
         self.lock().appended(batch, index, &mut told);
         tell(told);
     }
 
-    /// Answers calls: `change` says which, and who is told.
+    /// Runs `change` under the lock, then delivers the outcomes that it has collected.
     pub(crate) fn settle<T>(
         &self,
         change: impl FnOnce(&mut Calls<Waiter>, &mut Told<Waiter>) -> T,
@@ -249,7 +250,7 @@ impl Queue {
         }
     }
 
-    /// The group has ended: nobody is told anything any more.
+    /// Closes the queue when the group ends. Waiting callers wake up without an outcome.
     pub(crate) fn end(&self) {
         let mut calls = self.lock();
         self.closed.store(true, Ordering::Relaxed);
@@ -266,17 +267,17 @@ impl fmt::Debug for Queue {
     }
 }
 
-/// One that waits for room.
-struct Waiting<'a>(&'a Queue);
+/// Counts a caller in `Queue::waiting` until it is dropped.
+struct CapacityWaitGuard<'a>(&'a Queue);
 
-impl<'a> Waiting<'a> {
+impl<'a> CapacityWaitGuard<'a> {
     fn new(queue: &'a Queue) -> Self {
         queue.waiting.fetch_add(1, Ordering::Relaxed);
         Self(queue)
     }
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for CapacityWaitGuard<'_> {
     fn drop(&mut self) {
         self.0.waiting.fetch_sub(1, Ordering::Relaxed);
     }
@@ -284,12 +285,12 @@ impl Drop for Waiting<'_> {
 
 fn tell(told: Told<Waiter>) {
     for (waiter, settled) in told {
-        // Whoever has dropped the future does not want to know.
+        // Fails only if the caller has dropped its future.
         let _ = waiter.send(settled);
     }
 }
 
-/// A limit beyond what a clock holds is none.
+/// Returns the deadline for `limit`, capped at one year so that the addition cannot overflow.
 fn deadline(limit: Duration) -> Instant {
     let far = Duration::from_secs(86_400 * 365);
     Instant::now() + limit.min(far)

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::{
     call::{Batch, Call, Kind, Settled},
     queue::{MAX_CALL_BYTES, MAX_CALLS, Queue},
-    unanswered::{Calls, Resumed, Told},
+    unanswered::{Calls, ResumeError, Told},
 };
 use crate::groups::{index::Index, machine::Reply, state::SessionId};
 
@@ -111,8 +111,11 @@ fn what_was_never_sent_is_taken_back_and_the_rest_stays_under_way() {
     assert_eq!(overdue(&mut calls, 0), [(0, Settled::Timeout), (1, Settled::Offline)]);
     assert_eq!((calls.len(), calls.next_expiry()), (1, None));
     assert!(settle(&mut calls, 1).is_empty(), "nobody waits");
-    assert_eq!(calls.resume(0, Kind::Execute, 9, later()), Err(Resumed::Settled(9, applied(1))));
-    assert_eq!(calls.resume(0, Kind::Execute, 9, later()), Err(Resumed::Unknown(9)));
+    assert_eq!(
+        calls.resume(0, Kind::Execute, 9, later()),
+        Err(ResumeError::Settled(9, applied(1)))
+    );
+    assert_eq!(calls.resume(0, Kind::Execute, 9, later()), Err(ResumeError::Unknown(9)));
 }
 
 #[test]
@@ -134,7 +137,7 @@ fn nothing_is_kept_of_what_nobody_comes_back_for() {
     calls.forget(1);
     assert!(settle(&mut calls, 1).is_empty() && settle(&mut calls, 2).is_empty());
     for id in 0..3 {
-        assert_eq!(calls.resume(id, Kind::Execute, 9, later()), Err(Resumed::Unknown(9)));
+        assert_eq!(calls.resume(id, Kind::Execute, 9, later()), Err(ResumeError::Unknown(9)));
     }
     assert_eq!((calls.len(), calls.bytes()), (0, 0));
 }
@@ -191,7 +194,10 @@ fn who_comes_back_for_a_lost_call_is_told_so() {
     calls.take(1, 1000).unwrap();
     overdue(&mut calls, 0);
     assert!(told(|told| assert_eq!(calls.lose(told), 0)).is_empty());
-    assert_eq!(calls.resume(0, Kind::Execute, 9, later()), Err(Resumed::Settled(9, Settled::Lost)));
+    assert_eq!(
+        calls.resume(0, Kind::Execute, 9, later()),
+        Err(ResumeError::Settled(9, Settled::Lost))
+    );
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The calls of one node, as a value: what is to be sent next, and what becomes of each.
+//! Tracks the send order, deadlines and outcomes of this node's calls, without I/O.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -10,53 +10,52 @@ use crate::groups::{
     state::{RunBuilder, SessionId},
 };
 
-/// A call that is not answered.
 #[derive(Debug)]
-struct Held<W> {
+struct UnansweredCall<W> {
     id: u64,
     call: Call,
-    /// Who waits; nobody once it was told, or has given up.
-    asked: Option<Asked<W>>,
-    /// Somebody may come back for the outcome.
+    /// The waiting caller; `None` once it has received an outcome or a timeout.
+    asked: Option<WaitingCaller<W>>,
+    /// True if the outcome must be kept for [`Calls::resume`].
     kept: bool,
-    /// Whoever asked does not wait, nor will come back.
+    /// True if the caller has stopped waiting and will not resume.
     is_forgotten: bool,
-    /// It was sent at least once, be it in an earlier session.
+    /// True if the call was sent at least once, in this session or an earlier one.
     was_sent: bool,
-    /// The caller was told that it will be applied.
+    /// True if the caller has received `Appended`, and so expects the call to be applied.
     was_fed: bool,
-    /// The index of its first command in the log of the present leader, which has appended it.
+    /// The index of its first command, if the current leader has appended it.
     appended: Option<Index>,
 }
 
 #[derive(Debug)]
-struct Asked<W> {
+struct WaitingCaller<W> {
     waiter: W,
     kind: Kind,
     until: Instant,
 }
 
-/// Who is to be told what.
+/// Outcomes to deliver, each with its waiter.
 pub(crate) type Told<W> = Vec<(W, Settled)>;
 
-/// The calls of one node. `W` is whoever waits for an outcome.
+/// The unanswered calls of one node. `W` is the waiter to which an outcome is delivered.
 #[derive(Debug)]
 pub(crate) struct Calls<W> {
     next_id: u64,
-    /// Those that have no number in the session yet.
-    unsent: VecDeque<Held<W>>,
-    /// Those that were sent, with contiguous numbers in the session.
-    sent: VecDeque<Held<W>>,
-    /// The number of the first of `sent`; of the next call if there is none.
+    /// The calls that have no sequence number in this session yet.
+    unsent: VecDeque<UnansweredCall<W>>,
+    /// The calls that were sent, with contiguous sequence numbers.
+    sent: VecDeque<UnansweredCall<W>>,
+    /// The sequence number of the first call in `sent`, or of the next call if `sent` is empty.
     lowest: u64,
-    /// How many of `sent` the leader of the moment was given.
+    /// The number of calls in `sent` that were sent to the current leader.
     given: usize,
     session: Option<SessionId>,
-    /// What all of them take.
+    /// The total size of the calls in `unsent` and `sent`.
     bytes: usize,
-    /// Until when somebody waits for which call, in this order. Some are answered already.
+    /// Deadlines with their call ids, in insertion order. May include answered calls.
     deadlines: VecDeque<(Instant, u64)>,
-    /// Outcomes that somebody may come back for.
+    /// The outcomes of timed-out calls, kept for [`Calls::resume`].
     settled: HashMap<u64, Settled>,
 }
 
@@ -76,16 +75,16 @@ impl<W> Default for Calls<W> {
     }
 }
 
-impl<W> Held<W> {
-    /// At most at this index the call is in the log, if everything up to `limit` is committed.
+impl<W> UnansweredCall<W> {
+    /// Returns the index of the call's last command, if it is at or below the commit index `limit`.
     fn committed(&self, limit: Index) -> Option<Index> {
         let last = self.appended? + (self.call.count() - 1);
         (last <= limit).then_some(last)
     }
 
-    /// Tells whoever waits, or keeps the outcome for who may come back.
+    /// Adds the outcome to `told` if a caller waits, or to `kept` if one may resume.
     fn settle(self, settled: Settled, told: &mut Told<W>, kept: &mut HashMap<u64, Settled>) {
-        let Some(Asked { waiter, kind, .. }) = self.asked else {
+        let Some(WaitingCaller { waiter, kind, .. }) = self.asked else {
             if self.kept {
                 kept.insert(self.id, settled);
             }
@@ -105,16 +104,16 @@ impl<W> Held<W> {
 }
 
 impl<W> Calls<W> {
-    /// A new call; the number by which it is asked for later.
+    /// Adds a call and returns its id.
     pub(crate) fn push(&mut self, call: Call, kind: Kind, waiter: W, until: Instant) -> u64 {
         let id = self.next_id;
         self.next_id += 1;
         self.bytes += call.bytes();
         self.deadlines.push_back((until, id));
-        self.unsent.push_back(Held {
+        self.unsent.push_back(UnansweredCall {
             id,
             call,
-            asked: Some(Asked { waiter, kind, until }),
+            asked: Some(WaitingCaller { waiter, kind, until }),
             kept: false,
             is_forgotten: false,
             was_sent: false,
@@ -124,12 +123,12 @@ impl<W> Calls<W> {
         id
     }
 
-    /// How many calls are not answered.
+    /// Returns the number of unanswered calls.
     pub(crate) fn len(&self) -> usize {
         self.unsent.len() + self.sent.len()
     }
 
-    /// What the commands of all calls take that are not answered.
+    /// Returns the total size of the unanswered calls.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -138,18 +137,18 @@ impl<W> Calls<W> {
         self.session
     }
 
-    /// The group knows this session from now on. All that was under way in another one begins
-    /// anew: that one's state is gone.
+    /// Switches to a session that the group has registered. Unanswered calls of the previous
+    /// session are sent again, because the state that held that session is gone.
     pub(crate) fn open(&mut self, session: SessionId) {
         self.close();
         self.session = Some(session);
     }
 
-    /// The state that knew the session is gone, and with it all that was not answered.
+    /// Ends the session because its replicated state is gone. Unanswered calls become unsent again.
     pub(crate) fn close(&mut self) {
         self.begin_numbers();
         for held in std::mem::take(&mut self.sent).into_iter().rev() {
-            self.unsent.push_front(Held { appended: None, ..held });
+            self.unsent.push_front(UnansweredCall { appended: None, ..held });
         }
     }
 
@@ -158,9 +157,9 @@ impl<W> Calls<W> {
         (self.lowest, self.given) = (1, 0);
     }
 
-    /// The group does not know the session any more, although its state is the same: whether the
-    /// calls that were sent in it were applied cannot be known, and sending them again could apply
-    /// them twice. Returns how many of them it were whose callers believe that they will be.
+    /// Completes all sent calls as `Lost`, because the group has forgotten the session but kept its
+    /// state. They may have been applied, so resending could apply them twice. Returns the number
+    /// of lost calls whose callers have already received `Appended`.
     pub(crate) fn lose(&mut self, told: &mut Told<W>) -> usize {
         self.begin_numbers();
         let mut fed = 0;
@@ -172,9 +171,8 @@ impl<W> Calls<W> {
         fed
     }
 
-    /// The group has come back to a state in which some of these calls may have been applied, in a
-    /// session that is not known any more: nothing that was ever sent goes again. Returns as
-    /// [`Calls::lose`].
+    /// Like [`Calls::lose`], but includes calls that were sent in earlier sessions. Used when this
+    /// node returns to an incarnation that may have applied them in a session that is now unknown.
     pub(crate) fn lose_all_sent(&mut self, told: &mut Told<W>) -> usize {
         self.close();
         let unsent = std::mem::take(&mut self.unsent);
@@ -183,17 +181,18 @@ impl<W> Calls<W> {
         self.lose(told)
     }
 
-    /// Whether calls were sent in the session that are not answered.
+    /// Returns true if a call that was sent in this session is unanswered.
     pub(crate) fn is_under_way(&self) -> bool {
         !self.sent.is_empty()
     }
 
-    /// Whether there is something to be sent.
+    /// Returns true if there is a call to send.
     pub(crate) fn has_work(&self) -> bool {
         self.session.is_some() && (self.given < self.sent.len() || !self.unsent.is_empty())
     }
 
-    /// The next calls for the leader, at least one, then as many as fit into `max_bytes`.
+    /// Returns the next batch for the leader: up to `max_calls` calls that fit into `max_bytes`.
+    /// The first call is included whatever its size.
     pub(crate) fn take(&mut self, max_calls: u64, max_bytes: usize) -> Option<Batch> {
         let first = self.lowest + self.given as u64;
         let session = self.session?;
@@ -218,27 +217,27 @@ impl<W> Calls<W> {
         (calls > 0).then(|| Batch { session, first, calls, run: run.finish() })
     }
 
-    /// Gives the next unsent call a number.
+    /// Gives the next unsent call a sequence number. Returns false if there is none.
     fn promote(&mut self) -> bool {
         let Some(held) = self.unsent.pop_front() else { return false };
-        self.sent.push_back(Held { was_sent: true, ..held });
+        self.sent.push_back(UnansweredCall { was_sent: true, ..held });
         true
     }
 
-    /// Everything that is not answered goes again, to whoever leads now.
+    /// Marks all unanswered calls for resending to the current leader.
     pub(crate) fn rewind(&mut self) {
         self.given = 0;
-        // What an earlier leader had appended may be gone.
+        // Entries that an earlier leader appended may be lost.
         self.sent.iter_mut().for_each(|held| held.appended = None);
     }
 
-    /// The group has applied all before `expected` and not that one: it goes again.
+    /// Resends from `expected`, the first sequence number that the group has not applied.
     pub(crate) fn rewind_to(&mut self, expected: u64) {
         let given = usize::try_from(expected.saturating_sub(self.lowest)).unwrap_or(usize::MAX);
         self.given = self.given.min(given);
     }
 
-    /// The leader has appended calls, the first command of them at `index`.
+    /// Records that the leader has appended the batch, with its first command at `index`.
     pub(crate) fn appended(&mut self, batch: &Batch, mut index: Index, told: &mut Told<W>) {
         if self.session != Some(batch.session) {
             return;
@@ -247,7 +246,7 @@ impl<W> Calls<W> {
             let Some(position) = self.position(number) else { continue };
             let held = &mut self.sent[position];
             held.appended = Some(index);
-            let is_feed = |asked: &mut Asked<W>| asked.kind == Kind::Feed;
+            let is_feed = |asked: &mut WaitingCaller<W>| asked.kind == Kind::Feed;
             if let Some(asked) = held.asked.take_if(is_feed) {
                 held.was_fed = true;
                 told.push((asked.waiter, Settled::Appended { index }));
@@ -256,8 +255,8 @@ impl<W> Calls<W> {
         }
     }
 
-    /// A call was answered, and so were those before it: numbers have their turn in order. Of one
-    /// whose answer has not come it is known that it was applied no later than this one.
+    /// Completes the call with this sequence number. Calls are applied in order, so earlier calls
+    /// that are still unanswered complete as `Lagging` at this call's index.
     pub(crate) fn settle(&mut self, number: u64, settled: Settled, told: &mut Told<W>) {
         let Some(position) = self.position(number) else { return };
         let passed = match &settled {
@@ -279,7 +278,7 @@ impl<W> Calls<W> {
         self.lowest += 1;
         self.given = self.given.saturating_sub(1);
         self.bytes -= held.call.bytes();
-        // Nobody waits for what is answered.
+        // Answered calls need no deadline.
         while self.deadlines.front().is_some_and(|(_, id)| *id <= held.id) {
             self.deadlines.pop_front();
         }
@@ -291,13 +290,13 @@ impl<W> Calls<W> {
         (position < self.sent.len()).then_some(position)
     }
 
-    /// Whose time is over: what was never sent is taken back, the rest stays under way. `committed`
-    /// is how far the group has come, as far as is known here.
+    /// Times out the calls whose deadline has passed. Those that were never sent are removed; the
+    /// others may still be applied. `committed` is the commit index known to this node.
     pub(crate) fn expire(&mut self, now: Instant, committed: Index, told: &mut Told<W>) {
         while let Some((_, id)) = self.deadlines.front().copied().filter(|(until, _)| *until <= now)
         {
             self.deadlines.pop_front();
-            let is_over = |asked: &mut Asked<W>| asked.until <= now;
+            let is_over = |asked: &mut WaitingCaller<W>| asked.until <= now;
             if let Ok(at) = self.sent.binary_search_by_key(&id, |held| held.id) {
                 let held = &mut self.sent[at];
                 let Some(asked) = held.asked.take_if(is_over) else { continue };
@@ -320,33 +319,33 @@ impl<W> Calls<W> {
         }
     }
 
-    /// When the next call's time is over, if it is not answered before.
+    /// Returns the next deadline, if there is one.
     pub(crate) fn next_expiry(&self) -> Option<Instant> {
         self.deadlines.front().map(|(until, _)| *until)
     }
 
-    /// Somebody comes back for a call that was not answered in time: its outcome if there is one
-    /// by now, else `waiter` is told. The waiter comes back if the call is not known any more.
+    /// Attaches `waiter` to a call that timed out. Returns the waiter in the error if the call
+    /// already has an outcome or is unknown.
     pub(crate) fn resume(
         &mut self,
         id: u64,
         kind: Kind,
         waiter: W,
         until: Instant,
-    ) -> Result<(), Resumed<W>> {
+    ) -> Result<(), ResumeError<W>> {
         if let Some(settled) = self.settled.remove(&id) {
-            return Err(Resumed::Settled(waiter, settled));
+            return Err(ResumeError::Settled(waiter, settled));
         }
-        let Some(held) = self.find(id) else { return Err(Resumed::Unknown(waiter)) };
-        held.asked = Some(Asked { waiter, kind, until });
+        let Some(held) = self.find(id) else { return Err(ResumeError::Unknown(waiter)) };
+        held.asked = Some(WaitingCaller { waiter, kind, until });
         held.kept = false;
         held.is_forgotten = false;
         self.deadlines.push_back((until, id));
         Ok(())
     }
 
-    /// Nobody will come back for this call. What was sent stays under way; the rest may still be
-    /// sent in its time.
+    /// Discards the outcome of a call, without cancelling it. An unsent call may still be sent
+    /// before its deadline.
     pub(crate) fn forget(&mut self, id: u64) {
         self.settled.remove(&id);
         if let Some(held) = self.find(id) {
@@ -355,7 +354,7 @@ impl<W> Calls<W> {
         }
     }
 
-    fn find(&mut self, id: u64) -> Option<&mut Held<W>> {
+    fn find(&mut self, id: u64) -> Option<&mut UnansweredCall<W>> {
         if let Ok(at) = self.sent.binary_search_by_key(&id, |held| held.id) {
             return self.sent.get_mut(at);
         }
@@ -363,7 +362,7 @@ impl<W> Calls<W> {
         self.unsent.get_mut(at)
     }
 
-    /// All who wait, as the group ends here.
+    /// Removes all calls and returns their waiters, when the group ends on this node.
     pub(crate) fn drain(&mut self) -> Vec<W> {
         let ended = std::mem::take(self);
         let all = ended.sent.into_iter().chain(ended.unsent).filter_map(|held| held.asked);
@@ -371,11 +370,11 @@ impl<W> Calls<W> {
     }
 }
 
-/// Why nobody waits for a call that was asked for again.
+/// The reason for which [`Calls::resume`] did not attach the waiter.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Resumed<W> {
-    /// It is settled.
+pub(crate) enum ResumeError<W> {
+    /// The call already has this outcome.
     Settled(W, Settled),
-    /// It is not known.
+    /// No call has this id.
     Unknown(W),
 }
