@@ -1,50 +1,54 @@
-//! What a leader would have appended, judged before openraft sees it: it asserts that nobody
-//! contradicts what is committed.
+//! Validates a leader's appends before openraft sees them, because openraft asserts that no append
+//! contradicts committed entries.
 
 use std::collections::VecDeque;
 
 use super::{
-    log::{MemoryLog, Standing},
+    log::{LogMatch, MemoryLog},
     type_config::{AppendRequest, EntryId, entry_id},
 };
 
-/// Whether a request can be given to openraft.
+/// The decision on passing an append to openraft.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Admission {
+pub(super) enum AppendAdmission {
     Admitted,
-    /// Once all requests before it are answered: by how the log is then.
+    /// Check it again once all earlier requests are answered, against the log at that time.
     Later,
-    /// Never. All that it can ask for is whether its leader's vote is out of date.
+    /// It contradicts committed entries. Openraft only checks if its vote is out of date.
     Impossible,
 }
 
-/// The log as one stream of appends has told it so far.
-pub(super) struct Told {
+/// Validates the requests of one append stream, and tracks the log that they describe.
+pub(super) struct AppendValidator {
     log: MemoryLog,
-    /// Where it ends; none before the first request.
+    /// The last entry of the stream so far; `None` before the first request.
     end: Option<Option<EntryId>>,
-    /// From which entry on which term, as far back as the leader may still speak of it.
+    /// The first index and the number of each term that the leader may still refer to.
     terms: VecDeque<(u64, u64)>,
 }
 
-impl Told {
+impl AppendValidator {
     pub(super) fn new(log: MemoryLog) -> Self {
         Self { log, end: None, terms: VecDeque::new() }
     }
 
-    /// Judges a request, and puts what it says of committed entries right. `is_settled`: all requests
-    /// before it are answered.
-    pub(super) fn admit(&mut self, request: &mut AppendRequest, is_settled: bool) -> Admission {
+    /// Validates a request, and limits its commit index to known entries. `is_settled` is true if
+    /// all earlier requests are answered.
+    pub(super) fn admit(
+        &mut self,
+        request: &mut AppendRequest,
+        is_settled: bool,
+    ) -> AppendAdmission {
         let previous = request.prev_log_id;
         let goes_on = self.end == Some(previous);
         if !goes_on && !is_settled {
-            return Admission::Later;
+            return AppendAdmission::Later;
         }
         let standing = self.log.standing(previous.filter(|_| !goes_on), &request.entries);
         match standing {
-            Standing::Impossible => return Admission::Impossible,
-            Standing::Replaces if !is_settled => return Admission::Later,
-            Standing::Fits | Standing::Replaces | Standing::Apart => {}
+            LogMatch::Impossible => return AppendAdmission::Impossible,
+            LogMatch::Replaces if !is_settled => return AppendAdmission::Later,
+            LogMatch::Fits | LogMatch::Replaces | LogMatch::Apart => {}
         }
         if !goes_on {
             self.terms = previous.map(|id| (id.index, term(&id))).into_iter().collect();
@@ -56,15 +60,15 @@ impl Told {
         }
         let end = request.entries.last().map(|entry| entry.log_id).or(previous);
         self.end = Some(end);
-        let committed = request.leader_commit.filter(|_| standing != Standing::Apart);
-        // What is committed beyond this request is told again with those that follow.
+        let committed = request.leader_commit.filter(|_| standing != LogMatch::Apart);
+        // Later requests repeat a commit index that lies beyond this one.
         request.leader_commit = committed.and_then(|id| self.known(id.index.min(end?.index)));
-        Admission::Admitted
+        AppendAdmission::Admitted
     }
 
-    /// The entry at an index up to the end of what was told.
+    /// Returns the id of the entry at `index`, which must not be beyond the stream's last entry.
     fn known(&mut self, index: u64) -> Option<EntryId> {
-        // The leader does not go back behind what is committed.
+        // The leader's commit index never decreases.
         while self.terms.get(1).is_some_and(|(from, _)| *from <= index) {
             self.terms.pop_front();
         }
@@ -127,51 +131,60 @@ mod tests {
     async fn nobody_replaces_what_is_committed() {
         let log = log().await;
         let admit = |previous, ids: &[_]| {
-            Told::new(log.clone()).admit(&mut request(previous, ids, (1, 0)), true)
+            AppendValidator::new(log.clone()).admit(&mut request(previous, ids, (1, 0)), true)
         };
-        assert_eq!(admit(Some((2, 4)), &[(3, 5)]), Admission::Admitted);
-        assert_eq!(admit(Some((2, 3)), &[(3, 4)]), Admission::Admitted);
-        assert_eq!(admit(Some((3, 4)), &[(3, 5)]), Admission::Admitted, "it will be a conflict");
-        assert_eq!(admit(Some((3, 9)), &[]), Admission::Admitted, "the same");
-        assert_eq!(admit(None, &[(1, 0), (1, 1)]), Admission::Admitted);
-        assert_eq!(admit(Some((3, 2)), &[]), Admission::Impossible);
-        assert_eq!(admit(Some((1, 1)), &[(3, 2)]), Admission::Impossible);
-        assert_eq!(admit(None, &[(5, 0)]), Admission::Impossible);
+        assert_eq!(admit(Some((2, 4)), &[(3, 5)]), AppendAdmission::Admitted);
+        assert_eq!(admit(Some((2, 3)), &[(3, 4)]), AppendAdmission::Admitted);
+        assert_eq!(
+            admit(Some((3, 4)), &[(3, 5)]),
+            AppendAdmission::Admitted,
+            "it will be a conflict"
+        );
+        assert_eq!(admit(Some((3, 9)), &[]), AppendAdmission::Admitted, "the same");
+        assert_eq!(admit(None, &[(1, 0), (1, 1)]), AppendAdmission::Admitted);
+        assert_eq!(admit(Some((3, 2)), &[]), AppendAdmission::Impossible);
+        assert_eq!(admit(Some((1, 1)), &[(3, 2)]), AppendAdmission::Impossible);
+        assert_eq!(admit(None, &[(5, 0)]), AppendAdmission::Impossible);
     }
 
     #[tokio::test]
     async fn what_is_purged_was_committed() {
         let mut log = log().await;
         log.purge(entry_id(2, 2)).await.unwrap();
-        let admit =
-            |previous| Told::new(log.clone()).admit(&mut request(previous, &[], (1, 0)), true);
-        assert_eq!(admit(Some((1, 1))), Admission::Admitted);
-        assert_eq!(admit(Some((2, 2))), Admission::Admitted);
-        assert_eq!(admit(Some((3, 1))), Admission::Impossible);
-        assert_eq!(admit(Some((3, 2))), Admission::Impossible);
+        let admit = |previous| {
+            AppendValidator::new(log.clone()).admit(&mut request(previous, &[], (1, 0)), true)
+        };
+        assert_eq!(admit(Some((1, 1))), AppendAdmission::Admitted);
+        assert_eq!(admit(Some((2, 2))), AppendAdmission::Admitted);
+        assert_eq!(admit(Some((3, 1))), AppendAdmission::Impossible);
+        assert_eq!(admit(Some((3, 2))), AppendAdmission::Impossible);
     }
 
     #[tokio::test]
     async fn what_replaces_entries_waits_for_what_came_before() {
-        let mut told = Told::new(log().await);
+        let mut told = AppendValidator::new(log().await);
         let mut first = request(Some((2, 2)), &[(2, 3)], (1, 0));
-        assert_eq!(told.admit(&mut first, false), Admission::Later, "nothing is known before it");
-        assert_eq!(told.admit(&mut first, true), Admission::Admitted);
+        assert_eq!(
+            told.admit(&mut first, false),
+            AppendAdmission::Later,
+            "nothing is known before it"
+        );
+        assert_eq!(told.admit(&mut first, true), AppendAdmission::Admitted);
         let mut next = request(Some((2, 3)), &[(3, 4)], (1, 0));
-        assert_eq!(told.admit(&mut next, false), Admission::Later);
-        assert_eq!(told.admit(&mut next, true), Admission::Admitted);
+        assert_eq!(told.admit(&mut next, false), AppendAdmission::Later);
+        assert_eq!(told.admit(&mut next, true), AppendAdmission::Admitted);
         let mut next = request(Some((3, 4)), &[(3, 5)], (1, 0));
-        assert_eq!(told.admit(&mut next, false), Admission::Admitted);
+        assert_eq!(told.admit(&mut next, false), AppendAdmission::Admitted);
         let mut back = request(Some((2, 2)), &[], (1, 0));
-        assert_eq!(told.admit(&mut back, false), Admission::Later);
+        assert_eq!(told.admit(&mut back, false), AppendAdmission::Later);
     }
 
     #[tokio::test]
     async fn only_entries_that_are_known_are_committed() {
-        let mut told = Told::new(log().await);
+        let mut told = AppendValidator::new(log().await);
         let mut committed = |previous, ids: &[_], committed| {
             let mut request = request(previous, ids, committed);
-            assert_eq!(told.admit(&mut request, true), Admission::Admitted);
+            assert_eq!(told.admit(&mut request, true), AppendAdmission::Admitted);
             request.leader_commit
         };
         let (start, far) = (Some((2, 4)), (9, 1000));

@@ -1,8 +1,8 @@
-//! Appends as they travel: a head, then the entries.
+//! The wire format of an append: a header, then the entries.
 //!
 //! An entry is its term (8 bytes, little-endian), its kind (1 byte), the length of its content (4
-//! bytes) and that; its index follows from the one before. What is received is not copied: items
-//! are slices of the message.
+//! bytes) and the content. Its index follows from the previous entry. Decoding does not copy:
+//! payloads are slices of the message.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use openraft::EntryPayload;
@@ -10,21 +10,21 @@ use openraft::EntryPayload;
 use super::{
     errors::AnswerError,
     log::content_len,
-    messages::{AppendHead, WireMembership, decode, encode},
-    type_config::{AppendRequest, Entry, Logged, Membership, entry_id},
+    messages::{AppendHeader, WireMembership, decode, encode},
+    type_config::{AppendRequest, Entry, EntryData, RaftMembership, entry_id},
 };
 use crate::groups::state::Item;
 
 const ENTRY_HEAD: usize = 8 + 1 + 4;
-/// More than any head takes.
+/// An upper bound on the size of an encoded header.
 const MAX_HEAD: usize = 160;
 
 const BLANK: u8 = 0;
 const ITEM: u8 = 1;
 const MEMBERSHIP: u8 = 2;
 
-pub(super) fn head(request: &AppendRequest) -> AppendHead {
-    AppendHead {
+pub(super) fn head(request: &AppendRequest) -> AppendHeader {
+    AppendHeader {
         vote: (&request.vote).into(),
         previous: request.prev_log_id.map(Into::into),
         committed: request.leader_commit.map(Into::into),
@@ -51,14 +51,14 @@ pub(super) fn encode_append(request: &AppendRequest) -> Bytes {
 
 fn put(out: &mut BytesMut, kind: u8, content: &[u8]) {
     out.put_u8(kind);
-    // Longer ones are refused long before they are entries.
+    // Larger payloads are refused before they reach the log.
     out.put_u32_le(u32::try_from(content.len()).unwrap_or(u32::MAX));
     out.extend_from_slice(content);
 }
 
 pub(super) fn decode_append(mut message: Bytes) -> Result<AppendRequest, AnswerError> {
     let (head, rest) =
-        postcard::take_from_bytes::<AppendHead>(&message).map_err(|_| AnswerError::Malformed)?;
+        postcard::take_from_bytes::<AppendHeader>(&message).map_err(|_| AnswerError::Malformed)?;
     message.advance(message.len() - rest.len());
     let places = [head.previous, head.committed];
     if !places.into_iter().flatten().all(|place| place.is_possible(&head.vote)) {
@@ -73,7 +73,7 @@ pub(super) fn decode_append(mut message: Bytes) -> Result<AppendRequest, AnswerE
         Some(previous) => previous.index.checked_add(1),
         None => Some(0),
     };
-    // Terms never go down in a log, nor beyond that of whoever sends it.
+    // Terms never decrease in a log, and never exceed the sender's term.
     let mut term = head.previous.map_or(0, |previous| previous.term);
     for _ in 0..count {
         let at = index.ok_or(AnswerError::Malformed)?;
@@ -92,7 +92,7 @@ pub(super) fn decode_append(mut message: Bytes) -> Result<AppendRequest, AnswerE
     Ok(request(&head, entries))
 }
 
-fn request(head: &AppendHead, entries: Vec<Entry>) -> AppendRequest {
+fn request(head: &AppendHeader, entries: Vec<Entry>) -> AppendRequest {
     AppendRequest {
         vote: head.vote.into(),
         prev_log_id: head.previous.map(Into::into),
@@ -113,10 +113,10 @@ fn take_entry(message: &mut Bytes, index: u64) -> Result<Entry, AnswerError> {
     let content = message.split_to(len);
     let payload = match kind {
         BLANK if content.is_empty() => EntryPayload::Blank,
-        ITEM => EntryPayload::Normal(Logged::new(Item(content))),
+        ITEM => EntryPayload::Normal(EntryData::new(Item(content))),
         MEMBERSHIP => {
             let membership: WireMembership = decode(&content)?;
-            EntryPayload::Membership(Membership::try_from(membership)?)
+            EntryPayload::Membership(RaftMembership::try_from(membership)?)
         }
         _ => return Err(AnswerError::Malformed),
     };

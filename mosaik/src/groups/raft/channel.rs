@@ -1,7 +1,7 @@
 //! Openraft's channels, with boxed messages.
 //!
-//! A channel of tokio allocates room for 32 messages at a time, and openraft's messages take
-//! hundreds of bytes each. Unboxed, the empty channels would be most of an idle group's memory.
+//! A tokio channel allocates 32 messages at a time, and openraft's messages take hundreds of bytes
+//! each. Unboxed, the empty channels would be most of an idle group's memory.
 
 use openraft::{
     OptionalSend,

@@ -13,9 +13,9 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 /// The longest time that a commit index waits for an append.
 const DELAY: Duration = Duration::from_millis(1);
-/// It waits only after this many in a row were followed by an append within `DELAY`.
+/// A commit index waits only after this many in a row were followed by an append within `DELAY`.
 const STREAK: u32 = 8;
-/// It does not wait for this long after the member has forwarded a command or a read.
+/// No commit index waits during this time after the member has forwarded a command or a read.
 const AWAITED_FOR: Duration = Duration::from_secs(1);
 
 /// Decides which appends to one member wait for the next.

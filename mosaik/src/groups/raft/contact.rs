@@ -25,7 +25,7 @@ use super::{
 };
 use crate::groups::member::MemberId;
 
-/// Beyond this many followers, those that are no members any more are forgotten.
+/// Beyond this many followers, former members are forgotten.
 const MAX_FOLLOWERS: usize = 128;
 
 /// A leader's claim to lead.
@@ -50,12 +50,12 @@ struct ContactState {
     heard: Instant,
     /// The leader that holds it; `None` once this member takes part in an election.
     leader: Option<MemberId>,
-    /// The term that `followers` are of.
+    /// The term that `followers` belongs to.
     term: u64,
     followers: BTreeMap<MemberId, FollowerContact>,
 }
 
-/// A leader's contact with one member. The times of responses are those at which it sent.
+/// A leader's contact with one member. A response counts from the time its request was sent.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct FollowerContact {
     /// The last log entry that the member has acknowledged.
@@ -93,8 +93,8 @@ impl Contact {
         (state.heard, state.leader) = (Instant::now(), Some(leader));
     }
 
-    /// Ends this member's promise if its leader has been silent for `silence`; else returns the time
-    /// at which it will have been.
+    /// Ends this member's promise if its leader has been silent for `silence`. Otherwise returns
+    /// the time at which that timeout expires.
     pub(super) fn end_promise_after(&self, silence: Duration) -> Result<(), Instant> {
         let mut state = self.lock();
         let due = state.heard + silence;
@@ -144,7 +144,8 @@ impl Contact {
         }
     }
 
-    /// Records the response to a heartbeat; `accepted` is the time of sending, or `None` for a refusal.
+    /// Records the response to a heartbeat; `accepted` is the time of sending, or `None` for a
+    /// refusal.
     pub(crate) fn answered(
         &self,
         member: MemberId,
@@ -187,7 +188,8 @@ impl Contact {
         }
     }
 
-    /// Returns true if `time` is within a lease for a quorum. The election counts as the first contact.
+    /// Returns true if `time` is within a lease for a quorum. The election counts as the first
+    /// contact.
     fn has_quorum(
         &self,
         view: &RaftView,
@@ -221,7 +223,7 @@ impl Contact {
 }
 
 impl Node {
-    /// Returns true if a leader has a quorum, or if another member hears a leader that has one.
+    /// Returns true if this member leads with a quorum, or is in contact with a leader that does.
     pub(crate) fn is_in_touch(&self) -> bool {
         let (view, contact) = (self.current_view(), self.contact());
         match view.role {
@@ -273,8 +275,8 @@ impl Node {
         }
     }
 
-    /// Renews openraft's own lease after a pause, since it takes no write without one. Its heartbeats
-    /// are answered from the [`Contact`], so this costs no round trip.
+    /// Renews openraft's own lease after a pause, since it takes no write without one. Its
+    /// heartbeats are answered from the [`Contact`], so this costs no round trip.
     pub(super) async fn renew_lease(&self) {
         let (mut metrics, half) = (self.raft().metrics(), self.contact().lease / 2);
         let is_stale = |metrics: &openraft::RaftMetrics<Types>| {

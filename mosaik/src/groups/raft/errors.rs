@@ -1,18 +1,18 @@
-//! Why something was not done.
+//! The errors of a Raft node.
 
 use crate::groups::member::MemberId;
 
-/// A proposal was refused, or what became of it is not known.
+/// A proposal was refused, or its outcome is unknown.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Refusal {
     /// Not appended: this member does not lead.
     #[error("this member is not the leader")]
     NotLeader {
-        /// Who does, if known.
+        /// The leader, if known.
         leader: Option<MemberId>,
     },
-    /// Not appended: this member leads, but no quorum has confirmed it of late, or it is handing
-    /// over. Worth another attempt after a round trip.
+    /// Not appended: this member leads, but its lease has expired or it is transferring leadership.
+    /// Retry after a round trip.
     #[error("the leader is not ready")]
     NotReady,
     /// Appended, and then dropped from this member's log by another leader: it may have been
@@ -24,25 +24,25 @@ pub(crate) enum Refusal {
     Stopped,
 }
 
-/// A change of members was not made, or not known to be made.
+/// A membership change failed, or its outcome is unknown.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ChangeError {
     /// Not made: this member does not lead, or is not ready to.
     #[error("this member is not the leader")]
     NotLeader {
-        /// Who does, if known.
+        /// The leader, if known.
         leader: Option<MemberId>,
     },
     /// Not made: another change is under way.
     #[error("another change is under way")]
     Busy,
-    /// Not made: it is not possible.
+    /// Not made: the change is invalid, for the given reason.
     #[error("impossible: {0}")]
     Impossible(String),
-    /// Perhaps made in part, perhaps whole.
+    /// Another leader replaced the entry; the change may have been made in part or in full.
     #[error("another leader has replaced the entry")]
     Discarded,
-    /// The node has stopped; perhaps made.
+    /// The node has stopped; the change may have been made.
     #[error("the node has stopped")]
     Stopped,
 }
@@ -70,17 +70,17 @@ impl From<Stopped> for AnswerError {
     }
 }
 
-/// A message from another member was not answered.
+/// The reason why another member's request got no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum AnswerError {
-    /// It was meant for another member or incarnation, or the node has stopped. The sender must
-    /// be told that this member is gone ([`super::WireError::Unreachable`] there).
+    /// The request is for another member or incarnation, or the node has stopped. The sender must
+    /// see this as [`super::WireError::Unreachable`].
     #[error("not this member, or not any more")]
     Gone,
-    /// It is no message of ours.
+    /// The request cannot be decoded, or is invalid.
     #[error("malformed")]
     Malformed,
-    /// The stream that it came from has broken.
+    /// The request's stream has failed.
     #[error("the stream broke")]
     Broken,
 }

@@ -1,4 +1,4 @@
-//! The decoders of the consensus core: what other members send.
+//! Fuzz targets for the Raft messages that other members send.
 
 use std::collections::BTreeSet;
 
@@ -8,9 +8,10 @@ use openraft::EntryPayload;
 use super::{
     append::{decode_append, encode_append},
     messages::{
-        Address, Answer, AppendAnswer, Request, SnapshotHead, WireMembership, decode, encode,
+        Address, RaftRequest, RaftResponse, SnapshotHeader, WireAppendResponse, WireMembership,
+        decode, encode,
     },
-    type_config::{AppendRequest, Entry, Logged, Membership, Vote, entry_id},
+    type_config::{AppendRequest, Entry, EntryData, RaftMembership, Vote, entry_id},
 };
 use crate::{
     decoder::Decoder,
@@ -27,34 +28,37 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     })
     .sample(encode_append(&sample_append()))
     .sample(encode_append(&AppendRequest { entries: Vec::new(), ..sample_append() }));
-    let heartbeat = Request::Heartbeat { vote: sample_head().vote, has_quorum: true };
-    let read = Request::ReadIndex { vote: sample_head().vote, reader: MemberId::default() };
-    let requests =
-        Decoder::new("groups/raft/request", |bytes| decode::<(Address, Request)>(bytes).is_ok())
-            .sample(encode(&(sample_head().address, heartbeat)))
-            .sample(encode(&(sample_head().address, read)));
-    let answers = Decoder::new("groups/raft/answer", |bytes| decode::<Answer>(bytes).is_ok())
-        .sample(encode(&Answer::Heartbeat(AppendAnswer::Matching(None))))
-        .sample(encode(&Answer::Heartbeat(AppendAnswer::Conflict(entry_id(1, 2).into()))));
+    let heartbeat = RaftRequest::Heartbeat { vote: sample_head().vote, has_quorum: true };
+    let read = RaftRequest::ReadIndex { vote: sample_head().vote, reader: MemberId::default() };
+    let requests = Decoder::new("groups/raft/request", |bytes| {
+        decode::<(Address, RaftRequest)>(bytes).is_ok()
+    })
+    .sample(encode(&(sample_head().address, heartbeat)))
+    .sample(encode(&(sample_head().address, read)));
+    let answers = Decoder::new("groups/raft/answer", |bytes| decode::<RaftResponse>(bytes).is_ok())
+        .sample(encode(&RaftResponse::Heartbeat(WireAppendResponse::Matching(None))))
+        .sample(encode(&RaftResponse::Heartbeat(WireAppendResponse::Conflict(
+            entry_id(1, 2).into(),
+        ))));
     let heads = Decoder::new("groups/raft/snapshot", |bytes| {
-        decode::<SnapshotHead>(bytes).and_then(|head| head.meta()).is_ok()
+        decode::<SnapshotHeader>(bytes).and_then(|head| head.meta()).is_ok()
     })
     .sample(encode(&sample_head()));
     vec![appends, requests, answers, heads]
 }
 
-fn membership() -> Membership {
+fn membership() -> RaftMembership {
     let all = BTreeSet::from([MemberId::default()]);
-    Membership::new(vec![all.clone()], all).unwrap_or_default()
+    RaftMembership::new(vec![all.clone()], all).unwrap_or_default()
 }
 
-/// With an entry of each kind.
+/// Returns an append with an entry of each kind.
 pub(super) fn sample_append() -> AppendRequest {
     let payloads = [
         EntryPayload::Blank,
-        EntryPayload::Normal(Logged::new(Item(Bytes::from_static(&[0; 40])))),
+        EntryPayload::Normal(EntryData::new(Item(Bytes::from_static(&[0; 40])))),
         EntryPayload::Membership(membership()),
-        EntryPayload::Normal(Logged::new(Item(Bytes::from_static(&[1; 13])))),
+        EntryPayload::Normal(EntryData::new(Item(Bytes::from_static(&[1; 13])))),
     ];
     let entries = payloads.into_iter().zip(8..);
     AppendRequest {
@@ -67,8 +71,8 @@ pub(super) fn sample_append() -> AppendRequest {
     }
 }
 
-pub(super) fn sample_head() -> SnapshotHead {
-    SnapshotHead {
+pub(super) fn sample_head() -> SnapshotHeader {
+    SnapshotHeader {
         address: Address { incarnation: IncarnationId::new(1, [1; 16]), to: MemberId::default() },
         vote: (&Vote::new_committed(7, MemberId::default())).into(),
         last: Some(entry_id(6, 6).into()),

@@ -1,21 +1,21 @@
-//! Times and sizes.
+//! The timeouts and size limits of a Raft node.
 
 use std::time::Duration;
 
 use openraft::{Config, SnapshotPolicy};
 use serde::{Deserialize, Serialize};
 
-/// How fast a group notices that its leader is gone.
+/// The heartbeat interval and the election timeouts of a group.
 ///
-/// Without a leader's sign of life for `election_max` plus a random time within the election
-/// times, a member stands for election.
+/// A member stands for election when its leader has been silent for `election_max` plus a random
+/// time between `election_min` and `election_max`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Timing {
-    /// Between two heartbeats of a leader.
+    /// The interval between two heartbeats of a leader.
     pub(crate) heartbeat: Duration,
-    /// The shortest election time; more than a heartbeat.
+    /// The shortest election timeout; longer than `heartbeat`.
     pub(crate) election_min: Duration,
-    /// The longest; also for how long a leader is trusted after a quorum's last sign of life.
+    /// The longest election timeout, and the length of a leader's lease.
     pub(crate) election_max: Duration,
 }
 
@@ -29,12 +29,12 @@ impl Default for Timing {
     }
 }
 
-/// Times outside of these are nobody's.
+/// A timing with a value outside of `SHORTEST..=LONGEST` is invalid.
 const SHORTEST: Duration = Duration::from_millis(10);
 const LONGEST: Duration = Duration::from_secs(3600);
 
 impl Timing {
-    /// Whether a node can be run with them, whoever they are from.
+    /// Returns true if the values are in range and in ascending order. They may come from a peer.
     pub(crate) fn is_sane(&self) -> bool {
         SHORTEST <= self.heartbeat
             && self.heartbeat < self.election_min
@@ -42,46 +42,50 @@ impl Timing {
             && self.election_max <= LONGEST
     }
 
-    /// For how long a stream of appends may leave a request unanswered, beside the time that its
-    /// bytes take, and how long opening one may take.
+    /// Returns the timeout for opening an append stream, and for each response on it, without the
+    /// transmission time of the request.
     pub(super) fn append_limit(&self) -> Duration {
         (self.election_max * 2).max(Duration::from_secs(2))
     }
 }
 
-/// The slowest link, in bytes a second, over which an append of any size arrives in time.
+/// The slowest supported link, in bytes per second. An append is sent again if it takes longer than
+/// its transmission at this rate plus [`Timing::append_limit`] (two leases, at least 2 s).
 const SLOWEST_LINK: u32 = 32 * 1024;
 
-/// How long so many bytes may be under way.
+/// Returns the time that `bytes` take over the slowest supported link.
 pub(crate) fn transmission_limit(bytes: usize) -> Duration {
     Duration::from_secs(1) * u32::try_from(bytes).unwrap_or(u32::MAX) / SLOWEST_LINK
 }
 
-/// The largest snapshot that a member sends or takes.
+/// The largest snapshot, in bytes. A larger one is logged as an error when it is made, and cannot
+/// be transferred: the receiver refuses it. A member receives one snapshot at a time from a peer.
 pub(crate) const SNAPSHOT_LIMIT: u64 = 4 * 1024 * 1024 * 1024;
 
-/// How much is kept and sent.
+/// The limits on log retention, replication and snapshots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Limits {
-    /// A snapshot is made after so many commands, or entries of any kind ...
+    /// After this many commands, or entries of any kind, a snapshot is made and the log is purged.
     pub(crate) snapshot_every: u64,
-    /// ... or so many bytes of log, whichever comes first.
+    /// After this many bytes of log, a snapshot is made even if `snapshot_every` is not reached.
     pub(crate) snapshot_bytes: usize,
-    /// At most so many entries are kept behind a snapshot, for members that lag ...
+    /// The most entries kept from before a snapshot. A member that needs older ones gets the
+    /// snapshot.
     pub(crate) keep_entries: u64,
-    /// ... and at most so many bytes.
+    /// The limit of `keep_entries`, in bytes; both apply.
     pub(crate) keep_bytes: usize,
-    /// A leader keeps so many more entries for a member that is slower than snapshots are made ...
+    /// The most extra entries that a leader keeps for a member that replicates more slowly than
+    /// snapshots are made. Beyond it, that member gets the snapshot.
     pub(crate) lag_entries: usize,
-    /// ... and so many more bytes. Beyond, that member is sent the snapshot.
+    /// The limit of `lag_entries`, in bytes; both apply.
     pub(crate) lag_bytes: usize,
-    /// One append carries so many bytes of entries, or a single entry.
+    /// The most bytes of entries in one append; the rest go in the next. A larger entry goes alone.
     pub(crate) page_bytes: usize,
-    /// So many appends are under way to a member.
+    /// The most unacknowledged appends to one member; the next one waits.
     pub(crate) appends_in_flight: usize,
-    /// A longer snapshot is sent to nobody.
+    /// A snapshot of more bytes is logged as too large to be sent. See [`SNAPSHOT_LIMIT`].
     pub(crate) sent_snapshot: u64,
-    /// A transfer of a snapshot ends when nothing has moved for so long.
+    /// A snapshot transfer fails after this long without progress.
     pub(crate) snapshot_progress: Duration,
 }
 
@@ -102,14 +106,14 @@ impl Default for Limits {
     }
 }
 
-/// Openraft's way to say the same.
+/// Translates the timing and the limits into openraft's configuration.
 pub(super) fn config(timing: &Timing, limits: &Limits) -> Config {
     let ms = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX).max(1);
-    // What it refuses to start with is put right instead: the time-outs must grow in this order.
+    // Openraft refuses to start unless the timeouts ascend, so they are raised where needed.
     let election_min = ms(timing.election_min).max(ms(timing.heartbeat).saturating_add(1));
-    // Openraft looks at its clocks 13 times in 64 of these. It need not do so for heartbeats, which
-    // all groups share, only to see that an election is due. And it waits so long for the answer
-    // to a heartbeat: that takes a round trip, however often heartbeats are sent.
+    // Openraft ticks every 13/64 of this interval. The shared heartbeats bypass it, so it ticks
+    // only during elections. The interval is also the timeout of the heartbeats that it sends on
+    // demand, and must allow for a round trip.
     let heartbeat = (election_min * 3 / 4).max(1);
     let election_max = ms(timing.election_max).max(election_min.saturating_add(1));
     Config {
@@ -121,15 +125,15 @@ pub(super) fn config(timing: &Timing, limits: &Limits) -> Config {
         enable_pre_vote: Some(true),
         max_payload_entries: 1024,
         replication_lag_threshold: 16,
-        // We say when, see `machine.rs`: openraft counts entries, not commands or bytes.
+        // `machine.rs` triggers snapshots: openraft counts entries, not commands or bytes.
         snapshot_policy: SnapshotPolicy::Never,
-        // Statistics that nobody asks for; by default six times 24 KiB a group.
+        // Unused statistics, which by default take six times 24 KiB per group.
         log_stage_capacity: Some(16),
         max_in_snapshot_log_to_keep: limits.keep_entries,
         install_snapshot_timeout: ms(limits.snapshot_progress),
-        // The log is in memory, so that a member never comes back with the id it had.
+        // The log is in memory, so a member never restarts with the same id.
         enable_leader_restore: Some(false),
-        // It would be noticed here before anything comes of it.
+        // Otherwise openraft would detect the injected fault before it has an effect.
         #[cfg(any(test, feature = "faults"))]
         allow_log_reversion: crate::faults::is_present(crate::faults::Fault::AcknowledgesEarly)
             .then_some(true),

@@ -1,7 +1,7 @@
-//! The log in memory.
+//! The in-memory Raft log.
 
+mod matching;
 mod retention;
-mod standing;
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -28,52 +28,52 @@ use crate::groups::{
     watched::Watched,
 };
 
-/// What an entry takes beside its content.
+/// The memory that an entry takes in addition to its content.
 const ENTRY_OVERHEAD: usize = size_of::<Slot>();
 
-/// Of the snapshots that were received, so many may not be installed yet.
+/// The most positions kept of received snapshots that await installation; the oldest is dropped.
 const MAX_TOLD: usize = 16;
 
-pub(super) use self::standing::Standing;
+pub(super) use self::matching::LogMatch;
 
-/// A log, shared by whoever reads it. It knows for each of its entries the number of the last
-/// command up to there, so that places in it can be told as applications count them.
+/// The Raft log; clones share it. Each entry is stored with the index of the last command up to it,
+/// which maps Raft's indices to the application's.
 #[derive(Clone)]
 pub(super) struct MemoryLog {
-    inner: Arc<Mutex<Inner>>,
-    /// How many entries are committed, as far as is known here.
+    inner: Arc<Mutex<MemoryLogState>>,
+    /// The number of entries that are known to be committed.
     committed: Arc<AtomicU64>,
-    /// Entries below this index are kept for nobody.
+    /// Entries below this index are no longer kept for lagging members.
     given_up: Arc<AtomicU64>,
     page_bytes: usize,
-    /// How far it is, whenever that changes.
+    /// Publishes the end of the log.
     watched: watch::Sender<Watched>,
 }
 
 #[derive(Default)]
-struct Inner {
+struct MemoryLogState {
     entries: VecDeque<Slot>,
-    /// The last entry that is gone.
+    /// The last purged entry.
     purged: Option<EntryId>,
-    /// The number of the last command up to there.
+    /// The index of the last command up to `purged`.
     purged_commands: Index,
     vote: Option<Vote>,
     bytes: usize,
-    /// Places that snapshots have told of: the log may be purged to there before it ever had the
-    /// entries. In the order of their indices.
+    /// The log index and command index of each received snapshot, in ascending order. The log may
+    /// be purged up to one of them without ever having held the entries.
     told: VecDeque<(u64, Index)>,
-    /// It takes no entries any more.
+    /// The log refuses further entries.
     sealed: bool,
-    /// The entries that name the members: the last one, and the one before, which was committed before
-    /// there could be another.
+    /// The indices of the last two membership entries, newest first. The older one was committed
+    /// before the newer one could be appended.
     memberships: [Option<u64>; 2],
-    /// Up to which entry the log was to be purged by the last snapshot.
+    /// The index up to which the last snapshot allowed a purge.
     due: Option<u64>,
 }
 
 struct Slot {
     entry: Entry,
-    /// The number of the last command up to this entry.
+    /// The index of the last command up to this entry.
     commands: Index,
 }
 
@@ -95,7 +95,7 @@ pub(super) fn content_len(entry: &Entry) -> usize {
 }
 
 impl MemoryLog {
-    /// An empty one.
+    /// Creates an empty log.
     pub(super) fn new(page_bytes: usize, watched: watch::Sender<Watched>) -> Self {
         let (inner, committed, given_up) = (Arc::default(), Arc::default(), Arc::default());
         let log = Self { inner, committed, given_up, page_bytes, watched };
@@ -103,12 +103,12 @@ impl MemoryLog {
         log
     }
 
-    /// Only openraft's core writes, one after the other: what is told is in order.
+    /// Publishes the end of the log. Updates are ordered, since only openraft's core writes.
     fn publish(&self, end: Cursor) {
         self.watched.send_if_modified(|watched| watched.set(end));
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
+    fn lock(&self) -> MutexGuard<'_, MemoryLogState> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -126,38 +126,38 @@ impl MemoryLog {
         self.id_at(self.committed.load(Ordering::SeqCst).checked_sub(1)?)
     }
 
-    /// Where the log ends.
+    /// Returns the position of the end of the log.
     pub(super) fn last(&self) -> Cursor {
         self.lock().last()
     }
 
-    /// How far the log is committed, as far as is known here.
+    /// Returns the last position that is known to be committed.
     pub(super) fn committed(&self) -> Cursor {
         let end = self.committed.load(Ordering::Relaxed);
         let last = end.checked_sub(1);
         last.and_then(|last| self.lock().position(last)).unwrap_or_default()
     }
 
-    /// The index of the last entry; none before the first.
+    /// Returns the index of the last entry, or `None` before the first.
     pub(super) fn last_entry(&self) -> Option<u64> {
         self.lock().last_id().map(|id| id.index)
     }
 
-    /// The place of an entry, if the log still has it (or has just purged it).
+    /// Returns the position of an entry that is in the log, or was the last to be purged.
     #[cfg(test)]
     pub(super) fn position(&self, index: u64) -> Option<Cursor> {
         self.lock().position(index)
     }
 
-    /// If the log ends here, it takes no entry from now on: none of those that would have followed
-    /// is ever acknowledged. Says whether it does.
+    /// Seals the log if its last index is `end`: no later entry is stored or acknowledged. Returns
+    /// true if the log is sealed.
     pub(super) fn seal(&self, end: Option<u64>) -> bool {
         let mut inner = self.lock();
         inner.sealed |= inner.last_id().map(|id| id.index) == end;
         inner.sealed
     }
 
-    /// What the entries take.
+    /// Returns the memory that the entries take.
     #[cfg(test)]
     pub(super) fn bytes(&self) -> usize {
         self.lock().bytes
@@ -168,7 +168,7 @@ impl MemoryLog {
         self.lock().entries.len()
     }
 
-    /// A snapshot covers the log up to an entry, and so many commands.
+    /// Records that a received snapshot ends at log index `entry` and command index `commands`.
     pub(super) fn tell(&self, entry: u64, commands: Index) {
         let mut inner = self.lock();
         if inner.told.back().is_some_and(|last| last.0 >= entry) {
@@ -180,8 +180,7 @@ impl MemoryLog {
         }
     }
 
-    /// The entries from `start` to before `end`: all that are there, or the first of them up to so
-    /// many bytes, but at least one.
+    /// Returns the stored entries in `start..end`, up to `max_bytes`. The first may exceed that.
     pub(super) fn read(&self, start: u64, end: u64, max_bytes: usize) -> Vec<Entry> {
         let inner = self.lock();
         let start = inner.clamped(start);
@@ -196,20 +195,20 @@ impl MemoryLog {
     }
 }
 
-impl Inner {
-    /// The index of the first entry that there is, or would be.
+impl MemoryLogState {
+    /// Returns the index of the first entry, or of the next one if the log is empty.
     fn first(&self) -> u64 {
         let next = self.purged.map_or(0, |id| id.index + 1);
         self.entries.front().map_or(next, |slot| slot.entry.log_id.index)
     }
 
-    /// Where in the queue an entry is.
+    /// Returns the offset of an entry in `entries`.
     fn offset(&self, index: u64) -> Option<usize> {
         let offset = usize::try_from(index.checked_sub(self.first())?).ok()?;
         (offset < self.entries.len()).then_some(offset)
     }
 
-    /// The same for an end of a range, which may lie outside.
+    /// Returns the offset of a range bound, clamped to `entries`.
     fn clamped(&self, index: u64) -> usize {
         usize::try_from(index.saturating_sub(self.first()))
             .unwrap_or(usize::MAX)
@@ -242,7 +241,7 @@ impl Inner {
         if let EntryPayload::Normal(logged) = &mut entry.payload {
             commands.0 = commands.0.saturating_add(u64::from(logged.item.commands()));
             if let Some(appended) = logged.appended.take() {
-                // Whoever proposed it may not wait any more.
+                // The proposer may have stopped waiting.
                 let _ = appended.send(Cursor(term_of(&entry.log_id), commands));
             }
         }
@@ -302,7 +301,7 @@ impl RaftLogReader<Types> for MemoryLog {
         Ok(self.read(start, end, usize::MAX))
     }
 
-    /// What one append carries.
+    /// Returns the entries for one append.
     async fn limited_get_log_entries(
         &mut self,
         start: u64,
@@ -333,7 +332,7 @@ impl RaftLogStorage<Types> for MemoryLog {
         Ok(())
     }
 
-    /// For who asks how far the group is; it is not read again, since the log does not outlive it.
+    /// Records the commit index. Openraft never reads it back, since the log is not persistent.
     async fn save_committed(&mut self, committed: Option<EntryId>) -> Result<(), io::Error> {
         self.commit(committed);
         Ok(())
@@ -368,7 +367,7 @@ impl RaftLogStorage<Types> for MemoryLog {
     }
 
     async fn purge(&mut self, log_id: EntryId) -> Result<(), io::Error> {
-        // Beyond its end, if it goes on from a snapshot.
+        // After a snapshot is installed, `log_id` may be beyond the end of the log.
         let end = {
             let mut inner = self.lock();
             inner.purge(log_id);

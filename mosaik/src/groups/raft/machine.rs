@@ -1,4 +1,4 @@
-//! The replicated state as openraft sees it: entries are applied to it, one after the other.
+//! Openraft's state machine: applies committed entries to the replicated state, in order.
 
 use std::{
     io,
@@ -21,9 +21,9 @@ use super::{
     limits::Limits,
     log::{MemoryLog, content_len},
     replicated::{Replicated, StateError},
-    snapshot::{Body, Builder, Current, Draft, Snapshot},
+    snapshot::{Builder, Draft, LatestSnapshot, RaftSnapshot, SnapshotBody},
     type_config::{Entry, EntryId, SnapshotMeta, StoredMembership, Types, term_of},
-    view::Applied,
+    view::AppliedPosition,
 };
 use crate::{
     groups::{
@@ -34,41 +34,41 @@ use crate::{
     tasks::Tasks,
 };
 
-/// What was applied is shown, and others get a turn on this thread, after so many commands ...
+/// After this many commands, the applying task publishes its results and yields.
 const COMMANDS_AT_ONCE: u64 = 4096;
-/// ... or so many bytes of them, or so long.
+/// The task also publishes and yields after this many bytes, or after `TIME_AT_ONCE`.
 const BYTES_AT_ONCE: usize = 1024 * 1024;
 const TIME_AT_ONCE: Duration = Duration::from_millis(10);
 
 pub(super) struct Machine {
-    /// Taken out only while another state is read into it, on another thread.
+    /// `None` while a blocking thread replaces the state, and after a failed rebuild.
     replicated: Option<Box<dyn Replicated>>,
     last: Option<EntryId>,
     membership: StoredMembership,
     log: MemoryLog,
-    current: Current,
-    /// Which snapshot openraft knows of.
+    current: LatestSnapshot,
+    /// The last entry of the newest snapshot that openraft knows.
     announced: Option<EntryId>,
     since: SinceSnapshot,
     limits: Limits,
     tasks: Tasks,
-    outlets: Outlets,
+    outlets: ApplyChannels,
 }
 
-/// Where the machine tells what it does.
+/// The channels on which the state machine reports progress, snapshot drafts and failure.
 #[derive(Clone)]
-pub(super) struct Outlets {
-    pub(super) applied: watch::Sender<Applied>,
-    /// Of capacity 1: one snapshot is made at a time.
+pub(super) struct ApplyChannels {
+    pub(super) applied: watch::Sender<AppliedPosition>,
+    /// Has capacity 1: one snapshot is made at a time.
     pub(super) drafts: mpsc::Sender<Draft>,
     pub(super) failed: watch::Sender<Option<String>>,
 }
 
-/// What has been applied since a state was last frozen.
+/// The amount of log applied since the last snapshot began.
 #[derive(Default)]
 struct SinceSnapshot {
     commands: u64,
-    /// Those without commands as well: a log may consist of them alone.
+    /// Includes entries without commands, since a log may hold nothing else.
     entries: u64,
     bytes: usize,
 }
@@ -92,10 +92,10 @@ impl Machine {
     pub(super) fn new(
         replicated: Box<dyn Replicated>,
         log: MemoryLog,
-        current: Current,
+        current: LatestSnapshot,
         limits: Limits,
         tasks: Tasks,
-        outlets: Outlets,
+        outlets: ApplyChannels,
     ) -> Self {
         Self {
             replicated: Some(replicated),
@@ -130,8 +130,8 @@ impl Machine {
         }
     }
 
-    /// Rebuilds the state from the last snapshot and the log after it. It does not yield: readers on
-    /// this thread would wait for it for ever.
+    /// Rebuilds the state from the last snapshot and the log after it. It does not yield: readers
+    /// on this thread would wait for it for ever.
     fn rebuild(&mut self, panicked: Panicked, last: EntryId) -> io::Result<()> {
         // The log first: it is purged only after a newer snapshot is in place.
         let entries = self.log.read(0, last.index + 1, usize::MAX);
@@ -155,7 +155,7 @@ impl Machine {
         })
     }
 
-    /// The node cannot go on; openraft stops at the error.
+    /// Reports a fatal failure, and returns the error that stops openraft.
     fn fail(&self, why: &str) -> io::Error {
         self.outlets.failed.send_replace(Some(why.to_owned()));
         io::Error::other(why.to_owned())
@@ -164,7 +164,7 @@ impl Machine {
     fn publish(&self) {
         let (Some(last), Some(replicated)) = (self.last, &self.replicated) else { return };
         let cursor = Cursor(term_of(&last), replicated.index());
-        self.outlets.applied.send_replace(Applied { entry: Some(last.index), cursor });
+        self.outlets.applied.send_replace(AppliedPosition { entry: Some(last.index), cursor });
     }
 
     fn snapshot_if_due(&mut self) {
@@ -173,7 +173,7 @@ impl Machine {
         }
     }
 
-    /// Freezes the state and has a snapshot made of it, unless one is being made.
+    /// Freezes the state and queues it for a snapshot, unless one is already queued.
     pub(super) fn begin_snapshot(&mut self) {
         let replicated = self.replicated.as_ref();
         let is_partial = replicated.is_some_and(|state| state.is_beginning());
@@ -194,7 +194,7 @@ impl Machine {
         Some(Draft { meta, index: replicated.index(), state: Mutex::new(replicated.freeze()) })
     }
 
-    /// Has another state put in place of the present one, on a thread where that may take its time.
+    /// Runs `replace` on the state, on a blocking thread.
     async fn elsewhere(
         &mut self,
         name: &'static str,
@@ -219,7 +219,7 @@ impl Machine {
 }
 
 impl RaftStateMachine<Types> for Machine {
-    type SnapshotData = Body;
+    type SnapshotData = SnapshotBody;
     type SnapshotBuilder = Builder;
 
     async fn applied_state(&mut self) -> Result<(Option<EntryId>, StoredMembership), io::Error> {
@@ -231,7 +231,7 @@ impl RaftStateMachine<Types> for Machine {
         S: Stream<Item = Result<EntryResponder<Types>, io::Error>> + Unpin + OptionalSend,
     {
         let (mut commands, mut bytes, mut begun) = (0, 0, Instant::now());
-        // Those who wait for these entries.
+        // The proposals that wait for these entries.
         let mut responders = Vec::new();
         while let Some((entry, responder)) = entries.try_next().await? {
             self.since.add(&entry);
@@ -263,8 +263,8 @@ impl RaftStateMachine<Types> for Machine {
         Ok(())
     }
 
-    /// We say when a snapshot is made, and make it: openraft only hears of it. It forces one when a
-    /// storage is opened that has lost its snapshot.
+    /// Hands openraft the snapshot that the supervisor has made. Openraft forces a new one only
+    /// when it opens a storage that has lost its snapshot.
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
         if force {
             return Some(self.get_snapshot_builder().await);
@@ -285,7 +285,7 @@ impl RaftStateMachine<Types> for Machine {
     async fn install_snapshot(
         &mut self,
         meta: &SnapshotMeta,
-        snapshot: Body,
+        snapshot: SnapshotBody,
     ) -> Result<(), io::Error> {
         let bytes = snapshot.bytes.clone();
         self.elsewhere("raft-restore", move |state| state.restore(&bytes)).await?;
@@ -293,18 +293,18 @@ impl RaftStateMachine<Types> for Machine {
         self.membership = meta.last_membership.clone();
         self.since = SinceSnapshot::default();
         self.announced = self.announced.max(meta.last_log_id);
-        self.current.offer(Snapshot { meta: meta.clone(), snapshot });
+        self.current.offer(RaftSnapshot { meta: meta.clone(), snapshot });
         self.publish();
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
+    async fn get_current_snapshot(&mut self) -> Result<Option<RaftSnapshot>, io::Error> {
         Ok(self.current.get())
     }
 }
 
 impl Machine {
-    /// What waits for an entry hears of it when it is seen to be applied.
+    /// Publishes the applied entries, and only then completes their proposals.
     fn answer(&mut self, responders: &mut Vec<ApplyResponder<Types>>) -> io::Result<()> {
         let replicated = self.replicated()?;
         if catch_unwind(AssertUnwindSafe(|| replicated.publish())).is_err() {

@@ -1,7 +1,7 @@
-//! Changes of members. One at a time: whoever makes them (the autopilot) waits for each.
+//! Membership changes. The autopilot makes one at a time, and waits for each.
 //!
-//! A change of voters is two entries, of which the second ends the first. A caller that drops the
-//! future in between leaves the group joint, until somebody calls [`Node::finish_joint`].
+//! A change of voters takes two entries: a joint configuration, then the final one. Dropping the
+//! future between them leaves the group joint until [`Node::finish_joint`] is called.
 
 use std::collections::BTreeSet;
 
@@ -19,28 +19,29 @@ use super::{
 };
 use crate::groups::member::MemberId;
 
-type Change = ChangeMembers<MemberId, ()>;
+type RaftMembershipChange = ChangeMembers<MemberId, ()>;
 
-/// When a group has begun.
+/// The result of [`Node::initialize`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Begun {
-    /// By this call.
+pub(crate) enum InitializeOutcome {
+    /// This call founded the group.
     Now,
-    /// Before it, perhaps with other voters: nothing was done.
+    /// The group was already founded, perhaps with other voters; nothing changed.
     Before,
 }
 
 impl Node {
-    /// Begins a group with these voters, this member among them, and stands for election. Nothing
-    /// happens if this log has begun already, or if this member has voted in the group: it is
-    /// founded, then.
+    /// Founds a group with these voters, which include this member, and stands for election. Does
+    /// nothing if the log has entries or this member has voted, since the group then exists.
     pub(crate) async fn initialize(
         &self,
         voters: BTreeSet<MemberId>,
-    ) -> Result<Begun, ChangeError> {
+    ) -> Result<InitializeOutcome, ChangeError> {
         match self.call(self.raft().initialize(voters)).await? {
-            Ok(()) => Ok(Begun::Now),
-            Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(Begun::Before),
+            Ok(()) => Ok(InitializeOutcome::Now),
+            Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {
+                Ok(InitializeOutcome::Before)
+            }
             Err(RaftError::APIError(InitializeError::NotInMembers(error))) => {
                 Err(ChangeError::Impossible(error.to_string()))
             }
@@ -48,25 +49,28 @@ impl Node {
         }
     }
 
-    /// Sends the log to a member that does not vote. Returns when that is committed, not when the
-    /// member has caught up: see [`Node::progress`].
+    /// Adds a learner. Returns when the change is committed, not when the member has caught up: see
+    /// [`Node::progress`].
     pub(crate) async fn add_learner(&self, member: MemberId) -> Result<(), ChangeError> {
         self.renew_lease().await;
         let added = self.call(self.raft().add_learner(member, (), false)).await;
         added?.map(|_| ()).map_err(change_error)
     }
 
-    /// Makes voters of learners, and removes voters, in one change. A learner must have caught up
-    /// and be alive: with one that is not, the group may stand still for good. With `retain` those
-    /// who vote no more stay as learners.
+    /// Promotes learners and removes voters, in one change. A promoted learner must be alive and
+    /// caught up, or the group may stall permanently. With `retain`, removed voters become
+    /// learners.
     pub(crate) async fn change_voters(
         &self,
         promote: BTreeSet<MemberId>,
         remove: BTreeSet<MemberId>,
         retain: bool,
     ) -> Result<(), ChangeError> {
-        let changes = vec![Change::RemoveVoters(remove), Change::AddVoterIds(promote)];
-        self.change(Change::Batch(changes), retain).await
+        let changes = vec![
+            RaftMembershipChange::RemoveVoters(remove),
+            RaftMembershipChange::AddVoterIds(promote),
+        ];
+        self.change(RaftMembershipChange::Batch(changes), retain).await
     }
 
     /// Stops sending the log to learners.
@@ -74,23 +78,23 @@ impl Node {
         &self,
         members: BTreeSet<MemberId>,
     ) -> Result<(), ChangeError> {
-        self.change(Change::RemoveNodes(members), false).await
+        self.change(RaftMembershipChange::RemoveNodes(members), false).await
     }
 
-    /// Ends a change that another leader has begun; nothing if there is none.
+    /// Completes a joint configuration that another leader left, if there is one.
     pub(crate) async fn finish_joint(&self) -> Result<(), ChangeError> {
-        self.change(Change::AddVoterIds(BTreeSet::new()), false).await
+        self.change(RaftMembershipChange::AddVoterIds(BTreeSet::new()), false).await
     }
 
-    async fn change(&self, change: Change, retain: bool) -> Result<(), ChangeError> {
+    async fn change(&self, change: RaftMembershipChange, retain: bool) -> Result<(), ChangeError> {
         self.renew_lease().await;
         let changed = self.call(self.raft().change_membership(change, retain)).await;
         changed?.map(|_| ()).map_err(change_error)
     }
 
-    /// Hands leadership over to a voter that has answered of late, and waits until it leads. The
-    /// leader takes no proposals meanwhile. If nothing comes of it within two election times, this
-    /// member stands for election again: openraft would wait for good.
+    /// Transfers leadership to a voter that has responded recently, and waits for the new leader.
+    /// Proposals are refused meanwhile. After two election timeouts this member stands for election
+    /// again, because openraft would wait for ever.
     pub(crate) async fn transfer_to(&self, member: MemberId) -> Result<(), ChangeError> {
         let impossible = |why: &str| Err(ChangeError::Impossible(why.into()));
         let view = self.view().borrow().clone();
@@ -103,7 +107,7 @@ impl Node {
         if member == self.me() || !view.members.voters.contains(&member) {
             return impossible("it is no other voter");
         }
-        // What was answered last was sent up to two round trips ago.
+        // The last acknowledged request was sent up to two round trips ago.
         let fresh = self.timing().election_max;
         let alive = |progress: &super::MemberProgress| {
             progress.member == member && progress.acknowledged.is_some_and(|age| age <= fresh)
@@ -116,7 +120,7 @@ impl Node {
         let mut view = self.view();
         let other_leads = view.wait_for(|view| view.leader.is_some_and(|leader| leader != me));
         let led = timeout(self.timing().election_max * 2, other_leads).await;
-        // What is borrowed of the view must not live on beside what follows.
+        // Drops the borrow of the view before the next await.
         match led.map(|led| led.map(drop)) {
             Ok(led) => led.map_err(|_| ChangeError::Stopped),
             Err(_) => {
@@ -126,15 +130,15 @@ impl Node {
         }
     }
 
-    /// Ends a leadership that was to be handed over, and stands for the next. openraft starts no
-    /// election at who leads, and gives leadership up only for a later vote: this member grants the
-    /// next one to whom it has asked, which does not hear of it, and asks for the one after that.
+    /// Steps down after a failed transfer, and stands for election. Openraft starts no election on
+    /// a leader, and steps down only for a higher vote. So this member locally grants the next term
+    /// to `asked`, without notifying it, and stands for the term after that.
     async fn take_back(&self, asked: MemberId) -> Result<(), ChangeError> {
         let term = self.view().borrow().term.0;
         let leader_id = LeaderId { term: term + 1, voted_for: asked };
         let last = Some(entry_id(term, u64::MAX));
         let mut request = VoteRequest::new(Vote { leader_id, committed: false }, last);
-        // No lease is in the way: whoever had it has given it up.
+        // Bypasses the lease, which this leader has given up.
         request.leadership_transfer = true;
         self.ask(self.raft().vote(request)).await?;
         Ok(self.elect().await?)

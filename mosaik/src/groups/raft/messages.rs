@@ -1,5 +1,5 @@
-//! Requests, answers and heads of snapshots, as they travel. Openraft's own messages have no
-//! encoding that it keeps from version to version, and no bounds.
+//! The wire format of requests, responses and snapshot headers. Openraft's own messages have
+//! neither a stable encoding nor size limits.
 
 use bytes::Bytes;
 use openraft::raft::{
@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use super::{
     errors::AnswerError,
     type_config::{
-        AppendResult, EntryId, LeaderId, Membership, SnapshotMeta, StoredMembership, Types, Vote,
-        entry_id,
+        AppendResult, EntryId, LeaderId, RaftMembership, SnapshotMeta, StoredMembership, Types,
+        Vote, entry_id,
     },
 };
 use crate::groups::{
@@ -21,19 +21,17 @@ use crate::groups::{
 };
 use crate::schema;
 
-/// No group is near that; a list in a message has at most so many members.
+/// The most members in one list, far above any real group. A message with more is refused.
 const MAX_MEMBERS: usize = 4096;
-/// Openraft joins two sets of voters at a time.
+/// The most voter sets in a membership; openraft uses two. A message with more is refused.
 const MAX_VOTER_SETS: usize = 16;
 
-/// A term is that of an election, and each of those takes its time: no other is so far from the known
-/// ones.
+/// A term further than this above the known one is refused: elections cannot advance so fast.
 const FAR: u64 = 1 << 32;
-/// Terms and indices are counted up, and the largest number has no next one: nobody must be led near
-/// it.
+/// Terms and indices from this value on are refused, so that no peer can make them overflow.
 const LAST: u64 = u64::MAX / 2;
 
-/// Who a message is for.
+/// The recipient of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Address {
     pub(super) incarnation: IncarnationId,
@@ -52,7 +50,7 @@ impl WireVote {
         self.term
     }
 
-    /// Who leads in that term, or would.
+    /// Returns the leader or candidate that the vote is for.
     pub(super) fn leader(&self) -> MemberId {
         self.of
     }
@@ -61,20 +59,20 @@ impl WireVote {
         self.term <= known.saturating_add(FAR) && self.term < LAST
     }
 
-    /// Whether it is the sender's own, in a term to which this one may come.
+    /// Checks that the vote is for the sending peer, and that its term is plausible.
     pub(super) fn check(&self, from: &MemberId, known: Term) -> Result<(), AnswerError> {
         let is_theirs = self.of.is_same_peer(from) && self.is_near(known.0);
         if is_theirs { Ok(()) } else { Err(AnswerError::Malformed) }
     }
 
-    /// The same, of a member that was elected.
+    /// Like [`Self::check`], and requires that the sender was elected.
     pub(super) fn check_leader(&self, from: &MemberId, known: Term) -> Result<(), AnswerError> {
         self.check(from, known)?;
         if self.committed { Ok(()) } else { Err(AnswerError::Malformed) }
     }
 
-    /// Whether `me`, who has asked by a vote of this term, may be told that somebody has given this
-    /// one: nobody votes for `me` in a term in which it has not stood.
+    /// Returns true if this vote is a plausible response to a request that `me` sent in term
+    /// `asked`. No member votes for `me` in a term in which it has not stood.
     pub(super) fn may_be_told(&self, me: &MemberId, asked: u64) -> bool {
         self.is_near(asked) && (self.of != *me || self.term <= asked)
     }
@@ -101,7 +99,7 @@ pub(super) struct WireEntryId {
 }
 
 impl WireEntryId {
-    /// Whether it can be in a log whose leader has this vote.
+    /// Returns true if the entry can be in the log of a leader with this vote.
     pub(super) fn is_possible(&self, vote: &WireVote) -> bool {
         self.term <= vote.term && self.index < LAST
     }
@@ -119,9 +117,9 @@ impl From<WireEntryId> for EntryId {
     }
 }
 
-/// The beginning of an append, which its entries follow.
+/// The header of an append, which precedes its entries.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct AppendHead {
+pub(super) struct AppendHeader {
     pub(super) vote: WireVote,
     pub(super) previous: Option<WireEntryId>,
     pub(super) committed: Option<WireEntryId>,
@@ -129,13 +127,13 @@ pub(super) struct AppendHead {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum AppendAnswer {
+pub(super) enum WireAppendResponse {
     Matching(Option<WireEntryId>),
     Conflict(WireEntryId),
     HigherVote(WireVote),
 }
 
-impl From<AppendResult> for AppendAnswer {
+impl From<AppendResult> for WireAppendResponse {
     fn from(result: AppendResult) -> Self {
         match result {
             Ok(matching) => Self::Matching(matching.map(Into::into)),
@@ -145,12 +143,12 @@ impl From<AppendResult> for AppendAnswer {
     }
 }
 
-impl From<AppendAnswer> for AppendResult {
-    fn from(answer: AppendAnswer) -> Self {
+impl From<WireAppendResponse> for AppendResult {
+    fn from(answer: WireAppendResponse) -> Self {
         match answer {
-            AppendAnswer::Matching(matching) => Ok(matching.map(Into::into)),
-            AppendAnswer::Conflict(at) => Err(StreamAppendError::Conflict(at.into())),
-            AppendAnswer::HigherVote(vote) => Err(StreamAppendError::HigherVote(vote.into())),
+            WireAppendResponse::Matching(matching) => Ok(matching.map(Into::into)),
+            WireAppendResponse::Conflict(at) => Err(StreamAppendError::Conflict(at.into())),
+            WireAppendResponse::HigherVote(vote) => Err(StreamAppendError::HigherVote(vote.into())),
         }
     }
 }
@@ -159,7 +157,7 @@ impl From<AppendAnswer> for AppendResult {
 pub(super) struct WireVoteRequest {
     pub(super) vote: WireVote,
     last: Option<WireEntryId>,
-    /// The leader has asked for it: it need not be gone.
+    /// The leader has requested this election, so its lease does not apply.
     transfer: bool,
 }
 
@@ -182,13 +180,13 @@ impl From<WireVoteRequest> for VoteRequest<Types> {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct WireVoteAnswer {
+pub(super) struct WireVoteResponse {
     pub(super) vote: WireVote,
     granted: bool,
     last: Option<WireEntryId>,
 }
 
-impl From<&VoteResponse<Types>> for WireVoteAnswer {
+impl From<&VoteResponse<Types>> for WireVoteResponse {
     fn from(answer: &VoteResponse<Types>) -> Self {
         Self {
             vote: (&answer.vote).into(),
@@ -198,8 +196,8 @@ impl From<&VoteResponse<Types>> for WireVoteAnswer {
     }
 }
 
-impl From<WireVoteAnswer> for VoteResponse<Types> {
-    fn from(answer: WireVoteAnswer) -> Self {
+impl From<WireVoteResponse> for VoteResponse<Types> {
+    fn from(answer: WireVoteResponse) -> Self {
         Self::new(Vote::from(answer.vote), answer.last.map(Into::into), answer.granted)
     }
 }
@@ -228,13 +226,13 @@ impl From<WireTransfer> for TransferLeaderRequest<Types> {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum TransferAnswer {
+pub(super) enum WireTransferResponse {
     Taken,
     VoteChanged { expected: WireVote, actual: WireVote },
     LogBehind { expected: Option<WireEntryId>, actual: Option<WireEntryId> },
 }
 
-impl From<TransferLeaderResponse<Types>> for TransferAnswer {
+impl From<TransferLeaderResponse<Types>> for WireTransferResponse {
     fn from(answer: TransferLeaderResponse<Types>) -> Self {
         match answer {
             Ok(()) => Self::Taken,
@@ -249,15 +247,15 @@ impl From<TransferLeaderResponse<Types>> for TransferAnswer {
     }
 }
 
-impl From<TransferAnswer> for TransferLeaderResponse<Types> {
-    fn from(answer: TransferAnswer) -> Self {
+impl From<WireTransferResponse> for TransferLeaderResponse<Types> {
+    fn from(answer: WireTransferResponse) -> Self {
         match answer {
-            TransferAnswer::Taken => Ok(()),
-            TransferAnswer::VoteChanged { expected, actual } => {
+            WireTransferResponse::Taken => Ok(()),
+            WireTransferResponse::VoteChanged { expected, actual } => {
                 let (expected, actual) = (expected.into(), actual.into());
                 Err(TransferLeaderError::VoteChanged { expected, actual })
             }
-            TransferAnswer::LogBehind { expected, actual } => {
+            WireTransferResponse::LogBehind { expected, actual } => {
                 let (expected, actual) = (expected.map(Into::into), actual.map(Into::into));
                 Err(TransferLeaderError::LogNotFlushed { expected, actual })
             }
@@ -266,11 +264,11 @@ impl From<TransferAnswer> for TransferLeaderResponse<Types> {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Request {
+pub(super) enum RaftRequest {
     Vote(WireVoteRequest),
     PreVote(WireVoteRequest),
     Transfer(WireTransfer),
-    /// Asks a member to confirm the vote of its leader.
+    /// Asks a member to confirm its leader's vote, for a read or when the shared heartbeat fails.
     Heartbeat {
         vote: WireVote,
         has_quorum: bool,
@@ -282,11 +280,11 @@ pub(super) enum Request {
     },
 }
 
-impl Request {
-    /// Whether the vote that it is sent for is one that its sender may have.
+impl RaftRequest {
+    /// Checks that the sender may use the vote or the reader id in the request.
     pub(super) fn check(&self, from: &MemberId, known: Term) -> Result<(), AnswerError> {
         match self {
-            // Who asks for votes is not elected yet.
+            // A candidate's vote cannot be committed yet.
             Self::Vote(asked) | Self::PreVote(asked) if asked.vote.committed => {
                 Err(AnswerError::Malformed)
             }
@@ -300,22 +298,22 @@ impl Request {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Answer {
-    Vote(WireVoteAnswer),
-    Transfer(TransferAnswer),
-    Heartbeat(AppendAnswer),
+pub(super) enum RaftResponse {
+    Vote(WireVoteResponse),
+    Transfer(WireTransferResponse),
+    Heartbeat(WireAppendResponse),
     ReadIndex(Option<u64>),
 }
 
-/// Who votes, and who listens.
+/// The voter sets, and all members including learners.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct WireMembership {
     voters: Vec<Vec<MemberId>>,
     members: Vec<MemberId>,
 }
 
-impl From<&Membership> for WireMembership {
-    fn from(membership: &Membership) -> Self {
+impl From<&RaftMembership> for WireMembership {
+    fn from(membership: &RaftMembership) -> Self {
         let voters = membership.get_joint_config().iter();
         Self {
             voters: voters.map(|set| set.iter().copied().collect()).collect(),
@@ -324,7 +322,7 @@ impl From<&Membership> for WireMembership {
     }
 }
 
-impl TryFrom<WireMembership> for Membership {
+impl TryFrom<WireMembership> for RaftMembership {
     type Error = AnswerError;
 
     fn try_from(membership: WireMembership) -> Result<Self, AnswerError> {
@@ -339,23 +337,23 @@ impl TryFrom<WireMembership> for Membership {
     }
 }
 
-/// What goes ahead of a snapshot's bytes.
+/// The header that precedes a snapshot's bytes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct SnapshotHead {
+pub(super) struct SnapshotHeader {
     pub(super) address: Address,
     pub(super) vote: WireVote,
     pub(super) last: Option<WireEntryId>,
     pub(super) membership_at: Option<WireEntryId>,
     pub(super) membership: WireMembership,
-    /// The number of the last command in it.
+    /// The index of the last command in the snapshot.
     pub(super) index: Index,
     pub(super) hash: [u8; 32],
     pub(super) len: u64,
 }
 
-impl SnapshotHead {
-    /// What openraft is told of the snapshot, if it can be that: one of entries that its leader may
-    /// have, with the members that one of them names.
+impl SnapshotHeader {
+    /// Returns openraft's metadata for the snapshot. Fails unless the leader can have its last
+    /// entry, and its membership entry is not after that one.
     pub(super) fn meta(&self) -> Result<SnapshotMeta, AnswerError> {
         let (Some(last), Some(members)) = (self.last, self.membership_at) else {
             return Err(AnswerError::Malformed);
@@ -377,7 +375,7 @@ pub(super) fn encode<T: Serialize>(message: &T) -> Bytes {
     schema::encode(message).unwrap_or_default()
 }
 
-/// Decodes a message that nothing follows.
+/// Decodes a message; trailing bytes are an error.
 pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, AnswerError> {
     schema::decode(bytes).map_err(|_| AnswerError::Malformed)
 }

@@ -1,9 +1,9 @@
-//! The sending side: openraft's requests through the wire.
+//! Sends openraft's requests through the wire.
 //!
-//! Openraft warns of every request that has failed, which with a member that has left is five times a
-//! second. What a failure means to it is said in other ways instead: a vote and a heartbeat are refused
-//! by a vote that is lower than any leader's, which has no effect; a stream of appends ends without an
-//! answer, and is opened again after a pause.
+//! Openraft logs a warning for each failed request, and keeps retrying a member that has left. So
+//! failures are reported to it in other forms. A vote request or heartbeat is refused with a vote
+//! lower than any leader's, which has no effect. An append stream ends without a response, and is
+//! reopened after a pause.
 
 use std::{
     collections::BTreeSet,
@@ -29,34 +29,36 @@ use openraft::{
 use tokio::{sync::watch, time::Instant};
 
 use super::{
-    answers::{Exchange, malformed},
     contact::{Contact, Heartbeat},
     limits::{Limits, Timing},
     log::MemoryLog,
-    messages::{Address, Answer, Request, SnapshotHead, WireMembership, decode, encode},
-    replication::{Lane, Replication, Session},
-    snapshot::{Body, Snapshot},
+    messages::{
+        Address, RaftRequest, RaftResponse, SnapshotHeader, WireMembership, decode, encode,
+    },
+    replication::{AppendStream, Replication, ReplicationContext},
+    responses::{ResponseValidator, malformed},
+    snapshot::{RaftSnapshot, SnapshotBody},
     type_config::{AppendRequest, AppendResult, LeaderId, RpcError, Types, Vote},
     view::RaftView,
     wire::{Wire, WireError},
 };
 use crate::groups::member::{IncarnationId, MemberId};
 
-/// How long to wait before each further attempt with a member that is unreachable: from half a
-/// heartbeat up to the longest election time.
+/// Returns the delays between attempts to reach a member. They double from half a heartbeat
+/// interval up to the longest election timeout.
 fn backoff(timing: &Timing) -> Backoff {
     let most = timing.election_max;
     let first = timing.heartbeat / 2;
     Backoff::new(std::iter::successors(Some(first), move |last| Some((*last * 2).min(most))))
 }
 
-/// Openraft warns when it has waited for so long: whoever answers to it is a little earlier.
+/// Returns a timeout slightly shorter than openraft's own, at which it would log a warning.
 fn answered_within(option: &RPCOption) -> Duration {
     option.hard_ttl() * 15 / 16
 }
 
 /// Sends a Raft node's requests to the other members.
-pub(super) struct Network {
+pub(super) struct RaftSender {
     pub(super) me: MemberId,
     pub(super) incarnation: IncarnationId,
     pub(super) timing: Timing,
@@ -69,7 +71,7 @@ pub(super) struct Network {
     pub(super) pre_votes: Mutex<BTreeSet<MemberId>>,
 }
 
-impl Network {
+impl RaftSender {
     fn client(self: &Arc<Self>, to: MemberId, heartbeats: bool) -> Client {
         Client {
             network: self.clone(),
@@ -82,9 +84,9 @@ impl Network {
     pub(super) async fn request(
         &self,
         to: MemberId,
-        request: Request,
+        request: RaftRequest,
         limit: Duration,
-    ) -> Result<Answer, WireError> {
+    ) -> Result<RaftResponse, WireError> {
         let request = encode(&(Address { incarnation: self.incarnation, to }, request));
         decode(&self.wire.request(to, request, limit).await?).map_err(|_| malformed())
     }
@@ -99,9 +101,9 @@ impl Network {
         let sent = Instant::now();
         let has_quorum = self.contact.heartbeat(&self.view.borrow(), sent).has_quorum;
         let answer = self
-            .request(to, Request::Heartbeat { vote: (&vote).into(), has_quorum }, limit)
+            .request(to, RaftRequest::Heartbeat { vote: (&vote).into(), has_quorum }, limit)
             .await?;
-        let result = Exchange { me: self.me, member: to, vote }.heartbeat(answer)?;
+        let result = ResponseValidator { me: self.me, member: to, vote }.heartbeat(answer)?;
         if result.is_ok() {
             self.contact.answered(
                 to,
@@ -121,7 +123,7 @@ impl Network {
     }
 }
 
-impl RaftNetworkFactory<Types> for Arc<Network> {
+impl RaftNetworkFactory<Types> for Arc<RaftSender> {
     type Network = Client;
 
     async fn new_client(&mut self, target: MemberId, _node: &()) -> Client {
@@ -135,37 +137,37 @@ impl RaftNetworkFactory<Types> for Arc<Network> {
 
 /// Sends openraft's requests to one member.
 pub(super) struct Client {
-    network: Arc<Network>,
+    network: Arc<RaftSender>,
     address: Address,
-    /// Its appends are heartbeats.
+    /// Openraft uses this client only for heartbeats, which it sends on demand.
     heartbeats: bool,
     /// An idle stream of appends. The lock only makes the client `Sync`.
-    lane: Mutex<Option<Lane>>,
+    lane: Mutex<Option<AppendStream>>,
 }
 
 impl Client {
-    fn exchange(&self, vote: Vote) -> Exchange {
-        Exchange { me: self.network.me, member: self.address.to, vote }
+    fn exchange(&self, vote: Vote) -> ResponseValidator {
+        ResponseValidator { me: self.network.me, member: self.address.to, vote }
     }
 
     fn failed(&self, what: &str, error: &WireError) {
         tracing::debug!(to = %self.address.to, %error, "{what} has failed");
     }
 
-    /// Lower than that of any leader.
+    /// Returns a vote lower than any leader's.
     fn no_vote(&self) -> Vote {
         Vote { leader_id: LeaderId { term: 0, voted_for: self.network.me }, committed: false }
     }
 
     async fn heartbeat(&self, request: AppendRequest, limit: Duration) -> AppendResult {
         let (to, vote) = (self.address.to, request.vote);
-        // The shared heartbeat has asked already. Reads must therefore not rely on this answer.
+        // The last shared heartbeat stands in for a request, so reads must not rely on this result.
         let answer = match self.network.contact.is_following(vote.leader_id.term, &to) {
             true => Ok(Ok(None)),
             false => self.network.heartbeat(to, vote, limit).await,
         };
         match answer {
-            // Openraft knows nothing any more of a member that was taken out meanwhile.
+            // Openraft no longer tracks a member that was removed meanwhile.
             Ok(Ok(_)) if !self.network.view.borrow().members.contains(&self.address.to) => {
                 Err(StreamAppendError::HigherVote(self.no_vote()))
             }
@@ -179,7 +181,7 @@ impl Client {
 
     async fn ask_for_vote(
         &self,
-        request: Request,
+        request: RaftRequest,
         vote: Vote,
         option: &RPCOption,
     ) -> VoteResponse<Types> {
@@ -191,14 +193,14 @@ impl Client {
         })
     }
 
-    /// The stream that the last session left, or a new one.
-    async fn lane(&mut self, limit: Duration) -> Result<Lane, WireError> {
+    /// Returns the idle append stream of the last session, or opens a new one.
+    async fn lane(&mut self, limit: Duration) -> Result<AppendStream, WireError> {
         let kept = self.lane.get_mut().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(lane) = kept {
             return Ok(lane);
         }
         let (sink, source) = self.network.wire.open_append(self.address.to, limit).await?;
-        Ok(Lane::new(sink, source, self.address))
+        Ok(AppendStream::new(sink, source, self.address))
     }
 }
 
@@ -235,14 +237,14 @@ impl NetStreamAppend<Types> for Client {
             if self.heartbeats {
                 let client = &*self;
                 let limit = answered_within(&option);
-                // Openraft waits for the end of the answers: they end with the requests.
+                // Openraft waits for the response stream to end, which it does with the requests.
                 let answers = input.then(move |request| client.heartbeat(request, limit).map(Ok));
                 let answers: BoxStream<'s, _> = Box::pin(answers);
                 return Ok(answers);
             }
             let none = || -> BoxStream<'s, _> { Box::pin(stream::empty()) };
-            // Openraft waits within the requests before it tries somebody again who could not be
-            // reached: without the first there is nothing to open a lane for.
+            // Openraft's backoff runs inside `input`, so the stream is opened only after the first
+            // request.
             let Some(first) = input.next().await else { return Ok(none()) };
             let (me, to, limit) =
                 (self.network.me, self.address.to, self.network.timing.append_limit());
@@ -258,7 +260,7 @@ impl NetStreamAppend<Types> for Client {
                     return Ok(none());
                 }
             };
-            let session = Session {
+            let session = ReplicationContext {
                 exchange: self.exchange(first.vote),
                 log: self.network.log.clone(),
                 contact: self.network.contact.clone(),
@@ -281,7 +283,7 @@ impl NetVote<Types> for Client {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RpcError> {
-        Ok(self.ask_for_vote(Request::Vote((&rpc).into()), rpc.vote, &option).await)
+        Ok(self.ask_for_vote(RaftRequest::Vote((&rpc).into()), rpc.vote, &option).await)
     }
 
     async fn pre_vote(
@@ -290,7 +292,8 @@ impl NetVote<Types> for Client {
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RpcError> {
         self.network.pre_votes().insert(self.address.to);
-        let response = self.ask_for_vote(Request::PreVote((&rpc).into()), rpc.vote, &option).await;
+        let response =
+            self.ask_for_vote(RaftRequest::PreVote((&rpc).into()), rpc.vote, &option).await;
         self.network.pre_votes().remove(&self.address.to);
         Ok(response)
     }
@@ -304,10 +307,14 @@ impl NetTransferLeader<Types> for Client {
     ) -> Result<TransferLeaderResponse<Types>, RpcError> {
         match self
             .network
-            .request(self.address.to, Request::Transfer((&req).into()), answered_within(&option))
+            .request(
+                self.address.to,
+                RaftRequest::Transfer((&req).into()),
+                answered_within(&option),
+            )
             .await
         {
-            Ok(Answer::Transfer(answer)) => return Ok(answer.into()),
+            Ok(RaftResponse::Transfer(answer)) => return Ok(answer.into()),
             Ok(_) => self.failed("handing over", &malformed()),
             Err(error) => self.failed("handing over", &error),
         }
@@ -317,17 +324,17 @@ impl NetTransferLeader<Types> for Client {
 }
 
 impl NetSnapshot<Types> for Client {
-    type SnapshotData = Body;
+    type SnapshotData = SnapshotBody;
 
     async fn full_snapshot(
         &mut self,
         vote: Vote,
-        snapshot: Snapshot,
+        snapshot: RaftSnapshot,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        let Snapshot { meta, snapshot: body } = snapshot;
-        let head = SnapshotHead {
+        let RaftSnapshot { meta, snapshot: body } = snapshot;
+        let head = SnapshotHeader {
             address: self.address,
             vote: (&vote).into(),
             last: meta.last_log_id.map(Into::into),

@@ -1,4 +1,4 @@
-//! The node: one member in one incarnation of a group.
+//! The Raft node: one member in one incarnation of a group.
 
 use std::{fmt, sync::Arc};
 
@@ -8,20 +8,20 @@ use tokio::sync::{mpsc, watch};
 
 use super::{
     contact::Contact,
-    ending::{Ending, Silence},
     errors::Stopped,
     limits::{Limits, Timing, config},
     log::MemoryLog,
-    machine::{Machine, Outlets},
+    machine::{ApplyChannels, Machine},
     messages::Address,
-    network::Network,
-    reads::Rounds,
+    network::RaftSender,
+    reads::ReadIndexRounds,
     replicated::Replicated,
     runtime::Runtime,
-    snapshot::Current,
+    shutdown::{LogSilencer, RaftShutdown},
+    snapshot::LatestSnapshot,
     supervise::Supervisor,
     type_config::Types,
-    view::{Applied, MemberProgress, RaftView},
+    view::{AppliedPosition, MemberProgress, RaftView},
     wire::Wire,
 };
 use crate::{
@@ -36,61 +36,61 @@ use crate::{
 
 pub(super) type Raft = openraft::Raft<Types, Machine>;
 
-/// What a node is made of.
+/// The arguments of [`Node::start`].
 pub(crate) struct NodeParts {
-    /// Never used before: its log is empty.
+    /// A member id that was never used before, since the log starts empty.
     pub(crate) me: MemberId,
     pub(crate) incarnation: IncarnationId,
     pub(crate) timing: Timing,
-    /// How many election times it lets pass before it stands for election; 1 for most.
+    /// The number of election timeouts that the node waits before it stands; usually 1.
     pub(crate) patience: u32,
     pub(crate) limits: Limits,
     pub(crate) replicated: Box<dyn Replicated>,
     pub(crate) wire: Arc<dyn Wire>,
-    /// Election times are made of it.
+    /// The seed of the random election timeouts.
     pub(crate) seed: u64,
-    /// Where the log tells how far it is.
+    /// Publishes the end of the log.
     pub(crate) logged: watch::Sender<Watched>,
-    /// The node ends with them.
+    /// The node stops when these tasks are cancelled.
     pub(crate) tasks: Tasks,
 }
 
-/// A handle; clones share the node. It ends with [`Node::shutdown`] or with its tasks.
+/// A handle to a Raft node; clones share it. It stops on [`Node::shutdown`] or with its tasks.
 #[derive(Clone)]
-pub(crate) struct Node(Arc<Inner>);
+pub(crate) struct Node(Arc<RaftNodeState>);
 
-struct Inner {
+struct RaftNodeState {
     address: Address,
     timing: Timing,
     raft: Raft,
     log: MemoryLog,
-    rounds: Rounds,
-    network: Arc<Network>,
+    rounds: ReadIndexRounds,
+    network: Arc<RaftSender>,
     view: watch::Receiver<RaftView>,
-    applied: watch::Receiver<Applied>,
+    applied: watch::Receiver<AppliedPosition>,
     failed: watch::Receiver<Option<String>>,
     tasks: Tasks,
-    ending: Ending,
+    ending: RaftShutdown,
 }
 
 impl Node {
-    /// Starts with an empty log, as a learner of nothing: it waits for a leader, or for
-    /// [`Node::initialize`].
+    /// Starts a learner with an empty log, which waits for a leader or for [`Node::initialize`].
     pub(crate) async fn start(parts: NodeParts) -> Result<Self, Stopped> {
         let NodeParts { me, incarnation, timing, patience, limits, .. } = parts;
         let NodeParts { replicated, wire, seed, tasks, logged, .. } = parts;
         let tasks = tasks.child();
         let log = MemoryLog::new(limits.page_bytes, logged);
-        let current = Current::default();
-        let (applied_tx, applied) = watch::channel(Applied::default());
+        let current = LatestSnapshot::default();
+        let (applied_tx, applied) = watch::channel(AppliedPosition::default());
         let (failed_tx, failed) = watch::channel(None);
         let (drafts_tx, drafts) = mpsc::channel(1);
-        let outlets = Outlets { applied: applied_tx, drafts: drafts_tx, failed: failed_tx.clone() };
+        let outlets =
+            ApplyChannels { applied: applied_tx, drafts: drafts_tx, failed: failed_tx.clone() };
         let machine =
             Machine::new(replicated, log.clone(), current.clone(), limits, tasks.clone(), outlets);
         let (view_tx, view) = watch::channel(RaftView::default());
         let contact = Arc::new(Contact::new(me, timing.election_max));
-        let network = Arc::new(Network {
+        let network = Arc::new(RaftSender {
             me,
             incarnation,
             timing,
@@ -102,14 +102,14 @@ impl Node {
             pre_votes: Default::default(),
         });
         let config = config(&timing, &limits).validate().map_err(|error| {
-            tracing::error!(%error, "the timing of a group is not possible");
+            tracing::error!(%error, "group cannot start: invalid heartbeat or election timeouts");
             Stopped
         })?;
         let started = Raft::new(me, Arc::new(config), network.clone(), log.clone(), machine);
-        let silence = Silence::default();
-        let ending = Ending::new(tasks.token().clone(), silence.clone());
+        let silence = LogSilencer::default();
+        let ending = RaftShutdown::new(tasks.token().clone(), silence.clone());
         let raft = Runtime::seeded(seed, silence, started).await.map_err(|error| {
-            tracing::error!(%error, "a group's node did not start");
+            tracing::error!(%error, "group cannot start: its Raft node failed");
             Stopped
         })?;
         let supervisor = Supervisor {
@@ -130,8 +130,8 @@ impl Node {
         supervisor.publish();
         tasks.spawn_uncancelled("raft", supervisor.run(drafts));
         let address = Address { incarnation, to: me };
-        let rounds = Rounds::default();
-        Ok(Self(Arc::new(Inner {
+        let rounds = ReadIndexRounds::default();
+        Ok(Self(Arc::new(RaftNodeState {
             address,
             timing,
             raft,
@@ -162,7 +162,7 @@ impl Node {
         &self.0.raft
     }
 
-    /// A call of openraft, which is given up when the node ends. Calls do not nest.
+    /// Runs a call into openraft, and cancels it on shutdown. Calls must not nest.
     pub(super) fn call<F: Future>(
         &self,
         call: F,
@@ -172,7 +172,7 @@ impl Node {
         async move { self.0.ending.call(call.as_mut()).await }
     }
 
-    /// The same for one that fails only when openraft has stopped.
+    /// Like [`Node::call`], for a call that fails only when openraft has stopped.
     pub(super) fn ask<T, E>(
         &self,
         call: impl Future<Output = Result<T, E>>,
@@ -184,7 +184,7 @@ impl Node {
         &self.0.log
     }
 
-    pub(super) fn rounds(&self) -> &Rounds {
+    pub(super) fn rounds(&self) -> &ReadIndexRounds {
         &self.0.rounds
     }
 
@@ -192,7 +192,7 @@ impl Node {
         &self.0.network.contact
     }
 
-    pub(super) fn network(&self) -> &Network {
+    pub(super) fn network(&self) -> &RaftSender {
         &self.0.network
     }
 
@@ -209,67 +209,66 @@ impl Node {
         &self.0.timing
     }
 
-    /// The role, the leader, the term and the members, whenever they change.
+    /// Watches the role, the leader, the term and the membership.
     pub(crate) fn view(&self) -> watch::Receiver<RaftView> {
         self.0.view.clone()
     }
 
-    /// How far the log is applied, now.
-    pub(crate) fn applied(&self) -> Applied {
+    /// Returns the last applied position.
+    pub(crate) fn applied(&self) -> AppliedPosition {
         *self.0.applied.borrow()
     }
 
-    /// The same, whenever it changes. On a busy node that is very often.
-    pub(crate) fn applied_watch(&self) -> watch::Receiver<Applied> {
+    /// Watches the last applied position, which changes very often on a busy node.
+    pub(crate) fn applied_watch(&self) -> watch::Receiver<AppliedPosition> {
         self.0.applied.clone()
     }
 
-    /// The end of the log, now.
+    /// Returns the position of the end of the log.
     pub(crate) fn last(&self) -> Cursor {
         self.0.log.last()
     }
 
-    /// How far the log is committed, as far as is known here: it is applied soon.
+    /// Returns the last position that is known to be committed; it may not be applied yet.
     pub(crate) fn committed(&self) -> Cursor {
         self.0.log.committed()
     }
 
-    /// The last entry of the log, as Raft counts; none before the first.
+    /// Returns the Raft index of the last entry, or `None` before the first.
     pub(crate) fn log_end(&self) -> Option<u64> {
         self.0.log.last_entry()
     }
 
-    /// If the log ends here, it takes no entry from now on, and none that would have followed is
-    /// ever acknowledged; the node is to be shut down then. Says whether it does.
+    /// Seals the log if its last index is `end`: no later entry is stored or acknowledged. Returns
+    /// true if the log is sealed; the caller must then shut the node down.
     pub(crate) fn seal(&self, end: Option<u64>) -> bool {
         self.0.log.seal(end)
     }
 
-    /// The place of an entry that Raft counts as `entry`, if the log still has it.
+    /// Returns the position of the entry with this Raft index, if the log still has it.
     #[cfg(test)]
     pub(crate) fn position(&self, entry: u64) -> Option<Cursor> {
         self.0.log.position(entry)
     }
 
-    /// What the log takes in memory.
+    /// Returns the memory that the log takes.
     #[cfg(test)]
     pub(crate) fn log_bytes(&self) -> usize {
         self.0.log.bytes()
     }
 
-    /// How many entries the log has.
+    /// Returns the number of entries in the log.
     #[cfg(test)]
     pub(crate) fn log_entries(&self) -> usize {
         self.0.log.len()
     }
 
-    /// Why the node has stopped, if it did so by itself: it must be replaced by one with another
-    /// id.
+    /// Watches the cause of a fatal failure. A failed node must be replaced by one with a new id.
     pub(crate) fn failed(&self) -> watch::Receiver<Option<String>> {
         self.0.failed.clone()
     }
 
-    /// At the leader: how far the other members are; empty elsewhere.
+    /// Returns the replication progress of the other members; empty unless this member leads.
     pub(crate) fn progress(&self) -> Vec<MemberProgress> {
         let metrics = self.0.raft.metrics();
         let (replication, term) = {
@@ -288,12 +287,12 @@ impl Node {
         progress.collect()
     }
 
-    /// Stands for election at once, without asking whether it would win.
+    /// Stands for election at once, without a pre-vote.
     pub(crate) async fn elect(&self) -> Result<(), Stopped> {
         self.ask(self.0.raft.trigger().elect(false)).await
     }
 
-    /// Tries a member again at once that was unreachable until now.
+    /// Resets the backoff of a member that has become reachable.
     pub(crate) async fn reachable(&self, member: MemberId) -> Result<(), Stopped> {
         self.ask(self.0.raft.trigger().reset_backoff([member])).await
     }
@@ -308,19 +307,19 @@ impl Node {
         begun.await.map_err(|_| Stopped)
     }
 
-    /// Forgets the log up to an entry, as far as a snapshot covers it.
+    /// Purges the log up to an entry, as far as a snapshot covers it.
     #[cfg(test)]
     pub(crate) async fn purge(&self, entry: u64) -> Result<(), Stopped> {
         self.0.raft.trigger().purge_log(entry).await.map_err(|_| Stopped)
     }
 
-    /// What openraft says of its own end is not heard from now on: it complains of messages that cross
-    /// with a change of leader.
+    /// Drops openraft's log output from now on. While a member leaves, openraft would warn of
+    /// messages that race with the change of leader.
     pub(crate) fn silence(&self) {
         self.0.ending.silence();
     }
 
-    /// Ends the node; returns when openraft has stopped. Its log is gone then.
+    /// Stops the node and discards its log. Returns when openraft has stopped.
     pub(crate) async fn shutdown(&self) {
         self.0.ending.end(&self.0.raft).await;
     }

@@ -1,4 +1,4 @@
-//! Proposals: items on their way into the log, and what became of them.
+//! Proposes log entries, and reports their outcomes.
 
 use openraft::errors::{ClientWriteError, ForwardReason, ForwardToLeader};
 use tokio::sync::oneshot;
@@ -6,20 +6,20 @@ use tokio::sync::oneshot;
 use super::{
     errors::Refusal,
     node::Node,
-    type_config::{Callback, Logged, Types, WriteResult},
+    type_config::{Callback, EntryData, Types, WriteResult},
 };
 use crate::groups::{index::Cursor, state::Item};
 
-/// A proposal under way. Dropping it does not withdraw it.
+/// A pending proposal. Dropping the handle does not withdraw it.
 #[derive(Debug)]
-pub(crate) struct Proposal {
+pub(crate) struct ProposalHandle {
     appended: oneshot::Receiver<Cursor>,
     place: Option<Cursor>,
     outcome: oneshot::Receiver<Result<(), Refusal>>,
 }
 
-impl Proposal {
-    /// Waits until this leader has appended it. The place is that of its last command.
+impl ProposalHandle {
+    /// Waits until this leader has appended the entry. Returns the position of its last command.
     ///
     /// Cancel safe.
     pub(crate) async fn appended(&mut self) -> Result<Cursor, Refusal> {
@@ -31,7 +31,7 @@ impl Proposal {
                 self.place = Some(place);
                 Ok(place)
             }
-            // It was dropped on the way: the outcome says why.
+            // The entry was dropped before it was appended; the outcome has the reason.
             Err(_) => match (&mut self.outcome).await {
                 Ok(Err(refusal)) => Err(refusal),
                 Ok(Ok(())) | Err(_) => Err(Refusal::Stopped),
@@ -39,8 +39,8 @@ impl Proposal {
         }
     }
 
-    /// Waits until it is committed, and applied at this member. The place is that of its last
-    /// command. Not to be called after [`Proposal::appended`] has failed.
+    /// Waits until the entry is committed, and applied on this member. Returns the position of its
+    /// last command. Must not be called after [`Self::appended`] has failed.
     pub(crate) async fn committed(mut self) -> Result<Cursor, Refusal> {
         match self.outcome.await {
             Ok(Ok(())) => {
@@ -56,7 +56,7 @@ impl Proposal {
 impl Node {
     /// Proposes an item. The order of calls is the order in the log. It waits only if tens of
     /// thousands of proposals are queued.
-    pub(crate) async fn propose(&self, item: Item) -> Result<Proposal, Refusal> {
+    pub(crate) async fn propose(&self, item: Item) -> Result<ProposalHandle, Refusal> {
         self.propose_holding(item, ()).await
     }
 
@@ -65,19 +65,19 @@ impl Node {
         &self,
         item: Item,
         guard: impl Send + 'static,
-    ) -> Result<Proposal, Refusal> {
+    ) -> Result<ProposalHandle, Refusal> {
         self.renew_lease().await;
         let (told, outcome) = oneshot::channel();
         let tell = move |result: WriteResult| {
             drop(guard);
-            // Whoever proposed it may not wait any more.
+            // The proposer may have stopped waiting.
             let _ = told.send(result.map(|_| ()).map_err(refusal));
         };
         let (place, appended) = oneshot::channel();
-        let logged = Logged { item, appended: Some(place) };
+        let logged = EntryData { item, appended: Some(place) };
         let written = self.raft().client_write_ff(logged, Some(Callback(Box::new(tell))));
         self.ask(written).await?;
-        Ok(Proposal { appended, place: None, outcome })
+        Ok(ProposalHandle { appended, place: None, outcome })
     }
 }
 
@@ -92,7 +92,7 @@ fn refusal(error: ClientWriteError<Types>) -> Refusal {
             }
         }
         ClientWriteError::LogEntryDiscarded(_) => Refusal::Discarded,
-        // Only changes of members have these.
+        // Only membership changes cause these errors.
         ClientWriteError::ChangeMembershipError(_) | ClientWriteError::PreconditionFailed(_) => {
             Refusal::NotReady
         }

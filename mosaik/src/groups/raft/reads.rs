@@ -19,14 +19,14 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     errors::Stopped,
-    messages::{Answer, Request},
+    messages::{RaftRequest, RaftResponse},
     node::Node,
     type_config::{Vote, term_of},
     view::is_quorum,
 };
 use crate::groups::{index::Cursor, member::MemberId};
 
-/// The other voters are asked when the fastest ones take twice their usual time, and this much.
+/// The other voters are asked once the fastest ones take twice their usual time plus this margin.
 const HEDGE: Duration = Duration::from_millis(10);
 
 type ReadRound = BoxFuture<'static, Option<u64>>;
@@ -34,7 +34,7 @@ type ReadRound = BoxFuture<'static, Option<u64>>;
 /// Concurrent reads share rounds. A round is valid only for reads that began before it, so those
 /// that arrive during one share the next.
 #[derive(Default)]
-pub(super) struct Rounds {
+pub(super) struct ReadIndexRounds {
     next: Mutex<Option<WeakShared<ReadRound>>>,
     running: tokio::sync::Mutex<()>,
     /// The voters that completed the last round, and the round trip of the slowest.
@@ -46,8 +46,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Node {
-    /// Returns a log index that is not before any command that was answered before this call, or
-    /// `None` if no leader is confirmed within a lease.
+    /// Returns a log index that covers every command completed before this call, or `None` if no
+    /// leader is confirmed within a lease.
     pub(crate) fn read_index(&self) -> Shared<ReadRound> {
         let mut next = lock(&self.rounds().next);
         if let Some(round) = next.as_ref().and_then(WeakShared::upgrade) {
@@ -66,9 +66,9 @@ impl Node {
         if leader == reader {
             return self.confirmed_index(vote, reader).await;
         }
-        let request = Request::ReadIndex { vote: (&vote).into(), reader };
+        let request = RaftRequest::ReadIndex { vote: (&vote).into(), reader };
         match self.network().request(leader, request, self.timing().election_max).await {
-            Ok(Answer::ReadIndex(index)) => index,
+            Ok(RaftResponse::ReadIndex(index)) => index,
             _ => None,
         }
     }

@@ -1,4 +1,4 @@
-//! What a node replicates.
+//! The interface between a Raft node and the state that it replicates.
 
 use bytes::Bytes;
 
@@ -13,17 +13,17 @@ pub(crate) trait Replicated: Send + Sync + 'static {
     /// Applies an item.
     fn apply(&mut self, term: Term, item: &Item) -> Step;
 
-    /// Shows what was applied since the last time, and what came of it.
+    /// Publishes the changes and outcomes of the entries applied since the last call.
     fn publish(&mut self);
 
-    /// The state as it was last published; cheap, since it is called between two items.
+    /// Returns the last published state. Must be cheap, since it runs between two entries.
     fn freeze(&self) -> Box<dyn Frozen>;
 
-    /// Becomes what an encoded snapshot says.
+    /// Replaces the state with an encoded snapshot.
     fn restore(&mut self, bytes: &[u8]) -> Result<(), StateError>;
 
-    /// Recovers from the panic of a [`Step::Rebuild`]: restores the snapshot, or the start value, and
-    /// applies `items`, the last of which has panicked.
+    /// Recovers from the panic of a [`Step::Rebuild`]: restores the snapshot, or the start value,
+    /// and applies `items`, the last of which has panicked.
     fn rebuild(
         &mut self,
         panicked: Panicked,
@@ -31,28 +31,27 @@ pub(crate) trait Replicated: Send + Sync + 'static {
         items: &[(Term, Item)],
     ) -> Result<(), StateError>;
 
-    /// Becomes the state that the group begins with, which the entry at which [`Step::Begin`] was
-    /// returned has completed. On a thread where it may take its time.
+    /// Adopts the group's start state after [`Step::Begin`]. Runs on a blocking thread.
     fn begin(&mut self) -> Result<(), StateError> {
         Ok(())
     }
 
-    /// Whether that state is here in part: no snapshot is made until it is complete.
+    /// Returns true while the start state is partly received; no snapshot is made meanwhile.
     fn is_beginning(&self) -> bool {
         false
     }
 
-    /// The number of the last command that was applied.
+    /// Returns the index of the last applied command.
     fn index(&self) -> Index;
 }
 
-/// A state that does not change any more.
+/// An immutable copy of the replicated state.
 pub(crate) trait Frozen: Send {
-    /// On a thread where it may take its time.
+    /// Encodes the state as a snapshot. Runs on a blocking thread.
     fn encode(self: Box<Self>) -> Result<Bytes, StateError>;
 }
 
-/// A state could not be encoded, or made of what was received.
+/// A state could not be encoded, restored or rebuilt.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct StateError(pub(crate) String);

@@ -1,5 +1,5 @@
-//! The leader's end of a stream of appends: requests are written as long as there are any, and
-//! answers come back in the same order. One future does both, within the task that replicates.
+//! The leader's end of an append stream. One future, in openraft's replication task, pipelines the
+//! requests and reads the responses in the same order.
 
 use std::{
     collections::VecDeque,
@@ -14,70 +14,75 @@ use futures::{Future, Stream, StreamExt};
 use tokio::time::{Instant, Sleep};
 
 use super::{
-    answers::{Exchange, Sent, malformed},
     append::encode_append,
     commit_delay::CommitDelay,
     contact::Contact,
     limits::transmission_limit,
     log::MemoryLog,
     messages::{Address, decode, encode},
+    responses::{InFlightAppend, ResponseValidator, malformed},
     type_config::{AppendRequest, AppendResult},
     wire::{MessageSink, MessageSource, WireError},
 };
 
 /// An open stream of appends.
-pub(super) struct Lane {
+pub(super) struct AppendStream {
     sink: MessageSink,
     source: MessageSource,
-    /// Goes ahead of the first append: who the stream is for.
+    /// The encoded address of the recipient, sent before the first append.
     greeting: Option<Bytes>,
 }
 
-impl Lane {
+impl AppendStream {
     pub(super) fn new(sink: MessageSink, source: MessageSource, address: Address) -> Self {
         Self { sink, source, greeting: Some(encode(&address)) }
     }
 }
 
-/// What a session is given beside its requests.
-pub(super) struct Session {
-    pub(super) exchange: Exchange,
+/// The context and the limits of one replication session.
+pub(super) struct ReplicationContext {
+    pub(super) exchange: ResponseValidator,
     pub(super) log: MemoryLog,
     pub(super) contact: Arc<Contact>,
     pub(super) most_in_flight: usize,
-    /// How long the oldest request may be without an answer, beside the time that its bytes take.
+    /// The timeout of the oldest request, without its transmission time.
     pub(super) limit: Duration,
 }
 
-/// One session of openraft on a lane. It ends without an answer when the lane breaks.
+/// One replication session of openraft. It ends without a response when its append stream breaks.
 pub(super) struct Replication<'s, S> {
-    /// None after the last request.
+    /// `None` after the last request.
     input: Option<S>,
-    /// None after the end.
-    lane: Option<Lane>,
-    /// Where the lane goes when everything is answered, for the next session.
-    slot: &'s mut Option<Lane>,
-    session: Session,
-    /// What is not answered yet.
-    in_flight: VecDeque<Sent>,
+    /// `None` once the session has ended.
+    lane: Option<AppendStream>,
+    /// Keeps the stream for the next session once all requests are answered.
+    slot: &'s mut Option<AppendStream>,
+    session: ReplicationContext,
+    /// The appends that await responses, oldest first.
+    in_flight: VecDeque<InFlightAppend>,
     unflushed: bool,
     delay: CommitDelay,
     /// An append without entries that `delay` holds back.
     held: Option<AppendRequest>,
-    /// When the last answer came, or the first request of those that wait was sent.
+    /// The time of the last response, or of the first request since the stream was idle.
     progress: Instant,
     /// The log is not kept for this member any more: it needs the snapshot.
     is_given_up: bool,
     timer: Option<Pin<Box<Sleep>>>,
     #[cfg(any(test, feature = "faults"))]
-    early: super::early::Early,
+    early: super::early_ack::EarlyAcknowledger,
 }
 
 impl<'s, S> Replication<'s, S>
 where
     S: Stream<Item = AppendRequest> + Unpin,
 {
-    pub(super) fn new(input: S, lane: Lane, slot: &'s mut Option<Lane>, session: Session) -> Self {
+    pub(super) fn new(
+        input: S,
+        lane: AppendStream,
+        slot: &'s mut Option<AppendStream>,
+        session: ReplicationContext,
+    ) -> Self {
         Self {
             input: Some(input),
             lane: Some(lane),
@@ -91,7 +96,7 @@ where
             is_given_up: false,
             timer: None,
             #[cfg(any(test, feature = "faults"))]
-            early: super::early::Early::default(),
+            early: super::early_ack::EarlyAcknowledger::default(),
         }
     }
 
@@ -115,10 +120,10 @@ where
         Ok(())
     }
 
-    /// Returns the next request that is due. A held one is dropped when another follows: that has the
-    /// commit index too, and openraft takes its response for both.
+    /// Returns the next request that is due. A held one is dropped when another follows: that has
+    /// the commit index too, and openraft takes its response for both.
     fn next_request(&mut self, cx: &mut Context<'_>) -> Option<AppendRequest> {
-        let Session { contact, exchange, .. } = &self.session;
+        let ReplicationContext { contact, exchange, .. } = &self.session;
         let requested =
             || contact.follower(exchange.vote.leader_id.term, &exchange.member).requested;
         while let Poll::Ready(request) = self.input.as_mut()?.poll_next_unpin(cx) {
@@ -140,7 +145,7 @@ where
         // Before the member can act on it: a read here must not get an earlier index.
         self.session.log.commit(request.leader_commit);
         let encoded = encode_append(request);
-        let sent = Sent::new(request, encoded.len());
+        let sent = InFlightAppend::new(request, encoded.len());
         #[cfg(any(test, feature = "faults"))]
         self.early.sent(request);
         if self.in_flight.is_empty() {
@@ -165,13 +170,13 @@ where
         let answer = decode(message).map_err(|_| malformed())?;
         let sent = self.in_flight.pop_front().ok_or_else(malformed)?;
         self.progress = Instant::now();
-        let Session { exchange, contact, log, .. } = &self.session;
+        let ReplicationContext { exchange, contact, log, .. } = &self.session;
         let result = exchange.append(&sent, answer, contact)?;
         self.is_given_up = result.as_ref().is_ok_and(|last| log.has_given_up(*last));
         Ok(result)
     }
 
-    /// Whether requests have waited too long. The timer is set anew only when it has run out.
+    /// Is ready when the oldest request has timed out. The timer is reset only when it expires.
     fn poll_late(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let Some(oldest) = self.in_flight.front() else { return Poll::Pending };
         let limit = self.session.limit + transmission_limit(oldest.bytes);
@@ -189,8 +194,8 @@ where
         }
     }
 
-    /// An error has openraft look anew at what the member needs: that is the snapshot if the log is
-    /// not kept for it any more. Else it goes on where it was.
+    /// Ends the session. Returns the error only if the member needs the snapshot, since an error
+    /// makes openraft reconsider what to send. Otherwise openraft resumes where it was.
     fn fail(&mut self, error: WireError) -> Poll<Option<Result<AppendResult, WireError>>> {
         self.lane = None;
         self.input = None;
@@ -236,7 +241,7 @@ where
             }
             Poll::Ready(Ok(answer)) => {
                 if answer.is_err() {
-                    // The other side ends the stream after it.
+                    // The follower ends the stream after a refusal.
                     this.lane = None;
                     this.input = None;
                 }

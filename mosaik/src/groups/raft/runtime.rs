@@ -1,4 +1,4 @@
-//! Openraft's tasks and timers on tokio, its random numbers from a seed.
+//! Openraft's runtime: tokio's tasks and timers, with seeded random numbers.
 
 use std::{cell::Cell, fmt, future::Future, time::Duration};
 
@@ -7,37 +7,37 @@ use openraft_rt_tokio::{TokioInstant, TokioMutex, TokioOneshot, TokioRuntime, To
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::channel::BoxedChannel;
-use super::ending::Silence;
+use super::shutdown::LogSilencer;
 
-/// So long openraft waits before it tells itself what was stored, to tell more at once.
+/// The time that openraft sleeps to batch its notifications of stored entries.
 const MOMENT: Duration = Duration::from_micros(1);
-/// So often in a row a task may pass over such a moment.
+/// Of this many consecutive sleeps of one `MOMENT`, a task skips all but the last.
 const MOMENTS: u32 = 100;
 
 tokio::task_local! {
     static TASK: Task;
 }
 
-/// What is known of the running task.
+/// The task-local state of an openraft task.
 struct Task {
-    /// What its next random number is made of.
+    /// The seed of the task's next random number.
     seed: Cell<u64>,
     started: TokioInstant,
-    /// How many moments it has passed over since it last slept.
+    /// The number of sleeps skipped since the task last slept.
     moments: Cell<u32>,
-    /// That of its node.
-    silence: Silence,
+    /// Shared by all tasks of the node.
+    silence: LogSilencer,
 }
 
 impl Task {
-    fn new(seed: u64, silence: Silence) -> Self {
+    fn new(seed: u64, silence: LogSilencer) -> Self {
         let (seed, moments) = (Cell::new(seed), Cell::new(0));
         Self { seed, started: TokioInstant::now(), moments, silence }
     }
 
-    /// Tokio's timers know milliseconds: a moment would be a thousand times as long, for each entry
-    /// when there are many. So it is passed over; but not for ever, as in simulations time stands
-    /// still until all tasks sleep.
+    /// Returns the deadline to use, skipping sleeps of one `MOMENT`. Tokio would round each up to a
+    /// millisecond, which under load delays every entry. Not all are skipped, because simulated
+    /// time advances only when all tasks sleep.
     fn wake_at(&self, deadline: TokioInstant) -> TokioInstant {
         let moments =
             if deadline <= TokioInstant::now() + MOMENT { self.moments.get() + 1 } else { 0 };
@@ -46,14 +46,14 @@ impl Task {
     }
 }
 
-/// Tokio, with election times that are a function of the node's seed. A task that is started within
-/// [`Runtime::seeded`], or by one that was, has a seed made of its parent's; any other has one from
-/// the system.
+/// Tokio, with election timeouts that are a function of the node's seed. A task spawned within
+/// [`Self::seeded`], directly or not, derives its seed from its parent's. Any other task gets one
+/// from the system.
 pub(super) struct Runtime(TokioRuntime);
 
 impl Runtime {
-    /// Runs `future` with a seed. What is started within it is silent when its node ends.
-    pub(super) async fn seeded<F: Future>(seed: u64, silence: Silence, future: F) -> F::Output {
+    /// Runs `future` with a seed. `silence` applies to the tasks that it spawns.
+    pub(super) async fn seeded<F: Future>(seed: u64, silence: LogSilencer, future: F) -> F::Output {
         TASK.scope(Task::new(seed, silence), future).await
     }
 }
@@ -61,7 +61,7 @@ impl Runtime {
 /// The running task's next seed.
 fn next_seed() -> u64 {
     let next = TASK.try_with(|Task { seed, .. }| {
-        // A number and the next state, from one step of a generator: each task has its own.
+        // One generator yields both the task's next state and the result.
         let mut random = StdRng::seed_from_u64(seed.get());
         seed.set(random.random());
         random.random()

@@ -1,4 +1,4 @@
-//! The receiving side: what other members' nodes ask of this one.
+//! Serves the Raft requests of other members.
 
 use bytes::Bytes;
 use futures::{SinkExt, StreamExt};
@@ -8,17 +8,20 @@ use tokio::time::Instant;
 use super::{
     contact::Heartbeat,
     errors::AnswerError,
-    following::{Following, Sender, vote_alone},
-    log::Standing,
-    messages::{Address, Answer, AppendAnswer, Request, SnapshotHead, WireVote, decode, encode},
+    follower::{AppendOrigin, AppendReceiver, vote_alone},
+    log::LogMatch,
+    messages::{
+        Address, RaftRequest, RaftResponse, SnapshotHeader, WireAppendResponse, WireVote, decode,
+        encode,
+    },
     node::Node,
-    snapshot::{Body, Snapshot},
+    snapshot::{RaftSnapshot, SnapshotBody},
     type_config::{EntryId, Types},
     wire::{MessageSink, MessageSource, WireError},
 };
 use crate::groups::member::MemberId;
 
-/// A snapshot up to this size is verified where it is received, a larger one on another thread.
+/// A snapshot up to this size is hashed in the receiving task, a larger one on a blocking thread.
 const VERIFIED_IN_PLACE: usize = 64 << 10;
 
 impl From<WireError> for AnswerError {
@@ -28,33 +31,33 @@ impl From<WireError> for AnswerError {
 }
 
 impl Node {
-    /// Answers what came by [`Wire::request`](super::Wire::request).
+    /// Responds to a request sent by [`Wire::request`](super::Wire::request).
     pub(crate) async fn answer(
         &self,
         from: MemberId,
         request: Bytes,
     ) -> Result<Bytes, AnswerError> {
-        let (address, request): (Address, Request) = decode(&request)?;
+        let (address, request): (Address, RaftRequest) = decode(&request)?;
         self.check(&address)?;
         request.check(&from, self.view().borrow().term)?;
         let answer = match request {
-            Request::Heartbeat { vote, has_quorum } => {
-                Answer::Heartbeat(self.heartbeat(vote, has_quorum).await?)
+            RaftRequest::Heartbeat { vote, has_quorum } => {
+                RaftResponse::Heartbeat(self.heartbeat(vote, has_quorum).await?)
             }
-            Request::ReadIndex { vote, reader } => {
+            RaftRequest::ReadIndex { vote, reader } => {
                 self.requested_by(reader);
-                Answer::ReadIndex(self.confirmed_index(vote.into(), reader).await)
+                RaftResponse::ReadIndex(self.confirmed_index(vote.into(), reader).await)
             }
-            Request::Vote(request) => {
-                Answer::Vote((&self.vote(request.into(), true).await?).into())
+            RaftRequest::Vote(request) => {
+                RaftResponse::Vote((&self.vote(request.into(), true).await?).into())
             }
-            Request::PreVote(request) => {
-                Answer::Vote((&self.vote(request.into(), false).await?).into())
+            RaftRequest::PreVote(request) => {
+                RaftResponse::Vote((&self.vote(request.into(), false).await?).into())
             }
-            Request::Transfer(asked) => {
+            RaftRequest::Transfer(asked) => {
                 let asked = TransferLeaderRequest::<Types>::from(asked);
                 let answer = self.ask(self.raft().handle_transfer_leader(asked)).await?;
-                Answer::Transfer(answer.into())
+                RaftResponse::Transfer(answer.into())
             }
         };
         Ok(encode(&answer))
@@ -64,21 +67,21 @@ impl Node {
         &self,
         vote: WireVote,
         has_quorum: bool,
-    ) -> Result<AppendAnswer, AnswerError> {
+    ) -> Result<WireAppendResponse, AnswerError> {
         let heartbeat = Heartbeat { term: vote.term(), has_quorum };
         if !self.accept_heartbeat(vote.leader(), heartbeat, Instant::now()) {
             let response = self.ask(self.raft().append_entries(vote_alone(vote.into())));
             if let AppendEntriesResponse::HigherVote(higher) = response.await? {
-                return Ok(AppendAnswer::HigherVote((&higher).into()));
+                return Ok(WireAppendResponse::HigherVote((&higher).into()));
             }
             if has_quorum {
                 self.contact().heard(vote.leader());
             }
         }
-        Ok(AppendAnswer::Matching(None))
+        Ok(WireAppendResponse::Matching(None))
     }
 
-    /// Answers a request for a vote, or for a pre-vote unless it `is_binding`.
+    /// Responds to a vote request if `is_binding`, and otherwise to a pre-vote request.
     async fn vote(
         &self,
         request: VoteRequest<Types>,
@@ -121,22 +124,21 @@ impl Node {
     ) -> Result<(), AnswerError> {
         let greeting = source.next().await.ok_or(AnswerError::Broken)??;
         self.check(&decode(&greeting)?)?;
-        let sender = Sender { member: from, view: self.view() };
-        Following::new(self.clone(), source, sender).serve(&mut sink).await?;
+        let sender = AppendOrigin { member: from, view: self.view() };
+        AppendReceiver::new(self.clone(), source, sender).serve(&mut sink).await?;
         sink.close().await?;
         Ok(())
     }
 
-    /// Whether a snapshot with this head would be taken from this member: it is for this node, and
-    /// from whoever leads in the term that it names, which is not over as far as is known here.
-    /// To be asked before the snapshot is read.
+    /// Checks a snapshot's header; call it before reading the body. The snapshot must be for this
+    /// node, and from the leader of a term that is not known to be over.
     pub(crate) fn admits(
         &self,
         from: MemberId,
         head: &[u8],
         length: u64,
     ) -> Result<(), AnswerError> {
-        let head: SnapshotHead = decode(head)?;
+        let head: SnapshotHeader = decode(head)?;
         self.check(&head.address)?;
         let last = head.meta()?.last_log_id;
         head.vote.check(&from, self.view().borrow().term)?;
@@ -156,23 +158,23 @@ impl Node {
         self.check_place(last)
     }
 
-    /// Whether a snapshot up to this entry agrees with what is committed.
+    /// Checks that a snapshot that ends at `last` does not contradict committed entries.
     fn check_place(&self, last: Option<EntryId>) -> Result<(), AnswerError> {
         match self.log().standing(last, &[]) {
-            Standing::Impossible => Err(AnswerError::Malformed),
-            Standing::Fits | Standing::Replaces | Standing::Apart => Ok(()),
+            LogMatch::Impossible => Err(AnswerError::Malformed),
+            LogMatch::Fits | LogMatch::Replaces | LogMatch::Apart => Ok(()),
         }
     }
 
-    /// Takes a snapshot, as [`Wire::snapshot`](super::Wire::snapshot) sends one, if it is whole.
+    /// Verifies and installs a snapshot sent by [`Wire::snapshot`](super::Wire::snapshot).
     pub(crate) async fn install(&self, head: Bytes, body: Bytes) -> Result<Bytes, AnswerError> {
-        let head: SnapshotHead = decode(&head)?;
+        let head: SnapshotHeader = decode(&head)?;
         self.check(&head.address)?;
         let meta = head.meta()?;
         if head.len != body.len() as u64 || self.hash(body.clone()).await != Some(head.hash) {
             return Err(AnswerError::Malformed);
         }
-        // From here on nobody else can have anything committed here.
+        // Once this vote is accepted, no earlier leader can commit entries on this member.
         let vote = head.vote.into();
         let answer = self.ask(self.raft().append_entries(vote_alone(vote))).await?;
         if let AppendEntriesResponse::HigherVote(higher) = answer {
@@ -180,12 +182,12 @@ impl Node {
         }
         self.check_place(meta.last_log_id)?;
         if let Some(last) = head.last {
-            // The log is purged to there before it has any entry: it must know how many commands
-            // that is.
+            // The log is purged up to an entry that it may never have held, so it needs the command
+            // index.
             self.log().tell(last.index, head.index);
         }
-        let body = Body { bytes: body, hash: head.hash, index: head.index };
-        let snapshot = Snapshot { meta, snapshot: body };
+        let body = SnapshotBody { bytes: body, hash: head.hash, index: head.index };
+        let snapshot = RaftSnapshot { meta, snapshot: body };
         let answer = self.ask(self.raft().install_full_snapshot(vote, snapshot)).await?;
         Ok(encode(&WireVote::from(&answer.vote)))
     }

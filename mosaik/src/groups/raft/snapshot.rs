@@ -1,4 +1,4 @@
-//! Snapshots: what is kept of the last one, and how one is made.
+//! Builds snapshots, and stores the latest one.
 
 use std::{
     io,
@@ -19,27 +19,27 @@ use crate::{
 
 /// The content of a snapshot. It is kept encoded, for members that need it.
 #[derive(Clone, Debug)]
-pub(super) struct Body {
+pub(super) struct SnapshotBody {
     pub(super) bytes: Bytes,
     /// The blake3 hash of the bytes.
     pub(super) hash: [u8; 32],
-    /// The number of the last command in it.
+    /// The index of the last command in the snapshot.
     pub(super) index: Index,
 }
 
-pub(super) type Snapshot = openraft::Snapshot<CommittedLeader, MemberId, (), Body>;
+pub(super) type RaftSnapshot = openraft::Snapshot<CommittedLeader, MemberId, (), SnapshotBody>;
 
 /// The last snapshot, made here or received.
 #[derive(Clone, Default)]
-pub(super) struct Current(Arc<Mutex<Option<Snapshot>>>);
+pub(super) struct LatestSnapshot(Arc<Mutex<Option<RaftSnapshot>>>);
 
-impl Current {
-    pub(super) fn get(&self) -> Option<Snapshot> {
+impl LatestSnapshot {
+    pub(super) fn get(&self) -> Option<RaftSnapshot> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Keeps a snapshot, unless there is a later one.
-    pub(super) fn offer(&self, snapshot: Snapshot) {
+    pub(super) fn offer(&self, snapshot: RaftSnapshot) {
         let mut current = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if current.as_ref().is_none_or(|kept| kept.meta.last_log_id <= snapshot.meta.last_log_id) {
             *current = Some(snapshot);
@@ -47,34 +47,34 @@ impl Current {
     }
 }
 
-/// A state that is to become a snapshot.
+/// A frozen state that waits to be encoded as a snapshot.
 pub(super) struct Draft {
     pub(super) meta: SnapshotMeta,
     pub(super) index: Index,
-    /// Behind a lock only to be `Sync`, which openraft wants.
+    /// The lock only makes the draft `Sync`, which openraft requires.
     pub(super) state: Mutex<Box<dyn Frozen>>,
 }
 
 impl Draft {
-    /// On a thread where it may take its time.
-    pub(super) fn encode(self) -> Result<Snapshot, StateError> {
+    /// Encodes and hashes the state. Call it on a blocking thread.
+    pub(super) fn encode(self) -> Result<RaftSnapshot, StateError> {
         let bytes = self.state.into_inner().unwrap_or_else(PoisonError::into_inner).encode()?;
         let hash = *blake3::hash(&bytes).as_bytes();
-        let snapshot = Body { bytes, hash, index: self.index };
-        Ok(Snapshot { meta: self.meta, snapshot })
+        let snapshot = SnapshotBody { bytes, hash, index: self.index };
+        Ok(RaftSnapshot { meta: self.meta, snapshot })
     }
 }
 
-/// Hands openraft a snapshot that has been made already, or makes one if there must be one.
+/// Hands openraft a finished snapshot, or builds one when openraft forces it.
 pub(super) enum Builder {
-    Made(Box<Snapshot>),
-    Draft { draft: Option<Draft>, current: Current, tasks: Tasks },
+    Made(Box<RaftSnapshot>),
+    Draft { draft: Option<Draft>, current: LatestSnapshot, tasks: Tasks },
 }
 
 impl RaftSnapshotBuilder<Types> for Builder {
-    type SnapshotData = Body;
+    type SnapshotData = SnapshotBody;
 
-    async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
+    async fn build_snapshot(&mut self) -> Result<RaftSnapshot, io::Error> {
         match self {
             Self::Made(snapshot) => Ok((**snapshot).clone()),
             Self::Draft { draft, current, tasks } => {

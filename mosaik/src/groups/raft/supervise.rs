@@ -1,5 +1,5 @@
-//! The task beside a node: publishes what it is, starts elections, makes snapshots, notices
-//! the node's end.
+//! The supervisor task of a Raft node: publishes its view, starts elections, makes snapshots and
+//! detects when openraft stops.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,34 +12,35 @@ use tokio::{
 
 use super::{
     contact::Contact,
-    ending::Ending,
     limits::{Limits, Timing},
     log::MemoryLog,
     node::Raft,
-    snapshot::{Current, Draft, Snapshot},
+    shutdown::RaftShutdown,
+    snapshot::{Draft, LatestSnapshot, RaftSnapshot},
     type_config::EntryId,
     view::{RaftView, Role},
 };
 use crate::{groups::member::MemberId, random::Random, tasks::Tasks};
 
-/// Openraft hears of a snapshot within the queue of what it has to apply.
+/// The longest wait for openraft to register a snapshot, which queues behind entries to apply.
+/// After it, the purge by size is left to the next snapshot.
 const SNAPSHOT_KNOWN: Duration = Duration::from_secs(10);
 
 pub(super) struct Supervisor {
     pub(super) me: MemberId,
     pub(super) raft: Raft,
     pub(super) log: MemoryLog,
-    pub(super) current: Current,
+    pub(super) current: LatestSnapshot,
     pub(super) limits: Limits,
     pub(super) timing: Timing,
     pub(super) contact: Arc<Contact>,
-    /// The number of election times that this member waits before it stands for election.
+    /// The number of election timeouts that this member waits before it stands for election.
     pub(super) patience: u32,
     pub(super) random: Random,
     pub(super) view: watch::Sender<RaftView>,
     pub(super) failed: watch::Sender<Option<String>>,
     pub(super) tasks: Tasks,
-    pub(super) ending: Ending,
+    pub(super) ending: RaftShutdown,
 }
 
 impl Supervisor {
@@ -55,7 +56,7 @@ impl Supervisor {
                 () = token.cancelled() => break,
                 changed = metrics.changed() => {
                     if changed.is_err() {
-                        // It may have been told to.
+                        // A requested shutdown is not a failure.
                         if !token.is_cancelled() {
                             self.fail("the consensus core has stopped");
                         }
@@ -67,7 +68,8 @@ impl Supervisor {
                 () = self.contact.changed.notified() => {
                     self.publish();
                     if self.contact.has_refusals(&self.view.borrow()) {
-                        // It fails only when the core has stopped, which the metrics tell.
+                        // It fails only when the core has stopped, which the metrics branch
+                        // detects.
                         let _ = Box::pin(self.raft.trigger().heartbeat()).await;
                     }
                 }
@@ -87,7 +89,7 @@ impl Supervisor {
         self.view.send_modify(|view| view.role = Role::Stopped);
     }
 
-    /// Draws the silence of the leader after which this member stands for election.
+    /// Draws the time without contact to the leader after which this member stands for election.
     fn draw_silence(&self) -> Duration {
         let Timing { election_min, election_max, .. } = self.timing;
         let share = self.random.below(1000) as f64 / 1000.0;
@@ -113,7 +115,7 @@ impl Supervisor {
         due
     }
 
-    /// The machine may have said why before.
+    /// Records the cause of a failure, unless the state machine has recorded one.
     fn fail(&self, why: &str) {
         self.failed.send_if_modified(|failed| {
             let first = failed.is_none();
@@ -137,7 +139,7 @@ impl Supervisor {
         let snapshot = match made {
             Some(Ok(snapshot)) => snapshot,
             Some(Err(error)) => {
-                tracing::error!(%error, "no snapshot could be made of a group's state");
+                tracing::error!(%error, "cannot snapshot a group's state; its log keeps growing");
                 return;
             }
             None => return,
@@ -155,9 +157,9 @@ impl Supervisor {
         self.announce(snapshot, last).await;
     }
 
-    /// Tells openraft, which purges the log to as many entries as may be kept; then purges it to
-    /// as many bytes.
-    async fn announce(&self, snapshot: Snapshot, last: EntryId) {
+    /// Passes a snapshot to openraft, which purges the log down to `keep_entries`; then purges it
+    /// down to `keep_bytes`.
+    async fn announce(&self, snapshot: RaftSnapshot, last: EntryId) {
         self.current.offer(snapshot);
         if self.raft.trigger().snapshot().await.is_err() {
             return;

@@ -1,4 +1,4 @@
-//! What openraft is told about our types, and names for what it makes of them.
+//! Openraft's type configuration, and aliases for the types derived from it.
 
 use std::fmt;
 
@@ -18,21 +18,21 @@ use crate::groups::{
     state::Item,
 };
 
-/// One for all groups, whatever they replicate: openraft is compiled once.
+/// The type configuration of all groups, whatever they replicate, so openraft is compiled once.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Types;
 
 impl RaftTypeConfig for Types {
-    type D = Logged;
+    type D = EntryData;
     type R = ();
     type NodeId = MemberId;
-    // Where a member is reached is looked up by its id at each attempt.
+    // A member's address is looked up by its id at each attempt.
     type Node = ();
     type Term = u64;
     // At most one leader in a term, so that a log id is 16 bytes.
     type LeaderId = LeaderId;
     type Vote = Vote;
-    type Payload = Payload;
+    type Payload = RaftPayload;
     type Entry = Entry;
     type AsyncRuntime = Runtime;
     type Responder<T>
@@ -50,9 +50,9 @@ pub(super) type LeaderId = leader_id_std::LeaderId<u64, MemberId>;
 pub(super) type CommittedLeader = leader_id_std::CommittedLeaderId<u64>;
 pub(super) type Vote = openraft::Vote<LeaderId>;
 pub(super) type EntryId = LogId<CommittedLeader>;
-pub(super) type Payload = EntryPayload<Logged, MemberId, ()>;
-pub(super) type Entry = openraft::Entry<CommittedLeader, Payload>;
-pub(super) type Membership = openraft::Membership<MemberId, ()>;
+pub(super) type RaftPayload = EntryPayload<EntryData, MemberId, ()>;
+pub(super) type Entry = openraft::Entry<CommittedLeader, RaftPayload>;
+pub(super) type RaftMembership = openraft::Membership<MemberId, ()>;
 pub(super) type StoredMembership = openraft::StoredMembership<CommittedLeader, MemberId, ()>;
 pub(super) type SnapshotMeta = openraft::SnapshotMeta<CommittedLeader, MemberId, ()>;
 pub(super) type AppendRequest = openraft::raft::AppendEntriesRequest<Types>;
@@ -68,40 +68,40 @@ pub(super) fn term_of(id: &EntryId) -> Term {
     Term(id.committed_leader_id().term)
 }
 
-/// An item on its way into the log, and who waits at the leader for its place there. A copy, as any
-/// that is read from the log, is without.
+/// The application data of a log entry. On the leader, `appended` reports the entry's position to
+/// the proposer. Clones, such as entries read from the log, have no such sender.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Logged {
+pub(super) struct EntryData {
     pub(super) item: Item,
     #[serde(skip)]
     pub(super) appended: Option<oneshot::Sender<Cursor>>,
 }
 
-impl Logged {
+impl EntryData {
     pub(super) fn new(item: Item) -> Self {
         Self { item, appended: None }
     }
 }
 
-impl Clone for Logged {
+impl Clone for EntryData {
     fn clone(&self) -> Self {
         Self::new(self.item.clone())
     }
 }
 
-impl fmt::Debug for Logged {
+impl fmt::Debug for EntryData {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(&self.item, f)
     }
 }
 
-impl fmt::Display for Logged {
+impl fmt::Display for EntryData {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(&self.item, f)
     }
 }
 
-/// Called with what became of a proposal, once it is applied here or refused.
+/// Receives the outcome of a proposal, once it is applied on this member or refused.
 pub(super) struct Callback<T>(pub(super) Box<dyn FnOnce(T) + Send>);
 
 impl<T: OptionalSend + 'static> Responder<Types, T> for Callback<T> {

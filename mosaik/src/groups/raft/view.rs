@@ -1,4 +1,4 @@
-//! What the rest of a group sees of its node.
+//! The state that a Raft node exposes to the rest of its group's code.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -11,7 +11,7 @@ use crate::groups::{
     member::MemberId,
 };
 
-/// What a member is in its group at present.
+/// A member's current Raft role.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Role {
     /// Receives the log, and does not vote; also one that belongs to no group yet.
@@ -27,20 +27,19 @@ pub(crate) enum Role {
     Stopped,
 }
 
-/// Who takes part.
+/// A membership: the voters and learners of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Members {
-    /// The entry of the log that says so, as Raft counts.
+    /// The Raft index of the membership entry.
     pub(crate) at: u64,
     /// The term of the leader that has logged it.
     pub(crate) term: Term,
     /// The voters: one set, or two while one replaces the other.
     pub(crate) configs: Vec<BTreeSet<MemberId>>,
-    /// Of both sets, while one replaces the other.
+    /// The union of `configs`.
     pub(crate) voters: BTreeSet<MemberId>,
     pub(crate) learners: BTreeSet<MemberId>,
-    /// One set of voters is replacing another; if no leader is at it any more, the next one must
-    /// finish it.
+    /// One voter set is replacing another. If the leader fails, the next must finish the change.
     pub(crate) joint: bool,
 }
 
@@ -88,23 +87,24 @@ impl From<&StoredMembership> for Members {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RaftView {
     pub(crate) role: Role,
-    /// Who leads in this term, if known.
+    /// The leader of this term, if known.
     pub(crate) leader: Option<MemberId>,
     pub(crate) term: Term,
-    /// Since when this member leads in this term; none if it does not.
+    /// The time at which this member became leader of this term; `None` if it does not lead.
     pub(crate) led_since: Option<Instant>,
-    /// Those who count now, even if not committed yet.
+    /// The effective membership, which may not be committed yet.
     pub(crate) members: Members,
-    /// Those who counted last without doubt; the same unless a change is under way.
+    /// The last committed membership; equal to `members` unless a change is in progress.
     pub(crate) committed: Members,
-    /// Whether a change of members is under way.
+    /// True while a membership change is uncommitted.
     pub(crate) changing: bool,
-    /// Within the last lease a leader has heard all members, or another member its leader.
+    /// True if, within the last lease, a leader had contact with all members, or another member
+    /// with its leader.
     pub(crate) is_healthy: bool,
 }
 
 impl RaftView {
-    /// `before` is what was published before this.
+    /// Builds a view from openraft's metrics; `before` is the last published view.
     pub(super) fn new(metrics: &RaftServerMetrics<Types>, before: &Self) -> Self {
         let (effective, committed) =
             (&metrics.membership_config, &metrics.committed_membership_config);
@@ -130,24 +130,24 @@ impl RaftView {
     }
 }
 
-/// How far the log has been applied.
+/// The position up to which the log is applied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Applied {
-    /// The last entry, as Raft counts.
+pub(crate) struct AppliedPosition {
+    /// The Raft index of the last applied entry.
     pub(crate) entry: Option<u64>,
-    /// The last command up to there, as applications count.
+    /// The application's position of the last command up to that entry.
     pub(crate) cursor: Cursor,
 }
 
-/// What a leader knows of a member.
+/// A member's replication progress, as its leader sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct MemberProgress {
     pub(crate) member: MemberId,
-    /// The last entry that it is known to have, as Raft counts.
+    /// The Raft index of the last entry that the member is known to have.
     pub(crate) matched: Option<u64>,
-    /// How many entries it has yet to get.
+    /// The number of entries that the member lacks.
     pub(crate) behind: u64,
-    /// How long ago the last message was sent that it has answered; none if it has answered none in
-    /// this term.
+    /// The time since the last request that the member acknowledged was sent; `None` if it has
+    /// acknowledged none in this term.
     pub(crate) acknowledged: Option<Duration>,
 }

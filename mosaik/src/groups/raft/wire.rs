@@ -1,4 +1,4 @@
-//! How a node reaches the other members.
+//! The transport interface of a Raft node.
 
 use std::{pin::Pin, time::Duration};
 
@@ -7,18 +7,18 @@ use futures::{Sink, Stream, future::BoxFuture};
 
 use crate::groups::member::MemberId;
 
-/// Where messages of a long-lived stream go, whole and in order. Flushing must send what was given;
-/// it need not wait until it has arrived.
+/// The sending half of a long-lived stream of whole, ordered messages. A flush must send all
+/// buffered messages, but need not wait for their arrival.
 pub(crate) type MessageSink = Pin<Box<dyn Sink<Bytes, Error = WireError> + Send>>;
 
-/// Where they come from. It ends when the other side has finished.
+/// The receiving half of such a stream. It ends when the sender has finished.
 pub(crate) type MessageSource = Pin<Box<dyn Stream<Item = Result<Bytes, WireError>> + Send>>;
 
-/// Carries requests to members. It delivers each to the node that has the id, or fails; that the
-/// node is the right one is checked by the receiving node once more.
+/// Delivers each request to the member with the given id, or fails. The receiving node checks again
+/// that it is the recipient.
 pub(crate) trait Wire: Send + Sync + 'static {
-    /// A small request and its answer: votes and the like. The other side gives it to
-    /// [`Node::answer`](super::Node::answer).
+    /// Sends a small request, such as a vote, on its own stream, and returns the response. The
+    /// receiver passes it to [`Node::answer`](super::Node::answer).
     fn request(
         &self,
         to: MemberId,
@@ -26,16 +26,16 @@ pub(crate) trait Wire: Send + Sync + 'static {
         limit: Duration,
     ) -> BoxFuture<'static, Result<Bytes, WireError>>;
 
-    /// Opens a stream, both ways; the other side gives it to
-    /// [`Node::serve_append`](super::Node::serve_append). The limit is for opening it.
+    /// Opens a bidirectional stream within `limit`. The receiver passes it to
+    /// [`Node::serve_append`](super::Node::serve_append).
     fn open_append(
         &self,
         to: MemberId,
         limit: Duration,
     ) -> BoxFuture<'static, Result<(MessageSink, MessageSource), WireError>>;
 
-    /// Sends a snapshot; the other side gives it to [`Node::install`](super::Node::install). The
-    /// limit is for each part of the way: it ends a transfer that stands still, not a long one.
+    /// Sends a snapshot, which the receiver passes to [`Node::install`](super::Node::install).
+    /// `progress_limit` applies to each step: it ends a stalled transfer, not a long one.
     fn snapshot(
         &self,
         to: MemberId,
@@ -45,16 +45,16 @@ pub(crate) trait Wire: Send + Sync + 'static {
     ) -> BoxFuture<'static, Result<Bytes, WireError>>;
 }
 
-/// A message did not get there, or its answer did not come back.
+/// A request or its response was not delivered.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum WireError {
-    /// There is no way to this member now, or it is gone: it is not tried again at once.
+    /// The member is unreachable or gone; it is retried after a backoff.
     #[error("unreachable: {0}")]
     Unreachable(String),
-    /// The way broke; another attempt may do.
+    /// The stream failed; a retry may succeed.
     #[error("broken: {0}")]
     Broken(String),
-    /// No answer in time.
+    /// No response arrived in time.
     #[error("timed out")]
     Timeout,
 }

@@ -1,25 +1,26 @@
-//! What a group agrees upon for itself.
+//! The log entries with which a group manages itself.
 
 use serde::{Deserialize, Serialize};
 
 use super::session::SessionId;
 use crate::{groups::member::IncarnationId, id::PeerId};
 
-/// An entry that is no command of a caller. It consumes no application index.
+/// A log entry that holds no caller's command. It consumes no application index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Control {
-    /// A process of this peer will send commands under this session. The peer's others end.
+    /// Opens a client session for a process of this peer, and ends the peer's other sessions.
     OpenSession { session: SessionId, peer: PeerId },
-    /// The peer's sessions end.
+    /// Ends the peer's sessions.
     EndSessions { peer: PeerId },
-    /// All founders have stored their first entry: from here on commands are taken.
+    /// Completes the founding: every voter has acknowledged the membership, and commands are
+    /// accepted from here on.
     Open,
-    /// The founding has failed; nothing is applied after this.
+    /// The founding has failed; no command is applied after this.
     Dissolve,
     /// Members compare their states here.
     Checkpoint,
     /// The incarnation to which this one has yielded is gone: commands are applied again.
     Resume,
-    /// Another incarnation has won; nothing is applied after this.
+    /// Another incarnation has won; no command is applied until a `Resume`.
     Yield { winner: IncarnationId },
 }

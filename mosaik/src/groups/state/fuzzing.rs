@@ -1,4 +1,4 @@
-//! The decoders of what is in the log and in snapshots.
+//! Fuzz targets for log entries and snapshots.
 
 use std::collections::HashMap;
 
@@ -20,11 +20,11 @@ use crate::{
     schema::{self, DecodeError, EncodeError},
 };
 
-/// A machine that writes down what it is told.
+/// A state machine that records its commands.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Journal {
     pub(super) lines: Vec<(u64, u32)>,
-    /// In an order that differs between replicas.
+    /// Its iteration order differs between replicas.
     pub(super) counts: HashMap<u32, u64>,
     pub(super) batches: u64,
 }
@@ -37,7 +37,7 @@ pub(super) enum Line {
 
 impl StateMachine for Journal {
     type Command = Line;
-    /// How many lines there are.
+    /// The number of lines.
     type Response = u64;
     type Query = ();
     type QueryResult = u64;
@@ -53,7 +53,7 @@ impl StateMachine for Journal {
                 *self.counts.entry(number).or_default() += 1;
                 self.lines.len() as u64
             }
-            // Without its hook: there are many of them.
+            // Bypasses the panic hook, which would print each of many panics.
             Line::Panic => std::panic::resume_unwind(Box::new("as it was told to")),
         }
     }
@@ -100,7 +100,7 @@ pub(super) fn line(line: Line) -> Bytes {
     schema::encode(&line).unwrap_or_default()
 }
 
-/// Calls of [`SESSION`], each of so many lines.
+/// Encodes a run of [`SESSION`] with one call for each slice of lines.
 pub(super) fn run(first: u64, calls: &[&[Line]]) -> EncodedRun {
     let mut builder = RunBuilder::new(SESSION, first, 1);
     for call in calls {

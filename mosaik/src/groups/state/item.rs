@@ -1,4 +1,4 @@
-//! What one entry of the log carries.
+//! The payload of a log entry.
 
 use std::fmt;
 
@@ -14,21 +14,20 @@ use crate::schema;
 
 const COMMANDS: u8 = 0;
 const CONTROL: u8 = 1;
-/// Members of versions that do not know this kind pass over it.
+/// A part of the start state. Versions that do not know this kind skip it.
 const START: u8 = 2;
-/// The kind, the number of commands, the time.
+/// The size of the header: the kind, the number of commands and the time.
 const HEAD_BYTES: usize = 1 + 4 + 8;
 
-/// The content of one entry of the log, encoded once by the leader: many callers' commands, or
-/// something that the group has to agree upon for itself.
+/// The payload of one log entry, encoded once by the leader.
 ///
 /// Encoded as: the kind (1 byte), the number of commands (4 bytes, little-endian; 0 for all kinds
-/// but commands), the leader's time in microseconds since 1970 (8 bytes, little-endian), the rest:
-/// runs one after the other, a [`Control`], or a part of the state that the group begins with.
+/// but commands), the leader's time in microseconds since 1970 (8 bytes, little-endian), and the
+/// body. The body is a sequence of callers' runs, a [`Control`], or a part of the start state.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Item(pub(crate) Bytes);
 
-/// What an item says. Commands are slices of the item: nothing is copied.
+/// A decoded payload. Commands borrow from it; nothing is copied.
 #[derive(Debug)]
 pub(crate) enum Content<'a> {
     Commands(Runs<'a>),
@@ -37,7 +36,7 @@ pub(crate) enum Content<'a> {
 }
 
 impl Item {
-    /// Commands of as many callers as there are runs. Runs without a call are left out.
+    /// Encodes the runs of several callers. Empty runs are left out.
     pub(crate) fn of_runs(time_us: u64, runs: &[EncodedRun]) -> Self {
         let commands: u32 = runs.iter().fold(0, |sum, run| sum.saturating_add(run.commands()));
         let bytes: usize = runs.iter().map(|run| run.bytes().len()).sum();
@@ -49,17 +48,17 @@ impl Item {
         Self(out.freeze())
     }
 
-    /// Something that the group agrees upon for itself.
+    /// Encodes a control entry.
     pub(crate) fn control(time_us: u64, control: &Control) -> Self {
         let mut out = BytesMut::new();
         head(&mut out, CONTROL, 0, time_us);
-        // Plain numbers and keys: there is nothing in it that could refuse.
+        // Encoding plain numbers and keys cannot fail.
         let encoded = schema::encode_into(control, &mut out);
         debug_assert_eq!(encoded, Ok(()));
         Self(out.freeze())
     }
 
-    /// A part of the state that the group begins with.
+    /// Encodes a part of the start state.
     pub(super) fn start(time_us: u64, part: &[u8]) -> Self {
         let mut out = BytesMut::with_capacity(HEAD_BYTES + part.len());
         head(&mut out, START, 0, time_us);
@@ -67,7 +66,7 @@ impl Item {
         Self(out.freeze())
     }
 
-    /// How many commands there are: by so much the entry moves the application's index.
+    /// Returns the number of commands, by which the entry advances the application index.
     pub(crate) fn commands(&self) -> u32 {
         match self.0.get(1..5) {
             Some(&[a, b, c, d]) => u32::from_le_bytes([a, b, c, d]),
@@ -83,13 +82,13 @@ impl Item {
         }
     }
 
-    /// Whether it is none of callers' commands.
+    /// Returns true if the payload is a [`Control`].
     pub(crate) fn is_control(&self) -> bool {
         self.0.first() == Some(&CONTROL)
     }
 
-    /// What the item says; `None` if that is nothing, or not what its head promises. All of it is
-    /// looked at first: a part of an item is never taken.
+    /// Decodes the payload; `None` if it is malformed or contradicts its header. The whole payload
+    /// is validated first, so it is never applied in part.
     pub(crate) fn content(&self) -> Option<Content<'_>> {
         let body = self.0.get(HEAD_BYTES..)?;
         match *self.0.first()? {

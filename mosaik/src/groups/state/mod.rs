@@ -1,4 +1,4 @@
-//! What a group agrees upon, as a value: the machine, its callers' sessions, the index.
+//! The replicated state of a group: the state machine, the client sessions and the applied index.
 
 mod control;
 #[cfg(any(test, feature = "fuzzing"))]

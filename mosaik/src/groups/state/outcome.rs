@@ -1,4 +1,4 @@
-//! What becomes of the calls in an item.
+//! The outcomes of the calls in a log entry.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,24 +8,24 @@ use crate::groups::{
     machine::{Panicked, Reply},
 };
 
-/// What the machine answered a call. It is kept for as long as the caller may ask again.
+/// The state machine's response to a call. It is kept while the caller may retry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Answer {
-    /// It was applied.
+    /// The call was applied.
     Applied(Reply),
-    /// It was applied, but the response refused to be encoded.
+    /// The call was applied, but its response could not be encoded.
     Unencodable,
-    /// It is no command of this machine: nothing was applied.
+    /// The call could not be decoded as commands of this machine; nothing was applied.
     Undecodable,
     /// The machine panicked with this message; the call changed nothing.
     Panicked(Box<str>),
 }
 
-/// What became of a call, or of several that met the same fate.
+/// The outcome of a call, or of several calls that were refused together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Outcome {
     pub(crate) session: SessionId,
-    /// The call's number; 0 for what concerns the session as a whole.
+    /// The call's sequence number; 0 for an outcome of the whole session.
     pub(crate) sequence: u64,
     /// The index of the call's first command, where it was applied.
     pub(crate) index: Index,
@@ -40,18 +40,17 @@ impl Outcome {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum OutcomeKind {
-    /// The call has had its turn.
+    /// The call was processed for the first time.
     Answered(Answer),
-    /// The call had had its turn before; this is its answer, with its index of then.
+    /// The call is a duplicate; the response and the index are those of the original.
     Repeated(Answer),
-    /// The call, and those of the same run that follow it, came too early: this number is due.
-    /// Nothing was applied.
+    /// The run begins after the `expected` sequence number; none of its calls was applied.
     Gap { expected: u64 },
     /// There is no such session (any more): none of the run's calls was applied. `sequence` is the
     /// first of them, or 0 if the session has just ended, or was not opened because it has ended
     /// before.
     UnknownSession,
-    /// The call had had its turn before, and its answer has been dropped.
+    /// The call is a duplicate, and its response is no longer kept.
     Forgotten,
     /// The incarnation has yielded or is dissolved: the call was not applied.
     Closed,
@@ -59,14 +58,14 @@ pub(crate) enum OutcomeKind {
     Opened,
 }
 
-/// What is to be done after an item.
+/// The action that must follow applying an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub(crate) enum Step {
-    /// Nothing.
+    /// No action is needed.
     Done,
     /// A command panicked: the replica must be rebuilt from the last snapshot and the log.
     Rebuild(Panicked),
-    /// The state that the group begins with is here: the replica is to begin with it.
+    /// The start state is complete, and the replica must adopt it.
     Begin,
 }

@@ -1,4 +1,4 @@
-//! A replica under calls that come in any order and any number of times.
+//! Property tests of a replica under reordered and repeated calls.
 
 use proptest::{collection::vec, prelude::*};
 
@@ -8,14 +8,14 @@ use super::{
     *,
 };
 
-/// What a caller and a leader may do with the calls 1 to 20, whose lines are their numbers.
+/// A run that a caller may send. Each call writes its own sequence number.
 #[derive(Clone, Debug)]
 enum Sending {
-    /// These calls, as they are sent at first, again, or too early.
+    /// Calls that may be in order, repeated or too early.
     Calls { first: u64, count: u64, lowest: u64 },
-    /// Those that are due.
+    /// The next calls in sequence.
     Due { count: u64 },
-    /// Somebody else's.
+    /// Calls of an unknown session.
     Stranger,
 }
 
@@ -35,7 +35,7 @@ fn item_of(sending: &Sending, due: u64) -> Item {
     let numbered = |session, first: u64, count, lowest| {
         let mut builder = RunBuilder::new(session, first, lowest);
         for number in first..first + count {
-            // Every third call is one of two lines.
+            // Every third call has two lines.
             let line = fuzzing::line(WRITE(number as u32));
             if number % 3 == 0 { builder.push_many(&[&line, &line]) } else { builder.push(&line) }
         }

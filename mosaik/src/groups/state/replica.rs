@@ -1,4 +1,4 @@
-//! The state that a log leads to: a function of the log alone.
+//! A member's replica of the group's state, which is a function of the log alone.
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
@@ -6,9 +6,9 @@ use super::{
     Control, Frozen, Item, RestoreError, Run, Runs, SessionId,
     item::Content,
     outcome::{Answer, Outcome, OutcomeKind, Step},
-    session::{Opening, Session},
-    snapshot::{self, Status},
-    start::{Assembly, StartPart, StartState},
+    session::{ClientSessionState, OpenSessionOutcome},
+    snapshot::{self, ReplicaStatus},
+    start::{StartPart, StartState, StartStateAssembler},
 };
 use crate::{
     groups::{
@@ -22,38 +22,38 @@ use crate::{
 /// A panic message is cut to this many characters.
 const MAX_PANIC_CHARS: usize = 1024;
 
-/// A machine with everything that the log says beside it.
+/// A state machine together with the client sessions and the status of its incarnation.
 ///
-/// Items are applied in the order of the log. Every command in it consumes an index, whatever
-/// becomes of it: indices are a function of the log alone, and so is all the rest.
+/// Entries are applied in log order. Every command consumes an index, whatever its outcome, so
+/// indices, like the rest of the state, are a function of the log alone.
 ///
 /// A command that panics may leave the machine half changed. The replica then asks to be rebuilt,
-/// and skips that command.
+/// and skips the call with that command.
 pub(crate) struct Replica {
     machine: Box<dyn ErasedMachine>,
-    status: Status,
+    status: ReplicaStatus,
     ctx: ApplyContext,
     /// The panic messages of the commands to skip, back to the last snapshot.
     panics: BTreeMap<Index, Box<str>>,
     listening: Option<SessionId>,
     checkpoint: Option<Frozen>,
-    /// The last command of which the machine could not make anything.
+    /// The index of the last call that was undecodable or panicked.
     refused: Index,
-    /// The last command whose effects readers see; none if they may still see another state.
+    /// The last command whose effects readers see; `None` if they may still see another state.
     shown: Option<Index>,
-    /// The parts that have come of the state to begin with.
-    assembly: Assembly,
-    /// The state to begin with, until [`Replica::begin`].
+    /// The parts of the start state received so far.
+    assembly: StartStateAssembler,
+    /// The complete start state, until [`Replica::begin`] adopts it.
     start: Option<StartState>,
 }
 
-/// How far a session is.
+/// The progress of a client session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SessionStatus {
     pub(crate) peer: PeerId,
-    /// The lowest number whose answer is kept.
+    /// The lowest sequence number whose response is kept.
     pub(crate) lowest: u64,
-    /// The number whose turn it is.
+    /// The next expected sequence number.
     pub(crate) next: u64,
 }
 
@@ -61,31 +61,31 @@ impl Replica {
     pub(crate) fn new(machine: Box<dyn ErasedMachine>, group: GroupId, network: NetworkId) -> Self {
         Self {
             machine,
-            status: Status::default(),
+            status: ReplicaStatus::default(),
             ctx: ApplyContext::new(group, network),
             panics: BTreeMap::new(),
             listening: None,
             checkpoint: None,
             refused: Index::zero(),
             shown: None,
-            assembly: Assembly::default(),
+            assembly: StartStateAssembler::default(),
             start: None,
         }
     }
 
-    /// The state that this member would begin the group with; `None` if all begin with the same.
+    /// Returns this member's own start state, or `None` if all members start with the same.
     pub(crate) fn own_start(&self) -> Option<Arc<dyn FrozenMachine>> {
         self.machine.start()
     }
 
-    /// From here on only the outcomes of this session are told: the others' are waited for
-    /// elsewhere. At first all are told.
+    /// Restricts the reported outcomes to this session; other sessions' callers wait on other
+    /// members. Until this is called, all outcomes are reported.
     pub(crate) fn listen_to(&mut self, session: SessionId) {
         self.listening = Some(session);
     }
 
-    /// Applies the next item of the log, and adds what became of its calls. Readers see it after the
-    /// next [`Replica::publish`]: for many items in a row one is enough.
+    /// Applies the next log entry, and adds the outcomes of its calls to `out`. Readers see it
+    /// after the next [`Replica::publish`], which may cover many entries.
     pub(crate) fn apply(&mut self, term: Term, item: &Item, out: &mut Vec<Outcome>) -> Step {
         let commands = item.commands();
         let before = self.status.applied;
@@ -133,11 +133,12 @@ impl Replica {
         Ok(())
     }
 
-    /// The calls of a run have numbers that follow one another: some may have had their turn, and
-    /// then it is the turn of all others.
+    /// Applies a run. Its sequence numbers are consecutive, so any duplicates precede the new
+    /// calls.
     fn apply_run(&mut self, run: Run<'_>, out: &mut Vec<Outcome>) -> Result<(), Panicked> {
         let heard = self.is_heard(run.session);
-        let Self { machine, status: Status { sessions, .. }, panics, ctx, refused, .. } = self;
+        let Self { machine, status: ReplicaStatus { sessions, .. }, panics, ctx, refused, .. } =
+            self;
         let Run { session: id, first, lowest_unanswered, mut calls } = run;
         let Some(session) = sessions.open.get_mut(&id) else {
             if heard {
@@ -192,7 +193,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Nothing is applied after the incarnation has ended.
+    /// Refuses the calls of a run, because the incarnation has yielded or dissolved.
     fn close(&mut self, run: Run<'_>, out: &mut Vec<Outcome>) {
         if self.is_heard(run.session) {
             for (sequence, _) in (run.first..).zip(run.calls) {
@@ -210,13 +211,13 @@ impl Replica {
         match control {
             Control::OpenSession { session, peer } => {
                 let kind = match self.status.sessions.open(session, peer, now) {
-                    Opening::Open { ended } => {
+                    OpenSessionOutcome::Open { ended } => {
                         self.tell_ended(ended, now, out);
                         OutcomeKind::Opened
                     }
-                    Opening::Ended => OutcomeKind::UnknownSession,
-                    // Its owner has nothing to do with that.
-                    Opening::Foreign => return,
+                    OpenSessionOutcome::Ended => OutcomeKind::UnknownSession,
+                    // Another peer used this id, which does not affect the session's owner.
+                    OpenSessionOutcome::Foreign => return,
                 };
                 if self.is_heard(session) {
                     out.push(Outcome::new(session, 0, now, kind));
@@ -228,9 +229,9 @@ impl Replica {
             }
             Control::Open => {
                 self.status.open |= !self.status.dissolved;
-                self.assembly = Assembly::default();
+                self.assembly = StartStateAssembler::default();
             }
-            // Of the two, the one that is logged first counts.
+            // Of `Open` and `Dissolve`, the first in the log wins.
             Control::Dissolve => self.status.dissolved |= !self.status.open,
             Control::Yield { winner } => self.status.yielded_to = Some(winner),
             Control::Resume => self.status.yielded_to = None,
@@ -247,8 +248,8 @@ impl Replica {
         }
     }
 
-    /// Of several that are logged before `Open` the last one counts. Who leads next, and knows of one,
-    /// logs none of its own.
+    /// Adds a part of the start state. The last start state logged before `Open` wins. A new leader
+    /// that knows of one does not log its own.
     fn take_start(&mut self, part: StartPart<'_>) -> Step {
         let status = &self.status;
         if status.open || status.dissolved || !status.applied.index().is_zero() {
@@ -258,8 +259,8 @@ impl Replica {
         if self.start.is_some() { Step::Begin } else { Step::Done }
     }
 
-    /// Begins with the state that the log has told, whatever this member began with; says whether that
-    /// was another one. On an error nothing has changed.
+    /// Adopts the start state from the log. Returns true if it differs from this member's own. On
+    /// an error nothing has changed.
     ///
     /// It runs the user's code, on a state that may be large.
     pub(crate) fn begin(&mut self) -> Result<bool, RestoreError> {
@@ -268,29 +269,29 @@ impl Replica {
         };
         let is_own = own.encode().is_ok_and(|own| own == start.bytes);
         if is_own {
-            // What is not encoded stays as it is.
+            // Keeps the fields of the start value that are not encoded.
             self.machine.reset();
         } else {
             self.machine.restore(&start.bytes, Index::zero())?;
         }
         self.status.began = Some(start.digest());
-        // A hash map is encoded in another order by each member.
+        // Compares digests, since each member encodes a hash map in a different order.
         Ok(!is_own && StartState::of(&*own).is_ok_and(|own| own.digest() != start.digest()))
     }
 
-    /// The digest of the state that the group began with, if the log has told it.
+    /// Returns the digest of the start state, if the log held one.
     pub(crate) fn began(&self) -> Option<Digest> {
         self.status.began
     }
 
-    /// Whether a part of the state to begin with is here, and not all: a snapshot would lose it.
+    /// Returns true while the start state is partly received; a snapshot would lose the parts.
     pub(crate) fn is_beginning(&self) -> bool {
         self.assembly.is_partial()
     }
 
     /// Recovers from a panic in the last of `items`: restores the snapshot, or the start value, and
-    /// applies the items again without the commands that panic. Adds the outcomes of the last item to
-    /// `out`, and returns its panics.
+    /// applies the items again without the commands that panic. Adds the outcomes of the last item
+    /// to `out`, and returns its panics.
     ///
     /// After an error the replica is unusable.
     pub(crate) fn rebuild(
@@ -346,8 +347,8 @@ impl Replica {
         Ok(())
     }
 
-    /// Puts another member's state in place of this one, and tells what it says of the session that
-    /// is listened to. On an error nothing has changed.
+    /// Replaces the state with a snapshot, and adds the kept outcomes of the session selected by
+    /// [`Replica::listen_to`] to `out`. On an error nothing has changed.
     pub(crate) fn restore(
         &mut self,
         bytes: &[u8],
@@ -362,26 +363,26 @@ impl Replica {
         Ok(())
     }
 
-    /// Begins again with the start value, for another incarnation.
+    /// Resets the replica to its start value, for a new incarnation or a rebuild.
     pub(crate) fn reset(&mut self) {
         self.machine.reset();
-        self.begin_with(Status::default());
+        self.begin_with(ReplicaStatus::default());
     }
 
-    /// The machine shows its new state by itself.
-    fn begin_with(&mut self, status: Status) {
+    /// Sets the status after a restore or a reset. The machine publishes its new state itself.
+    fn begin_with(&mut self, status: ReplicaStatus) {
         self.shown = Some(status.applied.index());
         self.status = status;
-        self.assembly = Assembly::default();
+        self.assembly = StartStateAssembler::default();
         self.checkpoint = None;
         self.refused = Index::zero();
     }
 
-    /// Tells once more what became of a session's calls, as far as it is kept.
+    /// Adds the kept outcomes of a session's calls to `out`.
     pub(crate) fn recall(&self, id: SessionId, out: &mut Vec<Outcome>) {
         let Some(session) = self.status.sessions.open.get(&id) else { return };
         if session.lowest > 1 {
-            // Those before had their turn, and their answers are not kept.
+            // Earlier calls were processed, but their responses are no longer kept.
             let last = session.lowest - 1;
             out.push(Outcome::new(id, last, Index::zero(), OutcomeKind::Forgotten));
         }
@@ -391,7 +392,7 @@ impl Replica {
         }
     }
 
-    /// The state as it was last published, cheaply.
+    /// Returns a cheap copy of the last published state.
     pub(crate) fn freeze(&self) -> Frozen {
         Frozen { status: self.status.clone(), machine: self.machine.freeze() }
     }
@@ -430,14 +431,14 @@ impl Replica {
         self.status.yielded_to
     }
 
-    /// How far a session is, if it is open.
+    /// Returns the progress of a session, if it is open.
     #[cfg(test)]
     pub(crate) fn session(&self, id: SessionId) -> Option<SessionStatus> {
         self.status.sessions.open.get(&id).map(SessionStatus::of)
     }
 
-    /// The last command of which the machine could not make anything; 0 if there is none. Others may
-    /// have applied it, if their code differs.
+    /// Returns the index of the last call that was undecodable or panicked, or 0. Members that run
+    /// different code may have applied it.
     pub(crate) fn refused(&self) -> Index {
         self.refused
     }
@@ -449,7 +450,7 @@ impl Replica {
 }
 
 impl SessionStatus {
-    fn of(session: &Session) -> Self {
+    fn of(session: &ClientSessionState) -> Self {
         Self { peer: session.peer, lowest: session.lowest, next: session.next() }
     }
 }

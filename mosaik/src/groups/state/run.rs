@@ -1,14 +1,14 @@
-//! The commands of one caller, as they travel to the leader and stand in the log.
+//! Runs: consecutive calls of one client session, as sent to the leader and stored in the log.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::session::SessionId;
 use crate::schema::varint;
 
-/// The session, the first sequence number, the lowest unanswered one, the number of calls.
+/// The size of a run's header; see [`RunBuilder`] for its fields.
 const HEAD_BYTES: usize = 8 + 8 + 8 + 4;
 
-/// Puts together the calls of one session, whose sequence numbers follow one another.
+/// Encodes calls of one session that have consecutive sequence numbers.
 ///
 /// Encoded as: the session, the sequence number of the first call, the lowest number that has not
 /// been answered (8 bytes each, little-endian), the number of calls (4 bytes, little-endian), and
@@ -21,8 +21,8 @@ pub(crate) struct RunBuilder {
 }
 
 impl RunBuilder {
-    /// `first`: the sequence number of the first call; numbers begin at 1. Replies to numbers
-    /// below `lowest_unanswered` are not needed any more.
+    /// Starts a run at sequence number `first`; numbers begin at 1. The caller no longer needs the
+    /// responses below `lowest_unanswered`.
     pub(crate) fn new(session: SessionId, first: u64, lowest_unanswered: u64) -> Self {
         let mut out = BytesMut::with_capacity(HEAD_BYTES + 128);
         out.put_u64_le(session.0);
@@ -39,7 +39,7 @@ impl RunBuilder {
         self.command(command);
     }
 
-    /// Adds a call of several commands, which are applied together. Without commands it is no call.
+    /// Adds a call of several commands, which are applied together. An empty call is ignored.
     pub(crate) fn push_many<C: AsRef<[u8]>>(&mut self, commands: &[C]) {
         if !commands.is_empty() {
             self.call(commands.len() as u32);
@@ -54,7 +54,7 @@ impl RunBuilder {
     }
 
     fn command(&mut self, command: &[u8]) {
-        // A command is limited to some megabytes where it is taken.
+        // A command is limited to a few megabytes when it is submitted.
         varint::put(&mut self.out, command.len() as u64);
         self.out.extend_from_slice(command);
     }
@@ -66,7 +66,7 @@ impl RunBuilder {
     }
 }
 
-/// The calls of one session, encoded: forwarded as they are, and put into items as they are.
+/// An encoded run, which is forwarded and logged without being encoded again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct EncodedRun {
     commands: u32,
@@ -74,8 +74,8 @@ pub(crate) struct EncodedRun {
 }
 
 impl EncodedRun {
-    /// Takes a run from a peer; `None` if the bytes are not exactly one. Whether the session is
-    /// that peer's own is for the caller to look up.
+    /// Validates a run from a peer; `None` unless the bytes are exactly one run. The caller must
+    /// check that the session belongs to that peer.
     pub(crate) fn parse(bytes: Bytes) -> Option<Self> {
         let mut runs = Runs::new(&bytes);
         let commands = runs.count_commands()?;
@@ -92,19 +92,19 @@ impl EncodedRun {
         self.commands
     }
 
-    /// Whose calls these are, and which.
+    /// Returns the run's session, sequence numbers and calls.
     pub(crate) fn view(&self) -> Option<Run<'_>> {
         Runs::new(&self.bytes).next()
     }
 }
 
-/// The runs of an item, read from its bytes.
+/// An iterator over the runs of a log entry.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Runs<'a> {
     rest: &'a [u8],
 }
 
-/// Calls of one session, whose sequence numbers follow one another.
+/// Calls of one session that have consecutive sequence numbers.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Run<'a> {
     pub(crate) session: SessionId,
@@ -113,21 +113,21 @@ pub(crate) struct Run<'a> {
     pub(crate) calls: Calls<'a>,
 }
 
-/// Calls, read one after the other.
+/// An iterator over the calls of a run.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Calls<'a> {
     rest: &'a [u8],
     left: u32,
 }
 
-/// The commands of one call.
+/// An iterator over the commands of one call.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Call<'a> {
     rest: &'a [u8],
     left: u32,
 }
 
-/// What a call of commands of these lengths takes in a run.
+/// Returns the encoded size of a call with `count` commands of these lengths.
 pub(crate) fn call_bytes(count: u32, lengths: impl Iterator<Item = usize>) -> usize {
     let command = |length: usize| varint::len(length as u64).saturating_add(length);
     lengths.map(command).fold(varint::len(count.into()), usize::saturating_add)
@@ -138,8 +138,8 @@ impl<'a> Runs<'a> {
         Self { rest: bytes }
     }
 
-    /// How many commands there are; `None` if the bytes are not runs to the last one, or a run or
-    /// a call is empty. After that no iterator stops early.
+    /// Validates the runs and counts their commands; `None` if any bytes are malformed, or a run or
+    /// a call is empty. Iterators over validated runs never stop early.
     pub(super) fn count_commands(mut self) -> Option<u32> {
         let mut commands = 0_u32;
         while !self.rest.is_empty() {
@@ -148,7 +148,7 @@ impl<'a> Runs<'a> {
             if calls.left == 0 {
                 return None;
             }
-            // No sequence number may lie beyond the last one there is.
+            // Sequence numbers begin at 1 and must not overflow.
             run.first.checked_add(u64::from(calls.left)).filter(|_| run.first > 0)?;
             while calls.left > 0 {
                 let call = calls.next().filter(|call| call.left > 0)?;
@@ -186,12 +186,12 @@ impl<'a> Iterator for Runs<'a> {
 }
 
 impl Calls<'_> {
-    /// How many commands are left in all of them.
+    /// Returns the number of commands in the remaining calls.
     pub(crate) fn count_commands(&self) -> u32 {
         self.fold(0, |sum: u32, call| sum.saturating_add(call.left))
     }
 
-    /// The next call alone.
+    /// Splits off the next call, as an iterator of its own.
     pub(crate) fn split_first(&mut self) -> Option<Self> {
         let alone = Self { rest: self.rest, left: 1 };
         self.next().map(|_| alone)
@@ -219,7 +219,7 @@ impl<'a> Iterator for Calls<'a> {
 }
 
 impl Call<'_> {
-    /// How many commands are left.
+    /// Returns the number of remaining commands.
     pub(crate) fn count_left(&self) -> u32 {
         self.left
     }

@@ -1,4 +1,4 @@
-//! Callers' sessions: what makes a command be applied once, however often it is sent.
+//! Client sessions, which make a command apply once however often it is sent.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -10,42 +10,42 @@ use crate::{
     id::PeerId,
 };
 
-/// The most answers that are kept of one session.
+/// The most responses kept for one session. Beyond it, the oldest are dropped.
 pub(super) const MAX_ANSWERS: usize = 4096;
-/// The most that they take together.
+/// The most bytes of responses kept for one session. Beyond it, the oldest are dropped.
 pub(super) const MAX_ANSWER_BYTES: usize = 16 * 1024 * 1024;
-/// The most sessions of a group. Beyond it, the one that has been silent for longest ends.
+/// The most sessions of a group. Beyond it, the least recently used one ends.
 pub(super) const MAX_SESSIONS: usize = 256;
-/// So many sessions that have ended are remembered: they are not opened a second time, by an item
-/// that the leader proposed twice.
+/// The most ended sessions that are remembered, so that an entry proposed twice does not reopen
+/// one. Beyond it, the oldest is forgotten.
 pub(super) const MAX_ENDED: usize = 1024;
 
-/// Names the calls of one life of one process.
+/// Identifies a client session: the calls of one process, until it restarts.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub(crate) struct SessionId(pub(crate) u64);
 
-/// One session. The numbers of its calls begin at 1, and have their turn one after the other.
+/// A client session. Its calls are applied in the order of their sequence numbers, from 1.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Session {
+pub(super) struct ClientSessionState {
     pub(super) peer: PeerId,
-    /// The number of the first answer that is kept.
+    /// The sequence number of the first kept response.
     pub(super) lowest: u64,
-    pub(super) kept: VecDeque<Kept>,
-    /// What the answers take.
+    pub(super) kept: VecDeque<CachedResponse>,
+    /// The total size of the kept responses.
     bytes: usize,
-    /// The index up to which the session was heard of last.
+    /// The index at which the session was last used.
     pub(super) used: Index,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Kept {
+pub(super) struct CachedResponse {
     pub(super) index: Index,
     pub(super) answer: Answer,
 }
 
-impl Kept {
+impl CachedResponse {
     pub(super) fn without_reply(&self) -> Self {
         let answer = match &self.answer {
             Answer::Applied(_) => Answer::Applied(Reply::new(&[])),
@@ -63,20 +63,19 @@ impl Kept {
     }
 }
 
-impl Session {
+impl ClientSessionState {
     pub(super) fn new(peer: PeerId, lowest: u64, used: Index) -> Self {
         Self { peer, lowest, kept: VecDeque::new(), bytes: 0, used }
     }
 
-    /// The number whose turn it is.
+    /// Returns the next expected sequence number.
     pub(super) fn next(&self) -> u64 {
         self.lowest + self.kept.len() as u64
     }
 
-    /// Keeps the answer to the call whose turn it was. A session that holds its lowest number back
-    /// for too long loses its oldest answers.
+    /// Stores the response to the next call, and drops the oldest responses beyond the limits.
     pub(super) fn keep(&mut self, index: Index, answer: Answer) {
-        let kept = Kept { index, answer };
+        let kept = CachedResponse { index, answer };
         self.bytes += kept.len();
         self.kept.push_back(kept);
         while self.kept.len() > MAX_ANSWERS || self.bytes > MAX_ANSWER_BYTES {
@@ -84,7 +83,7 @@ impl Session {
         }
     }
 
-    /// Drops the answers to numbers below this one: the caller has them.
+    /// Drops the responses below this sequence number, which the caller has received.
     pub(super) fn release(&mut self, lowest_unanswered: u64) {
         while self.lowest < lowest_unanswered && !self.kept.is_empty() {
             self.drop_first();
@@ -98,7 +97,7 @@ impl Session {
         }
     }
 
-    /// What a call is told that has had its turn before.
+    /// Returns the outcome of a duplicate call.
     pub(super) fn repeat(&self, sequence: u64) -> (Index, OutcomeKind) {
         let kept = sequence.checked_sub(self.lowest);
         match kept.and_then(|place| self.kept.get(usize::try_from(place).ok()?)) {
@@ -111,23 +110,23 @@ impl Session {
 /// All sessions of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Sessions {
-    pub(super) open: BTreeMap<SessionId, Session>,
-    /// The last ones that have ended.
+    pub(super) open: BTreeMap<SessionId, ClientSessionState>,
+    /// The most recently ended sessions, oldest first.
     pub(super) ended: VecDeque<SessionId>,
 }
 
 impl Sessions {
-    /// Opens a session. It takes the place of the peer's others: their processes are gone.
-    pub(super) fn open(&mut self, id: SessionId, peer: PeerId, now: Index) -> Opening {
+    /// Opens a session, and ends the peer's other sessions, whose processes are gone.
+    pub(super) fn open(&mut self, id: SessionId, peer: PeerId, now: Index) -> OpenSessionOutcome {
         if let Some(session) = self.open.get_mut(&id) {
             if session.peer != peer {
-                return Opening::Foreign;
+                return OpenSessionOutcome::Foreign;
             }
             session.used = now;
-            return Opening::Open { ended: Vec::new() };
+            return OpenSessionOutcome::Open { ended: Vec::new() };
         }
         if self.ended.contains(&id) {
-            return Opening::Ended;
+            return OpenSessionOutcome::Ended;
         }
         let mut ended = self.end_all(peer);
         if self.open.len() >= MAX_SESSIONS {
@@ -137,13 +136,13 @@ impl Sessions {
                 ended.push(id);
             }
         }
-        self.open.insert(id, Session::new(peer, 1, now));
-        Opening::Open { ended }
+        self.open.insert(id, ClientSessionState::new(peer, 1, now));
+        OpenSessionOutcome::Open { ended }
     }
 
-    /// Ends the sessions of a peer; says which.
+    /// Ends the sessions of a peer, and returns their ids.
     pub(super) fn end_all(&mut self, peer: PeerId) -> Vec<SessionId> {
-        let of_peer = |(_, session): &(&SessionId, &Session)| session.peer == peer;
+        let of_peer = |(_, session): &(&SessionId, &ClientSessionState)| session.peer == peer;
         let ending: Vec<SessionId> = self.open.iter().filter(of_peer).map(|(id, _)| *id).collect();
         ending.iter().for_each(|id| self.end(*id));
         ending
@@ -159,14 +158,14 @@ impl Sessions {
     }
 }
 
-/// What came of opening a session.
+/// The result of opening a session.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Opening {
-    /// It is open, and these have ended because of it.
+pub(super) enum OpenSessionOutcome {
+    /// The session is open, and has displaced those in `ended`.
     Open { ended: Vec<SessionId> },
-    /// It was open once, and is not opened again.
+    /// The session has ended before, and is not reopened.
     Ended,
-    /// It is another peer's.
+    /// The session belongs to another peer.
     Foreign,
 }
 
@@ -184,7 +183,7 @@ mod tests {
 
     #[test]
     fn answers_are_kept_until_the_caller_has_them() {
-        let mut session = Session::new(peer(1), 1, Index::zero());
+        let mut session = ClientSessionState::new(peer(1), 1, Index::zero());
         (1..=5_u64).for_each(|n| session.keep(Index(n * 10), reply(n as usize)));
         session.release(3);
         assert_eq!((session.lowest, session.next(), session.bytes), (3, 6, 12));
@@ -197,7 +196,7 @@ mod tests {
 
     #[test]
     fn a_session_that_holds_its_lowest_back_loses_its_oldest_answers() {
-        let mut session = Session::new(peer(1), 1, Index::zero());
+        let mut session = ClientSessionState::new(peer(1), 1, Index::zero());
         (0..MAX_ANSWERS as u64 + 10).for_each(|n| session.keep(Index(n), reply(1)));
         assert_eq!((session.lowest, session.kept.len()), (11, MAX_ANSWERS));
         session.keep(Index(1), reply(MAX_ANSWER_BYTES - 10));
@@ -207,8 +206,8 @@ mod tests {
         assert_eq!((session.kept.len(), session.bytes, session.next()), (0, 0, next + 1));
     }
 
-    fn ended(ids: &[u64]) -> Opening {
-        Opening::Open { ended: ids.iter().copied().map(SessionId).collect() }
+    fn ended(ids: &[u64]) -> OpenSessionOutcome {
+        OpenSessionOutcome::Open { ended: ids.iter().copied().map(SessionId).collect() }
     }
 
     #[test]
@@ -217,14 +216,14 @@ mod tests {
         let [a, b, c] = [SessionId(1), SessionId(2), SessionId(3)];
         assert_eq!(sessions.open(a, peer(1), Index(1)), ended(&[]));
         assert_eq!(sessions.open(c, peer(2), Index(1)), ended(&[]));
-        assert_eq!(sessions.open(c, peer(1), Index(1)), Opening::Foreign);
+        assert_eq!(sessions.open(c, peer(1), Index(1)), OpenSessionOutcome::Foreign);
         assert_eq!(sessions.open(b, peer(1), Index(1)), ended(&[1]));
-        // One that comes late, of a process that is gone, ends nothing.
-        assert_eq!(sessions.open(a, peer(1), Index(2)), Opening::Ended);
+        // A late request from a process that is gone ends no session.
+        assert_eq!(sessions.open(a, peer(1), Index(2)), OpenSessionOutcome::Ended);
         assert_eq!(sessions.open(b, peer(1), Index(2)), ended(&[]));
         assert_eq!(sessions.open.keys().copied().collect::<Vec<_>>(), [b, c]);
         assert_eq!(sessions.end_all(peer(1)), [b]);
-        assert_eq!(sessions.open(b, peer(1), Index(3)), Opening::Ended);
+        assert_eq!(sessions.open(b, peer(1), Index(3)), OpenSessionOutcome::Ended);
     }
 
     #[test]

@@ -1,14 +1,16 @@
-//! A replica's state as bytes.
+//! The snapshot format of a replica.
 //!
-//! Encoded as: the version of the format (1 byte), the length of the head (8 bytes, little-endian),
-//! the head, the machine's own encoding. Damage is looked for by whoever carries the bytes.
+//! Encoded as: the format version (1 byte), the length of the header (8 bytes, little-endian), the
+//! header, and the machine's own encoding. The Raft layer checks the bytes for corruption.
 
 use std::{collections::VecDeque, fmt};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
-use super::session::{Kept, MAX_ANSWERS, MAX_ENDED, MAX_SESSIONS, Session, SessionId, Sessions};
+use super::session::{
+    CachedResponse, ClientSessionState, MAX_ANSWERS, MAX_ENDED, MAX_SESSIONS, SessionId, Sessions,
+};
 use crate::{
     groups::{
         index::{Cursor, Index},
@@ -21,7 +23,7 @@ use crate::{
 
 const VERSION: u8 = 2;
 
-/// Why a replica was not restored. Unless it says otherwise nothing has changed.
+/// A replica could not be restored. It is unchanged, unless the error comes from a rebuild.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum RestoreError {
     #[error("the snapshot is of format {0}, which this version does not know")]
@@ -35,10 +37,10 @@ pub(crate) enum RestoreError {
     PanicsAgain(Index),
 }
 
-/// All of a replica but the machine.
+/// The state of a replica apart from its machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Status {
-    /// The last command: of the log, whether it was applied or refused.
+pub(super) struct ReplicaStatus {
+    /// The position of the last processed command, whether applied or refused.
     pub(super) applied: Cursor,
     /// The latest time that a leader gave, in microseconds since 1970.
     pub(super) time_us: u64,
@@ -51,7 +53,7 @@ pub(super) struct Status {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Head {
+struct ReplicaHeader {
     applied: Cursor,
     time_us: u64,
     open: bool,
@@ -68,23 +70,26 @@ struct SessionRecord {
     peer: PeerId,
     lowest: u64,
     used: Index,
-    kept: Vec<Kept>,
+    kept: Vec<CachedResponse>,
 }
 
-impl Status {
+impl ReplicaStatus {
     fn encode(&self) -> Result<Bytes, EncodeError> {
-        self.encode_with(Kept::clone)
+        self.encode_with(CachedResponse::clone)
     }
 
-    fn encode_with(&self, kept: impl Fn(&Kept) -> Kept) -> Result<Bytes, EncodeError> {
-        let session = |(id, session): (&SessionId, &Session)| SessionRecord {
+    fn encode_with(
+        &self,
+        kept: impl Fn(&CachedResponse) -> CachedResponse,
+    ) -> Result<Bytes, EncodeError> {
+        let session = |(id, session): (&SessionId, &ClientSessionState)| SessionRecord {
             id: *id,
             peer: session.peer,
             lowest: session.lowest,
             used: session.used,
             kept: session.kept.iter().map(&kept).collect(),
         };
-        schema::encode(&Head {
+        schema::encode(&ReplicaHeader {
             applied: self.applied,
             time_us: self.time_us,
             open: self.open,
@@ -97,7 +102,7 @@ impl Status {
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {
-        let head: Head = schema::decode(bytes).ok()?;
+        let head: ReplicaHeader = schema::decode(bytes).ok()?;
         let fits = head.sessions.len() <= MAX_SESSIONS && head.ended.len() <= MAX_ENDED;
         if !fits {
             return None;
@@ -108,7 +113,7 @@ impl Status {
             if record.kept.len() > MAX_ANSWERS || !in_order {
                 return None;
             }
-            let mut session = Session::new(record.peer, record.lowest, record.used);
+            let mut session = ClientSessionState::new(record.peer, record.lowest, record.used);
             record.kept.into_iter().for_each(|kept| session.keep(kept.index, kept.answer));
             sessions.open.insert(record.id, session);
         }
@@ -127,17 +132,17 @@ impl Status {
 /// A replica's state at one moment. It is made cheaply; encoding it may take long, and is done on
 /// another thread.
 pub(crate) struct Frozen {
-    pub(super) status: Status,
+    pub(super) status: ReplicaStatus,
     pub(super) machine: Box<dyn FrozenMachine>,
 }
 
 impl Frozen {
-    /// The last command that it has seen.
+    /// Returns the position of the last processed command.
     pub(crate) fn applied(&self) -> Cursor {
         self.status.applied
     }
 
-    /// The snapshot.
+    /// Encodes the state as a snapshot.
     pub(crate) fn encode(self) -> Result<Bytes, EncodeError> {
         let head = self.status.encode()?;
         let mut out = BytesMut::with_capacity(1 + 8 + head.len());
@@ -147,20 +152,20 @@ impl Frozen {
         self.machine.encode_behind(&out)
     }
 
-    /// A deliberate fault.
+    /// Drops the sessions, as an injected fault.
     #[cfg(any(test, feature = "faults"))]
     pub(crate) fn without_sessions(mut self) -> Self {
         self.status.sessions = Sessions::default();
         self
     }
 
-    /// By what members compare their states: the same for replicas that have applied the same log,
-    /// if the machine is deterministic.
+    /// Returns the digest by which members compare their states. It is equal for replicas that have
+    /// applied the same log, if the machine is deterministic.
     ///
-    /// Of the answers that are kept it says only that they are there: a hash map in one of them is
-    /// encoded in another order by each member.
+    /// It covers the presence of kept responses but not their content, since each member would
+    /// encode a hash map in one in a different order.
     pub(crate) fn digest(&self) -> Result<Digest, EncodeError> {
-        let head = Digest::hash(&self.status.encode_with(Kept::without_reply)?);
+        let head = Digest::hash(&self.status.encode_with(CachedResponse::without_reply)?);
         Ok(head.derive(self.machine.digest()?))
     }
 }
@@ -171,8 +176,8 @@ impl fmt::Debug for Frozen {
     }
 }
 
-/// What a snapshot consists of: all but the machine, and the machine's own bytes.
-pub(super) fn split(bytes: &[u8]) -> Result<(Status, &[u8]), RestoreError> {
+/// Splits a snapshot into the decoded status and the machine's bytes.
+pub(super) fn split(bytes: &[u8]) -> Result<(ReplicaStatus, &[u8]), RestoreError> {
     let (version, rest) = bytes.split_first().ok_or(RestoreError::Malformed)?;
     if *version != VERSION {
         return Err(RestoreError::Version(*version));
@@ -180,6 +185,6 @@ pub(super) fn split(bytes: &[u8]) -> Result<(Status, &[u8]), RestoreError> {
     let (len, rest) = rest.split_first_chunk().ok_or(RestoreError::Malformed)?;
     let len = usize::try_from(u64::from_le_bytes(*len)).map_err(|_| RestoreError::Malformed)?;
     let (head, machine) = rest.split_at_checked(len).ok_or(RestoreError::Malformed)?;
-    let status = Status::decode(head).ok_or(RestoreError::Malformed)?;
+    let status = ReplicaStatus::decode(head).ok_or(RestoreError::Malformed)?;
     Ok((status, machine))
 }

@@ -1,18 +1,19 @@
-//! The state that a group begins with, on its way through the log.
+//! Replicates a group's start state through the log, in parts.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::Item;
 use crate::{groups::machine::FrozenMachine, id::Digest, schema::EncodeError};
 
-/// One entry of the log has so many bytes of it.
+/// The most bytes of the start state in one log entry; the rest go in further entries.
 const PART_BYTES: usize = 1024 * 1024;
-/// The most parts, and so the largest state: as large as a snapshot may be.
+/// The most parts of a start state: 4 GiB, as for a snapshot. A larger state is not replicated; a
+/// member with a different start state then keeps its own, which is logged.
 const MAX_PARTS: u32 = 4096;
-/// The digest, the number of the part, the number of parts.
+/// The size of a part's header: the digest, the part's number and the number of parts.
 const HEAD_BYTES: usize = 32 + 4 + 4;
 
-/// A state that a group begins with.
+/// The encoded state that a group starts with.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct StartState {
     digest: Digest,
@@ -20,19 +21,19 @@ pub(crate) struct StartState {
 }
 
 impl StartState {
-    /// Encodes a machine's state, by the user's code: on a thread where it may take its time.
+    /// Encodes a machine's state. It runs the user's code, so call it on a blocking thread.
     pub(crate) fn of(machine: &dyn FrozenMachine) -> Result<Self, EncodeError> {
         let bytes = machine.encode()?;
         let digest = machine.digest().unwrap_or_else(|_| Digest::hash(&bytes));
         Ok(Self { digest, bytes })
     }
 
-    /// By which members see whether theirs is another.
+    /// Returns the digest by which members compare this state with their own.
     pub(crate) fn digest(&self) -> Digest {
         self.digest
     }
 
-    /// The entries of the log that tell it; none if it is too large for that.
+    /// Returns the log entries that carry the state; none if it exceeds [`MAX_PARTS`].
     pub(crate) fn items(&self, time_us: u64) -> impl Iterator<Item = Item> + '_ {
         let parts = self.bytes.len().div_ceil(PART_BYTES).max(1);
         let parts = u32::try_from(parts).ok().filter(|parts| *parts <= MAX_PARTS).unwrap_or(0);
@@ -50,7 +51,7 @@ impl StartState {
     }
 }
 
-/// What one entry of the log has of it.
+/// The part of a start state in one log entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct StartPart<'a> {
     digest: Digest,
@@ -60,7 +61,7 @@ pub(crate) struct StartPart<'a> {
 }
 
 impl<'a> StartPart<'a> {
-    /// `None` if no member sends that.
+    /// Decodes a part; `None` if it is malformed or exceeds the limits.
     pub(super) fn parse(body: &'a [u8]) -> Option<Self> {
         let (digest, rest) = body.split_first_chunk::<32>()?;
         let (number, rest) = rest.split_first_chunk()?;
@@ -72,16 +73,16 @@ impl<'a> StartPart<'a> {
     }
 }
 
-/// Puts the parts together. A leader that is lost half way leaves some that nothing follows: the
-/// next one begins with the first part again.
+/// Reassembles a start state. If a leader fails midway, its parts are discarded when the next
+/// leader starts again with the first part.
 #[derive(Debug, Default)]
-pub(super) struct Assembly {
+pub(super) struct StartStateAssembler {
     next: u32,
     bytes: BytesMut,
 }
 
-impl Assembly {
-    /// Takes in the next part; the state if it was the last one.
+impl StartStateAssembler {
+    /// Adds the next part, and returns the state once it is complete.
     pub(super) fn add(&mut self, part: StartPart<'_>) -> Option<StartState> {
         if part.number == 0 {
             *self = Self::default();
@@ -99,7 +100,7 @@ impl Assembly {
         Some(StartState { digest: part.digest, bytes })
     }
 
-    /// Whether some parts are here, and not all.
+    /// Returns true if some parts have arrived, but not all.
     pub(super) fn is_partial(&self) -> bool {
         self.next > 0
     }
@@ -136,7 +137,7 @@ mod tests {
         StartState::of(&*Hosted::new(journal.clone()).freeze()).unwrap().items(5).collect()
     }
 
-    /// Whether each state that is complete was another one than that of the replica.
+    /// Applies `items`; returns for each complete start state if it differed from the replica's.
     fn apply(replica: &mut Replica, items: &[Item]) -> Vec<bool> {
         let mut begun = Vec::new();
         for item in items {
@@ -161,7 +162,7 @@ mod tests {
         assert_eq!(apply(&mut founder, &parts), [false]);
         assert_eq!(other.freeze().digest(), founder.freeze().digest());
         assert_eq!((other.began(), other.began().is_some()), (founder.began(), true));
-        // What has come in part is nothing to who takes a snapshot over.
+        // Restoring a snapshot discards a partial start state.
         let mut late = begun_with(&small);
         assert!(apply(&mut late, &parts[..1]).is_empty() && late.is_beginning());
         late.restore(&founder.freeze().encode().unwrap(), &mut Vec::new()).unwrap();

@@ -1,13 +1,13 @@
-//! How much of the log is kept behind a snapshot.
+//! The retention of log entries that a snapshot covers.
 
 use std::sync::atomic::Ordering;
 
-use super::{Inner, MemoryLog, Slot};
+use super::{MemoryLog, MemoryLogState, Slot};
 use crate::groups::raft::{limits::Limits, type_config::EntryId};
 
 impl MemoryLog {
-    /// Up to which entry (it included) the log may go so that what is left before `end`, which is
-    /// left too, takes at most so many bytes; none if nothing need go.
+    /// Returns the last index to purge so that the remaining entries up to and including `end` take
+    /// at most `keep_bytes`, or `None` if they already do.
     pub(in crate::groups::raft) fn surplus(&self, end: u64, keep_bytes: usize) -> Option<u64> {
         let inner = self.lock();
         let kept = inner.offset(end)?;
@@ -19,9 +19,9 @@ impl MemoryLog {
         Some(inner.entries.get(first_kept)?.entry.log_id.index)
     }
 
-    /// By a snapshot the log is to be purged up to an entry, once no member needs what is before. If
-    /// one needs what should have gone by the snapshot before, and that is too much, it is given up:
-    /// that member is to be sent the snapshot.
+    /// Records that a snapshot allows a purge up to `upto`, once no member needs those entries. If
+    /// a member still delays the previous purge, beyond the lag limits, those entries are given up
+    /// and the member gets the snapshot.
     pub(in crate::groups::raft) fn expect_purge(&self, upto: u64, limits: &Limits) {
         let mut inner = self.lock();
         let Some(before) = inner.due.replace(upto) else { return };
@@ -30,15 +30,15 @@ impl MemoryLog {
         }
     }
 
-    /// Whether the log is not kept any more for a member that has it up to `matched`.
+    /// Returns true if the entries after `matched` are no longer kept for a lagging member.
     pub(in crate::groups::raft) fn has_given_up(&self, matched: Option<EntryId>) -> bool {
         let next = matched.map_or(0, |id| id.index.saturating_add(1));
         next < self.given_up.load(Ordering::Relaxed)
     }
 }
 
-impl Inner {
-    /// Whether the entries up to this one are more than a leader keeps for a member that lags.
+impl MemoryLogState {
+    /// Returns true if the entries up to `upto` exceed the lag limits.
     fn holds_too_much(&self, upto: u64, limits: &Limits) -> bool {
         let Some(last) = self.offset(upto) else { return false };
         let bytes: usize = self.entries.range(..=last).map(Slot::size).sum();

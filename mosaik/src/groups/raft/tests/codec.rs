@@ -9,8 +9,8 @@ use crate::groups::{
     raft::{
         append::{decode_append, encode_append},
         fuzzing::{decoders, sample_append, sample_head},
-        messages::{SnapshotHead, WireMembership, decode, encode},
-        type_config::{AppendRequest, Membership, entry_id},
+        messages::{SnapshotHeader, WireMembership, decode, encode},
+        type_config::{AppendRequest, RaftMembership, entry_id},
     },
 };
 
@@ -41,7 +41,7 @@ fn an_append_comes_back_as_it_was() {
 
 #[test]
 fn a_snapshots_head_comes_back_as_it_was() {
-    let decoded: SnapshotHead = decode(&encode(&sample_head())).unwrap();
+    let decoded: SnapshotHeader = decode(&encode(&sample_head())).unwrap();
     assert_eq!(decoded, sample_head());
     let meta = decoded.meta().unwrap();
     assert_eq!(meta.last_log_id, Some(entry_id(6, 6)));
@@ -52,9 +52,9 @@ fn a_snapshots_head_comes_back_as_it_was() {
 fn members_that_cannot_be_are_refused() {
     let of = |voters: Vec<Vec<_>>, members| decode::<WireMembership>(&encode(&(voters, members)));
     let membership = of(vec![vec![member(1)]], vec![member(2)]).unwrap();
-    assert!(Membership::try_from(membership).is_err(), "a voter that is no member");
+    assert!(RaftMembership::try_from(membership).is_err(), "a voter that is no member");
     let membership = of(vec![vec![member(1)]; 17], vec![member(1)]).unwrap();
-    assert!(Membership::try_from(membership).is_err(), "too many sets");
+    assert!(RaftMembership::try_from(membership).is_err(), "too many sets");
 }
 
 #[test]

@@ -15,7 +15,7 @@ use crate::groups::{
     index::{Cursor, Index},
     raft::{
         AnswerError, ChangeError, Limits, Node, Refusal, Role,
-        messages::{Request, encode},
+        messages::{RaftRequest, encode},
         type_config::{LeaderId, Types, Vote, entry_id},
     },
 };
@@ -199,7 +199,7 @@ async fn votes_for_others_and_terms_that_are_far_away_are_not_taken() {
         let vote = Vote { leader_id: LeaderId { term, voted_for: of }, committed: false };
         let last = Some(entry_id(term, u64::MAX));
         let asked = VoteRequest::<Types>::new(vote, last);
-        let request = Request::Vote((&asked).into());
+        let request = RaftRequest::Vote((&asked).into());
         let request = encode(&(node.address(), request));
         let node = node.clone();
         async move { node.answer(from, request).await }

@@ -14,7 +14,9 @@ use crate::groups::raft::{
     AnswerError, Limits, Node, Role,
     append::encode_append,
     fuzzing::sample_head,
-    messages::{Address, AppendAnswer, Request, SnapshotHead, WireEntryId, decode, encode},
+    messages::{
+        Address, RaftRequest, SnapshotHeader, WireAppendResponse, WireEntryId, decode, encode,
+    },
     type_config::{AppendRequest, Entry, LeaderId, Types, Vote, entry_id},
 };
 
@@ -50,7 +52,7 @@ async fn append(
     node: &Node,
     from: u64,
     requests: Vec<AppendRequest>,
-) -> Vec<AppendAnswer> {
+) -> Vec<WireAppendResponse> {
     let wire = cluster.router.wire(member(from));
     let (mut sink, source) = wire.open_append(node.me(), Duration::ZERO).await.unwrap();
     sink.feed(encode(&node.address())).await.unwrap();
@@ -59,7 +61,7 @@ async fn append(
     }
     sink.flush().await.unwrap();
     drop(sink);
-    source.map(|answer| decode::<AppendAnswer>(&answer.unwrap()).unwrap()).collect().await
+    source.map(|answer| decode::<WireAppendResponse>(&answer.unwrap()).unwrap()).collect().await
 }
 
 #[tokio::test(start_paused = true)]
@@ -94,14 +96,14 @@ async fn appends_that_contradict_what_is_committed_are_refused() {
     let good = request(Some((term, end)), Vec::new(), right);
     let wrong = request(Some((0, end)), vec![blank(term, end + 1)], right);
     let answers = append(&cluster, &node, leader, vec![good, wrong]).await;
-    assert_eq!(answers, [AppendAnswer::Matching(Some(right.into()))]);
+    assert_eq!(answers, [WireAppendResponse::Matching(Some(right.into()))]);
     // From a leader whose time is over it is no contradiction: it must hear of the next one.
     let stale = AppendRequest {
         vote: Vote::new_committed(0, member(leader)),
         ..request(Some((0, end)), Vec::new(), entry_id(0, 0))
     };
     let answers = append(&cluster, &node, leader, vec![stale]).await;
-    assert!(matches!(answers[..], [AppendAnswer::HigherVote(_)]), "{answers:?}");
+    assert!(matches!(answers[..], [WireAppendResponse::HigherVote(_)]), "{answers:?}");
     goes_on(&cluster, 11).await;
 }
 
@@ -110,7 +112,7 @@ async fn snapshots_that_cannot_be_are_refused() {
     let (cluster, node, leader) = group().await;
     let (term, end) = (cluster.view(leader).term.0, node.log_end().unwrap());
     let body = Bytes::from_static(b"a state");
-    let head = |last: Option<(u64, u64)>, members: Option<(u64, u64)>| SnapshotHead {
+    let head = |last: Option<(u64, u64)>, members: Option<(u64, u64)>| SnapshotHeader {
         address: node.address(),
         vote: (&Vote::new_committed(term, member(leader))).into(),
         last: last.map(|(term, index)| WireEntryId { term, index }),
@@ -127,7 +129,7 @@ async fn snapshots_that_cannot_be_are_refused() {
         head(Some((term, u64::MAX)), start),
         head(Some((term, end + 9)), Some((term, end + 10))),
         head(Some((term, 0)), start),
-        SnapshotHead {
+        SnapshotHeader {
             vote: (&Vote { committed: false, ..Vote::new_committed(term, member(leader)) }).into(),
             ..head(Some((term, end + 9)), start)
         },
@@ -147,18 +149,18 @@ async fn snapshots_that_cannot_be_are_refused() {
 async fn votes_of_the_wrong_kind_are_refused() {
     let (cluster, node, leader) = group().await;
     let term = cluster.view(leader).term.0;
-    let ask = async |request: Request| {
+    let ask = async |request: RaftRequest| {
         let address: Address = node.address();
         node.answer(member(leader), encode(&(address, request))).await
     };
     let elected = Vote::new_committed(term + 1, member(leader));
     let asked = VoteRequest::<Types>::new(elected, Some(entry_id(term, 1000)));
-    for request in [Request::Vote((&asked).into()), Request::PreVote((&asked).into())] {
+    for request in [RaftRequest::Vote((&asked).into()), RaftRequest::PreVote((&asked).into())] {
         assert_eq!(ask(request).await, Err(AnswerError::Malformed));
     }
     let leader_id = LeaderId { term, voted_for: member(leader) };
     let vote = (&Vote { leader_id, committed: false }).into();
-    let heartbeat = Request::Heartbeat { vote, has_quorum: true };
+    let heartbeat = RaftRequest::Heartbeat { vote, has_quorum: true };
     assert_eq!(ask(heartbeat).await, Err(AnswerError::Malformed));
     goes_on(&cluster, 11).await;
 }
@@ -172,12 +174,12 @@ async fn a_leader_outlives_the_answers_of_a_hostile_follower() {
     // Who begins a group leads it.
     let (leader, liar) = (1, 2);
     for answer in [
-        AppendAnswer::Matching(Some(id(1, far))),
-        AppendAnswer::Matching(None),
-        AppendAnswer::Conflict(id(0, 0)),
-        AppendAnswer::Conflict(id(1, far)),
-        AppendAnswer::HigherVote(vote_of(far, 9)),
-        AppendAnswer::HigherVote(vote_of(1000, leader)),
+        WireAppendResponse::Matching(Some(id(1, far))),
+        WireAppendResponse::Matching(None),
+        WireAppendResponse::Conflict(id(0, 0)),
+        WireAppendResponse::Conflict(id(1, far)),
+        WireAppendResponse::HigherVote(vote_of(far, 9)),
+        WireAppendResponse::HigherVote(vote_of(1000, leader)),
     ] {
         let cluster = Cluster::founded(3, Limits::default()).await;
         cluster.add(0).await;

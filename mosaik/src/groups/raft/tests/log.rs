@@ -14,14 +14,14 @@ use crate::groups::{
     member::MemberId,
     raft::{
         log::{MemoryLog, content_len},
-        type_config::{Entry, Logged, Membership, entry_id},
+        type_config::{Entry, EntryData, RaftMembership, entry_id},
     },
 };
 
 fn entry(term: u64, index: u64, commands: usize) -> Entry {
     let payload = match commands {
         0 => EntryPayload::Blank,
-        count => EntryPayload::Normal(Logged::new(adding(&vec![1; count]))),
+        count => EntryPayload::Normal(EntryData::new(adding(&vec![1; count]))),
     };
     Entry { log_id: entry_id(term, index), payload }
 }
@@ -79,7 +79,7 @@ async fn whoever_proposed_hears_the_place() {
     let (place, appended) = oneshot::channel();
     let mut proposed = entry(2, 0, 3);
     proposed.payload =
-        EntryPayload::Normal(Logged { item: adding(&[1; 3]), appended: Some(place) });
+        EntryPayload::Normal(EntryData { item: adding(&[1; 3]), appended: Some(place) });
     append(&mut log, [proposed]).await;
     assert_eq!(appended.await.unwrap(), at(2, 3));
 }
@@ -134,7 +134,7 @@ async fn whoever_watches_hears_of_what_is_appended_and_of_what_is_cut() {
 async fn members_take_room_too() {
     let sizes = [1_u64, 10].map(|count| {
         let voters: BTreeSet<MemberId> = (0..count).map(MemberId::from).collect();
-        let membership = Membership::new(vec![voters.clone()], voters).unwrap();
+        let membership = RaftMembership::new(vec![voters.clone()], voters).unwrap();
         let payload = EntryPayload::Membership(membership);
         content_len(&Entry { log_id: entry_id(1, 1), payload })
     });

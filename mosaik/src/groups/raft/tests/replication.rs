@@ -13,13 +13,13 @@ use super::cluster::{fast, member};
 use crate::groups::{
     member::IncarnationId,
     raft::{
-        answers::Exchange,
         contact::Contact,
         fuzzing::sample_append,
         log::MemoryLog,
-        messages::{Address, AppendAnswer, encode},
-        replication::{Lane, Replication, Session},
-        type_config::{AppendRequest, Entry, Logged, entry_id},
+        messages::{Address, WireAppendResponse, encode},
+        replication::{AppendStream, Replication, ReplicationContext},
+        responses::ResponseValidator,
+        type_config::{AppendRequest, Entry, EntryData, entry_id},
         wire::WireError,
     },
     state::Item,
@@ -36,14 +36,14 @@ async fn is_waited_for(request: AppendRequest, delay: Duration) -> bool {
         appends.recv().await;
         appends.recv().await;
         sleep(delay).await;
-        answered.send(encode(&AppendAnswer::Matching(last))).await.ok();
+        answered.send(encode(&WireAppendResponse::Matching(last))).await.ok();
         appends.recv().await;
     });
     let source = stream::poll_fn(move |cx| answers.poll_recv(cx).map(|answer| answer.map(Ok)));
     let address = Address { incarnation: IncarnationId::default(), to: member(2) };
-    let lane = Lane::new(Box::pin(sink), Box::pin(source), address);
-    let session = Session {
-        exchange: Exchange { me: member(1), member: member(2), vote: request.vote },
+    let lane = AppendStream::new(Box::pin(sink), Box::pin(source), address);
+    let session = ReplicationContext {
+        exchange: ResponseValidator { me: member(1), member: member(2), vote: request.vote },
         log: MemoryLog::new(1 << 20, watch::Sender::default()),
         contact: Contact::new(member(1), fast().election_max).into(),
         most_in_flight: 8,
@@ -59,7 +59,7 @@ async fn is_waited_for(request: AppendRequest, delay: Duration) -> bool {
 async fn a_large_append_may_take_longer_than_a_small_one() {
     let large = || {
         let item = Item(vec![7; 1 << 20].into());
-        let payload = openraft::EntryPayload::Normal(Logged::new(item));
+        let payload = openraft::EntryPayload::Normal(EntryData::new(item));
         let entries = vec![Entry { log_id: entry_id(7, 8), payload }];
         AppendRequest { entries, ..sample_append() }
     };

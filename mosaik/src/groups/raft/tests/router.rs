@@ -18,7 +18,7 @@ use crate::groups::{
     member::MemberId,
     raft::{
         AnswerError, Heartbeat, MessageSink, MessageSource, Node, Wire, WireError,
-        messages::{Address, Answer, AppendAnswer, Request, decode, encode},
+        messages::{Address, RaftRequest, RaftResponse, WireAppendResponse, decode, encode},
     },
 };
 
@@ -41,7 +41,7 @@ struct State {
     /// Appends and heartbeats do not arrive.
     only_votes: bool,
     /// Who answers them all with this.
-    liar: Option<(MemberId, AppendAnswer)>,
+    liar: Option<(MemberId, WireAppendResponse)>,
     snapshots: u32,
     /// The next snapshots that arrive are damaged.
     damage: u32,
@@ -116,7 +116,7 @@ impl Router {
     }
 
     /// From now on a member answers all appends and heartbeats with this, whatever they are.
-    pub(super) fn lie(&self, member: MemberId, answer: AppendAnswer) {
+    pub(super) fn lie(&self, member: MemberId, answer: WireAppendResponse) {
         let mut state = self.lock();
         state.liar = Some((member, answer));
         std::mem::take(&mut state.cut).cancel();
@@ -129,7 +129,7 @@ impl Router {
         std::mem::take(&mut state.cut).cancel();
     }
 
-    fn lie_of(&self, member: MemberId) -> Option<AppendAnswer> {
+    fn lie_of(&self, member: MemberId) -> Option<WireAppendResponse> {
         self.lock().liar.filter(|(liar, _)| *liar == member).map(|(_, answer)| answer)
     }
 
@@ -197,10 +197,12 @@ impl Wire for Routed {
     ) -> BoxFuture<'static, Result<Bytes, WireError>> {
         let (router, from) = (self.router.clone(), self.from);
         async move {
-            if let Ok((_, Request::Heartbeat { .. })) = decode::<(Address, Request)>(&request) {
+            if let Ok((_, RaftRequest::Heartbeat { .. })) =
+                decode::<(Address, RaftRequest)>(&request)
+            {
                 router.leads()?;
                 if let Some(lie) = router.lie_of(to) {
-                    return Ok(encode(&Answer::Heartbeat(lie)));
+                    return Ok(encode(&RaftResponse::Heartbeat(lie)));
                 }
             }
             let asked = async {

@@ -14,7 +14,7 @@ use crate::groups::{
     raft::{
         AnswerError, Limits,
         fuzzing::sample_head,
-        messages::{Address, SnapshotHead, encode},
+        messages::{Address, SnapshotHeader, encode},
         type_config::{Vote, entry_id},
     },
     tests::logged::LogLines,
@@ -208,7 +208,7 @@ async fn a_snapshot_is_refused_by_its_head_unless_the_leader_sends_it() {
         let vote = (&Vote::new_committed(term, member(of))).into();
         // Of the beginning of a group, and further than any log here.
         let [last, membership_at] = [1000, 0].map(|index| Some(entry_id(0, index).into()));
-        encode(&SnapshotHead { address, vote, last, membership_at, ..sample_head() })
+        encode(&SnapshotHeader { address, vote, last, membership_at, ..sample_head() })
     };
     let length = sample_head().len;
     let admits = |from, head: &Bytes, length| node.admits(member(from), head, length);

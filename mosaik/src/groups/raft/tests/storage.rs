@@ -11,10 +11,10 @@ use crate::{
     groups::raft::{
         Limits,
         log::MemoryLog,
-        machine::{Machine, Outlets},
-        snapshot::Current,
+        machine::{ApplyChannels, Machine},
+        snapshot::LatestSnapshot,
         type_config::Types,
-        view::Applied,
+        view::AppliedPosition,
     },
     tasks::Tasks,
 };
@@ -25,13 +25,13 @@ impl StoreBuilder<Types, MemoryLog, Machine, ()> for Builder {
     async fn build(&self) -> Result<((), MemoryLog, Machine), StorageError<Types>> {
         let limits = Limits::default();
         let log = MemoryLog::new(limits.page_bytes, watch::Sender::default());
-        let outlets = Outlets {
-            applied: watch::Sender::new(Applied::default()),
+        let outlets = ApplyChannels {
+            applied: watch::Sender::new(AppliedPosition::default()),
             drafts: mpsc::channel(1).0,
             failed: watch::Sender::new(None),
         };
         let replicated = Box::new(Sums::default());
-        let (current, tasks) = (Current::default(), Tasks::new());
+        let (current, tasks) = (LatestSnapshot::default(), Tasks::new());
         let machine = Machine::new(replicated, log.clone(), current, limits, tasks, outlets);
         Ok(((), log, machine))
     }

@@ -1,5 +1,5 @@
-//! The end of a node, in an order in which openraft has nothing to complain of: nobody waits for an
-//! answer of its core any more when that stops, and its tasks, which end in any order, are not heard.
+//! Shuts a Raft node down without spurious errors from openraft. Pending calls are cancelled before
+//! its core stops, and the log output of its tasks, which end in any order, is dropped.
 
 use std::{
     future::{Future, poll_fn},
@@ -18,25 +18,25 @@ use tracing::{Dispatch, dispatcher};
 
 use super::{errors::Stopped, node::Raft};
 
-/// Openraft's core ends between two messages.
+/// The longest wait for openraft's core, which stops between two messages.
 const SHUTDOWN: Duration = Duration::from_secs(2);
 
-/// Whether a node has begun to end. Clones share it.
+/// Coordinates the shutdown of a Raft node. Clones share their state.
 #[derive(Clone)]
-pub(super) struct Ending {
+pub(super) struct RaftShutdown {
     token: CancellationToken,
-    /// Held for reading while a call of openraft is polled.
+    /// Read-locked while a call into openraft is polled.
     calling: Arc<RwLock<()>>,
-    silence: Silence,
+    silence: LogSilencer,
 }
 
-impl Ending {
-    /// `token` is cancelled when the node is to end.
-    pub(super) fn new(token: CancellationToken, silence: Silence) -> Self {
+impl RaftShutdown {
+    /// Cancelling `token` begins the shutdown.
+    pub(super) fn new(token: CancellationToken, silence: LogSilencer) -> Self {
         Self { token, calling: Arc::default(), silence }
     }
 
-    /// A call of openraft, which is given up when the node ends. Calls do not nest.
+    /// Runs a call into openraft, and cancels it on shutdown. Calls must not nest.
     pub(super) async fn call<F: Future>(
         &self,
         mut call: Pin<&mut F>,
@@ -57,26 +57,26 @@ impl Ending {
         self.silence.begin();
     }
 
-    /// Ends the node.
+    /// Cancels pending calls, then stops openraft.
     pub(super) async fn end(&self, raft: &Raft) {
         self.token.cancel();
-        // Calls that saw no end yet have got as far as they will.
+        // Waits for polls that began before the cancellation.
         drop(self.calling.write().unwrap_or_else(PoisonError::into_inner));
         self.silence.begin();
         timeout(SHUTDOWN, raft.shutdown()).await.ok();
     }
 }
 
-/// Whether what tasks log is dropped. Clones share it.
+/// A switch that drops the log output of tasks. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Silence(Arc<AtomicBool>);
+pub(super) struct LogSilencer(Arc<AtomicBool>);
 
-impl Silence {
+impl LogSilencer {
     fn begin(&self) {
         self.0.store(true, Ordering::Release);
     }
 
-    /// Runs a task that is not heard once the silence has begun.
+    /// Runs a task, and drops its log output once the switch is set.
     pub(super) async fn over<F: Future>(self, task: F) -> F::Output {
         let mut task = pin!(task);
         poll_fn(|cx| match self.0.load(Ordering::Acquire) {

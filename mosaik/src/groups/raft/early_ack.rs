@@ -1,31 +1,31 @@
-//! A deliberate fault: what was sent counts as stored.
+//! An injected fault: the leader counts entries as stored once they are sent.
 
 use std::collections::VecDeque;
 
 use super::type_config::{AppendRequest, AppendResult, EntryId};
 use crate::faults::{Fault, is_present};
 
-/// The requests of a stream that the follower has not answered yet.
+/// Acknowledges the appends of one stream before the follower does.
 #[derive(Default)]
-pub(super) struct Early {
-    unanswered: VecDeque<Unanswered>,
-    /// The follower's log was equal to the leader's: what follows fits.
+pub(super) struct EarlyAcknowledger {
+    unanswered: VecDeque<UnconfirmedAppend>,
+    /// The follower has accepted an append, so later ones match its log.
     fits: bool,
 }
 
-struct Unanswered {
+struct UnconfirmedAppend {
     last: Option<EntryId>,
     /// It was answered without waiting for the follower.
     early: bool,
 }
 
-impl Early {
+impl EarlyAcknowledger {
     pub(super) fn sent(&mut self, request: &AppendRequest) {
         let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
-        self.unanswered.push_back(Unanswered { last, early: false });
+        self.unanswered.push_back(UnconfirmedAppend { last, early: false });
     }
 
-    /// The answer that does not wait for the follower.
+    /// Returns a forged acknowledgement of the next request, if the fault is active.
     pub(super) fn answer(&mut self) -> Option<AppendResult> {
         if !self.fits || !is_present(Fault::AcknowledgesEarly) {
             return None;
@@ -35,7 +35,7 @@ impl Early {
         Some(Ok(next.last))
     }
 
-    /// The follower has answered; whether that was answered before.
+    /// Records the follower's response. Returns true if the request was acknowledged early.
     pub(super) fn is_late(&mut self, answer: &AppendResult) -> bool {
         self.fits |= answer.is_ok();
         self.unanswered.pop_front().is_some_and(|request| request.early)

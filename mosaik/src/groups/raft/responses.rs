@@ -1,12 +1,12 @@
-//! What members answer, judged before openraft hears of it: it asserts that nobody acknowledges what
-//! was not sent, nor loses what was acknowledged.
+//! Validates responses before openraft sees them, because openraft asserts that no member
+//! acknowledges entries that were not sent, or loses entries that it has acknowledged.
 
 use openraft::raft::{SnapshotResponse, StreamAppendError, VoteResponse};
 use tokio::time::Instant;
 
 use super::{
     contact::Contact,
-    messages::{Answer, AppendAnswer, WireEntryId, WireVote},
+    messages::{RaftResponse, WireAppendResponse, WireEntryId, WireVote},
     type_config::{AppendRequest, AppendResult, EntryId, Types, Vote},
     wire::WireError,
 };
@@ -16,26 +16,26 @@ pub(super) fn malformed() -> WireError {
     WireError::Unreachable("a malformed answer".into())
 }
 
-/// Who asks whom, and by which vote.
+/// Validates the responses of `member` to requests that `me` sent with `vote`.
 #[derive(Clone, Copy)]
-pub(super) struct Exchange {
+pub(super) struct ResponseValidator {
     pub(super) me: MemberId,
     pub(super) member: MemberId,
     pub(super) vote: Vote,
 }
 
-/// An append that is not answered yet.
-pub(super) struct Sent {
+/// An append that awaits its response.
+pub(super) struct InFlightAppend {
     /// The entry before those that were sent.
     pub(super) previous: Option<EntryId>,
-    /// The last of them; the one before if there were none.
+    /// The last entry sent, or `previous` if the append had none.
     last: Option<EntryId>,
-    /// What they take.
+    /// The encoded size of the append.
     pub(super) bytes: usize,
     pub(super) at: Instant,
 }
 
-impl Sent {
+impl InFlightAppend {
     pub(super) fn new(request: &AppendRequest, bytes: usize) -> Self {
         let previous = request.prev_log_id;
         let last = request.entries.last().map(|entry| entry.log_id).or(previous);
@@ -43,12 +43,12 @@ impl Sent {
     }
 }
 
-impl Exchange {
+impl ResponseValidator {
     fn term(&self) -> u64 {
         self.vote.leader_id.term
     }
 
-    /// A vote that the member has given, and that is in the way.
+    /// Validates a vote that the member reports as its own.
     fn other_vote(&self, vote: WireVote) -> Result<Vote, WireError> {
         let is_possible = vote.may_be_told(&self.me, self.term());
         if is_possible { Ok(vote.into()) } else { Err(malformed()) }
@@ -56,45 +56,45 @@ impl Exchange {
 
     pub(super) fn append(
         &self,
-        sent: &Sent,
-        answer: AppendAnswer,
+        sent: &InFlightAppend,
+        answer: WireAppendResponse,
         contact: &Contact,
     ) -> Result<AppendResult, WireError> {
         let is = |id: Option<EntryId>, told: WireEntryId| id.map(WireEntryId::from) == Some(told);
         match answer {
-            AppendAnswer::Matching(last) if last == sent.last.map(Into::into) => {
+            WireAppendResponse::Matching(last) if last == sent.last.map(Into::into) => {
                 if let Some(last) = sent.last {
                     contact.stored(self.term(), self.member, last.index, Some(sent.at));
                 }
                 Ok(Ok(sent.last))
             }
-            AppendAnswer::Conflict(at)
+            WireAppendResponse::Conflict(at)
                 if is(sent.previous, at)
                     && contact.follower(self.term(), &self.member).matched < Some(at.index) =>
             {
                 Ok(Err(StreamAppendError::Conflict(at.into())))
             }
-            AppendAnswer::HigherVote(vote) => {
+            WireAppendResponse::HigherVote(vote) => {
                 Ok(Err(StreamAppendError::HigherVote(self.other_vote(vote)?)))
             }
-            AppendAnswer::Matching(_) | AppendAnswer::Conflict(_) => Err(malformed()),
+            WireAppendResponse::Matching(_) | WireAppendResponse::Conflict(_) => Err(malformed()),
         }
     }
 
-    /// A heartbeat has no entries: there is nothing that it could be in conflict with.
-    pub(super) fn heartbeat(&self, answer: Answer) -> Result<AppendResult, WireError> {
+    /// Validates the response to a heartbeat, which has no entries and so cannot conflict.
+    pub(super) fn heartbeat(&self, answer: RaftResponse) -> Result<AppendResult, WireError> {
         match answer {
-            Answer::Heartbeat(AppendAnswer::Matching(_)) => Ok(Ok(None)),
-            Answer::Heartbeat(AppendAnswer::HigherVote(vote)) => {
+            RaftResponse::Heartbeat(WireAppendResponse::Matching(_)) => Ok(Ok(None)),
+            RaftResponse::Heartbeat(WireAppendResponse::HigherVote(vote)) => {
                 Ok(Err(StreamAppendError::HigherVote(self.other_vote(vote)?)))
             }
             _ => Err(malformed()),
         }
     }
 
-    pub(super) fn vote(&self, answer: Answer) -> Result<VoteResponse<Types>, WireError> {
+    pub(super) fn vote(&self, answer: RaftResponse) -> Result<VoteResponse<Types>, WireError> {
         match answer {
-            Answer::Vote(answer) => {
+            RaftResponse::Vote(answer) => {
                 self.other_vote(answer.vote)?;
                 Ok(answer.into())
             }

@@ -1,5 +1,5 @@
-//! The follower's end of a stream of appends: requests go to openraft as they come, answers go back
-//! in the same order. One future does both.
+//! The follower's end of an append stream. One future passes requests to openraft as they arrive,
+//! and sends the responses in the same order.
 
 use std::{
     collections::VecDeque,
@@ -13,10 +13,10 @@ use openraft::raft::AppendEntriesResponse;
 use tokio::sync::watch;
 
 use super::{
-    admission::{Admission, Told},
+    admission::{AppendAdmission, AppendValidator},
     append::decode_append,
     errors::AnswerError,
-    messages::{AppendAnswer, WireVote, encode},
+    messages::{WireAppendResponse, WireVote, encode},
     node::Node,
     type_config::{AppendRequest, AppendResult, EntryId, Types, Vote},
     view::RaftView,
@@ -25,22 +25,22 @@ use super::{
 
 use crate::groups::member::MemberId;
 
-/// So many requests of one stream wait for openraft.
+/// The most requests of one stream that wait for openraft. At the limit, the stream is not read.
 const MAX_PENDING: usize = 64;
 
 type Response = AppendEntriesResponse<Types>;
 
-/// A request that openraft has.
-struct Pending {
+/// An append that was submitted to openraft.
+struct SubmittedAppend {
     leader: MemberId,
     previous: Option<EntryId>,
     last: Option<EntryId>,
-    /// All that openraft was given of it is the vote: only that can be refused.
+    /// The append contradicts committed entries, so only its vote was submitted.
     is_impossible: bool,
     response: BoxFuture<'static, Result<Response, AnswerError>>,
 }
 
-impl Pending {
+impl SubmittedAppend {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<AppendResult, AnswerError>> {
         let response = ready!(self.response.as_mut().poll(cx))?;
         let is_accepted = response.is_success() && self.is_impossible;
@@ -52,13 +52,13 @@ impl Pending {
     }
 }
 
-/// Who appends, and how that is judged.
-pub(super) struct Sender {
+/// The member that sends the appends, and the view that its votes are checked against.
+pub(super) struct AppendOrigin {
     pub(super) member: MemberId,
     pub(super) view: watch::Receiver<RaftView>,
 }
 
-impl Sender {
+impl AppendOrigin {
     fn decode(&self, message: Bytes) -> Result<AppendRequest, AnswerError> {
         let request = decode_append(message)?;
         WireVote::from(&request.vote).check_leader(&self.member, self.view.borrow().term)?;
@@ -66,22 +66,22 @@ impl Sender {
     }
 }
 
-/// What is read and not answered yet.
-pub(super) struct Following {
+/// Serves one append stream.
+pub(super) struct AppendReceiver {
     node: Node,
     source: MessageSource,
-    sender: Sender,
-    told: Told,
-    /// What was read and has to wait until all before it is answered.
+    sender: AppendOrigin,
+    told: AppendValidator,
+    /// A request that must wait until all earlier ones are answered.
     waiting: Option<AppendRequest>,
-    /// No request comes any more, perhaps because of this.
+    /// Set once no more requests are read; holds the error that ended the stream, if any.
     ended: Option<Result<(), AnswerError>>,
-    pending: VecDeque<Pending>,
+    pending: VecDeque<SubmittedAppend>,
 }
 
-impl Following {
-    pub(super) fn new(node: Node, source: MessageSource, sender: Sender) -> Self {
-        let (told, pending) = (Told::new(node.log().clone()), VecDeque::new());
+impl AppendReceiver {
+    pub(super) fn new(node: Node, source: MessageSource, sender: AppendOrigin) -> Self {
+        let (told, pending) = (AppendValidator::new(node.log().clone()), VecDeque::new());
         Self { node, source, sender, told, waiting: None, ended: None, pending }
     }
 
@@ -89,7 +89,7 @@ impl Following {
     pub(super) async fn serve(mut self, sink: &mut MessageSink) -> Result<(), AnswerError> {
         while let Some(answer) = self.next().await {
             let mut refused = feed(sink, answer?).await?;
-            // What else is ready goes with it.
+            // Other responses that are ready share the flush.
             while !refused && let Some(Some(answer)) = self.next().now_or_never() {
                 refused = feed(sink, answer?).await?;
             }
@@ -148,13 +148,13 @@ impl Following {
     /// Submits a request, or lets it wait.
     fn judge(&mut self, mut request: AppendRequest, cx: &mut Context<'_>) {
         match self.told.admit(&mut request, self.pending.is_empty()) {
-            Admission::Admitted => self.submit(request, false, cx),
-            Admission::Later => self.waiting = Some(request),
-            Admission::Impossible => self.submit(vote_alone(request.vote), true, cx),
+            AppendAdmission::Admitted => self.submit(request, false, cx),
+            AppendAdmission::Later => self.waiting = Some(request),
+            AppendAdmission::Impossible => self.submit(vote_alone(request.vote), true, cx),
         }
     }
 
-    /// The first poll puts the request into openraft's queue: their order is that of the stream.
+    /// Submits a request. The first poll enqueues it in openraft, which keeps the stream's order.
     fn submit(&mut self, request: AppendRequest, is_impossible: bool, cx: &mut Context<'_>) {
         let (leader, previous) = (request.vote.leader_id.voted_for, request.prev_log_id);
         let last = request.entries.last().map(|entry| entry.log_id).or(previous);
@@ -165,18 +165,18 @@ impl Following {
             Poll::Ready(response) => std::future::ready(response).boxed(),
             Poll::Pending => response,
         };
-        self.pending.push_back(Pending { leader, previous, last, is_impossible, response });
+        self.pending.push_back(SubmittedAppend { leader, previous, last, is_impossible, response });
     }
 }
 
-/// An append that says no more than who leads.
+/// Returns an append that carries only the leader's vote.
 pub(super) fn vote_alone(vote: Vote) -> AppendRequest {
     AppendRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None }
 }
 
-/// Says whether it was a refusal, which is the last answer.
+/// Buffers a response. Returns true for a refusal, which is the last response of a stream.
 async fn feed(sink: &mut MessageSink, answer: AppendResult) -> Result<bool, AnswerError> {
     let refused = answer.is_err();
-    sink.feed(encode(&AppendAnswer::from(answer))).await?;
+    sink.feed(encode(&WireAppendResponse::from(answer))).await?;
     Ok(refused)
 }
