@@ -1,4 +1,4 @@
-//! The members that a node is connected with, as the application sees them.
+//! The public view of a node's bonds: its connections to the other members of a group.
 
 use std::{fmt, marker::PhantomData, sync::Arc};
 
@@ -12,19 +12,18 @@ use crate::{
     transport::CloseReason,
 };
 
-/// A bond, and what the other member's node says of itself.
+/// A bond together with the peer's record.
 #[derive(Clone)]
-pub(crate) struct Bonded {
+pub(crate) struct BondedPeer {
     pub(crate) bond: bonds::Bond,
-    /// `None` if the node has not been heard of yet: bonds are made by an address and the key.
+    /// `None` until the record arrives: a bond needs only an address and the group key.
     pub(crate) entry: Option<SignedPeerEntry>,
 }
 
-type List = Arc<Vec<Bonded>>;
+type List = Arc<Vec<BondedPeer>>;
 
-/// The members of a group that this node is connected with, now and as that changes. See
-/// [`Group::bonds`](super::Group::bonds). A member whose node's entry has not arrived yet is not
-/// among them.
+/// A live list of the members of a group that this node is connected to. See
+/// [`Group::bonds`](super::Group::bonds). A member is listed only once its peer record has arrived.
 pub struct Bonds<M> {
     list: watch::Receiver<List>,
     discovery: Option<Discovery>,
@@ -40,25 +39,25 @@ impl<M> Bonds<M> {
         self.list.borrow().clone()
     }
 
-    /// Those whose entries are known.
+    /// Returns the bonds whose peer record is known.
     fn known(&self) -> impl Iterator<Item = Bond<M>> {
         let list = self.now();
         (0..list.len()).filter_map(move |place| self.bond(&list[place]))
     }
 
-    /// How many there are.
+    /// Returns the number of bonds.
     #[must_use]
     pub fn len(&self) -> usize {
         self.now().iter().filter(|bonded| bonded.entry.is_some()).count()
     }
 
-    /// Whether there are none.
+    /// Returns true if there are no bonds.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Whether this peer is among them.
+    /// Returns true if there is a bond with this peer.
     #[must_use]
     pub fn contains_peer(&self, peer: &PeerId) -> bool {
         self.get(peer).is_some()
@@ -72,13 +71,13 @@ impl<M> Bonds<M> {
         self.bond(&list[place])
     }
 
-    /// All of them, in the order of the peers' ids.
+    /// Iterates over the bonds in the order of the peer ids.
     pub fn iter(&self) -> impl Iterator<Item = Bond<M>> {
         self.known().collect::<Vec<_>>().into_iter()
     }
 
-    /// Resolves when one is added or ends after this call. Waits for ever once the group has ended
-    /// on this node. Cancel safe.
+    /// Resolves when a bond is added or ends after this call. Never resolves once the group has
+    /// ended on this node. Cancel safe.
     pub async fn changed(&self) {
         let mut list = self.list.clone();
         list.mark_unchanged();
@@ -87,13 +86,13 @@ impl<M> Bonds<M> {
         }
     }
 
-    fn bond(&self, bonded: &Bonded) -> Option<Bond<M>> {
+    fn bond(&self, bonded: &BondedPeer) -> Option<Bond<M>> {
         let (bond, entry) = (bonded.bond.clone(), bonded.entry.clone()?);
         Some(Bond { bond, entry, discovery: self.discovery.clone(), of: PhantomData })
     }
 }
 
-/// None, for ever.
+/// A list that stays empty.
 impl<M> Default for Bonds<M> {
     fn default() -> Self {
         Self { list: watch::channel(List::default()).1, discovery: None, of: PhantomData }
@@ -113,7 +112,7 @@ impl<M> fmt::Debug for Bonds<M> {
     }
 }
 
-/// The connection of two members, each of whom has proved that it knows the group's key.
+/// A connection between two members that have both proved that they know the group key.
 pub struct Bond<M> {
     bond: bonds::Bond,
     entry: SignedPeerEntry,
@@ -122,20 +121,20 @@ pub struct Bond<M> {
 }
 
 impl<M> Bond<M> {
-    /// The same on both ends, and that of no other bond.
+    /// Returns the bond's unique id, which is the same on both ends.
     #[must_use]
     pub fn id(&self) -> Digest {
         self.bond.id()
     }
 
-    /// The other member's node.
+    /// Returns the peer id of the other member.
     #[must_use]
     pub fn peer_id(&self) -> PeerId {
         self.bond.peer()
     }
 
-    /// What the other member's node says of itself; if it is not in the catalog any more, what it
-    /// said when this bond was looked up.
+    /// Returns the peer's latest record. If the peer has left the catalog, returns its record from
+    /// the time this bond was looked up.
     #[must_use]
     pub fn peer(&self) -> SignedPeerEntry {
         let catalog = self.discovery.as_ref().map(Discovery::catalog);
@@ -143,23 +142,23 @@ impl<M> Bond<M> {
         latest.unwrap_or_else(|| self.entry.clone())
     }
 
-    /// Whether it has ended.
+    /// Returns true if the bond has ended.
     #[must_use]
     pub fn is_terminated(&self) -> bool {
         self.bond.is_over()
     }
 
-    /// Resolves when it has ended, with the reason. Cancel safe.
+    /// Resolves with the reason when the bond has ended. Cancel safe.
     pub fn terminated(&self) -> impl Future<Output = CloseReason> + Send + Sync + 'static + use<M> {
         let bond = self.bond.clone();
         async move { bond.ended().await }
     }
 
-    /// Ends it, for a reason that the other side sees: one of ours, or what it is on the wire, an
-    /// [`ApplicationClose`](crate::iroh::endpoint::ApplicationClose). As long as both nodes are
-    /// members, another one is made soon.
+    /// Closes the bond and sends the reason to the peer. The reason is a [`CloseReason`] or its
+    /// wire form, an [`ApplicationClose`](crate::iroh::endpoint::ApplicationClose). The two nodes
+    /// bond again soon if both are still members.
     ///
-    /// Dropping the future does not keep the bond.
+    /// Once polled, the future closes the bond even if it is dropped.
     pub async fn close(self, reason: impl Into<CloseReason>) {
         self.bond.close(reason.into());
         self.bond.ended().await;

@@ -1,4 +1,4 @@
-//! Joining a group, option by option.
+//! The builder that configures and joins a group.
 
 use std::{borrow::Cow, fmt, sync::Arc};
 
@@ -19,10 +19,11 @@ use crate::{
     tickets::{self, TicketValidator, ZoneRef},
 };
 
-/// The most members that may vote: each command waits for most of them.
+/// The upper limit of `max_voters`, since each command waits for a majority of the voters. Beyond
+/// it, joining fails with [`JoinError::MaxVoters`].
 const MOST_VOTERS: usize = 31;
 
-/// Gathers what a group is joined with; made by [`Groups::with_key`].
+/// Collects the options for joining a group. Created by [`Groups::with_key`].
 ///
 /// ```
 /// # async fn example(network: mosaik::Network) {
@@ -37,12 +38,12 @@ const MOST_VOTERS: usize = 31;
 pub struct GroupBuilder<'g, M = ()> {
     groups: &'g Groups,
     key: GroupKey,
-    options: Options,
+    options: GroupOptions,
     machine: M,
 }
 
 #[derive(Clone)]
-struct Options {
+struct GroupOptions {
     consensus: ConsensusConfig,
     quorum: Quorum,
     on_rivals: OnRivals,
@@ -53,57 +54,57 @@ struct Options {
     zone: Option<ZoneRef>,
 }
 
-/// Why a group was not joined. Nothing was started.
+/// An error from joining a group. Nothing was started.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum JoinError {
-    /// With an even number, or none, two halves could both be a quorum of founders.
+    /// The strict quorum is even or zero, so two halves could each have enough founders.
     #[error("the quorum of a strict group is an odd number of founders, not {0}")]
     EvenQuorum(usize),
-    /// More founders than may vote.
+    /// The strict quorum is larger than `max_voters`.
     #[error("{founders} founders cannot all vote where at most {max_voters} do; raise max_voters")]
     TooManyFounders {
-        /// The quorum that was asked for.
+        /// The requested quorum.
         founders: usize,
-        /// The most that may vote.
+        /// The maximum number of voters.
         max_voters: usize,
     },
-    /// The number of voters is not one that a group can have.
+    /// `max_voters` is not between 1 and 31.
     #[error("max_voters must be between 1 and 31, not {0}")]
     MaxVoters(usize),
-    /// The times of consensus make no sense together: they were not made by a builder, which checks
-    /// them.
+    /// The consensus timing is invalid. It was set without the builder, which validates it.
     #[error("the times of consensus: {0}")]
     Consensus(#[from] ConsensusConfigBuilderError),
-    /// This node is in the group already, and has joined it with something else that all members
+    /// This node has already joined the group with a different value of a setting that all members
     /// must agree on.
     #[error("this node is in the group already, with another {field}: {running}, not {asked}")]
     ConfigMismatch {
-        /// What it is, as in [`GroupEvent::ConfigMismatch`](super::GroupEvent::ConfigMismatch).
+        /// The setting's name, as in
+        /// [`GroupEvent::ConfigMismatch`](super::GroupEvent::ConfigMismatch).
         field: &'static str,
-        /// What the node has joined with.
+        /// The value that the running member uses.
         running: String,
-        /// What it was to join with now.
+        /// The value requested by this call.
         asked: String,
     },
     /// This node is in the group already, with a state machine of another type and the same name.
     #[error("this node is in group {0} already, with another type of state machine")]
     TypeMismatch(GroupId),
-    /// The node's entry has no room for the group.
+    /// The node's peer record is too full to announce the group.
     #[error("the group cannot be announced: {0}")]
     NotAnnounced(String),
-    /// The network is gone.
+    /// The network has shut down.
     #[error("the network is gone")]
     NetworkGone,
-    /// Members would see other commands, responses or states than were written: what a type writes is
-    /// not what it reads. The text names the type and says what to change.
+    /// A command, response or state type does not decode to the value that was encoded. The text
+    /// names the type and the fix.
     #[error("{0}")]
     Unreadable(String),
 }
 
 impl<'g> GroupBuilder<'g> {
     pub(super) fn new(groups: &'g Groups, key: GroupKey) -> Self {
-        let options = Options {
+        let options = GroupOptions {
             consensus: ConsensusConfig::default(),
             quorum: Quorum::default(),
             on_rivals: OnRivals::default(),
@@ -116,15 +117,15 @@ impl<'g> GroupBuilder<'g> {
         Self { groups, key, options, machine: () }
     }
 
-    /// What the group replicates, in the state that it is to begin with. That of the founder counts:
-    /// who has brought another one takes it over, and is told by
+    /// Sets the replicated state machine and its initial state. The founder's initial state wins: a
+    /// member that joined with a different one adopts it and emits
     /// [`GroupEvent::StartReplaced`](super::GroupEvent::StartReplaced).
     pub fn with_state_machine<SM: StateMachine>(self, machine: SM) -> GroupBuilder<'g, SM> {
         let Self { groups, key, options, .. } = self;
         GroupBuilder { groups, key, options, machine }
     }
 
-    /// Joins a group that has nothing but a leader.
+    /// Joins a group that only elects a leader.
     ///
     /// See [`GroupBuilder::join`] of a group with a state machine.
     #[must_use]
@@ -132,7 +133,7 @@ impl<'g> GroupBuilder<'g> {
         self.with_state_machine(NoOp).join()
     }
 
-    /// As [`GroupBuilder::join`], and says so if the group is not joined.
+    /// Like [`GroupBuilder::join`], but returns an error if the group cannot be joined.
     ///
     /// # Errors
     /// See [`JoinError`].
@@ -142,57 +143,59 @@ impl<'g> GroupBuilder<'g> {
 }
 
 impl<M> GroupBuilder<'_, M> {
-    /// The times of consensus. Default: [`ConsensusConfig::default`].
+    /// Sets the consensus timing. Default: [`ConsensusConfig::default`].
     pub const fn with_consensus_config(mut self, consensus: ConsensusConfig) -> Self {
         self.options.consensus = consensus;
         self
     }
 
-    /// How many members it takes to decide: the same for all. Default: [`Quorum::Elastic`].
+    /// Sets the quorum mode, which must be the same on all members. Default: [`Quorum::Elastic`].
     pub fn with_quorum(mut self, quorum: Quorum) -> Self {
         self.options.quorum = quorum;
         self
     }
 
-    /// What happens to two incarnations that meet. Default: [`OnRivals::KeepWinner`].
+    /// Sets the rule for two incarnations that discover each other. Default:
+    /// [`OnRivals::KeepWinner`].
     pub fn on_rivals(mut self, rule: OnRivals) -> Self {
         self.options.on_rivals = rule;
         self
     }
 
-    /// Where this member keeps its log and snapshots: the same for all. Default:
+    /// Sets the storage for the log and snapshots, which must be the same on all members. Default:
     /// [`Storage::Memory`].
     pub fn with_storage(mut self, storage: Storage) -> Self {
         self.options.storage = storage;
         self
     }
 
-    /// The most members that vote: an odd number of them does when there are three or more. The
-    /// others are kept up to date and take the place of voters that go. From 1 to 31; default 5.
+    /// Sets the maximum number of voters, from 1 to 31. Default 5. With three or more, the number
+    /// of voters is kept odd. The other members are learners: they stay up to date and replace
+    /// voters that leave.
     pub fn with_max_voters(mut self, voters: usize) -> Self {
         self.options.max_voters = voters;
         self
     }
 
-    /// After how many commands a snapshot is taken, and the log before it dropped. One is taken
-    /// earlier when the log has reached 64 MiB, or as many entries, of whatever kind. At least 1;
-    /// default 20,000.
+    /// Sets the number of commands after which a snapshot is taken and the log before it is
+    /// dropped. A snapshot is taken earlier if the log reaches 64 MiB, or this number of entries of
+    /// any kind. At least 1; default 20,000.
     pub fn snapshot_every(mut self, commands: u64) -> Self {
         self.options.snapshot_every = commands.max(1);
         self
     }
 
-    /// Takes in only members one of whose tickets this validator passes; several must all be
-    /// passed. All members must require the same, in the same order. The leader takes out members
-    /// whose tickets have ended.
+    /// Admits only members with a ticket that this validator accepts. With several validators, a
+    /// member must pass each. All members must require the same validators in the same order. The
+    /// leader removes members whose tickets are no longer valid.
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
         self.options.validators.push(tickets::required(validator));
         self
     }
 
-    /// Puts the group into a trust zone: a [`TrustZone`](crate::tickets::TrustZone), or the name of one that is
-    /// [defined](crate::Network::zones). It is a group of that zone then, apart from those with the same key
-    /// elsewhere, and takes in only members that pass what the zone requires.
+    /// Puts the group into a trust zone: a [`TrustZone`](crate::tickets::TrustZone), or the name of
+    /// a [defined](crate::Network::zones) one. The group is then separate from groups with the same
+    /// key outside the zone, and admits only members that pass the zone's validators.
     pub fn zone(mut self, zone: impl Into<ZoneRef>) -> Self {
         self.options.zone = Some(zone.into());
         self
@@ -200,18 +203,18 @@ impl<M> GroupBuilder<'_, M> {
 }
 
 impl<M: StateMachine> GroupBuilder<'_, M> {
-    /// Joins the group: returns at once, and goes on in the background, founding the group if there
-    /// is none.
+    /// Joins the group, or founds it if it does not exist. Returns at once and continues in the
+    /// background.
     ///
-    /// If this node is in the group already, the handle is another one of the same member. What all
-    /// members must agree on must be the same then; of the rest (the times, `max_voters`,
-    /// `snapshot_every`, the state to begin with) what counts is what the first was joined with. A
-    /// member that [has been told to leave](Group::leave) does not count: the node becomes a new one,
-    /// as soon as the old one has gone.
+    /// If this node is already in the group, returns another handle to the same member. The
+    /// settings that all members must agree on must then match. The others (timing, `max_voters`,
+    /// `snapshot_every`, the initial state) keep the values of the first join. A member that [is
+    /// leaving](Group::leave) is not reused: the node joins as a new member once the old one has
+    /// stopped.
     ///
-    /// If the group cannot be joined, the error is logged, and everything that is asked of the
-    /// handle fails with `GroupTerminated`, but for [`Group::read`], which shows the state to begin
-    /// with; [`GroupBuilder::try_join`] returns the error.
+    /// If the group cannot be joined, the error is logged and every call on the handle fails with
+    /// `GroupTerminated`, except [`Group::read`], which shows the initial state.
+    /// [`GroupBuilder::try_join`] returns the error instead.
     #[must_use]
     pub fn join(self) -> Group<M> {
         let (groups, config, machine) = self.into_parts();
@@ -219,13 +222,13 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
         match checked.and_then(|()| groups.join(config.clone(), machine.clone())) {
             Ok(group) => group,
             Err(error) => {
-                tracing::error!(group = %config.id.fmt_short(), %error, "the group is not joined");
+                tracing::error!(group = %config.id.fmt_short(), %error, "cannot join the group");
                 groups.ended(config, machine)
             }
         }
     }
 
-    /// As [`GroupBuilder::join`], and says so if the group is not joined.
+    /// Like [`GroupBuilder::join`], but returns an error if the group cannot be joined.
     ///
     /// # Errors
     /// See [`JoinError`].
@@ -284,7 +287,7 @@ pub(super) fn check(config: &GroupConfig) -> Result<(), JoinError> {
     }
 }
 
-/// Whether all that travels and is kept is read as it is written.
+/// Checks that the command, response and state types decode to the values that were encoded.
 fn check_types<M: StateMachine>() -> Result<(), JoinError> {
     let messages = [checked_schema_of::<M::Command>(), checked_schema_of::<M::Response>()];
     match messages.into_iter().chain(M::__state_schema()).find_map(|it| it.fault().map(Into::into))

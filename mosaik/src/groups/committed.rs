@@ -1,4 +1,4 @@
-//! What commands and queries resolve to: a result, and where in the log it stands.
+//! The results of commands and queries, with their log positions.
 
 use std::{
     cmp::Ordering,
@@ -29,7 +29,7 @@ use super::{
 #[derive(Clone, Copy)]
 pub struct Committed<R> {
     index: Index,
-    /// What the state machine answered.
+    /// The state machine's response.
     pub response: R,
 }
 
@@ -38,7 +38,7 @@ impl<R> Committed<R> {
         Self { index, response }
     }
 
-    /// The command's place in the log.
+    /// Returns the command's log index.
     pub const fn index(&self) -> Index {
         self.index
     }
@@ -70,7 +70,7 @@ impl<R> Debug for Committed<R> {
     }
 }
 
-/// By index, as everything that compares.
+/// Compares by index, like all comparisons of this type.
 impl<R, S> PartialEq<Committed<S>> for Committed<R> {
     fn eq(&self, other: &Committed<S>) -> bool {
         self.index == other.index
@@ -133,15 +133,14 @@ impl<R> From<&Committed<R>> for Index {
     }
 }
 
-/// Commands that were given together, are committed together and have been applied here, with
-/// their responses in order.
+/// A batch of commands that is committed and has been applied here, with the responses in order.
 ///
-/// It dereferences to the responses, and otherwise is as the range of its indices:
-/// [`contains`](CommittedMany::contains), unlike that of a slice, asks for an index.
+/// It dereferences to the responses, and otherwise behaves like the range of its indices:
+/// [`contains`](CommittedMany::contains) takes an index, unlike the slice method.
 #[derive(Clone)]
 pub struct CommittedMany<R> {
     range: IndexRange,
-    /// What the state machine answered, one for each command.
+    /// The state machine's responses, one for each command.
     pub responses: Vec<R>,
 }
 
@@ -151,32 +150,32 @@ impl<R> CommittedMany<R> {
         Self { range: first..=last, responses }
     }
 
-    /// The places of the commands in the log.
+    /// Returns the log indices of the commands.
     pub fn range(&self) -> IndexRange {
         self.range.clone()
     }
 
-    /// The place of the first command.
+    /// Returns the index of the first command.
     pub const fn first(&self) -> Index {
         *self.range.start()
     }
 
-    /// The place of the last command.
+    /// Returns the index of the last command.
     pub const fn last(&self) -> Index {
         *self.range.end()
     }
 
-    /// The place of the first command, as a range has it.
+    /// Returns the index of the first command by reference, like a range.
     pub const fn start(&self) -> &Index {
         self.range.start()
     }
 
-    /// The place of the last command, as a range has it.
+    /// Returns the index of the last command by reference, like a range.
     pub const fn end(&self) -> &Index {
         self.range.end()
     }
 
-    /// Whether one of the commands has this place in the log.
+    /// Returns true if one of the commands has this index.
     pub fn contains<I>(&self, index: &I) -> bool
     where
         I: ?Sized + PartialOrd<Index>,

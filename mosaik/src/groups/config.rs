@@ -1,4 +1,4 @@
-//! How groups behave: what a member chooses, and the times of consensus.
+//! Group configuration: quorum, storage, consistency and consensus timing.
 
 mod consensus;
 mod group;
@@ -10,71 +10,78 @@ use serde::{Deserialize, Serialize};
 pub use self::consensus::{ConsensusConfig, ConsensusConfigBuilder, ConsensusConfigBuilderError};
 pub use self::group::GroupConfig;
 
-/// The most members that vote, unless a group says otherwise.
+/// The default maximum number of voters. Further members are learners.
 pub(crate) const DEFAULT_MAX_VOTERS: usize = 5;
-/// Commands after which a snapshot is taken, unless a group says otherwise.
+/// The default number of commands, or log entries of any kind, after which a snapshot is taken and
+/// the log before it is dropped.
 pub(crate) const DEFAULT_SNAPSHOT_EVERY: u64 = 20_000;
-/// Commands that are executed together.
+/// The maximum number of commands in a batch. More fail with `CommandError::TooMany`.
 pub(crate) const MAX_COMMANDS: usize = 65_536;
-/// What they may take, in encoded bytes, with the length of each.
+/// The maximum encoded size of a command or batch, length prefixes included. A larger one fails
+/// with `CommandError::TooLarge`.
 pub(crate) const MAX_COMMAND_BYTES: usize = 8 * 1024 * 1024;
 
-/// How many members it takes to decide, and what happens when fewer are left.
+/// The quorum mode of a group, which sets the number of voters that it needs to accept commands.
 ///
-/// - **`Strict(n)`**: at least `n` founders, ever after a majority of the logged voters.
-///   Linearizable across any partition; below a majority it stops. It holds if no more than
-///   2n - 1 nodes can ever take part in founding (a founder that sees more refuses, with an event)
-///   and no founder restarts during a partition while the group is kept in memory. `n` is odd, and
-///   at most `max_voters`; it is also the floor of voters: a group never shrinks below it.
-/// - **`Elastic`**: works alone and grows. Linearizable within one incarnation. Two founders that
-///   had not met yet both accept commands; when they meet, one yields by the rule for rivals, and
-///   what did not survive is told by [`GroupEvent::Merged`](super::GroupEvent::Merged) and logged
-///   at error level. No acknowledged command vanishes without a trace.
+/// - **`Strict(n)`**: the group opens once it has at least `n` voters, its founders, and from then
+///   on needs a majority of the logged voters. It is linearizable across any partition, and stops
+///   below a majority. This holds if at most 2n - 1 nodes can ever take part in founding (a node
+///   that sees more refuses, with an event) and no founder restarts during a partition while the
+///   group is kept in memory. `n` is odd and at most `max_voters`. The group never shrinks below
+///   `n` voters.
+/// - **`Elastic`**: the group works with one member and grows. It is linearizable within one
+///   incarnation. Two incarnations that were founded apart both accept commands. When they discover
+///   each other, one yields according to [`OnRivals`]. Its lost commands are reported by
+///   [`GroupEvent::Merged`](super::GroupEvent::Merged) and logged at error level, so no
+///   acknowledged command is lost silently.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Quorum {
-    /// At least so many founders, and never fewer voters.
+    /// The group needs this many voters to open, and never has fewer afterwards.
     Strict(usize),
-    /// One is enough.
+    /// One voter is enough.
     #[default]
     Elastic,
 }
 
-/// What happens to two incarnations of an elastic group that meet.
+/// The rule for two incarnations of an elastic group that discover each other.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum OnRivals {
-    /// The one with the longer log stays as it is; the other's members drop what they have, join
-    /// it, and tell what was lost by [`GroupEvent::Merged`](super::GroupEvent::Merged).
+    /// The incarnation with the longer log continues unchanged. The members of the other discard
+    /// their state, join it, and report the loss by
+    /// [`GroupEvent::Merged`](super::GroupEvent::Merged).
     #[default]
     KeepWinner,
 }
 
-/// Where a member keeps its log and snapshots.
+/// The storage for a member's log and snapshots.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Storage {
-    /// In memory: a member that restarts is a new one, and gets everything from the others.
+    /// In memory: a node that restarts joins as a new member and gets the state from the others.
     #[default]
     Memory,
 }
 
-/// How fresh the answer to a query has to be.
+/// The consistency level of a query.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Consistency {
-    /// What this member knows: at once, without asking anybody. It may be behind the leader.
+    /// Reads the local state at once, without contacting other members. It may lag behind the
+    /// leader.
     Weak,
-    /// Linearizable, from any member: the answer reflects every command that was answered, on
-    /// whatever member, before the query was made.
+    /// Linearizable, on any member: the result reflects every command that was acknowledged on any
+    /// member before the query was made.
     #[default]
     Strong,
 }
 
-/// How all groups of a node behave. Made by [`Config::builder`].
+/// The settings shared by all groups of a node. Created by [`Config::builder`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Config {
-    /// How long a peer may take for each step in which two members prove to each other that they
-    /// are. Where it has to judge tickets it may take 3 s more. Default 2 s.
+    /// The timeout for each step of the handshake in which two members authenticate each other. A
+    /// step that validates tickets gets 3 s more. A handshake that times out is refused with
+    /// `Timeout` and retried. Default 2 s.
     pub handshake_timeout: Duration,
 }
 
@@ -96,11 +103,11 @@ impl Config {
 #[must_use]
 pub struct ConfigBuilder(Config);
 
-/// A configuration that makes no sense. Nothing was started.
+/// An invalid configuration. Nothing was started.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigBuilderError {
-    /// A field without a default was not set. No field of this crate is such at present.
+    /// A required field was not set. Currently every field has a default.
     #[error("{0} is not set")]
     UninitializedField(&'static str),
     /// A value is outside its range; the text says which, and what is allowed.
@@ -109,8 +116,7 @@ pub enum ConfigBuilderError {
 }
 
 impl ConfigBuilder {
-    /// How long a peer may take for each step in which two members prove to each other that they
-    /// are. Where it has to judge tickets it may take 3 s more. Default 2 s.
+    /// Sets [`Config::handshake_timeout`]. Default 2 s.
     pub fn with_handshake_timeout(mut self, timeout: Duration) -> Self {
         self.0.handshake_timeout = timeout;
         self
@@ -119,7 +125,7 @@ impl ConfigBuilder {
     /// Checks the configuration.
     ///
     /// # Errors
-    /// [`ConfigBuilderError::ValidationError`] if the time-out is zero.
+    /// [`ConfigBuilderError::ValidationError`] if the timeout is zero.
     pub fn build(self) -> Result<Config, ConfigBuilderError> {
         if self.0.handshake_timeout.is_zero() {
             let text = "handshake_timeout must be more than zero";

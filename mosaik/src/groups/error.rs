@@ -1,4 +1,4 @@
-//! Why a command, a query or a group failed.
+//! The errors of commands, queries and operator requests.
 
 use std::fmt;
 
@@ -7,32 +7,33 @@ use thiserror::Error;
 use super::{calls::Pending, index::Index, machine::StateMachine};
 use crate::schema::EncodeError;
 
-/// A command whose outcome is not known to be success. Its doc says for each case whether it was,
-/// or can still be, applied.
+/// An error from executing a command. Each variant says whether the command was, or can still be,
+/// applied.
 #[derive(Error)]
 #[non_exhaustive]
 pub enum CommandError<M: StateMachine> {
-    /// There was no leader for as long as the command may wait, or no room among the calls that
-    /// wait. Certainly not applied: the commands are here, to be sent again.
+    /// There was no leader, or the call queue was full, until the timeout. The commands were not
+    /// applied, and are returned so that they can be sent again.
     #[error("the group has no leader; nothing was applied")]
     Offline(Vec<M::Command>),
-    /// The command is under way and was not answered in time: it may be applied, once, or not at
-    /// all. [`Pending::retry`] goes on waiting for the same command, which is safe.
+    /// The command was sent but got no response in time. It is applied at most once.
+    /// [`Pending::retry`] safely resumes waiting for the same command.
     #[error("the group did not answer in time; the command may still be applied")]
     Timeout(Pending<M>),
-    /// The command was committed: every member applies it. Its answer is not known, since it was
-    /// not applied here in time, or this member took over a state from another that keeps the
-    /// answer no longer: 4,096 answers or 16 MiB are kept of each node.
+    /// The command was committed, so every member applies it, but its response is unknown. Either
+    /// it was not applied here in time, or this member installed a snapshot that no longer holds
+    /// the response: the group keeps 4,096 responses or 16 MiB for each node.
     #[error("the command was committed as {index} or before, but its answer is not known here")]
     Lagging {
-        /// The index of the command, of several the last; or that of a later one.
+        /// The index of the command (the last of a batch), or of a later one.
         index: Index,
     },
     /// The state machine panicked at the command. Each member restored its state and skipped the
-    /// command, and those that were executed together with it. The same command will panic again.
+    /// command, along with the rest of its batch. The same command will panic again on the same
+    /// state.
     #[error("the command at {index} panicked and changed nothing: {message}")]
     Panicked {
-        /// The index of the command, of several the first.
+        /// The index of the command (the first of a batch).
         index: Index,
         /// The first 1,024 characters of the panic's message.
         message: String,
@@ -41,33 +42,32 @@ pub enum CommandError<M: StateMachine> {
     #[deprecated(note = "a command that panics returns `CommandError::Panicked`")]
     #[error("the command at {index} was passed by")]
     Skipped {
-        /// The index of the command, of several the first.
+        /// The index of the command (the first of a batch).
         index: Index,
     },
-    /// The commands are larger than the group takes at once. Nothing was sent.
+    /// The command or batch exceeds the size limit. Nothing was sent.
     #[error("commands of {size} bytes are over the limit of {limit}")]
     TooLarge {
-        /// What was to be executed.
+        /// The refused commands.
         commands: Vec<M::Command>,
-        /// Their encoded length, in bytes, with what tells them apart.
+        /// Their encoded size in bytes, length prefixes included.
         size: usize,
-        /// The largest length.
+        /// The maximum size in bytes.
         limit: usize,
     },
-    /// There are more commands than the group applies together. Nothing was sent: give them in
-    /// several calls.
+    /// The batch has too many commands. Nothing was sent: split it into several calls.
     #[error("there are {} commands in the batch, over the limit of {limit}", commands.len())]
     TooMany {
-        /// What was to be executed.
+        /// The refused commands.
         commands: Vec<M::Command>,
-        /// The most that there may be.
+        /// The maximum number of commands in a batch.
         limit: usize,
     },
     /// There was nothing to execute.
     #[error("there is no command in the batch")]
     NoCommands,
-    /// The group has ended on this node: its last handle was dropped, or the network is gone. What
-    /// was under way may be applied or not.
+    /// The group has ended on this node: its last handle was dropped, or the network has shut down.
+    /// Commands already sent may or may not be applied.
     #[error("the group has ended on this node")]
     GroupTerminated,
     /// A command could not be encoded. Nothing was sent.
@@ -77,18 +77,18 @@ pub enum CommandError<M: StateMachine> {
     /// members run different versions of it.
     #[error("the command at {index} was not understood")]
     Rejected {
-        /// The index of the command, of several the first.
+        /// The index of the command (the first of a batch).
         index: Index,
     },
-    /// The group has forgotten this node: it had been no member for ten minutes, or there were too
-    /// many callers. The command was sent before that: it was applied, once, or not, and nobody can
-    /// say any more.
+    /// The group dropped this node's client session after the command was sent: the node had not
+    /// been a member for ten minutes, or there were too many callers. The command was applied at
+    /// most once, but its outcome can no longer be determined.
     #[error("the group has forgotten this node; whether the command was applied is not known")]
     Lost,
-    /// The command was applied, but its answer is not of the type that this build expects.
+    /// The command was applied, but its response is not of the type that this build expects.
     #[error("the answer to the command at {index} could not be decoded")]
     Undecodable {
-        /// The index of the command, of several the first.
+        /// The index of the command (the first of a batch).
         index: Index,
     },
 }
@@ -121,19 +121,19 @@ impl<M: StateMachine> fmt::Debug for CommandError<M> {
     }
 }
 
-/// A query that was not answered. A query changes nothing, so it can always be asked again.
+/// An error from a query. A query changes nothing, so it is always safe to retry.
 #[derive(Error)]
 #[non_exhaustive]
 pub enum QueryError<M: StateMachine> {
     /// No leader could confirm in time that this member is up to date.
     #[error("the group has no leader that answers")]
     Offline(M::Query),
-    /// The group has ended on this node: its last handle was dropped, it has left, or the network is
-    /// gone. Or it was never joined.
+    /// The group was never joined, or has ended on this node: its last handle was dropped, the
+    /// member has left, or the network has shut down.
     #[error("the group has ended on this node")]
     GroupTerminated,
-    /// The query could not be encoded. That does not happen at present: queries are answered by the
-    /// member that is asked, and do not travel.
+    /// The query could not be encoded. Currently never returned, because queries run on the local
+    /// member.
     #[error("the query could not be encoded: {1}")]
     Encoding(M::Query, EncodeError),
 }
@@ -149,30 +149,30 @@ impl<M: StateMachine> fmt::Debug for QueryError<M> {
     }
 }
 
-/// Why an operator's request to a group was not done.
+/// An error from an operator's request to a group.
 #[derive(Clone, derive_more::Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum OperateError {
     /// The group has ended on this node, or was never joined.
     #[error("the group has ended on this node")]
     GroupTerminated,
-    /// Only the leader can do it, and this node is not. Ask it there.
+    /// This node is not the leader. Make the request on the leader.
     #[error("this node does not lead the group")]
     NotLeader,
-    /// The peer is no member of the group, or cannot do what is asked at this moment.
+    /// The peer is not a member of the group, or the request cannot apply to it at the moment.
     #[error("{peer} cannot do that: {reason}", peer = .0.fmt_short(), reason = .1)]
     Unsuitable(#[debug("{}", _0.fmt_short())] crate::id::PeerId, &'static str),
-    /// The change was not agreed upon in time: it may still be.
+    /// The change did not complete in time. It may still take effect.
     #[error("the group did not agree in time")]
     Timeout,
 }
 
 /// [`OperateError`] under the name that mosaik 0.4 has for a group's errors.
 ///
-/// Of the variants there only `GroupTerminated` has a meaning here. `Unauthorized`,
-/// `InvalidGroupKeyProof`, `Link`, `AlreadyBonded` and `Discovery` were reasons why two members did
-/// not bond: nobody is given those as an error, since a group goes on without; a difference in what
-/// must be the same is told by [`GroupEvent::ConfigMismatch`](super::GroupEvent::ConfigMismatch),
-/// why a bond has ended by [`Bond::terminated`](super::Bond::terminated), and what keeps a node from
-/// joining by [`JoinError`](super::JoinError).
+/// Of the variants in 0.4, only `GroupTerminated` remains. `Unauthorized`, `InvalidGroupKeyProof`,
+/// `Link`, `AlreadyBonded` and `Discovery` were reasons why two members did not bond. They are not
+/// errors here, since the group continues without that bond. Instead,
+/// [`GroupEvent::ConfigMismatch`](super::GroupEvent::ConfigMismatch) reports differing settings,
+/// [`Bond::terminated`](super::Bond::terminated) reports why a bond ended, and
+/// [`JoinError`](super::JoinError) reports why a node cannot join.
 pub type Error = OperateError;

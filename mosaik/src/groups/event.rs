@@ -1,4 +1,4 @@
-//! What a group tells of its life.
+//! The events that a group emits.
 
 use std::fmt;
 
@@ -7,196 +7,196 @@ use serde::{Deserialize, Serialize};
 use super::index::{Index, Term};
 use crate::{fmt::Short, id::PeerId};
 
-/// Why somebody became a voter, or is none any more.
+/// The reason for a membership change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum MembershipReason {
-    /// It has joined.
+    /// The member has joined.
     Joined,
-    /// It is up to date, and has been there for long enough.
+    /// The member is up to date and has been stable for long enough.
     CaughtUp,
-    /// It has left, or its node was shut down.
+    /// The member has left, or its node was shut down.
     Left,
-    /// It was silent for too long.
+    /// The member did not respond for too long.
     Silent,
-    /// Its node is back as a new member: the old one is gone for good.
+    /// The node has returned as a new member, so the old member is permanently gone.
     Restarted,
-    /// Its ticket has ended.
+    /// The member's ticket is no longer valid.
     TicketEnded,
     /// [`Group::evict`](super::Group::evict) was called.
     Evicted,
-    /// There were more voters than there may be, or an even number.
+    /// The number of voters was above the maximum, or even.
     Surplus,
-    /// It takes the place of a voter that is gone.
+    /// The member replaces a voter that is gone.
     Replacement,
-    /// A leader before had begun with it, and did not come to its end: why is not known any more.
+    /// A previous leader began the change and did not finish it. The original reason is unknown.
     Unfinished,
 }
 
-/// Why a member is none any more, as it is told itself.
+/// The reason why this node's membership ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum LeaveReason {
-    /// The leader took it out; why is told where that is, by [`GroupEvent::MemberRemoved`].
+    /// The leader removed this member. [`GroupEvent::MemberRemoved`] on the leader has the cause.
     Removed,
-    /// The group never took a command: not all of its founders came so far.
+    /// The founding was abandoned before the group accepted a command: it lost its leader or too
+    /// many founders, or gave way to another incarnation.
     Dissolved,
-    /// The group has yielded to another that it has met, or can agree on nothing any more while
-    /// that can. See [`GroupEvent::Merged`].
+    /// This incarnation yielded to another, which either won by the rule for rivals or can still
+    /// commit while this one cannot. See [`GroupEvent::Merged`].
     Yielded,
-    /// This member only reads, those who vote are gone for good, or were not seen for 15 s in an
-    /// elastic group, and somebody else founds the group anew: what it held is given up.
+    /// This member is an observer and discards its state, because another node founds the group
+    /// anew. The old voters are permanently gone or, in an elastic group, were not seen for 15 s.
     Deserted,
-    /// It has stopped at an error, which is logged, and its log is lost.
+    /// The member stopped with an error, which is logged, and lost its Raft log.
     Failed,
 }
 
-/// What happened in a group, as one of its members sees it. See
-/// [`Group::events`](super::Group::events).
+/// An event in a group, as one of its members sees it. See [`Group::events`](super::Group::events).
 ///
-/// Who is taken in, votes and is removed is told by the member that leads, and by no other:
-/// `LearnerAdded`, `VoterAdded`, `VoterRemoved` and `MemberRemoved`. What was agreed on when a leader
-/// was lost is told by the next one, as [`MembershipReason::Unfinished`]; both tell it if that one
-/// did not know.
+/// Only the leader emits the membership events `LearnerAdded`, `VoterAdded`, `VoterRemoved` and
+/// `MemberRemoved`. If a leader is lost during a change, the next one reports it with
+/// [`MembershipReason::Unfinished`]. Both leaders may report the same change.
 #[derive(Clone, derive_more::Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum GroupEvent {
-    /// Two members are connected.
+    /// This member has connected to another member.
     Bonded(#[debug("{}", _0.fmt_short())] PeerId),
-    /// They are no longer.
+    /// The connection to another member has ended.
     Unbonded(#[debug("{}", _0.fmt_short())] PeerId),
-    /// This member takes part in founding the group.
+    /// This member takes part in founding the group: it starts the log as the only voter, or joins
+    /// before the group has opened.
     Founding {
-        /// How many vote at first.
+        /// The number of voters that the group is expected to open with.
         voters: usize,
     },
-    /// This member is a part of the group: it has something of its log.
+    /// This member has become part of the group and holds some of its log.
     Entered,
-    /// It is none any more: what it has of the state is from then on what it had, until it has joined
-    /// again as a new member, which it tries at once. Not told after
-    /// [`Group::leave`](super::Group::leave), which ends its events.
+    /// This node's membership has ended. It tries at once to rejoin as a new member, and keeps its
+    /// last state until then. Not emitted after [`Group::leave`](super::Group::leave), which ends
+    /// the events.
     Left {
-        /// Why.
+        /// The reason why the membership ended.
         reason: LeaveReason,
     },
-    /// The group began with another state than the one that this member has joined with: with that of
-    /// its founder, which counts for all. Told before the group is online.
+    /// The founder's initial state has replaced the different one that this member joined with.
+    /// Emitted before the group is online.
     StartReplaced,
-    /// The group takes commands.
+    /// The group accepts commands.
     Online,
-    /// The group takes no commands, for this member: it has no leader.
+    /// The group accepts no commands from this member, which knows no leader.
     Offline,
-    /// Somebody else leads, or nobody.
+    /// The group has a new leader, or has lost its leader.
     LeaderChanged {
-        /// Who leads now.
+        /// The current leader, if any.
         #[debug("{:?}", leader.as_ref().map(Short))]
         leader: Option<PeerId>,
-        /// In which term.
+        /// The current term.
         term: Term,
     },
-    /// Somebody receives the log from now on. Told by the leader.
+    /// A peer has become a learner and receives the log. Emitted on the leader.
     LearnerAdded(#[debug("{}", _0.fmt_short())] PeerId, MembershipReason),
-    /// Somebody votes from now on. Told by the leader.
+    /// A member has become a voter. Emitted on the leader.
     VoterAdded(#[debug("{}", _0.fmt_short())] PeerId, MembershipReason),
-    /// Somebody votes no more. Told by the leader.
+    /// A member is no longer a voter. Emitted on the leader.
     VoterRemoved(#[debug("{}", _0.fmt_short())] PeerId, MembershipReason),
-    /// Somebody is no member any more. Told by the leader.
+    /// A member was removed from the group. Emitted on the leader.
     MemberRemoved(#[debug("{}", _0.fmt_short())] PeerId, MembershipReason),
-    /// Somebody should vote no more, and keeps its vote only because a `Strict(n)` group would have
-    /// fewer than `n` voters without it. The others do not rely on it, and the next member that has
-    /// caught up takes its place. If it was evicted, or its ticket has ended, their bonds with it are
-    /// closed until then. Told at the leader.
+    /// A voter is due for removal, but stays because a `Strict(n)` group would otherwise have fewer
+    /// than `n` voters. The others do not rely on it, and the next member that catches up replaces
+    /// it. If it was evicted or its ticket is no longer valid, the bonds with it are closed until
+    /// then. Emitted on the leader.
     VoterBarred(#[debug("{}", _0.fmt_short())] PeerId, MembershipReason),
-    /// So many voters have no valid tickets that the rest are no quorum. The group takes no commands
-    /// ([`GroupEvent::Offline`] follows), and bonds stay as they are; with enough new tickets it goes
-    /// on where it was ([`GroupEvent::Online`]).
+    /// The voters with valid tickets no longer form a quorum. The group accepts no commands
+    /// ([`GroupEvent::Offline`] follows) but keeps its bonds. It resumes once enough tickets are
+    /// renewed ([`GroupEvent::Online`]).
     TicketsExpired,
-    /// Another node holds the same key but does not agree on something that all members must agree
-    /// on. The two do not deal with each other.
+    /// Another node holds the same key but differs in a setting that all members must agree on. The
+    /// two nodes do not bond.
     ConfigMismatch {
         /// The other node.
         #[debug("{}", peer.fmt_short())]
         peer: PeerId,
-        /// What they differ in: `"quorum"` (with the rule for rivals), `"storage"`,
-        /// `"validators"`, `"machine version"` or `"schema"`. Of several it is the first. For a node
-        /// of an earlier release it is `"protocol version"`.
+        /// The first setting that differs: `"quorum"` (including the rule for rivals), `"storage"`,
+        /// `"validators"`, `"machine version"` or `"schema"`. For a node of an earlier release it
+        /// is `"protocol version"`.
         field: &'static str,
-        /// What this member has.
+        /// This member's value.
         ours: String,
-        /// What the other has.
+        /// The other node's value.
         theirs: String,
     },
-    /// More nodes than `2n - 1` want to found a `Strict(n)` group: none founds it, since two halves
-    /// might.
+    /// More than `2n - 1` nodes want to found a `Strict(n)` group. None founds it, since two halves
+    /// could each found their own.
     TooManyFounders {
-        /// How many there are.
+        /// The number of nodes that want to found the group.
         founders: usize,
-        /// The most that there may be.
+        /// The maximum number, `2n - 1`.
         limit: usize,
     },
-    /// So many voters have lost their logs that the group can never agree on anything again.
+    /// So many voters have lost their logs that the group can never commit again.
     QuorumUnrecoverable {
-        /// How many have.
+        /// The number of voters that have lost their logs.
         dead: usize,
-        /// How many there are.
+        /// The total number of voters.
         voters: usize,
     },
-    /// So few voters can be reached that nothing can be agreed on, for 2 s after their connections have
-    /// timed out. Also told at a node that would join, and at one that only reads, after 10 s or more
-    /// if no voter is left. Told once until the group was online again, and logged as a warning with
-    /// the way out.
+    /// The reachable voters do not form a quorum. Emitted 2 s after the connections to the others
+    /// time out, or after 10 s or more if no voter is reachable; also on joining nodes and
+    /// observers. It is not repeated until the group has been online again, and is logged as a
+    /// warning with the remedy.
     #[non_exhaustive]
     QuorumLost {
-        /// How many can be reached, this member included if it votes.
+        /// The number of reachable voters, including this member if it votes.
         left: usize,
-        /// How many there are.
+        /// The total number of voters.
         voters: usize,
-        /// How many it takes.
+        /// The number of voters in a quorum.
         needed: usize,
     },
-    /// This member only reads, and has met nobody who votes for 10 s. Told and logged as
+    /// This member is an observer and has found no voter for 10 s. Emitted once and logged, like
     /// [`GroupEvent::QuorumLost`].
     NoVoters,
-    /// A `Strict(n)` group has not begun, since fewer than `n` founders were there for 10 s. Told and
-    /// logged as [`GroupEvent::QuorumLost`].
+    /// A `Strict(n)` group has not opened, because fewer than `n` founders were reachable for 10 s.
+    /// Emitted once and logged, like [`GroupEvent::QuorumLost`].
     #[non_exhaustive]
     TooFewFounders {
-        /// How many there are, this member included.
+        /// The number of reachable founders, including this member.
         founders: usize,
-        /// How many it takes.
+        /// The number of founders required.
         needed: usize,
     },
-    /// Two incarnations of an elastic group have met, and this member's has yielded.
+    /// Two incarnations of an elastic group discovered each other, and this member's has yielded.
     #[non_exhaustive]
     Merged {
-        /// Commands of the incarnation that stays, as far as this member has heard of them.
+        /// The number of commands in the winning incarnation, as far as this member knows.
         kept: u64,
-        /// Commands of the other that live on in it.
+        /// The number of commands carried over from the yielding incarnation.
         merged: u64,
-        /// Commands of the other that are lost.
+        /// The number of commands of the yielding incarnation that are lost.
         dropped: u64,
-        /// Commands that were applied in both.
+        /// The number of commands that were applied in both.
         repeated: u64,
     },
     /// Never emitted.
     #[deprecated(note = "a command that panics is skipped at once: see `GroupEvent::Skipped`")]
     Poisoned {
-        /// The command.
+        /// The index of the command.
         index: Index,
     },
     /// This member's state machine panicked at a command. The member restored its state and skipped
     /// the command; the caller gets [`CommandError::Panicked`](super::CommandError::Panicked).
     Skipped {
-        /// The command; of those that were executed together the first.
+        /// The index of the command (the first of a batch).
         index: Index,
     },
-    /// A member's state is another than that of this one after the same commands: the machine is
-    /// not deterministic, or its code differs.
+    /// Another member's state differs from this member's after the same commands: the state machine
+    /// is not deterministic, or its code differs.
     Diverged {
         /// The member.
         #[debug("{}", peer.fmt_short())]
         peer: PeerId,
-        /// After which command.
+        /// The index of the command after which the states were compared.
         index: Index,
     },
 }
@@ -231,7 +231,7 @@ impl fmt::Display for LeaveReason {
 }
 
 impl MembershipReason {
-    /// How metrics name it.
+    /// Returns the label value used in metrics.
     pub(crate) const fn label(self) -> &'static str {
         match self {
             Self::Joined => "joined",

@@ -1,11 +1,10 @@
-//! Moments that all groups of a node have in common, so that what they do regularly they do
-//! together: one wake-up and one frame for all, instead of one for each.
+//! Aligns the periodic ticks of all groups of a node, so that they share one timer wake-up.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Counts from when the node has begun.
+/// The origin that ticks are aligned to: the node's start time.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Grid(Instant);
 
@@ -14,8 +13,8 @@ impl Grid {
         Self(Instant::now())
     }
 
-    /// The first moment after `now` that is a whole number of steps away from the beginning: at
-    /// most one step later.
+    /// Returns the first instant after `now` that is a whole number of steps from the origin. It is
+    /// at most one step later.
     pub(crate) fn after(&self, now: Instant, step: Duration) -> Instant {
         let step = step.max(Duration::from_millis(1)).as_nanos();
         let passed = now.saturating_duration_since(self.0).as_nanos();

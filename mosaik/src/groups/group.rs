@@ -1,4 +1,4 @@
-//! A node's place in a group, as its handles share it.
+//! The handle to a node's membership in a group.
 
 mod commands;
 mod operate;
@@ -13,7 +13,7 @@ use tokio::sync::broadcast;
 use tokio_util::sync::DropGuard;
 
 pub use self::operate::FencingToken;
-pub(crate) use self::raw::{Made, Unmade, Unsettled};
+pub(crate) use self::raw::{StartedCall, Unmade, Unsettled};
 pub(crate) use self::shared::{Asked, Core, CoreParts, Operation, Seen, Shared};
 use super::{
     bonded::Bonds,
@@ -32,23 +32,23 @@ use crate::{
 ///
 /// Cheap to clone; clones share the member. When the last one is dropped the node leaves the
 /// group.
-pub struct Group<M: StateMachine>(Arc<Handle<M>>);
+pub struct Group<M: StateMachine>(Arc<MemberHandle<M>>);
 
-/// What ends the member when the last handle is gone.
-pub(crate) struct Handle<M: StateMachine> {
+/// The value shared by all clones of a [`Group`]. Dropping it makes the member leave.
+pub(crate) struct MemberHandle<M: StateMachine> {
     pub(crate) shared: Arc<Shared<M>>,
     /// Tells the worker to leave.
     pub(crate) _leave: DropGuard,
 }
 
-impl<M: StateMachine> AsRef<Arc<Core>> for Handle<M> {
+impl<M: StateMachine> AsRef<Arc<Core>> for MemberHandle<M> {
     fn as_ref(&self) -> &Arc<Core> {
         self.shared.core()
     }
 }
 
 impl<M: StateMachine> Group<M> {
-    pub(crate) fn new(handle: Arc<Handle<M>>) -> Self {
+    pub(crate) fn new(handle: Arc<MemberHandle<M>>) -> Self {
         Self(handle)
     }
 
@@ -60,25 +60,25 @@ impl<M: StateMachine> Group<M> {
         self.0.shared.core()
     }
 
-    /// The group: its key and its machine's name.
+    /// Returns the group id, which derives from the key and the state machine's signature.
     #[must_use]
     pub fn id(&self) -> &GroupId {
         self.core().config().group_id()
     }
 
-    /// What the group was joined with.
+    /// Returns the configuration that the group was joined with.
     #[must_use]
     pub fn config(&self) -> &GroupConfig {
         self.core().config()
     }
 
-    /// Who leads at present, as far as this member knows; it may have lost contact.
+    /// Returns the leader known to this member, which may be stale if it has lost contact.
     #[must_use]
     pub fn leader(&self) -> Option<PeerId> {
         self.core().seen().borrow().leader
     }
 
-    /// Whether this node leads, as far as it knows.
+    /// Returns true if this node is the leader, as far as it knows.
     #[must_use]
     pub fn is_leader(&self) -> bool {
         self.leader() == Some(self.core().local())
@@ -90,15 +90,14 @@ impl<M: StateMachine> Group<M> {
         Bonds::new(self.core().bonds().subscribe(), self.core().discovery().clone())
     }
 
-    /// What the group's life can be awaited by.
+    /// Returns the conditions of the group that can be awaited.
     #[must_use]
     pub fn when(&self) -> &When {
         self.0.shared.when()
     }
 
-    /// The index of the last command that is committed and applied here; zero before the first.
-    /// Those that the state machine could not apply, because it has panicked, count as well: the
-    /// position of the state is that of a query's result.
+    /// Returns the index of the last command that is committed and applied here; zero before the
+    /// first. Commands that were skipped after a panic count too.
     #[must_use]
     pub fn committed(&self) -> Index {
         self.core().applied().index()
@@ -110,9 +109,10 @@ impl<M: StateMachine> Group<M> {
         self.core().log_position()
     }
 
-    /// What happens in the group from now on.
+    /// Subscribes to the group's events from now on.
     ///
-    /// A listener that falls more than 64 events behind loses the oldest and is told so.
+    /// A receiver that falls more than 64 events behind loses the oldest and gets a `Lagged` error
+    /// with their number.
     #[must_use]
     pub fn events(&self) -> broadcast::Receiver<GroupEvent> {
         self.core().events().subscribe()

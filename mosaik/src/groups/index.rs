@@ -1,4 +1,4 @@
-//! Where something stands in a group's log: terms, indices, positions.
+//! Terms, indices and positions in a group's log.
 
 use std::{
     cmp::Ordering,
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::fmt::Pretty;
 
-/// The number of a leadership: each election that has a winner begins a higher one.
+/// A Raft term. Each newly elected leader has a higher term than the one before.
 ///
 /// ```
 /// use mosaik::groups::Term;
@@ -24,10 +24,10 @@ pub struct Term(
     pub u64,
 );
 
-/// The number of a command in a group's log: the first one has 1, and nothing but commands of the
-/// application counts.
+/// The index of a command in a group's log. Indices start at 1 and count only the application's
+/// commands.
 ///
-/// It compares with integers, adds up with them, and prints as a number.
+/// It can be compared with and added to integers, and prints as a number.
 ///
 /// ```
 /// use mosaik::groups::Index;
@@ -45,7 +45,7 @@ pub struct Index(
     pub u64,
 );
 
-/// Indices from the first to the last, both of them included.
+/// An inclusive range of indices.
 pub type IndexRange = RangeInclusive<Index>;
 
 /// A position in a log: a term and an index. A later term is the later position, whatever the
@@ -70,39 +70,39 @@ pub struct Cursor(
 macro_rules! number {
     ($name:ident) => {
         impl $name {
-            /// 0: before the first.
+            /// Returns 0, which precedes the first value.
             pub const fn zero() -> Self {
                 Self(0)
             }
 
-            /// 1: the first.
+            /// Returns 1, the first value.
             pub const fn one() -> Self {
                 Self(1)
             }
 
-            /// Whether it is 0.
+            /// Returns true if the value is 0.
             pub const fn is_zero(&self) -> bool {
                 self.0 == 0
             }
 
-            /// The one before; 0 is its own.
+            /// Returns the previous value, saturating at 0.
             #[must_use]
             pub const fn prev(self) -> Self {
                 Self(self.0.saturating_sub(1))
             }
 
-            /// The one after; the highest is its own.
+            /// Returns the next value, saturating at `u64::MAX`.
             #[must_use]
             pub const fn next(self) -> Self {
                 Self(self.0.saturating_add(1))
             }
 
-            /// The number as a `usize`; the highest one if it is too large for that.
+            /// Returns the value as a `usize`, saturating at `usize::MAX`.
             pub const fn as_usize(&self) -> usize {
                 if self.0 > usize::MAX as u64 { usize::MAX } else { self.0 as usize }
             }
 
-            /// How far it is from here to there, whichever comes first.
+            /// Returns the absolute difference between the two values.
             pub const fn distance(&self, other: &Self) -> u64 {
                 self.0.abs_diff(other.0)
             }
@@ -165,14 +165,14 @@ macro_rules! number {
 
 macro_rules! from_integers {
     ($name:ident: $($integer:ty)*) => {$(
-        /// Less than 0 counts as 0.
+        /// A negative number becomes 0.
         impl From<$integer> for $name {
             fn from(number: $integer) -> Self {
                 Self(u64::try_from(number).unwrap_or(0))
             }
         }
 
-        /// Less than 0 counts as 0.
+        /// A negative number becomes 0.
         impl From<&$integer> for $name {
             fn from(number: &$integer) -> Self {
                 Self::from(*number)
@@ -191,7 +191,7 @@ macro_rules! add_integers {
             }
         }
 
-        /// Not below 0.
+        /// Saturates at 0.
         impl Sub<$integer> for $name {
             type Output = Self;
 
@@ -202,7 +202,7 @@ macro_rules! add_integers {
     )*};
 }
 
-/// Compares by what both are turned into.
+/// Implements comparisons between two types by mapping both to a common key.
 macro_rules! compare_with {
     ($name:ident, |$this:ident| $key:expr; $($other:ty |$that:ident| $other_key:expr),* $(,)?) => {$(
         impl PartialEq<$other> for $name {
@@ -254,12 +254,12 @@ impl Cursor {
         Self(term, index)
     }
 
-    /// Before everything.
+    /// Returns the position before the first command.
     pub const fn zero() -> Self {
         Self(Term::zero(), Index::zero())
     }
 
-    /// Whether it is before everything.
+    /// Returns true if both the term and the index are 0.
     pub const fn is_zero(&self) -> bool {
         self.0.is_zero() && self.1.is_zero()
     }
@@ -274,7 +274,7 @@ impl Cursor {
         self.1
     }
 
-    /// Whether the other one is further on.
+    /// Returns true if this position is earlier than `other`.
     pub fn is_behind(&self, other: &Self) -> bool {
         self < other
     }

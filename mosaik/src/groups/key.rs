@@ -1,4 +1,4 @@
-//! What the members of a group share, and the group's id.
+//! The group key, and the group id derived from it.
 
 use std::fmt;
 
@@ -12,11 +12,11 @@ use crate::{
 
 const GROUP_CONTEXT: &str = "mosaik 2026 group id";
 
-/// The secret that the members of a group share: who does not know it cannot join.
+/// The secret that the members of a group share. A node needs it to join.
 ///
-/// It never travels; members prove to each other that they know it. Anybody in the network sees
-/// the group's id, from which a key that can be guessed can be found: use [`GroupKey::random`], or
-/// derive it from something secret.
+/// The key is never sent; members prove to each other that they know it. Every node in the network
+/// sees the group id and can test guessed keys against it, so use [`GroupKey::random`] or derive
+/// the key from a secret.
 ///
 /// ```
 /// use mosaik::{Digest, groups::GroupKey};
@@ -35,12 +35,12 @@ impl GroupKey {
         Self(secret)
     }
 
-    /// The key that a secret text, or digest, stands for.
+    /// Creates a key from a secret text or digest.
     pub fn from_secret(secret: impl Into<Digest>) -> Self {
         Self(secret.into())
     }
 
-    /// A key that nobody can guess, from the system's randomness.
+    /// Creates an unguessable key from the system's random source.
     #[must_use]
     pub fn random() -> Self {
         Self(UniqueId::from_bytes(Random::from_system().bytes()))
@@ -52,12 +52,12 @@ impl GroupKey {
         &self.0
     }
 
-    /// The key of the same group in a trust zone, which is another one.
+    /// Derives the separate key that the group has in a trust zone.
     pub(crate) fn in_zone(&self, zone: &UniqueId) -> Self {
         Self(self.0.derive(zone.as_bytes()))
     }
 
-    /// The id of the group with this key whose state machine has this name.
+    /// Derives the group id from this key and the state machine's signature.
     pub(crate) fn group_id(&self, machine: &UniqueId) -> GroupId {
         let mut hasher = blake3::Hasher::new_derive_key(GROUP_CONTEXT);
         hasher.update(self.0.as_bytes());
@@ -66,7 +66,7 @@ impl GroupKey {
     }
 }
 
-/// The first and the last byte; the rest is nobody's business.
+/// Shows only the first and the last byte, to keep the key secret.
 impl fmt::Display for GroupKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let bytes = self.0.as_bytes();
@@ -92,7 +92,7 @@ impl From<&Digest> for GroupKey {
     }
 }
 
-/// Whoever requires the same tickets has the same key.
+/// Uses the validator's signature as the key, so nodes that require the same tickets share it.
 impl<T: TicketValidator + ?Sized> From<&T> for GroupKey {
     fn from(validator: &T) -> Self {
         Self(validator.signature())

@@ -1,4 +1,4 @@
-//! Who takes part in a group, and in which of its lives.
+//! The ids of members and incarnations.
 
 use std::fmt;
 
@@ -9,9 +9,9 @@ use crate::{
     id::{PeerId, UniqueId},
 };
 
-/// A member as Raft knows it: a peer, and one life of its log.
+/// A Raft node id: a peer id, and a random session number that identifies its log.
 ///
-/// A node that has lost its log is a new member: its session is another random number.
+/// A node that has lost its log draws a new session number, and so is a new member.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct MemberId {
     peer: [u8; 32],
@@ -23,7 +23,8 @@ impl MemberId {
         Self { peer: *peer.as_bytes(), session }
     }
 
-    /// The peer; `None` if these bytes, which may come from anybody, are nobody's key.
+    /// Returns the peer id, or `None` if the bytes, which are untrusted, are not a valid public
+    /// key.
     pub(crate) fn peer(&self) -> Option<PeerId> {
         PeerId::from_bytes(&self.peer).ok()
     }
@@ -32,7 +33,7 @@ impl MemberId {
         self.peer == *peer.as_bytes()
     }
 
-    /// Whether both are lives of the same peer.
+    /// Returns true if both ids belong to the same peer.
     pub(crate) fn is_same_peer(&self, other: &Self) -> bool {
         self.peer == other.peer
     }
@@ -42,7 +43,7 @@ impl MemberId {
     }
 }
 
-/// Only openraft's own tests make members of numbers.
+/// Only openraft's test suite creates member ids from numbers.
 #[cfg(test)]
 impl From<u64> for MemberId {
     fn from(number: u64) -> Self {
@@ -64,7 +65,8 @@ impl fmt::Debug for MemberId {
     }
 }
 
-/// One life of a group, within which everything is plain Raft. Of two, the older is the smaller.
+/// The id of an incarnation: one continuous Raft history of a group. An older one compares as
+/// smaller.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct IncarnationId {
     created_us: u64,
@@ -79,7 +81,7 @@ impl IncarnationId {
 }
 
 impl IncarnationId {
-    /// When it was founded, by the founder's clock: in milliseconds since 1970.
+    /// Returns the founding time by the founder's clock, in milliseconds since 1970.
     pub(crate) fn founded_ms(&self) -> u64 {
         self.created_us / 1000
     }

@@ -1,4 +1,4 @@
-//! What a member counts for whoever watches the node.
+//! The metrics of a group member.
 
 use std::{
     fmt,
@@ -18,26 +18,26 @@ use crate::{
     telemetry::{self, Metered, Reasons, Sample},
 };
 
-/// What has happened since the group was joined.
+/// Counts elections, leader changes and membership changes since the group was joined.
 #[derive(Debug, Default)]
-pub(crate) struct Counts {
+pub(crate) struct MemberCounters {
     elections: AtomicU64,
     leader_changes: AtomicU64,
-    /// Changes of members that this one has made as the leader.
+    /// The membership changes that this member made as the leader, by reason.
     memberships: Reasons,
-    /// Who led last.
+    /// The last known leader.
     led: Mutex<Option<PeerId>>,
 }
 
-impl Counts {
-    /// This member, which leads, has changed the membership of another.
+impl MemberCounters {
+    /// Counts a membership change that this member made as the leader.
     pub(crate) fn member_changed(&self, reason: MembershipReason) {
         self.memberships.count(reason.label());
     }
 
-    /// What this member knows of the group has changed.
+    /// Counts the elections and the leader change between two observations.
     pub(crate) fn seen(&self, before: &Seen, now: &Seen) {
-        // A member that is new to a group has not seen the elections that were before.
+        // A new member does not count the elections from before it joined.
         let first = u64::from(before.term.is_zero() && !now.term.is_zero());
         let more = if before.term.is_zero() { first } else { (now.term - before.term).0 };
         self.elections.fetch_add(more, Ordering::Relaxed);
@@ -49,7 +49,7 @@ impl Counts {
     }
 }
 
-/// A member, to be sampled until its worker drops it.
+/// The source of a member's metrics, sampled until its worker drops it.
 pub(crate) struct Meter {
     pub(crate) core: Arc<Core>,
     pub(crate) traffic: Arc<Traffic>,

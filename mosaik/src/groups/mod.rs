@@ -84,10 +84,10 @@ use crate::{
 };
 pub use crate::{id::GroupId, watching::Watching};
 
-/// What groups are made of.
+/// The dependencies of [`Groups`].
 #[derive(Debug)]
 pub(crate) struct GroupsParts {
-    /// Not yet listening: the handlers of bonds are set here.
+    /// Must not be listening yet, because the bond handlers are still to be registered.
     pub(crate) transport: Transport,
     pub(crate) discovery: Discovery,
     /// Cancelled before the connections are closed.
@@ -101,24 +101,24 @@ pub(crate) struct GroupsParts {
     pub(crate) zones: Zones,
 }
 
-/// The groups of a node: where they are joined. Cheap to clone.
+/// The entry point for joining groups on a node. Cheap to clone.
 ///
 /// It is handed out by the network.
 #[derive(Clone)]
 pub struct Groups(Arc<Registry>);
 
 impl Groups {
-    /// Begins to answer other members.
+    /// Starts accepting bonds from other members.
     pub(crate) fn start(parts: GroupsParts) -> Self {
         Self(Arc::new(Registry::start(parts)))
     }
 
-    /// Begins to join the group with this key.
+    /// Returns a builder for joining the group with this key.
     pub fn with_key(&self, key: impl Into<GroupKey>) -> GroupBuilder<'_> {
         GroupBuilder::new(self, key.into())
     }
 
-    /// How groups behave.
+    /// Returns the settings shared by all groups of this node.
     #[must_use]
     pub fn config(&self) -> &Config {
         self.0.config()
@@ -129,12 +129,12 @@ impl Groups {
         self.0.zones()
     }
 
-    /// Who leads the groups that this node is in, as far as it knows.
+    /// Returns the known leader of each group that this node is in.
     pub(crate) fn leaders(&self) -> BTreeMap<GroupId, PeerId> {
         self.0.leaders()
     }
 
-    /// Leaves all groups in good order: leadership is handed on. To be bounded by the caller.
+    /// Leaves all groups gracefully, transferring leadership. The caller must apply a timeout.
     pub(crate) async fn depart(&self) {
         self.0.depart().await;
     }
@@ -147,7 +147,7 @@ impl Groups {
         self.0.join(config, machine)
     }
 
-    /// Joins with a machine and a handle of the caller's making.
+    /// Joins with the handle and the state machine factory that `begin` creates.
     pub(crate) fn join_with<H: AsRef<Arc<Core>> + Send + Sync + 'static>(
         &self,
         config: GroupConfig,
@@ -157,7 +157,7 @@ impl Groups {
         self.0.join_with(config, begin)
     }
 
-    /// A handle of the caller's making, of a member that has ended before it began.
+    /// Creates a handle, by `begin`, to an already terminated member. Used when joining fails.
     pub(crate) fn ended_with<H>(
         &self,
         config: GroupConfig,

@@ -1,4 +1,4 @@
-//! What keeps a group from taking commands until somebody does something about it.
+//! Reports outages: conditions that keep a group from accepting commands and may need an operator.
 
 use std::{mem::discriminant, sync::Arc, time::Duration};
 
@@ -6,36 +6,39 @@ use tokio::time::Instant;
 
 use super::event::GroupEvent;
 
-/// How long a group that still has voters may lack the others before that is told. Their connections
-/// have timed out by then.
+/// The delay before a lost quorum is reported by a warning and an event, if some voters are
+/// reachable. It starts after the connections to the others have timed out.
 const LOST: Duration = Duration::from_secs(2);
-/// The same if nobody is there who votes or founds: it may be about to begin, or to end.
+/// The delay before the report if no voter, or too few founders, are reachable. The group may just
+/// be starting or shutting down.
 const ALONE: Duration = Duration::from_secs(10);
-/// The same for who would found a group whose readers are yet to give up the one before.
+/// The delay before the report on a node that could found the group anew, once the observers have
+/// given up the previous incarnation.
 const DESERTED: Duration = Duration::from_secs(30);
 
-/// What a group is called in logs.
+/// The words that name a group and its voters in log lines.
 #[derive(Clone, Debug)]
 pub(crate) struct Title {
     /// Its kind and name: `map game.scores`.
     pub(crate) name: Arc<str>,
-    /// What those who vote are called: `writers`.
+    /// The word for its voters: `writers`.
     pub(crate) voters: &'static str,
 }
 
-/// What keeps a group from taking commands until somebody does something about it.
+/// A condition that keeps a group from accepting commands and may need an operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outage {
-    /// Of so many voters only some can be reached, which are no quorum.
+    /// Only `left` of the voters are reachable, fewer than the `needed` quorum.
     QuorumLost { left: usize, voters: usize, needed: usize },
-    /// This member only reads, and nobody is there who votes.
+    /// This member is an observer, and no voter is reachable.
     NoVoters,
-    /// A strict group has not begun: it takes more founders.
+    /// A strict group needs more founders to open.
     TooFewFounders { founders: usize, needed: usize },
 }
 
 impl Outage {
-    /// How long it lasts before it is told. `founds`: by a node that could begin anew.
+    /// Returns the delay before this outage is reported. `founds` is true if this node could found
+    /// a new incarnation.
     fn patience(&self, founds: bool) -> Duration {
         match self {
             Self::QuorumLost { left: 1.., .. } => LOST,
@@ -44,15 +47,15 @@ impl Outage {
         }
     }
 
-    /// What it is, and the way out.
+    /// Returns the log text that describes the outage and its remedy.
     pub(crate) fn explain(&self, title: &Title, strict: bool) -> String {
         let Title { name, voters: who } = title;
         let anew = "close it on all nodes, or end their processes, and open it again: it begins anew, \
                     without what it held";
         match self {
             Self::QuorumLost { left: 0, voters, .. } if !strict => format!(
-                "{name}: none of its {voters} {who} can be reached; it begins anew, without what it \
-                 held, when somebody opens it who votes"
+                "{name}: none of its {voters} {who} can be reached; it restarts without its data \
+                 when a node opens it as one of its {who}"
             ),
             Self::QuorumLost { left, voters, needed } => format!(
                 "{name}: {left} of its {voters} {who} can be reached, {needed} are needed; nothing \
@@ -63,8 +66,8 @@ impl Outage {
                 "{name}: none of its {who} can be reached; this node only reads, and waits for one"
             ),
             Self::TooFewFounders { founders, needed } => format!(
-                "{name}: it takes {needed} {who} to begin, and {founders} can be reached; it waits \
-                 for more"
+                "{name}: needs {needed} {who} to start, but only {founders} can be reached; \
+                 waiting for more"
             ),
         }
     }
@@ -84,23 +87,23 @@ impl From<Outage> for GroupEvent {
     }
 }
 
-/// Sees to it that an outage is told once, and not if it passes by itself.
+/// Reports each outage once, and only if it outlasts its delay.
 #[derive(Debug, Default)]
 pub(crate) struct OutageWatch {
-    /// What is the matter, since when, and when it is to be told.
+    /// The current outage, its start, and the time at which its report is due.
     present: Option<(Outage, Instant, Instant)>,
-    /// The last one that was told since the group was online.
+    /// The last outage reported since the group was online.
     told: Option<Outage>,
 }
 
 impl OutageWatch {
-    /// The group takes commands.
+    /// Resets the watch when the group accepts commands again.
     pub(crate) fn recovered(&mut self) {
         *self = Self::default();
     }
 
-    /// Takes in what is the matter now; returns what is to be told. `founds`: this node is in no
-    /// incarnation, and could found one.
+    /// Records the current outage, and returns it if its report is due. `founds` is true if this
+    /// node is in no incarnation and could found one.
     pub(crate) fn see(
         &mut self,
         outage: Option<Outage>,
@@ -123,7 +126,7 @@ impl OutageWatch {
         None
     }
 
-    /// When it wants to be asked again, if nothing happens until then.
+    /// Returns the time at which `see` must be called again if nothing changes.
     pub(crate) fn due(&self) -> Option<Instant> {
         self.present.map(|(_, _, due)| due)
     }
@@ -143,7 +146,7 @@ mod tests {
         };
         assert_eq!(see(&mut watch, Some(HALF), 0), None);
         assert_eq!(watch.due(), Some(begin + LOST));
-        // It has passed.
+        // The outage ends before it is reported.
         assert_eq!(see(&mut watch, None, 1), None);
         assert_eq!((watch.due(), see(&mut watch, Some(HALF), 2)), (None, None));
         assert_eq!(see(&mut watch, Some(HALF), 4), Some(HALF));
@@ -154,7 +157,7 @@ mod tests {
         watch.recovered();
         assert_eq!(see(&mut watch, Some(HALF), 100), None);
         assert_eq!(see(&mut watch, Some(HALF), 102), Some(HALF));
-        // That is something else.
+        // An outage of another kind is reported separately.
         assert_eq!(see(&mut watch, Some(Outage::NoVoters), 103), None);
         assert_eq!(see(&mut watch, Some(Outage::NoVoters), 113), Some(Outage::NoVoters));
     }

@@ -1,4 +1,4 @@
-//! Which groups this node is in: one member for each, whoever asks for it.
+//! The groups that this node has joined. All handles to a group share one member.
 
 use std::{
     any::Any,
@@ -16,7 +16,7 @@ use super::{
     builder::JoinError,
     config::{Config, GroupConfig},
     grid::Grid,
-    group::{Core, CoreParts, Group, Handle, Shared},
+    group::{Core, CoreParts, Group, MemberHandle, Shared},
     machine::{ErasedMachine, Hosted, StateMachine},
     state::Replica,
     worker::{self, Turn, WorkerParts},
@@ -31,29 +31,29 @@ use crate::{
     tickets::Zones,
 };
 
-/// All handles of a member, of whatever type: a `Handle<M>`, or what collections have.
+/// A type-erased member handle: a `MemberHandle<M>`, or the handle of a collection.
 type AnyHandle = dyn Any + Send + Sync;
 
-/// Makes a machine that has applied nothing, for the next incarnation.
+/// Creates a state machine in its initial state, for the next incarnation.
 pub(crate) type MakeMachine = Box<dyn Fn() -> Box<dyn ErasedMachine> + Send + Sync>;
 
-/// A member that begins: what its handle is made of.
+/// The parts from which the handle of a new member is built.
 pub(crate) struct Begun {
     pub(crate) core: Arc<Core>,
-    /// Dropped with the handle: the member leaves then.
+    /// Makes the member leave when it is dropped with the handle.
     pub(crate) leave: DropGuard,
 }
 
-/// A group that this node is in, until its member has gone.
-struct Joined {
+/// The registry's entry for a group, kept until its member has stopped.
+struct JoinedGroup {
     handle: Weak<AnyHandle>,
     core: Weak<Core>,
-    /// Cancelled when the member has gone, and nothing of it is left.
+    /// Cancelled when the member has stopped and released all its resources.
     gone: CancellationToken,
 }
 
-impl Joined {
-    /// The handle, unless the member is about to go.
+impl JoinedGroup {
+    /// Returns the handle, unless the member is leaving.
     fn handle(&self) -> Option<(Arc<AnyHandle>, Arc<Core>)> {
         let core = self.core.upgrade().filter(|core| !core.is_leaving())?;
         Some((self.handle.upgrade()?, core))
@@ -61,7 +61,7 @@ impl Joined {
 }
 
 pub(super) struct Registry {
-    groups: Mutex<HashMap<GroupId, Joined>>,
+    groups: Mutex<HashMap<GroupId, JoinedGroup>>,
     bonds: Bonds,
     discovery: Discovery,
     tasks: Tasks,
@@ -116,14 +116,14 @@ impl Registry {
         &self.zones
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<GroupId, Joined>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<GroupId, JoinedGroup>> {
         self.groups.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Who leads the groups that this node is in, as far as it knows.
+    /// Returns the known leader of each group that this node is in.
     pub(super) fn leaders(&self) -> BTreeMap<GroupId, PeerId> {
         let groups = self.lock();
-        let leader = |joined: &Joined| joined.core.upgrade()?.seen().borrow().leader;
+        let leader = |joined: &JoinedGroup| joined.core.upgrade()?.seen().borrow().leader;
         groups.iter().filter_map(|(group, joined)| Some((*group, leader(joined)?))).collect()
     }
 
@@ -147,13 +147,13 @@ impl Registry {
                 Box::new(Hosted::again(start.clone(), state.clone()).in_zone(zone))
             });
             let shared = Arc::new(Shared::new(core, published));
-            (Handle { shared, _leave: leave }, make)
+            (MemberHandle { shared, _leave: leave }, make)
         })?;
         Ok(Group::new(handle))
     }
 
-    /// The member's handle, whatever its machine is: that which there is, or the one that `begin`
-    /// makes.
+    /// Returns the existing member's handle, or starts a member with the handle that `begin`
+    /// creates.
     pub(super) fn join_with<H: AsRef<Arc<Core>> + Send + Sync + 'static>(
         &self,
         config: GroupConfig,
@@ -167,7 +167,7 @@ impl Registry {
         let (existing, core) = {
             let mut groups = self.lock();
             groups.retain(|_, joined| !joined.gone.is_cancelled());
-            match groups.get(&id).and_then(Joined::handle) {
+            match groups.get(&id).and_then(JoinedGroup::handle) {
                 Some(existing) => existing,
                 None => {
                     let announced = self.discovery.add_group(id);
@@ -180,7 +180,7 @@ impl Registry {
                     let handle = self.begin(config, begin, turn);
                     let erased: Arc<AnyHandle> = handle.clone();
                     let core = Arc::downgrade((*handle).as_ref());
-                    groups.insert(id, Joined { handle: Arc::downgrade(&erased), core, gone });
+                    groups.insert(id, JoinedGroup { handle: Arc::downgrade(&erased), core, gone });
                     return Ok(handle);
                 }
             }
@@ -225,22 +225,22 @@ impl Registry {
             leave,
             turn,
         });
-        // Whatever is logged there has the name with it.
+        // The span adds the group's name to every log line of the worker.
         let span = tracing::error_span!(spans::GROUP, name = %config.title.name);
         let worker = self.members.track_future(worker.instrument(span));
         self.tasks.spawn_uncancelled("groups.worker", worker);
         Arc::new(handle)
     }
 
-    /// A handle of a member that has ended before it began.
+    /// Creates a handle to an already terminated member. Used when joining fails.
     pub(super) fn ended<M: StateMachine>(&self, config: GroupConfig, machine: M) -> Group<M> {
         Group::new(Arc::new(self.ended_with(config, |Begun { core, leave }| {
             let shared = Arc::new(Shared::new(core, Hosted::new(machine).published()));
-            Handle { shared, _leave: leave }
+            MemberHandle { shared, _leave: leave }
         })))
     }
 
-    /// The same, whatever its machine is.
+    /// Like `ended`, for any type of handle.
     pub(super) fn ended_with<H>(&self, config: GroupConfig, begin: impl FnOnce(Begun) -> H) -> H {
         let tasks = self.tasks.child();
         tasks.cancel();

@@ -1,4 +1,5 @@
-//! How the two halves of `#[group_state]` meet, and what its expansions call.
+//! Support for `#[group_state]`: the traits that link its two expansions, and the functions that
+//! they call.
 
 use std::{future::Future, sync::Arc};
 
@@ -17,7 +18,7 @@ use crate::{
     schema::{DecodeError, EncodeError, Schema},
 };
 
-/// What `#[group_state]` on a type says of it.
+/// Implemented by `#[group_state]` on a type definition.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a group state: the `#[group_state]` of its type definition is missing",
     label = "this type has `#[group_state]` on an `impl` block only",
@@ -50,7 +51,7 @@ pub trait GroupStateStruct: Sized {
     fn schema() -> Arc<Schema>;
 }
 
-/// What `#[group_state]` on an `impl` block makes of its methods.
+/// Implemented by `#[group_state]` on an `impl` block.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` has no commands: the `#[group_state]` of its `impl` block is missing",
     label = "this type has `#[group_state]` on its definition only",
@@ -58,14 +59,14 @@ pub trait GroupStateStruct: Sized {
             commands and queries"
 )]
 pub trait GroupStateImplBlock: StateMachine {
-    /// The group with the methods of the block.
+    /// The generated group handle, which has the methods of the block.
     type Handle;
 
-    /// Makes it of a group that was joined.
+    /// Wraps a joined group in the generated handle.
     fn open(group: Group<Self>) -> Self::Handle;
 }
 
-/// Executes a command; `reply` takes its answer out of the enum of all answers.
+/// Executes a command. `reply` extracts its response from the enum of all responses.
 pub fn command<M: StateMachine, R: 'static>(
     group: &Group<M>,
     command: M::Command,
@@ -79,7 +80,7 @@ pub fn command<M: StateMachine, R: 'static>(
     }
 }
 
-/// Asks a query, linearizably; `answer` takes the answer out of the enum of all answers.
+/// Runs a linearizable query. `answer` extracts its result from the enum of all results.
 pub fn query<M: StateMachine, R: 'static>(
     group: &Group<M>,
     query: M::Query,

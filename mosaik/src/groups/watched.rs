@@ -1,36 +1,36 @@
-//! How far a log is, for those who wait for it.
+//! Tracks the end of a log for the tasks that wait on it.
 
 use std::collections::VecDeque;
 
 use super::index::{Cursor, Index};
 
-/// So many of the places that the log was cut back to are remembered.
+/// The number of log truncations that are remembered. Beyond it, the oldest is forgotten.
 const MAX_CUTS: usize = 16;
 
-/// How far a log is, and to where it was cut back before: who waits for that may look too late to
-/// see it shorter.
+/// The end of a log, and its recent truncations. A waiting task needs those because the log may
+/// have grown again by the time it wakes.
 #[derive(Debug, Default)]
 pub(crate) struct Watched {
     end: Cursor,
-    /// How often it was cut back.
+    /// The number of truncations so far.
     cuts: u64,
-    /// The number and the place of the last cuts, without those that a later one went further
-    /// back than.
+    /// The ordinal and the new end of each recent truncation, except those superseded by a later
+    /// one that went at least as far back.
     lowest: VecDeque<(u64, Index)>,
 }
 
 impl Watched {
-    /// The last command.
+    /// Returns the position of the last command.
     pub(crate) fn end(&self) -> Cursor {
         self.end
     }
 
-    /// How often it was cut back until now.
+    /// Returns the number of truncations so far.
     pub(crate) fn cuts(&self) -> u64 {
         self.cuts
     }
 
-    /// It ends here now. Says whether that is new.
+    /// Sets the end of the log. Returns true if it changed.
     pub(crate) fn set(&mut self, end: Cursor) -> bool {
         if end == self.end {
             return false;
@@ -50,7 +50,7 @@ impl Watched {
         true
     }
 
-    /// Whether it was cut back to before this command since there were so many cuts.
+    /// Returns true if a truncation after the first `cuts` removed the command at `index`.
     pub(crate) fn was_before(&self, index: Index, cuts: u64) -> bool {
         let mut since = self.lowest.iter().filter(|(number, _)| *number > cuts);
         since.any(|(_, lowest)| *lowest < index)
@@ -77,7 +77,7 @@ mod tests {
         assert!(log.set(at(2, 7)) && log.set(at(3, 20)));
         assert!(log.was_before(before.0, before.1));
         assert!(!log.was_before(Index(7), before.1));
-        // Who asks from now on knows nothing of it.
+        // A waiter that starts now does not see the earlier truncation.
         assert!(!log.was_before(log.end().index(), log.cuts()));
     }
 

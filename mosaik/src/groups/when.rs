@@ -1,4 +1,4 @@
-//! What of a group's life can be awaited.
+//! Futures that wait for conditions of a group.
 
 use std::{fmt, future::Future, sync::Arc};
 
@@ -12,7 +12,7 @@ use super::{
 };
 use crate::id::PeerId;
 
-/// What of a group's life can be awaited. All futures are cancel safe.
+/// The conditions of a group that can be awaited. All futures are cancel safe.
 ///
 /// Once the group has ended on this node there is no leader, and it is offline: `offline` and
 /// `is_follower` resolve then, the others wait for ever.
@@ -24,13 +24,13 @@ impl When {
         Self(core)
     }
 
-    /// Resolves when there is a leader, with it; at once if there is one.
+    /// Resolves with the leader when there is one; at once if there already is.
     pub fn leader_elected(&self) -> impl Future<Output = PeerId> + Send + Sync + 'static + use<> {
         self.find(|seen| seen.leader)
     }
 
-    /// Resolves when somebody leads who does not at the time of this call, with the new leader.
-    /// Times without a leader do not count.
+    /// Resolves with the new leader when it differs from the leader at the time of this call.
+    /// Periods without a leader are ignored.
     pub fn leader_changed(&self) -> impl Future<Output = PeerId> + Send + Sync + 'static + use<> {
         let before = self.0.seen().borrow().leader;
         self.find(move |seen| seen.leader.filter(|leader| Some(*leader) != before))
@@ -49,29 +49,30 @@ impl When {
         self.leader_is(self.0.local())
     }
 
-    /// Resolves when this node does not lead, whoever else does or nobody; at once if it is so.
+    /// Resolves when this node is not the leader, even if there is none; at once if that is already
+    /// so.
     pub fn is_follower(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
         let local = self.0.local();
         self.find(move |seen| (seen.leader != Some(local)).then_some(()))
     }
 
-    /// Resolves when the group takes commands from this member: it is a part of it, and knows its
-    /// leader. At once if it is so.
+    /// Resolves when the group accepts commands from this member, which is then part of it and
+    /// knows the leader; at once if that is already so.
     pub fn online(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
         self.find(|seen| seen.online.then_some(()))
     }
 
-    /// Resolves when the group takes no commands from this member; at once if it is so.
+    /// Resolves when the group accepts no commands from this member; at once if that is already so.
     pub fn offline(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
         self.find(|seen| (!seen.online).then_some(()))
     }
 
-    /// The end of this member's log.
+    /// Watches the end of this member's log.
     pub fn log(&self) -> CursorWatcher<Cursor> {
         CursorWatcher::new(self.0.logged_watch().subscribe(), |cursor| cursor)
     }
 
-    /// The last command that is committed and applied here.
+    /// Watches the index of the last command that is committed and applied here.
     pub fn committed(&self) -> CursorWatcher<Index> {
         CursorWatcher::new(self.0.applied_watch().subscribe(), |cursor| cursor.index())
     }
@@ -101,8 +102,8 @@ impl fmt::Debug for When {
     }
 }
 
-/// How far a log is, as it changes. Its futures wait for ever once the group has ended on this node.
-/// All are cancel safe.
+/// Watches a log position. Its futures are cancel safe, and wait for ever once the group has ended
+/// on this node.
 #[derive(Clone)]
 pub struct CursorWatcher<T> {
     watched: watch::Receiver<Watched>,
@@ -119,20 +120,20 @@ impl<T: Send + 'static> CursorWatcher<T> {
         self.next(|before, now| now.end() != before.end)
     }
 
-    /// Resolves when there are more commands than at the time of this call, with the position then.
+    /// Resolves with the new position when the index is higher than at the time of this call.
     pub fn advanced(&self) -> impl Future<Output = T> + Send + Sync + 'static + use<T> {
         self.next(|before, now| now.end().index() > before.end.index())
     }
 
-    /// Resolves when commands are gone that were there at the time of this call, with the position
-    /// then: another leader has replaced what was not committed, or the member has joined another
-    /// incarnation. There may be more commands by then than before.
+    /// Resolves with the current position when commands that were present at the time of this call
+    /// have been removed: a new leader has overwritten uncommitted entries, or the member has
+    /// joined another incarnation. The log may by then be longer than before.
     pub fn reverted(&self) -> impl Future<Output = T> + Send + Sync + 'static + use<T> {
         self.next(|before, now| now.was_before(before.end.index(), before.cuts))
     }
 
-    /// Resolves when the position is at this index (of a range its end) or beyond it, with the
-    /// position then; at once if it is there.
+    /// Resolves with the current position when it is at or beyond this index, or the end of this
+    /// range; at once if it already is.
     pub fn reaches<I: Into<Position>>(
         &self,
         index: I,
@@ -144,19 +145,19 @@ impl<T: Send + 'static> CursorWatcher<T> {
 
     fn next(
         &self,
-        is_it: fn(&Before, &Watched) -> bool,
+        is_it: fn(&LogBaseline, &Watched) -> bool,
     ) -> impl Future<Output = T> + Send + Sync + 'static + use<T> {
         let (watched, show) = (self.watched.clone(), self.show);
         let before = {
             let watched = watched.borrow();
-            Before { end: watched.end(), cuts: watched.cuts() }
+            LogBaseline { end: watched.end(), cuts: watched.cuts() }
         };
         async move { show(wait(watched, move |now| is_it(&before, now)).await) }
     }
 }
 
-/// What there was at the time of a call.
-struct Before {
+/// The log's end and truncation count at the start of a wait.
+struct LogBaseline {
     end: Cursor,
     cuts: u64,
 }
@@ -181,7 +182,7 @@ impl<T> fmt::Debug for CursorWatcher<T> {
     }
 }
 
-/// A place in a log that can be waited for: an index, or the end of a range of them.
+/// A log position that can be awaited: an index, or the end of a range of indices.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position(Index);
 

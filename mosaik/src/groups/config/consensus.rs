@@ -1,21 +1,22 @@
-//! The times of consensus.
+//! Consensus intervals and timeouts.
 
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// The longest of the times that are no part of an election: a year.
+/// The upper limit of the durations other than heartbeat and election timing: a year. Validation
+/// refuses longer ones.
 const LONGEST: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
-/// The times of a group's consensus.
+/// The intervals and timeouts of a group's consensus.
 ///
-/// The members of a group need not have the same. `heartbeat_interval`, `election_timeout` and
-/// `election_timeout_jitter` are those of the member that founded the group: who joins takes them
-/// from the leader, whatever it is configured with itself. All other times are each member's own.
+/// Members may have different values. `heartbeat_interval`, `election_timeout` and
+/// `election_timeout_jitter` come from the founder: a joining member adopts them from the leader
+/// and ignores its own. All other values apply to each member separately.
 ///
-/// A leader that fell silent is replaced `election_timeout + election_timeout_jitter` (the lease,
-/// within which nobody else can be elected) plus a random time between `election_timeout` and the
-/// same sum later.
+/// A silent leader is replaced after its lease plus a random delay. The lease, during which no
+/// other member can be elected, is `election_timeout + election_timeout_jitter`. The delay lies
+/// between `election_timeout` and the lease.
 ///
 /// ```
 /// use std::time::Duration;
@@ -31,30 +32,33 @@ const LONGEST: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ConsensusConfig {
-    /// How often a leader that has nothing else to say shows that it is there. Default 200 ms.
+    /// The interval between a leader's heartbeats. A node sends each peer one heartbeat for all
+    /// groups that it leads with the same interval. Default 200 ms.
     pub heartbeat_interval: Duration,
-    /// Accepted for compatibility and without effect: heartbeats of all groups between two nodes
-    /// share frames, and are not spread. Default zero.
+    /// Accepted for compatibility and without effect: the groups of two nodes share their
+    /// heartbeats, which have no jitter. Default zero.
     pub heartbeat_jitter: Duration,
-    /// Accepted for compatibility and without effect: how long a silent leader is followed is
-    /// said by `election_timeout`. Default 3.
+    /// Accepted for compatibility and without effect: `election_timeout` determines when a silent
+    /// leader is replaced. Default 3.
     pub max_missed_heartbeats: u32,
     /// The shortest time for which a member waits for a leader before it stands for election.
     /// Default 600 ms.
     pub election_timeout: Duration,
-    /// How much longer than that it may wait, at random. Default 300 ms.
+    /// The maximum random delay added to `election_timeout`. Default 300 ms.
     pub election_timeout_jitter: Duration,
-    /// How long a member that finds nobody waits for others before it founds the group. It founds
-    /// earlier once every node that announces the group has answered. Default 1 s.
+    /// The time that a node looks for other members before it founds the group. It founds earlier
+    /// once every node that announces the group has responded. Default 1 s.
     pub bootstrap_delay: Duration,
-    /// How long a command may wait for its answer, and for a leader. Default 2 s.
+    /// The time that a command may wait for a leader and for its response. It then fails with
+    /// `CommandError::Offline`, `Timeout` or `Lagging`. Default 2 s.
     pub forward_timeout: Duration,
-    /// How long a strong query may wait for its answer, and for a leader. Default 2 s.
+    /// The time that a strong query may wait for a leader and for its result. It then fails with
+    /// `QueryError::Offline`. Default 2 s.
     pub query_timeout: Duration,
-    /// How long a new member must be there and up to date before it may vote. Doubles each time
-    /// that the same node was evicted, up to 10 minutes. Default 2 s.
+    /// The time that a new member must be reachable and up to date before it becomes a voter.
+    /// Doubles with each eviction of the same node, up to 10 minutes. Default 2 s.
     pub stabilization: Duration,
-    /// How long a voter may be silent before it is removed, if the rest still is a quorum.
+    /// The time after which a silent voter is removed, if the remaining voters form a quorum.
     /// Default 10 s.
     pub evict_after: Duration,
 }
@@ -82,8 +86,8 @@ impl ConsensusConfig {
         ConsensusConfigBuilder::default()
     }
 
-    /// For one LAN, and for tests: a heartbeat every 50 ms, elections after 150 to 300 ms, founding
-    /// after 100 ms, answers within 1 s.
+    /// The profile for one LAN and for tests: a heartbeat every 50 ms, elections after 150 to
+    /// 300 ms, founding after 100 ms, and a timeout of 1 s for commands and queries.
     #[must_use]
     pub fn fast() -> Self {
         Self {
@@ -98,8 +102,8 @@ impl ConsensusConfig {
         }
     }
 
-    /// For members far apart: a heartbeat every 500 ms, elections after 1.0 to 1.5 s, founding after
-    /// 1 s, answers within 5 s.
+    /// The profile for distant members: a heartbeat every 500 ms, elections after 1.0 to 1.5 s,
+    /// founding after 1 s, and a timeout of 5 s for commands and queries.
     #[must_use]
     pub fn wan() -> Self {
         Self {
@@ -112,16 +116,15 @@ impl ConsensusConfig {
         }
     }
 
-    /// For members whose messages take so long to get to each other and back; the longest such time
-    /// of the group, not the average. Every time grows with it, and none is shorter than those of
-    /// [`ConsensusConfig::fast`]:
+    /// Returns a profile scaled to a round-trip time. Pass the longest one between any two members,
+    /// not the average. No value is shorter than in [`ConsensusConfig::fast`]:
     ///
     /// | | |
     /// | --- | --- |
     /// | a heartbeat | every round trip |
     /// | elections | after 3 to 4.5 round trips |
     /// | founding | after 4 |
-    /// | answers | within 10 |
+    /// | commands and queries | time out after 10 |
     ///
     /// ```
     /// use std::time::Duration;
@@ -132,7 +135,7 @@ impl ConsensusConfig {
     /// ```
     #[must_use]
     pub fn for_round_trip(round_trip: Duration) -> Self {
-        // Elections may take an hour.
+        // Keeps the lease below its limit of an hour.
         let round_trip = round_trip.min(Duration::from_secs(600));
         let fast = Self::fast();
         Self {
@@ -148,12 +151,13 @@ impl ConsensusConfig {
         }
     }
 
-    /// For how long after its last acknowledgement by a quorum a leader may lead.
+    /// Returns the lease: the time that a leader may lead after a quorum last acknowledged it.
     pub(crate) fn lease(&self) -> Duration {
         self.election_timeout.saturating_add(self.election_timeout_jitter)
     }
 
-    /// Whether the times make sense together; one that was not built was never asked.
+    /// Validates the values. Also called on joining, since the fields can be set without the
+    /// builder.
     pub(crate) fn check(&self) -> Result<(), ConsensusConfigBuilderError> {
         let refuse = |text: &str| Err(ConsensusConfigBuilderError::ValidationError(text.into()));
         if self.heartbeat_interval < Duration::from_millis(10) {
@@ -190,11 +194,11 @@ impl ConsensusConfig {
 #[must_use]
 pub struct ConsensusConfigBuilder(ConsensusConfig);
 
-/// Times that make no sense together. Nothing was started.
+/// An invalid consensus configuration. Nothing was started.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConsensusConfigBuilderError {
-    /// A field without a default was not set. No field of this crate is such at present.
+    /// A required field was not set. Currently every field has a default.
     #[error("{0} is not set")]
     UninitializedField(&'static str),
     /// A value is outside its range; the text says which, and what is allowed.
@@ -263,10 +267,10 @@ impl ConsensusConfigBuilder {
         self
     }
 
-    /// Checks that the times make sense together.
+    /// Validates and returns the configuration.
     ///
     /// # Errors
-    /// [`ConsensusConfigBuilderError::ValidationError`] says which do not:
+    /// [`ConsensusConfigBuilderError::ValidationError`] if one of these rules is broken:
     /// - `heartbeat_interval` is at least 10 ms, and shorter than `election_timeout`;
     /// - `election_timeout_jitter` is at least 1 ms, and at most an hour together with
     ///   `election_timeout`;

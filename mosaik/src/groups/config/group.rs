@@ -1,4 +1,4 @@
-//! What one group was joined with.
+//! The configuration of one joined group.
 
 use std::{fmt, sync::Arc};
 
@@ -11,7 +11,8 @@ use crate::{
     tickets::TicketValidator,
 };
 
-/// What a group was joined with. See [`Group::config`](crate::groups::Group::config).
+/// The configuration that a group was joined with. See
+/// [`Group::config`](crate::groups::Group::config).
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct GroupConfig {
@@ -33,61 +34,61 @@ pub struct GroupConfig {
 }
 
 impl GroupConfig {
-    /// The group: its key and its machine's name.
+    /// Returns the group id, which derives from the key and the state machine's signature.
     #[must_use]
     pub fn group_id(&self) -> &GroupId {
         &self.id
     }
 
-    /// What its members share.
+    /// Returns the secret key that the members share.
     #[must_use]
     pub fn key(&self) -> &GroupKey {
         &self.key
     }
 
-    /// The times of consensus.
+    /// Returns the consensus intervals and timeouts.
     #[must_use]
     pub fn consensus(&self) -> &ConsensusConfig {
         &self.consensus
     }
 
-    /// How many members it takes to decide.
+    /// Returns the quorum mode.
     #[must_use]
     pub fn quorum(&self) -> Quorum {
         self.quorum
     }
 
-    /// What happens to two incarnations that meet.
+    /// Returns the rule for two incarnations that discover each other.
     #[must_use]
     pub fn on_rivals(&self) -> OnRivals {
         self.on_rivals
     }
 
-    /// Where this member keeps its log.
+    /// Returns the storage for this member's log.
     #[must_use]
     pub fn storage(&self) -> Storage {
         self.storage
     }
 
-    /// The most members that vote.
+    /// Returns the maximum number of voters.
     #[must_use]
     pub fn max_voters(&self) -> usize {
         self.max_voters
     }
 
-    /// After how many commands a snapshot is taken.
+    /// Returns the number of commands between snapshots.
     #[must_use]
     pub fn snapshot_every(&self) -> u64 {
         self.snapshot_every
     }
 
-    /// What the tickets of a member must pass: all of them.
+    /// Returns the ticket validators. A member must pass all of them.
     #[must_use]
     pub fn auth(&self) -> &[Arc<dyn TicketValidator>] {
         &self.validators
     }
 
-    /// Whether a peer may be a member, by the tickets that are here.
+    /// Returns true if the peer's locally available tickets pass all validators.
     #[must_use]
     pub fn authorize_peer(&self, peer: &SignedPeerEntry) -> bool {
         let entry: &PeerEntry = peer;

@@ -1,8 +1,8 @@
-//! Commands: from values to a call in the queue, and from its outcome to responses.
+//! Encodes and queues commands, and turns their outcomes into responses or errors.
 
 use std::sync::Arc;
 
-use super::{Group, Made, Shared, Unmade, Unsettled};
+use super::{Group, Shared, StartedCall, Unmade, Unsettled};
 use crate::{
     groups::{
         calls::{Call, Kind, Pending, Settled},
@@ -16,13 +16,14 @@ use crate::{
 };
 
 impl<M: StateMachine> Group<M> {
-    /// Has the group apply a command, and waits until it was applied here: whoever reads this
-    /// member's state after that sees it.
+    /// Executes a command and waits until this member has applied it, so later local reads see its
+    /// effect.
     ///
-    /// The command is taken when this is called, and the commands of one node are applied in the
-    /// order of the calls; beyond 65,536 calls or 256 MiB that are not answered, it is taken when
-    /// there is room for it and the future is polled. Each is applied once, whatever becomes of leaders and connections on the
-    /// way. Dropping the future gives up on the answer, not on the command.
+    /// The command is queued when this method is called, and the commands of one node are applied
+    /// in call order. If 65,536 calls or 256 MiB already await responses, it is queued only when
+    /// there is capacity and the future is polled. Each command is applied once, even if leaders or
+    /// connections fail. Dropping the future discards the response but does not cancel a queued
+    /// command.
     ///
     /// # Errors
     /// See [`CommandError`], which says for each case whether the command was applied.
@@ -44,12 +45,12 @@ impl<M: StateMachine> Group<M> {
         }
     }
 
-    /// Has the group apply commands together: one after the other with nothing in between, or none
-    /// of them. At most 65,536, and 8 MiB when they are encoded. Otherwise as [`Group::execute`].
+    /// Executes a batch of commands atomically: all in order with nothing in between, or none. A
+    /// batch holds at most 65,536 commands and 8 MiB encoded. Otherwise like [`Group::execute`].
     ///
     /// # Errors
-    /// [`CommandError::NoCommands`] if there are none, [`CommandError::TooMany`] or
-    /// [`CommandError::TooLarge`] if they are more than that; for the rest see [`CommandError`].
+    /// [`CommandError::NoCommands`] if the batch is empty, [`CommandError::TooMany`] or
+    /// [`CommandError::TooLarge`] if it exceeds a limit; for the rest see [`CommandError`].
     pub fn execute_many<I>(
         &self,
         commands: I,
@@ -71,11 +72,10 @@ impl<M: StateMachine> Group<M> {
         }
     }
 
-    /// Hands a command to the group, and waits only until the leader has appended it to its log: it
-    /// will be applied unless that leader is lost first. It is sent again then, and may get another
-    /// index.
+    /// Submits a command and waits only until the leader has appended it to its log. If that leader
+    /// is lost before the commit, the command is sent again and may get another index.
     ///
-    /// It is taken, and dropped, as that of [`Group::execute`].
+    /// Queueing and cancellation work as in [`Group::execute`].
     ///
     /// # Errors
     /// See [`CommandError`].
@@ -88,8 +88,7 @@ impl<M: StateMachine> Group<M> {
         async move { shared.fed(made, 1, || vec![command]).await }
     }
 
-    /// Hands commands to the group that are applied together, as [`Group::feed`] does with one; no
-    /// more than [`Group::execute_many`] takes.
+    /// Like [`Group::feed`], for an atomic batch with the limits of [`Group::execute_many`].
     ///
     /// # Errors
     /// [`CommandError::NoCommands`] if there are none, [`CommandError::TooMany`] or
@@ -113,7 +112,7 @@ impl<M: StateMachine> Group<M> {
 }
 
 impl<M: StateMachine> Shared<M> {
-    /// Encodes or decodes for the other members.
+    /// Runs an encoding or decoding step in the group's trust zone.
     fn within_zone<R>(&self, run: impl FnOnce() -> R) -> R {
         sealed::within(self.core().config().zone, run)
     }
@@ -130,22 +129,23 @@ impl<M: StateMachine> Shared<M> {
         Ok(CommittedMany::new(index, responses))
     }
 
-    fn make_one(&self, command: &M::Command, kind: Kind) -> Result<Made, Unmade> {
+    fn make_one(&self, command: &M::Command, kind: Kind) -> Result<StartedCall, Unmade> {
         let command = self.within_zone(|| schema::encode_sent(command));
         let command = command.map_err(Unmade::Encoding)?;
         self.core().make(Call::One(command), kind)
     }
 
-    fn make_many(&self, commands: &[M::Command], kind: Kind) -> Result<Made, Unmade> {
+    fn make_many(&self, commands: &[M::Command], kind: Kind) -> Result<StartedCall, Unmade> {
         let encode = || commands.iter().map(schema::encode_sent).collect();
         let commands: Result<Vec<_>, _> = self.within_zone(encode);
         self.core().make(Call::Many(commands.map_err(Unmade::Encoding)?), kind)
     }
 
-    /// Waits until a call is settled. `commands` gives back what it consists of.
+    /// Waits for the outcome of a call. `commands` returns its commands, for the errors that carry
+    /// them.
     async fn settled<C: FnOnce() -> Vec<M::Command>>(
         &self,
-        made: Result<Made, Unmade>,
+        made: Result<StartedCall, Unmade>,
         kind: Kind,
         commands: C,
     ) -> Result<(u64, Settled, C), CommandError<M>> {
@@ -170,7 +170,7 @@ impl<M: StateMachine> Shared<M> {
 
     async fn done(
         self: &Arc<Self>,
-        made: Result<Made, Unmade>,
+        made: Result<StartedCall, Unmade>,
         count: usize,
         commands: impl FnOnce() -> Vec<M::Command>,
     ) -> Result<(Index, Reply), CommandError<M>> {
@@ -183,7 +183,7 @@ impl<M: StateMachine> Shared<M> {
 
     async fn fed(
         self: &Arc<Self>,
-        made: Result<Made, Unmade>,
+        made: Result<StartedCall, Unmade>,
         count: usize,
         commands: impl FnOnce() -> Vec<M::Command>,
     ) -> Result<Index, CommandError<M>> {
@@ -212,14 +212,15 @@ impl<M: StateMachine> Shared<M> {
             }
             Settled::Rejected { index } => CommandError::Rejected { index },
             Settled::Lost => CommandError::Lost,
-            // An outcome of the other kind of call: it was applied, and what it said is not known.
+            // `Applied` and `Appended` get here only for the other kind of call; the response is
+            // unknown.
             Settled::Undecodable { index }
             | Settled::Applied { index, .. }
             | Settled::Appended { index } => CommandError::Undecodable { index },
         }
     }
 
-    /// Waits again for a call that took too long.
+    /// Resumes waiting for a call that timed out.
     pub(crate) async fn resume(
         self: Arc<Self>,
         id: u64,
@@ -238,8 +239,8 @@ impl<M: StateMachine> Shared<M> {
     }
 }
 
-/// Whether a response is the one that was answered. The members cannot check that: all must come to
-/// the same result.
+/// Returns true if the response survives an encoding round trip. The caller checks this, because
+/// applying a command must give the same result on all members.
 fn is_sound<R: Response>(response: &R) -> bool {
     schema::check_sent(response).is_ok()
 }

@@ -1,4 +1,4 @@
-//! What an operator asks of a group by hand.
+//! Operator requests to a group, and work that runs only on the leader.
 
 use super::{Group, Operation};
 use crate::{
@@ -10,65 +10,66 @@ use crate::{
     id::PeerId,
 };
 
-/// What is left of a token for the term, beside the milliseconds since 1970 until after 2100: with
-/// an election each second it lasts for 48 days.
+/// The bits of a fencing token that hold the term: enough for an election each second for 48 days,
+/// after which the value saturates. The other bits hold milliseconds since 1970 until after 2100.
 const TERM_BITS: u32 = 22;
 
 impl<M: StateMachine> Group<M> {
-    /// Hands leadership to whichever voter is fit for it, and returns when another leads. A leader
-    /// that was elected a moment ago first waits for answers of the others, at most for a lease
-    /// (`election_timeout` and its jitter).
+    /// Transfers leadership to any suitable voter, and returns when another member leads. A newly
+    /// elected leader first waits for responses from the others, at most for a lease
+    /// (`election_timeout` plus its jitter).
     ///
-    /// Dropping the future does not take back what was asked.
+    /// Dropping the future does not cancel the request.
     ///
     /// # Errors
     /// [`Error::NotLeader`] if this node does not lead, [`Error::Unsuitable`] if no other voter has
-    /// answered lately, [`Error::Timeout`] if nobody took over, or members are just being changed,
-    /// [`Error::GroupTerminated`] if the group has ended on this node.
+    /// responded recently, [`Error::Timeout`] if no voter took over or a membership change is in
+    /// progress, [`Error::GroupTerminated`] if the group has ended on this node.
     pub async fn step_down(&self) -> Result<(), Error> {
         self.core().operate(Operation::StepDown).await
     }
 
-    /// Hands leadership to this voter, and returns when it leads. A leader that was elected a moment
-    /// ago first waits for the voter's answer, at most for a lease.
+    /// Transfers leadership to this voter, and returns when it leads. A newly elected leader first
+    /// waits for a response from the voter, at most for a lease.
     ///
-    /// Dropping the future does not take back what was asked.
+    /// Dropping the future does not cancel the request.
     ///
     /// # Errors
-    /// [`Error::NotLeader`] if this node does not lead, [`Error::Unsuitable`] if the peer is no
-    /// voter or has not answered lately, [`Error::Timeout`] if it did not take over, or members are
-    /// just being changed, [`Error::GroupTerminated`] if the group has ended on this node.
+    /// [`Error::NotLeader`] if this node does not lead, [`Error::Unsuitable`] if the peer is not a
+    /// voter or has not responded recently, [`Error::Timeout`] if it did not take over or a
+    /// membership change is in progress, [`Error::GroupTerminated`] if the group has ended on this
+    /// node.
     pub async fn transfer_to(&self, peer: PeerId) -> Result<(), Error> {
         self.core().operate(Operation::TransferTo(peer)).await
     }
 
-    /// Takes a member out of the group, and returns when the group has agreed on it. A node that is
-    /// still there comes back as a new member; what keeps it out is a ticket that ends.
+    /// Removes a member from the group, and returns when the change is committed. A node that is
+    /// still running rejoins as a new member, unless it no longer has a required ticket.
     ///
-    /// A `Strict(n)` group never has fewer than `n` voters. If it would, the member is *barred*, and
-    /// this returns as well: the members part with it, nobody waits for its vote, and the next
-    /// member that has caught up takes its place
-    /// ([`GroupEvent::VoterBarred`](crate::groups::GroupEvent::VoterBarred)). Until then its node is
-    /// offline, and the others have one voter less to lose; if they lose their leader, they ask it
-    /// again.
+    /// A `Strict(n)` group never has fewer than `n` voters. If the eviction would leave fewer, the
+    /// member is *barred* and the call still succeeds: the others close their bonds with it and do
+    /// not wait for its vote, and the next member that catches up replaces it
+    /// ([`GroupEvent::VoterBarred`](crate::groups::GroupEvent::VoterBarred)). Until then the barred
+    /// member is offline and the group tolerates one failure fewer. If the others lose their
+    /// leader, they ask for its vote again.
     ///
-    /// Whoever leads next goes on with it. Dropping the future does not take back what was asked, and
-    /// after [`Error::Timeout`] it may be done yet.
+    /// A new leader continues the eviction. Dropping the future does not cancel the request, and it
+    /// may still complete after [`Error::Timeout`].
     ///
     /// # Errors
-    /// [`Error::NotLeader`] if this node does not lead, [`Error::Unsuitable`] if the peer is no
-    /// member, or if the rest would be no quorum for as long as `forward_timeout`: it is taken out
-    /// as soon as the rest is one. [`Error::Timeout`] if the group has not agreed on it within
-    /// `forward_timeout`, [`Error::GroupTerminated`] if the group has ended on this node.
+    /// [`Error::NotLeader`] if this node does not lead. [`Error::Unsuitable`] if the peer is not a
+    /// member, or if the remaining voters do not form a quorum within `forward_timeout`; the peer
+    /// is then removed as soon as they do. [`Error::Timeout`] if the change is not committed within
+    /// `forward_timeout`. [`Error::GroupTerminated`] if the group has ended on this node.
     pub async fn evict(&self, peer: PeerId) -> Result<(), Error> {
         self.core().operate(Operation::Evict(peer)).await
     }
 
-    /// Does nothing: each member skips a command that panics by itself.
+    /// Does nothing: each member automatically skips a command that panics.
     ///
     /// # Errors
-    /// Always: [`Error::GroupTerminated`] if the group has ended on this node, [`Error::NotLeader`] if
-    /// this node does not lead, else [`Error::Unsuitable`].
+    /// Always: [`Error::GroupTerminated`] if the group has ended on this node, [`Error::NotLeader`]
+    /// if this node does not lead, else [`Error::Unsuitable`].
     #[deprecated(note = "a command that panics is skipped at once: see `CommandError::Panicked`")]
     pub async fn skip(&self, _index: Index) -> Result<(), Error> {
         Err(match self.is_leader() {
@@ -78,30 +79,29 @@ impl<M: StateMachine> Group<M> {
         })
     }
 
-    /// Leaves the group: hands leadership on, and tells the leader that this member does not come
-    /// back. All handles of the member are of no use after that: a new one is got by joining again,
-    /// as a new member.
+    /// Leaves the group: transfers leadership, and notifies the leader that this member will not
+    /// return. This terminates all handles of the member. Joining again creates a new member.
     ///
-    /// Dropping the future does not keep the node in the group, unless it is dropped at once, while
-    /// 16 operations are waiting.
+    /// Dropping the future cancels the request only if it is not queued yet: before the first poll,
+    /// or while 16 other operations are waiting.
     ///
     /// # Errors
-    /// [`Error::Timeout`] if there are other members, none of whom has heard it in time, so that
-    /// they find out by silence; the node has left all the same. [`Error::GroupTerminated`] if the
-    /// group had ended on this node before.
+    /// [`Error::Timeout`] if there are other members and none acknowledged in time. The node has
+    /// still left, and they detect that by timeout. [`Error::GroupTerminated`] if the group had
+    /// already ended on this node.
     pub async fn leave(&self) -> Result<(), Error> {
         self.core().operate(Operation::Leave).await
     }
 
     /// Runs `work` while this node leads, on one node of the group at a time.
     ///
-    /// Waits until this node leads, then runs the future that `work` makes of a token, and drops it
-    /// when leadership is lost. Returns what it returns; if leadership was lost before, it begins
-    /// anew when this node leads again. `None` if the group has ended on this node.
+    /// Waits until this node leads, then calls `work` with a fencing token and returns the output
+    /// of its future. If leadership is lost first, drops that future and calls `work` again when
+    /// this node next leads. Returns `None` if the group has ended on this node.
     ///
-    /// A leader that is cut off notices it only after a lease (`election_timeout` and its jitter),
-    /// and what it has sent may arrive later still. Hand the token to the outside systems
-    /// that the work touches: they refuse one that is smaller than the largest that they have seen.
+    /// A leader that is cut off notices only after a lease (`election_timeout` plus its jitter),
+    /// and its messages may arrive later still. Pass the token to the external systems that the
+    /// work touches, and have them refuse a token smaller than the largest they have seen.
     ///
     /// Dropping the future drops that of `work`.
     pub async fn while_leader<F, Fut>(&self, mut work: F) -> Option<Fut::Output>
@@ -128,11 +128,11 @@ impl<M: StateMachine> Group<M> {
     }
 }
 
-/// Says in whose time something was done: that of a later leader is larger.
+/// Identifies a period of leadership. A later leader has a larger token.
 ///
-/// That holds for a group that is founded anew as well, because all its members were gone: the token
-/// begins with the date at which it was founded, by the clock of whoever did. It does not hold when
-/// two parts of an elastic group meet and the older one wins; where outside systems depend on the
+/// This also holds when a group is founded anew after losing all its members, because the token
+/// starts with the founding time by the founder's clock. It does not hold when two incarnations of
+/// an elastic group discover each other and the older one wins. If external systems depend on the
 /// token, use [`Quorum::Strict`](crate::groups::Quorum::Strict).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FencingToken(u64);

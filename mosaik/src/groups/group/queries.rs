@@ -1,4 +1,4 @@
-//! Queries: what the state says, here or as the group agrees upon it.
+//! Weak and linearizable reads of a group's state.
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,36 +17,36 @@ use crate::{
     watching::{Watching, changes},
 };
 
-/// The pause before a member that was not there is asked again.
+/// The delay before a strong query is retried after the member's state was reset.
 const AGAIN: Duration = Duration::from_millis(10);
 
-/// A query that was made.
-enum Made<M: StateMachine> {
+/// The progress of a query when [`Group::query`] returns its future.
+enum QueryProgress<M: StateMachine> {
     Answered(Result<QueryResultAt<M>, QueryError<M>>),
-    /// To be answered when this member has caught up.
+    /// A strong query, which runs once this member has caught up.
     Waiting(M::Query, SyncFuture<Option<QueryResultAt<M>>>),
 }
 
 impl<M: StateMachine> Group<M> {
-    /// Asks this member's state.
+    /// Runs a query on this member's state.
     ///
-    /// With [`Consistency::Weak`] the answer is what this member knows when this is called, without
-    /// asking anybody.
+    /// With [`Consistency::Weak`] the query reads the local state when this method is called,
+    /// without contacting other members.
     ///
-    /// With [`Consistency::Strong`] it reflects every command that was answered anywhere before the
-    /// future was first polled: the leader confirms to a quorum that it leads, and this member
-    /// answers once it has applied as much as the leader had. Queries that are asked at the same
-    /// time share that.
+    /// With [`Consistency::Strong`] the result reflects every command that was acknowledged on any
+    /// member before the future was first polled: the leader confirms its leadership with a quorum,
+    /// and this member runs the query once it has caught up with the leader. Concurrent queries
+    /// share one confirmation.
     ///
-    /// While the state machine answers, no command is applied on this member, and while up to 64
-    /// commands are applied, or those of one call, no query is answered. A query that itself asks
-    /// the group, by a handle, may wait for itself for ever.
+    /// Queries and commands exclude each other on a member. A query waits while up to 64 commands,
+    /// or one batch, are applied, and while the state is rebuilt after a command has panicked. A
+    /// query that itself calls the group through a handle may deadlock.
     ///
     /// Cancel safe: a query changes nothing.
     ///
     /// # Errors
-    /// - [`QueryError::Offline`] if it is strong, and within `query_timeout` no leader could confirm
-    ///   it, or this member did not get that far.
+    /// - [`QueryError::Offline`] if the query is strong and, within `query_timeout`, no leader
+    ///   confirmed it or this member did not catch up.
     /// - [`QueryError::GroupTerminated`] if the group has ended on this node, or was never joined.
     pub fn query(
         &self,
@@ -56,17 +56,17 @@ impl<M: StateMachine> Group<M> {
     {
         let shared = self.shared().clone();
         let made = match consistency {
-            _ if shared.has_ended() => Made::Answered(Err(QueryError::GroupTerminated)),
-            Consistency::Weak => Made::Answered(Ok(shared.answer(query))),
+            _ if shared.has_ended() => QueryProgress::Answered(Err(QueryError::GroupTerminated)),
+            Consistency::Weak => QueryProgress::Answered(Ok(shared.answer(query))),
             Consistency::Strong => {
                 let answered = strong(shared.clone(), query.clone());
-                Made::Waiting(query, SyncFuture::new(answered))
+                QueryProgress::Waiting(query, SyncFuture::new(answered))
             }
         };
         async move {
             let (query, answered) = match made {
-                Made::Answered(answer) => return answer,
-                Made::Waiting(query, answered) => (query, answered),
+                QueryProgress::Answered(answer) => return answer,
+                QueryProgress::Waiting(query, answered) => (query, answered),
             };
             if let Some(answer) = answered.await {
                 return Ok(answer);
@@ -78,18 +78,20 @@ impl<M: StateMachine> Group<M> {
         }
     }
 
-    /// Looks at this member's state, as [`Consistency::Weak`] queries do. Once the group has ended
-    /// on this node it is the state as it was last; if it was never joined, that to begin with.
+    /// Reads this member's state, like a [`Consistency::Weak`] query. Once the group has ended on
+    /// this node it shows the last state; if the group was never joined, the initial state. After a
+    /// command has panicked, it blocks until the state is rebuilt.
     ///
-    /// No command is applied here while `read` runs: it should be quick. And it must not ask the
-    /// group itself, by `read` or [`query`](Group::query): if commands are to be applied meanwhile,
-    /// those wait for the outer one, and the inner one for them.
+    /// The closure should be quick, because this member applies no command while it runs. It must
+    /// not call `read` or [`query`](Group::query) on the group: pending commands would wait for the
+    /// outer call, and the inner call for them, which deadlocks.
     pub fn read<R>(&self, read: impl FnOnce(&M) -> R) -> R {
         self.shared().published().read(|state, _| read(state))
     }
 
-    /// A stream of the closure's result on this member's state: the present one, then each new one. The
-    /// closure is called when the stream is polled, as [`read`](Group::read) calls it.
+    /// Returns a stream of the closure's results on this member's state: the current one, then each
+    /// new one. The closure runs when the stream is polled, under the rules of
+    /// [`read`](Group::read).
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -123,7 +125,7 @@ impl<M: StateMachine> Group<M> {
     ) -> Watching<T> {
         let core = self.shared().core();
         let applied = changes(core.applied_watch().subscribe());
-        // The state of another incarnation may be as old.
+        // A new incarnation may have a different state at the same position.
         let changes = stream::select(applied, changes(core.seen().subscribe()));
         let (published, ended) = (self.shared().published().clone(), core.tasks().token().clone());
         Watching::new(move || published.read(|state, _| look(state)), changes, ended)
@@ -147,8 +149,8 @@ impl<M: StateMachine> Shared<M> {
     }
 }
 
-/// The answer of a state that has seen all that was answered before; `None` if no leader could say in
-/// time how much that is.
+/// Runs a query once the local state includes all previously acknowledged commands. Returns `None`
+/// if that takes longer than `query_timeout`.
 async fn strong<M: StateMachine>(
     shared: Arc<Shared<M>>,
     query: M::Query,
@@ -159,7 +161,7 @@ async fn strong<M: StateMachine>(
             if let Some(answer) = shared.answer_after(&query, &caught_up) {
                 return Some(answer);
             }
-            // This member has begun anew meanwhile.
+            // The member's state was reset meanwhile.
             sleep(AGAIN).await;
         }
     };

@@ -1,4 +1,4 @@
-//! Calls as bytes: what handles of whatever type make theirs of.
+//! Submits encoded calls, for handles of any type.
 
 use std::time::Duration;
 
@@ -11,13 +11,13 @@ use crate::{
     schema::EncodeError,
 };
 
-/// A call that was made: in the queue, or waiting for room there.
-pub(crate) enum Made {
+/// A valid call that is queued or waits for capacity in the queue.
+pub(crate) enum StartedCall {
     Queued(Submitted),
     Waiting(Call),
 }
 
-/// A call that was not made.
+/// The reason why a call was refused before it was queued.
 pub(crate) enum Unmade {
     Empty,
     TooMany,
@@ -25,17 +25,18 @@ pub(crate) enum Unmade {
     Encoding(EncodeError),
 }
 
-/// A call of which nothing will be heard.
+/// The reason why a call ended without an outcome.
 pub(crate) enum Unsettled {
-    /// There was no room for it in time: it was not made.
+    /// The queue stayed full until the timeout, so the call was not sent.
     NoRoom,
     /// The group has ended on this node.
     Ended,
 }
 
 impl Core {
-    /// Makes a call now, in the order of these calls, if there is room for it.
-    pub(crate) fn make(&self, call: Call, kind: Kind) -> Result<Made, Unmade> {
+    /// Checks a call against the limits and, if there is capacity, queues it at once, in call
+    /// order.
+    pub(crate) fn make(&self, call: Call, kind: Kind) -> Result<StartedCall, Unmade> {
         if call.count() == 0 {
             return Err(Unmade::Empty);
         }
@@ -46,16 +47,20 @@ impl Core {
             return Err(Unmade::TooLarge(call.bytes()));
         }
         Ok(match self.queue().submit(call, kind, self.limit()) {
-            Ok(submitted) => Made::Queued(submitted),
-            Err(call) => Made::Waiting(call),
+            Ok(submitted) => StartedCall::Queued(submitted),
+            Err(call) => StartedCall::Waiting(call),
         })
     }
 
-    /// Waits until a call is settled; its number is what one comes back by.
-    pub(crate) async fn settle(&self, made: Made, kind: Kind) -> Result<(u64, Settled), Unsettled> {
+    /// Waits for the outcome of a call. Also returns the call's id, for resuming after a timeout.
+    pub(crate) async fn settle(
+        &self,
+        made: StartedCall,
+        kind: Kind,
+    ) -> Result<(u64, Settled), Unsettled> {
         let submitted = match made {
-            Made::Queued(submitted) => Some(submitted),
-            Made::Waiting(call) => {
+            StartedCall::Queued(submitted) => Some(submitted),
+            StartedCall::Waiting(call) => {
                 let submitted = self.queue().submit_later(call, kind, self.limit());
                 self.tasks().entered(submitted).await
             }
@@ -63,7 +68,7 @@ impl Core {
         submitted.ok_or(Unsettled::NoRoom)?.outcome().await.ok_or(Unsettled::Ended)
     }
 
-    /// How long a call may take.
+    /// Returns the timeout of a call.
     pub(crate) fn limit(&self) -> Duration {
         self.config().consensus().forward_timeout
     }

@@ -1,4 +1,4 @@
-//! What a group's handles, its worker and its apply task share.
+//! The state shared by a group's handles, its worker and its apply task.
 
 use std::{
     fmt,
@@ -14,16 +14,16 @@ use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use crate::{
     discovery::Discovery,
     groups::{
-        bonded::Bonded,
+        bonded::BondedPeer,
         bonds::Bond,
         calls::Queue,
         config::GroupConfig,
         error::Error,
         event::GroupEvent,
         index::{Cursor, Term},
-        machine::{LeadershipPreference, Published, StateMachine},
+        machine::{LeadershipPreference, PublishedState, StateMachine},
         member::MemberId,
-        meter::Counts,
+        meter::MemberCounters,
         raft::Node,
         state::SessionId,
         watched::Watched,
@@ -34,55 +34,55 @@ use crate::{
     telemetry::Metered,
 };
 
-/// Events that a slow listener may fall behind.
+/// The number of events that a receiver may fall behind. Beyond it, the receiver loses the oldest
+/// and learns how many it missed.
 const EVENTS: usize = 64;
-/// Requests of operators that wait for the worker.
+/// The number of operator requests that can be queued for the worker. Further callers wait.
 const OPERATIONS: usize = 16;
 
-/// What this member knows of the group, when it changes.
+/// The group's leader, term and availability, as this member knows them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Seen {
     pub(crate) leader: Option<PeerId>,
     pub(crate) term: Term,
-    /// Which of the group's lives it is, by the date at which it was founded: in milliseconds since
-    /// 1970.
+    /// The founding time of the incarnation, in milliseconds since 1970.
     pub(crate) founded_ms: u64,
-    /// This member is part of a group that takes commands, and knows its leader.
+    /// True if this member is part of a group that accepts commands, and knows its leader.
     pub(crate) online: bool,
 }
 
-/// Something that an operator wants of the group.
+/// An operator's request to the worker.
 #[derive(Debug)]
 pub(crate) enum Operation {
     StepDown,
     TransferTo(PeerId),
     Evict(PeerId),
-    /// What was an observer is a member like others.
+    /// Turns an observer into a regular member.
     Enlist,
     Leave,
 }
 
-/// An operation, and who waits for it.
+/// An operation and the channel for its result.
 pub(crate) type Asked = (Operation, oneshot::Sender<Result<(), Error>>);
 
-/// What a core is made of.
+/// The arguments of [`Core::new`].
 pub(crate) struct CoreParts {
     pub(crate) config: GroupConfig,
     pub(crate) local: PeerId,
     pub(crate) discovery: Discovery,
-    /// They end with the member.
+    /// The member's tasks, which end with it.
     pub(crate) tasks: Tasks,
 }
 
-/// A member's state as far as it does not depend on the state machine's type.
+/// The part of a member's shared state that does not depend on the state machine's type.
 pub(crate) struct Core {
     config: GroupConfig,
     local: PeerId,
     discovery: Discovery,
-    /// In the order of the peers.
-    bonds: watch::Sender<Arc<Vec<Bonded>>>,
+    /// Sorted by peer id.
+    bonds: watch::Sender<Arc<Vec<BondedPeer>>>,
     queue: Arc<Queue>,
-    /// The session in which this node's calls go; the incarnation may not know it yet.
+    /// The client session of this node's calls. The incarnation may not know it yet.
     session: AtomicU64,
     node: ArcSwapOption<Node>,
     seen: watch::Sender<Seen>,
@@ -90,13 +90,13 @@ pub(crate) struct Core {
     applied: watch::Sender<Watched>,
     logged: watch::Sender<Watched>,
     events: broadcast::Sender<GroupEvent>,
-    counts: Counts,
-    /// What of the replicated state is a metric.
+    counts: MemberCounters,
+    /// The source of metrics about the replicated state.
     content: OnceLock<Arc<dyn Metered>>,
     operations: mpsc::Sender<Asked>,
-    /// The member has been told to leave.
+    /// True once the member was requested to leave.
     leaving: AtomicBool,
-    /// It only reads.
+    /// True while the member is an observer.
     observer: AtomicBool,
     tasks: Tasks,
 }
@@ -118,7 +118,7 @@ impl Core {
             applied: watch::Sender::default(),
             logged: watch::Sender::default(),
             events: broadcast::Sender::new(EVENTS),
-            counts: Counts::default(),
+            counts: MemberCounters::default(),
             content: OnceLock::new(),
             operations,
             leaving: AtomicBool::new(false),
@@ -140,18 +140,18 @@ impl Core {
         &self.discovery
     }
 
-    pub(crate) fn bonds(&self) -> &watch::Sender<Arc<Vec<Bonded>>> {
+    pub(crate) fn bonds(&self) -> &watch::Sender<Arc<Vec<BondedPeer>>> {
         &self.bonds
     }
 
-    /// Says who is bonded now. Entries are kept for as long as there is the bond.
+    /// Publishes the current bonds. A peer's record is kept as long as its bond lasts.
     pub(crate) fn set_bonds(&self, bonds: Vec<Bond>) {
         let catalog = self.discovery.catalog();
         let before = self.bonds.borrow().clone();
         let kept = |bond: &Bond| before.iter().find(|it| it.bond.id() == bond.id())?.entry.clone();
         let bonded = |bond: Bond| {
             let entry = catalog.get_signed(&bond.peer()).cloned();
-            Bonded { entry: entry.or_else(|| kept(&bond)), bond }
+            BondedPeer { entry: entry.or_else(|| kept(&bond)), bond }
         };
         self.bonds.send_replace(Arc::new(bonds.into_iter().map(bonded).collect()));
     }
@@ -162,8 +162,8 @@ impl Core {
         bonds.iter().map(|it| &it.bond).find(|bond| bond.member() == *member).cloned()
     }
 
-    /// The peer that a member is. Those that are known here need not be checked again, which takes
-    /// long.
+    /// Returns a member's peer id. Looks among the known peers first, because validating a public
+    /// key is slow.
     pub(crate) fn peer_of(&self, member: &MemberId) -> Option<PeerId> {
         if member.is_of(&self.local) {
             return Some(self.local);
@@ -194,18 +194,17 @@ impl Core {
         self.leaving.store(true, Ordering::Relaxed);
     }
 
-    /// Whether the member is about to go, or has gone: who wants to be in the group needs another.
+    /// Returns true if the member is leaving or has stopped, so a new join needs a new member.
     pub(crate) fn is_leaving(&self) -> bool {
         self.leaving.load(Ordering::Relaxed) || self.tasks.token().is_cancelled()
     }
 
-    /// Whether this member only reads.
     pub(crate) fn is_observer(&self) -> bool {
         self.observer.load(Ordering::Relaxed)
     }
 
-    /// An observer becomes a member like others. Its worker is told, at the latest when it has room
-    /// again for operations.
+    /// Turns an observer into a regular member. The worker is notified as soon as its operation
+    /// queue has capacity.
     pub(crate) fn enlist(self: &Arc<Self>) {
         if !self.observer.swap(false, Ordering::Relaxed) {
             return;
@@ -230,9 +229,9 @@ impl Core {
         &self.seen
     }
 
-    /// Has the metrics of this content published with those of the member.
+    /// Publishes the metrics of the replicated state along with the member's own.
     pub(crate) fn measure(&self, content: Arc<dyn Metered>) {
-        // It is set once, before anybody else has the core.
+        // Called once, before the member's state is shared.
         let _ = self.content.set(content);
     }
 
@@ -240,8 +239,7 @@ impl Core {
         self.content.get()
     }
 
-    /// What has happened since the group was joined.
-    pub(crate) fn counts(&self) -> &Counts {
+    pub(crate) fn counts(&self) -> &MemberCounters {
         &self.counts
     }
 
@@ -253,7 +251,7 @@ impl Core {
         &self.applied
     }
 
-    /// For the log itself, which tells where it ends.
+    /// Returns the channel on which the log publishes its end.
     pub(crate) fn logged_watch(&self) -> &watch::Sender<Watched> {
         &self.logged
     }
@@ -266,14 +264,14 @@ impl Core {
         &self.events
     }
 
-    /// Tells whoever listens.
+    /// Emits an event to all subscribers.
     pub(crate) fn tell(&self, event: GroupEvent) {
-        tracing::debug!(group = %self.config.group_id().fmt_short(), ?event, "a group's event");
-        // Nobody listening is fine.
+        tracing::debug!(group = %self.config.group_id().fmt_short(), ?event, "group event");
+        // Sending fails only if there is no subscriber.
         let _ = self.events.send(event);
     }
 
-    /// Asks the worker for something.
+    /// Sends an operation to the worker and waits for the result.
     pub(crate) async fn operate(&self, operation: Operation) -> Result<(), Error> {
         let (done, outcome) = oneshot::channel();
         let sent = self.operations.send((operation, done)).await;
@@ -291,15 +289,15 @@ impl fmt::Debug for Core {
     }
 }
 
-/// The same, with the machine's state.
+/// A member's shared state, including the typed state of its state machine.
 pub(crate) struct Shared<M> {
     core: Arc<Core>,
-    published: Published<M>,
+    published: PublishedState<M>,
     when: When,
 }
 
 impl<M: StateMachine> Shared<M> {
-    pub(crate) fn new(core: Arc<Core>, published: Published<M>) -> Self {
+    pub(crate) fn new(core: Arc<Core>, published: PublishedState<M>) -> Self {
         let when = When::new(core.clone());
         Self { core, published, when }
     }
@@ -308,7 +306,7 @@ impl<M: StateMachine> Shared<M> {
         &self.core
     }
 
-    pub(crate) fn published(&self) -> &Published<M> {
+    pub(crate) fn published(&self) -> &PublishedState<M> {
         &self.published
     }
 

@@ -9,8 +9,7 @@ use std::{
 
 use futures::future::BoxFuture;
 
-/// Makes a future `Sync`, whatever it waits for: nobody can poll it by a shared reference, so the
-/// lock is never taken.
+/// Makes any `Send` future `Sync`. Polling needs a mutable reference, so the lock is never taken.
 pub(super) struct SyncFuture<T>(Mutex<BoxFuture<'static, T>>);
 
 impl<T> SyncFuture<T> {

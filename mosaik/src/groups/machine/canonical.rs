@@ -1,5 +1,5 @@
-//! An encoding in which equal states are equal bytes, though hash maps tell their entries in
-//! another order each time. It is made to be hashed, and never read.
+//! A canonical encoding: equal states give equal bytes, regardless of the iteration order of hash
+//! maps. It is only hashed, never decoded.
 
 use std::{any::type_name, fmt::Display, ops::Range};
 
@@ -10,57 +10,57 @@ use crate::schema::{EncodeError, own_name};
 /// The canonical encoding of a value.
 pub(super) fn encode<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>, EncodeError> {
     let mut out = Vec::new();
-    put(&mut out, value).map_err(|Refused| EncodeError::Refused)?;
+    put(&mut out, value).map_err(|CanonicalError| EncodeError::Refused)?;
     Ok(out)
 }
 
-fn put<T: Serialize + ?Sized>(out: &mut Vec<u8>, value: &T) -> Result<(), Refused> {
+fn put<T: Serialize + ?Sized>(out: &mut Vec<u8>, value: &T) -> Result<(), CanonicalError> {
     let unordered = own_name(type_name::<T>()).ends_with("HashSet");
-    value.serialize(Canonical { out, unordered })
+    value.serialize(CanonicalSerializer { out, unordered })
 }
 
-/// The type's own `Serialize` refused.
+/// The type's `Serialize` implementation returned an error.
 #[derive(Debug, thiserror::Error)]
 #[error("the type refused to be encoded")]
-pub(super) struct Refused;
+pub(super) struct CanonicalError;
 
-impl ser::Error for Refused {
+impl ser::Error for CanonicalError {
     fn custom<T: Display>(_: T) -> Self {
         Self
     }
 }
 
 /// Writes one value.
-struct Canonical<'a> {
+struct CanonicalSerializer<'a> {
     out: &'a mut Vec<u8>,
-    /// If it is a sequence, its order does not count.
+    /// True if the value is a hash set, whose elements must be sorted.
     unordered: bool,
 }
 
-impl<'a> Canonical<'a> {
+impl<'a> CanonicalSerializer<'a> {
     fn bytes(self, bytes: &[u8]) {
         self.out.extend_from_slice(&(bytes.len() as u64).to_le_bytes());
         self.out.extend_from_slice(bytes);
     }
 
-    fn several(self, sorted: bool) -> Several<'a> {
-        // The number of parts is written in front at the end: not all know it before.
+    fn several(self, sorted: bool) -> CompoundWriter<'a> {
+        // Reserves space for the number of parts, which not every type knows in advance.
         self.out.extend_from_slice(&[0; 8]);
         let start = self.out.len();
-        Several { out: self.out, start, count: 0, begun: sorted.then(Vec::new) }
+        CompoundWriter { out: self.out, start, count: 0, begun: sorted.then(Vec::new) }
     }
 }
 
-/// Writes what consists of parts.
-struct Several<'a> {
+/// Writes the parts of a sequence, tuple, map or struct.
+struct CompoundWriter<'a> {
     out: &'a mut Vec<u8>,
     start: usize,
     count: u64,
-    /// Where each part begins, if they are to be sorted.
+    /// The start offset of each part, if the parts are to be sorted.
     begun: Option<Vec<usize>>,
 }
 
-impl Several<'_> {
+impl CompoundWriter<'_> {
     fn begin(&mut self) {
         self.count += 1;
         if let Some(begun) = &mut self.begun {
@@ -68,7 +68,7 @@ impl Several<'_> {
         }
     }
 
-    fn part<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Refused> {
+    fn part<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), CanonicalError> {
         self.begin();
         put(self.out, value)
     }
@@ -91,23 +91,23 @@ impl Several<'_> {
 
 macro_rules! fixed {
     ($($name:ident: $number:ty),* $(,)?) => {$(
-        fn $name(self, number: $number) -> Result<(), Refused> {
+        fn $name(self, number: $number) -> Result<(), CanonicalError> {
             self.out.extend_from_slice(&number.to_le_bytes());
             Ok(())
         }
     )*};
 }
 
-impl<'a> Serializer for Canonical<'a> {
+impl<'a> Serializer for CanonicalSerializer<'a> {
     type Ok = ();
-    type Error = Refused;
-    type SerializeSeq = Several<'a>;
-    type SerializeTuple = Several<'a>;
-    type SerializeTupleStruct = Several<'a>;
-    type SerializeTupleVariant = Several<'a>;
-    type SerializeMap = Several<'a>;
-    type SerializeStruct = Several<'a>;
-    type SerializeStructVariant = Several<'a>;
+    type Error = CanonicalError;
+    type SerializeSeq = CompoundWriter<'a>;
+    type SerializeTuple = CompoundWriter<'a>;
+    type SerializeTupleStruct = CompoundWriter<'a>;
+    type SerializeTupleVariant = CompoundWriter<'a>;
+    type SerializeMap = CompoundWriter<'a>;
+    type SerializeStruct = CompoundWriter<'a>;
+    type SerializeStructVariant = CompoundWriter<'a>;
 
     fixed! {
         serialize_i8: i8, serialize_i16: i16, serialize_i32: i32, serialize_i64: i64,
@@ -115,47 +115,47 @@ impl<'a> Serializer for Canonical<'a> {
         serialize_u64: u64, serialize_u128: u128,
     }
 
-    fn serialize_bool(self, value: bool) -> Result<(), Refused> {
+    fn serialize_bool(self, value: bool) -> Result<(), CanonicalError> {
         self.serialize_u8(value.into())
     }
 
     // By bits: members must not differ even in the sign of a zero.
-    fn serialize_f32(self, value: f32) -> Result<(), Refused> {
+    fn serialize_f32(self, value: f32) -> Result<(), CanonicalError> {
         self.serialize_u32(value.to_bits())
     }
 
-    fn serialize_f64(self, value: f64) -> Result<(), Refused> {
+    fn serialize_f64(self, value: f64) -> Result<(), CanonicalError> {
         self.serialize_u64(value.to_bits())
     }
 
-    fn serialize_char(self, value: char) -> Result<(), Refused> {
+    fn serialize_char(self, value: char) -> Result<(), CanonicalError> {
         self.serialize_u32(value.into())
     }
 
-    fn serialize_str(self, value: &str) -> Result<(), Refused> {
+    fn serialize_str(self, value: &str) -> Result<(), CanonicalError> {
         self.bytes(value.as_bytes());
         Ok(())
     }
 
-    fn serialize_bytes(self, value: &[u8]) -> Result<(), Refused> {
+    fn serialize_bytes(self, value: &[u8]) -> Result<(), CanonicalError> {
         self.bytes(value);
         Ok(())
     }
 
-    fn serialize_none(self) -> Result<(), Refused> {
+    fn serialize_none(self) -> Result<(), CanonicalError> {
         self.serialize_u8(0)
     }
 
-    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<(), Refused> {
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<(), CanonicalError> {
         self.out.push(1);
         put(self.out, value)
     }
 
-    fn serialize_unit(self) -> Result<(), Refused> {
+    fn serialize_unit(self) -> Result<(), CanonicalError> {
         Ok(())
     }
 
-    fn serialize_unit_struct(self, _: &'static str) -> Result<(), Refused> {
+    fn serialize_unit_struct(self, _: &'static str) -> Result<(), CanonicalError> {
         Ok(())
     }
 
@@ -164,7 +164,7 @@ impl<'a> Serializer for Canonical<'a> {
         _: &'static str,
         index: u32,
         _: &'static str,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), CanonicalError> {
         self.serialize_u32(index)
     }
 
@@ -172,7 +172,7 @@ impl<'a> Serializer for Canonical<'a> {
         self,
         _: &'static str,
         value: &T,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), CanonicalError> {
         put(self.out, value)
     }
 
@@ -182,21 +182,25 @@ impl<'a> Serializer for Canonical<'a> {
         index: u32,
         _: &'static str,
         value: &T,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), CanonicalError> {
         self.out.extend_from_slice(&index.to_le_bytes());
         put(self.out, value)
     }
 
-    fn serialize_seq(self, _: Option<usize>) -> Result<Several<'a>, Refused> {
+    fn serialize_seq(self, _: Option<usize>) -> Result<CompoundWriter<'a>, CanonicalError> {
         let sorted = self.unordered;
         Ok(self.several(sorted))
     }
 
-    fn serialize_tuple(self, _: usize) -> Result<Several<'a>, Refused> {
+    fn serialize_tuple(self, _: usize) -> Result<CompoundWriter<'a>, CanonicalError> {
         Ok(self.several(false))
     }
 
-    fn serialize_tuple_struct(self, _: &'static str, _: usize) -> Result<Several<'a>, Refused> {
+    fn serialize_tuple_struct(
+        self,
+        _: &'static str,
+        _: usize,
+    ) -> Result<CompoundWriter<'a>, CanonicalError> {
         Ok(self.several(false))
     }
 
@@ -206,16 +210,20 @@ impl<'a> Serializer for Canonical<'a> {
         index: u32,
         _: &'static str,
         _: usize,
-    ) -> Result<Several<'a>, Refused> {
+    ) -> Result<CompoundWriter<'a>, CanonicalError> {
         self.out.extend_from_slice(&index.to_le_bytes());
         Ok(self.several(false))
     }
 
-    fn serialize_map(self, _: Option<usize>) -> Result<Several<'a>, Refused> {
+    fn serialize_map(self, _: Option<usize>) -> Result<CompoundWriter<'a>, CanonicalError> {
         Ok(self.several(true))
     }
 
-    fn serialize_struct(self, _: &'static str, _: usize) -> Result<Several<'a>, Refused> {
+    fn serialize_struct(
+        self,
+        _: &'static str,
+        _: usize,
+    ) -> Result<CompoundWriter<'a>, CanonicalError> {
         Ok(self.several(false))
     }
 
@@ -225,7 +233,7 @@ impl<'a> Serializer for Canonical<'a> {
         index: u32,
         _: &'static str,
         _: usize,
-    ) -> Result<Several<'a>, Refused> {
+    ) -> Result<CompoundWriter<'a>, CanonicalError> {
         self.out.extend_from_slice(&index.to_le_bytes());
         Ok(self.several(false))
     }
@@ -237,15 +245,15 @@ impl<'a> Serializer for Canonical<'a> {
 
 macro_rules! of_parts {
     ($($kind:ident: $name:ident),* $(,)?) => {$(
-        impl ser::$kind for Several<'_> {
+        impl ser::$kind for CompoundWriter<'_> {
             type Ok = ();
-            type Error = Refused;
+            type Error = CanonicalError;
 
-            fn $name<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Refused> {
+            fn $name<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), CanonicalError> {
                 self.part(value)
             }
 
-            fn end(self) -> Result<(), Refused> {
+            fn end(self) -> Result<(), CanonicalError> {
                 self.finish();
                 Ok(())
             }
@@ -262,19 +270,19 @@ of_parts! {
 
 macro_rules! of_fields {
     ($($kind:ident),*) => {$(
-        impl ser::$kind for Several<'_> {
+        impl ser::$kind for CompoundWriter<'_> {
             type Ok = ();
-            type Error = Refused;
+            type Error = CanonicalError;
 
             fn serialize_field<T: Serialize + ?Sized>(
                 &mut self,
                 _: &'static str,
                 value: &T,
-            ) -> Result<(), Refused> {
+            ) -> Result<(), CanonicalError> {
                 self.part(value)
             }
 
-            fn end(self) -> Result<(), Refused> {
+            fn end(self) -> Result<(), CanonicalError> {
                 self.finish();
                 Ok(())
             }
@@ -285,19 +293,19 @@ macro_rules! of_fields {
 of_fields!(SerializeStruct, SerializeStructVariant);
 
 /// A part is a key with its value.
-impl ser::SerializeMap for Several<'_> {
+impl ser::SerializeMap for CompoundWriter<'_> {
     type Ok = ();
-    type Error = Refused;
+    type Error = CanonicalError;
 
-    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), Refused> {
+    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), CanonicalError> {
         self.part(key)
     }
 
-    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Refused> {
+    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), CanonicalError> {
         put(self.out, value)
     }
 
-    fn end(self) -> Result<(), Refused> {
+    fn end(self) -> Result<(), CanonicalError> {
         self.finish();
         Ok(())
     }

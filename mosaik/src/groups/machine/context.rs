@@ -1,4 +1,4 @@
-//! What a state machine may know while it applies a command.
+//! The context in which a state machine applies a command.
 
 use chrono::{DateTime, Utc};
 use iroh::SecretKey;
@@ -8,8 +8,8 @@ use crate::{
     id::{GroupId, NetworkId, PeerId},
 };
 
-/// What a state machine is told beside the command: the same on every member, whenever and
-/// wherever the command is applied.
+/// The metadata passed to a state machine with each command. It is the same on every member,
+/// whenever the command is applied.
 ///
 /// Unit tests of a machine make one by [`ApplyContext::for_tests`]:
 ///
@@ -46,7 +46,8 @@ impl ApplyContext {
         }
     }
 
-    /// The commands that follow `before` in this item: so many, by the leader's time.
+    /// Starts a log entry whose `commands` commands follow `before`. `time_us` is the leader's
+    /// timestamp.
     pub(crate) fn begin(&mut self, before: Cursor, term: Term, commands: u32, time_us: u64) {
         self.before = before;
         self.index = before.index().next();
@@ -54,12 +55,12 @@ impl ApplyContext {
         self.time = date(time_us);
     }
 
-    /// The next commands are this peer's.
+    /// Sets the caller of the following commands.
     pub(crate) fn set_caller(&mut self, caller: PeerId) {
         self.caller = caller;
     }
 
-    /// Passes over commands that are not applied.
+    /// Advances the context by this many commands.
     pub(crate) fn skip(&mut self, commands: u32) {
         if commands > 0 {
             let before = self.index + (commands - 1);
@@ -68,7 +69,7 @@ impl ApplyContext {
         }
     }
 
-    /// The context of the command after this one, of the same caller.
+    /// Advances the context to the next command of the same caller.
     ///
     /// For machines with an [`apply_batch`](super::StateMachine::apply_batch) of their own.
     pub fn advance(&mut self) {
@@ -80,8 +81,8 @@ impl ApplyContext {
         self.index
     }
 
-    /// The position of the command *before* this one, which is committed as well: the next one's is
-    /// this command's, also within an [`execute_many`](crate::groups::Group::execute_many).
+    /// The position of the committed command *before* this one. It advances with each command, also
+    /// within an [`execute_many`](crate::groups::Group::execute_many).
     pub const fn committed(&self) -> Cursor {
         self.before
     }
@@ -102,7 +103,7 @@ impl ApplyContext {
         self.time
     }
 
-    /// The peer whose command it is.
+    /// The peer that submitted the command.
     pub const fn caller(&self) -> PeerId {
         self.caller
     }
@@ -159,12 +160,12 @@ impl ApplyContext {
     }
 }
 
-/// A peer that there is not, before the first command has come.
+/// Returns a placeholder for the caller, used before the first command.
 fn nobody() -> PeerId {
     SecretKey::from_bytes(&[1; 32]).public()
 }
 
-/// The date of a number from the log; one beyond chrono's range is its last date.
+/// Converts a log timestamp to a date, saturating at chrono's maximum.
 fn date(micros: u64) -> DateTime<Utc> {
     i64::try_from(micros)
         .ok()

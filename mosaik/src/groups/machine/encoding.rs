@@ -1,4 +1,4 @@
-//! What machines whose state is a serde type encode it with.
+//! Snapshot and digest helpers for states that are serde types.
 
 use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
@@ -22,10 +22,10 @@ pub fn decode_state<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError>
 
 /// The digest of a state: for [`StateMachine::digest`](super::StateMachine::digest).
 ///
-/// The order in which a map tells its entries does not count, nor that of a field, element or
-/// content of an `Option` whose type is called `HashSet`; the order of other sequences does. A
-/// `HashSet` behind a type that serializes as if it were one (`#[serde(transparent)]`, `with = ...`)
-/// is not recognised: such a machine needs a `digest` of its own.
+/// The digest ignores the order of map entries. It also ignores the order within a field, element
+/// or `Option` content whose type is named `HashSet`; the order of other sequences matters. A
+/// `HashSet` behind a wrapper (`#[serde(transparent)]`, `with = ...`) is not recognised, so such a
+/// machine needs its own `digest`.
 ///
 /// ```
 /// use std::collections::HashMap;

@@ -1,13 +1,13 @@
-//! What users implement: state machines.
+//! The state machine trait that users implement.
 
 mod canonical;
 mod context;
 mod encoding;
-mod hosted;
+mod host;
 mod noop;
 mod preference;
 mod reply;
-mod restored;
+mod round_trip;
 
 #[cfg(test)]
 mod tests;
@@ -19,7 +19,7 @@ use serde::{Serialize, de::DeserializeOwned};
 
 pub use context::ApplyContext;
 pub use encoding::{decode_state, digest_state, encode_state};
-pub(crate) use hosted::{ErasedMachine, FrozenMachine, Hosted, Panicked, Published};
+pub(crate) use host::{ErasedMachine, FrozenMachine, Hosted, Panicked, PublishedState};
 pub use noop::NoOp;
 pub use preference::LeadershipPreference;
 pub(crate) use reply::Reply;
@@ -29,7 +29,7 @@ use crate::{
     schema::{DecodeError, EncodeError, Schema, schema_of},
 };
 
-/// What a group replicates: a value, the commands that change it, the queries that read it.
+/// A replicated state machine: a value, the commands that change it, and the queries that read it.
 ///
 /// Every member applies the same commands in the same order, and must come to the same state and
 /// the same responses by them. So [`apply`](StateMachine::apply) must depend on nothing but the
@@ -81,24 +81,24 @@ use crate::{
 /// assert_eq!(counter.query(()), 2);
 /// ```
 ///
-/// `Clone` is how a snapshot begins: while one is being written, the next command is applied to a
-/// copy. It is cheap with persistent collections such as `imbl`'s, and a deep copy with those of the
+/// A snapshot relies on `Clone`: while one is being written, the next command is applied to a copy.
+/// Cloning is cheap with persistent collections such as `imbl`'s, and a deep copy with those of the
 /// standard library.
 pub trait StateMachine: Sized + Clone + Send + Sync + 'static {
-    /// What changes the state.
+    /// A command that changes the state.
     type Command: Command;
 
-    /// What [`apply`](StateMachine::apply) answers to the caller of a command.
+    /// The response that [`apply`](StateMachine::apply) returns to the caller of a command.
     type Response: Response;
 
-    /// What is asked of the state.
+    /// A query that reads the state.
     type Query: Query;
 
-    /// What [`query`](StateMachine::query) answers.
+    /// The result of [`query`](StateMachine::query).
     type QueryResult: QueryResult;
 
-    /// Names the machine. It is part of the group's id: machines of other names under the same key
-    /// are other groups.
+    /// Identifies the machine. The signature is part of the group id, so machines with different
+    /// signatures form different groups under the same key.
     fn signature(&self) -> UniqueId;
 
     /// The version of the machine's behaviour. Members of different versions refuse each other,
@@ -107,22 +107,23 @@ pub trait StateMachine: Sized + Clone + Send + Sync + 'static {
         0
     }
 
-    /// What commands and responses look like on the wire: members that differ in it refuse each
-    /// other.
+    /// Returns a fingerprint of the wire format of commands and responses. Members with different
+    /// fingerprints refuse each other.
     ///
-    /// Default: learnt from the types' `Deserialize`.
+    /// Default: derived from the types' `Deserialize` implementations.
     fn schema(&self) -> UniqueId {
         schema_of::<(Self::Command, Self::Response)>().fingerprint()
     }
 
-    /// Applies a command that is committed, and answers its caller.
+    /// Applies a committed command, and returns the response for its caller.
     ///
-    /// If it panics, the group stops on this member with an error that names the command's index;
-    /// the process goes on.
+    /// If it panics, the member rebuilds its state from the last snapshot and the log, skipping the
+    /// command and the rest of its batch. The caller gets
+    /// [`CommandError::Panicked`](super::CommandError::Panicked), and the group continues.
     fn apply(&mut self, command: Self::Command, ctx: &ApplyContext) -> Self::Response;
 
-    /// Applies the commands that one caller gave together, and answers each of them in order. No
-    /// reader sees the state in between.
+    /// Applies one caller's batch of commands, and returns the responses in order. No reader sees
+    /// an intermediate state.
     ///
     /// `ctx` is that of the first command; [`ApplyContext::advance`] makes it that of the next.
     /// Default: [`apply`](StateMachine::apply) for each. There must be as many responses as
@@ -147,36 +148,36 @@ pub trait StateMachine: Sized + Clone + Send + Sync + 'static {
 
     /// Encodes the state, on a thread of its own. For serde types: [`encode_state`].
     ///
-    /// If that fails, or panics, there is no snapshot, and another one is tried after as many commands
-    /// again. Until one is made the log is not shortened.
+    /// If this fails or panics, no snapshot is taken, and the next attempt follows after another
+    /// `snapshot_every` commands. The log is not compacted until one succeeds.
     fn snapshot(&self) -> Result<Bytes, EncodeError>;
 
-    /// Decodes a state. The bytes are those of another member's
-    /// [`snapshot`](StateMachine::snapshot), checked for damage; they may be of another version.
-    /// For serde types: [`decode_state`].
+    /// Decodes a state from a [`snapshot`](StateMachine::snapshot): another member's, which is
+    /// checked for corruption and may come from another version, or this member's own after a
+    /// command has panicked. For serde types: [`decode_state`].
     ///
-    /// What comes of it is encoded again, to see that it is what was written. If that is not so, or if
-    /// this fails or panics, this member drops what it has and begins anew, as a new member that asks
-    /// for a snapshot again.
+    /// The result is encoded again to verify that it matches the snapshot. If it does not, or if
+    /// this method fails or panics, the member discards its state and rejoins as a new member,
+    /// which gets a snapshot again.
     fn restore(bytes: &[u8]) -> Result<Self, DecodeError>;
 
-    /// A digest of the state, by which members now and then see that they have the same one. Equal
-    /// states must have equal digests. If that fails, or panics, this member is not compared that
-    /// time.
+    /// Returns a digest of the state, which members compare periodically to detect divergence.
+    /// Equal states must have equal digests. If this fails or panics, the member is left out of
+    /// that comparison.
     ///
-    /// Default: that of the [`snapshot`](StateMachine::snapshot), which does not do for states in
-    /// which there is a `HashMap` or `HashSet`: their order differs. For serde types:
+    /// Default: the hash of the [`snapshot`](StateMachine::snapshot). That is unsuitable for a
+    /// state with a `HashMap` or `HashSet`, whose order differs between members. For serde types:
     /// [`digest_state`].
     fn digest(&self) -> Result<Digest, EncodeError> {
         self.snapshot().map(|bytes| Digest::hash(&bytes))
     }
 
-    /// How much this member wants to lead. Asked once, when the group is joined.
+    /// Returns this member's willingness to lead. Called once, when the group is joined.
     fn leadership_preference(&self) -> LeadershipPreference {
         LeadershipPreference::Normal
     }
 
-    /// What logs call it, for `#[group_state]`.
+    /// Returns the machine's name in log lines, for `#[group_state]`.
     #[doc(hidden)]
     fn __name() -> Option<&'static str> {
         None
@@ -188,7 +189,7 @@ pub trait StateMachine: Sized + Clone + Send + Sync + 'static {
         None
     }
 
-    /// What a state that is a serde type looks like in a snapshot, for `#[group_state]`.
+    /// Returns the snapshot schema of a state that is a serde type, for `#[group_state]`.
     #[doc(hidden)]
     fn __state_schema() -> Option<Arc<Schema>> {
         None
@@ -206,16 +207,14 @@ macro_rules! message {
 }
 
 message! {
-    /// What can be a state machine's command: everything that is serde's and can be copied and
-    /// shared.
+    /// A state machine's command: any serde type that is `Clone`, `Send` and `Sync`.
     Command,
-    /// What can be a state machine's response: everything that is serde's and can be copied and
-    /// shared.
+    /// A state machine's response: any serde type that is `Clone`, `Send` and `Sync`.
     Response,
-    /// What can be a state machine's query: everything that is serde's and can be copied and shared.
+    /// A state machine's query: any serde type that is `Clone`, `Send` and `Sync`.
     Query,
-    /// What a state machine and its callers say to each other: each of the four kinds.
+    /// The common bound of commands, responses, queries and query results.
     StateMachineMessage,
-    /// What can be the result of a query: everything that is serde's and can be copied and shared.
+    /// A query's result: any serde type that is `Clone`, `Send` and `Sync`.
     QueryResult,
 }

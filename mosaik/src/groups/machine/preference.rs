@@ -1,6 +1,6 @@
-//! Who wants to lead.
+//! The leadership preference of a member.
 
-/// How much a member wants to lead its group.
+/// A member's willingness to lead its group.
 ///
 /// ```
 /// use mosaik::groups::LeadershipPreference;
@@ -11,25 +11,25 @@
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LeadershipPreference {
-    /// As any other.
+    /// The member votes and stands for election normally.
     #[default]
     Normal,
 
-    /// It leads when nobody else will: when a leader has gone, it waits so many times as long as
-    /// others before it stands for election, and a leader that is reluctant hands leadership over
-    /// to a member that is willing. It votes, and follows, as any other.
+    /// The member leads only if no other will. It waits `factor` times as long as the others before
+    /// it stands for election and, once elected, transfers leadership to a willing member. It votes
+    /// and follows normally.
     Reluctant {
-        /// By how much its `election_timeout` and jitter are multiplied, once the lease of the leader
-        /// before is over. Zero is one.
+        /// The multiplier for `election_timeout` and its jitter, which count from the end of the
+        /// previous leader's lease. Zero is treated as one.
         factor: u32,
     },
 
-    /// It never leads and does not vote; it holds a replica and may send commands.
+    /// The member never leads or votes. It holds a replica and may send commands.
     Observer,
 }
 
 impl LeadershipPreference {
-    /// Three times the election time-out.
+    /// Returns `Reluctant` with three times the election timeout.
     pub const fn reluctant() -> Self {
         Self::Reluctant { factor: 3 }
     }

@@ -8,16 +8,17 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de, de::Deserializ
 use crate::schema::varint;
 use crate::schema::{self, DecodeError};
 
-/// Most responses are a number or two: these are kept without an allocation.
+/// The largest response stored inline, in bytes; larger ones are allocated. Most responses are a
+/// number or two.
 const SMALL: usize = 22;
 
-/// What the machine answered one call, encoded: a response alone, or for a call of several
-/// commands the response to each with its length in front (a varint).
+/// The encoded response to one call. For a batch, it holds each command's response with a varint
+/// length prefix.
 #[derive(Clone)]
-pub(crate) struct Reply(Inner);
+pub(crate) struct Reply(ReplyBytes);
 
 #[derive(Clone)]
-enum Inner {
+enum ReplyBytes {
     Small { len: u8, bytes: [u8; SMALL] },
     Shared(Bytes),
 }
@@ -25,26 +26,26 @@ enum Inner {
 impl Reply {
     pub(crate) fn new(encoded: &[u8]) -> Self {
         if encoded.len() > SMALL {
-            return Self(Inner::Shared(Bytes::copy_from_slice(encoded)));
+            return Self(ReplyBytes::Shared(Bytes::copy_from_slice(encoded)));
         }
         let mut bytes = [0; SMALL];
         bytes[..encoded.len()].copy_from_slice(encoded);
-        Self(Inner::Small { len: encoded.len() as u8, bytes })
+        Self(ReplyBytes::Small { len: encoded.len() as u8, bytes })
     }
 
     pub(crate) fn as_bytes(&self) -> &[u8] {
         match &self.0 {
-            Inner::Small { len, bytes } => &bytes[..usize::from(*len)],
-            Inner::Shared(bytes) => bytes,
+            ReplyBytes::Small { len, bytes } => &bytes[..usize::from(*len)],
+            ReplyBytes::Shared(bytes) => bytes,
         }
     }
 
-    /// The response to a call of one command.
+    /// Decodes the response to a single command.
     pub(crate) fn decode<R: DeserializeOwned>(&self) -> Result<R, DecodeError> {
         schema::decode(self.as_bytes())
     }
 
-    /// The responses to a call of so many commands.
+    /// Decodes the responses to a batch of `commands` commands.
     pub(crate) fn decode_many<R: DeserializeOwned>(
         &self,
         commands: usize,

@@ -1,4 +1,4 @@
-//! What a machine at work promises to those who read it.
+//! Tests of the guarantees that a hosted state machine gives its readers.
 
 use super::*;
 use crate::groups::{

@@ -1,24 +1,25 @@
-//! Whether a state that was restored is the one that was sent.
+//! Verifies that a restored state equals the state that was encoded.
 //!
-//! A hand-written machine can encode one value and decode another: serde numbers variants with
-//! `#[serde(skip)]` when it writes and not when it reads. Nobody sees the type of its state, so its
-//! journey is repeated.
+//! A hand-written machine can encode one value and decode another: serde counts `#[serde(skip)]`
+//! variants when it writes but not when it reads. The type of such a machine's state cannot be
+//! inspected, so the check repeats the round trip.
 
 use serde::de::Error;
 
-use super::{StateMachine, hosted::guarded};
+use super::{StateMachine, host::guarded};
 use crate::schema::DecodeError;
 
 const FAULT: &str = "the state was read as another one than was written: check what `snapshot` and \
                      `restore` do with variants and fields that serde skips, or put \
                      `#[mosaik::data]` on the types of the state";
 
-/// Restores a state. It is encoded once more, and where that gives other bytes, read once more: what
-/// has changed on the first journey changes again on the next. Other bytes alone are no fault: a hash
-/// map has another order, and an older version's state another form.
+/// Restores a state and verifies it. The state is encoded again and, if the bytes differ, decoded
+/// again: a value that changed in the first round trip changes in the second too. Different bytes
+/// alone are not an error, since a hash map may have another order, and an older version's state
+/// another format.
 pub(super) fn restore<M: StateMachine>(bytes: &[u8]) -> Result<M, DecodeError> {
     let state = M::restore(bytes)?;
-    // What cannot be encoded is not compared.
+    // A state that cannot be encoded is not compared.
     if guarded(|| is_as_written(&state, bytes)).unwrap_or(true) {
         Ok(state)
     } else {
@@ -36,7 +37,7 @@ fn is_as_written<M: StateMachine>(state: &M, bytes: &[u8]) -> bool {
     is_same || state.digest().is_ok_and(|digest| twice.digest() == Ok(digest))
 }
 
-/// Whether these are the same bytes, in whichever order.
+/// Returns true if both slices hold the same bytes, in any order.
 fn is_alike(one: &[u8], other: &[u8]) -> bool {
     one == other || one.len() == other.len() && counts(one) == counts(other)
 }
@@ -61,7 +62,7 @@ mod tests {
         schema::EncodeError,
     };
 
-    /// What a machine's state is encoded as.
+    /// Converts a test state to and from its encoded form.
     trait Form: Clone + Send + Sync + 'static {
         type Encoded: Serialize + DeserializeOwned;
 

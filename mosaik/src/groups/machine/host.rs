@@ -1,4 +1,4 @@
-//! A machine at work: applied to by one task, read by everybody.
+//! Hosts a state machine: one task applies commands, and any handle reads the state.
 
 use std::{
     fmt,
@@ -9,7 +9,7 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use serde::Serialize;
 
-use super::{ApplyContext, Reply, StateMachine, restored};
+use super::{ApplyContext, Reply, StateMachine, round_trip};
 use crate::schema::varint;
 use crate::{
     groups::{
@@ -22,22 +22,23 @@ use crate::{
     tasks::panic_text,
 };
 
-/// So many commands are applied before readers have their turn.
+/// The number of commands after which the write lock is released for readers. A batch is never
+/// split.
 const COMMANDS_A_TURN: u32 = 64;
 
-/// The machine panicked: its state is no longer any that the log leads to.
+/// A panic of the state machine. The state may be half-changed and must be rebuilt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Panicked {
-    /// The command at which it did.
+    /// The index of the command that panicked (the first of a batch).
     pub(crate) index: Index,
-    /// What it said.
+    /// The panic message.
     pub(crate) message: String,
 }
 
-/// A machine of whatever type.
+/// A type-erased state machine.
 pub(crate) trait ErasedMachine: Send + Sync {
-    /// Applies calls in order, and says for each the index of its first command and the answer.
-    /// `ctx` is that of the first command, and is moved behind the last one.
+    /// Applies calls in order, and passes the first index and the response of each to `answered`.
+    /// `ctx` starts at the first command and is advanced past the last.
     ///
     /// After a panic the state must be restored or reset. Readers see neither the half-changed
     /// state nor an older one: the next state that they see is that of the next `publish`.
@@ -48,31 +49,33 @@ pub(crate) trait ErasedMachine: Send + Sync {
         answered: &mut dyn FnMut(Index, Answer),
     ) -> Result<(), Panicked>;
 
-    /// Says that the state is that after this command, also if it was not applied to.
+    /// Marks the state as current up to `index`, including skipped commands, and wakes the readers
+    /// that wait for a rebuild.
     fn publish(&mut self, index: Index);
 
-    /// The state as it is now, cheaply; the next change is made to a copy.
+    /// Returns a cheap copy-on-write snapshot of the current state.
     fn freeze(&self) -> Box<dyn FrozenMachine>;
 
-    /// Puts this state in place of the present one, as that after the command at `index`. On an
-    /// error nothing has changed.
+    /// Replaces the state with a snapshot taken after the command at `index`. On an error the state
+    /// is unchanged.
     fn restore(&mut self, bytes: &[u8], index: Index) -> Result<(), DecodeError>;
 
-    /// Begins again with the state that it was started with.
+    /// Resets the machine to its initial state.
     fn reset(&mut self);
 
-    /// The state that it was started with; `None` if that is the same at all members.
+    /// Returns the initial state, or `None` if it is always the same on all members.
     fn start(&self) -> Option<Arc<dyn FrozenMachine>> {
         None
     }
 }
 
-/// A state that does not change any more. Its methods are slow for large states, and run the
-/// user's code: they are called on a thread where that does no harm.
+/// An immutable state. Its methods run user code and are slow for large states, so they are called
+/// on a thread that may block.
 pub(crate) trait FrozenMachine: Send + Sync {
     fn encode(&self) -> Result<Bytes, EncodeError>;
 
-    /// The same behind `head`. Whoever can write it there at once needs no second copy.
+    /// Encodes the state with `head` as a prefix. Implementations can override this to avoid a
+    /// copy.
     fn encode_behind(&self, head: &[u8]) -> Result<Bytes, EncodeError> {
         let state = self.encode()?;
         let mut out = BytesMut::with_capacity(head.len() + state.len());
@@ -84,7 +87,7 @@ pub(crate) trait FrozenMachine: Send + Sync {
     fn digest(&self) -> Result<Digest, EncodeError>;
 }
 
-/// The state of a machine whose members are in this zone.
+/// An immutable state, and the trust zone that it is encoded for.
 struct FrozenState<M>(Arc<M>, Option<&'static ZoneLabel>);
 
 impl<M: StateMachine> FrozenMachine for FrozenState<M> {
@@ -99,19 +102,20 @@ impl<M: StateMachine> FrozenMachine for FrozenState<M> {
     }
 }
 
-/// The state that everybody may read. Clones share it.
-pub(crate) struct Published<M>(Arc<RwLock<View<M>>>);
+/// The state that handles read. Clones share it.
+pub(crate) struct PublishedState<M>(Arc<RwLock<IndexedState<M>>>);
 
-struct View<M> {
+struct IndexedState<M> {
     state: Arc<M>,
-    /// The last command that it has seen.
+    /// The index of the last applied command.
     index: Index,
     /// Present from a panic until the state is rebuilt; readers wait for it to be set.
     rebuilt: Option<Arc<OnceLock<()>>>,
 }
 
-impl<M> Published<M> {
-    /// Reads the state. The next commands are applied when `read` has returned: it should be quick.
+impl<M> PublishedState<M> {
+    /// Reads the state, blocking while it is rebuilt after a panic. `read` should be quick, because
+    /// no command is applied while it runs.
     pub(crate) fn read<R>(&self, read: impl FnOnce(&M, Index) -> R) -> R {
         loop {
             let view = self.view();
@@ -121,36 +125,36 @@ impl<M> Published<M> {
         }
     }
 
-    /// The last command that the state has seen.
+    /// Returns the index of the last applied command.
     pub(crate) fn index(&self) -> Index {
         self.view().index
     }
 
-    fn view(&self) -> RwLockReadGuard<'_, View<M>> {
+    fn view(&self) -> RwLockReadGuard<'_, IndexedState<M>> {
         self.0.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn change(&self) -> RwLockWriteGuard<'_, View<M>> {
+    fn change(&self) -> RwLockWriteGuard<'_, IndexedState<M>> {
         self.0.write().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl<M> Clone for Published<M> {
+impl<M> Clone for PublishedState<M> {
     fn clone(&self) -> Self {
         Self(self.0.clone())
     }
 }
 
-impl<M> fmt::Debug for Published<M> {
+impl<M> fmt::Debug for PublishedState<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Published").field("index", &self.index()).finish_non_exhaustive()
+        f.debug_struct("PublishedState").field("index", &self.index()).finish_non_exhaustive()
     }
 }
 
-/// A machine, and what it was started with.
+/// Runs a user's state machine, and keeps its initial state for resets.
 pub(crate) struct Hosted<M> {
     start: Arc<M>,
-    published: Published<M>,
+    published: PublishedState<M>,
     /// Responses are encoded here.
     scratch: BytesMut,
     /// True from a panic until the next `publish`.
@@ -165,34 +169,34 @@ impl<M: StateMachine> Hosted<M> {
     }
 
     pub(crate) fn begin(start: Arc<M>) -> Self {
-        let view = View { state: start.clone(), index: Index::zero(), rebuilt: None };
-        let published = Published(Arc::new(RwLock::new(view)));
+        let view = IndexedState { state: start.clone(), index: Index::zero(), rebuilt: None };
+        let published = PublishedState(Arc::new(RwLock::new(view)));
         Self { start, published, scratch: BytesMut::new(), is_torn: false, zone: None }
     }
 
-    /// Begins again in another incarnation, where the same handles read.
-    pub(crate) fn again(start: Arc<M>, published: Published<M>) -> Self {
+    /// Creates the host for a new incarnation, resetting the state that existing handles read.
+    pub(crate) fn again(start: Arc<M>, published: PublishedState<M>) -> Self {
         let mut hosted =
             Self { start, published, scratch: BytesMut::new(), is_torn: false, zone: None };
         hosted.reset();
         hosted
     }
 
-    /// The same for members in this zone.
+    /// Sets the group's trust zone.
     pub(crate) fn in_zone(mut self, zone: Option<&'static ZoneLabel>) -> Self {
         self.zone = zone;
         self
     }
 
-    /// For handles to read from.
-    pub(crate) fn published(&self) -> Published<M> {
+    /// Returns the state for handles to read.
+    pub(crate) fn published(&self) -> PublishedState<M> {
         self.published.clone()
     }
 
-    /// Makes a copy of the state if a snapshot of it is held, while readers go on.
+    /// Clones the state if a snapshot still shares it, without blocking readers.
     fn own(&self) {
         let shared = self.published.view().state.clone();
-        // This one and the published one.
+        // Two references are expected: `shared` and the published one.
         if Arc::strong_count(&shared) > 2 {
             let copy = Arc::new(M::clone(&shared));
             let replaced = std::mem::replace(&mut self.published.change().state, copy);
@@ -233,12 +237,12 @@ impl<M: StateMachine> Hosted<M> {
         view.index = index;
         let replaced = std::mem::replace(&mut view.state, state);
         drop(view);
-        // It may be large: readers do not wait for that.
+        // Dropping a large state is slow, so it happens outside the lock.
         drop(replaced);
     }
 }
 
-/// Applies one call, and passes over its indices.
+/// Applies one call, and advances `ctx` past its commands.
 fn answer<M: StateMachine>(
     machine: &mut M,
     mut call: Call<'_>,
@@ -254,7 +258,7 @@ fn answer<M: StateMachine>(
     let response = command.map(|command| machine.apply(command, ctx));
     let encode = |response| sealed::within(zone, || schema::encode_into(&response, scratch));
     let encoded = response.map(encode);
-    // Only now: if one of the three panics, it was this command.
+    // Advances last, so a panic in decoding, applying or encoding is attributed to this command.
     ctx.advance();
     match encoded {
         None => Answer::Undecodable,
@@ -271,7 +275,7 @@ fn answer_many<M: StateMachine>(
     (scratch, zone): (&mut BytesMut, Option<&'static ZoneLabel>),
 ) -> Answer {
     let count = call.count_left();
-    // All or none.
+    // The batch is applied only if all its commands decode.
     let decode = |bytes| sealed::within(zone, || schema::decode(bytes)).ok();
     let commands: Option<Vec<M::Command>> = call.map(decode).collect();
     let answer = match commands.map(|commands| machine.apply_batch(commands, ctx)) {
@@ -325,7 +329,7 @@ impl<M: StateMachine> ErasedMachine for Hosted<M> {
 
     fn restore(&mut self, bytes: &[u8], index: Index) -> Result<(), DecodeError> {
         let refused = |message: String| -> DecodeError { serde::de::Error::custom(message) };
-        let state = guarded(|| sealed::within(self.zone, || restored::restore::<M>(bytes)));
+        let state = guarded(|| sealed::within(self.zone, || round_trip::restore::<M>(bytes)));
         let state = state.map_err(refused)??;
         self.replace(Arc::new(state), index);
         Ok(())
@@ -350,7 +354,7 @@ impl<M> Hosted<M> {
     }
 }
 
-/// A machine that could not be rebuilt leaves the start value to its readers.
+/// If a rebuild did not finish, resets to the initial state and wakes the waiting readers.
 impl<M> Drop for Hosted<M> {
     fn drop(&mut self) {
         if self.is_torn {
@@ -367,7 +371,7 @@ impl<M> fmt::Debug for Hosted<M> {
     }
 }
 
-/// Runs the user's code; if it panics, what it said.
+/// Runs user code, and returns the panic message as the error if it panics.
 pub(super) fn guarded<T>(run: impl FnOnce() -> T) -> Result<T, String> {
     catch_unwind(AssertUnwindSafe(run)).map_err(|panic| panic_text(&*panic).to_owned())
 }
