@@ -120,8 +120,8 @@ impl Formation {
             state.leaderless_since = None;
             return None;
         }
-        let until = *state.leaderless_since.get_or_insert(self.now) + self.config.abandon_after;
-        if !is_lost && self.now < until {
+        // Never at once: after `Input::Kept` the view is out of date.
+let patience = if is_lost { self.config.turn } else { self.config.abandon_after }; let until = *state.leaderless_since.get_or_insert(self.now) + patience; if self.now < until {
             self.wake_at(until);
             return None;
         }

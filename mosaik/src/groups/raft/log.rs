@@ -143,6 +143,11 @@ impl MemoryLog {
         self.lock().last_id().map(|id| id.index)
     }
 
+    /// Returns the index of the last entry that holds a membership.
+    pub(super) fn last_membership(&self) -> Option<u64> {
+        self.lock().memberships[0]
+    }
+
     /// Returns the position of an entry that is in the log, or was the last to be purged.
     #[cfg(test)]
     pub(super) fn position(&self, index: u64) -> Option<Cursor> {

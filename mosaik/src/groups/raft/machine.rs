@@ -124,15 +124,14 @@ impl Machine {
         let step = catch_unwind(AssertUnwindSafe(|| replicated.apply(term, item)));
         match step {
             Ok(Step::Done) => Ok(()),
-            Ok(Step::Rebuild(panicked)) => self.rebuild(panicked, id),
+            Ok(Step::Rebuild(panicked)) => self.rebuild(panicked, id).await,
             Ok(Step::Begin) => self.elsewhere("raft-begin", |state| state.begin()).await,
             Err(_) => Err(self.fail("the replicated state panicked")),
         }
     }
 
-    /// Rebuilds the state from the last snapshot and the log after it. It does not yield: readers
-    /// on this thread would wait for it for ever.
-    fn rebuild(&mut self, panicked: Panicked, last: EntryId) -> io::Result<()> {
+    /// Rebuilds the state from the last snapshot and the log after it.
+    async fn rebuild(&mut self, panicked: Panicked, last: EntryId) -> io::Result<()> {
         // The log first: it is purged only after a newer snapshot is in place.
         let entries = self.log.read(0, last.index + 1, usize::MAX);
         let snapshot = self.current.get();
@@ -144,15 +143,11 @@ impl Machine {
             _ => None,
         };
         let items: Vec<_> = entries.into_iter().filter_map(item).collect();
-        let bytes = snapshot.as_ref().map(|kept| &kept.snapshot.bytes[..]);
-        let replicated = self.replicated()?;
-        let rebuilt =
-            catch_unwind(AssertUnwindSafe(|| replicated.rebuild(panicked, bytes, &items)))
-                .unwrap_or_else(|_| Err(StateError("the replicated state panicked".into())));
-        rebuilt.map_err(|error| {
-            self.replicated = None;
-            self.fail(&error.0)
+        let bytes = snapshot.map(|kept| kept.snapshot.bytes);
+        self.elsewhere("raft-rebuild", move |state| {
+            state.rebuild(panicked, bytes.as_deref(), &items)
         })
+        .await
     }
 
     /// Reports a fatal failure, and returns the error that stops openraft.
@@ -206,12 +201,13 @@ impl Machine {
         let work = move || {
             let replaced = catch_unwind(AssertUnwindSafe(|| replace(&mut *replicated)))
                 .unwrap_or_else(|_| Err(StateError("the replicated state panicked".into())));
-            (replicated, replaced)
+            // After an error the state is dropped here: its readers may block the runtime until then.
+            replaced.map(|()| replicated)
         };
         match self.tasks.blocking(name, work).await {
-            Some((replicated, replaced)) => {
-                self.replicated = Some(replicated);
-                replaced.map_err(|error| self.fail(&error.0))
+            Some(replaced) => {
+                self.replicated = Some(replaced.map_err(|error| self.fail(&error.0))?);
+                Ok(())
             }
             None => Err(self.fail("the state was not read")),
         }

@@ -26,7 +26,10 @@ use openraft::{
     },
 };
 
-use tokio::{sync::watch, time::Instant};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
 
 use super::{
     contact::{Contact, Heartbeat},
@@ -202,6 +205,26 @@ impl Client {
         let (sink, source) = self.network.wire.open_append(self.address.to, limit).await?;
         Ok(AppendStream::new(sink, source, self.address))
     }
+
+    /// Returns an append with the commit index, after a pause, if the last stream broke and the member
+    /// has the whole log. Openraft sends each commit index once, and it may have been lost.
+    async fn lost_commit(&self) -> Option<AppendRequest> {
+        if self.lane.lock().unwrap_or_else(PoisonError::into_inner).is_some() {
+            return None;
+        }
+        let (network, log) = (&self.network, &self.network.log);
+        sleep(network.timing.heartbeat).await;
+        let vote =
+            log.vote().filter(|vote| vote.committed && vote.leader_id.voted_for == network.me)?;
+        let matched = network.contact.follower(vote.leader_id.term, &self.address.to).matched;
+        let prev_log_id = Some(log.id_at(matched.filter(|_| matched == log.last_entry())?)?);
+        Some(AppendRequest {
+            vote,
+            prev_log_id,
+            entries: Vec::new(),
+            leader_commit: log.committed_id(),
+        })
+    }
 }
 
 fn rpc_error(
@@ -245,7 +268,12 @@ impl NetStreamAppend<Types> for Client {
             let none = || -> BoxStream<'s, _> { Box::pin(stream::empty()) };
             // Openraft's backoff runs inside `input`, so the stream is opened only after the first
             // request.
-            let Some(first) = input.next().await else { return Ok(none()) };
+            let first = tokio::select! {
+                biased;
+                first = input.next() => first,
+                Some(commit) = self.lost_commit() => Some(commit),
+            };
+            let Some(first) = first else { return Ok(none()) };
             let (me, to, limit) =
                 (self.network.me, self.address.to, self.network.timing.append_limit());
             let error =

@@ -239,6 +239,13 @@ impl Node {
         self.0.log.last_entry()
     }
 
+    /// Returns the end of the log as far as `view` describes it. If the log has a later membership, the
+    /// result is an earlier index, at which [`Self::seal`] fails.
+    pub(crate) fn log_end_of(&self, view: &RaftView) -> Option<u64> {
+        let (end, known) = (self.log_end(), Some(view.members.at));
+        if self.0.log.last_membership() > known { known } else { end }
+    }
+
     /// Seals the log if its last index is `end`: no later entry is stored or acknowledged. Returns
     /// true if the log is sealed; the caller must then shut the node down.
     pub(crate) fn seal(&self, end: Option<u64>) -> bool {

@@ -5,6 +5,7 @@
 //! that reads is one of this majority, so in a group of three a read takes one round trip anywhere.
 
 use std::{
+    pin::pin,
     sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -25,6 +26,7 @@ use super::{
     view::is_quorum,
 };
 use crate::groups::{index::Cursor, member::MemberId};
+use crate::tasks::timeout;
 
 /// The other voters are asked once the fastest ones take twice their usual time plus this margin.
 const HEDGE: Duration = Duration::from_millis(10);
@@ -59,7 +61,8 @@ impl Node {
     }
 
     async fn read_round(self) -> Option<u64> {
-        let _running = self.rounds().running.lock().await;
+        // The round before may belong to a future that its owner does not poll.
+        let _running = timeout(self.timing().heartbeat, pin!(self.rounds().running.lock())).await;
         lock(&self.rounds().next).take();
         let vote = self.log().vote().filter(|vote| vote.committed)?;
         let (leader, reader) = (vote.leader_id.voted_for, self.me());

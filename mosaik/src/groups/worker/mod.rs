@@ -375,7 +375,7 @@ impl Worker {
 
     async fn tick(&mut self) {
         let now = Instant::now();
-        if self.next_tick.is_some_and(|at| at <= now) {
+        if self.next_tick.take_if(|at| *at <= now).is_some() {
             self.look().await;
             self.look_after_members().await;
             self.checkpoint().await;
@@ -383,7 +383,8 @@ impl Worker {
             self.relent();
             self.look_for_the_dead();
             self.end_sessions().await;
-            self.next_tick = self.pause().map(|pause| self.grid.after(now, pause));
+            let regular = self.pause().map(|pause| self.grid.after(now, pause));
+            self.next_tick = self.next_tick.into_iter().chain(regular).min();
         }
         if self.formation.next_wakeup().is_some_and(|wakeup| wakeup <= now) {
             self.tell(Input::Tick).await;

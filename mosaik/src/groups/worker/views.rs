@@ -107,7 +107,7 @@ pub(super) fn formation_view(running: &ActiveIncarnation) -> formation::RaftView
         leader: view.leader,
         leading,
         term: view.term.0,
-        log_end: node.log_end(),
+        log_end: node.log_end_of(&view),
         logged: node.last().index().0,
         applied: node.applied().cursor.index().0,
         open: flags.open,

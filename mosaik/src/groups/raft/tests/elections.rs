@@ -294,3 +294,45 @@ async fn a_leader_that_nobody_ever_answers_is_not_in_touch() {
     assert_eq!((view.role, view.term), (Role::Leader, term), "openraft leaves it as it is");
     assert!(!node.is_in_touch());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_commit_index_that_is_lost_with_its_stream_is_sent_again() {
+    let mut cluster = Cluster::empty(Limits::default());
+    cluster.router.delay(Duration::from_millis(20));
+    cluster.found(3).await;
+    cluster.add(1).await;
+    tokio::time::sleep(Duration::from_millis(5)).await;
+    cluster.router.partition(&[]);
+    cluster.agree(1).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_that_is_not_polled_holds_up_no_other() {
+    let cluster = Cluster::founded(3, Limits::default()).await;
+    let leader = &cluster.nodes[&cluster.leader().await];
+    cluster.router.delay(Duration::from_millis(20));
+    let mut suspended = leader.read_index();
+    assert!(futures::poll!(&mut suspended).is_pending());
+    assert!(timeout(Duration::from_secs(1), leader.read_index()).await.unwrap().is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_log_is_not_sealed_by_a_view_that_lacks_its_last_membership() {
+    let mut cluster = Cluster::founded(1, Limits::default()).await;
+    let before = cluster.view(1);
+    cluster.start(2).await;
+    let node = &cluster.nodes[&1];
+    node.add_learner(member(2)).await.unwrap();
+    assert!(!node.seal(node.log_end_of(&before)));
+    cluster.until("the view", |cluster| cluster.view(1).members != before.members).await;
+    assert!(node.seal(node.log_end_of(&cluster.view(1))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_is_cut_off_gives_no_read_index_even_within_its_lease() {
+    let cluster = Cluster::founded(3, Limits::default()).await;
+    let leader = cluster.leader().await;
+    cluster.router.partition(&[&[member(leader)]]);
+    assert!(cluster.nodes[&leader].is_in_touch());
+    assert_eq!(cluster.nodes[&leader].read_index().await, None);
+}
