@@ -121,7 +121,9 @@ impl Formation {
             return None;
         }
         // Never at once: after `Input::Kept` the view is out of date.
-let patience = if is_lost { self.config.turn } else { self.config.abandon_after }; let until = *state.leaderless_since.get_or_insert(self.now) + patience; if self.now < until {
+        let patience = if is_lost { self.config.turn } else { self.config.abandon_after };
+        let until = *state.leaderless_since.get_or_insert(self.now) + patience;
+        if self.now < until {
             self.wake_at(until);
             return None;
         }

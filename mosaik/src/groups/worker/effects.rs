@@ -176,9 +176,9 @@ impl Worker {
         if let Some(mut running) = self.running.take() {
             entered = running.entered;
             running.node.shutdown().await;
-// The next replica writes to the state that handles read: a restore or rebuild of
-// this one must have ended. The channel closes when the replica is dropped.
-while running.flags.changed().await.is_ok() {}
+            // The next replica writes to the state that handles read: a restore or rebuild of
+            // this one must have ended. The channel closes when the replica is dropped.
+            while running.flags.changed().await.is_ok() {}
         }
         self.forget_members();
         self.update_seen();

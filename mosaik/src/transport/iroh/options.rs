@@ -4,7 +4,10 @@ use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
 use iroh::{
     NetReportConfig, RelayMode, SecretKey,
-    endpoint::{self, AckFrequencyConfig, IdleTimeout, PortmapperConfig, QuicTransportConfig, VarInt, presets},
+    endpoint::{
+        self, AckFrequencyConfig, IdleTimeout, PortmapperConfig, QuicTransportConfig, VarInt,
+        presets,
+    },
 };
 
 use super::{address_server::AddressServer, endpoint::BindError, sockets::Socket};
@@ -107,8 +110,9 @@ fn with_internet(internet: &Internet) -> endpoint::Builder {
 /// Lets three packets wait for their acknowledgement instead of one, on the lanes where a response
 /// follows and can carry it. The bulk lane gains nothing by it.
 fn ack_frequency(lane: LaneKind) -> Option<AckFrequencyConfig> {
- let mut config = AckFrequencyConfig::default(); config.ack_eliciting_threshold(VarInt::from_u32(3));
- (lane != LaneKind::Side(SideLaneKind::Bulk)).then_some(config)
+    let mut config = AckFrequencyConfig::default();
+    config.ack_eliciting_threshold(VarInt::from_u32(3));
+    (lane != LaneKind::Side(SideLaneKind::Bulk)).then_some(config)
 }
 
 /// The initial QUIC configuration of a lane. The limits are raised as the peer authenticates.
@@ -126,7 +130,8 @@ pub(super) fn quic_config(config: &Config, lane: LaneKind) -> QuicTransportConfi
         .max_idle_timeout(idle)
         .keep_alive_interval(keep_alive)
         .default_path_keep_alive_interval(keep_alive)
-        .initial_rtt(INITIAL_RTT).ack_frequency_config(ack_frequency(lane))
+        .initial_rtt(INITIAL_RTT)
+        .ack_frequency_config(ack_frequency(lane))
         .datagram_receive_buffer_size(None)
         .build()
 }
