@@ -262,7 +262,7 @@ async fn main() {
         .compare(
             "64B",
             Unit::PerSecond,
-            Goal::Ratio(0.45),
+            Goal::Ratio(0.75),
             |span| rate(span, Style::Feed, small, small_of),
             |span| raw::rate(span, 64),
         )
@@ -280,7 +280,7 @@ async fn main() {
         .compare(
             "1KiB",
             Unit::PerSecond,
-            Goal::Ratio(0.7),
+            Goal::Ratio(0.95),
             |span| rate(span, Style::Feed, block::<1024>, |block| block.sequence),
             |span| raw::rate(span, 1024),
         )
@@ -290,7 +290,7 @@ async fn main() {
         .compare(
             "64KiB",
             Unit::BytesPerSecond,
-            Goal::Ratio(0.85),
+            Goal::Ratio(0.95),
             async |span| {
                 let blocks = rate(span, Style::Feed, block::<LARGE>, |block| block.sequence).await;
                 blocks * LARGE as f64
@@ -298,7 +298,7 @@ async fn main() {
             async |span| raw::rate(span, LARGE).await * LARGE as f64,
         )
         .await;
-    figures.compare("ping-pong", Unit::Seconds, Goal::Ratio(2.0), ping_pong, raw::ping_pong).await;
+    figures.compare("ping-pong", Unit::Seconds, Goal::Ratio(1.1), ping_pong, raw::ping_pong).await;
     // The twins of these are ours: one consumer, an idle bulk lane, nodes without subscriptions.
     let (eight, one) = (|span| fan_out(span, 8), |span| fan_out(span, 1));
     figures.compare("8-consumers", Unit::PerSecond, Goal::Ratio(0.8), eight, one).await;
