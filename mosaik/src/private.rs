@@ -9,18 +9,6 @@ pub use mosaik_macros::{__declare_collection, __declare_function, __declare_stre
 
 #[cfg(feature = "main")]
 pub use crate::runtime::main;
-pub use crate::runtime::testing;
-pub use crate::{
-    Bytes, BytesMut, Digest, Network, StreamId, UniqueId,
-    schema::{
-        Datum, DecodeError, EncodeError, Identity, Schema, checked_schema_of, decode,
-        encode_sent as encode, encode_sent_into as encode_into,
-    },
-    streams::{
-        Consumer, Producer, StreamConsumer, StreamProducer,
-        producer::{BuilderError, OnLag},
-    },
-};
 
 /// For `#[replicated]`.
 pub mod collections {
@@ -53,7 +41,19 @@ pub mod groups {
 }
 #[cfg(feature = "faults")]
 pub use crate::faults::Fault as DeliberateFault;
-pub use crate::tickets::ZoneRef;
+pub use crate::{
+    Bytes, BytesMut, Digest, Network, StreamId, UniqueId,
+    runtime::testing,
+    schema::{
+        Datum, DecodeError, EncodeError, Identity, Schema, checked_schema_of, decode,
+        encode_sent as encode, encode_sent_into as encode_into,
+    },
+    streams::{
+        Consumer, Producer, StreamConsumer, StreamProducer,
+        producer::{BuilderError, OnLag},
+    },
+    tickets::ZoneRef,
+};
 #[cfg(feature = "fuzzing")]
 pub use crate::{
     decoder::Decoder,

@@ -1,5 +1,7 @@
 //! The fields of a replicated struct, and the support code for its macro.
 
+use std::sync::Arc;
+
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
@@ -14,7 +16,6 @@ use crate::{
     schema::Sent,
     watching::{Watching, changes},
 };
-use std::sync::Arc;
 
 /// A field of a replicated struct: a collection, or any value, which is kept in a cell.
 #[diagnostic::on_unimplemented(

@@ -5,7 +5,7 @@ use std::{fmt, future::Future, sync::Arc};
 use tokio::sync::watch;
 
 use super::{store::PublishedStore, version::Version};
-use crate::groups::{Core, Index, When as GroupWhen};
+use crate::groups::{Index, MemberState, When as GroupWhen};
 
 /// Conditions of a collection that can be awaited. All futures are cancel safe and observe from the
 /// time of the call, so they miss nothing that happens before their first poll.
@@ -19,7 +19,7 @@ pub struct When {
 }
 
 impl When {
-    pub(crate) fn new(core: Arc<Core>, published: Arc<PublishedStore>) -> Self {
+    pub(crate) fn new(core: Arc<MemberState>, published: Arc<PublishedStore>) -> Self {
         Self { group: GroupWhen::new(core), published }
     }
 

@@ -4,9 +4,8 @@
 use bytes::{BufMut, BytesMut};
 use serde::Serialize;
 
-use crate::schema::varint;
 pub(crate) use crate::schema::varint::{len as number_len, put as put_number};
-use crate::schema::{self, EncodeError};
+use crate::schema::{self, EncodeError, varint};
 
 /// The bytes are not a valid command.
 #[doc(hidden)]

@@ -180,7 +180,7 @@ mod tests {
             catalog::{CatalogMergeOutcome, News},
             config::Config,
             entry::PeerEntry,
-            gate::Gate,
+            gate::CatalogGate,
             ticket_refusals::TicketRefusals,
         },
         id::Tag,
@@ -264,7 +264,7 @@ mod tests {
     /// A gate that lets in whoever shows this ticket.
     struct Only(Ticket);
 
-    impl Gate for Only {
+    impl CatalogGate for Only {
         fn judge(&self, peer: &PeerEntry, _: DateTime<Utc>, _: &TicketRefusals) -> Verdict {
             if peer.tickets().contains_key(&self.0.id()) {
                 Verdict::Valid(Expiration::Never)

@@ -21,8 +21,8 @@ use crate::{
     schema,
     ticket::Ticket,
     transport::{
-        CloseReason, Exchange, Limits, Link, MessageError, OpenError, RecvStream, RequestError,
-        SendStream, StreamKind, decode_message,
+        CloseReason, Exchange, Link, MessageError, OpenError, ReceiveLimits, RecvStream,
+        RequestError, SendStream, StreamKind, decode_message,
     },
 };
 
@@ -155,7 +155,7 @@ pub(super) async fn ask(
 ) -> Result<(DiscoveryResponse, Duration), AskError> {
     let exchange = async {
         let request = schema::encode(question).map_err(|_| MessageError::Encoding)?;
-        let limits = Limits { bytes: question.answer_limit(), time: TIMEOUT };
+        let limits = ReceiveLimits { bytes: question.answer_limit(), time: TIMEOUT };
         let (bytes, took) = link.request(StreamKind::Ask, request, limits).await?;
         // Decode the payload only if the response is of the expected kind.
         let kind: DiscoveryResponseKind = decode_message(&bytes)?;
@@ -192,7 +192,7 @@ pub(super) async fn answer(
     let count = |refusal: Option<Refusal>| {
         refusal.into_iter().for_each(|refusal| shared.refusals().count(refusal));
     };
-    let limits = Limits { bytes: QUESTION_LIMIT, time: TIMEOUT };
+    let limits = ReceiveLimits { bytes: QUESTION_LIMIT, time: TIMEOUT };
     let exchange = async {
         let mut exchange = Exchange::new(StreamKind::Ask, link.clone(), (send, recv));
         let Some(question) = exchange.receive_within(limits).await? else { return Ok(()) };

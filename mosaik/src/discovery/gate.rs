@@ -6,7 +6,7 @@ use super::{entry::PeerEntry, ticket_refusals::TicketRefusals};
 use crate::ticket::Verdict;
 
 /// Validates the tickets of every peer. It is called with no lock held.
-pub(crate) trait Gate: Send + Sync + 'static {
+pub(crate) trait CatalogGate: Send + Sync + 'static {
     /// Returns the verdict on the peer's tickets at this date.
     fn judge(&self, peer: &PeerEntry, now: DateTime<Utc>, refusals: &TicketRefusals) -> Verdict;
 

@@ -62,7 +62,7 @@ pub use description::Description;
 pub use entry::{PeerEntry, SignedPeerEntry};
 pub use error::Error;
 pub use event::{AnnounceEvent, Event};
-pub(crate) use gate::Gate;
+pub(crate) use gate::CatalogGate;
 pub use label::Label;
 pub use node_ticket::{NodeTicket, NodeTicketError};
 pub use peer_info::PeerInfo;
@@ -122,7 +122,7 @@ pub(crate) struct DiscoveryParts {
     pub(crate) tasks: Tasks,
     pub(crate) config: Config,
     /// The gate that admits peers. Without one, all are admitted.
-    pub(crate) gate: Option<Box<dyn Gate>>,
+    pub(crate) gate: Option<Box<dyn CatalogGate>>,
 }
 
 impl Discovery {

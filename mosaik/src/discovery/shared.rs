@@ -32,7 +32,7 @@ use super::{
     entry::{PeerEntry, RawEntry, SignedPeerEntry},
     error::Error,
     event::Event,
-    gate::Gate,
+    gate::CatalogGate,
     meter::DiscoveryCounters,
     refusal::{Refusal, Refusals},
     skew::{ClockSkew, Skews},
@@ -89,7 +89,7 @@ pub(super) struct DiscoveryState {
     pub(super) edited: Notify,
     /// Notified when a fetch of a record or tickets is requested.
     pub(super) wanted: Notify,
-    gate: Option<Box<dyn Gate>>,
+    gate: Option<Box<dyn CatalogGate>>,
     on_notice: Box<OnNotice>,
     skews: Mutex<Skews>,
     skew: watch::Sender<Option<ClockSkew>>,

@@ -25,7 +25,7 @@ use super::*;
 use crate::{
     id::Tag,
     transport::{
-        Admission, CloseReason, Config as TransportConfig, Parts, Transport,
+        Admission, CloseReason, Config as TransportConfig, Transport, TransportSetup,
         sim::{SimConfig, SimNet},
     },
 };
@@ -114,7 +114,7 @@ impl World {
         let network_id = NetworkId::from(network);
         let random = Random::from_seed(u64::from(key.public().as_bytes()[0]));
         let (tasks, transport_tasks) = (Tasks::new(), Tasks::new());
-        let parts = Parts {
+        let parts = TransportSetup {
             network: network_id,
             secret_key: key.clone(),
             start,

@@ -5,9 +5,9 @@ mod candidates;
 mod fetches;
 mod neighbors;
 mod notices;
+mod sync_limiter;
 mod syncs;
 mod tickets;
-mod turns;
 mod upkeep;
 
 use std::{collections::BTreeSet, pin::pin, sync::Arc, time::Duration};
@@ -45,8 +45,8 @@ const SYNC_DELAY: Duration = Duration::from_secs(1);
 const SYNC_TURN: Duration = Duration::from_millis(500);
 
 pub(super) use candidates::SourceName;
+pub(super) use sync_limiter::CatalogSyncLimiter;
 pub(super) use syncs::answer_sync;
-pub(super) use turns::CatalogSyncLimiter;
 
 use candidates::Candidates;
 use fetches::Fetches;

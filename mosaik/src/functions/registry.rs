@@ -43,7 +43,9 @@ use crate::{
     tasks::{panic_text, timeout, timeout_at},
     telemetry::{self, Metered, Sample, spans},
     ticket::{Denial, Expiration},
-    transport::{CloseReason, Exchange, Limits, MessageSender, RequestError, decode_message},
+    transport::{
+        CloseReason, Exchange, MessageSender, ReceiveLimits, RequestError, decode_message,
+    },
 };
 
 /// The longest time that a handler is given; a caller's longer timeout is capped.
@@ -251,7 +253,8 @@ impl FunctionRegistry {
 
     /// Serves one call. Its header is checked before the request is read.
     async fn serve(&self, caller: &PeerId, mut exchange: Exchange) -> Result<(), RequestError> {
-        let head = exchange.receive_within(Limits { bytes: HEAD_BYTES, time: ARRIVAL }).await?;
+        let head =
+            exchange.receive_within(ReceiveLimits { bytes: HEAD_BYTES, time: ARRIVAL }).await?;
         let head = head.ok_or(RequestError::NoResponse)?;
         let refuse = |exchange: Exchange, reason| {
             self.rejected.count(reason);
@@ -262,7 +265,7 @@ impl FunctionRegistry {
             Ok(admitted) => admitted,
             Err(reason) => return refuse(exchange, reason),
         };
-        let limits = Limits { bytes: length, time: ARRIVAL };
+        let limits = ReceiveLimits { bytes: length, time: ARRIVAL };
         let mut request = None;
         if length <= SHORT_BYTES {
             request = exchange.receive_within(limits).await?;
@@ -274,7 +277,7 @@ impl FunctionRegistry {
         };
         if length > SHORT_BYTES {
             let left = context.deadline.saturating_duration_since(Instant::now());
-            let limits = Limits { time: left.clamp(ARRIVAL, LONGEST_TRANSFER), ..limits };
+            let limits = ReceiveLimits { time: left.clamp(ARRIVAL, LONGEST_TRANSFER), ..limits };
             request = Box::pin(exchange.receive_within(limits)).await?;
         }
         let Some(request) = request else { return refuse(exchange, CloseReason::Timeout) };

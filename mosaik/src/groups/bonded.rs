@@ -15,7 +15,7 @@ use crate::{
 /// A bond together with the peer's record.
 #[derive(Clone)]
 pub(crate) struct BondedPeer {
-    pub(crate) bond: bonds::Bond,
+    pub(crate) bond: bonds::BondHandle,
     /// `None` until the record arrives: a bond needs only an address and the group key.
     pub(crate) entry: Option<SignedPeerEntry>,
 }
@@ -114,7 +114,7 @@ impl<M> fmt::Debug for Bonds<M> {
 
 /// A connection between two members that have both proved that they know the group key.
 pub struct Bond<M> {
-    bond: bonds::Bond,
+    bond: bonds::BondHandle,
     entry: SignedPeerEntry,
     discovery: Option<Discovery>,
     of: PhantomData<fn() -> M>,

@@ -7,8 +7,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::consensus::{ConsensusConfig, ConsensusConfigBuilder, ConsensusConfigBuilderError};
-pub use self::group::GroupConfig;
+pub use self::{
+    consensus::{ConsensusConfig, ConsensusConfigBuilder, ConsensusConfigBuilderError},
+    group::GroupConfig,
+};
 
 /// The default maximum number of voters. Further members are learners.
 pub(crate) const DEFAULT_MAX_VOTERS: usize = 5;

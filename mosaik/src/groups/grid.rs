@@ -6,9 +6,9 @@ use tokio::time::Instant;
 
 /// The origin that ticks are aligned to: the node's start time.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Grid(Instant);
+pub(crate) struct TickGrid(Instant);
 
-impl Grid {
+impl TickGrid {
     pub(crate) fn new() -> Self {
         Self(Instant::now())
     }
@@ -30,7 +30,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn whoever_asks_gets_the_same_moments() {
         let step = Duration::from_millis(200);
-        let grid = Grid::new();
+        let grid = TickGrid::new();
         let begun = Instant::now();
         for (passed, next) in [(0, 200), (1, 200), (199, 200), (200, 400), (250, 400)] {
             let at = |ms| begun + Duration::from_millis(ms);

@@ -13,8 +13,12 @@ use tokio::sync::broadcast;
 use tokio_util::sync::DropGuard;
 
 pub use self::operate::FencingToken;
-pub(crate) use self::raw::{StartedCall, Unmade, Unsettled};
-pub(crate) use self::shared::{Asked, Core, CoreParts, Operation, Seen, Shared};
+pub(crate) use self::{
+    raw::{CallAbort, InvalidCall, StartedCall},
+    shared::{
+        LeaderStatus, MemberState, MemberStateParts, Operation, OperationRequest, TypedMember,
+    },
+};
 use super::{
     bonded::Bonds,
     config::GroupConfig,
@@ -36,13 +40,13 @@ pub struct Group<M: StateMachine>(Arc<MemberHandle<M>>);
 
 /// The value shared by all clones of a [`Group`]. Dropping it makes the member leave.
 pub(crate) struct MemberHandle<M: StateMachine> {
-    pub(crate) shared: Arc<Shared<M>>,
+    pub(crate) shared: Arc<TypedMember<M>>,
     /// Tells the worker to leave.
     pub(crate) _leave: DropGuard,
 }
 
-impl<M: StateMachine> AsRef<Arc<Core>> for MemberHandle<M> {
-    fn as_ref(&self) -> &Arc<Core> {
+impl<M: StateMachine> AsRef<Arc<MemberState>> for MemberHandle<M> {
+    fn as_ref(&self) -> &Arc<MemberState> {
         self.shared.core()
     }
 }
@@ -52,11 +56,11 @@ impl<M: StateMachine> Group<M> {
         Self(handle)
     }
 
-    pub(crate) fn shared(&self) -> &Arc<Shared<M>> {
+    pub(crate) fn shared(&self) -> &Arc<TypedMember<M>> {
         &self.0.shared
     }
 
-    fn core(&self) -> &Arc<Core> {
+    fn core(&self) -> &Arc<MemberState> {
         self.0.shared.core()
     }
 

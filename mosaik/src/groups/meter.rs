@@ -11,7 +11,7 @@ use std::{
 use super::{
     bonds::Traffic,
     event::MembershipReason,
-    group::{Core, Seen},
+    group::{LeaderStatus, MemberState},
 };
 use crate::{
     id::PeerId,
@@ -36,7 +36,7 @@ impl MemberCounters {
     }
 
     /// Counts the elections and the leader change between two observations.
-    pub(crate) fn seen(&self, before: &Seen, now: &Seen) {
+    pub(crate) fn seen(&self, before: &LeaderStatus, now: &LeaderStatus) {
         // A new member does not count the elections from before it joined.
         let first = u64::from(before.term.is_zero() && !now.term.is_zero());
         let more = if before.term.is_zero() { first } else { (now.term - before.term).0 };
@@ -51,7 +51,7 @@ impl MemberCounters {
 
 /// The source of a member's metrics, sampled until its worker drops it.
 pub(crate) struct Meter {
-    pub(crate) core: Arc<Core>,
+    pub(crate) core: Arc<MemberState>,
     pub(crate) traffic: Arc<Traffic>,
 }
 

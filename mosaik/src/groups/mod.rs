@@ -24,6 +24,7 @@ mod grid;
 mod group;
 mod index;
 mod key;
+mod log_end;
 mod machine;
 mod member;
 mod meter;
@@ -34,7 +35,6 @@ mod state;
 #[cfg(test)]
 mod tests;
 pub(crate) mod typed;
-mod watched;
 mod when;
 mod worker;
 
@@ -64,13 +64,13 @@ pub use self::{
     when::{CursorWatcher, Position, When},
 };
 pub(crate) use self::{
-    calls::{Call, Kind, Settled},
+    calls::{CallOutcome, EncodedCall, Kind},
     config::{DEFAULT_MAX_VOTERS, DEFAULT_SNAPSHOT_EVERY, MAX_COMMAND_BYTES},
-    group::{Core, Unmade, Unsettled},
-    machine::{ErasedMachine, FrozenMachine, Panicked, Reply},
+    group::{CallAbort, InvalidCall, MemberState},
+    machine::{ErasedMachine, FrozenMachine, MachinePanic, Reply},
     outage::Title,
-    registry::{Begun, MakeMachine},
-    state::{Answer, Calls},
+    registry::{MakeMachine, NewMemberParts},
+    state::{CallsReader, MachineResponse},
 };
 use crate::{
     clock::Clock,
@@ -148,10 +148,10 @@ impl Groups {
     }
 
     /// Joins with the handle and the state machine factory that `begin` creates.
-    pub(crate) fn join_with<H: AsRef<Arc<Core>> + Send + Sync + 'static>(
+    pub(crate) fn join_with<H: AsRef<Arc<MemberState>> + Send + Sync + 'static>(
         &self,
         config: GroupConfig,
-        begin: impl FnOnce(Begun) -> (H, MakeMachine),
+        begin: impl FnOnce(NewMemberParts) -> (H, MakeMachine),
     ) -> Result<Arc<H>, JoinError> {
         builder::check(&config)?;
         self.0.join_with(config, begin)
@@ -161,7 +161,7 @@ impl Groups {
     pub(crate) fn ended_with<H>(
         &self,
         config: GroupConfig,
-        begin: impl FnOnce(Begun) -> H,
+        begin: impl FnOnce(NewMemberParts) -> H,
     ) -> Arc<H> {
         Arc::new(self.0.ended_with(config, begin))
     }

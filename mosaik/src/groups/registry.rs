@@ -12,14 +12,14 @@ use tracing::Instrument;
 
 use super::{
     GroupsParts,
-    bonds::{Bonds, BondsParts, Mismatch},
+    bonds::{BondRegistry, BondRegistryParts, Mismatch},
     builder::JoinError,
     config::{Config, GroupConfig},
-    grid::Grid,
-    group::{Core, CoreParts, Group, MemberHandle, Shared},
-    machine::{ErasedMachine, Hosted, StateMachine},
+    grid::TickGrid,
+    group::{Group, MemberHandle, MemberState, MemberStateParts, TypedMember},
+    machine::{ErasedMachine, MachineHost, StateMachine},
     state::Replica,
-    worker::{self, Turn, WorkerParts},
+    worker::{self, WorkerParts, WorkerSuccession},
 };
 use crate::{
     clock::Clock,
@@ -38,8 +38,8 @@ type AnyHandle = dyn Any + Send + Sync;
 pub(crate) type MakeMachine = Box<dyn Fn() -> Box<dyn ErasedMachine> + Send + Sync>;
 
 /// The parts from which the handle of a new member is built.
-pub(crate) struct Begun {
-    pub(crate) core: Arc<Core>,
+pub(crate) struct NewMemberParts {
+    pub(crate) core: Arc<MemberState>,
     /// Makes the member leave when it is dropped with the handle.
     pub(crate) leave: DropGuard,
 }
@@ -47,14 +47,14 @@ pub(crate) struct Begun {
 /// The registry's entry for a group, kept until its member has stopped.
 struct JoinedGroup {
     handle: Weak<AnyHandle>,
-    core: Weak<Core>,
+    core: Weak<MemberState>,
     /// Cancelled when the member has stopped and released all its resources.
     gone: CancellationToken,
 }
 
 impl JoinedGroup {
     /// Returns the handle, unless the member is leaving.
-    fn handle(&self) -> Option<(Arc<AnyHandle>, Arc<Core>)> {
+    fn handle(&self) -> Option<(Arc<AnyHandle>, Arc<MemberState>)> {
         let core = self.core.upgrade().filter(|core| !core.is_leaving())?;
         Some((self.handle.upgrade()?, core))
     }
@@ -62,11 +62,11 @@ impl JoinedGroup {
 
 pub(super) struct Registry {
     groups: Mutex<HashMap<GroupId, JoinedGroup>>,
-    bonds: Bonds,
+    bonds: BondRegistry,
     discovery: Discovery,
     tasks: Tasks,
     clock: Clock,
-    grid: Grid,
+    grid: TickGrid,
     random: Random,
     config: Config,
     local: PeerId,
@@ -84,7 +84,7 @@ impl Registry {
         let GroupsParts { transport, discovery, tasks, clock, random, config, .. } = parts;
         let (local, network_id, telemetry) = (parts.local, parts.network_id, parts.telemetry);
         let zones = parts.zones;
-        let bonds = Bonds::start(BondsParts {
+        let bonds = BondRegistry::start(BondRegistryParts {
             transport,
             tasks: tasks.clone(),
             random: random.clone(),
@@ -96,7 +96,7 @@ impl Registry {
             discovery,
             tasks,
             clock,
-            grid: Grid::new(),
+            grid: TickGrid::new(),
             random,
             config,
             local,
@@ -138,15 +138,15 @@ impl Registry {
         config: GroupConfig,
         machine: M,
     ) -> Result<Group<M>, JoinError> {
-        let handle = self.join_with(config, |Begun { core, leave }| {
+        let handle = self.join_with(config, |NewMemberParts { core, leave }| {
             let start = Arc::new(machine);
-            let published = Hosted::begin(start.clone()).published();
+            let published = MachineHost::begin(start.clone()).published();
             let state = published.clone();
             let zone = core.config().zone;
             let make: MakeMachine = Box::new(move || {
-                Box::new(Hosted::again(start.clone(), state.clone()).in_zone(zone))
+                Box::new(MachineHost::again(start.clone(), state.clone()).in_zone(zone))
             });
-            let shared = Arc::new(Shared::new(core, published));
+            let shared = Arc::new(TypedMember::new(core, published));
             (MemberHandle { shared, _leave: leave }, make)
         })?;
         Ok(Group::new(handle))
@@ -154,10 +154,10 @@ impl Registry {
 
     /// Returns the existing member's handle, or starts a member with the handle that `begin`
     /// creates.
-    pub(super) fn join_with<H: AsRef<Arc<Core>> + Send + Sync + 'static>(
+    pub(super) fn join_with<H: AsRef<Arc<MemberState>> + Send + Sync + 'static>(
         &self,
         config: GroupConfig,
-        begin: impl FnOnce(Begun) -> (H, MakeMachine),
+        begin: impl FnOnce(NewMemberParts) -> (H, MakeMachine),
     ) -> Result<Arc<H>, JoinError> {
         if self.leaving.is_cancelled() || self.tasks.token().is_cancelled() {
             return Err(JoinError::NetworkGone);
@@ -172,7 +172,7 @@ impl Registry {
                 None => {
                     let announced = self.discovery.add_group(id);
                     announced.map_err(|error| JoinError::NotAnnounced(error.to_string()))?;
-                    let turn = Turn {
+                    let turn = WorkerSuccession {
                         earlier: groups.get(&id).map(|earlier| earlier.gone.clone()),
                         gone: CancellationToken::new(),
                     };
@@ -197,19 +197,19 @@ impl Registry {
     fn begin<H>(
         &self,
         config: GroupConfig,
-        begin: impl FnOnce(Begun) -> (H, MakeMachine),
-        turn: Turn,
+        begin: impl FnOnce(NewMemberParts) -> (H, MakeMachine),
+        turn: WorkerSuccession,
     ) -> Arc<H> {
         let leave = self.leaving.child_token();
         let network_id = self.network_id;
-        let (core, asked) = Core::new(CoreParts {
+        let (core, asked) = MemberState::new(MemberStateParts {
             config: config.clone(),
             local: self.local,
             discovery: self.discovery.clone(),
             tasks: self.tasks.child(),
         });
         let core = Arc::new(core);
-        let begun = Begun { core: core.clone(), leave: leave.clone().drop_guard() };
+        let begun = NewMemberParts { core: core.clone(), leave: leave.clone().drop_guard() };
         let (handle, make_machine) = begin(begun);
         let make_replica = move || Replica::new(make_machine(), config.id, network_id);
         let worker = worker::run(WorkerParts {
@@ -234,24 +234,28 @@ impl Registry {
 
     /// Creates a handle to an already terminated member. Used when joining fails.
     pub(super) fn ended<M: StateMachine>(&self, config: GroupConfig, machine: M) -> Group<M> {
-        Group::new(Arc::new(self.ended_with(config, |Begun { core, leave }| {
-            let shared = Arc::new(Shared::new(core, Hosted::new(machine).published()));
+        Group::new(Arc::new(self.ended_with(config, |NewMemberParts { core, leave }| {
+            let shared = Arc::new(TypedMember::new(core, MachineHost::new(machine).published()));
             MemberHandle { shared, _leave: leave }
         })))
     }
 
     /// Like `ended`, for any type of handle.
-    pub(super) fn ended_with<H>(&self, config: GroupConfig, begin: impl FnOnce(Begun) -> H) -> H {
+    pub(super) fn ended_with<H>(
+        &self,
+        config: GroupConfig,
+        begin: impl FnOnce(NewMemberParts) -> H,
+    ) -> H {
         let tasks = self.tasks.child();
         tasks.cancel();
-        let (core, _) = Core::new(CoreParts {
+        let (core, _) = MemberState::new(MemberStateParts {
             config,
             local: self.local,
             discovery: self.discovery.clone(),
             tasks,
         });
         core.queue().end();
-        begin(Begun { core: Arc::new(core), leave: CancellationToken::new().drop_guard() })
+        begin(NewMemberParts { core: Arc::new(core), leave: CancellationToken::new().drop_guard() })
     }
 }
 

@@ -6,9 +6,9 @@ use tokio::sync::watch;
 
 use super::{
     committed::CommittedMany,
-    group::{Core, Seen},
+    group::{LeaderStatus, MemberState},
     index::{Cursor, Index, IndexRange},
-    watched::Watched,
+    log_end::LogEndTracker,
 };
 use crate::id::PeerId;
 
@@ -17,10 +17,10 @@ use crate::id::PeerId;
 /// Once the group has ended on this node there is no leader, and it is offline: `offline` and
 /// `is_follower` resolve then, the others wait for ever.
 #[derive(Clone)]
-pub struct When(Arc<Core>);
+pub struct When(Arc<MemberState>);
 
 impl When {
-    pub(crate) fn new(core: Arc<Core>) -> Self {
+    pub(crate) fn new(core: Arc<MemberState>) -> Self {
         Self(core)
     }
 
@@ -79,7 +79,7 @@ impl When {
 
     fn find<T, F>(&self, find: F) -> impl Future<Output = T> + Send + Sync + 'static + use<T, F>
     where
-        F: Fn(&Seen) -> Option<T> + Send + Sync + 'static,
+        F: Fn(&LeaderStatus) -> Option<T> + Send + Sync + 'static,
         T: Send + 'static,
     {
         let mut seen = self.0.seen().subscribe();
@@ -106,12 +106,12 @@ impl fmt::Debug for When {
 /// on this node.
 #[derive(Clone)]
 pub struct CursorWatcher<T> {
-    watched: watch::Receiver<Watched>,
+    watched: watch::Receiver<LogEndTracker>,
     show: fn(Cursor) -> T,
 }
 
 impl<T: Send + 'static> CursorWatcher<T> {
-    fn new(watched: watch::Receiver<Watched>, show: fn(Cursor) -> T) -> Self {
+    fn new(watched: watch::Receiver<LogEndTracker>, show: fn(Cursor) -> T) -> Self {
         Self { watched, show }
     }
 
@@ -145,7 +145,7 @@ impl<T: Send + 'static> CursorWatcher<T> {
 
     fn next(
         &self,
-        is_it: fn(&LogBaseline, &Watched) -> bool,
+        is_it: fn(&LogBaseline, &LogEndTracker) -> bool,
     ) -> impl Future<Output = T> + Send + Sync + 'static + use<T> {
         let (watched, show) = (self.watched.clone(), self.show);
         let before = {
@@ -162,7 +162,10 @@ struct LogBaseline {
     cuts: u64,
 }
 
-async fn wait(mut watched: watch::Receiver<Watched>, is_it: impl Fn(&Watched) -> bool) -> Cursor {
+async fn wait(
+    mut watched: watch::Receiver<LogEndTracker>,
+    is_it: impl Fn(&LogEndTracker) -> bool,
+) -> Cursor {
     loop {
         {
             let now = watched.borrow_and_update();

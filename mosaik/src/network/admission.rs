@@ -77,13 +77,15 @@ pub(super) struct TicketGate(Vec<Arc<dyn TicketValidator>>);
 
 impl TicketGate {
     /// Returns `None` if there are no validators.
-    pub(super) fn of(validators: &[Arc<dyn TicketValidator>]) -> Option<Box<dyn discovery::Gate>> {
+    pub(super) fn of(
+        validators: &[Arc<dyn TicketValidator>],
+    ) -> Option<Box<dyn discovery::CatalogGate>> {
         let is_needed = !validators.is_empty();
-        is_needed.then(|| Box::new(Self(validators.to_vec())) as Box<dyn discovery::Gate>)
+        is_needed.then(|| Box::new(Self(validators.to_vec())) as Box<dyn discovery::CatalogGate>)
     }
 }
 
-impl discovery::Gate for TicketGate {
+impl discovery::CatalogGate for TicketGate {
     fn judge(&self, peer: &PeerEntry, now: DateTime<Utc>, refusals: &TicketRefusals) -> Verdict {
         tickets::judge(&self.0, peer, now, refusals)
     }

@@ -29,8 +29,8 @@ use crate::{
     telemetry::Sampler,
     tickets::{self, TicketValidator, Zones},
     transport::{
-        self, AddressServer, AddressServices, CloseReason, Internet, Options, Parts, Transport,
-        sim::SimNet,
+        self, AddressServer, AddressServices, CloseReason, EndpointOptions, Internet, Transport,
+        TransportSetup, sim::SimNet,
     },
 };
 
@@ -291,7 +291,7 @@ impl NetworkBuilder {
         let exporter = exporter(&config, &network_id, &leaving)?;
         let (mut sampler, telemetry) = Sampler::new(&network_id);
         let now = u64::try_from(clock.now().timestamp_micros()).unwrap_or(0);
-        let parts = Parts {
+        let parts = TransportSetup {
             network: network_id,
             secret_key: secret_key.clone(),
             start: data_dir.as_ref().map_or(Ok(now), |data_dir| data_dir.start(now))?,
@@ -517,7 +517,7 @@ fn secret_key(
     }
 }
 
-fn options(config: &NetworkConfig, secret_key: &SecretKey) -> Options {
+fn options(config: &NetworkConfig, secret_key: &SecretKey) -> EndpointOptions {
     let internet = if config.offline {
         Internet::Unused
     } else {
@@ -527,7 +527,7 @@ fn options(config: &NetworkConfig, secret_key: &SecretKey) -> Options {
             address_servers: config.address_servers.clone(),
         }
     };
-    Options {
+    EndpointOptions {
         secret_key: secret_key.clone(),
         bind: config.addresses.clone(),
         advertise: config.advertise.clone(),

@@ -29,12 +29,14 @@ pub use self::{
 };
 #[cfg(feature = "main")]
 pub(crate) use self::{identity::read_key_file, private::write_line};
-pub use crate::transport::{
-    AddressServer, AddressServerError, AddressServices, BindError, CloseReason,
-    Config as TransportConfig, ConfigError as TransportConfigError,
-};
 
-pub use crate::id::{NetworkId, PeerId};
+pub use crate::{
+    id::{NetworkId, PeerId},
+    transport::{
+        AddressServer, AddressServerError, AddressServices, BindError, CloseReason,
+        Config as TransportConfig, ConfigError as TransportConfigError,
+    },
+};
 pub use iroh::RelayMode;
 
 use crate::{

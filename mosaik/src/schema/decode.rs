@@ -11,11 +11,11 @@ mod tests;
 
 pub use error::DecodeError;
 
-use super::varint;
 use std::cell::Cell;
 
 use serde::de::{self, Visitor};
 
+use super::varint;
 use access::{EnumDecoder, SequenceDecoder};
 
 /// Maximum nesting depth of a value, including values encoded inside it. The receiver refuses a

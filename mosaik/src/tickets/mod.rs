@@ -24,21 +24,27 @@ mod zone;
 pub use chrono::Duration;
 pub use chrono::Duration as ChronoDuration;
 
-pub(crate) use self::judge::{are_lacking, judge};
 #[cfg(feature = "jwt")]
 pub use self::jwt::{
     EdDsa, EdDsaSigningKey, Es256, Es256SigningKey, Es384, Es384SigningKey, Hs256, Hs384, Hs512,
     JwkSet, Jwt, JwtAlgorithm, JwtKeyError, JwtTicketBuilder, SigningKey, VerifyingKey,
 };
-pub use self::shared_key::SharedKey;
 #[cfg(feature = "cca")]
 pub use self::tee::cca::Cca;
 #[cfg(feature = "snp")]
 pub use self::tee::snp::Snp;
 #[cfg(feature = "tdx")]
 pub use self::tee::tdx::Tdx;
-pub(crate) use self::validator::required;
-pub use self::validator::{InvalidTicket, Named, TicketValidator};
-pub use self::zone::{TrustZone, ZoneRef, Zones};
-pub use crate::sealed::Sealed;
-pub use crate::ticket::{Expiration, Ticket, TicketClass};
+pub(crate) use self::{
+    judge::{are_lacking, judge},
+    validator::required,
+};
+pub use self::{
+    shared_key::SharedKey,
+    validator::{InvalidTicket, Named, TicketValidator},
+    zone::{TrustZone, ZoneRef, Zones},
+};
+pub use crate::{
+    sealed::Sealed,
+    ticket::{Expiration, Ticket, TicketClass},
+};

@@ -7,9 +7,9 @@ use super::{
     close::CloseReason,
     config::Config,
     connection::{Connection, LaneKind, SideLaneKind},
+    handshakes::{HandshakeLimiter, HandshakePermit},
     hello::{ConnectionTag, HelloRole},
     lock,
-    strangers::{HandshakeLimiter, HandshakePermit},
     stream::SendStream,
 };
 use crate::id::PeerId;

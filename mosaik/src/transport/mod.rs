@@ -38,6 +38,7 @@ mod endpoint;
 mod error;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
+mod handshakes;
 mod hello;
 mod iroh;
 mod link;
@@ -51,13 +52,11 @@ mod session;
 mod side;
 pub(crate) mod sim;
 mod slots;
-mod strangers;
 mod stream;
 #[cfg(test)]
 mod tests;
 mod tokens;
 
-pub(crate) use self::log::LogSlot;
 #[cfg(feature = "dht")]
 pub(crate) use self::scope::AddressScope;
 pub(crate) use self::{
@@ -65,10 +64,11 @@ pub(crate) use self::{
     connection::Binding,
     error::{MessageError, OpenError, StreamError},
     hello::VERSION,
-    iroh::{Internet, Options},
+    iroh::{EndpointOptions, Internet},
     link::{Clocks, LEAST_UNUSED, Link},
+    log::LogSlot,
     message::{MessageReader, MessageWriter, decode_message, decode_opening, tell_refused},
-    request::{Exchange, Limits, MessageSender, RequestError},
+    request::{Exchange, MessageSender, ReceiveLimits, RequestError},
     stream::{RecvStream, SendStream},
 };
 pub use self::{
@@ -215,7 +215,7 @@ type Lookup = dyn Fn(PeerId) -> BoxFuture<'static, Option<EndpointAddr>> + Send 
 
 /// The inputs for creating a transport.
 #[derive(Debug)]
-pub(crate) struct Parts {
+pub(crate) struct TransportSetup {
     pub(crate) network: NetworkId,
     pub(crate) secret_key: SecretKey,
     /// Microseconds since 1970 at which this run of the node began.
@@ -253,18 +253,21 @@ struct TransportState {
 
 impl Transport {
     /// Binds a node's sockets; nothing is accepted before [`Transport::listen`].
-    pub(crate) async fn bind(parts: Parts, options: Options) -> Result<Self, BindError> {
+    pub(crate) async fn bind(
+        parts: TransportSetup,
+        options: EndpointOptions,
+    ) -> Result<Self, BindError> {
         let endpoint = iroh::IrohEndpoint::bind(options, &parts.config, &parts.tasks).await?;
         Ok(Self::new(parts, Endpoint::Iroh(endpoint)))
     }
 
     /// A node on a simulated network.
-    pub(crate) fn simulated(parts: Parts, net: &sim::SimNet) -> Self {
+    pub(crate) fn simulated(parts: TransportSetup, net: &sim::SimNet) -> Self {
         let endpoint = sim::SimEndpoint::bind(parts.secret_key.public(), net.clone());
         Self::new(parts, Endpoint::Sim(endpoint))
     }
 
-    fn new(parts: Parts, endpoint: Endpoint) -> Self {
+    fn new(parts: TransportSetup, endpoint: Endpoint) -> Self {
         Self(Arc::new(TransportState {
             id: parts.secret_key.public(),
             start: watch::Sender::new(parts.start),

@@ -68,7 +68,7 @@ impl From<StreamError> for RequestError {
 
 /// The limits on receiving one message.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Limits {
+pub(crate) struct ReceiveLimits {
     /// The longest message, in bytes.
     pub(crate) bytes: usize,
     /// The timeout for its arrival.
@@ -81,7 +81,7 @@ impl Link {
         &self,
         kind: StreamKind,
         request: Bytes,
-        limits: Limits,
+        limits: ReceiveLimits,
     ) -> Result<(Bytes, Duration), RequestError> {
         let exchange = async {
             let mut exchange = self.send_request(kind, None, request).await?;
@@ -211,7 +211,7 @@ impl Exchange {
     /// As [`Exchange::receive`], with a timeout.
     pub(crate) async fn receive_within(
         &mut self,
-        limits: Limits,
+        limits: ReceiveLimits,
     ) -> Result<Option<Bytes>, RequestError> {
         let received = timeout(limits.time, pin!(self.receive(limits.bytes))).await;
         received.unwrap_or(Err(RequestError::TimedOut))

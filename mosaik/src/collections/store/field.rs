@@ -11,8 +11,8 @@ use std::{
 use bytes::BytesMut;
 
 use super::{
+    change_buffer::ChangeBuffer,
     kind::{CollectionKind, CommandContext, CommandOrigin, ExpiryTrigger},
-    outlet::ChangeBuffer,
     refusal::WriteRefusal,
     root::{FieldState, TypedFieldState, is_much_more},
 };

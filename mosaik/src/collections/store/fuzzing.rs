@@ -25,7 +25,8 @@ use crate::{
     },
     decoder::Decoder,
     groups::{
-        Answer, ApplyContext, Cursor, EncodedRun, ErasedMachine, Index, RunBuilder, SessionId, Term,
+        ApplyContext, Cursor, EncodedRun, ErasedMachine, Index, MachineResponse, RunBuilder,
+        SessionId, Term,
     },
     id::{GroupId, NetworkId},
     tasks::Tasks,
@@ -76,7 +77,7 @@ impl Member {
     }
 
     /// Applies the calls of one log entry.
-    pub(super) fn apply(&mut self, run: &EncodedRun) -> Vec<(Index, Answer)> {
+    pub(super) fn apply(&mut self, run: &EncodedRun) -> Vec<(Index, MachineResponse)> {
         let mut ctx = ApplyContext::new(GroupId::zero(), NetworkId::zero());
         let before = self.root().version();
         ctx.begin(Cursor::new(Term(1), before), Term(1), run.commands(), place().time_us);

@@ -22,8 +22,8 @@ use super::{
 use crate::{
     collections::wire::{CommandReader, Malformed, put_bytes, put_number},
     groups::{
-        Answer, ApplyContext, Calls, ErasedMachine, FrozenMachine, Index, MAX_COMMAND_BYTES,
-        Panicked, Reply,
+        ApplyContext, CallsReader, ErasedMachine, FrozenMachine, Index, MAX_COMMAND_BYTES,
+        MachinePanic, MachineResponse, Reply,
     },
     id::{Digest, PeerId},
     schema::{DecodeError, EncodeError},
@@ -157,10 +157,10 @@ pub(crate) fn take_owner(input: &mut CommandReader<'_>) -> Result<Owner, Malform
 impl ErasedMachine for StoreMachine {
     fn apply(
         &mut self,
-        calls: Calls<'_>,
+        calls: CallsReader<'_>,
         ctx: &mut ApplyContext,
-        answered: &mut dyn FnMut(Index, Answer),
-    ) -> Result<(), Panicked> {
+        answered: &mut dyn FnMut(Index, MachineResponse),
+    ) -> Result<(), MachinePanic> {
         for call in calls {
             let index = ctx.index();
             let many = call.count_left() != 1;
@@ -170,7 +170,7 @@ impl ErasedMachine for StoreMachine {
                 let zone = self.zone;
                 let done = guarded(|| sealed::within(zone, || self.apply_one(command, ctx)));
                 self.is_torn |= done.is_err();
-                let done = done.map_err(|message| Panicked { index, message })?;
+                let done = done.map_err(|message| MachinePanic { index, message })?;
                 if let Err(refusal) = done {
                     malformed = true;
                     self.warn(&refusal, ctx);
@@ -181,12 +181,12 @@ impl ErasedMachine for StoreMachine {
                 }
             }
             let answer = match (malformed, many) {
-                (true, _) => Answer::Undecodable,
+                (true, _) => MachineResponse::Undecodable,
                 // The limit is needed because each of many short commands can request the whole
                 // state.
-                (false, true) if answers.len() > MAX_COMMAND_BYTES => Answer::Unencodable,
-                (false, true) => Answer::Applied(Reply::new(&answers)),
-                (false, false) => Answer::Applied(Reply::new(&self.answer)),
+                (false, true) if answers.len() > MAX_COMMAND_BYTES => MachineResponse::Unencodable,
+                (false, true) => MachineResponse::Applied(Reply::new(&answers)),
+                (false, false) => MachineResponse::Applied(Reply::new(&self.answer)),
             };
             answered(index, answer);
         }

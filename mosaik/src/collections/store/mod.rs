@@ -3,17 +3,17 @@
 //! A stand-alone collection is a store with one field; a replicated struct is a store with several.
 //! Handles are [ports](port::Port): a store, and the number of a field.
 
+mod change_buffer;
 mod execute;
 mod expiry;
+mod expiry_task;
 mod field;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(super) mod fuzzing;
 mod jobs;
-mod keeper;
 mod kind;
 mod machine;
 mod open;
-mod outlet;
 mod pending;
 mod port;
 mod refusal;
@@ -32,9 +32,16 @@ use std::{
 
 use tokio_util::sync::DropGuard;
 
-pub use self::execute::Part;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use self::kind::CommandOrigin;
+pub use self::{
+    execute::Part,
+    jobs::WorkCounts,
+    kind::{CollectionKind, CommandContext, ExpiryTrigger, Owner},
+    port::Port,
+    transacting::Transaction,
+    tx::{Abort, TxCore, TxError},
+};
 pub(crate) use self::{
     expiry::{EntryExpiry, ExpiryIndex},
     field::FieldKind,
@@ -45,19 +52,12 @@ pub(crate) use self::{
     root::{PublishedStore, Root},
     tx::FieldTx,
 };
-pub use self::{
-    jobs::WorkCounts,
-    kind::{CollectionKind, CommandContext, ExpiryTrigger, Owner},
-    port::Port,
-    transacting::Transaction,
-    tx::{Abort, TxCore, TxError},
-};
 use super::{events::CollectionEvents, when::When};
-use crate::{groups::Core, id::GroupId, sealed};
+use crate::{groups::MemberState, id::GroupId, sealed};
 
 /// A member, shared by all handles of a collection on this node.
 pub(crate) struct Store {
-    core: Arc<Core>,
+    core: Arc<MemberState>,
     published: Arc<PublishedStore>,
     when: When,
     /// The number of fields.
@@ -71,7 +71,7 @@ pub(crate) struct Store {
 }
 
 impl Store {
-    pub(crate) fn core(&self) -> &Arc<Core> {
+    pub(crate) fn core(&self) -> &Arc<MemberState> {
         &self.core
     }
 
@@ -107,8 +107,8 @@ impl Store {
     }
 }
 
-impl AsRef<Arc<Core>> for Store {
-    fn as_ref(&self) -> &Arc<Core> {
+impl AsRef<Arc<MemberState>> for Store {
+    fn as_ref(&self) -> &Arc<MemberState> {
         &self.core
     }
 }

@@ -8,14 +8,15 @@ use std::{
 };
 
 use super::{
-    Store, field::FieldKind, jobs::JobMetrics, keeper::ExpiryTask, kind::Owner,
+    Store, expiry_task::ExpiryTask, field::FieldKind, jobs::JobMetrics, kind::Owner,
     machine::StoreMachine, root::PublishedStore,
 };
 use crate::{
     Network,
     collections::{config::CollectionConfig, when::When},
     groups::{
-        Begun, GroupConfig, GroupKey, LeadershipPreference, MakeMachine, OnRivals, Storage, Title,
+        GroupConfig, GroupKey, LeadershipPreference, MakeMachine, NewMemberParts, OnRivals,
+        Storage, Title,
     },
     id::{Digest, UniqueId},
     tasks::Tasks,
@@ -129,8 +130,9 @@ impl Store {
         let (checked, member_timeout) = (config.check(), config.member_timeout);
         let config = spec.config(config, network.groups().zones(), observer);
         let life = life(network);
-        let make =
-            |begun: Begun, tasks: Tasks| Self::make(spec, life, member_timeout, begun, tasks);
+        let make = |begun: NewMemberParts, tasks: Tasks| {
+            Self::make(spec, life, member_timeout, begun, tasks)
+        };
         let checked = checked.and_then(|()| spec.check(observer));
         let joined = checked.and_then(|()| {
             let joined = network.groups().join_with(config.clone(), |begun| {
@@ -161,10 +163,10 @@ impl Store {
         spec: &StoreSpec<'_>,
         life: u64,
         member_timeout: Duration,
-        begun: Begun,
+        begun: NewMemberParts,
         tasks: Tasks,
     ) -> (Self, MakeMachine) {
-        let Begun { core, leave } = begun;
+        let NewMemberParts { core, leave } = begun;
         let kinds: Vec<FieldKind> = spec.fields.iter().map(|field| field.kind).collect();
         let (states, outlets): (Vec<_>, Vec<_>) = kinds.iter().map(FieldKind::make).unzip();
         let published =

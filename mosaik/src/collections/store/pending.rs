@@ -6,13 +6,13 @@ use std::sync::Arc;
 use super::{Store, port::refused};
 use crate::{
     collections::{error::Error, store::EncodedWrite},
-    groups::{Call, Core, Index, Kind, Reply, Settled, Unsettled},
+    groups::{CallAbort, CallOutcome, EncodedCall, Index, Kind, MemberState, Reply},
 };
 
 /// A call that has timed out but is still pending. Dropping it discards the response and does not
 /// cancel the call.
 pub(crate) struct PendingCall {
-    core: Arc<Core>,
+    core: Arc<MemberState>,
     id: u64,
     is_kept: bool,
 }
@@ -31,12 +31,12 @@ pub(crate) enum StoreCallError {
 /// Submits a call now and waits for its response up to the write timeout. Does not keep the
 /// collection open.
 pub(crate) fn ask(
-    core: &Arc<Core>,
+    core: &Arc<MemberState>,
     command: EncodedWrite,
 ) -> impl Future<Output = Result<Reply, StoreCallError>> + Send + Sync + 'static + use<> {
     let encoded = command.map_err(|error| Error::Encoding((), error));
     let made = encoded.and_then(|command| {
-        core.make(Call::One(command), Kind::Answer).map_err(|unmade| refused(unmade, ()))
+        core.make(EncodedCall::One(command), Kind::Answer).map_err(|unmade| refused(unmade, ()))
     });
     let core = core.clone();
     async move {
@@ -74,25 +74,27 @@ pub(crate) fn insist(
 }
 
 fn answered(
-    core: Arc<Core>,
-    settled: Result<(u64, Settled), Unsettled>,
+    core: Arc<MemberState>,
+    settled: Result<(u64, CallOutcome), CallAbort>,
 ) -> Result<Reply, StoreCallError> {
     let failed = |error| Err(StoreCallError::Failed(error));
     match settled {
-        Ok((_, Settled::Applied { reply, .. })) => Ok(reply),
-        Ok((id, Settled::Timeout)) => {
+        Ok((_, CallOutcome::Applied { reply, .. })) => Ok(reply),
+        Ok((id, CallOutcome::Timeout)) => {
             Err(StoreCallError::Pending(PendingCall { core, id, is_kept: true }))
         }
         Ok((
             _,
-            Settled::Lagging { index }
-            | Settled::Undecodable { index }
-            | Settled::Appended { index },
+            CallOutcome::Lagging { index }
+            | CallOutcome::Undecodable { index }
+            | CallOutcome::Appended { index },
         )) => Err(StoreCallError::Unknown(index)),
-        Ok((_, Settled::Lost)) => Err(StoreCallError::Unknown(Index::zero())),
-        Ok((_, Settled::Rejected { .. } | Settled::Panicked { .. })) => failed(Error::Refused(())),
-        Ok((_, Settled::Offline)) | Err(Unsettled::NoRoom) => failed(Error::Offline(())),
-        Err(Unsettled::Ended) => failed(Error::NetworkDown),
+        Ok((_, CallOutcome::Lost)) => Err(StoreCallError::Unknown(Index::zero())),
+        Ok((_, CallOutcome::Rejected { .. } | CallOutcome::Panicked { .. })) => {
+            failed(Error::Refused(()))
+        }
+        Ok((_, CallOutcome::Offline)) | Err(CallAbort::QueueFull) => failed(Error::Offline(())),
+        Err(CallAbort::Ended) => failed(Error::NetworkDown),
     }
 }
 
@@ -103,9 +105,9 @@ impl PendingCall {
         self.is_kept = false;
         let core = self.core.clone();
         let settled = match core.queue().resume(self.id, Kind::Answer, core.limit()) {
-            Some(resumed) => resumed.outcome().await.ok_or(Unsettled::Ended),
-            None if core.queue().is_closed() => Err(Unsettled::Ended),
-            None => Ok((self.id, Settled::Lost)),
+            Some(resumed) => resumed.outcome().await.ok_or(CallAbort::Ended),
+            None if core.queue().is_closed() => Err(CallAbort::Ended),
+            None => Ok((self.id, CallOutcome::Lost)),
         };
         answered(core, settled)
     }

@@ -12,8 +12,8 @@ use serde::de::DeserializeOwned;
 
 use super::{
     Store,
+    change_buffer::{ChangeBuffer, ChangeLookup},
     kind::CollectionKind,
-    outlet::{ChangeBuffer, ChangeLookup},
 };
 use crate::{
     collections::{
@@ -22,7 +22,10 @@ use crate::{
         version::Version,
         wire::put_number,
     },
-    groups::{Call, Index, Kind as CallKind, MAX_COMMAND_BYTES, Reply, Settled, Unmade, Unsettled},
+    groups::{
+        CallAbort, CallOutcome, EncodedCall, Index, InvalidCall, Kind as CallKind,
+        MAX_COMMAND_BYTES, Reply,
+    },
     schema::{EncodeError, Sent, check_sent},
 };
 
@@ -150,8 +153,8 @@ impl Store {
     ) -> impl Future<Output = Result<(Version, Reply, T), Error<T>>> + Send + Sync + 'static + use<T>
     {
         let made = match command {
-            Ok(command) => self.core.make(Call::One(command), CallKind::Execute),
-            Err(error) => Err(Unmade::Encoding(error)),
+            Ok(command) => self.core.make(EncodedCall::One(command), CallKind::Execute),
+            Err(error) => Err(InvalidCall::Encoding(error)),
         };
         // The future of a write keeps the collection open.
         let store = self.clone();
@@ -162,40 +165,40 @@ impl Store {
             };
             match store.core.settle(made, CallKind::Execute).await {
                 Ok((id, settled)) => outcome(settled, value, || store.core.queue().forget(id)),
-                Err(Unsettled::NoRoom) => Err(Error::Offline(value)),
-                Err(Unsettled::Ended) => Err(Error::NetworkDown),
+                Err(CallAbort::QueueFull) => Err(Error::Offline(value)),
+                Err(CallAbort::Ended) => Err(Error::NetworkDown),
             }
         }
     }
 }
 
-pub(super) fn refused<T>(unmade: Unmade, value: T) -> Error<T> {
+pub(super) fn refused<T>(unmade: InvalidCall, value: T) -> Error<T> {
     match unmade {
-        Unmade::Encoding(error) => Error::Encoding(value, error),
-        Unmade::TooLarge(size) => Error::TooLarge { value, size, limit: MAX_COMMAND_BYTES },
-        Unmade::Empty | Unmade::TooMany => Error::Refused(value),
+        InvalidCall::Encoding(error) => Error::Encoding(value, error),
+        InvalidCall::TooLarge(size) => Error::TooLarge { value, size, limit: MAX_COMMAND_BYTES },
+        InvalidCall::Empty | InvalidCall::TooMany => Error::Refused(value),
     }
 }
 
 fn outcome<T>(
-    settled: Settled,
+    settled: CallOutcome,
     value: T,
     forget: impl FnOnce(),
 ) -> Result<(Version, Reply, T), Error<T>> {
     match settled {
-        Settled::Applied { index, reply } => Ok((Version(index), reply, value)),
-        Settled::Offline => Err(Error::Offline(value)),
-        Settled::Timeout => {
+        CallOutcome::Applied { index, reply } => Ok((Version(index), reply, value)),
+        CallOutcome::Offline => Err(Error::Offline(value)),
+        CallOutcome::Timeout => {
             // The caller cannot resume waiting for this call.
             forget();
             Err(Error::Timeout(value))
         }
-        Settled::Rejected { .. } | Settled::Panicked { .. } => Err(Error::Refused(value)),
+        CallOutcome::Rejected { .. } | CallOutcome::Panicked { .. } => Err(Error::Refused(value)),
         // The command was written but not applied here in time, or its response is unknown.
-        Settled::Lagging { .. } | Settled::Undecodable { .. } | Settled::Appended { .. } => {
-            Err(Error::Timeout(value))
-        }
-        Settled::Lost => Err(Error::Lost(value)),
+        CallOutcome::Lagging { .. }
+        | CallOutcome::Undecodable { .. }
+        | CallOutcome::Appended { .. } => Err(Error::Timeout(value)),
+        CallOutcome::Lost => Err(Error::Lost(value)),
     }
 }
 

@@ -10,11 +10,11 @@ use bytes::BytesMut;
 use tokio::sync::{Notify, watch};
 
 use super::{
+    change_buffer::ChangeBuffer,
     expiry::ExpiryIndex,
     field::{self, WorkingField},
     jobs::WorkCounts,
     kind::CollectionKind,
-    outlet::ChangeBuffer,
 };
 use crate::groups::Index;
 

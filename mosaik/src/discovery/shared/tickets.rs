@@ -9,7 +9,7 @@ use crate::{
     discovery::{
         catalog::{CatalogChange, RetentionHints},
         entry::{PeerEntry, SignedPeerEntry},
-        gate::Gate,
+        gate::CatalogGate,
         refusal::Refusal,
         version::PeerEntryVersion,
     },
@@ -44,7 +44,7 @@ impl IndexedCatalog {
 
 impl DiscoveryState {
     /// Admits only peers that pass this gate, if there is one.
-    pub(in crate::discovery) fn with_gate(mut self, gate: Option<Box<dyn Gate>>) -> Self {
+    pub(in crate::discovery) fn with_gate(mut self, gate: Option<Box<dyn CatalogGate>>) -> Self {
         let guarded = self.state.get_mut().unwrap_or_else(PoisonError::into_inner);
         guarded.state.set_gated(gate.is_some());
         Self { gate, ..self }

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::{
     action::Reason,
     settings::Settings,
-    view::{Member, Preference, View},
+    view::{AutopilotView, Member, VotingPreference},
 };
 use crate::{groups::member::MemberId, id::PeerId};
 
@@ -43,7 +43,7 @@ impl Health {
         self.well_since.clear();
     }
 
-    pub(super) fn observe(&mut self, settings: &Settings, view: &View, now: Instant) {
+    pub(super) fn observe(&mut self, settings: &Settings, view: &AutopilotView, now: Instant) {
         let members: BTreeSet<MemberId> = view.voters.union(&view.learners).copied().collect();
         self.known_since.retain(|member, _| members.contains(member));
         self.well_since.retain(|member, _| members.contains(member));
@@ -62,7 +62,7 @@ impl Health {
     pub(super) fn cause(
         &self,
         settings: &Settings,
-        view: &View,
+        view: &AutopilotView,
         member: &MemberId,
         now: Instant,
     ) -> Option<Reason> {
@@ -123,26 +123,26 @@ impl Health {
     }
 }
 
-pub(super) fn state(view: &View, member: &MemberId) -> Member {
+pub(super) fn state(view: &AutopilotView, member: &MemberId) -> Member {
     view.members.get(member).copied().unwrap_or_default()
 }
 
 /// Returns true if the member is healthy: it is the leader, or has acknowledged recently.
-pub(super) fn is_fresh(settings: &Settings, view: &View, member: &MemberId) -> bool {
+pub(super) fn is_fresh(settings: &Settings, view: &AutopilotView, member: &MemberId) -> bool {
     let acknowledged = state(view, member).acknowledged;
     *member == view.me || acknowledged.is_some_and(|age| age < settings.fresh)
 }
 
-pub(super) fn is_caught_up(settings: &Settings, view: &View, member: &MemberId) -> bool {
+pub(super) fn is_caught_up(settings: &Settings, view: &AutopilotView, member: &MemberId) -> bool {
     let matched = state(view, member).matched;
     *member == view.me || matched.is_some_and(|at| at.saturating_add(settings.lag) >= view.log_end)
 }
 
 /// Returns true if the member's node is bonded with another session.
-pub(super) fn has_restarted(view: &View, member: &MemberId) -> bool {
+pub(super) fn has_restarted(view: &AutopilotView, member: &MemberId) -> bool {
     view.alive.iter().any(|(peer, present)| member.is_of(peer) && present != member)
 }
 
-pub(super) fn is_observer(view: &View, member: &MemberId) -> bool {
-    state(view, member).preference == Preference::Observer
+pub(super) fn is_observer(view: &AutopilotView, member: &MemberId) -> bool {
+    state(view, member).preference == VotingPreference::Observer
 }

@@ -13,5 +13,5 @@ pub(crate) use self::{
     action::{Action, Reason},
     plan::Autopilot,
     settings::Settings,
-    view::{Member, Preference, View},
+    view::{AutopilotView, Member, VotingPreference},
 };

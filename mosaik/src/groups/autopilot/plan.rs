@@ -11,7 +11,7 @@ use super::{
     action::{Action, Reason},
     health::{self, Health},
     settings::Settings,
-    view::{Preference, View},
+    view::{AutopilotView, VotingPreference},
 };
 use crate::groups::{formation::wanted_voters, member::MemberId};
 
@@ -62,15 +62,16 @@ impl Autopilot {
 
     /// Returns true if [`Autopilot::plan`] must be called periodically (a few times a second), and
     /// not only when the view changes.
-    pub(crate) fn wants_ticks(view: &View) -> bool {
+    pub(crate) fn wants_ticks(view: &AutopilotView) -> bool {
         let others = view.voters.union(&view.learners).any(|member| *member != view.me);
         others || view.joint || !view.joining.is_empty()
     }
 
     /// Returns true if no change becomes due as long as all members stay healthy.
-    pub(crate) fn is_settled(&self, view: &View, now: Instant) -> bool {
+    pub(crate) fn is_settled(&self, view: &AutopilotView, now: Instant) -> bool {
         let spares = view.learners.iter().filter(|it| !health::is_observer(view, it)).count();
-        let is_willing = |it: &MemberId| health::state(view, it).preference == Preference::Normal;
+        let is_willing =
+            |it: &MemberId| health::state(view, it).preference == VotingPreference::Normal;
         !view.changing
             && !view.joint
             && self.add_learner(view).is_none()
@@ -82,7 +83,7 @@ impl Autopilot {
 
     /// Returns the next action, at most one. Call it again only after that action has completed or
     /// failed.
-    pub(crate) fn plan(&mut self, view: &View, now: Instant) -> Vec<Action> {
+    pub(crate) fn plan(&mut self, view: &AutopilotView, now: Instant) -> Vec<Action> {
         self.health.observe(&self.settings, view, now);
         if view.open {
             self.opened_by.get_or_insert(view.log_end);
@@ -118,19 +119,19 @@ impl Autopilot {
         action.into_iter().collect()
     }
 
-    fn cause(&self, view: &View, member: &MemberId, now: Instant) -> Option<Reason> {
+    fn cause(&self, view: &AutopilotView, member: &MemberId, now: Instant) -> Option<Reason> {
         self.health.cause(&self.settings, view, member, now)
     }
 
     /// Returns true if the member is healthy, caught up and not due for removal.
-    fn is_good(&self, view: &View, member: &MemberId, now: Instant) -> bool {
+    fn is_good(&self, view: &AutopilotView, member: &MemberId, now: Instant) -> bool {
         health::is_fresh(&self.settings, view, member)
             && health::is_caught_up(&self.settings, view, member)
             && self.cause(view, member, now).is_none()
     }
 
     /// Returns the learners that could vote at once, reluctant ones last.
-    fn spares(&self, view: &View, now: Instant) -> Vec<MemberId> {
+    fn spares(&self, view: &AutopilotView, now: Instant) -> Vec<MemberId> {
         let mut spares: Vec<MemberId> = view
             .learners
             .iter()
@@ -138,12 +139,14 @@ impl Autopilot {
             .filter(|it| health::state(view, it).matched >= self.opened_by)
             .copied()
             .collect();
-        spares.sort_by_key(|it| (health::state(view, it).preference != Preference::Normal, *it));
+        spares.sort_by_key(|it| {
+            (health::state(view, it).preference != VotingPreference::Normal, *it)
+        });
         spares
     }
 
     /// Returns true if there is a healthy quorum both before and after the change to `voters`.
-    fn is_safe(&self, view: &View, voters: &BTreeSet<MemberId>, now: Instant) -> bool {
+    fn is_safe(&self, view: &AutopilotView, voters: &BTreeSet<MemberId>, now: Instant) -> bool {
         let answers = |it: &&MemberId| {
             health::is_fresh(&self.settings, view, it) && !health::has_restarted(view, it)
         };
@@ -162,7 +165,7 @@ impl Autopilot {
 
     /// Transfers leadership if the leader is due for removal. If it is the only voter, promotes a
     /// learner first.
-    fn step_down(&mut self, view: &View, now: Instant) -> Option<Action> {
+    fn step_down(&mut self, view: &AutopilotView, now: Instant) -> Option<Action> {
         let reason = self.cause(view, &view.me, now)?;
         if let Some(to) = self.successor(view, now, |_| true) {
             return self.transfer(to, reason, now, self.settings.fresh);
@@ -178,9 +181,9 @@ impl Autopilot {
 
     fn successor(
         &self,
-        view: &View,
+        view: &AutopilotView,
         now: Instant,
-        fits: impl Fn(Preference) -> bool,
+        fits: impl Fn(VotingPreference) -> bool,
     ) -> Option<MemberId> {
         view.voters
             .iter()
@@ -188,7 +191,7 @@ impl Autopilot {
             .filter(|it| fits(health::state(view, it).preference))
             .max_by_key(|it| {
                 let state = health::state(view, it);
-                (state.preference == Preference::Normal, state.matched)
+                (state.preference == VotingPreference::Normal, state.matched)
             })
             .copied()
     }
@@ -209,7 +212,11 @@ impl Autopilot {
 
     /// Returns the other voters that are due for removal, the most certain reason first. Each comes
     /// with the resulting voter set, in which a caught-up learner, if any, replaces it.
-    fn due(&self, view: &View, now: Instant) -> Vec<(Reason, MemberId, BTreeSet<MemberId>)> {
+    fn due(
+        &self,
+        view: &AutopilotView,
+        now: Instant,
+    ) -> Vec<(Reason, MemberId, BTreeSet<MemberId>)> {
         let spare = self.spares(view, now).first().copied();
         let others = view.voters.iter().filter(|it| **it != view.me);
         let mut due: Vec<_> = others
@@ -224,7 +231,7 @@ impl Autopilot {
     }
 
     /// Recomputes `barred` and `needed`: the voters that are due for removal but must stay for now.
-    fn bar(&mut self, view: &View, now: Instant) {
+    fn bar(&mut self, view: &AutopilotView, now: Instant) {
         let mut barred = BTreeMap::new();
         let mut needed = BTreeSet::new();
         // A leader that is itself due for removal cannot be counted on, so its successor decides.
@@ -249,7 +256,7 @@ impl Autopilot {
     }
 
     /// Removes or replaces the first voter that is due for removal and can safely go.
-    fn remove_voter(&mut self, view: &View, now: Instant) -> Option<Action> {
+    fn remove_voter(&mut self, view: &AutopilotView, now: Instant) -> Option<Action> {
         let possible = |(reason, _, voters): &(Reason, MemberId, BTreeSet<MemberId>)| {
             let kept = self.settings.disk && *reason == Reason::Silent;
             let replaced = voters.len() == view.voters.len();
@@ -263,7 +270,7 @@ impl Autopilot {
         Some(Action::SetVoters { voters, retain: false, subjects, reason })
     }
 
-    fn remove_learners(&mut self, view: &View, now: Instant) -> Option<Action> {
+    fn remove_learners(&mut self, view: &AutopilotView, now: Instant) -> Option<Action> {
         let due: Vec<(Reason, MemberId)> =
             view.learners.iter().filter_map(|it| Some((self.cause(view, it, now)?, *it))).collect();
         let reason = due.iter().map(|(reason, _)| *reason).min()?;
@@ -277,7 +284,7 @@ impl Autopilot {
         Some(Action::RemoveLearners { members, reason })
     }
 
-    fn add_learner(&self, view: &View) -> Option<Action> {
+    fn add_learner(&self, view: &AutopilotView) -> Option<Action> {
         if view.voters.len() + view.learners.len() >= self.settings.max_members {
             return None;
         }
@@ -293,7 +300,7 @@ impl Autopilot {
 
     /// Promotes stable learners in one change, up to the target number of voters. During founding,
     /// a learner only needs to be healthy and caught up.
-    fn promote(&self, view: &View, now: Instant) -> Option<Action> {
+    fn promote(&self, view: &AutopilotView, now: Instant) -> Option<Action> {
         let stable: Vec<MemberId> = self
             .spares(view, now)
             .into_iter()
@@ -313,7 +320,7 @@ impl Autopilot {
 
     /// Demotes one voter if there are more than the target number: four voters tolerate no more
     /// failures than three.
-    fn even_out(&self, view: &View, now: Instant) -> Option<Action> {
+    fn even_out(&self, view: &AutopilotView, now: Instant) -> Option<Action> {
         let wanted = wanted_voters(view.voters.len(), self.settings.max_voters);
         let fewer = view.voters.len().saturating_sub(1);
         if wanted >= view.voters.len() || !self.is_enough(fewer) {
@@ -321,7 +328,7 @@ impl Autopilot {
         }
         let least = view.voters.iter().filter(|it| **it != view.me).min_by_key(|it| {
             let state = health::state(view, it);
-            (state.preference == Preference::Normal, state.matched, **it)
+            (state.preference == VotingPreference::Normal, state.matched, **it)
         });
         let least = *least?;
         let mut voters = view.voters.clone();
@@ -334,11 +341,11 @@ impl Autopilot {
         })
     }
 
-    fn prefer(&mut self, view: &View, now: Instant) -> Option<Action> {
-        if health::state(view, &view.me).preference == Preference::Normal {
+    fn prefer(&mut self, view: &AutopilotView, now: Instant) -> Option<Action> {
+        if health::state(view, &view.me).preference == VotingPreference::Normal {
             return None;
         }
-        let to = self.successor(view, now, |preference| preference == Preference::Normal)?;
+        let to = self.successor(view, now, |preference| preference == VotingPreference::Normal)?;
         self.transfer(to, Reason::Reluctant, now, self.settings.transfer_every)
     }
 }

@@ -6,7 +6,7 @@ use std::{
 use iroh::SecretKey;
 use tokio::time::Instant;
 
-use super::{Action, Autopilot, Member, Preference, Reason, Settings, View};
+use super::{Action, Autopilot, AutopilotView, Member, Reason, Settings, VotingPreference};
 use crate::groups::member::MemberId;
 
 fn member(number: u8, session: u64) -> MemberId {
@@ -19,9 +19,10 @@ fn well() -> Member {
 }
 
 /// So many voters, the first of them the leader, and learners after them; all well.
-fn group(voters: u8, learners: u8) -> View {
+fn group(voters: u8, learners: u8) -> AutopilotView {
     let voter = |number| member(number, 1);
-    let mut view = View { me: voter(1), open: true, log_end: 100, ..View::default() };
+    let mut view =
+        AutopilotView { me: voter(1), open: true, log_end: 100, ..AutopilotView::default() };
     view.voters = (1..=voters).map(voter).collect();
     view.learners = (voters + 1..=voters + learners).map(voter).collect();
     for it in view.voters.union(&view.learners) {
@@ -34,15 +35,15 @@ fn pilot(strict: Option<usize>) -> Autopilot {
     Autopilot::new(Settings::new(strict, 5, false))
 }
 
-fn edit(view: &mut View, number: u8, f: impl FnOnce(&mut Member)) {
+fn edit(view: &mut AutopilotView, number: u8, f: impl FnOnce(&mut Member)) {
     f(view.members.entry(member(number, 1)).or_default());
 }
 
 /// What is wanted after everything has been as it is for so long.
-fn after(pilot: &mut Autopilot, view: &View, span: Duration) -> Option<Action> {
+fn after(pilot: &mut Autopilot, view: &AutopilotView, span: Duration) -> Option<Action> {
     let now = Instant::now();
     // Only what is seen counts, from when it is first seen.
-    let calm = View { changing: true, ..view.clone() };
+    let calm = AutopilotView { changing: true, ..view.clone() };
     assert!(pilot.plan(&calm, now).is_empty());
     let mut actions = pilot.plan(view, now + span);
     assert!(actions.len() < 2, "one change at a time");
@@ -70,7 +71,7 @@ fn learners_vote_when_they_were_stable_and_an_odd_number_of_them() {
     assert_eq!(after(&mut pilot(None), &group(3, 1), LATER), None);
     assert_eq!(voters(after(&mut pilot(None), &group(3, 3), LATER)).0.len(), 5);
     let mut reader = group(1, 1);
-    edit(&mut reader, 2, |it| it.preference = Preference::Observer);
+    edit(&mut reader, 2, |it| it.preference = VotingPreference::Observer);
     assert_eq!(after(&mut pilot(None), &reader, LATER), None);
 }
 
@@ -99,7 +100,7 @@ fn strict_never_goes_below_n_and_bars_instead() {
     assert_eq!(strict.barred(), &BTreeMap::from([(member(3, 1), Reason::Evicted)]));
     assert!(!strict.is_needed(&member(3, 1)));
     // A change under way says nothing else about it.
-    assert!(strict.plan(&View { changing: true, ..view }, Instant::now()).is_empty());
+    assert!(strict.plan(&AutopilotView { changing: true, ..view }, Instant::now()).is_empty());
     assert_eq!(strict.barred().len(), 1);
     let mut view = group(3, 1);
     edit(&mut view, 3, |it| it.evict = true);
@@ -137,7 +138,7 @@ fn a_leader_that_leaves_hands_on_and_promotes_first_if_it_must() {
 
 #[test]
 fn a_joint_configuration_is_finished_once_it_is_committed() {
-    let mut view = View { joint: true, ..group(1, 2) };
+    let mut view = AutopilotView { joint: true, ..group(1, 2) };
     let finish = Some(Action::FinishJoint { reason: Reason::Unfinished });
     assert_eq!(after(&mut pilot(None), &view, LATER), finish);
     view.changing = true;
@@ -147,7 +148,11 @@ fn a_joint_configuration_is_finished_once_it_is_committed() {
 #[test]
 fn a_founding_promotes_without_delay_once_there_are_enough_learners() {
     let plan = |learners| {
-        after(&mut pilot(Some(3)), &View { open: false, ..group(1, learners) }, Duration::ZERO)
+        after(
+            &mut pilot(Some(3)),
+            &AutopilotView { open: false, ..group(1, learners) },
+            Duration::ZERO,
+        )
     };
     assert_eq!(plan(1), None);
     assert!(matches!(plan(2), Some(Action::SetVoters { voters, .. }) if voters.len() == 3));

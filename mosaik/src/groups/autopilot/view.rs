@@ -9,7 +9,7 @@ use crate::{groups::member::MemberId, id::PeerId};
 
 /// A member's willingness to vote and lead.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Preference {
+pub(crate) enum VotingPreference {
     #[default]
     Normal,
     /// Votes only if no willing member is available, and transfers leadership when it can.
@@ -20,7 +20,7 @@ pub(crate) enum Preference {
 
 /// The leader's view of its group at one moment, from which the autopilot plans.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct View {
+pub(crate) struct AutopilotView {
     /// The leader, which is this node.
     pub(crate) me: MemberId,
     /// True once the incarnation is open. Until then, members are only added and promoted.
@@ -52,7 +52,7 @@ pub(crate) struct Member {
     pub(crate) matched: Option<u64>,
     /// The time since its last acknowledgement, or `None` if there was none in this term.
     pub(crate) acknowledged: Option<Duration>,
-    pub(crate) preference: Preference,
+    pub(crate) preference: VotingPreference,
     /// One of its tickets has expired, leeway included.
     pub(crate) expired: bool,
     /// It announced that it leaves for good: a graceful stop with its log in memory, or `leave()`.

@@ -30,12 +30,12 @@ use crate::{
 #[derive(Debug)]
 pub(crate) enum BondEvent {
     /// A member is bonded. If the peer was bonded before, `Down` for that bond comes first.
-    Up(Bond),
+    Up(BondHandle),
     /// The bond has ended, or the peer has announced a new identity.
-    Down { bond: Bond, reason: CloseReason },
+    Down { bond: BondHandle, reason: CloseReason },
     /// A member has sent a new status.
     Status { from: MemberId, status: Bytes },
-    /// A member has sent a notice with [`Bond::send`].
+    /// A member has sent a notice with [`BondHandle::send`].
     Message { from: MemberId, message: Bytes },
     /// A peer has proved the group's key, but has configured the group differently. Reported again
     /// only if the difference changes.
@@ -55,14 +55,14 @@ pub(crate) enum BondSendError {
 
 /// The link with another member. Clones share it.
 #[derive(Clone)]
-pub(crate) struct Bond {
+pub(crate) struct BondHandle {
     member: MemberId,
     observer: bool,
     status: Bytes,
     line: Arc<BondState>,
 }
 
-impl Bond {
+impl BondHandle {
     pub(super) fn new(
         member: MemberId,
         observer: bool,
@@ -138,9 +138,9 @@ impl Bond {
     }
 }
 
-impl fmt::Debug for Bond {
+impl fmt::Debug for BondHandle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Bond")
+        f.debug_struct("BondHandle")
             .field("member", &self.member)
             .field("observer", &self.observer)
             .finish_non_exhaustive()

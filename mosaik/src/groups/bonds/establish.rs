@@ -13,7 +13,7 @@ use tokio::{
 };
 
 use super::{
-    bond::{Bond, BondState},
+    bond::{BondHandle, BondState},
     group::BondGroup,
     handshake::{Claim, Greeting, HandshakeSide, Hello, Mismatch, Proofs, read, read_claim},
     protocol::{BondMessage, MESSAGE_LIMIT, PROTOCOL, VERSION},
@@ -59,7 +59,7 @@ struct LocalBondHello {
 
 /// A bond whose handshake is complete, and whose stream is not served yet.
 struct EstablishedBond {
-    bond: Bond,
+    bond: BondHandle,
     frames: mpsc::Receiver<Bytes>,
     log_slot: LogSlot,
     version: u64,
@@ -99,7 +99,7 @@ impl LocalBondHello {
             reason: Default::default(),
         });
         let member = MemberId::new(&link.peer(), theirs.session);
-        let bond = Bond::new(member, theirs.observer, theirs.status.into(), line);
+        let bond = BondHandle::new(member, theirs.observer, theirs.status.into(), line);
         EstablishedBond { bond, frames, log_slot: self.log_slot, version: self.version }
     }
 }

@@ -15,7 +15,7 @@ use futures::future::BoxFuture;
 use tokio::sync::{mpsc, watch};
 
 use super::{
-    bond::{Bond, BondEvent, BondState},
+    bond::{BondEvent, BondHandle, BondState},
     handshake::{Agreement, Mismatch},
     protocol::BondMessage,
     raft_handler::{CurrentRaftHandler, HandlerGone, RaftHandler},
@@ -99,7 +99,7 @@ pub(super) struct BondGroup {
     /// Events for the worker. `Up` and `Down` are sent while `bonds` is locked, with permits
     /// reserved beforehand, so they arrive in the order of the changes.
     pub(super) events: mpsc::Sender<BondEvent>,
-    bonds: Mutex<BTreeMap<PeerId, Bond>>,
+    bonds: Mutex<BTreeMap<PeerId, BondHandle>>,
     changes: watch::Sender<()>,
     me: Mutex<LocalMemberIdentity>,
     serving: ArcSwapOption<CurrentRaftHandler>,
@@ -163,15 +163,15 @@ impl BondGroup {
 
     /// Returns the member id of a bonded peer.
     pub(super) fn member_of(&self, peer: &PeerId) -> Option<MemberId> {
-        lock(&self.bonds).get(peer).map(Bond::member)
+        lock(&self.bonds).get(peer).map(BondHandle::member)
     }
 
-    pub(super) fn bonds(&self) -> Vec<Bond> {
+    pub(super) fn bonds(&self) -> Vec<BondHandle> {
         lock(&self.bonds).values().cloned().collect()
     }
 
     /// The bond with a peer, unless it is about to end.
-    pub(super) fn bond(&self, peer: &PeerId) -> Option<Bond> {
+    pub(super) fn bond(&self, peer: &PeerId) -> Option<BondHandle> {
         lock(&self.bonds).get(peer).filter(|bond| !bond.is_over()).cloned()
     }
 
@@ -199,7 +199,7 @@ impl BondGroup {
 
     /// Returns true if the peer's handshake must yield to this node's: the smaller id wins.
     pub(super) fn prefers_own(&self, peer: &PeerId) -> bool {
-        let opened_here = |bond: Bond| bond.line().opener == self.local;
+        let opened_here = |bond: BondHandle| bond.line().opener == self.local;
         self.local < *peer
             && (lock(&self.opening).contains(peer) || self.bond(peer).is_some_and(opened_here))
     }
@@ -212,13 +212,13 @@ impl BondGroup {
 
     /// Adds a new bond, or returns the reason to refuse it. `told` is the version of the local
     /// identity that the handshake carried.
-    pub(super) async fn join(&self, bond: &Bond, told: u64) -> Result<(), CloseReason> {
+    pub(super) async fn join(&self, bond: &BondHandle, told: u64) -> Result<(), CloseReason> {
         let room = self.events.reserve_many(2).await;
         let mut room = room.map_err(|_| CloseReason::GracefulShutdown)?;
         let mut bonds = lock(&self.bonds);
         let (peer, line) = (bond.peer(), bond.line());
         let smaller = self.local.min(peer);
-        match bonds.get(&peer).map(Bond::line) {
+        match bonds.get(&peer).map(BondHandle::line) {
             Some(old) if !old.is_over() && old.opener == smaller && line.opener != smaller => {
                 return Err(CloseReason::AlreadyBonded);
             }
@@ -245,14 +245,14 @@ impl BondGroup {
     /// Applies a peer's new identity to its bond, and reports that as `Down` and `Up`.
     pub(super) async fn renamed(
         &self,
-        bond: &Bond,
+        bond: &BondHandle,
         session: u64,
         observer: bool,
         status: Bytes,
-    ) -> Result<Bond, HandlerGone> {
+    ) -> Result<BondHandle, HandlerGone> {
         let mut room = self.events.reserve_many(2).await.map_err(|_| HandlerGone)?;
         let (peer, line) = (bond.peer(), bond.line().clone());
-        let renamed = Bond::new(MemberId::new(&peer, session), observer, status, line);
+        let renamed = BondHandle::new(MemberId::new(&peer, session), observer, status, line);
         let mut bonds = lock(&self.bonds);
         if let Some(current) = bonds.get_mut(&peer).filter(|current| current.is_same(bond)) {
             let bond = std::mem::replace(current, renamed.clone());

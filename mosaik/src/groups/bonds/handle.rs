@@ -9,7 +9,7 @@ use std::{
 use bytes::Bytes;
 
 use super::{
-    bond::Bond,
+    bond::BondHandle,
     dialer::{self, BondDialerHandle},
     group::{BondGroup, lock},
     raft_handler::RaftHandler,
@@ -59,16 +59,16 @@ impl GroupBonds {
     }
 
     /// Returns all bonds, ordered by peer id.
-    pub(crate) fn bonds(&self) -> Vec<Bond> {
+    pub(crate) fn bonds(&self) -> Vec<BondHandle> {
         self.group.bonds()
     }
 
-    pub(crate) fn get(&self, peer: &PeerId) -> Option<Bond> {
+    pub(crate) fn get(&self, peer: &PeerId) -> Option<BondHandle> {
         self.group.bond(peer)
     }
 
     /// Returns the live bond with exactly this member id.
-    pub(crate) fn member(&self, member: &MemberId) -> Option<Bond> {
+    pub(crate) fn member(&self, member: &MemberId) -> Option<BondHandle> {
         self.bonds().into_iter().find(|bond| bond.member() == *member && !bond.is_over())
     }
 

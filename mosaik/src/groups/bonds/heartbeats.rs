@@ -23,13 +23,14 @@ use crate::{
     groups::{member::MemberId, raft::Heartbeat},
     id::PeerId,
     transport::{
-        CloseReason, Exchange, Limits, Link, RecvStream, SendStream, StreamKind, decode_message,
+        CloseReason, Exchange, Link, ReceiveLimits, RecvStream, SendStream, StreamKind,
+        decode_message,
     },
 };
 
 /// The limits of a request, sized for a heartbeat for each bond of two nodes. A larger or slower
 /// request is refused.
-const LIMITS: Limits = Limits { bytes: 128 * 1024, time: Duration::from_secs(5) };
+const LIMITS: ReceiveLimits = ReceiveLimits { bytes: 128 * 1024, time: Duration::from_secs(5) };
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct HeartbeatRequest {

@@ -36,10 +36,10 @@ pub(crate) use self::{
     raft_handler::{HandlerGone, RaftHandler},
 };
 pub(crate) use self::{
-    bond::{Bond, BondEvent},
+    bond::{BondEvent, BondHandle},
     group::{BondTicketCheck, GroupSpec, RequestHandler},
     handle::GroupBonds,
     handshake::{Agreement, Mismatch},
-    registry::{Bonds, BondsParts},
+    registry::{BondRegistry, BondRegistryParts},
     traffic::Traffic,
 };

@@ -10,19 +10,18 @@ use super::{
     append::{AppendSink, AppendSource},
     raft_handler::{HandlerGone, RaftHandler},
 };
-use crate::groups::raft::Heartbeat;
 use crate::groups::{
     member::MemberId,
-    raft::{AnswerError, Node},
+    raft::{Heartbeat, RaftNode, RaftServeError},
 };
 
 /// Logs the error and discards it: the peer gets the same refusal for every cause.
-fn gone(error: AnswerError) -> HandlerGone {
+fn gone(error: RaftServeError) -> HandlerGone {
     tracing::debug!(%error, "refused a Raft request");
     HandlerGone
 }
 
-impl RaftHandler for Node {
+impl RaftHandler for RaftNode {
     fn heartbeat_interval(&self) -> Duration {
         self.timing().heartbeat
     }

@@ -7,8 +7,7 @@ use futures::future::BoxFuture;
 use tokio::time::Instant;
 
 use super::append::{AppendSink, AppendSource};
-use crate::groups::member::MemberId;
-use crate::groups::raft::Heartbeat;
+use crate::groups::{member::MemberId, raft::Heartbeat};
 
 /// The Raft node or the worker that a message is for does not exist, has ended, or has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

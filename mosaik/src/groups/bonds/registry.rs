@@ -32,9 +32,9 @@ use crate::{
 /// The most events queued for a group's worker; beyond it the streams of its bonds are not read.
 const EVENTS: usize = 1024;
 
-/// The dependencies of [`Bonds`].
+/// The dependencies of [`BondRegistry`].
 #[derive(Debug)]
-pub(crate) struct BondsParts {
+pub(crate) struct BondRegistryParts {
     /// Not yet listening: the handlers of bonds, requests and heartbeats are registered on it.
     pub(crate) transport: Transport,
     /// Cancelled before the connections are closed.
@@ -46,7 +46,7 @@ pub(crate) struct BondsParts {
 
 /// The bonds of a node. Clones share them.
 #[derive(Clone)]
-pub(crate) struct Bonds(Arc<BondRegistryState>);
+pub(crate) struct BondRegistry(Arc<BondRegistryState>);
 
 pub(super) struct BondRegistryState {
     pub(super) transport: Transport,
@@ -75,10 +75,10 @@ pub(super) struct NumberedBond {
 #[error("this node is in the group already")]
 pub(crate) struct AlreadyJoined;
 
-impl Bonds {
+impl BondRegistry {
     /// Registers the handlers for incoming handshakes, heartbeats and requests.
-    pub(crate) fn start(parts: BondsParts) -> Self {
-        let BondsParts { transport, tasks, random, handshake_timeout } = parts;
+    pub(crate) fn start(parts: BondRegistryParts) -> Self {
+        let BondRegistryParts { transport, tasks, random, handshake_timeout } = parts;
         let shared = Arc::new(BondRegistryState {
             transport: transport.clone(),
             tasks,
@@ -178,9 +178,11 @@ impl BondRegistryState {
     }
 }
 
-impl fmt::Debug for Bonds {
+impl fmt::Debug for BondRegistry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Bonds").field("groups", &lock(&self.0.groups).len()).finish_non_exhaustive()
+        f.debug_struct("BondRegistry")
+            .field("groups", &lock(&self.0.groups).len())
+            .finish_non_exhaustive()
     }
 }
 

@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use tokio::time::Instant;
 
 use super::{
-    bond::{Bond, BondState},
+    bond::{BondHandle, BondState},
     group::{BondGroup, lock},
     protocol::{RequestHeader, RequestKind, encode},
     registry::BondRegistryState,
@@ -18,8 +18,8 @@ use crate::{
     },
     tasks::timeout,
     transport::{
-        CloseReason, Exchange, Limits, Link, RecvStream, RequestError, SendStream, StreamKind,
-        decode_message,
+        CloseReason, Exchange, Link, ReceiveLimits, RecvStream, RequestError, SendStream,
+        StreamKind, decode_message,
     },
 };
 
@@ -34,8 +34,8 @@ const STALL: Duration = Duration::from_secs(10);
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// The size of the parts of a snapshot; each must be sent in time.
 const PART_BYTES: usize = 64 * 1024;
-const HEADER: Limits = Limits { bytes: 64, time: STALL };
-const SHORT: Limits = Limits { bytes: 64 * 1024, time: STALL };
+const HEADER: ReceiveLimits = ReceiveLimits { bytes: 64, time: STALL };
+const SHORT: ReceiveLimits = ReceiveLimits { bytes: 64 * 1024, time: STALL };
 /// The largest request for the handler: one call and its envelope. A larger one is refused.
 const MEMBER_BYTES: usize = MAX_COMMAND_BYTES + 1024 * 1024;
 
@@ -126,14 +126,15 @@ pub(super) async fn serve(
 
 async fn respond(
     group: &BondGroup,
-    bond: &Bond,
+    bond: &BondHandle,
     kind: RequestKind,
     exchange: &mut Exchange,
 ) -> Option<Bytes> {
     let (permits, limits) = match kind {
-        RequestKind::Member => {
-            (MEMBER_PERMITS, Limits { bytes: MEMBER_BYTES, time: transmission_limit(MEMBER_BYTES) })
-        }
+        RequestKind::Member => (
+            MEMBER_PERMITS,
+            ReceiveLimits { bytes: MEMBER_BYTES, time: transmission_limit(MEMBER_BYTES) },
+        ),
         RequestKind::Raft | RequestKind::Snapshot { .. } => (1, SHORT),
     };
     let _permits = bond.line().permits.try_acquire_many(permits).ok()?;
@@ -155,7 +156,7 @@ async fn respond(
 /// Reads a snapshot only from the leader, and one at a time: a new one cancels the one before.
 async fn receive_snapshot(
     group: &BondGroup,
-    bond: &Bond,
+    bond: &BondHandle,
     head: Bytes,
     length: u64,
     exchange: &mut Exchange,

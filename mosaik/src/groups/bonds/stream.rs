@@ -7,7 +7,7 @@ use tokio::{sync::mpsc, time::timeout};
 
 use super::{
     append,
-    bond::{Bond, BondEvent},
+    bond::{BondEvent, BondHandle},
     group::BondGroup,
     protocol::BondMessage,
 };
@@ -23,7 +23,7 @@ const GOODBYE: Duration = Duration::from_millis(200);
 /// A new bond, and both directions of its stream.
 pub(super) struct BondStream {
     pub(super) group: Arc<BondGroup>,
-    pub(super) bond: Bond,
+    pub(super) bond: BondHandle,
     pub(super) reader: MessageReader,
     pub(super) writer: MessageWriter,
     pub(super) frames: mpsc::Receiver<Bytes>,
@@ -73,7 +73,7 @@ async fn write(
 }
 
 /// Passes the peer's messages to the group's worker, until the stream or the worker ends.
-async fn read(group: &BondGroup, mut bond: Bond, reader: &mut MessageReader) -> CloseReason {
+async fn read(group: &BondGroup, mut bond: BondHandle, reader: &mut MessageReader) -> CloseReason {
     loop {
         let message = match reader.next_bytes().await {
             Ok(Some(message)) => message,

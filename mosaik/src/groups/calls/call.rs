@@ -10,12 +10,12 @@ use crate::groups::{
 
 /// The commands of one call, each encoded: applied together, or not at all.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Call {
+pub(crate) enum EncodedCall {
     One(Bytes),
     Many(Vec<Bytes>),
 }
 
-impl Call {
+impl EncodedCall {
     /// Returns the number of commands, each of which takes one index.
     pub(crate) fn count(&self) -> u64 {
         match self {
@@ -59,7 +59,7 @@ pub(crate) enum Kind {
 
 /// The outcome of a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Settled {
+pub(crate) enum CallOutcome {
     /// Applied here; the index of the first command, and the encoded replies.
     Applied { index: Index, reply: Reply },
     /// Applied here, but the response could not be encoded.

@@ -15,7 +15,7 @@ mod unanswered;
 
 pub use self::pending::Pending;
 pub(crate) use self::{
-    call::{Call, Kind, Settled},
-    queue::{Queue, Submitted, Waiter},
-    unanswered::{Calls, Told},
+    call::{CallOutcome, EncodedCall, Kind},
+    queue::{Queue, SubmittedCall, Waiter},
+    unanswered::{CallNotifications, CallTable},
 };

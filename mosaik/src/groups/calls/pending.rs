@@ -3,14 +3,14 @@
 use std::{fmt, sync::Arc};
 
 use crate::groups::{
-    committed::CommittedMany, error::CommandError, group::Shared, machine::StateMachine,
+    committed::CommittedMany, error::CommandError, group::TypedMember, machine::StateMachine,
 };
 
 /// A command that timed out and may still be applied. See [`CommandError::Timeout`].
 ///
 /// Dropping it discards the response, but does not cancel the command.
 pub struct Pending<M: StateMachine> {
-    pub(crate) shared: Arc<Shared<M>>,
+    pub(crate) shared: Arc<TypedMember<M>>,
     pub(crate) id: u64,
     /// The number of commands in the call.
     pub(crate) count: usize,

@@ -15,8 +15,8 @@ use tokio::{
 };
 
 use super::{
-    call::{Batch, Call, Kind, Settled},
-    unanswered::{Calls, ResumeError, Told},
+    call::{Batch, CallOutcome, EncodedCall, Kind},
+    unanswered::{CallNotifications, CallTable, ResumeError},
 };
 use crate::groups::{index::Index, state::SessionId};
 
@@ -26,29 +26,29 @@ pub(crate) const MAX_CALLS: usize = 65_536;
 /// accepts a call of any size.
 pub(crate) const MAX_CALL_BYTES: usize = 256 * 1024 * 1024;
 
-pub(crate) type Waiter = oneshot::Sender<Settled>;
+pub(crate) type Waiter = oneshot::Sender<CallOutcome>;
 
 /// A call that the queue has accepted. Dropping this discards the outcome.
 #[derive(Debug)]
-pub(crate) struct Submitted {
+pub(crate) struct SubmittedCall {
     queue: Arc<Queue>,
     id: u64,
-    outcome: oneshot::Receiver<Settled>,
+    outcome: oneshot::Receiver<CallOutcome>,
     is_told: bool,
 }
 
-impl Submitted {
+impl SubmittedCall {
     /// Waits for the outcome and returns it with the call's id, or `None` if the group has ended.
     ///
     /// After a timeout, the caller must pass the id to [`Queue::resume`] or [`Queue::forget`].
-    pub(crate) async fn outcome(mut self) -> Option<(u64, Settled)> {
+    pub(crate) async fn outcome(mut self) -> Option<(u64, CallOutcome)> {
         let settled = (&mut self.outcome).await;
         self.is_told = true;
         Some((self.id, settled.ok()?))
     }
 }
 
-impl Drop for Submitted {
+impl Drop for SubmittedCall {
     fn drop(&mut self) {
         if !self.is_told {
             self.queue.forget(self.id);
@@ -59,7 +59,7 @@ impl Drop for Submitted {
 /// The calls of this node, shared by its handles, the proposer that sends them, and the apply task
 /// that completes them.
 pub(crate) struct Queue {
-    calls: Mutex<Calls<Waiter>>,
+    calls: Mutex<CallTable<Waiter>>,
     /// Wakes the proposer when there is something to send.
     wake: Notify,
     /// Wakes [`Queue::next_expiry`] when a deadline is added.
@@ -86,17 +86,17 @@ impl Queue {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Calls<Waiter>> {
+    fn lock(&self) -> MutexGuard<'_, CallTable<Waiter>> {
         self.calls.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Enqueues a call. Returns it as the error if the queue is full or others wait for capacity.
     pub(crate) fn submit(
         self: &Arc<Self>,
-        call: Call,
+        call: EncodedCall,
         kind: Kind,
         limit: Duration,
-    ) -> Result<Submitted, Call> {
+    ) -> Result<SubmittedCall, EncodedCall> {
         if self.waiting.load(Ordering::Relaxed) > 0 {
             return Err(call);
         }
@@ -105,10 +105,10 @@ impl Queue {
 
     fn take_in(
         self: &Arc<Self>,
-        call: Call,
+        call: EncodedCall,
         kind: Kind,
         until: Instant,
-    ) -> Result<Submitted, Call> {
+    ) -> Result<SubmittedCall, EncodedCall> {
         let (waiter, outcome) = oneshot::channel();
         let mut calls = self.lock();
         let is_full = calls.len() >= MAX_CALLS || calls.bytes() + call.bytes() > MAX_CALL_BYTES;
@@ -117,7 +117,7 @@ impl Queue {
         }
         if self.closed.load(Ordering::Relaxed) {
             // The waiter is dropped: the group has ended.
-            return Ok(Submitted { queue: self.clone(), id: 0, outcome, is_told: true });
+            return Ok(SubmittedCall { queue: self.clone(), id: 0, outcome, is_told: true });
         }
         let (is_first, is_news) = (calls.next_expiry().is_none(), !calls.has_work());
         let id = calls.push(call, kind, waiter, until);
@@ -128,17 +128,17 @@ impl Queue {
         if is_news {
             self.wake.notify_one();
         }
-        Ok(Submitted { queue: self.clone(), id, outcome, is_told: false })
+        Ok(SubmittedCall { queue: self.clone(), id, outcome, is_told: false })
     }
 
     /// Like [`Queue::submit`], but waits for capacity. Drops the call and returns `None` if there
     /// is none within `limit`. Cancel safe: a cancelled call is not enqueued.
     pub(crate) async fn submit_later(
         self: &Arc<Self>,
-        mut call: Call,
+        mut call: EncodedCall,
         kind: Kind,
         limit: Duration,
-    ) -> Option<Submitted> {
+    ) -> Option<SubmittedCall> {
         let until = deadline(limit);
         let _waiting = CapacityWaitGuard::new(self);
         let _head = timeout_at(until, self.line.lock()).await.ok()?;
@@ -158,7 +158,7 @@ impl Queue {
         id: u64,
         kind: Kind,
         limit: Duration,
-    ) -> Option<Submitted> {
+    ) -> Option<SubmittedCall> {
         let (waiter, outcome) = oneshot::channel();
         let resumed = self.lock().resume(id, kind, waiter, deadline(limit));
         match resumed {
@@ -168,7 +168,7 @@ impl Queue {
             Err(ResumeError::Unknown(_)) => return None,
         }
         self.deadline_added.notify_one();
-        Some(Submitted { queue: self.clone(), id, outcome, is_told: false })
+        Some(SubmittedCall { queue: self.clone(), id, outcome, is_told: false })
     }
 
     /// Returns true if the group has ended on this node.
@@ -222,7 +222,7 @@ impl Queue {
     /// Runs `change` under the lock, then delivers the outcomes that it has collected.
     pub(crate) fn settle<T>(
         &self,
-        change: impl FnOnce(&mut Calls<Waiter>, &mut Told<Waiter>) -> T,
+        change: impl FnOnce(&mut CallTable<Waiter>, &mut CallNotifications<Waiter>) -> T,
     ) -> T {
         let mut told = Vec::new();
         let mut calls = self.lock();
@@ -283,7 +283,7 @@ impl Drop for CapacityWaitGuard<'_> {
     }
 }
 
-fn tell(told: Told<Waiter>) {
+fn tell(told: CallNotifications<Waiter>) {
     for (waiter, settled) in told {
         // Fails only if the caller has dropped its future.
         let _ = waiter.send(settled);

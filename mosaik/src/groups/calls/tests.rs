@@ -7,21 +7,21 @@ use proptest::prelude::*;
 use tokio::time::Instant;
 
 use super::{
-    call::{Batch, Call, Kind, Settled},
+    call::{Batch, CallOutcome, EncodedCall, Kind},
     queue::{MAX_CALL_BYTES, MAX_CALLS, Queue},
-    unanswered::{Calls, ResumeError, Told},
+    unanswered::{CallNotifications, CallTable, ResumeError},
 };
 use crate::groups::{index::Index, machine::Reply, state::SessionId};
 
-fn call(commands: usize) -> Call {
+fn call(commands: usize) -> EncodedCall {
     match commands {
-        1 => Call::One(Bytes::from_static(b"command")),
-        _ => Call::Many(vec![Bytes::from_static(b"command"); commands]),
+        1 => EncodedCall::One(Bytes::from_static(b"command")),
+        _ => EncodedCall::Many(vec![Bytes::from_static(b"command"); commands]),
     }
 }
 
-fn applied(index: u64) -> Settled {
-    Settled::Applied { index: Index(index), reply: Reply::new(&[]) }
+fn applied(index: u64) -> CallOutcome {
+    CallOutcome::Applied { index: Index(index), reply: Reply::new(&[]) }
 }
 
 fn later() -> Instant {
@@ -29,27 +29,27 @@ fn later() -> Instant {
 }
 
 /// What is told by one change.
-fn told<W>(change: impl FnOnce(&mut Told<W>)) -> Told<W> {
+fn told<W>(change: impl FnOnce(&mut CallNotifications<W>)) -> CallNotifications<W> {
     let mut told = Vec::new();
     change(&mut told);
     told
 }
 
-fn settle(calls: &mut Calls<u64>, number: u64) -> Told<u64> {
+fn settle(calls: &mut CallTable<u64>, number: u64) -> CallNotifications<u64> {
     told(|told| calls.settle(number, applied(number), told))
 }
 
-fn overdue(calls: &mut Calls<u64>, committed: u64) -> Told<u64> {
+fn overdue(calls: &mut CallTable<u64>, committed: u64) -> CallNotifications<u64> {
     let now = later() + Duration::from_secs(1);
     told(|told| calls.expire(now, Index(committed), told))
 }
 
-fn lagging(index: u64) -> Settled {
-    Settled::Lagging { index: Index(index) }
+fn lagging(index: u64) -> CallOutcome {
+    CallOutcome::Lagging { index: Index(index) }
 }
 
-fn filled(calls: usize) -> Calls<u64> {
-    let mut all = Calls::default();
+fn filled(calls: usize) -> CallTable<u64> {
+    let mut all = CallTable::default();
     all.open(SessionId(7));
     (0..calls).for_each(|n| {
         all.push(call(1), Kind::Execute, n as u64, later());
@@ -60,7 +60,7 @@ fn filled(calls: usize) -> Calls<u64> {
 #[test]
 fn calls_go_in_order_and_again_from_the_first_unanswered_one() {
     let mut calls = filled(5);
-    let taken = |calls: &mut Calls<u64>, max| {
+    let taken = |calls: &mut CallTable<u64>, max| {
         let batch = calls.take(max, 1000).unwrap();
         (batch.first, batch.calls, batch.run.view().unwrap().lowest_unanswered)
     };
@@ -75,20 +75,20 @@ fn calls_go_in_order_and_again_from_the_first_unanswered_one() {
 
 #[test]
 fn who_comes_back_for_an_answer_gets_it_also_if_the_call_was_committed() {
-    let mut calls = Calls::default();
+    let mut calls = CallTable::default();
     calls.open(SessionId(7));
     calls.push(call(1), Kind::Answer, 0, later());
     calls.push(call(1), Kind::Execute, 1, later());
     let batch = calls.take(9, 1000).unwrap();
     told(|told| calls.appended(&batch, Index(5), told));
-    assert_eq!(overdue(&mut calls, 6), [(0, Settled::Timeout), (1, lagging(6))]);
+    assert_eq!(overdue(&mut calls, 6), [(0, CallOutcome::Timeout), (1, lagging(6))]);
     assert_eq!(calls.resume(0, Kind::Answer, 9, later()), Ok(()));
     assert_eq!(settle(&mut calls, 1), [(9, applied(1))]);
 }
 
 #[test]
 fn a_batch_is_one_call_and_as_many_indices() {
-    let mut calls = Calls::default();
+    let mut calls = CallTable::default();
     calls.open(SessionId(1));
     calls.push(call(3), Kind::Feed, 'a', later());
     calls.push(call(1), Kind::Feed, 'b', later());
@@ -98,7 +98,7 @@ fn a_batch_is_one_call_and_as_many_indices() {
     let batch = calls.take(9, 1000).unwrap();
     let of_another = Batch { session: SessionId(2), ..batch.clone() };
     assert!(told(|told| calls.appended(&of_another, Index(5), told)).is_empty());
-    let appended = |index| Settled::Appended { index: Index(index) };
+    let appended = |index| CallOutcome::Appended { index: Index(index) };
     let fed = told(|told| calls.appended(&batch, Index(5), told));
     assert_eq!(fed, [('a', appended(5)), ('b', appended(8))]);
     assert_eq!((calls.len(), calls.bytes()), (3, 43), "they are kept until they are applied");
@@ -108,7 +108,7 @@ fn a_batch_is_one_call_and_as_many_indices() {
 fn what_was_never_sent_is_taken_back_and_the_rest_stays_under_way() {
     let mut calls = filled(2);
     calls.take(1, 1000).unwrap();
-    assert_eq!(overdue(&mut calls, 0), [(0, Settled::Timeout), (1, Settled::Offline)]);
+    assert_eq!(overdue(&mut calls, 0), [(0, CallOutcome::Timeout), (1, CallOutcome::Offline)]);
     assert_eq!((calls.len(), calls.next_expiry()), (1, None));
     assert!(settle(&mut calls, 1).is_empty(), "nobody waits");
     assert_eq!(
@@ -147,7 +147,7 @@ fn a_committed_call_that_is_not_applied_here_lags() {
     let mut calls = filled(2);
     let batch = calls.take(2, 1000).unwrap();
     told(|told| calls.appended(&batch, Index(4), told));
-    assert_eq!(overdue(&mut calls, 4), [(0, lagging(4)), (1, Settled::Timeout)]);
+    assert_eq!(overdue(&mut calls, 4), [(0, lagging(4)), (1, CallOutcome::Timeout)]);
 }
 
 #[test]
@@ -156,7 +156,7 @@ fn what_an_earlier_leader_has_appended_may_be_gone() {
     let batch = calls.take(1, 1000).unwrap();
     told(|told| calls.appended(&batch, Index(4), told));
     calls.rewind();
-    assert_eq!(overdue(&mut calls, 9), [(0, Settled::Timeout)]);
+    assert_eq!(overdue(&mut calls, 9), [(0, CallOutcome::Timeout)]);
 }
 
 #[test]
@@ -166,7 +166,7 @@ fn whose_answers_are_not_kept_is_told_that_they_are_committed() {
     calls.take(5, 1000).unwrap();
     calls.push(call(1), Kind::Execute, 4, later());
     let passed = told(|told| calls.settle(4, lagging(7), told));
-    let fed = Settled::Appended { index: Index(7) };
+    let fed = CallOutcome::Appended { index: Index(7) };
     assert_eq!(passed, [(0, lagging(7)), (1, lagging(7)), (2, lagging(7)), (3, fed)]);
     assert_eq!(calls.take(5, 1000).unwrap().first, 5);
 }
@@ -177,7 +177,7 @@ fn with_a_lost_session_the_outcome_of_what_was_sent_is_lost() {
     calls.push(call(1), Kind::Feed, 2, later());
     let batch = calls.take(1, 1000).unwrap();
     let lost = told(|told| assert_eq!(calls.lose(told), 0));
-    assert_eq!(lost, [(0, Settled::Lost)]);
+    assert_eq!(lost, [(0, CallOutcome::Lost)]);
     calls.open(SessionId(8));
     let again = calls.take(9, 1000).unwrap();
     assert_eq!((again.session, again.first, again.calls), (SessionId(8), 1, 2));
@@ -185,7 +185,7 @@ fn with_a_lost_session_the_outcome_of_what_was_sent_is_lost() {
     assert!(told(|told| calls.appended(&batch, Index(1), told)).is_empty());
     assert_eq!(told(|told| calls.appended(&again, Index(1), told)).len(), 1);
     let lost = told(|told| assert_eq!(calls.lose(told), 1, "who was told that it is fed"));
-    assert_eq!(lost, [(1, Settled::Lost)]);
+    assert_eq!(lost, [(1, CallOutcome::Lost)]);
 }
 
 #[test]
@@ -196,7 +196,7 @@ fn who_comes_back_for_a_lost_call_is_told_so() {
     assert!(told(|told| assert_eq!(calls.lose(told), 0)).is_empty());
     assert_eq!(
         calls.resume(0, Kind::Execute, 9, later()),
-        Err(ResumeError::Settled(9, Settled::Lost))
+        Err(ResumeError::Settled(9, CallOutcome::Lost))
     );
 }
 
@@ -223,7 +223,7 @@ fn where_calls_may_have_been_applied_already_they_do_not_go_again() {
     calls.take(3, 1000).unwrap();
     settle(&mut calls, 1);
     let lost = told(|told| assert_eq!(calls.lose_all_sent(told), 0));
-    assert_eq!(lost, [(1, Settled::Lost), (2, Settled::Lost)]);
+    assert_eq!(lost, [(1, CallOutcome::Lost), (2, CallOutcome::Lost)]);
     calls.open(SessionId(9));
     let batch = calls.take(9, 1000).unwrap();
     assert_eq!((batch.first, batch.calls), (1, 1));
@@ -235,9 +235,9 @@ fn what_was_sent_in_an_earlier_session_is_never_said_to_be_offline() {
     let mut calls = filled(2);
     calls.take(1, 1000).unwrap();
     calls.close();
-    assert_eq!(overdue(&mut calls, 0), [(0, Settled::Timeout), (1, Settled::Offline)]);
+    assert_eq!(overdue(&mut calls, 0), [(0, CallOutcome::Timeout), (1, CallOutcome::Offline)]);
     assert_eq!(calls.resume(0, Kind::Execute, 9, later()), Ok(()));
-    assert_eq!(overdue(&mut calls, 0), [(9, Settled::Timeout)]);
+    assert_eq!(overdue(&mut calls, 0), [(9, CallOutcome::Timeout)]);
     // It is still to be sent.
     calls.open(SessionId(8));
     assert_eq!(calls.take(9, 1000).unwrap().calls, 1);
@@ -278,8 +278,8 @@ async fn a_large_call_that_waits_for_room_is_not_passed_by() {
     queue.open(SessionId(1));
     let limit = Duration::from_secs(1);
     // Four fit, with what frames them, and not beside one of the small ones.
-    let large = || Call::One(Bytes::from_static(&[0; MAX_CALL_BYTES / 4 - 100]));
-    let small = || Call::One(Bytes::from_static(&[0; 1000]));
+    let large = || EncodedCall::One(Bytes::from_static(&[0; MAX_CALL_BYTES / 4 - 100]));
+    let small = || EncodedCall::One(Bytes::from_static(&[0; 1000]));
     let mut made = Vec::new();
     for call in [small(), small(), large(), large(), large()] {
         made.push(queue.submit(call, Kind::Execute, limit).unwrap());
@@ -302,10 +302,10 @@ proptest! {
     fn every_call_is_answered_once_and_in_order(
         steps in prop::collection::vec((0u8..4, 1u64..5), 1..200),
     ) {
-        let mut calls = Calls::default();
+        let mut calls = CallTable::default();
         calls.open(SessionId(1));
         let (mut pushed, mut expected, mut answers) = (0u64, 1u64, Vec::new());
-        let mut deliver = |calls: &mut Calls<u64>, run: Batch| {
+        let mut deliver = |calls: &mut CallTable<u64>, run: Batch| {
             if run.first > expected {
                 return calls.rewind_to(expected);
             }

@@ -4,7 +4,7 @@ use std::collections::{HashMap, VecDeque};
 
 use tokio::time::Instant;
 
-use super::call::{Batch, Call, Kind, Settled};
+use super::call::{Batch, CallOutcome, EncodedCall, Kind};
 use crate::groups::{
     index::Index,
     state::{RunBuilder, SessionId},
@@ -13,10 +13,10 @@ use crate::groups::{
 #[derive(Debug)]
 struct UnansweredCall<W> {
     id: u64,
-    call: Call,
+    call: EncodedCall,
     /// The waiting caller; `None` once it has received an outcome or a timeout.
     asked: Option<WaitingCaller<W>>,
-    /// True if the outcome must be kept for [`Calls::resume`].
+    /// True if the outcome must be kept for [`CallTable::resume`].
     kept: bool,
     /// True if the caller has stopped waiting and will not resume.
     is_forgotten: bool,
@@ -36,11 +36,11 @@ struct WaitingCaller<W> {
 }
 
 /// Outcomes to deliver, each with its waiter.
-pub(crate) type Told<W> = Vec<(W, Settled)>;
+pub(crate) type CallNotifications<W> = Vec<(W, CallOutcome)>;
 
 /// The unanswered calls of one node. `W` is the waiter to which an outcome is delivered.
 #[derive(Debug)]
-pub(crate) struct Calls<W> {
+pub(crate) struct CallTable<W> {
     next_id: u64,
     /// The calls that have no sequence number in this session yet.
     unsent: VecDeque<UnansweredCall<W>>,
@@ -55,11 +55,11 @@ pub(crate) struct Calls<W> {
     bytes: usize,
     /// Deadlines with their call ids, in insertion order. May include answered calls.
     deadlines: VecDeque<(Instant, u64)>,
-    /// The outcomes of timed-out calls, kept for [`Calls::resume`].
-    settled: HashMap<u64, Settled>,
+    /// The outcomes of timed-out calls, kept for [`CallTable::resume`].
+    settled: HashMap<u64, CallOutcome>,
 }
 
-impl<W> Default for Calls<W> {
+impl<W> Default for CallTable<W> {
     fn default() -> Self {
         Self {
             next_id: 0,
@@ -83,7 +83,12 @@ impl<W> UnansweredCall<W> {
     }
 
     /// Adds the outcome to `told` if a caller waits, or to `kept` if one may resume.
-    fn settle(self, settled: Settled, told: &mut Told<W>, kept: &mut HashMap<u64, Settled>) {
+    fn settle(
+        self,
+        settled: CallOutcome,
+        told: &mut CallNotifications<W>,
+        kept: &mut HashMap<u64, CallOutcome>,
+    ) {
         let Some(WaitingCaller { waiter, kind, .. }) = self.asked else {
             if self.kept {
                 kept.insert(self.id, settled);
@@ -93,19 +98,19 @@ impl<W> UnansweredCall<W> {
         let settled = match (kind, settled) {
             (
                 Kind::Feed,
-                Settled::Applied { index, .. }
-                | Settled::Undecodable { index }
-                | Settled::Lagging { index },
-            ) => Settled::Appended { index },
+                CallOutcome::Applied { index, .. }
+                | CallOutcome::Undecodable { index }
+                | CallOutcome::Lagging { index },
+            ) => CallOutcome::Appended { index },
             (_, settled) => settled,
         };
         told.push((waiter, settled));
     }
 }
 
-impl<W> Calls<W> {
+impl<W> CallTable<W> {
     /// Adds a call and returns its id.
-    pub(crate) fn push(&mut self, call: Call, kind: Kind, waiter: W, until: Instant) -> u64 {
+    pub(crate) fn push(&mut self, call: EncodedCall, kind: Kind, waiter: W, until: Instant) -> u64 {
         let id = self.next_id;
         self.next_id += 1;
         self.bytes += call.bytes();
@@ -160,20 +165,21 @@ impl<W> Calls<W> {
     /// Completes all sent calls as `Lost`, because the group has forgotten the session but kept its
     /// state. They may have been applied, so resending could apply them twice. Returns the number
     /// of lost calls whose callers have already received `Appended`.
-    pub(crate) fn lose(&mut self, told: &mut Told<W>) -> usize {
+    pub(crate) fn lose(&mut self, told: &mut CallNotifications<W>) -> usize {
         self.begin_numbers();
         let mut fed = 0;
         for held in std::mem::take(&mut self.sent) {
             self.bytes -= held.call.bytes();
             fed += usize::from(held.was_fed);
-            held.settle(Settled::Lost, told, &mut self.settled);
+            held.settle(CallOutcome::Lost, told, &mut self.settled);
         }
         fed
     }
 
-    /// Like [`Calls::lose`], but includes calls that were sent in earlier sessions. Used when this
-    /// node returns to an incarnation that may have applied them in a session that is now unknown.
-    pub(crate) fn lose_all_sent(&mut self, told: &mut Told<W>) -> usize {
+    /// Like [`CallTable::lose`], but includes calls that were sent in earlier sessions. Used when
+    /// this node returns to an incarnation that may have applied them in a session that is now
+    /// unknown.
+    pub(crate) fn lose_all_sent(&mut self, told: &mut CallNotifications<W>) -> usize {
         self.close();
         let unsent = std::mem::take(&mut self.unsent);
         let (sent, unsent) = unsent.into_iter().partition(|held| held.was_sent);
@@ -208,8 +214,8 @@ impl<W> Calls<W> {
                 break;
             }
             match call {
-                Call::One(command) => run.push(command),
-                Call::Many(commands) => run.push_many(commands),
+                EncodedCall::One(command) => run.push(command),
+                EncodedCall::Many(commands) => run.push_many(commands),
             }
             calls += 1;
             self.given += 1;
@@ -238,7 +244,12 @@ impl<W> Calls<W> {
     }
 
     /// Records that the leader has appended the batch, with its first command at `index`.
-    pub(crate) fn appended(&mut self, batch: &Batch, mut index: Index, told: &mut Told<W>) {
+    pub(crate) fn appended(
+        &mut self,
+        batch: &Batch,
+        mut index: Index,
+        told: &mut CallNotifications<W>,
+    ) {
         if self.session != Some(batch.session) {
             return;
         }
@@ -249,7 +260,7 @@ impl<W> Calls<W> {
             let is_feed = |asked: &mut WaitingCaller<W>| asked.kind == Kind::Feed;
             if let Some(asked) = held.asked.take_if(is_feed) {
                 held.was_fed = true;
-                told.push((asked.waiter, Settled::Appended { index }));
+                told.push((asked.waiter, CallOutcome::Appended { index }));
             }
             index = index + held.call.count();
         }
@@ -257,22 +268,27 @@ impl<W> Calls<W> {
 
     /// Completes the call with this sequence number. Calls are applied in order, so earlier calls
     /// that are still unanswered complete as `Lagging` at this call's index.
-    pub(crate) fn settle(&mut self, number: u64, settled: Settled, told: &mut Told<W>) {
+    pub(crate) fn settle(
+        &mut self,
+        number: u64,
+        settled: CallOutcome,
+        told: &mut CallNotifications<W>,
+    ) {
         let Some(position) = self.position(number) else { return };
         let passed = match &settled {
-            Settled::Applied { index, .. }
-            | Settled::Undecodable { index }
-            | Settled::Rejected { index }
-            | Settled::Appended { index }
-            | Settled::Panicked { index, .. }
-            | Settled::Lagging { index } => *index,
-            Settled::Offline | Settled::Timeout | Settled::Lost => Index::zero(),
+            CallOutcome::Applied { index, .. }
+            | CallOutcome::Undecodable { index }
+            | CallOutcome::Rejected { index }
+            | CallOutcome::Appended { index }
+            | CallOutcome::Panicked { index, .. }
+            | CallOutcome::Lagging { index } => *index,
+            CallOutcome::Offline | CallOutcome::Timeout | CallOutcome::Lost => Index::zero(),
         };
         self.lowest += position as u64;
         self.given = self.given.saturating_sub(position);
         for held in self.sent.drain(..position) {
             self.bytes -= held.call.bytes();
-            held.settle(Settled::Lagging { index: passed }, told, &mut self.settled);
+            held.settle(CallOutcome::Lagging { index: passed }, told, &mut self.settled);
         }
         let Some(held) = self.sent.pop_front() else { return };
         self.lowest += 1;
@@ -292,7 +308,12 @@ impl<W> Calls<W> {
 
     /// Times out the calls whose deadline has passed. Those that were never sent are removed; the
     /// others may still be applied. `committed` is the commit index known to this node.
-    pub(crate) fn expire(&mut self, now: Instant, committed: Index, told: &mut Told<W>) {
+    pub(crate) fn expire(
+        &mut self,
+        now: Instant,
+        committed: Index,
+        told: &mut CallNotifications<W>,
+    ) {
         while let Some((_, id)) = self.deadlines.front().copied().filter(|(until, _)| *until <= now)
         {
             self.deadlines.pop_front();
@@ -301,19 +322,19 @@ impl<W> Calls<W> {
                 let held = &mut self.sent[at];
                 let Some(asked) = held.asked.take_if(is_over) else { continue };
                 let committed = held.committed(committed).filter(|_| asked.kind != Kind::Answer);
-                let lagging = committed.map(|index| Settled::Lagging { index });
+                let lagging = committed.map(|index| CallOutcome::Lagging { index });
                 held.kept = lagging.is_none() && !held.is_forgotten;
-                told.push((asked.waiter, lagging.unwrap_or(Settled::Timeout)));
+                told.push((asked.waiter, lagging.unwrap_or(CallOutcome::Timeout)));
             } else if let Ok(at) = self.unsent.binary_search_by_key(&id, |held| held.id) {
                 let held = &mut self.unsent[at];
                 let Some(asked) = held.asked.take_if(is_over) else { continue };
                 if held.was_sent {
                     held.kept = !held.is_forgotten;
-                    told.push((asked.waiter, Settled::Timeout));
+                    told.push((asked.waiter, CallOutcome::Timeout));
                 } else {
                     self.bytes -= held.call.bytes();
                     self.unsent.remove(at);
-                    told.push((asked.waiter, Settled::Offline));
+                    told.push((asked.waiter, CallOutcome::Offline));
                 }
             }
         }
@@ -370,11 +391,11 @@ impl<W> Calls<W> {
     }
 }
 
-/// The reason for which [`Calls::resume`] did not attach the waiter.
+/// The reason for which [`CallTable::resume`] did not attach the waiter.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum ResumeError<W> {
     /// The call already has this outcome.
-    Settled(W, Settled),
+    Settled(W, CallOutcome),
     /// No call has this id.
     Unknown(W),
 }

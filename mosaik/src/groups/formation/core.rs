@@ -7,12 +7,12 @@ use tokio::time::Instant;
 
 use super::{
     config::Config,
-    effect::{Discarded, Effect, FormationEvent},
-    input::{Input, RaftView},
+    effect::{DiscardReason, Effect, FormationEvent},
+    input::{FormationView, Input},
     message::{IncarnationEnd, Message},
     peers::{EndedIncarnations, Peers},
     phase::{MemberPhase, PartingPhase, Phase},
-    status::{Stage, Status},
+    status::{FormationStatus, Stage},
 };
 use crate::{
     groups::{
@@ -35,7 +35,7 @@ pub(crate) struct Formation {
     pub(super) yields: EndedIncarnations,
     /// `None` only during a phase transition.
     pub(super) phase: Option<Phase>,
-    pub(super) raft: Option<RaftView>,
+    pub(super) raft: Option<FormationView>,
     /// The Raft timing of the incarnation.
     pub(super) timing: Timing,
     pub(super) rng: StdRng,
@@ -47,7 +47,7 @@ pub(crate) struct Formation {
     pub(super) too_many_told: bool,
     pub(super) now: Instant,
     wake: Option<Instant>,
-    told: Option<(Status, Instant)>,
+    told: Option<(FormationStatus, Instant)>,
     out: Vec<Effect>,
 }
 
@@ -126,7 +126,7 @@ impl Formation {
     }
 
     /// Returns this node's current status, as sent to a new bond.
-    pub(crate) fn status(&self) -> Status {
+    pub(crate) fn status(&self) -> FormationStatus {
         let stage = match &self.phase {
             None | Some(Phase::Idle(_)) => Stage::Idle,
             Some(Phase::Entering(entering)) if entering.founds => Stage::Founding,
@@ -135,7 +135,7 @@ impl Formation {
         };
         let view = self.raft.clone().unwrap_or_default();
         let incarnation = self.incarnation();
-        Status {
+        FormationStatus {
             member: self.me,
             observer: self.config.observer,
             reluctant: self.config.reluctant,
@@ -170,7 +170,7 @@ impl Formation {
                 }
             }
             Input::Unbonded(peer) => self.peers.unbonded(&peer),
-            Input::Heard { from, message } => {
+            Input::Message { from, message } => {
                 if self.peers.get(&from).is_some() {
                     self.heard(from, message);
                 }
@@ -232,12 +232,12 @@ impl Formation {
         let Some(phase) = self.phase.take() else { return };
         let phase = match (phase, ending) {
             (Phase::Entering(entering), IncarnationEnd::Dissolved | IncarnationEnd::Yielded(_)) => {
-                Phase::Parting(self.abandon(entering.incarnation, None, Discarded::NotJoined))
+                Phase::Parting(self.abandon(entering.incarnation, None, DiscardReason::NotJoined))
             }
             // An open incarnation never dissolves, so such a report about one is ignored.
             (Phase::Member(state), IncarnationEnd::Dissolved) if !self.is_open() => {
                 self.ended.insert(incarnation, ending);
-                Phase::Parting(self.discard(state.incarnation, Discarded::Dissolved))
+                Phase::Parting(self.discard(state.incarnation, DiscardReason::Dissolved))
             }
             (Phase::Member(mut state), IncarnationEnd::Yielded(winner)) => {
                 state.yielded_told = Some(winner);
@@ -281,7 +281,7 @@ impl Formation {
         }
         let status = self.status();
         if let Some((told, at)) = &self.told {
-            let only_index = *told == Status { index: told.index, ..status.clone() };
+            let only_index = *told == FormationStatus { index: told.index, ..status.clone() };
             let again_at = *at + self.config.retry;
             if only_index && (!status.leading || told.index == status.index) {
                 return;
@@ -292,7 +292,7 @@ impl Formation {
             }
         }
         self.told = Some((status.clone(), self.now));
-        self.out.push(Effect::Tell(status));
+        self.out.push(Effect::Broadcast(status));
     }
 
     pub(super) fn send(&mut self, to: PeerId, message: Message) {
@@ -322,7 +322,7 @@ impl Formation {
     pub(super) fn discard(
         &mut self,
         incarnation: IncarnationId,
-        reason: Discarded,
+        reason: DiscardReason,
     ) -> PartingPhase {
         self.out.push(Effect::Discard { incarnation, reason });
         self.event(FormationEvent::Left { incarnation, reason });
@@ -334,7 +334,7 @@ impl Formation {
         &mut self,
         incarnation: IncarnationId,
         log_end: Option<u64>,
-        reason: Discarded,
+        reason: DiscardReason,
     ) -> PartingPhase {
         self.out.push(Effect::Abandon { incarnation, log_end, reason });
         PartingPhase { incarnation }

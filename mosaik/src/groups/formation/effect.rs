@@ -1,6 +1,6 @@
 //! The effects and events that a formation produces.
 
-use super::{message::Message, status::Status};
+use super::{message::Message, status::FormationStatus};
 use crate::{
     groups::{
         member::{IncarnationId, MemberId},
@@ -17,7 +17,7 @@ pub(crate) enum Effect {
         message: Message,
     },
     /// Sends the status to all bonded peers, and to each new bond until the next status.
-    Tell(Status),
+    Broadcast(FormationStatus),
     /// Starts a Raft node with an empty log. The founder initializes it with itself as the only
     /// voter.
     Start {
@@ -29,7 +29,7 @@ pub(crate) enum Effect {
     /// `Input::Renewed`.
     Discard {
         incarnation: IncarnationId,
-        reason: Discarded,
+        reason: DiscardReason,
     },
     /// Like `Discard`, but only if the log still ends at `log_end`. The log must check this under
     /// its lock, and accept no entry afterwards. If it has grown, the worker responds with
@@ -40,10 +40,10 @@ pub(crate) enum Effect {
     Abandon {
         incarnation: IncarnationId,
         log_end: Option<u64>,
-        reason: Discarded,
+        reason: DiscardReason,
     },
     /// Proposes a log entry as the leader. Repeated until a Raft view shows the result.
-    Propose(Proposal),
+    Propose(FormationProposal),
     /// Passes a join request to the autopilot. Repeated until the peer is a learner.
     AddMember(MemberId),
     Event(FormationEvent),
@@ -51,7 +51,7 @@ pub(crate) enum Effect {
 
 /// A control entry that a formation proposes to the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Proposal {
+pub(crate) enum FormationProposal {
     /// Ends the founding: the incarnation accepts commands. No effect after `Dissolve`.
     Open,
     /// Cancels the founding: the incarnation never opens. No effect after `Open`.
@@ -63,7 +63,7 @@ pub(crate) enum Proposal {
 
 /// The reason for which a node left an incarnation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Discarded {
+pub(crate) enum DiscardReason {
     /// The founding failed because no leader was seen in time.
     NoLeader,
     /// The founding was dissolved, or lost its leader before it could open.
@@ -99,7 +99,7 @@ pub(crate) enum FormationEvent {
     },
     Left {
         incarnation: IncarnationId,
-        reason: Discarded,
+        reason: DiscardReason,
     },
     /// `Strict(n)`: more nodes than 2n-1 could take part in founding; nothing is founded.
     TooManyFounders {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{message::Message, status::Status};
+use super::{message::Message, status::FormationStatus};
 use crate::{
     groups::member::{IncarnationId, MemberId},
     id::PeerId,
@@ -18,20 +18,20 @@ pub(crate) enum Input {
     /// A bond is up, or one has replaced another; the handshake carries the status.
     Bonded {
         peer: PeerId,
-        status: Status,
+        status: FormationStatus,
     },
     Unbonded(PeerId),
     Status {
         from: PeerId,
-        status: Status,
+        status: FormationStatus,
     },
-    Heard {
+    Message {
         from: PeerId,
         message: Message,
     },
     /// The state of the local Raft node. Sent after every change, but only about once a second if
     /// nothing but the indices changed.
-    Raft(RaftView),
+    Raft(FormationView),
     /// The [`Effect::Abandon`](super::Effect::Abandon) of this incarnation came too late: the log
     /// has grown.
     Kept(IncarnationId),
@@ -44,7 +44,7 @@ pub(crate) enum Input {
 
 /// The voters and learners of the last membership entry in the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Membership {
+pub(crate) struct LoggedMembership {
     /// The Raft index of the entry.
     pub(crate) at: u64,
     /// The term of the entry.
@@ -55,7 +55,7 @@ pub(crate) struct Membership {
     pub(crate) committed: bool,
 }
 
-impl Membership {
+impl LoggedMembership {
     pub(crate) fn voters(&self) -> BTreeSet<MemberId> {
         self.configs.iter().flatten().copied().collect()
     }
@@ -76,7 +76,7 @@ impl Membership {
 
 /// The state of the local Raft node that a formation needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct RaftView {
+pub(crate) struct FormationView {
     /// The member id of the Raft node.
     pub(crate) member: MemberId,
     pub(crate) incarnation: IncarnationId,
@@ -98,7 +98,7 @@ pub(crate) struct RaftView {
     pub(crate) dissolved: bool,
     /// The winner named by the last applied `Yield`.
     pub(crate) yielded_to: Option<IncarnationId>,
-    pub(crate) membership: Membership,
+    pub(crate) membership: LoggedMembership,
     /// On a leader, until `open`: the members that have acknowledged `membership`, itself included.
     pub(crate) stored_by: BTreeSet<MemberId>,
 }

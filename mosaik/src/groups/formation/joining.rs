@@ -2,7 +2,7 @@
 
 use super::{
     core::Formation,
-    effect::{Discarded, Effect, FormationEvent},
+    effect::{DiscardReason, Effect, FormationEvent},
     message::Message,
     phase::{EnteringPhase, MemberPhase, Phase},
 };
@@ -46,14 +46,15 @@ impl Formation {
         if let Some((leader, status)) = self.peers.leader_of(incarnation) {
             let (leader, yielded) = (*leader, status.yielded_to.is_some());
             if yielded {
-                return Phase::Parting(self.abandon(incarnation, None, Discarded::NotJoined));
+                return Phase::Parting(self.abandon(incarnation, None, DiscardReason::NotJoined));
             }
             entering.leader_seen = self.now;
             self.ask(&mut entering, leader);
         }
         let until = entering.leader_seen + self.config.abandon_after;
         if self.now >= until {
-            let reason = if entering.founds { Discarded::NoLeader } else { Discarded::NotJoined };
+            let reason =
+                if entering.founds { DiscardReason::NoLeader } else { DiscardReason::NotJoined };
             return Phase::Parting(self.abandon(incarnation, None, reason));
         }
         self.wake_at(until);

@@ -4,11 +4,11 @@ use std::{collections::BTreeSet, time::Duration};
 
 use super::{
     core::Formation,
-    effect::{Discarded, Effect, FormationEvent, Proposal},
-    input::RaftView,
+    effect::{DiscardReason, Effect, FormationEvent, FormationProposal},
+    input::FormationView,
     message::{IncarnationEnd, Message},
     phase::{MemberPhase, PartingPhase, Phase},
-    status::{Stage, Status},
+    status::{FormationStatus, Stage},
 };
 use crate::{groups::member::MemberId, id::PeerId};
 
@@ -26,22 +26,26 @@ impl Formation {
 
     /// Leaves the incarnation if it has dissolved, cannot open, is deserted or has removed this
     /// node. Also reports a quorum that is lost for good.
-    fn left_behind(&mut self, state: &mut MemberPhase, view: &RaftView) -> Option<PartingPhase> {
+    fn left_behind(
+        &mut self,
+        state: &mut MemberPhase,
+        view: &FormationView,
+    ) -> Option<PartingPhase> {
         let incarnation = state.incarnation;
         if view.dissolved {
             self.ended.insert(incarnation, IncarnationEnd::Dissolved);
             let peers: Vec<_> = self.peers.bonded().map(|(peer, _)| *peer).collect();
             peers.into_iter().for_each(|peer| self.correct(peer));
-            return Some(self.discard(incarnation, Discarded::Dissolved));
+            return Some(self.discard(incarnation, DiscardReason::Dissolved));
         }
         #[cfg(any(test, feature = "faults"))]
         if self.forgets(view) {
-            return Some(self.discard(incarnation, Discarded::NoLeader));
+            return Some(self.discard(incarnation, DiscardReason::NoLeader));
         }
         let named = view.membership.contains(&self.me);
         // A node that is catching up sees memberships from before it joined.
         if state.enrolled && !named && view.membership.committed {
-            return Some(self.discard(incarnation, Discarded::Removed));
+            return Some(self.discard(incarnation, DiscardReason::Removed));
         }
         state.enrolled |= named;
         if let Some(parting) = self.deserted(state, view) {
@@ -66,7 +70,7 @@ impl Formation {
 
     /// Makes an observer leave so that it does not block nodes that wait to found: when all voters
     /// are dead or forgotten or, in an elastic group, none was seen for `winner_gone_after`.
-    fn deserted(&mut self, state: &mut MemberPhase, view: &RaftView) -> Option<PartingPhase> {
+    fn deserted(&mut self, state: &mut MemberPhase, view: &FormationView) -> Option<PartingPhase> {
         if !self.config.observer {
             return None;
         }
@@ -85,11 +89,11 @@ impl Formation {
             self.wake_at(until);
             return None;
         }
-        Some(self.discard(state.incarnation, Discarded::Deserted))
+        Some(self.discard(state.incarnation, DiscardReason::Deserted))
     }
 
     /// Applies the leader's rules, or clears their state if this node does not lead.
-    fn lead(&mut self, state: &mut MemberPhase, view: &RaftView) {
+    fn lead(&mut self, state: &mut MemberPhase, view: &FormationView) {
         if !view.leading {
             state.leading_since = None;
             state.proposed = None;
@@ -110,7 +114,7 @@ impl Formation {
     fn leave_founding(
         &mut self,
         state: &mut MemberPhase,
-        view: &RaftView,
+        view: &FormationView,
         is_lost: bool,
     ) -> Option<PartingPhase> {
         // The first set of a joint configuration is the one that was committed before it.
@@ -127,13 +131,13 @@ impl Formation {
             self.wake_at(until);
             return None;
         }
-        Some(self.abandon(state.incarnation, view.log_end, Discarded::Dissolved))
+        Some(self.abandon(state.incarnation, view.log_end, DiscardReason::Dissolved))
     }
 
     /// Opens the incarnation once each voter has acknowledged the membership, after which none of
     /// them can be part of another. After `gather_for`, an elastic group needs only a committed
     /// membership. Dissolves the incarnation if a rival comes first, or if it cannot open.
-    fn open_or_dissolve(&mut self, state: &mut MemberPhase, view: &RaftView) {
+    fn open_or_dissolve(&mut self, state: &mut MemberPhase, view: &FormationView) {
         let since = state.leading_since.unwrap_or(self.now);
         let (gathered_at, dissolve_at) =
             (since + self.config.gather_for, since + self.config.dissolve_after);
@@ -148,18 +152,18 @@ impl Formation {
                 || self.peers.oldest_founding().is_some_and(|(_, older)| older < state.incarnation);
         state.opening |= !has_rival && (is_complete || is_gathered && is_enough);
         if state.opening {
-            return self.propose_once(state, Proposal::Open);
+            return self.propose_once(state, FormationProposal::Open);
         }
         let has_dead = voters.iter().any(|voter| self.peers.is_dead(voter));
         if has_rival || has_dead || self.now >= dissolve_at {
-            self.propose_once(state, Proposal::Dissolve);
+            self.propose_once(state, FormationProposal::Dissolve);
         } else {
             self.wake_at(if is_gathered { dissolve_at } else { gathered_at });
         }
     }
 
     /// Emits the proposal, unless the same one was emitted within the last `retry`.
-    pub(super) fn propose_once(&mut self, state: &mut MemberPhase, proposal: Proposal) {
+    pub(super) fn propose_once(&mut self, state: &mut MemberPhase, proposal: FormationProposal) {
         let due = match state.proposed {
             Some((before, at)) if before == proposal => at + self.config.retry,
             _ => self.now,
@@ -175,7 +179,7 @@ impl Formation {
 
     /// Sends `Removed` to bonded members that the committed membership excludes. Replication to a
     /// removed member stops at once, so it may never learn of its removal from the log.
-    fn tell_removed(&mut self, state: &mut MemberPhase, view: &RaftView) {
+    fn tell_removed(&mut self, state: &mut MemberPhase, view: &FormationView) {
         if !view.membership.committed {
             return;
         }
@@ -206,13 +210,14 @@ impl Formation {
     /// Returns true if the peer claims to lead this incarnation, and the leader known to the local
     /// Raft node makes no competing claim. The two may differ, because a removed member may never
     /// have learned of the leader that removed it.
-    fn is_known_leader(&self, peer: &PeerId, state: &MemberPhase, view: &RaftView) -> bool {
-        let leads = |(_, status): &(&PeerId, &Status)| {
+    fn is_known_leader(&self, peer: &PeerId, state: &MemberPhase, view: &FormationView) -> bool {
+        let leads = |(_, status): &(&PeerId, &FormationStatus)| {
             status.leading
                 && status.stage == Stage::Member
                 && status.incarnation == Some(state.incarnation)
         };
-        let followed = |(_, status): &(&PeerId, &Status)| view.leader == Some(status.member);
+        let followed =
+            |(_, status): &(&PeerId, &FormationStatus)| view.leader == Some(status.member);
         let mut followed = self.peers.bonded().filter(followed).filter(leads);
         let other_leads = view.leading || followed.any(|(followed, _)| followed != peer);
         !other_leads && self.peers.get(peer).is_some_and(|status| leads(&(peer, status)))
@@ -251,7 +256,7 @@ impl Formation {
                     && member == self.me
                     && is_news
                     && self.is_known_leader(&from, state, &view);
-                removed.then(|| self.discard(incarnation, Discarded::Removed))
+                removed.then(|| self.discard(incarnation, DiscardReason::Removed))
             }
             Message::Challenge { nonce, challenger, challenged }
                 if challenged == state.incarnation =>
@@ -275,7 +280,7 @@ impl Formation {
 impl Formation {
     /// Returns true if the injected fault makes this node drop its log, which it does whenever it
     /// is not bonded with the leader.
-    fn forgets(&self, view: &RaftView) -> bool {
+    fn forgets(&self, view: &FormationView) -> bool {
         let is_seen = |leader| self.peers.bonded().any(|(_, status)| status.member == leader);
         crate::faults::is_present(crate::faults::Fault::ForgetsGrants)
             && view.leader.is_some_and(|leader| leader != self.me && !is_seen(leader))

@@ -21,8 +21,8 @@ mod tests;
 pub(crate) use self::{
     config::{Config, wanted_voters},
     core::Formation,
-    effect::{Discarded, Effect, FormationEvent, Proposal},
-    input::{Input, Membership, RaftView},
+    effect::{DiscardReason, Effect, FormationEvent, FormationProposal},
+    input::{FormationView, Input, LoggedMembership},
     message::Message,
-    status::{Stage, Status},
+    status::{FormationStatus, Stage},
 };

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{
     message::IncarnationEnd,
-    status::{Stage, Status},
+    status::{FormationStatus, Stage},
 };
 use crate::{
     groups::member::{IncarnationId, MemberId},
@@ -22,7 +22,7 @@ const MAX_ENDED: usize = 64;
 /// The group's candidates, and the state of the peers that are or were bonded.
 #[derive(Debug, Default)]
 pub(super) struct Peers {
-    bonded: BTreeMap<PeerId, Status>,
+    bonded: BTreeMap<PeerId, FormationStatus>,
     lives: BTreeMap<PeerId, PeerSessionHistory>,
     observers: BTreeSet<PeerId>,
     /// The nodes that advertise the group.
@@ -40,7 +40,7 @@ struct PeerSessionHistory {
 impl Peers {
     /// Records the status of a bonded peer. Ignores it and returns false if it describes another
     /// peer or a session that has ended.
-    pub(super) fn tell(&mut self, from: PeerId, status: Status) -> bool {
+    pub(super) fn tell(&mut self, from: PeerId, status: FormationStatus) -> bool {
         if !status.member.is_of(&from) || !self.is_present(&from, status.member.session()) {
             return false;
         }
@@ -82,11 +82,11 @@ impl Peers {
         self.bonded.remove(peer);
     }
 
-    pub(super) fn get(&self, peer: &PeerId) -> Option<&Status> {
+    pub(super) fn get(&self, peer: &PeerId) -> Option<&FormationStatus> {
         self.bonded.get(peer)
     }
 
-    pub(super) fn bonded(&self) -> impl Iterator<Item = (&PeerId, &Status)> {
+    pub(super) fn bonded(&self) -> impl Iterator<Item = (&PeerId, &FormationStatus)> {
         self.bonded.iter()
     }
 
@@ -149,7 +149,10 @@ impl Peers {
     }
 
     /// Returns a bonded peer that reports itself as the leader of this incarnation.
-    pub(super) fn leader_of(&self, incarnation: IncarnationId) -> Option<(&PeerId, &Status)> {
+    pub(super) fn leader_of(
+        &self,
+        incarnation: IncarnationId,
+    ) -> Option<(&PeerId, &FormationStatus)> {
         self.bonded.iter().find(|(_, status)| {
             status.leading
                 && status.stage == Stage::Member

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::time::Instant;
 
-use super::effect::Proposal;
+use super::effect::FormationProposal;
 use crate::groups::member::{IncarnationId, MemberId};
 
 /// The phase of a formation. Each variant names the files that hold its rules.
@@ -40,7 +40,7 @@ pub(super) struct MemberPhase {
     pub(super) enrolled: bool,
     pub(super) leading_since: Option<Instant>,
     /// The last proposal and its time. Cleared when leadership ends.
-    pub(super) proposed: Option<(Proposal, Instant)>,
+    pub(super) proposed: Option<(FormationProposal, Instant)>,
     /// The time since which an incarnation that is not open has had no leader.
     pub(super) leaderless_since: Option<Instant>,
     /// True once this leader has proposed `Open`. It then no longer proposes `Dissolve`.

@@ -6,8 +6,8 @@ use rand::RngExt;
 
 use super::{
     core::Formation,
-    effect::{Discarded, FormationEvent, Proposal},
-    input::RaftView,
+    effect::{DiscardReason, FormationEvent, FormationProposal},
+    input::FormationView,
     message::{ContestScore, IncarnationEnd, Message},
     phase::{Challenge, MemberPhase, PartingPhase},
 };
@@ -28,13 +28,17 @@ enum Winner {
 
 impl Formation {
     /// Returns the winner if this incarnation has yielded.
-    pub(super) fn gave_way(&self, state: &MemberPhase, view: &RaftView) -> Option<IncarnationId> {
+    pub(super) fn gave_way(
+        &self,
+        state: &MemberPhase,
+        view: &FormationView,
+    ) -> Option<IncarnationId> {
         let told = state.yielded_told.filter(|_| self.is_leaderless(state, view));
         // A `Yield` that names its own incarnation is a withdrawal.
         view.yielded_to.filter(|winner| *winner != state.incarnation).or(told)
     }
 
-    pub(super) fn is_leaderless(&self, state: &MemberPhase, view: &RaftView) -> bool {
+    pub(super) fn is_leaderless(&self, state: &MemberPhase, view: &FormationView) -> bool {
         !view.leading && self.peers.leader_of(state.incarnation).is_none()
     }
 
@@ -42,7 +46,7 @@ impl Formation {
     pub(super) fn rivalry(
         &mut self,
         state: &mut MemberPhase,
-        view: &RaftView,
+        view: &FormationView,
     ) -> Option<PartingPhase> {
         if let Some(winner) = self.gave_way(state, view) {
             return self.follow(state, view, winner);
@@ -75,7 +79,7 @@ impl Formation {
     fn contest(
         &mut self,
         state: &mut MemberPhase,
-        view: &RaftView,
+        view: &FormationView,
         rivals: &[(PeerId, IncarnationId)],
     ) {
         let ours = state.incarnation;
@@ -109,7 +113,7 @@ impl Formation {
 
     /// Returns true if a `Yield` was proposed and may still be committed.
     fn is_yielding(&mut self, state: &MemberPhase) -> bool {
-        let Some((Proposal::Yield { winner }, at)) = state.proposed else { return false };
+        let Some((FormationProposal::Yield { winner }, at)) = state.proposed else { return false };
         if winner == state.incarnation {
             return false;
         }
@@ -125,7 +129,7 @@ impl Formation {
     pub(super) fn challenged(
         &mut self,
         state: &mut MemberPhase,
-        view: &RaftView,
+        view: &FormationView,
         from: PeerId,
         nonce: u64,
         challenger: ContestScore,
@@ -136,7 +140,7 @@ impl Formation {
         }
         let winner = score(state, view);
         if challenger.beats(&winner) {
-            self.propose_once(state, Proposal::Yield { winner: challenger.incarnation });
+            self.propose_once(state, FormationProposal::Yield { winner: challenger.incarnation });
         } else {
             let loser = challenger.incarnation;
             self.send(from, Message::Prevail { nonce, winner, loser });
@@ -147,7 +151,7 @@ impl Formation {
     pub(super) fn lost_contest(
         &mut self,
         state: &mut MemberPhase,
-        view: &RaftView,
+        view: &FormationView,
         nonce: u64,
         winner: ContestScore,
     ) {
@@ -159,7 +163,7 @@ impl Formation {
         let able = view.leading && view.open && self.gave_way(state, view).is_none();
         if asked && able && !self.is_yielding(state) {
             state.challenge = None;
-            self.propose_once(state, Proposal::Yield { winner: winner.incarnation });
+            self.propose_once(state, FormationProposal::Yield { winner: winner.incarnation });
         }
     }
 
@@ -168,12 +172,12 @@ impl Formation {
     fn follow(
         &mut self,
         state: &mut MemberPhase,
-        view: &RaftView,
+        view: &FormationView,
         winner: IncarnationId,
     ) -> Option<PartingPhase> {
         let ours = state.incarnation;
         let seen = *state.winner_seen.get_or_insert(self.now);
-        let take_back = Proposal::Yield { winner: ours };
+        let take_back = FormationProposal::Yield { winner: ours };
         match self.end_of_chain(ours, winner) {
             Winner::Alive(kept) => {
                 // The leader leaves last, because the followers learn of the yield from it.
@@ -208,10 +212,10 @@ impl Formation {
         &mut self,
         merged: IncarnationId,
         kept: IncarnationId,
-        view: &RaftView,
+        view: &FormationView,
     ) -> PartingPhase {
         self.event(FormationEvent::Merged { kept, merged, dropped: view.applied });
-        self.discard(merged, Discarded::Yielded { winner: kept })
+        self.discard(merged, DiscardReason::Yielded { winner: kept })
     }
 
     fn end_of_chain(&self, ours: IncarnationId, winner: IncarnationId) -> Winner {
@@ -238,7 +242,7 @@ impl Formation {
     }
 
     /// Leaves for an open rival if this incarnation cannot make progress.
-    fn stuck(&mut self, state: &mut MemberPhase, view: &RaftView) -> Option<PartingPhase> {
+    fn stuck(&mut self, state: &mut MemberPhase, view: &FormationView) -> Option<PartingPhase> {
         let ours = state.incarnation;
         let kept = self.peers.best_to_join().map(|(_, incarnation)| incarnation)?;
         let lost = view.membership.is_lost(|member| self.peers.is_dead(member));
@@ -254,14 +258,14 @@ impl Formation {
         }
         let until = *state.stuck_since.get_or_insert(self.now) + self.config.dissolve_after;
         if self.now >= until {
-            return Some(self.abandon(ours, view.log_end, Discarded::NoLeader));
+            return Some(self.abandon(ours, view.log_end, DiscardReason::NoLeader));
         }
         self.wake_at(until);
         None
     }
 }
 
-fn score(state: &MemberPhase, view: &RaftView) -> ContestScore {
+fn score(state: &MemberPhase, view: &FormationView) -> ContestScore {
     ContestScore {
         incarnation: state.incarnation,
         index: view.logged,

@@ -25,7 +25,7 @@ pub(crate) enum Stage {
 /// The receiver accepts statuses only from the current bond, in order. A new [`MemberId`] proves
 /// that the node's previous member is dead.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Status {
+pub(crate) struct FormationStatus {
     pub(crate) member: MemberId,
     /// Only reads: neither founds nor votes.
     pub(crate) observer: bool,
@@ -49,7 +49,7 @@ pub(crate) struct Status {
     pub(crate) timing: Timing,
 }
 
-impl Status {
+impl FormationStatus {
     /// Returns the incarnation if the node is one of its founders or members.
     pub(super) fn inside(&self) -> Option<IncarnationId> {
         match self.stage {

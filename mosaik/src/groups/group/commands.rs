@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use super::{Group, Shared, StartedCall, Unmade, Unsettled};
+use super::{CallAbort, Group, InvalidCall, StartedCall, TypedMember};
 use crate::{
     groups::{
-        calls::{Call, Kind, Pending, Settled},
+        calls::{CallOutcome, EncodedCall, Kind, Pending},
         committed::{Committed, CommittedMany},
         config::{MAX_COMMAND_BYTES, MAX_COMMANDS},
         error::CommandError,
@@ -111,7 +111,7 @@ impl<M: StateMachine> Group<M> {
     }
 }
 
-impl<M: StateMachine> Shared<M> {
+impl<M: StateMachine> TypedMember<M> {
     /// Runs an encoding or decoding step in the group's trust zone.
     fn within_zone<R>(&self, run: impl FnOnce() -> R) -> R {
         sealed::within(self.core().config().zone, run)
@@ -129,67 +129,69 @@ impl<M: StateMachine> Shared<M> {
         Ok(CommittedMany::new(index, responses))
     }
 
-    fn make_one(&self, command: &M::Command, kind: Kind) -> Result<StartedCall, Unmade> {
+    fn make_one(&self, command: &M::Command, kind: Kind) -> Result<StartedCall, InvalidCall> {
         let command = self.within_zone(|| schema::encode_sent(command));
-        let command = command.map_err(Unmade::Encoding)?;
-        self.core().make(Call::One(command), kind)
+        let command = command.map_err(InvalidCall::Encoding)?;
+        self.core().make(EncodedCall::One(command), kind)
     }
 
-    fn make_many(&self, commands: &[M::Command], kind: Kind) -> Result<StartedCall, Unmade> {
+    fn make_many(&self, commands: &[M::Command], kind: Kind) -> Result<StartedCall, InvalidCall> {
         let encode = || commands.iter().map(schema::encode_sent).collect();
         let commands: Result<Vec<_>, _> = self.within_zone(encode);
-        self.core().make(Call::Many(commands.map_err(Unmade::Encoding)?), kind)
+        self.core().make(EncodedCall::Many(commands.map_err(InvalidCall::Encoding)?), kind)
     }
 
     /// Waits for the outcome of a call. `commands` returns its commands, for the errors that carry
     /// them.
     async fn settled<C: FnOnce() -> Vec<M::Command>>(
         &self,
-        made: Result<StartedCall, Unmade>,
+        made: Result<StartedCall, InvalidCall>,
         kind: Kind,
         commands: C,
-    ) -> Result<(u64, Settled, C), CommandError<M>> {
+    ) -> Result<(u64, CallOutcome, C), CommandError<M>> {
         let made = match made {
             Ok(made) => made,
-            Err(Unmade::Empty) => return Err(CommandError::NoCommands),
-            Err(Unmade::Encoding(error)) => return Err(CommandError::Encoding(commands(), error)),
-            Err(Unmade::TooMany) => {
+            Err(InvalidCall::Empty) => return Err(CommandError::NoCommands),
+            Err(InvalidCall::Encoding(error)) => {
+                return Err(CommandError::Encoding(commands(), error));
+            }
+            Err(InvalidCall::TooMany) => {
                 return Err(CommandError::TooMany { commands: commands(), limit: MAX_COMMANDS });
             }
-            Err(Unmade::TooLarge(size)) => {
+            Err(InvalidCall::TooLarge(size)) => {
                 let (commands, limit) = (commands(), MAX_COMMAND_BYTES);
                 return Err(CommandError::TooLarge { commands, size, limit });
             }
         };
         match self.core().settle(made, kind).await {
             Ok((id, settled)) => Ok((id, settled, commands)),
-            Err(Unsettled::NoRoom) => Err(CommandError::Offline(commands())),
-            Err(Unsettled::Ended) => Err(CommandError::GroupTerminated),
+            Err(CallAbort::QueueFull) => Err(CommandError::Offline(commands())),
+            Err(CallAbort::Ended) => Err(CommandError::GroupTerminated),
         }
     }
 
     async fn done(
         self: &Arc<Self>,
-        made: Result<StartedCall, Unmade>,
+        made: Result<StartedCall, InvalidCall>,
         count: usize,
         commands: impl FnOnce() -> Vec<M::Command>,
     ) -> Result<(Index, Reply), CommandError<M>> {
         let (id, settled, commands) = self.settled(made, Kind::Execute, commands).await?;
         match settled {
-            Settled::Applied { index, reply } => Ok((index, reply)),
+            CallOutcome::Applied { index, reply } => Ok((index, reply)),
             other => Err(self.failed(id, other, count, commands)),
         }
     }
 
     async fn fed(
         self: &Arc<Self>,
-        made: Result<StartedCall, Unmade>,
+        made: Result<StartedCall, InvalidCall>,
         count: usize,
         commands: impl FnOnce() -> Vec<M::Command>,
     ) -> Result<Index, CommandError<M>> {
         let (id, settled, commands) = self.settled(made, Kind::Feed, commands).await?;
         match settled {
-            Settled::Appended { index } => Ok(index),
+            CallOutcome::Appended { index } => Ok(index),
             other => Err(self.failed(id, other, count, commands)),
         }
     }
@@ -197,26 +199,26 @@ impl<M: StateMachine> Shared<M> {
     fn failed(
         self: &Arc<Self>,
         id: u64,
-        settled: Settled,
+        settled: CallOutcome,
         count: usize,
         commands: impl FnOnce() -> Vec<M::Command>,
     ) -> CommandError<M> {
         match settled {
-            Settled::Offline => CommandError::Offline(commands()),
-            Settled::Timeout => {
+            CallOutcome::Offline => CommandError::Offline(commands()),
+            CallOutcome::Timeout => {
                 CommandError::Timeout(Pending { shared: self.clone(), id, count, kept: true })
             }
-            Settled::Lagging { index } => CommandError::Lagging { index },
-            Settled::Panicked { index, message } => {
+            CallOutcome::Lagging { index } => CommandError::Lagging { index },
+            CallOutcome::Panicked { index, message } => {
                 CommandError::Panicked { index, message: message.into() }
             }
-            Settled::Rejected { index } => CommandError::Rejected { index },
-            Settled::Lost => CommandError::Lost,
+            CallOutcome::Rejected { index } => CommandError::Rejected { index },
+            CallOutcome::Lost => CommandError::Lost,
             // `Applied` and `Appended` get here only for the other kind of call; the response is
             // unknown.
-            Settled::Undecodable { index }
-            | Settled::Applied { index, .. }
-            | Settled::Appended { index } => CommandError::Undecodable { index },
+            CallOutcome::Undecodable { index }
+            | CallOutcome::Applied { index, .. }
+            | CallOutcome::Appended { index } => CommandError::Undecodable { index },
         }
     }
 
@@ -233,7 +235,7 @@ impl<M: StateMachine> Shared<M> {
         };
         let (id, settled) = resumed.outcome().await.ok_or(CommandError::GroupTerminated)?;
         match settled {
-            Settled::Applied { index, reply } => self.decode_many(index, &reply, count),
+            CallOutcome::Applied { index, reply } => self.decode_many(index, &reply, count),
             other => Err(self.failed(id, other, count, Vec::new)),
         }
     }

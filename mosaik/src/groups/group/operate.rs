@@ -113,7 +113,7 @@ impl<M: StateMachine> Group<M> {
         let local = self.core().local();
         let ended = self.core().tasks().token().clone();
         loop {
-            let leads = |seen: &super::Seen| seen.online && seen.leader == Some(local);
+            let leads = |seen: &super::LeaderStatus| seen.online && seen.leader == Some(local);
             let token = tokio::select! {
                 found = seen.wait_for(leads) => FencingToken::of(&*found.ok()?),
                 () = ended.cancelled() => return None,
@@ -138,7 +138,7 @@ impl<M: StateMachine> Group<M> {
 pub struct FencingToken(u64);
 
 impl FencingToken {
-    const fn of(seen: &super::Seen) -> Self {
+    const fn of(seen: &super::LeaderStatus) -> Self {
         Self::new(seen.founded_ms, seen.term)
     }
 

@@ -5,14 +5,14 @@ use std::{sync::Arc, time::Duration};
 use futures::stream;
 use tokio::time::{sleep, timeout};
 
-use super::{Group, Shared, sync::SyncFuture};
+use super::{Group, TypedMember, sync::SyncFuture};
 use crate::{
     groups::{
         committed::QueryResultAt,
         config::Consistency,
         error::QueryError,
         machine::StateMachine,
-        worker::{CaughtUp, catch_up},
+        worker::{ReadBarrier, catch_up},
     },
     watching::{Watching, changes},
 };
@@ -132,7 +132,7 @@ impl<M: StateMachine> Group<M> {
     }
 }
 
-impl<M: StateMachine> Shared<M> {
+impl<M: StateMachine> TypedMember<M> {
     fn has_ended(&self) -> bool {
         self.core().tasks().token().is_cancelled()
     }
@@ -141,7 +141,7 @@ impl<M: StateMachine> Shared<M> {
         self.published().read(|state, index| QueryResultAt::new(state.query(query), index))
     }
 
-    fn answer_after(&self, query: &M::Query, caught_up: &CaughtUp) -> Option<QueryResultAt<M>> {
+    fn answer_after(&self, query: &M::Query, caught_up: &ReadBarrier) -> Option<QueryResultAt<M>> {
         self.published().read(|state, index| {
             let covered = caught_up.covers(self.core(), index);
             covered.then(|| QueryResultAt::new(state.query(query.clone()), index))
@@ -152,7 +152,7 @@ impl<M: StateMachine> Shared<M> {
 /// Runs a query once the local state includes all previously acknowledged commands. Returns `None`
 /// if that takes longer than `query_timeout`.
 async fn strong<M: StateMachine>(
-    shared: Arc<Shared<M>>,
+    shared: Arc<TypedMember<M>>,
     query: M::Query,
 ) -> Option<QueryResultAt<M>> {
     let answered = async {

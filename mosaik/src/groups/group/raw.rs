@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use super::Core;
+use super::MemberState;
 use crate::{
     groups::{
-        calls::{Call, Kind, Settled, Submitted},
+        calls::{CallOutcome, EncodedCall, Kind, SubmittedCall},
         config::{MAX_COMMAND_BYTES, MAX_COMMANDS},
     },
     schema::EncodeError,
@@ -13,12 +13,12 @@ use crate::{
 
 /// A valid call that is queued or waits for capacity in the queue.
 pub(crate) enum StartedCall {
-    Queued(Submitted),
-    Waiting(Call),
+    Queued(SubmittedCall),
+    Waiting(EncodedCall),
 }
 
 /// The reason why a call was refused before it was queued.
-pub(crate) enum Unmade {
+pub(crate) enum InvalidCall {
     Empty,
     TooMany,
     TooLarge(usize),
@@ -26,25 +26,25 @@ pub(crate) enum Unmade {
 }
 
 /// The reason why a call ended without an outcome.
-pub(crate) enum Unsettled {
+pub(crate) enum CallAbort {
     /// The queue stayed full until the timeout, so the call was not sent.
-    NoRoom,
+    QueueFull,
     /// The group has ended on this node.
     Ended,
 }
 
-impl Core {
+impl MemberState {
     /// Checks a call against the limits and, if there is capacity, queues it at once, in call
     /// order.
-    pub(crate) fn make(&self, call: Call, kind: Kind) -> Result<StartedCall, Unmade> {
+    pub(crate) fn make(&self, call: EncodedCall, kind: Kind) -> Result<StartedCall, InvalidCall> {
         if call.count() == 0 {
-            return Err(Unmade::Empty);
+            return Err(InvalidCall::Empty);
         }
         if call.count() > MAX_COMMANDS as u64 {
-            return Err(Unmade::TooMany);
+            return Err(InvalidCall::TooMany);
         }
         if call.bytes() > MAX_COMMAND_BYTES {
-            return Err(Unmade::TooLarge(call.bytes()));
+            return Err(InvalidCall::TooLarge(call.bytes()));
         }
         Ok(match self.queue().submit(call, kind, self.limit()) {
             Ok(submitted) => StartedCall::Queued(submitted),
@@ -57,7 +57,7 @@ impl Core {
         &self,
         made: StartedCall,
         kind: Kind,
-    ) -> Result<(u64, Settled), Unsettled> {
+    ) -> Result<(u64, CallOutcome), CallAbort> {
         let submitted = match made {
             StartedCall::Queued(submitted) => Some(submitted),
             StartedCall::Waiting(call) => {
@@ -65,7 +65,7 @@ impl Core {
                 self.tasks().entered(submitted).await
             }
         };
-        submitted.ok_or(Unsettled::NoRoom)?.outcome().await.ok_or(Unsettled::Ended)
+        submitted.ok_or(CallAbort::QueueFull)?.outcome().await.ok_or(CallAbort::Ended)
     }
 
     /// Returns the timeout of a call.

@@ -15,18 +15,18 @@ use crate::{
     discovery::Discovery,
     groups::{
         bonded::BondedPeer,
-        bonds::Bond,
+        bonds::BondHandle,
         calls::Queue,
         config::GroupConfig,
         error::Error,
         event::GroupEvent,
         index::{Cursor, Term},
+        log_end::LogEndTracker,
         machine::{LeadershipPreference, PublishedState, StateMachine},
         member::MemberId,
         meter::MemberCounters,
-        raft::Node,
+        raft::RaftNode,
         state::SessionId,
-        watched::Watched,
         when::When,
     },
     id::PeerId,
@@ -42,7 +42,7 @@ const OPERATIONS: usize = 16;
 
 /// The group's leader, term and availability, as this member knows them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Seen {
+pub(crate) struct LeaderStatus {
     pub(crate) leader: Option<PeerId>,
     pub(crate) term: Term,
     /// The founding time of the incarnation, in milliseconds since 1970.
@@ -63,10 +63,10 @@ pub(crate) enum Operation {
 }
 
 /// An operation and the channel for its result.
-pub(crate) type Asked = (Operation, oneshot::Sender<Result<(), Error>>);
+pub(crate) type OperationRequest = (Operation, oneshot::Sender<Result<(), Error>>);
 
-/// The arguments of [`Core::new`].
-pub(crate) struct CoreParts {
+/// The arguments of [`MemberState::new`].
+pub(crate) struct MemberStateParts {
     pub(crate) config: GroupConfig,
     pub(crate) local: PeerId,
     pub(crate) discovery: Discovery,
@@ -75,7 +75,7 @@ pub(crate) struct CoreParts {
 }
 
 /// The part of a member's shared state that does not depend on the state machine's type.
-pub(crate) struct Core {
+pub(crate) struct MemberState {
     config: GroupConfig,
     local: PeerId,
     discovery: Discovery,
@@ -84,16 +84,16 @@ pub(crate) struct Core {
     queue: Arc<Queue>,
     /// The client session of this node's calls. The incarnation may not know it yet.
     session: AtomicU64,
-    node: ArcSwapOption<Node>,
-    seen: watch::Sender<Seen>,
+    node: ArcSwapOption<RaftNode>,
+    seen: watch::Sender<LeaderStatus>,
     /// The last command that was applied, and the last in the log.
-    applied: watch::Sender<Watched>,
-    logged: watch::Sender<Watched>,
+    applied: watch::Sender<LogEndTracker>,
+    logged: watch::Sender<LogEndTracker>,
     events: broadcast::Sender<GroupEvent>,
     counts: MemberCounters,
     /// The source of metrics about the replicated state.
     content: OnceLock<Arc<dyn Metered>>,
-    operations: mpsc::Sender<Asked>,
+    operations: mpsc::Sender<OperationRequest>,
     /// True once the member was requested to leave.
     leaving: AtomicBool,
     /// True while the member is an observer.
@@ -101,9 +101,9 @@ pub(crate) struct Core {
     tasks: Tasks,
 }
 
-impl Core {
-    pub(crate) fn new(parts: CoreParts) -> (Self, mpsc::Receiver<Asked>) {
-        let CoreParts { config, local, discovery, tasks } = parts;
+impl MemberState {
+    pub(crate) fn new(parts: MemberStateParts) -> (Self, mpsc::Receiver<OperationRequest>) {
+        let MemberStateParts { config, local, discovery, tasks } = parts;
         let (operations, asked) = mpsc::channel(OPERATIONS);
         let observer = config.preference == LeadershipPreference::Observer;
         let core = Self {
@@ -145,11 +145,12 @@ impl Core {
     }
 
     /// Publishes the current bonds. A peer's record is kept as long as its bond lasts.
-    pub(crate) fn set_bonds(&self, bonds: Vec<Bond>) {
+    pub(crate) fn set_bonds(&self, bonds: Vec<BondHandle>) {
         let catalog = self.discovery.catalog();
         let before = self.bonds.borrow().clone();
-        let kept = |bond: &Bond| before.iter().find(|it| it.bond.id() == bond.id())?.entry.clone();
-        let bonded = |bond: Bond| {
+        let kept =
+            |bond: &BondHandle| before.iter().find(|it| it.bond.id() == bond.id())?.entry.clone();
+        let bonded = |bond: BondHandle| {
             let entry = catalog.get_signed(&bond.peer()).cloned();
             BondedPeer { entry: entry.or_else(|| kept(&bond)), bond }
         };
@@ -157,7 +158,7 @@ impl Core {
     }
 
     /// The bond with a member, if there is one.
-    pub(crate) fn bond_with(&self, member: &MemberId) -> Option<Bond> {
+    pub(crate) fn bond_with(&self, member: &MemberId) -> Option<BondHandle> {
         let bonds = self.bonds.borrow();
         bonds.iter().map(|it| &it.bond).find(|bond| bond.member() == *member).cloned()
     }
@@ -217,15 +218,15 @@ impl Core {
     }
 
     /// The Raft node of the incarnation that this member is in.
-    pub(crate) fn node(&self) -> Option<Arc<Node>> {
+    pub(crate) fn node(&self) -> Option<Arc<RaftNode>> {
         self.node.load_full()
     }
 
-    pub(crate) fn set_node(&self, node: Option<Arc<Node>>) {
+    pub(crate) fn set_node(&self, node: Option<Arc<RaftNode>>) {
         self.node.store(node);
     }
 
-    pub(crate) fn seen(&self) -> &watch::Sender<Seen> {
+    pub(crate) fn seen(&self) -> &watch::Sender<LeaderStatus> {
         &self.seen
     }
 
@@ -247,12 +248,12 @@ impl Core {
         self.applied.borrow().end()
     }
 
-    pub(crate) fn applied_watch(&self) -> &watch::Sender<Watched> {
+    pub(crate) fn applied_watch(&self) -> &watch::Sender<LogEndTracker> {
         &self.applied
     }
 
     /// Returns the channel on which the log publishes its end.
-    pub(crate) fn logged_watch(&self) -> &watch::Sender<Watched> {
+    pub(crate) fn logged_watch(&self) -> &watch::Sender<LogEndTracker> {
         &self.logged
     }
 
@@ -280,9 +281,9 @@ impl Core {
     }
 }
 
-impl fmt::Debug for Core {
+impl fmt::Debug for MemberState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Core")
+        f.debug_struct("MemberState")
             .field("group", self.config.group_id())
             .field("seen", &*self.seen.borrow())
             .finish_non_exhaustive()
@@ -290,19 +291,19 @@ impl fmt::Debug for Core {
 }
 
 /// A member's shared state, including the typed state of its state machine.
-pub(crate) struct Shared<M> {
-    core: Arc<Core>,
+pub(crate) struct TypedMember<M> {
+    core: Arc<MemberState>,
     published: PublishedState<M>,
     when: When,
 }
 
-impl<M: StateMachine> Shared<M> {
-    pub(crate) fn new(core: Arc<Core>, published: PublishedState<M>) -> Self {
+impl<M: StateMachine> TypedMember<M> {
+    pub(crate) fn new(core: Arc<MemberState>, published: PublishedState<M>) -> Self {
         let when = When::new(core.clone());
         Self { core, published, when }
     }
 
-    pub(crate) fn core(&self) -> &Arc<Core> {
+    pub(crate) fn core(&self) -> &Arc<MemberState> {
         &self.core
     }
 

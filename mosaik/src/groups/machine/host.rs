@@ -10,14 +10,13 @@ use bytes::{Bytes, BytesMut};
 use serde::Serialize;
 
 use super::{ApplyContext, Reply, StateMachine, round_trip};
-use crate::schema::varint;
 use crate::{
     groups::{
         index::Index,
-        state::{Answer, Call, Calls},
+        state::{CallReader, CallsReader, MachineResponse},
     },
     id::Digest,
-    schema::{self, DecodeError, EncodeError},
+    schema::{self, DecodeError, EncodeError, varint},
     sealed::{self, ZoneLabel},
     tasks::panic_text,
 };
@@ -28,7 +27,7 @@ const COMMANDS_A_TURN: u32 = 64;
 
 /// A panic of the state machine. The state may be half-changed and must be rebuilt.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Panicked {
+pub(crate) struct MachinePanic {
     /// The index of the command that panicked (the first of a batch).
     pub(crate) index: Index,
     /// The panic message.
@@ -44,10 +43,10 @@ pub(crate) trait ErasedMachine: Send + Sync {
     /// state nor an older one: the next state that they see is that of the next `publish`.
     fn apply(
         &mut self,
-        calls: Calls<'_>,
+        calls: CallsReader<'_>,
         ctx: &mut ApplyContext,
-        answered: &mut dyn FnMut(Index, Answer),
-    ) -> Result<(), Panicked>;
+        answered: &mut dyn FnMut(Index, MachineResponse),
+    ) -> Result<(), MachinePanic>;
 
     /// Marks the state as current up to `index`, including skipped commands, and wakes the readers
     /// that wait for a rebuild.
@@ -152,7 +151,7 @@ impl<M> fmt::Debug for PublishedState<M> {
 }
 
 /// Runs a user's state machine, and keeps its initial state for resets.
-pub(crate) struct Hosted<M> {
+pub(crate) struct MachineHost<M> {
     start: Arc<M>,
     published: PublishedState<M>,
     /// Responses are encoded here.
@@ -163,7 +162,7 @@ pub(crate) struct Hosted<M> {
     zone: Option<&'static ZoneLabel>,
 }
 
-impl<M: StateMachine> Hosted<M> {
+impl<M: StateMachine> MachineHost<M> {
     pub(crate) fn new(start: M) -> Self {
         Self::begin(Arc::new(start))
     }
@@ -207,9 +206,9 @@ impl<M: StateMachine> Hosted<M> {
     /// Applies some of the calls; returns false when none is left, or the message of a panic.
     fn turn(
         &mut self,
-        calls: &mut Calls<'_>,
+        calls: &mut CallsReader<'_>,
         ctx: &mut ApplyContext,
-        answered: &mut dyn FnMut(Index, Answer),
+        answered: &mut dyn FnMut(Index, MachineResponse),
     ) -> Result<bool, String> {
         let owned = guarded(|| self.own());
         let mut view = self.published.change();
@@ -245,10 +244,10 @@ impl<M: StateMachine> Hosted<M> {
 /// Applies one call, and advances `ctx` past its commands.
 fn answer<M: StateMachine>(
     machine: &mut M,
-    mut call: Call<'_>,
+    mut call: CallReader<'_>,
     ctx: &mut ApplyContext,
     (scratch, zone): (&mut BytesMut, Option<&'static ZoneLabel>),
-) -> Answer {
+) -> MachineResponse {
     scratch.clear();
     if call.count_left() != 1 {
         return answer_many(machine, call, ctx, (scratch, zone));
@@ -261,57 +260,57 @@ fn answer<M: StateMachine>(
     // Advances last, so a panic in decoding, applying or encoding is attributed to this command.
     ctx.advance();
     match encoded {
-        None => Answer::Undecodable,
-        Some(Ok(())) => Answer::Applied(Reply::new(scratch)),
-        Some(Err(_)) => Answer::Unencodable,
+        None => MachineResponse::Undecodable,
+        Some(Ok(())) => MachineResponse::Applied(Reply::new(scratch)),
+        Some(Err(_)) => MachineResponse::Unencodable,
     }
 }
 
 #[cold]
 fn answer_many<M: StateMachine>(
     machine: &mut M,
-    call: Call<'_>,
+    call: CallReader<'_>,
     ctx: &mut ApplyContext,
     (scratch, zone): (&mut BytesMut, Option<&'static ZoneLabel>),
-) -> Answer {
+) -> MachineResponse {
     let count = call.count_left();
     // The batch is applied only if all its commands decode.
     let decode = |bytes| sealed::within(zone, || schema::decode(bytes)).ok();
     let commands: Option<Vec<M::Command>> = call.map(decode).collect();
     let answer = match commands.map(|commands| machine.apply_batch(commands, ctx)) {
-        None => Answer::Undecodable,
-        Some(responses) if responses.len() != count as usize => Answer::Unencodable,
+        None => MachineResponse::Undecodable,
+        Some(responses) if responses.len() != count as usize => MachineResponse::Unencodable,
         Some(responses) => sealed::within(zone, || encode_all(&responses, scratch)),
     };
     ctx.skip(count);
     answer
 }
 
-fn encode_all<R: Serialize>(responses: &[R], scratch: &mut BytesMut) -> Answer {
+fn encode_all<R: Serialize>(responses: &[R], scratch: &mut BytesMut) -> MachineResponse {
     let mut out = BytesMut::new();
     for response in responses {
         scratch.clear();
         if schema::encode_into(response, scratch).is_err() {
-            return Answer::Unencodable;
+            return MachineResponse::Unencodable;
         }
         varint::put(&mut out, scratch.len() as u64);
         out.extend_from_slice(scratch);
     }
-    Answer::Applied(Reply::new(&out))
+    MachineResponse::Applied(Reply::new(&out))
 }
 
-impl<M: StateMachine> ErasedMachine for Hosted<M> {
+impl<M: StateMachine> ErasedMachine for MachineHost<M> {
     fn apply(
         &mut self,
-        mut calls: Calls<'_>,
+        mut calls: CallsReader<'_>,
         ctx: &mut ApplyContext,
-        answered: &mut dyn FnMut(Index, Answer),
-    ) -> Result<(), Panicked> {
+        answered: &mut dyn FnMut(Index, MachineResponse),
+    ) -> Result<(), MachinePanic> {
         loop {
             match self.turn(&mut calls, ctx, answered) {
                 Ok(true) => {}
                 Ok(false) => return Ok(()),
-                Err(message) => return Err(Panicked { index: ctx.index(), message }),
+                Err(message) => return Err(MachinePanic { index: ctx.index(), message }),
             }
         }
     }
@@ -344,7 +343,7 @@ impl<M: StateMachine> ErasedMachine for Hosted<M> {
     }
 }
 
-impl<M> Hosted<M> {
+impl<M> MachineHost<M> {
     fn admit_readers(&mut self) {
         if std::mem::take(&mut self.is_torn)
             && let Some(rebuilt) = self.published.change().rebuilt.take()
@@ -355,7 +354,7 @@ impl<M> Hosted<M> {
 }
 
 /// If a rebuild did not finish, resets to the initial state and wakes the waiting readers.
-impl<M> Drop for Hosted<M> {
+impl<M> Drop for MachineHost<M> {
     fn drop(&mut self) {
         if self.is_torn {
             let mut view = self.published.change();
@@ -365,9 +364,9 @@ impl<M> Drop for Hosted<M> {
     }
 }
 
-impl<M> fmt::Debug for Hosted<M> {
+impl<M> fmt::Debug for MachineHost<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Hosted").field("published", &self.published).finish_non_exhaustive()
+        f.debug_struct("MachineHost").field("published", &self.published).finish_non_exhaustive()
     }
 }
 

@@ -19,7 +19,7 @@ use serde::{Serialize, de::DeserializeOwned};
 
 pub use context::ApplyContext;
 pub use encoding::{decode_state, digest_state, encode_state};
-pub(crate) use host::{ErasedMachine, FrozenMachine, Hosted, Panicked, PublishedState};
+pub(crate) use host::{ErasedMachine, FrozenMachine, MachineHost, MachinePanic, PublishedState};
 pub use noop::NoOp;
 pub use preference::LeadershipPreference;
 pub(crate) use reply::Reply;

@@ -5,8 +5,7 @@ use std::fmt;
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, de::DeserializeOwned};
 
-use crate::schema::varint;
-use crate::schema::{self, DecodeError};
+use crate::schema::{self, DecodeError, varint};
 
 /// The largest response stored inline, in bytes; larger ones are allocated. Most responses are a
 /// number or two.

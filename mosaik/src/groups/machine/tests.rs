@@ -3,7 +3,7 @@
 use super::*;
 use crate::groups::{
     index::{Cursor, Index, Term},
-    state::{Answer, Content, EncodedRun, Item, RunBuilder, SessionId},
+    state::{DecodedPayload, EncodedRun, LogPayload, MachineResponse, RunBuilder, SessionId},
     tests::{
         seen::Seen,
         sum::{PANIC, Sum},
@@ -20,12 +20,12 @@ fn run(calls: &[&[u64]]) -> EncodedRun {
 }
 
 fn apply<M: StateMachine>(
-    hosted: &mut Hosted<M>,
+    hosted: &mut MachineHost<M>,
     ctx: &mut ApplyContext,
     run: EncodedRun,
-) -> (Vec<(Index, Answer)>, Result<(), Panicked>) {
-    let item = Item::of_runs(0, &[run]);
-    let Some(Content::Commands(mut runs)) = item.content() else { panic!("commands") };
+) -> (Vec<(Index, MachineResponse)>, Result<(), MachinePanic>) {
+    let item = LogPayload::of_runs(0, &[run]);
+    let Some(DecodedPayload::Commands(mut runs)) = item.content() else { panic!("commands") };
     let calls = runs.next().unwrap().calls;
     let mut answers = Vec::new();
     let applied = hosted.apply(calls, ctx, &mut |index, answer| answers.push((index, answer)));
@@ -40,7 +40,7 @@ fn context() -> ApplyContext {
 
 #[test]
 fn a_machine_is_applied_to_read_copied_and_restored() {
-    let mut hosted = Hosted::new(Sum(0));
+    let mut hosted = MachineHost::new(Sum(0));
     let published = hosted.published();
     let mut ctx = context();
     let calls: Vec<&[u64]> = vec![&[1]; 200];
@@ -71,10 +71,10 @@ fn a_machine_is_applied_to_read_copied_and_restored() {
 
 #[test]
 fn commands_of_one_call_are_all_applied_or_none() {
-    let mut hosted = Hosted::new(Sum(0));
+    let mut hosted = MachineHost::new(Sum(0));
     let mut ctx = context();
     let (answers, _) = apply(&mut hosted, &mut ctx, run(&[&[1, 2, 3]]));
-    let [(Index(1), Answer::Applied(reply))] = &answers[..] else { panic!("{answers:?}") };
+    let [(Index(1), MachineResponse::Applied(reply))] = &answers[..] else { panic!("{answers:?}") };
     assert_eq!(reply.decode_many::<u64>(3).unwrap(), [1, 3, 6]);
     assert!(reply.decode_many::<u64>(2).is_err());
 
@@ -83,18 +83,18 @@ fn commands_of_one_call_are_all_applied_or_none() {
     builder.push(&[]);
     builder.push(&[7]);
     let (answers, _) = apply(&mut hosted, &mut ctx, builder.finish());
-    assert_eq!(answers[0], (Index(4), Answer::Undecodable));
-    assert_eq!(answers[1], (Index(6), Answer::Undecodable));
-    assert!(matches!(answers[2], (Index(7), Answer::Applied(_))), "{answers:?}");
+    assert_eq!(answers[0], (Index(4), MachineResponse::Undecodable));
+    assert_eq!(answers[1], (Index(6), MachineResponse::Undecodable));
+    assert!(matches!(answers[2], (Index(7), MachineResponse::Applied(_))), "{answers:?}");
     hosted.published().read(|sum, index| assert_eq!((sum.0, index), (13, Index(7))));
 }
 
 #[test]
 fn a_panic_names_the_command() {
-    let mut hosted = Hosted::new(Sum(0));
+    let mut hosted = MachineHost::new(Sum(0));
     let mut ctx = context();
     let (answers, applied) = apply(&mut hosted, &mut ctx, run(&[&[1], &[2], &[PANIC], &[4]]));
-    assert_eq!(applied, Err(Panicked { index: Index(3), message: "on purpose".into() }));
+    assert_eq!(applied, Err(MachinePanic { index: Index(3), message: "on purpose".into() }));
     assert_eq!(answers.len(), 2);
     let (_, applied) = apply(&mut hosted, &mut context(), run(&[&[1], &[2, PANIC], &[4]]));
     assert_eq!(applied.unwrap_err().index, 2);
@@ -104,7 +104,7 @@ fn a_panic_names_the_command() {
 fn a_panic_while_the_answer_is_encoded_names_the_command() {
     let panics = |calls| {
         let (answers, applied) =
-            apply(&mut Hosted::new(Seen::default()), &mut context(), run(calls));
+            apply(&mut MachineHost::new(Seen::default()), &mut context(), run(calls));
         (answers.len(), applied.unwrap_err().index)
     };
     assert_eq!(panics(&[&[1], &[2], &[PANIC]]), (2, Index(3)));

@@ -8,12 +8,12 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use openraft::EntryPayload;
 
 use super::{
-    errors::AnswerError,
+    errors::RaftServeError,
     log::content_len,
     messages::{AppendHeader, WireMembership, decode, encode},
     type_config::{AppendRequest, Entry, EntryData, RaftMembership, entry_id},
 };
-use crate::groups::state::Item;
+use crate::groups::state::LogPayload;
 
 const ENTRY_HEAD: usize = 8 + 1 + 4;
 /// An upper bound on the size of an encoded header.
@@ -56,17 +56,17 @@ fn put(out: &mut BytesMut, kind: u8, content: &[u8]) {
     out.extend_from_slice(content);
 }
 
-pub(super) fn decode_append(mut message: Bytes) -> Result<AppendRequest, AnswerError> {
-    let (head, rest) =
-        postcard::take_from_bytes::<AppendHeader>(&message).map_err(|_| AnswerError::Malformed)?;
+pub(super) fn decode_append(mut message: Bytes) -> Result<AppendRequest, RaftServeError> {
+    let (head, rest) = postcard::take_from_bytes::<AppendHeader>(&message)
+        .map_err(|_| RaftServeError::Malformed)?;
     message.advance(message.len() - rest.len());
     let places = [head.previous, head.committed];
     if !places.into_iter().flatten().all(|place| place.is_possible(&head.vote)) {
-        return Err(AnswerError::Malformed);
+        return Err(RaftServeError::Malformed);
     }
-    let count = usize::try_from(head.entries).map_err(|_| AnswerError::Malformed)?;
+    let count = usize::try_from(head.entries).map_err(|_| RaftServeError::Malformed)?;
     if count > message.len() / ENTRY_HEAD {
-        return Err(AnswerError::Malformed);
+        return Err(RaftServeError::Malformed);
     }
     let mut entries = Vec::with_capacity(count);
     let mut index = match head.previous {
@@ -76,18 +76,18 @@ pub(super) fn decode_append(mut message: Bytes) -> Result<AppendRequest, AnswerE
     // Terms never decrease in a log, and never exceed the sender's term.
     let mut term = head.previous.map_or(0, |previous| previous.term);
     for _ in 0..count {
-        let at = index.ok_or(AnswerError::Malformed)?;
+        let at = index.ok_or(RaftServeError::Malformed)?;
         let entry = take_entry(&mut message, at)?;
         let next = entry.log_id.committed_leader_id().term;
         if next < term {
-            return Err(AnswerError::Malformed);
+            return Err(RaftServeError::Malformed);
         }
         term = next;
         entries.push(entry);
         index = at.checked_add(1);
     }
     if term > head.vote.term() || !message.is_empty() {
-        return Err(AnswerError::Malformed);
+        return Err(RaftServeError::Malformed);
     }
     Ok(request(&head, entries))
 }
@@ -101,24 +101,24 @@ fn request(head: &AppendHeader, entries: Vec<Entry>) -> AppendRequest {
     }
 }
 
-fn take_entry(message: &mut Bytes, index: u64) -> Result<Entry, AnswerError> {
+fn take_entry(message: &mut Bytes, index: u64) -> Result<Entry, RaftServeError> {
     if message.len() < ENTRY_HEAD {
-        return Err(AnswerError::Malformed);
+        return Err(RaftServeError::Malformed);
     }
     let (term, kind, len) = (message.get_u64_le(), message.get_u8(), message.get_u32_le());
-    let len = usize::try_from(len).map_err(|_| AnswerError::Malformed)?;
+    let len = usize::try_from(len).map_err(|_| RaftServeError::Malformed)?;
     if len > message.len() {
-        return Err(AnswerError::Malformed);
+        return Err(RaftServeError::Malformed);
     }
     let content = message.split_to(len);
     let payload = match kind {
         BLANK if content.is_empty() => EntryPayload::Blank,
-        ITEM => EntryPayload::Normal(EntryData::new(Item(content))),
+        ITEM => EntryPayload::Normal(EntryData::new(LogPayload(content))),
         MEMBERSHIP => {
             let membership: WireMembership = decode(&content)?;
             EntryPayload::Membership(RaftMembership::try_from(membership)?)
         }
-        _ => return Err(AnswerError::Malformed),
+        _ => return Err(RaftServeError::Malformed),
     };
     Ok(Entry { log_id: entry_id(term, index), payload })
 }

@@ -19,7 +19,7 @@ use tokio::{
 };
 
 use super::{
-    node::Node,
+    node::RaftNode,
     type_config::{Types, Vote},
     view::{RaftView, Role},
 };
@@ -222,7 +222,7 @@ impl Contact {
     }
 }
 
-impl Node {
+impl RaftNode {
     /// Returns true if this member leads with a quorum, or is in contact with a leader that does.
     pub(crate) fn is_in_touch(&self) -> bool {
         let (view, contact) = (self.current_view(), self.contact());

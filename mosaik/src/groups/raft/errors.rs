@@ -4,7 +4,7 @@ use crate::groups::member::MemberId;
 
 /// A proposal was refused, or its outcome is unknown.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Refusal {
+pub(crate) enum ProposeError {
     /// Not appended: this member does not lead.
     #[error("this member is not the leader")]
     NotLeader {
@@ -52,7 +52,7 @@ pub(crate) enum ChangeError {
 #[error("the node has stopped")]
 pub(crate) struct Stopped;
 
-impl From<Stopped> for Refusal {
+impl From<Stopped> for ProposeError {
     fn from(_: Stopped) -> Self {
         Self::Stopped
     }
@@ -64,7 +64,7 @@ impl From<Stopped> for ChangeError {
     }
 }
 
-impl From<Stopped> for AnswerError {
+impl From<Stopped> for RaftServeError {
     fn from(_: Stopped) -> Self {
         Self::Gone
     }
@@ -72,7 +72,7 @@ impl From<Stopped> for AnswerError {
 
 /// The reason why another member's request got no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum AnswerError {
+pub(crate) enum RaftServeError {
     /// The request is for another member or incarnation, or the node has stopped. The sender must
     /// see this as [`super::WireError::Unreachable`].
     #[error("not this member, or not any more")]

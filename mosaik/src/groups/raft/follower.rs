@@ -15,9 +15,9 @@ use tokio::sync::watch;
 use super::{
     admission::{AppendAdmission, AppendValidator},
     append::decode_append,
-    errors::AnswerError,
+    errors::RaftServeError,
     messages::{WireAppendResponse, WireVote, encode},
-    node::Node,
+    node::RaftNode,
     type_config::{AppendRequest, AppendResult, EntryId, Types, Vote},
     view::RaftView,
     wire::{MessageSink, MessageSource},
@@ -37,16 +37,16 @@ struct SubmittedAppend {
     last: Option<EntryId>,
     /// The append contradicts committed entries, so only its vote was submitted.
     is_impossible: bool,
-    response: BoxFuture<'static, Result<Response, AnswerError>>,
+    response: BoxFuture<'static, Result<Response, RaftServeError>>,
 }
 
 impl SubmittedAppend {
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<AppendResult, AnswerError>> {
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<AppendResult, RaftServeError>> {
         let response = ready!(self.response.as_mut().poll(cx))?;
         let is_accepted = response.is_success() && self.is_impossible;
         if is_accepted || response.is_conflict() && self.previous.is_none() {
             // Nothing can be in conflict with the beginning of a log.
-            return Poll::Ready(Err(AnswerError::Malformed));
+            return Poll::Ready(Err(RaftServeError::Malformed));
         }
         Poll::Ready(Ok(response.into_stream_result(self.previous, self.last)))
     }
@@ -59,7 +59,7 @@ pub(super) struct AppendOrigin {
 }
 
 impl AppendOrigin {
-    fn decode(&self, message: Bytes) -> Result<AppendRequest, AnswerError> {
+    fn decode(&self, message: Bytes) -> Result<AppendRequest, RaftServeError> {
         let request = decode_append(message)?;
         WireVote::from(&request.vote).check_leader(&self.member, self.view.borrow().term)?;
         Ok(request)
@@ -68,25 +68,25 @@ impl AppendOrigin {
 
 /// Serves one append stream.
 pub(super) struct AppendReceiver {
-    node: Node,
+    node: RaftNode,
     source: MessageSource,
     sender: AppendOrigin,
     told: AppendValidator,
     /// A request that must wait until all earlier ones are answered.
     waiting: Option<AppendRequest>,
     /// Set once no more requests are read; holds the error that ended the stream, if any.
-    ended: Option<Result<(), AnswerError>>,
+    ended: Option<Result<(), RaftServeError>>,
     pending: VecDeque<SubmittedAppend>,
 }
 
 impl AppendReceiver {
-    pub(super) fn new(node: Node, source: MessageSource, sender: AppendOrigin) -> Self {
+    pub(super) fn new(node: RaftNode, source: MessageSource, sender: AppendOrigin) -> Self {
         let (told, pending) = (AppendValidator::new(node.log().clone()), VecDeque::new());
         Self { node, source, sender, told, waiting: None, ended: None, pending }
     }
 
     /// Answers until the requests end, or one is refused.
-    pub(super) async fn serve(mut self, sink: &mut MessageSink) -> Result<(), AnswerError> {
+    pub(super) async fn serve(mut self, sink: &mut MessageSink) -> Result<(), RaftServeError> {
         while let Some(answer) = self.next().await {
             let mut refused = feed(sink, answer?).await?;
             // Other responses that are ready share the flush.
@@ -101,14 +101,14 @@ impl AppendReceiver {
         self.ended.unwrap_or(Ok(()))
     }
 
-    async fn next(&mut self) -> Option<Result<AppendResult, AnswerError>> {
+    async fn next(&mut self) -> Option<Result<AppendResult, RaftServeError>> {
         poll_fn(|cx| self.poll_next(cx)).await
     }
 
     fn poll_next(
         &mut self,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<AppendResult, AnswerError>>> {
+    ) -> Poll<Option<Result<AppendResult, RaftServeError>>> {
         self.take_requests(cx);
         match self.pending.front_mut() {
             None if self.ended.is_some() => Poll::Ready(None),
@@ -175,7 +175,7 @@ pub(super) fn vote_alone(vote: Vote) -> AppendRequest {
 }
 
 /// Buffers a response. Returns true for a refusal, which is the last response of a stream.
-async fn feed(sink: &mut MessageSink, answer: AppendResult) -> Result<bool, AnswerError> {
+async fn feed(sink: &mut MessageSink, answer: AppendResult) -> Result<bool, RaftServeError> {
     let refused = answer.is_err();
     sink.feed(encode(&WireAppendResponse::from(answer))).await?;
     Ok(refused)

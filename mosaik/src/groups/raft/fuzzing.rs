@@ -18,7 +18,7 @@ use crate::{
     groups::{
         index::Index,
         member::{IncarnationId, MemberId},
-        state::Item,
+        state::LogPayload,
     },
 };
 
@@ -56,9 +56,9 @@ fn membership() -> RaftMembership {
 pub(super) fn sample_append() -> AppendRequest {
     let payloads = [
         EntryPayload::Blank,
-        EntryPayload::Normal(EntryData::new(Item(Bytes::from_static(&[0; 40])))),
+        EntryPayload::Normal(EntryData::new(LogPayload(Bytes::from_static(&[0; 40])))),
         EntryPayload::Membership(membership()),
-        EntryPayload::Normal(EntryData::new(Item(Bytes::from_static(&[1; 13])))),
+        EntryPayload::Normal(EntryData::new(LogPayload(Bytes::from_static(&[1; 13])))),
     ];
     let entries = payloads.into_iter().zip(8..);
     AppendRequest {

@@ -64,7 +64,7 @@ pub(crate) const SNAPSHOT_LIMIT: u64 = 4 * 1024 * 1024 * 1024;
 
 /// The limits on log retention, replication and snapshots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Limits {
+pub(crate) struct RaftLimits {
     /// After this many commands, or entries of any kind, a snapshot is made and the log is purged.
     pub(crate) snapshot_every: u64,
     /// After this many bytes of log, a snapshot is made even if `snapshot_every` is not reached.
@@ -89,7 +89,7 @@ pub(crate) struct Limits {
     pub(crate) snapshot_progress: Duration,
 }
 
-impl Default for Limits {
+impl Default for RaftLimits {
     fn default() -> Self {
         Self {
             snapshot_every: 20_000,
@@ -107,7 +107,7 @@ impl Default for Limits {
 }
 
 /// Translates the timing and the limits into openraft's configuration.
-pub(super) fn config(timing: &Timing, limits: &Limits) -> Config {
+pub(super) fn config(timing: &Timing, limits: &RaftLimits) -> Config {
     let ms = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX).max(1);
     // Openraft refuses to start unless the timeouts ascend, so they are raised where needed.
     let election_min = ms(timing.election_min).max(ms(timing.heartbeat).saturating_add(1));

@@ -24,8 +24,8 @@ use tokio::sync::watch;
 use super::type_config::{Entry, EntryId, Types, Vote, term_of};
 use crate::groups::{
     index::{Cursor, Index, Term},
+    log_end::LogEndTracker,
     member::MemberId,
-    watched::Watched,
 };
 
 /// The memory that an entry takes in addition to its content.
@@ -47,7 +47,7 @@ pub(super) struct MemoryLog {
     given_up: Arc<AtomicU64>,
     page_bytes: usize,
     /// Publishes the end of the log.
-    watched: watch::Sender<Watched>,
+    watched: watch::Sender<LogEndTracker>,
 }
 
 #[derive(Default)]
@@ -96,7 +96,7 @@ pub(super) fn content_len(entry: &Entry) -> usize {
 
 impl MemoryLog {
     /// Creates an empty log.
-    pub(super) fn new(page_bytes: usize, watched: watch::Sender<Watched>) -> Self {
+    pub(super) fn new(page_bytes: usize, watched: watch::Sender<LogEndTracker>) -> Self {
         let (inner, committed, given_up) = (Arc::default(), Arc::default(), Arc::default());
         let log = Self { inner, committed, given_up, page_bytes, watched };
         log.publish(Cursor::zero());

@@ -18,9 +18,9 @@ use tokio::{
 };
 
 use super::{
-    limits::Limits,
+    limits::RaftLimits,
     log::{MemoryLog, content_len},
-    replicated::{Replicated, StateError},
+    replicated::{ReplicatedState, StateError},
     snapshot::{Builder, Draft, LatestSnapshot, RaftSnapshot, SnapshotBody},
     type_config::{Entry, EntryId, SnapshotMeta, StoredMembership, Types, term_of},
     view::AppliedPosition,
@@ -28,8 +28,8 @@ use super::{
 use crate::{
     groups::{
         index::Cursor,
-        machine::Panicked,
-        state::{Item, Step},
+        machine::MachinePanic,
+        state::{LogPayload, Step},
     },
     tasks::Tasks,
 };
@@ -42,7 +42,7 @@ const TIME_AT_ONCE: Duration = Duration::from_millis(10);
 
 pub(super) struct Machine {
     /// `None` while a blocking thread replaces the state, and after a failed rebuild.
-    replicated: Option<Box<dyn Replicated>>,
+    replicated: Option<Box<dyn ReplicatedState>>,
     last: Option<EntryId>,
     membership: StoredMembership,
     log: MemoryLog,
@@ -50,7 +50,7 @@ pub(super) struct Machine {
     /// The last entry of the newest snapshot that openraft knows.
     announced: Option<EntryId>,
     since: SinceSnapshot,
-    limits: Limits,
+    limits: RaftLimits,
     tasks: Tasks,
     outlets: ApplyChannels,
 }
@@ -82,7 +82,7 @@ impl SinceSnapshot {
         self.bytes = self.bytes.saturating_add(content_len(entry));
     }
 
-    fn is_due(&self, limits: &Limits) -> bool {
+    fn is_due(&self, limits: &RaftLimits) -> bool {
         self.commands.max(self.entries) >= limits.snapshot_every
             || self.bytes >= limits.snapshot_bytes
     }
@@ -90,10 +90,10 @@ impl SinceSnapshot {
 
 impl Machine {
     pub(super) fn new(
-        replicated: Box<dyn Replicated>,
+        replicated: Box<dyn ReplicatedState>,
         log: MemoryLog,
         current: LatestSnapshot,
-        limits: Limits,
+        limits: RaftLimits,
         tasks: Tasks,
         outlets: ApplyChannels,
     ) -> Self {
@@ -111,14 +111,14 @@ impl Machine {
         }
     }
 
-    fn replicated(&mut self) -> io::Result<&mut dyn Replicated> {
+    fn replicated(&mut self) -> io::Result<&mut dyn ReplicatedState> {
         match self.replicated.as_mut() {
             Some(replicated) => Ok(&mut **replicated),
             None => Err(io::Error::other("the state is gone")),
         }
     }
 
-    async fn apply_item(&mut self, id: EntryId, item: &Item) -> io::Result<()> {
+    async fn apply_item(&mut self, id: EntryId, item: &LogPayload) -> io::Result<()> {
         let term = term_of(&id);
         let replicated = self.replicated()?;
         let step = catch_unwind(AssertUnwindSafe(|| replicated.apply(term, item)));
@@ -131,7 +131,7 @@ impl Machine {
     }
 
     /// Rebuilds the state from the last snapshot and the log after it.
-    async fn rebuild(&mut self, panicked: Panicked, last: EntryId) -> io::Result<()> {
+    async fn rebuild(&mut self, panicked: MachinePanic, last: EntryId) -> io::Result<()> {
         // The log first: it is purged only after a newer snapshot is in place.
         let entries = self.log.read(0, last.index + 1, usize::MAX);
         let snapshot = self.current.get();
@@ -193,7 +193,7 @@ impl Machine {
     async fn elsewhere(
         &mut self,
         name: &'static str,
-        replace: impl FnOnce(&mut dyn Replicated) -> Result<(), StateError> + Send + 'static,
+        replace: impl FnOnce(&mut dyn ReplicatedState) -> Result<(), StateError> + Send + 'static,
     ) -> io::Result<()> {
         let Some(mut replicated) = self.replicated.take() else {
             return Err(io::Error::other("the state is gone"));

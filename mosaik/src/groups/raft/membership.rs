@@ -1,7 +1,7 @@
 //! Membership changes. The autopilot makes one at a time, and waits for each.
 //!
 //! A change of voters takes two entries: a joint configuration, then the final one. Dropping the
-//! future between them leaves the group joint until [`Node::finish_joint`] is called.
+//! future between them leaves the group joint until [`RaftNode::finish_joint`] is called.
 
 use std::collections::BTreeSet;
 
@@ -14,14 +14,14 @@ use tokio::time::timeout;
 
 use super::{
     errors::ChangeError,
-    node::Node,
+    node::RaftNode,
     type_config::{LeaderId, Types, Vote, entry_id},
 };
 use crate::groups::member::MemberId;
 
 type RaftMembershipChange = ChangeMembers<MemberId, ()>;
 
-/// The result of [`Node::initialize`].
+/// The result of [`RaftNode::initialize`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum InitializeOutcome {
     /// This call founded the group.
@@ -30,7 +30,7 @@ pub(crate) enum InitializeOutcome {
     Before,
 }
 
-impl Node {
+impl RaftNode {
     /// Founds a group with these voters, which include this member, and stands for election. Does
     /// nothing if the log has entries or this member has voted, since the group then exists.
     pub(crate) async fn initialize(
@@ -50,7 +50,7 @@ impl Node {
     }
 
     /// Adds a learner. Returns when the change is committed, not when the member has caught up: see
-    /// [`Node::progress`].
+    /// [`RaftNode::progress`].
     pub(crate) async fn add_learner(&self, member: MemberId) -> Result<(), ChangeError> {
         self.renew_lease().await;
         let added = self.call(self.raft().add_learner(member, (), false)).await;

@@ -9,17 +9,19 @@ use openraft::raft::{
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{
-    errors::AnswerError,
+    errors::RaftServeError,
     type_config::{
         AppendResult, EntryId, LeaderId, RaftMembership, SnapshotMeta, StoredMembership, Types,
         Vote, entry_id,
     },
 };
-use crate::groups::{
-    index::{Index, Term},
-    member::{IncarnationId, MemberId},
+use crate::{
+    groups::{
+        index::{Index, Term},
+        member::{IncarnationId, MemberId},
+    },
+    schema,
 };
-use crate::schema;
 
 /// The most members in one list, far above any real group. A message with more is refused.
 const MAX_MEMBERS: usize = 4096;
@@ -60,15 +62,15 @@ impl WireVote {
     }
 
     /// Checks that the vote is for the sending peer, and that its term is plausible.
-    pub(super) fn check(&self, from: &MemberId, known: Term) -> Result<(), AnswerError> {
+    pub(super) fn check(&self, from: &MemberId, known: Term) -> Result<(), RaftServeError> {
         let is_theirs = self.of.is_same_peer(from) && self.is_near(known.0);
-        if is_theirs { Ok(()) } else { Err(AnswerError::Malformed) }
+        if is_theirs { Ok(()) } else { Err(RaftServeError::Malformed) }
     }
 
     /// Like [`Self::check`], and requires that the sender was elected.
-    pub(super) fn check_leader(&self, from: &MemberId, known: Term) -> Result<(), AnswerError> {
+    pub(super) fn check_leader(&self, from: &MemberId, known: Term) -> Result<(), RaftServeError> {
         self.check(from, known)?;
-        if self.committed { Ok(()) } else { Err(AnswerError::Malformed) }
+        if self.committed { Ok(()) } else { Err(RaftServeError::Malformed) }
     }
 
     /// Returns true if this vote is a plausible response to a request that `me` sent in term
@@ -282,17 +284,17 @@ pub(super) enum RaftRequest {
 
 impl RaftRequest {
     /// Checks that the sender may use the vote or the reader id in the request.
-    pub(super) fn check(&self, from: &MemberId, known: Term) -> Result<(), AnswerError> {
+    pub(super) fn check(&self, from: &MemberId, known: Term) -> Result<(), RaftServeError> {
         match self {
             // A candidate's vote cannot be committed yet.
             Self::Vote(asked) | Self::PreVote(asked) if asked.vote.committed => {
-                Err(AnswerError::Malformed)
+                Err(RaftServeError::Malformed)
             }
             Self::Vote(asked) | Self::PreVote(asked) => asked.vote.check(from, known),
             Self::Transfer(asked) => asked.from.check_leader(from, known),
             Self::Heartbeat { vote, .. } => vote.check_leader(from, known),
             Self::ReadIndex { reader, .. } if reader == from => Ok(()),
-            Self::ReadIndex { .. } => Err(AnswerError::Malformed),
+            Self::ReadIndex { .. } => Err(RaftServeError::Malformed),
         }
     }
 }
@@ -323,17 +325,17 @@ impl From<&RaftMembership> for WireMembership {
 }
 
 impl TryFrom<WireMembership> for RaftMembership {
-    type Error = AnswerError;
+    type Error = RaftServeError;
 
-    fn try_from(membership: WireMembership) -> Result<Self, AnswerError> {
+    fn try_from(membership: WireMembership) -> Result<Self, RaftServeError> {
         let sets = (1..=MAX_VOTER_SETS).contains(&membership.voters.len());
         let lists = membership.voters.iter().chain([&membership.members]);
         if !sets || lists.map(Vec::len).any(|len| len > MAX_MEMBERS) {
-            return Err(AnswerError::Malformed);
+            return Err(RaftServeError::Malformed);
         }
         let voters = membership.voters.into_iter().map(|set| set.into_iter().collect()).collect();
         let members: std::collections::BTreeSet<_> = membership.members.into_iter().collect();
-        Self::new(voters, members).map_err(|_| AnswerError::Malformed)
+        Self::new(voters, members).map_err(|_| RaftServeError::Malformed)
     }
 }
 
@@ -354,13 +356,13 @@ pub(super) struct SnapshotHeader {
 impl SnapshotHeader {
     /// Returns openraft's metadata for the snapshot. Fails unless the leader can have its last
     /// entry, and its membership entry is not after that one.
-    pub(super) fn meta(&self) -> Result<SnapshotMeta, AnswerError> {
+    pub(super) fn meta(&self) -> Result<SnapshotMeta, RaftServeError> {
         let (Some(last), Some(members)) = (self.last, self.membership_at) else {
-            return Err(AnswerError::Malformed);
+            return Err(RaftServeError::Malformed);
         };
         let is_within = members.index <= last.index && members.term <= last.term;
         if !self.vote.committed || !last.is_possible(&self.vote) || !is_within {
-            return Err(AnswerError::Malformed);
+            return Err(RaftServeError::Malformed);
         }
         let membership = self.membership.clone().try_into()?;
         Ok(SnapshotMeta {
@@ -376,6 +378,6 @@ pub(super) fn encode<T: Serialize>(message: &T) -> Bytes {
 }
 
 /// Decodes a message; trailing bytes are an error.
-pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, AnswerError> {
-    schema::decode(bytes).map_err(|_| AnswerError::Malformed)
+pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, RaftServeError> {
+    schema::decode(bytes).map_err(|_| RaftServeError::Malformed)
 }

@@ -1,12 +1,12 @@
 //! The consensus core. Nothing outside of this folder names openraft.
 //!
-//! [`Node`] is one member in one incarnation of a group. It replicates a [`Replicated`] state, and
-//! sends requests through a [`Wire`]. The receiving side passes them to [`Node::answer`],
-//! [`Node::serve_append`] and [`Node::install`]. Each request, append stream and snapshot names its
-//! incarnation and recipient; any other node fails it with [`AnswerError::Gone`].
+//! [`RaftNode`] is one member in one incarnation of a group. It replicates a [`ReplicatedState`],
+//! and sends requests through a [`Wire`]. The receiving side passes them to [`RaftNode::answer`],
+//! [`RaftNode::serve_append`] and [`RaftNode::install`]. Each request, append stream and snapshot
+//! names its incarnation and recipient; any other node fails it with [`RaftServeError::Gone`].
 //!
 //! Periodic heartbeats are shared by all groups of two nodes, and bypass both the wire and
-//! openraft: see [`Node::tick`] and [`Node::accept_heartbeat`].
+//! openraft: see [`RaftNode::tick`] and [`RaftNode::accept_heartbeat`].
 
 mod admission;
 mod append;
@@ -44,12 +44,12 @@ mod wire;
 
 pub(crate) use contact::Heartbeat;
 #[cfg(test)]
-pub(crate) use errors::Refusal;
-pub(crate) use errors::{AnswerError, ChangeError};
-pub(crate) use limits::{Limits, SNAPSHOT_LIMIT, Timing, transmission_limit};
+pub(crate) use errors::ProposeError;
+pub(crate) use errors::{ChangeError, RaftServeError};
+pub(crate) use limits::{RaftLimits, SNAPSHOT_LIMIT, Timing, transmission_limit};
 #[cfg(test)]
 pub(crate) use membership::InitializeOutcome;
-pub(crate) use node::{Node, NodeParts};
-pub(crate) use replicated::{Frozen, Replicated, StateError};
-pub(crate) use view::{MemberProgress, Members, RaftView, Role};
+pub(crate) use node::{NodeParts, RaftNode};
+pub(crate) use replicated::{ReplicatedState, SnapshotSource, StateError};
+pub(crate) use view::{MemberProgress, MembershipConfig, RaftView, Role};
 pub(crate) use wire::{MessageSink, MessageSource, Wire, WireError};

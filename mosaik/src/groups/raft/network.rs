@@ -33,7 +33,7 @@ use tokio::{
 
 use super::{
     contact::{Contact, Heartbeat},
-    limits::{Limits, Timing},
+    limits::{RaftLimits, Timing},
     log::MemoryLog,
     messages::{
         Address, RaftRequest, RaftResponse, SnapshotHeader, WireMembership, decode, encode,
@@ -65,7 +65,7 @@ pub(super) struct RaftSender {
     pub(super) me: MemberId,
     pub(super) incarnation: IncarnationId,
     pub(super) timing: Timing,
-    pub(super) limits: Limits,
+    pub(super) limits: RaftLimits,
     pub(super) wire: Arc<dyn Wire>,
     pub(super) log: MemoryLog,
     pub(super) contact: Arc<Contact>,

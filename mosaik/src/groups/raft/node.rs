@@ -9,13 +9,13 @@ use tokio::sync::{mpsc, watch};
 use super::{
     contact::Contact,
     errors::Stopped,
-    limits::{Limits, Timing, config},
+    limits::{RaftLimits, Timing, config},
     log::MemoryLog,
     machine::{ApplyChannels, Machine},
     messages::Address,
     network::RaftSender,
     reads::ReadIndexRounds,
-    replicated::Replicated,
+    replicated::ReplicatedState,
     runtime::Runtime,
     shutdown::{LogSilencer, RaftShutdown},
     snapshot::LatestSnapshot,
@@ -27,8 +27,8 @@ use super::{
 use crate::{
     groups::{
         index::Cursor,
+        log_end::LogEndTracker,
         member::{IncarnationId, MemberId},
-        watched::Watched,
     },
     random::Random,
     tasks::Tasks,
@@ -36,7 +36,7 @@ use crate::{
 
 pub(super) type Raft = openraft::Raft<Types, Machine>;
 
-/// The arguments of [`Node::start`].
+/// The arguments of [`RaftNode::start`].
 pub(crate) struct NodeParts {
     /// A member id that was never used before, since the log starts empty.
     pub(crate) me: MemberId,
@@ -44,20 +44,20 @@ pub(crate) struct NodeParts {
     pub(crate) timing: Timing,
     /// The number of election timeouts that the node waits before it stands; usually 1.
     pub(crate) patience: u32,
-    pub(crate) limits: Limits,
-    pub(crate) replicated: Box<dyn Replicated>,
+    pub(crate) limits: RaftLimits,
+    pub(crate) replicated: Box<dyn ReplicatedState>,
     pub(crate) wire: Arc<dyn Wire>,
     /// The seed of the random election timeouts.
     pub(crate) seed: u64,
     /// Publishes the end of the log.
-    pub(crate) logged: watch::Sender<Watched>,
+    pub(crate) logged: watch::Sender<LogEndTracker>,
     /// The node stops when these tasks are cancelled.
     pub(crate) tasks: Tasks,
 }
 
-/// A handle to a Raft node; clones share it. It stops on [`Node::shutdown`] or with its tasks.
+/// A handle to a Raft node; clones share it. It stops on [`RaftNode::shutdown`] or with its tasks.
 #[derive(Clone)]
-pub(crate) struct Node(Arc<RaftNodeState>);
+pub(crate) struct RaftNode(Arc<RaftNodeState>);
 
 struct RaftNodeState {
     address: Address,
@@ -73,8 +73,9 @@ struct RaftNodeState {
     ending: RaftShutdown,
 }
 
-impl Node {
-    /// Starts a learner with an empty log, which waits for a leader or for [`Node::initialize`].
+impl RaftNode {
+    /// Starts a learner with an empty log, which waits for a leader or for
+    /// [`RaftNode::initialize`].
     pub(crate) async fn start(parts: NodeParts) -> Result<Self, Stopped> {
         let NodeParts { me, incarnation, timing, patience, limits, .. } = parts;
         let NodeParts { replicated, wire, seed, tasks, logged, .. } = parts;
@@ -172,7 +173,7 @@ impl Node {
         async move { self.0.ending.call(call.as_mut()).await }
     }
 
-    /// Like [`Node::call`], for a call that fails only when openraft has stopped.
+    /// Like [`RaftNode::call`], for a call that fails only when openraft has stopped.
     pub(super) fn ask<T, E>(
         &self,
         call: impl Future<Output = Result<T, E>>,
@@ -239,8 +240,8 @@ impl Node {
         self.0.log.last_entry()
     }
 
-    /// Returns the end of the log as far as `view` describes it. If the log has a later membership, the
-    /// result is an earlier index, at which [`Self::seal`] fails.
+    /// Returns the end of the log as far as `view` describes it. If the log has a later membership,
+    /// the result is an earlier index, at which [`Self::seal`] fails.
     pub(crate) fn log_end_of(&self, view: &RaftView) -> Option<u64> {
         let (end, known) = (self.log_end(), Some(view.members.at));
         if self.0.log.last_membership() > known { known } else { end }
@@ -332,8 +333,8 @@ impl Node {
     }
 }
 
-impl fmt::Debug for Node {
+impl fmt::Debug for RaftNode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Node").field(&self.0.address).finish()
+        f.debug_tuple("RaftNode").field(&self.0.address).finish()
     }
 }

@@ -4,25 +4,25 @@ use openraft::errors::{ClientWriteError, ForwardReason, ForwardToLeader};
 use tokio::sync::oneshot;
 
 use super::{
-    errors::Refusal,
-    node::Node,
+    errors::ProposeError,
+    node::RaftNode,
     type_config::{Callback, EntryData, Types, WriteResult},
 };
-use crate::groups::{index::Cursor, state::Item};
+use crate::groups::{index::Cursor, state::LogPayload};
 
 /// A pending proposal. Dropping the handle does not withdraw it.
 #[derive(Debug)]
 pub(crate) struct ProposalHandle {
     appended: oneshot::Receiver<Cursor>,
     place: Option<Cursor>,
-    outcome: oneshot::Receiver<Result<(), Refusal>>,
+    outcome: oneshot::Receiver<Result<(), ProposeError>>,
 }
 
 impl ProposalHandle {
     /// Waits until this leader has appended the entry. Returns the position of its last command.
     ///
     /// Cancel safe.
-    pub(crate) async fn appended(&mut self) -> Result<Cursor, Refusal> {
+    pub(crate) async fn appended(&mut self) -> Result<Cursor, ProposeError> {
         if let Some(place) = self.place {
             return Ok(place);
         }
@@ -34,38 +34,38 @@ impl ProposalHandle {
             // The entry was dropped before it was appended; the outcome has the reason.
             Err(_) => match (&mut self.outcome).await {
                 Ok(Err(refusal)) => Err(refusal),
-                Ok(Ok(())) | Err(_) => Err(Refusal::Stopped),
+                Ok(Ok(())) | Err(_) => Err(ProposeError::Stopped),
             },
         }
     }
 
     /// Waits until the entry is committed, and applied on this member. Returns the position of its
     /// last command. Must not be called after [`Self::appended`] has failed.
-    pub(crate) async fn committed(mut self) -> Result<Cursor, Refusal> {
+    pub(crate) async fn committed(mut self) -> Result<Cursor, ProposeError> {
         match self.outcome.await {
             Ok(Ok(())) => {
                 let place = self.place.or_else(|| self.appended.try_recv().ok());
-                place.ok_or(Refusal::Stopped)
+                place.ok_or(ProposeError::Stopped)
             }
             Ok(Err(refusal)) => Err(refusal),
-            Err(_) => Err(Refusal::Stopped),
+            Err(_) => Err(ProposeError::Stopped),
         }
     }
 }
 
-impl Node {
+impl RaftNode {
     /// Proposes an item. The order of calls is the order in the log. It waits only if tens of
     /// thousands of proposals are queued.
-    pub(crate) async fn propose(&self, item: Item) -> Result<ProposalHandle, Refusal> {
+    pub(crate) async fn propose(&self, item: LogPayload) -> Result<ProposalHandle, ProposeError> {
         self.propose_holding(item, ()).await
     }
 
-    /// As [`Node::propose`]; `guard` is dropped when the item is applied or refused.
+    /// As [`RaftNode::propose`]; `guard` is dropped when the item is applied or refused.
     pub(crate) async fn propose_holding(
         &self,
-        item: Item,
+        item: LogPayload,
         guard: impl Send + 'static,
-    ) -> Result<ProposalHandle, Refusal> {
+    ) -> Result<ProposalHandle, ProposeError> {
         self.renew_lease().await;
         let (told, outcome) = oneshot::channel();
         let tell = move |result: WriteResult| {
@@ -81,20 +81,20 @@ impl Node {
     }
 }
 
-fn refusal(error: ClientWriteError<Types>) -> Refusal {
+fn refusal(error: ClientWriteError<Types>) -> ProposeError {
     match error {
         ClientWriteError::ForwardToLeader(ForwardToLeader { leader_id, reason, .. }) => {
             match reason {
-                ForwardReason::NotLeader => Refusal::NotLeader { leader: leader_id },
+                ForwardReason::NotLeader => ProposeError::NotLeader { leader: leader_id },
                 ForwardReason::LeadershipTransfer | ForwardReason::LeaseExpired => {
-                    Refusal::NotReady
+                    ProposeError::NotReady
                 }
             }
         }
-        ClientWriteError::LogEntryDiscarded(_) => Refusal::Discarded,
+        ClientWriteError::LogEntryDiscarded(_) => ProposeError::Discarded,
         // Only membership changes cause these errors.
         ClientWriteError::ChangeMembershipError(_) | ClientWriteError::PreconditionFailed(_) => {
-            Refusal::NotReady
+            ProposeError::NotReady
         }
     }
 }

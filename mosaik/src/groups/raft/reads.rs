@@ -21,12 +21,14 @@ use tokio::time::{Instant, sleep};
 use super::{
     errors::Stopped,
     messages::{RaftRequest, RaftResponse},
-    node::Node,
+    node::RaftNode,
     type_config::{Vote, term_of},
     view::is_quorum,
 };
-use crate::groups::{index::Cursor, member::MemberId};
-use crate::tasks::timeout;
+use crate::{
+    groups::{index::Cursor, member::MemberId},
+    tasks::timeout,
+};
 
 /// The other voters are asked once the fastest ones take twice their usual time plus this margin.
 const HEDGE: Duration = Duration::from_millis(10);
@@ -47,7 +49,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Node {
+impl RaftNode {
     /// Returns a log index that covers every command completed before this call, or `None` if no
     /// leader is confirmed within a lease.
     pub(crate) fn read_index(&self) -> Shared<ReadRound> {

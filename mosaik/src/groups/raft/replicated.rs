@@ -4,20 +4,20 @@ use bytes::Bytes;
 
 use crate::groups::{
     index::{Index, Term},
-    machine::Panicked,
-    state::{Item, Step},
+    machine::MachinePanic,
+    state::{LogPayload, Step},
 };
 
 /// The state that the log is applied to, in the order of the log, by one task.
-pub(crate) trait Replicated: Send + Sync + 'static {
+pub(crate) trait ReplicatedState: Send + Sync + 'static {
     /// Applies an item.
-    fn apply(&mut self, term: Term, item: &Item) -> Step;
+    fn apply(&mut self, term: Term, item: &LogPayload) -> Step;
 
     /// Publishes the changes and outcomes of the entries applied since the last call.
     fn publish(&mut self);
 
     /// Returns the last published state. Must be cheap, since it runs between two entries.
-    fn freeze(&self) -> Box<dyn Frozen>;
+    fn freeze(&self) -> Box<dyn SnapshotSource>;
 
     /// Replaces the state with an encoded snapshot.
     fn restore(&mut self, bytes: &[u8]) -> Result<(), StateError>;
@@ -26,9 +26,9 @@ pub(crate) trait Replicated: Send + Sync + 'static {
     /// and applies `items`, the last of which has panicked.
     fn rebuild(
         &mut self,
-        panicked: Panicked,
+        panicked: MachinePanic,
         snapshot: Option<&[u8]>,
-        items: &[(Term, Item)],
+        items: &[(Term, LogPayload)],
     ) -> Result<(), StateError>;
 
     /// Adopts the group's start state after [`Step::Begin`]. Runs on a blocking thread.
@@ -46,7 +46,7 @@ pub(crate) trait Replicated: Send + Sync + 'static {
 }
 
 /// An immutable copy of the replicated state.
-pub(crate) trait Frozen: Send {
+pub(crate) trait SnapshotSource: Send {
     /// Encodes the state as a snapshot. Runs on a blocking thread.
     fn encode(self: Box<Self>) -> Result<Bytes, StateError>;
 }

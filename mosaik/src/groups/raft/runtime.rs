@@ -6,8 +6,7 @@ use openraft::{AsyncRuntime, Instant, OptionalSend};
 use openraft_rt_tokio::{TokioInstant, TokioMutex, TokioOneshot, TokioRuntime, TokioWatch};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
-use super::channel::BoxedChannel;
-use super::shutdown::LogSilencer;
+use super::{channel::BoxedChannel, shutdown::LogSilencer};
 
 /// The time that openraft sleeps to batch its notifications of stored entries.
 const MOMENT: Duration = Duration::from_micros(1);

@@ -7,14 +7,14 @@ use tokio::time::Instant;
 
 use super::{
     contact::Heartbeat,
-    errors::AnswerError,
+    errors::RaftServeError,
     follower::{AppendOrigin, AppendReceiver, vote_alone},
     log::LogMatch,
     messages::{
         Address, RaftRequest, RaftResponse, SnapshotHeader, WireAppendResponse, WireVote, decode,
         encode,
     },
-    node::Node,
+    node::RaftNode,
     snapshot::{RaftSnapshot, SnapshotBody},
     type_config::{EntryId, Types},
     wire::{MessageSink, MessageSource, WireError},
@@ -24,19 +24,19 @@ use crate::groups::member::MemberId;
 /// A snapshot up to this size is hashed in the receiving task, a larger one on a blocking thread.
 const VERIFIED_IN_PLACE: usize = 64 << 10;
 
-impl From<WireError> for AnswerError {
+impl From<WireError> for RaftServeError {
     fn from(_: WireError) -> Self {
         Self::Broken
     }
 }
 
-impl Node {
+impl RaftNode {
     /// Responds to a request sent by [`Wire::request`](super::Wire::request).
     pub(crate) async fn answer(
         &self,
         from: MemberId,
         request: Bytes,
-    ) -> Result<Bytes, AnswerError> {
+    ) -> Result<Bytes, RaftServeError> {
         let (address, request): (Address, RaftRequest) = decode(&request)?;
         self.check(&address)?;
         request.check(&from, self.view().borrow().term)?;
@@ -67,7 +67,7 @@ impl Node {
         &self,
         vote: WireVote,
         has_quorum: bool,
-    ) -> Result<WireAppendResponse, AnswerError> {
+    ) -> Result<WireAppendResponse, RaftServeError> {
         let heartbeat = Heartbeat { term: vote.term(), has_quorum };
         if !self.accept_heartbeat(vote.leader(), heartbeat, Instant::now()) {
             let response = self.ask(self.raft().append_entries(vote_alone(vote.into())));
@@ -86,7 +86,7 @@ impl Node {
         &self,
         request: VoteRequest<Types>,
         is_binding: bool,
-    ) -> Result<VoteResponse<Types>, AnswerError> {
+    ) -> Result<VoteResponse<Types>, RaftServeError> {
         let candidate = request.vote.leader_id.voted_for;
         let last = self.log().last_entry().and_then(|index| self.log().id_at(index));
         // Two members that ask each other at once would split the vote: the smaller id goes on.
@@ -111,9 +111,9 @@ impl Node {
         from: MemberId,
         source: MessageSource,
         sink: MessageSink,
-    ) -> Result<(), AnswerError> {
+    ) -> Result<(), RaftServeError> {
         let served = self.tasks().token().run_until_cancelled(self.follow(from, source, sink));
-        served.await.unwrap_or(Err(AnswerError::Gone))
+        served.await.unwrap_or(Err(RaftServeError::Gone))
     }
 
     async fn follow(
@@ -121,8 +121,8 @@ impl Node {
         from: MemberId,
         mut source: MessageSource,
         mut sink: MessageSink,
-    ) -> Result<(), AnswerError> {
-        let greeting = source.next().await.ok_or(AnswerError::Broken)??;
+    ) -> Result<(), RaftServeError> {
+        let greeting = source.next().await.ok_or(RaftServeError::Broken)??;
         self.check(&decode(&greeting)?)?;
         let sender = AppendOrigin { member: from, view: self.view() };
         AppendReceiver::new(self.clone(), source, sender).serve(&mut sink).await?;
@@ -137,13 +137,13 @@ impl Node {
         from: MemberId,
         head: &[u8],
         length: u64,
-    ) -> Result<(), AnswerError> {
+    ) -> Result<(), RaftServeError> {
         let head: SnapshotHeader = decode(head)?;
         self.check(&head.address)?;
         let last = head.meta()?.last_log_id;
         head.vote.check(&from, self.view().borrow().term)?;
         if head.len != length || head.vote.leader() != from {
-            return Err(AnswerError::Malformed);
+            return Err(RaftServeError::Malformed);
         }
         let view = self.view();
         let (term, leader) = {
@@ -153,26 +153,26 @@ impl Node {
         let is_over = head.vote.term() < term
             || head.vote.term() == term && leader.is_some_and(|leader| leader != from);
         if is_over {
-            return Err(AnswerError::Gone);
+            return Err(RaftServeError::Gone);
         }
         self.check_place(last)
     }
 
     /// Checks that a snapshot that ends at `last` does not contradict committed entries.
-    fn check_place(&self, last: Option<EntryId>) -> Result<(), AnswerError> {
+    fn check_place(&self, last: Option<EntryId>) -> Result<(), RaftServeError> {
         match self.log().standing(last, &[]) {
-            LogMatch::Impossible => Err(AnswerError::Malformed),
+            LogMatch::Impossible => Err(RaftServeError::Malformed),
             LogMatch::Fits | LogMatch::Replaces | LogMatch::Apart => Ok(()),
         }
     }
 
     /// Verifies and installs a snapshot sent by [`Wire::snapshot`](super::Wire::snapshot).
-    pub(crate) async fn install(&self, head: Bytes, body: Bytes) -> Result<Bytes, AnswerError> {
+    pub(crate) async fn install(&self, head: Bytes, body: Bytes) -> Result<Bytes, RaftServeError> {
         let head: SnapshotHeader = decode(&head)?;
         self.check(&head.address)?;
         let meta = head.meta()?;
         if head.len != body.len() as u64 || self.hash(body.clone()).await != Some(head.hash) {
-            return Err(AnswerError::Malformed);
+            return Err(RaftServeError::Malformed);
         }
         // Once this vote is accepted, no earlier leader can commit entries on this member.
         let vote = head.vote.into();
@@ -199,7 +199,7 @@ impl Node {
         self.tasks().blocking("raft-verify", move || *blake3::hash(&body).as_bytes()).await
     }
 
-    fn check(&self, address: &Address) -> Result<(), AnswerError> {
-        if *address == self.address() { Ok(()) } else { Err(AnswerError::Gone) }
+    fn check(&self, address: &Address) -> Result<(), RaftServeError> {
+        if *address == self.address() { Ok(()) } else { Err(RaftServeError::Gone) }
     }
 }

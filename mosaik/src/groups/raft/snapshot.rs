@@ -9,7 +9,7 @@ use bytes::Bytes;
 use openraft::RaftSnapshotBuilder;
 
 use super::{
-    replicated::{Frozen, StateError},
+    replicated::{SnapshotSource, StateError},
     type_config::{CommittedLeader, SnapshotMeta, Types},
 };
 use crate::{
@@ -52,7 +52,7 @@ pub(super) struct Draft {
     pub(super) meta: SnapshotMeta,
     pub(super) index: Index,
     /// The lock only makes the draft `Sync`, which openraft requires.
-    pub(super) state: Mutex<Box<dyn Frozen>>,
+    pub(super) state: Mutex<Box<dyn SnapshotSource>>,
 }
 
 impl Draft {

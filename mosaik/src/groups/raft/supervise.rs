@@ -12,7 +12,7 @@ use tokio::{
 
 use super::{
     contact::Contact,
-    limits::{Limits, Timing},
+    limits::{RaftLimits, Timing},
     log::MemoryLog,
     node::Raft,
     shutdown::RaftShutdown,
@@ -31,7 +31,7 @@ pub(super) struct Supervisor {
     pub(super) raft: Raft,
     pub(super) log: MemoryLog,
     pub(super) current: LatestSnapshot,
-    pub(super) limits: Limits,
+    pub(super) limits: RaftLimits,
     pub(super) timing: Timing,
     pub(super) contact: Arc<Contact>,
     /// The number of election timeouts that this member waits before it stands for election.

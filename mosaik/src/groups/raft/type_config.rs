@@ -15,7 +15,7 @@ use super::runtime::Runtime;
 use crate::groups::{
     index::{Cursor, Term},
     member::MemberId,
-    state::Item,
+    state::LogPayload,
 };
 
 /// The type configuration of all groups, whatever they replicate, so openraft is compiled once.
@@ -72,13 +72,13 @@ pub(super) fn term_of(id: &EntryId) -> Term {
 /// the proposer. Clones, such as entries read from the log, have no such sender.
 #[derive(Serialize, Deserialize)]
 pub(super) struct EntryData {
-    pub(super) item: Item,
+    pub(super) item: LogPayload,
     #[serde(skip)]
     pub(super) appended: Option<oneshot::Sender<Cursor>>,
 }
 
 impl EntryData {
-    pub(super) fn new(item: Item) -> Self {
+    pub(super) fn new(item: LogPayload) -> Self {
         Self { item, appended: None }
     }
 }

@@ -29,7 +29,7 @@ pub(crate) enum Role {
 
 /// A membership: the voters and learners of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Members {
+pub(crate) struct MembershipConfig {
     /// The Raft index of the membership entry.
     pub(crate) at: u64,
     /// The term of the leader that has logged it.
@@ -43,7 +43,7 @@ pub(crate) struct Members {
     pub(crate) joint: bool,
 }
 
-impl Members {
+impl MembershipConfig {
     /// Returns the voters, then the learners.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &MemberId> {
         self.voters.iter().chain(&self.learners)
@@ -69,7 +69,7 @@ pub(super) fn is_quorum(
     !configs.is_empty() && configs.iter().all(has_majority)
 }
 
-impl From<&StoredMembership> for Members {
+impl From<&StoredMembership> for MembershipConfig {
     fn from(stored: &StoredMembership) -> Self {
         let membership = stored.membership();
         Self {
@@ -93,9 +93,9 @@ pub(crate) struct RaftView {
     /// The time at which this member became leader of this term; `None` if it does not lead.
     pub(crate) led_since: Option<Instant>,
     /// The effective membership, which may not be committed yet.
-    pub(crate) members: Members,
+    pub(crate) members: MembershipConfig,
     /// The last committed membership; equal to `members` unless a change is in progress.
-    pub(crate) committed: Members,
+    pub(crate) committed: MembershipConfig,
     /// True while a membership change is uncommitted.
     pub(crate) changing: bool,
     /// True if, within the last lease, a leader had contact with all members, or another member

@@ -18,7 +18,7 @@ pub(crate) type MessageSource = Pin<Box<dyn Stream<Item = Result<Bytes, WireErro
 /// that it is the recipient.
 pub(crate) trait Wire: Send + Sync + 'static {
     /// Sends a small request, such as a vote, on its own stream, and returns the response. The
-    /// receiver passes it to [`Node::answer`](super::Node::answer).
+    /// receiver passes it to [`RaftNode::answer`](super::RaftNode::answer).
     fn request(
         &self,
         to: MemberId,
@@ -27,15 +27,16 @@ pub(crate) trait Wire: Send + Sync + 'static {
     ) -> BoxFuture<'static, Result<Bytes, WireError>>;
 
     /// Opens a bidirectional stream within `limit`. The receiver passes it to
-    /// [`Node::serve_append`](super::Node::serve_append).
+    /// [`RaftNode::serve_append`](super::RaftNode::serve_append).
     fn open_append(
         &self,
         to: MemberId,
         limit: Duration,
     ) -> BoxFuture<'static, Result<(MessageSink, MessageSource), WireError>>;
 
-    /// Sends a snapshot, which the receiver passes to [`Node::install`](super::Node::install).
-    /// `progress_limit` applies to each step: it ends a stalled transfer, not a long one.
+    /// Sends a snapshot, which the receiver passes to
+    /// [`RaftNode::install`](super::RaftNode::install). `progress_limit` applies to each step: it
+    /// ends a stalled transfer, not a long one.
     fn snapshot(
         &self,
         to: MemberId,

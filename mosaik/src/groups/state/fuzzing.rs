@@ -5,13 +5,15 @@ use std::collections::HashMap;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{Control, EncodedRun, Item, Outcome, Replica, RunBuilder, SessionId, StartState, Step};
+use super::{
+    ApplyOutcome, Control, EncodedRun, LogPayload, Replica, RunBuilder, SessionId, StartState, Step,
+};
 use crate::{
     decoder::Decoder,
     groups::{
         index::Term,
         machine::{
-            ApplyContext, ErasedMachine, Hosted, StateMachine, decode_state, digest_state,
+            ApplyContext, ErasedMachine, MachineHost, StateMachine, decode_state, digest_state,
             encode_state,
         },
         member::IncarnationId,
@@ -111,32 +113,32 @@ pub(super) fn run(first: u64, calls: &[&[Line]]) -> EncodedRun {
 }
 
 pub(super) fn replica() -> Replica {
-    let machine = Box::new(Hosted::new(Journal::default()));
+    let machine = Box::new(MachineHost::new(Journal::default()));
     Replica::new(machine, GroupId::zero(), NetworkId::zero())
 }
 
-pub(super) fn items() -> Vec<Item> {
+pub(super) fn items() -> Vec<LogPayload> {
     let write = Line::Write;
     vec![
-        Item::control(1, &Control::OpenSession { session: SESSION, peer: peer() }),
-        Item::control(2, &Control::Open),
-        Item::of_runs(
+        LogPayload::control(1, &Control::OpenSession { session: SESSION, peer: peer() }),
+        LogPayload::control(2, &Control::Open),
+        LogPayload::of_runs(
             3,
             &[run(1, &[&[write(1)], &[write(2), write(300)]]), run(3, &[&[write(4)]])],
         ),
-        Item::control(4, &Control::Checkpoint),
-        Item::control(u64::MAX, &Control::EndSessions { peer: peer() }),
-        Item::control(6, &Control::Dissolve),
-        Item::control(7, &Control::Yield { winner: IncarnationId::new(5, [3; 16]) }),
+        LogPayload::control(4, &Control::Checkpoint),
+        LogPayload::control(u64::MAX, &Control::EndSessions { peer: peer() }),
+        LogPayload::control(6, &Control::Dissolve),
+        LogPayload::control(7, &Control::Yield { winner: IncarnationId::new(5, [3; 16]) }),
     ]
 }
 
 pub(crate) fn decoders() -> Vec<Decoder> {
     let mut items_decoder = Decoder::new("groups/item", |bytes| {
-        let item = Item(Bytes::copy_from_slice(bytes));
+        let item = LogPayload(Bytes::copy_from_slice(bytes));
         let (mut replica, mut out) = (replica(), Vec::new());
         let open = Control::OpenSession { session: SESSION, peer: peer() };
-        let _ = replica.apply(Term(1), &Item::control(0, &open), &mut out);
+        let _ = replica.apply(Term(1), &LogPayload::control(0, &open), &mut out);
         match replica.apply(Term(1), &item, &mut out) {
             Step::Done => {}
             Step::Rebuild(panicked) => {
@@ -147,8 +149,9 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         item.content().is_some()
     });
     let start = Journal { batches: 7, ..Journal::default() };
-    let start = StartState::of(&*Hosted::new(start).freeze()).into_iter();
-    let starts: Vec<Item> = start.flat_map(|start| start.items(8).collect::<Vec<_>>()).collect();
+    let start = StartState::of(&*MachineHost::new(start).freeze()).into_iter();
+    let starts: Vec<LogPayload> =
+        start.flat_map(|start| start.items(8).collect::<Vec<_>>()).collect();
     items_decoder.samples = items().iter().chain(&starts).map(|item| item.0.to_vec()).collect();
     let runs = Decoder::new("groups/run", |bytes| {
         EncodedRun::parse(Bytes::copy_from_slice(bytes)).is_some()
@@ -156,7 +159,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     .sample(run(1, &[&[Line::Write(1)], &[Line::Write(2), Line::Panic]]).bytes().to_vec())
     .sample(run(u64::MAX - 9, &[&[Line::Write(u32::MAX)]]).bytes().to_vec());
     let mut snapshots = Decoder::new("groups/snapshot", |bytes| {
-        let (mut replica, mut out) = (replica(), Vec::<Outcome>::new());
+        let (mut replica, mut out) = (replica(), Vec::<ApplyOutcome>::new());
         let restored = replica.restore(bytes, &mut out).is_ok();
         for item in items() {
             let _ = replica.apply(Term(2), &item, &mut out);

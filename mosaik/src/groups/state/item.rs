@@ -25,17 +25,17 @@ const HEAD_BYTES: usize = 1 + 4 + 8;
 /// but commands), the leader's time in microseconds since 1970 (8 bytes, little-endian), and the
 /// body. The body is a sequence of callers' runs, a [`Control`], or a part of the start state.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Item(pub(crate) Bytes);
+pub(crate) struct LogPayload(pub(crate) Bytes);
 
 /// A decoded payload. Commands borrow from it; nothing is copied.
 #[derive(Debug)]
-pub(crate) enum Content<'a> {
+pub(crate) enum DecodedPayload<'a> {
     Commands(Runs<'a>),
     Control(Control),
     Start(StartPart<'a>),
 }
 
-impl Item {
+impl LogPayload {
     /// Encodes the runs of several callers. Empty runs are left out.
     pub(crate) fn of_runs(time_us: u64, runs: &[EncodedRun]) -> Self {
         let commands: u32 = runs.iter().fold(0, |sum, run| sum.saturating_add(run.commands()));
@@ -89,15 +89,18 @@ impl Item {
 
     /// Decodes the payload; `None` if it is malformed or contradicts its header. The whole payload
     /// is validated first, so it is never applied in part.
-    pub(crate) fn content(&self) -> Option<Content<'_>> {
+    pub(crate) fn content(&self) -> Option<DecodedPayload<'_>> {
         let body = self.0.get(HEAD_BYTES..)?;
         match *self.0.first()? {
             COMMANDS => {
                 let runs = Runs::new(body);
-                (runs.count_commands()? == self.commands()).then_some(Content::Commands(runs))
+                (runs.count_commands()? == self.commands())
+                    .then_some(DecodedPayload::Commands(runs))
             }
-            CONTROL if self.commands() == 0 => schema::decode(body).ok().map(Content::Control),
-            START if self.commands() == 0 => StartPart::parse(body).map(Content::Start),
+            CONTROL if self.commands() == 0 => {
+                schema::decode(body).ok().map(DecodedPayload::Control)
+            }
+            START if self.commands() == 0 => StartPart::parse(body).map(DecodedPayload::Start),
             _ => None,
         }
     }
@@ -109,13 +112,13 @@ fn head(out: &mut BytesMut, kind: u8, commands: u32, time_us: u64) {
     out.put_u64_le(time_us);
 }
 
-impl fmt::Display for Item {
+impl fmt::Display for LogPayload {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "item of {} bytes", self.0.len())
     }
 }
 
-impl fmt::Debug for Item {
+impl fmt::Debug for LogPayload {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }

@@ -18,11 +18,11 @@ mod tests;
 
 pub(crate) use control::Control;
 #[cfg(test)]
-pub(crate) use item::Content;
-pub(crate) use item::Item;
-pub(crate) use outcome::{Answer, Outcome, OutcomeKind, Step};
+pub(crate) use item::DecodedPayload;
+pub(crate) use item::LogPayload;
+pub(crate) use outcome::{ApplyOutcome, ApplyOutcomeKind, MachineResponse, Step};
 pub(crate) use replica::Replica;
-pub(crate) use run::{Call, Calls, EncodedRun, Run, RunBuilder, Runs, call_bytes};
+pub(crate) use run::{CallReader, CallsReader, EncodedRun, Run, RunBuilder, Runs, call_bytes};
 pub(crate) use session::SessionId;
-pub(crate) use snapshot::{Frozen, RestoreError};
+pub(crate) use snapshot::{FrozenReplica, RestoreError};
 pub(crate) use start::StartState;

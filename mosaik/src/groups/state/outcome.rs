@@ -5,12 +5,12 @@ use serde::{Deserialize, Serialize};
 use super::session::SessionId;
 use crate::groups::{
     index::Index,
-    machine::{Panicked, Reply},
+    machine::{MachinePanic, Reply},
 };
 
 /// The state machine's response to a call. It is kept while the caller may retry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Answer {
+pub(crate) enum MachineResponse {
     /// The call was applied.
     Applied(Reply),
     /// The call was applied, but its response could not be encoded.
@@ -23,27 +23,32 @@ pub(crate) enum Answer {
 
 /// The outcome of a call, or of several calls that were refused together.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Outcome {
+pub(crate) struct ApplyOutcome {
     pub(crate) session: SessionId,
     /// The call's sequence number; 0 for an outcome of the whole session.
     pub(crate) sequence: u64,
     /// The index of the call's first command, where it was applied.
     pub(crate) index: Index,
-    pub(crate) kind: OutcomeKind,
+    pub(crate) kind: ApplyOutcomeKind,
 }
 
-impl Outcome {
-    pub(super) fn new(session: SessionId, sequence: u64, index: Index, kind: OutcomeKind) -> Self {
+impl ApplyOutcome {
+    pub(super) fn new(
+        session: SessionId,
+        sequence: u64,
+        index: Index,
+        kind: ApplyOutcomeKind,
+    ) -> Self {
         Self { session, sequence, index, kind }
     }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum OutcomeKind {
+pub(crate) enum ApplyOutcomeKind {
     /// The call was processed for the first time.
-    Answered(Answer),
+    Answered(MachineResponse),
     /// The call is a duplicate; the response and the index are those of the original.
-    Repeated(Answer),
+    Repeated(MachineResponse),
     /// The run begins after the `expected` sequence number; none of its calls was applied.
     Gap { expected: u64 },
     /// There is no such session (any more): none of the run's calls was applied. `sequence` is the
@@ -65,7 +70,7 @@ pub(crate) enum Step {
     /// No action is needed.
     Done,
     /// A command panicked: the replica must be rebuilt from the last snapshot and the log.
-    Rebuild(Panicked),
+    Rebuild(MachinePanic),
     /// The start state is complete, and the replica must adopt it.
     Begin,
 }

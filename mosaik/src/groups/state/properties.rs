@@ -31,7 +31,7 @@ fn sending() -> impl Strategy<Value = Sending> {
     ]
 }
 
-fn item_of(sending: &Sending, due: u64) -> Item {
+fn item_of(sending: &Sending, due: u64) -> LogPayload {
     let numbered = |session, first: u64, count, lowest| {
         let mut builder = RunBuilder::new(session, first, lowest);
         for number in first..first + count {
@@ -46,7 +46,7 @@ fn item_of(sending: &Sending, due: u64) -> Item {
         Sending::Due { count } => numbered(SESSION, due, count, 1),
         Sending::Stranger => numbered(SessionId(1), 1, 2, 1),
     };
-    Item::of_runs(due, &[run])
+    LogPayload::of_runs(due, &[run])
 }
 
 fn numbers(replica: &Replica) -> Vec<u32> {
@@ -67,7 +67,7 @@ proptest! {
             let item = item_of(sending, due);
             commands += u64::from(item.commands());
             for outcome in apply(&mut replica, &item) {
-                let new = matches!(outcome.kind, OutcomeKind::Answered(_));
+                let new = matches!(outcome.kind, ApplyOutcomeKind::Answered(_));
                 prop_assert!(!new || outcome.sequence >= due);
                 prop_assert!(outcome.index.0 <= commands);
             }

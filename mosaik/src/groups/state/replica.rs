@@ -3,9 +3,9 @@
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use super::{
-    Control, Frozen, Item, RestoreError, Run, Runs, SessionId,
-    item::Content,
-    outcome::{Answer, Outcome, OutcomeKind, Step},
+    Control, FrozenReplica, LogPayload, RestoreError, Run, Runs, SessionId,
+    item::DecodedPayload,
+    outcome::{ApplyOutcome, ApplyOutcomeKind, MachineResponse, Step},
     session::{ClientSessionState, OpenSessionOutcome},
     snapshot::{self, ReplicaStatus},
     start::{StartPart, StartState, StartStateAssembler},
@@ -13,7 +13,7 @@ use super::{
 use crate::{
     groups::{
         index::{Cursor, Index, Term},
-        machine::{ApplyContext, ErasedMachine, FrozenMachine, Panicked},
+        machine::{ApplyContext, ErasedMachine, FrozenMachine, MachinePanic},
         member::IncarnationId,
     },
     id::{Digest, GroupId, NetworkId, PeerId},
@@ -36,7 +36,7 @@ pub(crate) struct Replica {
     /// The panic messages of the commands to skip, back to the last snapshot.
     panics: BTreeMap<Index, Box<str>>,
     listening: Option<SessionId>,
-    checkpoint: Option<Frozen>,
+    checkpoint: Option<FrozenReplica>,
     /// The index of the last call that was undecodable or panicked.
     refused: Index,
     /// The last command whose effects readers see; `None` if they may still see another state.
@@ -86,13 +86,18 @@ impl Replica {
 
     /// Applies the next log entry, and adds the outcomes of its calls to `out`. Readers see it
     /// after the next [`Replica::publish`], which may cover many entries.
-    pub(crate) fn apply(&mut self, term: Term, item: &Item, out: &mut Vec<Outcome>) -> Step {
+    pub(crate) fn apply(
+        &mut self,
+        term: Term,
+        item: &LogPayload,
+        out: &mut Vec<ApplyOutcome>,
+    ) -> Step {
         let commands = item.commands();
         let before = self.status.applied;
         self.status.time_us = self.status.time_us.max(item.time_us());
         self.ctx.begin(before, term, commands, self.status.time_us);
         let step = match item.content() {
-            Some(Content::Commands(runs)) => {
+            Some(DecodedPayload::Commands(runs)) => {
                 let earlier = out.len();
                 if let Err(panicked) = self.apply_runs(runs, out) {
                     out.truncate(earlier);
@@ -100,11 +105,11 @@ impl Replica {
                 }
                 Step::Done
             }
-            Some(Content::Control(control)) => {
+            Some(DecodedPayload::Control(control)) => {
                 self.control(control, out);
                 Step::Done
             }
-            Some(Content::Start(part)) => self.take_start(part),
+            Some(DecodedPayload::Start(part)) => self.take_start(part),
             None => Step::Done,
         };
         if commands > 0 {
@@ -121,7 +126,11 @@ impl Replica {
         }
     }
 
-    fn apply_runs(&mut self, runs: Runs<'_>, out: &mut Vec<Outcome>) -> Result<(), Panicked> {
+    fn apply_runs(
+        &mut self,
+        runs: Runs<'_>,
+        out: &mut Vec<ApplyOutcome>,
+    ) -> Result<(), MachinePanic> {
         let closed = self.status.dissolved || self.status.yielded_to.is_some();
         for run in runs {
             if closed {
@@ -135,14 +144,19 @@ impl Replica {
 
     /// Applies a run. Its sequence numbers are consecutive, so any duplicates precede the new
     /// calls.
-    fn apply_run(&mut self, run: Run<'_>, out: &mut Vec<Outcome>) -> Result<(), Panicked> {
+    fn apply_run(&mut self, run: Run<'_>, out: &mut Vec<ApplyOutcome>) -> Result<(), MachinePanic> {
         let heard = self.is_heard(run.session);
         let Self { machine, status: ReplicaStatus { sessions, .. }, panics, ctx, refused, .. } =
             self;
         let Run { session: id, first, lowest_unanswered, mut calls } = run;
         let Some(session) = sessions.open.get_mut(&id) else {
             if heard {
-                out.push(Outcome::new(id, first, Index::zero(), OutcomeKind::UnknownSession));
+                out.push(ApplyOutcome::new(
+                    id,
+                    first,
+                    Index::zero(),
+                    ApplyOutcomeKind::UnknownSession,
+                ));
             }
             ctx.skip(calls.count_commands());
             return Ok(());
@@ -152,8 +166,8 @@ impl Replica {
         let due = session.next();
         if first > due {
             if heard {
-                let gap = OutcomeKind::Gap { expected: due };
-                out.push(Outcome::new(id, first, Index::zero(), gap));
+                let gap = ApplyOutcomeKind::Gap { expected: due };
+                out.push(ApplyOutcome::new(id, first, Index::zero(), gap));
             }
             ctx.skip(calls.count_commands());
             return Ok(());
@@ -162,19 +176,19 @@ impl Replica {
             let Some(call) = calls.next() else { break };
             if heard {
                 let (index, kind) = session.repeat(sequence);
-                out.push(Outcome::new(id, sequence, index, kind));
+                out.push(ApplyOutcome::new(id, sequence, index, kind));
             }
             ctx.skip(call.count_left());
         }
 
         ctx.set_caller(session.peer);
-        let mut keep = |index, answer: Answer| {
-            if matches!(answer, Answer::Undecodable | Answer::Panicked(_)) {
+        let mut keep = |index, answer: MachineResponse| {
+            if matches!(answer, MachineResponse::Undecodable | MachineResponse::Panicked(_)) {
                 *refused = index;
             }
             if heard {
-                let kind = OutcomeKind::Answered(answer.clone());
-                out.push(Outcome::new(id, session.next(), index, kind));
+                let kind = ApplyOutcomeKind::Answered(answer.clone());
+                out.push(ApplyOutcome::new(id, session.next(), index, kind));
             }
             session.keep(index, answer);
         };
@@ -184,7 +198,7 @@ impl Replica {
         while let Some(call) = calls.split_first() {
             let commands = call.count_commands();
             if let Some((_, message)) = panics.range(ctx.index()..ctx.index() + commands).next() {
-                keep(ctx.index(), Answer::Panicked(message.clone()));
+                keep(ctx.index(), MachineResponse::Panicked(message.clone()));
                 ctx.skip(commands);
             } else {
                 machine.apply(call, ctx, &mut keep)?;
@@ -194,10 +208,15 @@ impl Replica {
     }
 
     /// Refuses the calls of a run, because the incarnation has yielded or dissolved.
-    fn close(&mut self, run: Run<'_>, out: &mut Vec<Outcome>) {
+    fn close(&mut self, run: Run<'_>, out: &mut Vec<ApplyOutcome>) {
         if self.is_heard(run.session) {
             for (sequence, _) in (run.first..).zip(run.calls) {
-                out.push(Outcome::new(run.session, sequence, Index::zero(), OutcomeKind::Closed));
+                out.push(ApplyOutcome::new(
+                    run.session,
+                    sequence,
+                    Index::zero(),
+                    ApplyOutcomeKind::Closed,
+                ));
             }
         }
     }
@@ -206,21 +225,21 @@ impl Replica {
         self.listening.is_none_or(|listening| listening == session)
     }
 
-    fn control(&mut self, control: Control, out: &mut Vec<Outcome>) {
+    fn control(&mut self, control: Control, out: &mut Vec<ApplyOutcome>) {
         let now = self.status.applied.index();
         match control {
             Control::OpenSession { session, peer } => {
                 let kind = match self.status.sessions.open(session, peer, now) {
                     OpenSessionOutcome::Open { ended } => {
                         self.tell_ended(ended, now, out);
-                        OutcomeKind::Opened
+                        ApplyOutcomeKind::Opened
                     }
-                    OpenSessionOutcome::Ended => OutcomeKind::UnknownSession,
+                    OpenSessionOutcome::Ended => ApplyOutcomeKind::UnknownSession,
                     // Another peer used this id, which does not affect the session's owner.
                     OpenSessionOutcome::Foreign => return,
                 };
                 if self.is_heard(session) {
-                    out.push(Outcome::new(session, 0, now, kind));
+                    out.push(ApplyOutcome::new(session, 0, now, kind));
                 }
             }
             Control::EndSessions { peer } => {
@@ -242,9 +261,9 @@ impl Replica {
         }
     }
 
-    fn tell_ended(&self, ended: Vec<SessionId>, now: Index, out: &mut Vec<Outcome>) {
+    fn tell_ended(&self, ended: Vec<SessionId>, now: Index, out: &mut Vec<ApplyOutcome>) {
         for session in ended.into_iter().filter(|session| self.is_heard(*session)) {
-            out.push(Outcome::new(session, 0, now, OutcomeKind::UnknownSession));
+            out.push(ApplyOutcome::new(session, 0, now, ApplyOutcomeKind::UnknownSession));
         }
     }
 
@@ -296,11 +315,11 @@ impl Replica {
     /// After an error the replica is unusable.
     pub(crate) fn rebuild(
         &mut self,
-        mut panicked: Panicked,
+        mut panicked: MachinePanic,
         snapshot: Option<&[u8]>,
-        items: &[(Term, Item)],
-        out: &mut Vec<Outcome>,
-    ) -> Result<Vec<Panicked>, RestoreError> {
+        items: &[(Term, LogPayload)],
+        out: &mut Vec<ApplyOutcome>,
+    ) -> Result<Vec<MachinePanic>, RestoreError> {
         let ((term, last), earlier) = items.split_last().ok_or(RestoreError::Malformed)?;
         let mut skipped = Vec::new();
         loop {
@@ -321,7 +340,7 @@ impl Replica {
     fn replay(
         &mut self,
         snapshot: Option<&[u8]>,
-        items: &[(Term, Item)],
+        items: &[(Term, LogPayload)],
     ) -> Result<(), RestoreError> {
         let mut repeated = Vec::new();
         match snapshot {
@@ -332,7 +351,7 @@ impl Replica {
         for (term, item) in items {
             // A checkpoint would publish an old state.
             if item.is_control()
-                && matches!(item.content(), Some(Content::Control(Control::Checkpoint)))
+                && matches!(item.content(), Some(DecodedPayload::Control(Control::Checkpoint)))
             {
                 self.status.time_us = self.status.time_us.max(item.time_us());
                 continue;
@@ -352,7 +371,7 @@ impl Replica {
     pub(crate) fn restore(
         &mut self,
         bytes: &[u8],
-        out: &mut Vec<Outcome>,
+        out: &mut Vec<ApplyOutcome>,
     ) -> Result<(), RestoreError> {
         let (status, machine) = snapshot::split(bytes)?;
         self.machine.restore(machine, status.applied.index())?;
@@ -379,26 +398,26 @@ impl Replica {
     }
 
     /// Adds the kept outcomes of a session's calls to `out`.
-    pub(crate) fn recall(&self, id: SessionId, out: &mut Vec<Outcome>) {
+    pub(crate) fn recall(&self, id: SessionId, out: &mut Vec<ApplyOutcome>) {
         let Some(session) = self.status.sessions.open.get(&id) else { return };
         if session.lowest > 1 {
             // Earlier calls were processed, but their responses are no longer kept.
             let last = session.lowest - 1;
-            out.push(Outcome::new(id, last, Index::zero(), OutcomeKind::Forgotten));
+            out.push(ApplyOutcome::new(id, last, Index::zero(), ApplyOutcomeKind::Forgotten));
         }
         for (sequence, kept) in (session.lowest..).zip(&session.kept) {
-            let kind = OutcomeKind::Repeated(kept.answer.clone());
-            out.push(Outcome::new(id, sequence, kept.index, kind));
+            let kind = ApplyOutcomeKind::Repeated(kept.answer.clone());
+            out.push(ApplyOutcome::new(id, sequence, kept.index, kind));
         }
     }
 
     /// Returns a cheap copy of the last published state.
-    pub(crate) fn freeze(&self) -> Frozen {
-        Frozen { status: self.status.clone(), machine: self.machine.freeze() }
+    pub(crate) fn freeze(&self) -> FrozenReplica {
+        FrozenReplica { status: self.status.clone(), machine: self.machine.freeze() }
     }
 
     /// The state at the last checkpoint, if it has not been taken yet.
-    pub(crate) fn take_checkpoint(&mut self) -> Option<Frozen> {
+    pub(crate) fn take_checkpoint(&mut self) -> Option<FrozenReplica> {
         self.checkpoint.take()
     }
 

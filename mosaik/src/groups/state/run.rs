@@ -110,19 +110,19 @@ pub(crate) struct Run<'a> {
     pub(crate) session: SessionId,
     pub(crate) first: u64,
     pub(crate) lowest_unanswered: u64,
-    pub(crate) calls: Calls<'a>,
+    pub(crate) calls: CallsReader<'a>,
 }
 
 /// An iterator over the calls of a run.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Calls<'a> {
+pub(crate) struct CallsReader<'a> {
     rest: &'a [u8],
     left: u32,
 }
 
 /// An iterator over the commands of one call.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Call<'a> {
+pub(crate) struct CallReader<'a> {
     rest: &'a [u8],
     left: u32,
 }
@@ -168,7 +168,7 @@ impl<'a> Runs<'a> {
             session: SessionId(u64::from_le_bytes(*session)),
             first: u64::from_le_bytes(*first),
             lowest_unanswered: u64::from_le_bytes(*lowest),
-            calls: Calls { rest, left: u32::from_le_bytes(*calls) },
+            calls: CallsReader { rest, left: u32::from_le_bytes(*calls) },
         })
     }
 }
@@ -185,7 +185,7 @@ impl<'a> Iterator for Runs<'a> {
     }
 }
 
-impl Calls<'_> {
+impl CallsReader<'_> {
     /// Returns the number of commands in the remaining calls.
     pub(crate) fn count_commands(&self) -> u32 {
         self.fold(0, |sum: u32, call| sum.saturating_add(call.left))
@@ -198,16 +198,16 @@ impl Calls<'_> {
     }
 }
 
-impl<'a> Iterator for Calls<'a> {
-    type Item = Call<'a>;
+impl<'a> Iterator for CallsReader<'a> {
+    type Item = CallReader<'a>;
 
     #[inline]
-    fn next(&mut self) -> Option<Call<'a>> {
+    fn next(&mut self) -> Option<CallReader<'a>> {
         if self.left == 0 {
             return None;
         }
         let (commands, rest) = varint::take_u32(self.rest).ok()?;
-        let call = Call { rest, left: commands };
+        let call = CallReader { rest, left: commands };
         let mut end = call;
         for _ in 0..commands {
             end.next()?;
@@ -218,7 +218,7 @@ impl<'a> Iterator for Calls<'a> {
     }
 }
 
-impl Call<'_> {
+impl CallReader<'_> {
     /// Returns the number of remaining commands.
     pub(crate) fn count_left(&self) -> u32 {
         self.left
@@ -230,7 +230,7 @@ impl Call<'_> {
     }
 }
 
-impl<'a> Iterator for Call<'a> {
+impl<'a> Iterator for CallReader<'a> {
     type Item = &'a [u8];
 
     #[inline]

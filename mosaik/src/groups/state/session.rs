@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
 
-use super::outcome::{Answer, OutcomeKind};
+use super::outcome::{ApplyOutcomeKind, MachineResponse};
 use crate::{
     groups::{index::Index, machine::Reply},
     id::PeerId,
@@ -42,14 +42,14 @@ pub(super) struct ClientSessionState {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct CachedResponse {
     pub(super) index: Index,
-    pub(super) answer: Answer,
+    pub(super) answer: MachineResponse,
 }
 
 impl CachedResponse {
     pub(super) fn without_reply(&self) -> Self {
         let answer = match &self.answer {
-            Answer::Applied(_) => Answer::Applied(Reply::new(&[])),
-            Answer::Panicked(_) => Answer::Panicked(Box::default()),
+            MachineResponse::Applied(_) => MachineResponse::Applied(Reply::new(&[])),
+            MachineResponse::Panicked(_) => MachineResponse::Panicked(Box::default()),
             other => other.clone(),
         };
         Self { index: self.index, answer }
@@ -57,7 +57,7 @@ impl CachedResponse {
 
     fn len(&self) -> usize {
         match &self.answer {
-            Answer::Applied(reply) => reply.as_bytes().len(),
+            MachineResponse::Applied(reply) => reply.as_bytes().len(),
             _ => 0,
         }
     }
@@ -74,7 +74,7 @@ impl ClientSessionState {
     }
 
     /// Stores the response to the next call, and drops the oldest responses beyond the limits.
-    pub(super) fn keep(&mut self, index: Index, answer: Answer) {
+    pub(super) fn keep(&mut self, index: Index, answer: MachineResponse) {
         let kept = CachedResponse { index, answer };
         self.bytes += kept.len();
         self.kept.push_back(kept);
@@ -98,11 +98,11 @@ impl ClientSessionState {
     }
 
     /// Returns the outcome of a duplicate call.
-    pub(super) fn repeat(&self, sequence: u64) -> (Index, OutcomeKind) {
+    pub(super) fn repeat(&self, sequence: u64) -> (Index, ApplyOutcomeKind) {
         let kept = sequence.checked_sub(self.lowest);
         match kept.and_then(|place| self.kept.get(usize::try_from(place).ok()?)) {
-            Some(kept) => (kept.index, OutcomeKind::Repeated(kept.answer.clone())),
-            None => (Index::zero(), OutcomeKind::Forgotten),
+            Some(kept) => (kept.index, ApplyOutcomeKind::Repeated(kept.answer.clone())),
+            None => (Index::zero(), ApplyOutcomeKind::Forgotten),
         }
     }
 }
@@ -177,8 +177,8 @@ mod tests {
         iroh::SecretKey::from_bytes(&[seed; 32]).public()
     }
 
-    fn reply(bytes: usize) -> Answer {
-        Answer::Applied(Reply::new(&vec![0; bytes]))
+    fn reply(bytes: usize) -> MachineResponse {
+        MachineResponse::Applied(Reply::new(&vec![0; bytes]))
     }
 
     #[test]
@@ -187,8 +187,8 @@ mod tests {
         (1..=5_u64).for_each(|n| session.keep(Index(n * 10), reply(n as usize)));
         session.release(3);
         assert_eq!((session.lowest, session.next(), session.bytes), (3, 6, 12));
-        assert_eq!(session.repeat(3), (Index(30), OutcomeKind::Repeated(reply(3))));
-        assert_eq!(session.repeat(2), (Index::zero(), OutcomeKind::Forgotten));
+        assert_eq!(session.repeat(3), (Index(30), ApplyOutcomeKind::Repeated(reply(3))));
+        assert_eq!(session.repeat(2), (Index::zero(), ApplyOutcomeKind::Forgotten));
         // More than there is to release.
         session.release(u64::MAX);
         assert_eq!((session.lowest, session.next(), session.bytes), (6, 6, 0));

@@ -131,12 +131,12 @@ impl ReplicaStatus {
 
 /// A replica's state at one moment. It is made cheaply; encoding it may take long, and is done on
 /// another thread.
-pub(crate) struct Frozen {
+pub(crate) struct FrozenReplica {
     pub(super) status: ReplicaStatus,
     pub(super) machine: Box<dyn FrozenMachine>,
 }
 
-impl Frozen {
+impl FrozenReplica {
     /// Returns the position of the last processed command.
     pub(crate) fn applied(&self) -> Cursor {
         self.status.applied
@@ -170,9 +170,9 @@ impl Frozen {
     }
 }
 
-impl fmt::Debug for Frozen {
+impl fmt::Debug for FrozenReplica {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Frozen").field("applied", &self.applied()).finish_non_exhaustive()
+        f.debug_struct("FrozenReplica").field("applied", &self.applied()).finish_non_exhaustive()
     }
 }
 

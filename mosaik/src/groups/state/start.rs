@@ -2,7 +2,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::Item;
+use super::LogPayload;
 use crate::{groups::machine::FrozenMachine, id::Digest, schema::EncodeError};
 
 /// The most bytes of the start state in one log entry; the rest go in further entries.
@@ -34,7 +34,7 @@ impl StartState {
     }
 
     /// Returns the log entries that carry the state; none if it exceeds [`MAX_PARTS`].
-    pub(crate) fn items(&self, time_us: u64) -> impl Iterator<Item = Item> + '_ {
+    pub(crate) fn items(&self, time_us: u64) -> impl Iterator<Item = LogPayload> + '_ {
         let parts = self.bytes.len().div_ceil(PART_BYTES).max(1);
         let parts = u32::try_from(parts).ok().filter(|parts| *parts <= MAX_PARTS).unwrap_or(0);
         (0..parts).map(move |number| {
@@ -46,7 +46,7 @@ impl StartState {
             body.put_u32_le(number);
             body.put_u32_le(parts);
             body.put_slice(part);
-            Item::start(time_us, &body)
+            LogPayload::start(time_us, &body)
         })
     }
 }
@@ -114,7 +114,7 @@ mod tests {
     use crate::{
         groups::{
             index::Term,
-            machine::{ErasedMachine, Hosted},
+            machine::{ErasedMachine, MachineHost},
             state::{
                 Control, Replica, Step,
                 fuzzing::{Journal, Line, SESSION, peer, run},
@@ -124,7 +124,7 @@ mod tests {
     };
 
     fn begun_with(start: &Journal) -> Replica {
-        Replica::new(Box::new(Hosted::new(start.clone())), GroupId::zero(), NetworkId::zero())
+        Replica::new(Box::new(MachineHost::new(start.clone())), GroupId::zero(), NetworkId::zero())
     }
 
     fn journal(lines: u32) -> Journal {
@@ -133,12 +133,12 @@ mod tests {
         Journal { lines, counts, batches: 0 }
     }
 
-    fn start(journal: &Journal) -> Vec<Item> {
-        StartState::of(&*Hosted::new(journal.clone()).freeze()).unwrap().items(5).collect()
+    fn start(journal: &Journal) -> Vec<LogPayload> {
+        StartState::of(&*MachineHost::new(journal.clone()).freeze()).unwrap().items(5).collect()
     }
 
     /// Applies `items`; returns for each complete start state if it differed from the replica's.
-    fn apply(replica: &mut Replica, items: &[Item]) -> Vec<bool> {
+    fn apply(replica: &mut Replica, items: &[LogPayload]) -> Vec<bool> {
         let mut begun = Vec::new();
         for item in items {
             if replica.apply(Term(1), item, &mut Vec::new()) == Step::Begin {
@@ -193,12 +193,12 @@ mod tests {
     fn the_state_is_settled_once_commands_may_come() {
         let mut replica = begun_with(&journal(1));
         let open = [
-            Item::control(1, &Control::Open),
-            Item::control(2, &Control::OpenSession { session: SESSION, peer: peer() }),
+            LogPayload::control(1, &Control::Open),
+            LogPayload::control(2, &Control::OpenSession { session: SESSION, peer: peer() }),
         ];
         apply(&mut replica, &open);
         assert!(apply(&mut replica, &start(&journal(2))).is_empty());
-        apply(&mut replica, &[Item::of_runs(3, &[run(1, &[&[Line::Write(9)]])])]);
+        apply(&mut replica, &[LogPayload::of_runs(3, &[run(1, &[&[Line::Write(9)]])])]);
         let before = replica.freeze().digest();
         assert!(apply(&mut replica, &start(&journal(2))).is_empty());
         assert_eq!(replica.freeze().digest(), before);

@@ -9,7 +9,7 @@ use crate::{
     fuzzing::Mutator,
     groups::{
         index::{Cursor, Index, Term},
-        machine::{Hosted, Reply},
+        machine::{MachineHost, Reply},
         member::IncarnationId,
         tests::seen::Seen,
     },
@@ -21,23 +21,23 @@ pub(super) const WRITE: fn(u32) -> Line = Line::Write;
 pub(super) fn opened() -> Replica {
     let mut replica = replica();
     let open = Control::OpenSession { session: SESSION, peer: peer() };
-    assert_eq!(control(&mut replica, open)[0].kind, OutcomeKind::Opened);
+    assert_eq!(control(&mut replica, open)[0].kind, ApplyOutcomeKind::Opened);
     replica
 }
 
-pub(super) fn apply(replica: &mut Replica, item: &Item) -> Vec<Outcome> {
+pub(super) fn apply(replica: &mut Replica, item: &LogPayload) -> Vec<ApplyOutcome> {
     let mut out = Vec::new();
     assert_eq!(replica.apply(Term(1), item, &mut out), Step::Done);
     replica.publish();
     out
 }
 
-fn control(replica: &mut Replica, control: Control) -> Vec<Outcome> {
-    apply(replica, &Item::control(0, &control))
+fn control(replica: &mut Replica, control: Control) -> Vec<ApplyOutcome> {
+    apply(replica, &LogPayload::control(0, &control))
 }
 
-fn calls(replica: &mut Replica, first: u64, calls: &[&[Line]]) -> Vec<Outcome> {
-    apply(replica, &Item::of_runs(0, &[run(first, calls)]))
+fn calls(replica: &mut Replica, first: u64, calls: &[&[Line]]) -> Vec<ApplyOutcome> {
+    apply(replica, &LogPayload::of_runs(0, &[run(first, calls)]))
 }
 
 fn journal(replica: &Replica) -> Journal {
@@ -49,9 +49,9 @@ pub(super) fn lines(replica: &Replica) -> Vec<(u64, u32)> {
     journal(replica).lines
 }
 
-fn answered(outcome: &Outcome) -> (u64, Index, u64) {
-    let (OutcomeKind::Answered(Answer::Applied(reply))
-    | OutcomeKind::Repeated(Answer::Applied(reply))) = &outcome.kind
+fn answered(outcome: &ApplyOutcome) -> (u64, Index, u64) {
+    let (ApplyOutcomeKind::Answered(MachineResponse::Applied(reply))
+    | ApplyOutcomeKind::Repeated(MachineResponse::Applied(reply))) = &outcome.kind
     else {
         panic!("{outcome:?}")
     };
@@ -62,22 +62,22 @@ fn answered(outcome: &Outcome) -> (u64, Index, u64) {
 fn items_say_what_they_were_made_of() {
     for item in items() {
         match item.content().unwrap() {
-            Content::Control(control) => {
+            DecodedPayload::Control(control) => {
                 assert!(item.is_control());
-                assert_eq!(Item::control(item.time_us(), &control), item);
+                assert_eq!(LogPayload::control(item.time_us(), &control), item);
                 assert_eq!(item.commands(), 0);
             }
-            Content::Commands(runs) => {
+            DecodedPayload::Commands(runs) => {
                 assert!(!item.is_control());
                 let read: Vec<Vec<usize>> =
                     runs.map(|run| run.calls.map(Iterator::count).collect()).collect();
                 assert_eq!(read, [vec![1, 2], vec![1]]);
                 assert_eq!((item.commands(), item.time_us()), (4, 3));
             }
-            Content::Start(part) => panic!("{part:?}"),
+            DecodedPayload::Start(part) => panic!("{part:?}"),
         }
     }
-    let nothing = Item::of_runs(1, &[run(1, &[])]);
+    let nothing = LogPayload::of_runs(1, &[run(1, &[])]);
     assert_eq!((nothing.commands(), nothing.content().is_some()), (0, true));
 }
 
@@ -88,11 +88,14 @@ fn a_call_is_answered_once_and_repeated_from_then_on() {
     assert_eq!(out.iter().map(answered).collect::<Vec<_>>(), [(1, Index(1), 1), (2, Index(2), 2)]);
     // The second again, and one more.
     let out = calls(&mut replica, 2, &[&[WRITE(6)], &[WRITE(7)]]);
-    assert_eq!(out[0].kind, OutcomeKind::Repeated(Answer::Applied(Reply::new(&[2]))));
+    assert_eq!(out[0].kind, ApplyOutcomeKind::Repeated(MachineResponse::Applied(Reply::new(&[2]))));
     assert_eq!(out.iter().map(answered).collect::<Vec<_>>(), [(2, Index(2), 2), (3, Index(4), 3)]);
     // The repetition has consumed an index, and so do those that come too early.
     let out = calls(&mut replica, 5, &[&[WRITE(9)], &[WRITE(10)]]);
-    assert_eq!(out, [Outcome::new(SESSION, 5, Index(0), OutcomeKind::Gap { expected: 4 })]);
+    assert_eq!(
+        out,
+        [ApplyOutcome::new(SESSION, 5, Index(0), ApplyOutcomeKind::Gap { expected: 4 })]
+    );
     assert_eq!(replica.applied(), Cursor(Term(1), Index(6)));
     assert_eq!(lines(&replica), [(1, 5), (2, 6), (4, 7)]);
     let session = replica.session(SESSION).unwrap();
@@ -105,13 +108,13 @@ fn what_the_caller_has_is_dropped() {
     calls(&mut replica, 1, &[&[WRITE(5)], &[WRITE(6)], &[WRITE(7)]]);
     let mut later = RunBuilder::new(SESSION, 4, 3);
     later.push(&fuzzing::line(WRITE(8)));
-    apply(&mut replica, &Item::of_runs(0, &[later.finish()]));
+    apply(&mut replica, &LogPayload::of_runs(0, &[later.finish()]));
     let out = calls(&mut replica, 2, &[&[WRITE(6)], &[WRITE(7)]]);
-    assert_eq!(out[0].kind, OutcomeKind::Forgotten);
+    assert_eq!(out[0].kind, ApplyOutcomeKind::Forgotten);
     assert_eq!(answered(&out[1]), (3, Index(3), 3));
     let mut recalled = Vec::new();
     replica.recall(SESSION, &mut recalled);
-    assert_eq!((recalled[0].sequence, &recalled[0].kind), (2, &OutcomeKind::Forgotten));
+    assert_eq!((recalled[0].sequence, &recalled[0].kind), (2, &ApplyOutcomeKind::Forgotten));
     assert_eq!(recalled[1..].iter().map(answered).map(|a| a.0).collect::<Vec<_>>(), [3, 4]);
 }
 
@@ -119,14 +122,14 @@ fn what_the_caller_has_is_dropped() {
 fn a_session_is_opened_by_an_item_and_never_by_a_command() {
     let mut replica = replica();
     let out = calls(&mut replica, 1, &[&[WRITE(5)], &[WRITE(6)]]);
-    assert_eq!(out, [Outcome::new(SESSION, 1, Index(0), OutcomeKind::UnknownSession)]);
+    assert_eq!(out, [ApplyOutcome::new(SESSION, 1, Index(0), ApplyOutcomeKind::UnknownSession)]);
     control(&mut replica, Control::OpenSession { session: SESSION, peer: peer() });
     calls(&mut replica, 1, &[&[WRITE(5)]]);
     assert_eq!(lines(&replica), [(3, 5)]);
     let out = control(&mut replica, Control::EndSessions { peer: peer() });
-    assert_eq!(out, [Outcome::new(SESSION, 0, Index(3), OutcomeKind::UnknownSession)]);
+    assert_eq!(out, [ApplyOutcome::new(SESSION, 0, Index(3), ApplyOutcomeKind::UnknownSession)]);
     let out = control(&mut replica, Control::OpenSession { session: SESSION, peer: peer() });
-    assert_eq!(out[0].kind, OutcomeKind::UnknownSession);
+    assert_eq!(out[0].kind, ApplyOutcomeKind::UnknownSession);
     calls(&mut replica, 1, &[&[WRITE(5)]]);
     assert_eq!(lines(&replica), [(3, 5)]);
     assert_eq!((replica.index(), replica.sessions().count()), (Index(4), 0));
@@ -149,7 +152,9 @@ fn only_the_session_that_is_listened_to_is_told_of() {
 fn commands_of_one_call_have_one_number_and_as_many_indices() {
     let mut replica = opened();
     let out = calls(&mut replica, 1, &[&[WRITE(1), WRITE(2), WRITE(3)], &[WRITE(4)]]);
-    let OutcomeKind::Answered(Answer::Applied(reply)) = &out[0].kind else { panic!("{out:?}") };
+    let ApplyOutcomeKind::Answered(MachineResponse::Applied(reply)) = &out[0].kind else {
+        panic!("{out:?}")
+    };
     assert_eq!(reply.decode_many::<u64>(3).unwrap(), [1, 2, 3]);
     assert_eq!(answered(&out[1]), (2, Index(4), 4));
     assert_eq!((journal(&replica).batches, replica.index()), (1, Index(4)));
@@ -161,13 +166,13 @@ fn what_is_no_command_consumes_number_and_index() {
     let mut builder = RunBuilder::new(SESSION, 1, 1);
     builder.push(&[99]);
     builder.push(&fuzzing::line(WRITE(1)));
-    let out = apply(&mut replica, &Item::of_runs(0, &[builder.finish()]));
-    assert_eq!(out[0].kind, OutcomeKind::Answered(Answer::Undecodable));
+    let out = apply(&mut replica, &LogPayload::of_runs(0, &[builder.finish()]));
+    assert_eq!(out[0].kind, ApplyOutcomeKind::Answered(MachineResponse::Undecodable));
     assert_eq!(answered(&out[1]), (2, Index(2), 1));
     // The head promises more than there is.
     let mut damaged = items()[2].0.to_vec();
     damaged[1] = 9;
-    assert!(apply(&mut replica, &Item(damaged.into())).is_empty());
+    assert!(apply(&mut replica, &LogPayload(damaged.into())).is_empty());
     assert_eq!(replica.index(), 11);
 }
 
@@ -181,7 +186,7 @@ fn nothing_is_applied_after_the_end() {
         control(&mut replica, end);
         control(&mut replica, Control::Yield { winner: other });
         let out = calls(&mut replica, 2, &[&[WRITE(2)], &[WRITE(3)]]);
-        assert_eq!((out.len(), &out[1].kind), (2, &OutcomeKind::Closed));
+        assert_eq!((out.len(), &out[1].kind), (2, &ApplyOutcomeKind::Closed));
         assert_eq!((lines(&replica).len(), replica.index()), (1, Index(3)));
         assert_eq!(replica.yielded_to(), Some(other), "the last one counts");
     }
@@ -191,13 +196,17 @@ fn nothing_is_applied_after_the_end() {
 fn the_time_never_goes_back() {
     let mut replica = opened();
     for (given, expected) in [(50, 50), (40, 50), (60, 60)] {
-        apply(&mut replica, &Item::of_runs(given, &[]));
+        apply(&mut replica, &LogPayload::of_runs(given, &[]));
         assert_eq!(replica.time_us(), expected);
     }
 }
 
 /// Applies a log that follows `snapshot`; returns the outcomes and the skipped commands.
-fn feed(replica: &mut Replica, snapshot: Option<&[u8]>, log: &[Item]) -> (Vec<Outcome>, Vec<u64>) {
+fn feed(
+    replica: &mut Replica,
+    snapshot: Option<&[u8]>,
+    log: &[LogPayload],
+) -> (Vec<ApplyOutcome>, Vec<u64>) {
     let log: Vec<_> = log.iter().map(|item| (Term(1), item.clone())).collect();
     let (mut out, mut skipped) = (Vec::new(), Vec::new());
     for (at, (term, item)) in log.iter().enumerate() {
@@ -215,20 +224,23 @@ fn feed(replica: &mut Replica, snapshot: Option<&[u8]>, log: &[Item]) -> (Vec<Ou
 fn calls_that_panic_are_skipped_whole_and_each_call_is_answered_once() {
     let mut replica = replica();
     let log = [
-        Item::control(0, &Control::OpenSession { session: SESSION, peer: peer() }),
-        Item::of_runs(0, &[run(1, &[&[WRITE(1)]])]),
-        Item::control(9, &Control::Checkpoint),
-        Item::of_runs(0, &[run(2, &[&[WRITE(2)], &[WRITE(3), Line::Panic], &[Line::Panic]])]),
-        Item::of_runs(0, &[run(5, &[&[Line::Panic], &[WRITE(4)]])]),
+        LogPayload::control(0, &Control::OpenSession { session: SESSION, peer: peer() }),
+        LogPayload::of_runs(0, &[run(1, &[&[WRITE(1)]])]),
+        LogPayload::control(9, &Control::Checkpoint),
+        LogPayload::of_runs(0, &[run(2, &[&[WRITE(2)], &[WRITE(3), Line::Panic], &[Line::Panic]])]),
+        LogPayload::of_runs(0, &[run(5, &[&[Line::Panic], &[WRITE(4)]])]),
     ];
     let (out, skipped) = feed(&mut replica, None, &log);
     assert_eq!(skipped, [3, 5, 6]);
     assert_eq!((lines(&replica), replica.time_us()), (vec![(1, 1), (2, 2), (7, 4)], 9));
     assert!(out.iter().map(|outcome| outcome.sequence).eq(0..=6));
-    let panicked = Answer::Panicked("as it was told to".into());
-    assert_eq!(out[3], Outcome::new(SESSION, 3, Index(3), OutcomeKind::Answered(panicked.clone())));
+    let panicked = MachineResponse::Panicked("as it was told to".into());
+    assert_eq!(
+        out[3],
+        ApplyOutcome::new(SESSION, 3, Index(3), ApplyOutcomeKind::Answered(panicked.clone()))
+    );
     let again = calls(&mut replica, 4, &[&[Line::Panic]]);
-    assert_eq!(again[0].kind, OutcomeKind::Repeated(panicked));
+    assert_eq!(again[0].kind, ApplyOutcomeKind::Repeated(panicked));
 }
 
 #[test]
@@ -236,7 +248,7 @@ fn a_replica_is_rebuilt_from_a_snapshot_and_the_items_since() {
     let mut replica = opened();
     calls(&mut replica, 1, &[&[WRITE(1)]]);
     let snapshot = replica.freeze().encode().unwrap();
-    let log = [Item::of_runs(0, &[run(2, &[&[WRITE(2), Line::Panic], &[WRITE(3)]])])];
+    let log = [LogPayload::of_runs(0, &[run(2, &[&[WRITE(2), Line::Panic], &[WRITE(3)]])])];
     assert_eq!(feed(&mut replica, Some(&snapshot), &log).1, [2]);
     assert_eq!(lines(&replica), [(1, 1), (4, 3)]);
 }
@@ -247,7 +259,8 @@ fn a_panic_at_a_command_that_was_answered_ends_the_rebuild() {
     let snapshot = replica.freeze().encode().unwrap();
     calls(&mut replica, 1, &[&[WRITE(1)]]);
     // The first command behaves differently the second time.
-    let log = [1, 2].map(|first| (Term(1), Item::of_runs(0, &[run(first, &[&[Line::Panic]])])));
+    let log =
+        [1, 2].map(|first| (Term(1), LogPayload::of_runs(0, &[run(first, &[&[Line::Panic]])])));
     let Step::Rebuild(panicked) = replica.apply(Term(1), &log[1].1, &mut Vec::new()) else {
         panic!("the command panics")
     };
@@ -304,17 +317,17 @@ fn no_mutated_input_makes_a_decoder_panic() {
 #[test]
 #[ignore = "a figure"]
 fn a_million_commands() {
-    let machine = Box::new(Hosted::new(crate::groups::machine::NoOp));
+    let machine = Box::new(MachineHost::new(crate::groups::machine::NoOp));
     let mut replica = Replica::new(machine, GroupId::zero(), NetworkId::zero());
     control(&mut replica, Control::OpenSession { session: SESSION, peer: peer() });
     for a_run in [1, 16, 256] {
         let due = replica.session(SESSION).unwrap().next;
-        let items: Vec<Item> = (0..1_000_000 / a_run)
+        let items: Vec<LogPayload> = (0..1_000_000 / a_run)
             .map(|number| {
                 let first = due + number * a_run;
                 let mut builder = RunBuilder::new(SESSION, first, first);
                 (0..a_run).for_each(|_| builder.push(&[]));
-                Item::of_runs(number, &[builder.finish()])
+                LogPayload::of_runs(number, &[builder.finish()])
             })
             .collect();
         let mut out = Vec::new();
@@ -331,15 +344,15 @@ fn a_million_commands() {
 fn an_answer_in_another_order_is_no_other_state() {
     let mut digests = Vec::new();
     for _ in 0..4 {
-        let machine = Box::new(Hosted::new(Seen::default()));
+        let machine = Box::new(MachineHost::new(Seen::default()));
         let mut replica = Replica::new(machine, GroupId::zero(), NetworkId::zero());
         control(&mut replica, Control::OpenSession { session: SESSION, peer: peer() });
         let mut run = RunBuilder::new(SESSION, 1, 1);
         for number in 0..10_u64 {
             run.push(&crate::schema::encode(&number).unwrap());
         }
-        let answers = apply(&mut replica, &Item::of_runs(0, &[run.finish()]));
-        assert!(answers.iter().all(|it| matches!(it.kind, OutcomeKind::Answered(_))));
+        let answers = apply(&mut replica, &LogPayload::of_runs(0, &[run.finish()]));
+        assert!(answers.iter().all(|it| matches!(it.kind, ApplyOutcomeKind::Answered(_))));
         digests.push(replica.freeze().digest().unwrap());
     }
     digests.dedup();

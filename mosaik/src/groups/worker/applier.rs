@@ -7,14 +7,17 @@ use tokio::sync::{mpsc, watch};
 
 use crate::{
     groups::{
-        calls::{Calls, Settled, Told, Waiter},
+        calls::{CallNotifications, CallOutcome, CallTable, Waiter},
         event::GroupEvent,
-        group::Core,
+        group::MemberState,
         index::{Index, Term},
-        machine::Panicked,
+        machine::MachinePanic,
         member::IncarnationId,
-        raft::{Frozen, Replicated, StateError},
-        state::{self, Answer, Item, Outcome, OutcomeKind, Replica, SessionId, Step},
+        raft::{ReplicatedState, SnapshotSource, StateError},
+        state::{
+            self, ApplyOutcome, ApplyOutcomeKind, LogPayload, MachineResponse, Replica, SessionId,
+            Step,
+        },
         worker::messages::CheckpointId,
     },
     id::{Digest, PeerId},
@@ -34,17 +37,17 @@ pub(super) struct IncarnationFlags {
 }
 
 /// A state that was reached at a checkpoint.
-pub(super) type Checkpoint = (CheckpointId, Box<state::Frozen>);
+pub(super) type Checkpoint = (CheckpointId, Box<state::FrozenReplica>);
 
 /// Applies committed log entries to the replica and reports each result.
 pub(super) struct ReplicaApplier {
     replica: Replica,
-    core: Arc<Core>,
+    core: Arc<MemberState>,
     random: Random,
     /// The client session of this node's calls.
     session: SessionId,
     outlets: ReplicaApplierChannels,
-    out: Vec<Outcome>,
+    out: Vec<ApplyOutcome>,
 }
 
 /// The channels on which the applier reports to the worker.
@@ -61,7 +64,7 @@ impl ReplicaApplier {
     /// `replica` has applied nothing yet.
     pub(super) fn new(
         mut replica: Replica,
-        core: Arc<Core>,
+        core: Arc<MemberState>,
         random: Random,
         outlets: ReplicaApplierChannels,
     ) -> Self {
@@ -102,8 +105,9 @@ impl ReplicaApplier {
             return;
         }
         let session = self.session;
-        let opened =
-            |outcome: &Outcome| outcome.session == session && outcome.kind == OutcomeKind::Opened;
+        let opened = |outcome: &ApplyOutcome| {
+            outcome.session == session && outcome.kind == ApplyOutcomeKind::Opened
+        };
         if self.out.iter().any(opened) && self.core.queue().session() != Some(session) {
             self.core.queue().open(session);
         }
@@ -112,7 +116,7 @@ impl ReplicaApplier {
         let lost = self.core.queue().settle(|calls, told| {
             let mut lost = None;
             for outcome in outcomes {
-                if outcome.kind == OutcomeKind::UnknownSession {
+                if outcome.kind == ApplyOutcomeKind::UnknownSession {
                     lost = Some(lost.unwrap_or(0) + calls.lose(told));
                 } else if lost.is_none() {
                     settle(calls, outcome, last, told);
@@ -142,28 +146,35 @@ impl ReplicaApplier {
 }
 
 /// Applies an outcome to this node's calls. `last` is the index of the last applied command.
-fn settle(calls: &mut Calls<Waiter>, outcome: Outcome, last: Index, told: &mut Told<Waiter>) {
-    let Outcome { sequence, index, kind, .. } = outcome;
+fn settle(
+    calls: &mut CallTable<Waiter>,
+    outcome: ApplyOutcome,
+    last: Index,
+    told: &mut CallNotifications<Waiter>,
+) {
+    let ApplyOutcome { sequence, index, kind, .. } = outcome;
     let answer = match kind {
-        OutcomeKind::Answered(answer) | OutcomeKind::Repeated(answer) => answer,
-        OutcomeKind::Gap { expected } => return calls.rewind_to(expected),
-        OutcomeKind::Forgotten => {
-            return calls.settle(sequence, Settled::Lagging { index: last }, told);
+        ApplyOutcomeKind::Answered(answer) | ApplyOutcomeKind::Repeated(answer) => answer,
+        ApplyOutcomeKind::Gap { expected } => return calls.rewind_to(expected),
+        ApplyOutcomeKind::Forgotten => {
+            return calls.settle(sequence, CallOutcome::Lagging { index: last }, told);
         }
         // After `Closed` the incarnation has ended, and the calls are sent again in the next.
-        OutcomeKind::Closed | OutcomeKind::Opened | OutcomeKind::UnknownSession => return,
+        ApplyOutcomeKind::Closed | ApplyOutcomeKind::Opened | ApplyOutcomeKind::UnknownSession => {
+            return;
+        }
     };
     let settled = match answer {
-        Answer::Applied(reply) => Settled::Applied { index, reply },
-        Answer::Unencodable => Settled::Undecodable { index },
-        Answer::Undecodable => Settled::Rejected { index },
-        Answer::Panicked(message) => Settled::Panicked { index, message },
+        MachineResponse::Applied(reply) => CallOutcome::Applied { index, reply },
+        MachineResponse::Unencodable => CallOutcome::Undecodable { index },
+        MachineResponse::Undecodable => CallOutcome::Rejected { index },
+        MachineResponse::Panicked(message) => CallOutcome::Panicked { index, message },
     };
     calls.settle(sequence, settled, told);
 }
 
-impl Replicated for ReplicaApplier {
-    fn apply(&mut self, term: Term, item: &Item) -> Step {
+impl ReplicatedState for ReplicaApplier {
+    fn apply(&mut self, term: Term, item: &LogPayload) -> Step {
         let step = self.replica.apply(term, item, &mut self.out);
         if let Some(frozen) = self.replica.take_checkpoint() {
             // If the digest task is still busy, this checkpoint is skipped.
@@ -180,7 +191,7 @@ impl Replicated for ReplicaApplier {
         self.tell();
     }
 
-    fn freeze(&self) -> Box<dyn Frozen> {
+    fn freeze(&self) -> Box<dyn SnapshotSource> {
         #[cfg(any(test, feature = "faults"))]
         if crate::faults::is_present(crate::faults::Fault::ForgetsSessions) {
             return Box::new(ReplicaSnapshotEncoder(self.replica.freeze().without_sessions()));
@@ -205,15 +216,15 @@ impl Replicated for ReplicaApplier {
 
     fn rebuild(
         &mut self,
-        panicked: Panicked,
+        panicked: MachinePanic,
         snapshot: Option<&[u8]>,
-        items: &[(Term, Item)],
+        items: &[(Term, LogPayload)],
     ) -> Result<(), StateError> {
         let rebuilt = self.replica.rebuild(panicked, snapshot, items, &mut self.out);
         let skipped = rebuilt.map_err(|error| StateError(error.to_string()))?;
         self.tell();
         let group = self.core.config().group_id().fmt_short();
-        for Panicked { index, message } in skipped {
+        for MachinePanic { index, message } in skipped {
             tracing::error!(%group, %index, panic = %message, "the state machine panicked; the command is skipped");
             self.core.tell(GroupEvent::Skipped { index });
         }
@@ -241,9 +252,9 @@ impl Replicated for ReplicaApplier {
     }
 }
 
-struct ReplicaSnapshotEncoder(state::Frozen);
+struct ReplicaSnapshotEncoder(state::FrozenReplica);
 
-impl Frozen for ReplicaSnapshotEncoder {
+impl SnapshotSource for ReplicaSnapshotEncoder {
     fn encode(self: Box<Self>) -> Result<Bytes, StateError> {
         self.0.encode().map_err(|error| StateError(error.to_string()))
     }

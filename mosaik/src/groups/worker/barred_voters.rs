@@ -13,7 +13,9 @@ use super::{
     messages::{WorkerNotice, encode},
 };
 use crate::{
-    groups::{autopilot::Reason, bonds::Bond, event::GroupEvent, member::MemberId, raft::Role},
+    groups::{
+        autopilot::Reason, bonds::BondHandle, event::GroupEvent, member::MemberId, raft::Role,
+    },
     transport::CloseReason,
 };
 
@@ -69,7 +71,7 @@ impl Worker {
     }
 
     /// Closes a new bond if its member is barred, and returns true in that case.
-    pub(super) fn turns_away(&mut self, bond: &Bond) -> bool {
+    pub(super) fn turns_away(&mut self, bond: &BondHandle) -> bool {
         let unwelcome = self.members.barred.contains(&bond.member());
         if unwelcome {
             self.turned_away.insert(bond.member());
@@ -95,7 +97,7 @@ impl Worker {
     }
 
     /// At the leader: sends the pending evictions and the barred voters over a new bond.
-    pub(super) fn tell_unwanted_to(&self, bond: &Bond) {
+    pub(super) fn tell_unwanted_to(&self, bond: &BondHandle) {
         let nobody = self.members.evict.is_empty() && self.members.barred.is_empty();
         let word = self.unwanted().filter(|_| !nobody && self.members.is_leading());
         if let Some(word) = word {

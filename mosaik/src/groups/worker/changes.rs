@@ -11,7 +11,7 @@ use crate::{
         autopilot::{Action, Reason},
         event::{GroupEvent, MembershipReason},
         member::MemberId,
-        raft::{Members as InRaft, Role},
+        raft::{MembershipConfig, Role},
     },
     id::PeerId,
     transport::CloseReason,
@@ -21,7 +21,7 @@ use crate::{
 #[derive(Debug, Default)]
 pub(super) struct ReportedMembership {
     /// The membership last reported by this member or by the leader of that time; `None` at first.
-    members: Option<InRaft>,
+    members: Option<MembershipConfig>,
     /// The reason for each change that this leader has made since.
     reasons: BTreeMap<MemberId, MembershipReason>,
 }
@@ -36,7 +36,7 @@ enum MemberRoleChange {
 }
 
 impl ReportedMembership {
-    fn knows(&self, members: &InRaft) -> bool {
+    fn knows(&self, members: &MembershipConfig) -> bool {
         self.members.as_ref().is_some_and(|told| told.at == members.at)
     }
 }
@@ -139,8 +139,12 @@ impl Worker {
 }
 
 /// Returns the changes from `before` to `now`, in the order in which they are reported.
-fn difference(before: &InRaft, now: &InRaft) -> Vec<(MemberId, MemberRoleChange)> {
-    let all = |members: &InRaft| -> BTreeSet<MemberId> { &members.voters | &members.learners };
+fn difference(
+    before: &MembershipConfig,
+    now: &MembershipConfig,
+) -> Vec<(MemberId, MemberRoleChange)> {
+    let all =
+        |members: &MembershipConfig| -> BTreeSet<MemberId> { &members.voters | &members.learners };
     let (all_before, all_now) = (all(before), all(now));
     let mut changes = Vec::new();
     let mut add = |members: BTreeSet<MemberId>, change| {
@@ -154,7 +158,7 @@ fn difference(before: &InRaft, now: &InRaft) -> Vec<(MemberId, MemberRoleChange)
 }
 
 /// Returns the reason for each member that `action` affects.
-fn reasons(action: &Action, before: &InRaft) -> BTreeMap<MemberId, MembershipReason> {
+fn reasons(action: &Action, before: &MembershipConfig) -> BTreeMap<MemberId, MembershipReason> {
     match action {
         Action::Transfer { .. } | Action::FinishJoint { .. } => BTreeMap::new(),
         Action::AddLearner { member, reason } => BTreeMap::from([(*member, (*reason).into())]),
@@ -198,8 +202,12 @@ mod tests {
         numbers.iter().copied().map(MemberId::from).collect()
     }
 
-    fn members(voters: &[u64], learners: &[u64]) -> InRaft {
-        InRaft { voters: set(voters), learners: set(learners), ..InRaft::default() }
+    fn members(voters: &[u64], learners: &[u64]) -> MembershipConfig {
+        MembershipConfig {
+            voters: set(voters),
+            learners: set(learners),
+            ..MembershipConfig::default()
+        }
     }
 
     #[test]

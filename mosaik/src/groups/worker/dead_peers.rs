@@ -16,7 +16,7 @@ use super::{
     spec,
 };
 use crate::{
-    groups::{bonds::Bond, formation::Input},
+    groups::{bonds::BondHandle, formation::Input},
     id::PeerId,
 };
 
@@ -90,7 +90,7 @@ impl Worker {
         }
     }
 
-    pub(super) fn tell_deaths_to(&self, bond: &Bond) {
+    pub(super) fn tell_deaths_to(&self, bond: &BondHandle) {
         if !self.deaths.lives.is_empty() {
             let lives = self.deaths.lives.clone();
             // If this fails, the peer has to wait until discovery forgets them.

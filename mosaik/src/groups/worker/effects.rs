@@ -21,11 +21,11 @@ use super::{
 };
 use crate::groups::{
     event::{GroupEvent, LeaveReason},
-    formation::{Discarded, Effect, FormationEvent, Input, Proposal, Stage},
+    formation::{DiscardReason, Effect, FormationEvent, FormationProposal, Input, Stage},
     index::Cursor,
     member::{IncarnationId, MemberId},
-    raft::{Node, NodeParts, Timing},
-    state::{Control, Item, SessionId},
+    raft::{NodeParts, RaftNode, Timing},
+    state::{Control, LogPayload, SessionId},
 };
 
 /// The most incarnations remembered as left with unanswered calls. Beyond it the oldest is
@@ -45,7 +45,7 @@ impl Worker {
                     }
                     None
                 }
-                Effect::Tell(status) => {
+                Effect::Broadcast(status) => {
                     self.bonds.tell(encode(&status));
                     None
                 }
@@ -99,7 +99,7 @@ impl Worker {
         // The new replica has applied nothing.
         self.core.applied_watch().send_if_modified(|known| known.set(Cursor::zero()));
         let config = self.core.config();
-        let started = Node::start(NodeParts {
+        let started = RaftNode::start(NodeParts {
             me: self.formation.me(),
             incarnation,
             timing,
@@ -111,7 +111,9 @@ impl Worker {
             logged: self.core.logged_watch().clone(),
             tasks: self.core.tasks().child(),
         });
-        let Ok(node) = started.await else { return Some(self.discard(Discarded::NoLeader).await) };
+        let Ok(node) = started.await else {
+            return Some(self.discard(DiscardReason::NoLeader).await);
+        };
         self.core.set_node(Some(Arc::new(node.clone())));
         self.bonds.serve(Some(Arc::new(node.clone())));
         if is_founder && let Err(error) = node.initialize(BTreeSet::from([node.me()])).await {
@@ -168,7 +170,7 @@ impl Worker {
     }
 
     /// Shuts the Raft node down, and gives this node a new member id.
-    pub(super) async fn discard(&mut self, reason: Discarded) -> Input {
+    pub(super) async fn discard(&mut self, reason: DiscardReason) -> Input {
         tracing::debug!(group = %self.core.config().group_id().fmt_short(), ?reason, "leaving an incarnation");
         self.bonds.serve(None);
         self.core.set_node(None);
@@ -202,26 +204,28 @@ impl Worker {
         &mut self,
         incarnation: IncarnationId,
         log_end: Option<u64>,
-        reason: Discarded,
+        reason: DiscardReason,
     ) -> Input {
         let sealed = self.running.as_ref().is_none_or(|running| running.node.seal(log_end));
         if sealed { self.discard(reason).await } else { Input::Kept(incarnation) }
     }
 
-    async fn propose(&self, proposal: Proposal) {
+    async fn propose(&self, proposal: FormationProposal) {
         let Some(running) = &self.running else { return };
         let control = match proposal {
-            Proposal::Open => return self.open(running).await,
-            Proposal::Dissolve => Control::Dissolve,
-            Proposal::Yield { winner } if winner == running.node.incarnation() => Control::Resume,
-            Proposal::Yield { winner } => Control::Yield { winner },
+            FormationProposal::Open => return self.open(running).await,
+            FormationProposal::Dissolve => Control::Dissolve,
+            FormationProposal::Yield { winner } if winner == running.node.incarnation() => {
+                Control::Resume
+            }
+            FormationProposal::Yield { winner } => Control::Yield { winner },
         };
         self.log(&running.node, &control).await;
     }
 
     /// Proposes a control entry if this node leads. The caller retries if it is not applied.
-    pub(super) async fn log(&self, node: &Node, control: &Control) {
-        drop(Box::pin(node.propose(Item::control(now_us(&self.clock), control))).await);
+    pub(super) async fn log(&self, node: &RaftNode, control: &Control) {
+        drop(Box::pin(node.propose(LogPayload::control(now_us(&self.clock), control))).await);
     }
 
     /// Lists the nodes that could found the group, and for how long disconnected ones still count.
@@ -273,7 +277,7 @@ impl Worker {
                 }
                 self.core.tell(GroupEvent::Entered);
             }
-            FormationEvent::Left { reason: Discarded::Deserted, .. } => {
+            FormationEvent::Left { reason: DiscardReason::Deserted, .. } => {
                 tracing::warn!(group = %group.fmt_short(), "all voters are gone, and the group restarts: the state \
                     on this node is discarded");
             }
@@ -285,15 +289,17 @@ impl Worker {
     }
 }
 
-impl From<Discarded> for LeaveReason {
-    fn from(reason: Discarded) -> Self {
+impl From<DiscardReason> for LeaveReason {
+    fn from(reason: DiscardReason) -> Self {
         match reason {
-            Discarded::Removed => Self::Removed,
+            DiscardReason::Removed => Self::Removed,
             // After `Entered`, these occur only during founding, when the group has no commands.
-            Discarded::Dissolved | Discarded::NoLeader | Discarded::NotJoined => Self::Dissolved,
-            Discarded::Yielded { .. } => Self::Yielded,
-            Discarded::Deserted => Self::Deserted,
-            Discarded::Failed => Self::Failed,
+            DiscardReason::Dissolved | DiscardReason::NoLeader | DiscardReason::NotJoined => {
+                Self::Dissolved
+            }
+            DiscardReason::Yielded { .. } => Self::Yielded,
+            DiscardReason::Deserted => Self::Deserted,
+            DiscardReason::Failed => Self::Failed,
         }
     }
 }

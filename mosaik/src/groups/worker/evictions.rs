@@ -7,7 +7,7 @@ use crate::{
     groups::{
         error::Error,
         member::MemberId,
-        raft::{Node, RaftView},
+        raft::{RaftNode, RaftView},
     },
     id::PeerId,
 };
@@ -26,7 +26,7 @@ pub(super) struct Eviction {
 impl Worker {
     /// Begins an eviction. It completes when the removal is committed, under any leader, or when
     /// the member is barred.
-    pub(super) async fn evict(&mut self, node: &Node, peer: PeerId, done: EvictionResponder) {
+    pub(super) async fn evict(&mut self, node: &RaftNode, peer: PeerId, done: EvictionResponder) {
         let members = node.view().borrow().members.clone();
         let mut all = members.voters.iter().chain(&members.learners);
         let Some(member) = all.find(|member| member.is_of(&peer)).copied() else {

@@ -6,7 +6,7 @@ use super::messages::{CheckpointId, MemberRequest, WorkerNotice, decode, encode}
 use crate::{
     decoder::Decoder,
     groups::{
-        formation::{Message, Stage, Status},
+        formation::{FormationStatus, Message, Stage},
         index::{Index, Term},
         member::{IncarnationId, MemberId},
         raft::Timing,
@@ -39,7 +39,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     })
     .sample(encode(&(incarnation, MemberRequest::Forward(run))))
     .sample(encode(&(incarnation, MemberRequest::OpenSession(SessionId(7)))));
-    let status = Status {
+    let status = FormationStatus {
         member,
         observer: false,
         reluctant: false,
@@ -53,7 +53,8 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         voters: 3,
         timing,
     };
-    let statuses = Decoder::new("groups/status", |bytes| decode::<Status>(bytes).is_some())
-        .sample(encode(&status));
+    let statuses =
+        Decoder::new("groups/status", |bytes| decode::<FormationStatus>(bytes).is_some())
+            .sample(encode(&status));
     vec![words, requests, statuses]
 }

@@ -9,11 +9,11 @@ use super::{
     messages::{MemberRequest, WorkerNotice, decode, encode},
 };
 use crate::groups::{
-    bonds::{Bond, BondEvent, Mismatch},
+    bonds::{BondEvent, BondHandle, Mismatch},
     event::GroupEvent,
-    formation::{Input, Message, Status},
+    formation::{FormationStatus, Input, Message},
     member::{IncarnationId, MemberId},
-    raft::{ChangeError, Node, RaftView, Role},
+    raft::{ChangeError, RaftNode, RaftView, Role},
 };
 
 impl Worker {
@@ -26,7 +26,7 @@ impl Worker {
             }
             BondEvent::Status { from, status } => {
                 if let (Some(peer), Some(status)) =
-                    (self.core.peer_of(&from), decode::<Status>(&status))
+                    (self.core.peer_of(&from), decode::<FormationStatus>(&status))
                 {
                     self.members.statuses.insert(peer, status.clone());
                     self.tell(Input::Status { from: peer, status }).await;
@@ -55,7 +55,7 @@ impl Worker {
         }
     }
 
-    async fn bonded(&mut self, bond: Bond) {
+    async fn bonded(&mut self, bond: BondHandle) {
         if self.turns_away(&bond) {
             return;
         }
@@ -68,13 +68,13 @@ impl Worker {
         }
         self.tell_unwanted_to(&bond);
         self.tell_deaths_to(&bond);
-        if let Some(status) = decode::<Status>(bond.status()) {
+        if let Some(status) = decode::<FormationStatus>(bond.status()) {
             self.members.statuses.insert(peer, status.clone());
             self.tell(Input::Bonded { peer, status }).await;
         }
     }
 
-    async fn unbonded(&mut self, bond: &Bond) {
+    async fn unbonded(&mut self, bond: &BondHandle) {
         let peer = bond.peer();
         self.publish_bonds();
         if self.turned_away.remove(&bond.member()) {
@@ -98,7 +98,7 @@ impl Worker {
             WorkerNotice::Formation(Message::Join { member, .. }) if member != from => {}
             WorkerNotice::Formation(message) => {
                 if let Some(peer) = from.peer() {
-                    self.tell(Input::Heard { from: peer, message }).await;
+                    self.tell(Input::Message { from: peer, message }).await;
                 }
             }
             WorkerNotice::Unwanted { incarnation, evict, barred } => {
@@ -161,7 +161,7 @@ impl Worker {
     }
 
     /// If this node leads, transfers leadership and waits until the successor leads.
-    async fn hand_on(&self, node: &Node) {
+    async fn hand_on(&self, node: &RaftNode) {
         while node.view().borrow().role == Role::Leader {
             match self.hand_on_now(node).await {
                 Ok(()) => return,
@@ -172,7 +172,7 @@ impl Worker {
         }
     }
 
-    async fn hand_on_now(&self, node: &Node) -> Result<(), ChangeError> {
+    async fn hand_on_now(&self, node: &RaftNode) -> Result<(), ChangeError> {
         let mut view = node.view();
         let is_settled = |view: &RaftView| !view.changing && !view.members.joint;
         if !is_settled(&view.borrow()) {
@@ -195,7 +195,7 @@ impl Worker {
 
 /// Waits until this member's vote is no longer needed. In a group of two voters, both must
 /// acknowledge the removal of one.
-async fn released(node: &Node) {
+async fn released(node: &RaftNode) {
     let mut view = node.view();
     let me = node.me();
     let is_needed = |view: &RaftView| view.members.voters.len() == 2 && view.role != Role::Leader;

@@ -7,10 +7,10 @@ use tokio::{sync::mpsc, time::Instant};
 use super::{Worker, WorkerTaskReport, changes::ReportedMembership, evictions::Eviction};
 use crate::{
     groups::{
-        autopilot::{Action, Autopilot, Member, Preference, View},
-        formation::Status,
+        autopilot::{Action, Autopilot, AutopilotView, Member, VotingPreference},
+        formation::FormationStatus,
         member::{IncarnationId, MemberId},
-        raft::{ChangeError, Members as InRaft, Node, RaftView, Role},
+        raft::{ChangeError, MembershipConfig, RaftNode, RaftView, Role},
     },
     id::PeerId,
 };
@@ -30,7 +30,7 @@ pub(super) struct MemberTracker {
     /// The callers that wait for an eviction.
     pub(super) evictions: Vec<Eviction>,
     /// The last status of each bonded peer.
-    pub(super) statuses: BTreeMap<PeerId, Status>,
+    pub(super) statuses: BTreeMap<PeerId, FormationStatus>,
     /// True if this node led at the last check.
     leading: bool,
     /// True while a membership change is in progress.
@@ -43,7 +43,7 @@ pub(super) struct MemberTracker {
 #[derive(Debug)]
 pub(super) struct MembershipChangeResult {
     pub(super) action: Action,
-    pub(super) before: InRaft,
+    pub(super) before: MembershipConfig,
     pub(super) outcome: Result<(), ChangeError>,
 }
 
@@ -84,33 +84,34 @@ impl MemberTracker {
 
     /// Returns the highest command count that a member of the incarnation has reported.
     pub(super) fn commands_of(&self, incarnation: IncarnationId) -> u64 {
-        let of_it = |status: &&Status| status.incarnation == Some(incarnation);
+        let of_it = |status: &&FormationStatus| status.incarnation == Some(incarnation);
         self.statuses.values().filter(of_it).map(|status| status.index).max().unwrap_or(0)
     }
 
     /// Returns the command count that the incarnation's leader has reported, if any.
     pub(super) fn commands_of_leader(&self, incarnation: IncarnationId) -> Option<u64> {
-        let leads = |status: &&Status| status.incarnation == Some(incarnation) && status.leading;
+        let leads =
+            |status: &&FormationStatus| status.incarnation == Some(incarnation) && status.leading;
         self.statuses.values().find(leads).map(|status| status.index)
     }
 
-    pub(super) fn preference(&self, member: &MemberId) -> Preference {
+    pub(super) fn preference(&self, member: &MemberId) -> VotingPreference {
         match self.statuses.values().find(|status| status.member == *member) {
-            Some(status) if status.observer => Preference::Observer,
-            Some(status) if status.reluctant => Preference::Reluctant,
-            _ => Preference::Normal,
+            Some(status) if status.observer => VotingPreference::Observer,
+            Some(status) if status.reluctant => VotingPreference::Reluctant,
+            _ => VotingPreference::Normal,
         }
     }
 
     /// Returns the best other voter to lead, if there is one.
-    pub(super) fn successor(&self, node: &Node) -> Option<MemberId> {
+    pub(super) fn successor(&self, node: &RaftNode) -> Option<MemberId> {
         let voters = node.view().borrow().members.voters.clone();
         self.fittest(node, &voters)
     }
 
     /// Picks one of the other members in `among` that have responded recently. It prefers one that
     /// is willing to lead, then the longest log.
-    fn fittest(&self, node: &Node, among: &BTreeSet<MemberId>) -> Option<MemberId> {
+    fn fittest(&self, node: &RaftNode, among: &BTreeSet<MemberId>) -> Option<MemberId> {
         let fresh = node.timing().election_max;
         let progress = node.progress().into_iter();
         let fit = progress.filter(|other| {
@@ -118,18 +119,18 @@ impl MemberTracker {
                 && among.contains(&other.member)
                 && other.acknowledged.is_some_and(|age| age <= fresh)
         });
-        let is_willing = |member: &MemberId| self.preference(member) == Preference::Normal;
+        let is_willing = |member: &MemberId| self.preference(member) == VotingPreference::Normal;
         fit.max_by_key(|other| (is_willing(&other.member), other.matched)).map(|it| it.member)
     }
 }
 
 impl Worker {
     /// Returns a learner that can replace the only voter.
-    pub(super) fn heir(&self, node: &Node) -> Option<MemberId> {
+    pub(super) fn heir(&self, node: &RaftNode) -> Option<MemberId> {
         let mut learners = node.view().borrow().members.learners.clone();
         learners.retain(|member| {
             let goes = self.members.leaving.contains(member) || self.members.evict.contains(member);
-            let observes = self.members.preference(member) == Preference::Observer;
+            let observes = self.members.preference(member) == VotingPreference::Observer;
             !goes && !observes && !self.is_expired(member)
         });
         self.members.fittest(node, &learners)
@@ -204,7 +205,7 @@ impl Worker {
     pub(super) fn is_settled(&self) -> bool {
         let is_healthy = self.running.as_ref().is_some_and(|it| it.view.borrow().is_healthy);
         let is_online = self.core.seen().borrow().online;
-        let is_final = |view: View| self.autopilot.is_settled(&view, Instant::now());
+        let is_final = |view: AutopilotView| self.autopilot.is_settled(&view, Instant::now());
         is_healthy
             && is_online
             && self.members.evictions.is_empty()
@@ -221,14 +222,14 @@ impl Worker {
         }
     }
 
-    fn members_view(&self) -> Option<View> {
+    fn members_view(&self) -> Option<AutopilotView> {
         let running = self.running.as_ref()?;
         let (raft, flags) = (running.view.borrow(), *running.flags.borrow());
         let node = &running.node;
         if !super::views::is_leading(running, &raft) {
             return None;
         }
-        let InRaft { voters, learners, joint, .. } = raft.members.clone();
+        let MembershipConfig { voters, learners, joint, .. } = raft.members.clone();
         let progress: BTreeMap<_, _> =
             node.progress().into_iter().map(|it| (it.member, it)).collect();
         // A sole voter does not check its own tickets.
@@ -247,7 +248,7 @@ impl Worker {
         };
         let bonds = self.bonds.bonds();
         let alive = bonds.iter().map(|bond| (bond.peer(), bond.member()));
-        Some(View {
+        Some(AutopilotView {
             me: node.me(),
             open: flags.open,
             yielded: flags.yielded_to.is_some(),
@@ -262,20 +263,24 @@ impl Worker {
         })
     }
 
-    fn preference_of(&self, member: &MemberId) -> Preference {
+    fn preference_of(&self, member: &MemberId) -> VotingPreference {
         if !member.is_of(&self.core.local()) {
             return self.members.preference(member);
         }
         let own = self.formation.status();
         match (own.observer, own.reluctant) {
-            (true, _) => Preference::Observer,
-            (false, true) => Preference::Reluctant,
-            (false, false) => Preference::Normal,
+            (true, _) => VotingPreference::Observer,
+            (false, true) => VotingPreference::Reluctant,
+            (false, false) => VotingPreference::Normal,
         }
     }
 }
 
-async fn change(node: &Node, action: &Action, before: &InRaft) -> Result<(), ChangeError> {
+async fn change(
+    node: &RaftNode,
+    action: &Action,
+    before: &MembershipConfig,
+) -> Result<(), ChangeError> {
     match action {
         Action::FinishJoint { .. } => node.finish_joint().await,
         Action::AddLearner { member, .. } => node.add_learner(*member).await,

@@ -37,8 +37,6 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::reads::{CaughtUp, catch_up};
-pub(crate) use self::spec::agreement;
 use self::{
     applier::{IncarnationFlags, SessionOwners},
     checkpoints::Digests,
@@ -49,16 +47,20 @@ use self::{
     proposer::Proposer,
     sessions::OrphanedSessions,
 };
+pub(crate) use self::{
+    reads::{ReadBarrier, catch_up},
+    spec::agreement,
+};
 use super::{
     autopilot::Autopilot,
-    bonds::{BondEvent, Bonds, GroupBonds},
+    bonds::{BondEvent, BondRegistry, GroupBonds},
     formation::{Effect, Formation, Input},
-    grid::Grid,
-    group::{Asked, Core},
+    grid::TickGrid,
+    group::{MemberState, OperationRequest},
     member::{IncarnationId, MemberId},
     meter::Meter,
     outage::OutageWatch,
-    raft::{Node, RaftView},
+    raft::{RaftNode, RaftView},
     state::Replica,
 };
 use crate::{
@@ -95,23 +97,23 @@ pub(crate) type MakeReplica = Box<dyn Fn() -> Replica + Send + Sync>;
 
 /// The dependencies of a member's worker.
 pub(crate) struct WorkerParts {
-    pub(crate) core: Arc<Core>,
+    pub(crate) core: Arc<MemberState>,
     pub(crate) make_replica: MakeReplica,
-    pub(crate) asked: mpsc::Receiver<Asked>,
-    pub(crate) bonds: Bonds,
+    pub(crate) asked: mpsc::Receiver<OperationRequest>,
+    pub(crate) bonds: BondRegistry,
     pub(crate) discovery: Discovery,
     pub(crate) clock: Clock,
-    pub(crate) grid: Grid,
+    pub(crate) grid: TickGrid,
     pub(crate) random: Random,
     pub(crate) telemetry: Meters,
     /// Cancelled to make the member leave gracefully.
     pub(crate) leave: CancellationToken,
-    pub(crate) turn: Turn,
+    pub(crate) turn: WorkerSuccession,
 }
 
 /// Orders the successive workers of one group on this node: each starts when the previous one has
 /// ended.
-pub(crate) struct Turn {
+pub(crate) struct WorkerSuccession {
     /// Cancelled when the previous worker has ended.
     pub(crate) earlier: Option<CancellationToken>,
     /// Cancelled by this worker when it ends.
@@ -120,7 +122,7 @@ pub(crate) struct Turn {
 
 /// The Raft node of this member's current incarnation, and the channels that report its state.
 struct ActiveIncarnation {
-    node: Node,
+    node: RaftNode,
     view: watch::Receiver<RaftView>,
     flags: watch::Receiver<IncarnationFlags>,
     /// The open client sessions.
@@ -135,12 +137,12 @@ struct ActiveIncarnation {
 }
 
 struct Worker {
-    core: Arc<Core>,
+    core: Arc<MemberState>,
     make_replica: MakeReplica,
     bonds: GroupBonds,
     discovery: Discovery,
     clock: Clock,
-    grid: Grid,
+    grid: TickGrid,
     random: Random,
     formation: Formation,
     autopilot: Autopilot,
@@ -191,7 +193,7 @@ enum WorkerTaskReport {
 struct GroupWorkerInputs {
     events: mpsc::Receiver<BondEvent>,
     peers: PeerDeltas,
-    asked: mpsc::Receiver<Asked>,
+    asked: mpsc::Receiver<OperationRequest>,
     inner: mpsc::Receiver<WorkerTaskReport>,
     leave: CancellationToken,
 }
@@ -205,7 +207,7 @@ pub(crate) async fn run(parts: WorkerParts) {
     ended.run_until_cancelled(Box::pin(serve(parts))).await;
     core.set_node(None);
     core.queue().end();
-    core.seen().send_replace(super::group::Seen::default());
+    core.seen().send_replace(super::group::LeaderStatus::default());
     // A removal cannot make the record too large. If the node has joined again meanwhile, the new
     // worker starts after this, and announces the group itself.
     let _ = core.discovery().remove_group(*core.config().group_id());
@@ -283,7 +285,7 @@ async fn serve(parts: WorkerParts) {
 }
 
 /// Adds the group to this node's record again, after the previous worker has removed it.
-fn announce(core: &Core) {
+fn announce(core: &MemberState) {
     let group = *core.config().group_id();
     if let Err(error) = core.discovery().add_group(group) {
         tracing::error!(group = %group.fmt_short(), %error, "a group cannot be announced: peers will not find this node");

@@ -13,8 +13,8 @@ use crate::{
     clock::Clock,
     groups::{
         machine::FrozenMachine,
-        raft::Node,
-        state::{Control, Item, StartState},
+        raft::RaftNode,
+        state::{Control, LogPayload, StartState},
     },
     id::GroupId,
     tasks::Tasks,
@@ -51,7 +51,7 @@ impl Worker {
         let opening = GroupOpener { group, node, clock, tasks };
         self.core.tasks().spawn("groups.opening", async move {
             if opening.begin_with(start).await.is_some() {
-                let open = Item::control(now_us(&opening.clock), &Control::Open);
+                let open = LogPayload::control(now_us(&opening.clock), &Control::Open);
                 drop(opening.node.propose(open).await);
             }
             drop(turn);
@@ -61,7 +61,7 @@ impl Worker {
 
 struct GroupOpener {
     group: GroupId,
-    node: Node,
+    node: RaftNode,
     clock: Clock,
     tasks: Tasks,
 }

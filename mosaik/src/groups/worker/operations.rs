@@ -6,16 +6,16 @@ use tokio::{sync::oneshot, time::sleep};
 
 use super::{Worker, messages::encode};
 use crate::groups::{
-    autopilot::Preference,
+    autopilot::VotingPreference,
     error::Error,
     formation::Input,
-    group::{Asked, Operation},
+    group::{Operation, OperationRequest},
     member::MemberId,
-    raft::{ChangeError, Node, Role},
+    raft::{ChangeError, RaftNode, Role},
 };
 
 impl Worker {
-    pub(super) async fn operate(&mut self, (operation, done): Asked) {
+    pub(super) async fn operate(&mut self, (operation, done): OperationRequest) {
         if let Operation::Leave = operation {
             self.core.set_leaving();
             let heard = self.farewell().await;
@@ -60,7 +60,7 @@ impl Worker {
         self.tell(Input::Tick).await;
     }
 
-    fn leading(&self) -> Option<Node> {
+    fn leading(&self) -> Option<RaftNode> {
         let node = &self.running.as_ref()?.node;
         let leads = node.view().borrow().role == Role::Leader;
         leads.then(|| node.clone())
@@ -71,14 +71,15 @@ impl Worker {
     /// leader.
     fn hand_over(
         &self,
-        node: Node,
+        node: RaftNode,
         may: impl Fn(&MemberId) -> bool,
         unsuitable: Error,
         done: oneshot::Sender<Result<(), Error>>,
     ) {
         let (members, me) = (node.view().borrow().members.clone(), node.me());
         let voters = members.voters.into_iter().filter(|voter| *voter != me && may(voter));
-        let is_willing = |voter: &MemberId| self.members.preference(voter) == Preference::Normal;
+        let is_willing =
+            |voter: &MemberId| self.members.preference(voter) == VotingPreference::Normal;
         let voters: BTreeMap<_, _> = voters.map(|voter| (voter, is_willing(&voter))).collect();
         self.core.tasks().spawn("groups.transfer", async move {
             let handed = match successor(&node, &voters).await {
@@ -94,7 +95,7 @@ impl Worker {
 
 /// Returns the most suitable of these voters that has responded recently. A newly elected leader
 /// waits for responses, at most for a lease.
-async fn successor(node: &Node, voters: &BTreeMap<MemberId, bool>) -> Option<MemberId> {
+async fn successor(node: &RaftNode, voters: &BTreeMap<MemberId, bool>) -> Option<MemberId> {
     let timing = *node.timing();
     loop {
         let progress = node.progress().into_iter();
@@ -111,7 +112,7 @@ async fn successor(node: &Node, voters: &BTreeMap<MemberId, bool>) -> Option<Mem
     }
 }
 
-async fn transfer(node: &Node, to: MemberId, must_be: bool) -> Result<(), Error> {
+async fn transfer(node: &RaftNode, to: MemberId, must_be: bool) -> Result<(), Error> {
     node.transfer_to(to).await.map_err(|error| match error {
         ChangeError::NotLeader { .. } => Error::NotLeader,
         ChangeError::Stopped => Error::GroupTerminated,

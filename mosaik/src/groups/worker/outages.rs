@@ -4,7 +4,7 @@ use tokio::time::Instant;
 
 use super::{ActiveIncarnation, Worker, spec};
 use crate::groups::{
-    formation::{Stage, Status},
+    formation::{FormationStatus, Stage},
     outage::Outage,
 };
 
@@ -58,8 +58,9 @@ impl Worker {
         let members = || statuses().filter(|status| status.stage == Stage::Member);
         if let Some(longest) = members().max_by_key(|status| (status.open, status.index)) {
             // Only members know the voter set, so this count is an upper bound.
-            let votes =
-                |status: &&Status| status.incarnation == longest.incarnation && !status.observer;
+            let votes = |status: &&FormationStatus| {
+                status.incarnation == longest.incarnation && !status.observer
+            };
             let voters = usize::from(longest.voters);
             return quorum_lost(members().filter(votes).count().min(voters), voters);
         }

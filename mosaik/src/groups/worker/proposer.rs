@@ -12,11 +12,11 @@ use super::messages::{MemberRequest, decode, encode, now_us};
 use crate::{
     clock::Clock,
     groups::{
-        bonds::Bond,
-        group::Core,
+        bonds::BondHandle,
+        group::MemberState,
         index::{Index, Term},
-        raft::{Node, Role, transmission_limit},
-        state::{Control, Item},
+        raft::{RaftNode, Role, transmission_limit},
+        state::{Control, LogPayload},
     },
 };
 
@@ -35,21 +35,22 @@ const OPEN_AGAIN: Duration = Duration::from_millis(500);
 
 /// The route to the leader of one term.
 struct LeaderRoute {
-    node: Arc<Node>,
+    node: Arc<RaftNode>,
     term: Term,
     /// `None` if this node leads.
-    bond: Option<Bond>,
+    bond: Option<BondHandle>,
 }
 
 impl PartialEq for LeaderRoute {
     fn eq(&self, other: &Self) -> bool {
-        let key = |route: &Self| (route.node.me(), route.term, route.bond.as_ref().map(Bond::id));
+        let key =
+            |route: &Self| (route.node.me(), route.term, route.bond.as_ref().map(BondHandle::id));
         key(self) == key(other)
     }
 }
 
 pub(super) struct Proposer {
-    pub(super) core: Arc<Core>,
+    pub(super) core: Arc<MemberState>,
     pub(super) clock: Clock,
 }
 
@@ -114,7 +115,7 @@ impl Proposer {
             let is_accepted = match bond {
                 None => {
                     let open = Control::OpenSession { session, peer: self.core.local() };
-                    node.propose(Item::control(now_us(&self.clock), &open)).await.is_ok()
+                    node.propose(LogPayload::control(now_us(&self.clock), &open)).await.is_ok()
                 }
                 Some(bond) => {
                     let request =
@@ -133,14 +134,15 @@ impl Proposer {
     }
 
     /// Appends calls to this leader's log; returns `None` at the first refusal.
-    async fn propose(&self, node: &Node) -> Option<()> {
+    async fn propose(&self, node: &RaftNode) -> Option<()> {
         let (queue, mut uncommitted) = (self.core.queue(), FuturesUnordered::new());
         loop {
             queue.session()?;
             while uncommitted.len() < MAX_UNCOMMITTED
                 && let Some(batch) = queue.take(MAX_CALLS, MAX_ITEM_BYTES)
             {
-                let item = Item::of_runs(now_us(&self.clock), std::slice::from_ref(&batch.run));
+                let item =
+                    LogPayload::of_runs(now_us(&self.clock), std::slice::from_ref(&batch.run));
                 let mut proposal = node.propose(item).await.ok()?;
                 uncommitted.push(async move {
                     let last = proposal.appended().await.ok()?.index();
@@ -158,7 +160,7 @@ impl Proposer {
 
     /// Forwards calls to the leader; returns `None` at the first refusal. One request is under way
     /// at a time, since a second one could overtake it.
-    async fn forward(&self, node: &Node, leader: &Bond) -> Option<()> {
+    async fn forward(&self, node: &RaftNode, leader: &BondHandle) -> Option<()> {
         let queue = self.core.queue();
         loop {
             queue.session()?;

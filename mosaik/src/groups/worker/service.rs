@@ -17,9 +17,9 @@ use crate::{
     groups::{
         bonds::RequestHandler,
         config::{MAX_COMMAND_BYTES, MAX_COMMANDS},
-        group::Core,
+        group::MemberState,
         member::{IncarnationId, MemberId},
-        state::{Call, Control, EncodedRun, Item},
+        state::{CallReader, Control, EncodedRun, LogPayload},
     },
 };
 
@@ -30,7 +30,7 @@ const MAX_UNCOMMITTED: usize = 128;
 const PERMIT_BYTES: usize = 512 * 1024;
 
 struct MemberService {
-    core: Arc<Core>,
+    core: Arc<MemberState>,
     clock: Clock,
     callers: watch::Receiver<SessionOwners>,
     worker: mpsc::Sender<WorkerTaskReport>,
@@ -38,7 +38,7 @@ struct MemberService {
 }
 
 pub(super) fn handler(
-    core: Arc<Core>,
+    core: Arc<MemberState>,
     clock: Clock,
     callers: watch::Receiver<SessionOwners>,
     worker: mpsc::Sender<WorkerTaskReport>,
@@ -61,12 +61,12 @@ impl MemberService {
             }
             MemberRequest::OpenSession(session) => {
                 let peer = self.core.peer_of(&from)?;
-                (session, Item::control(now_us, &Control::OpenSession { session, peer }))
+                (session, LogPayload::control(now_us, &Control::OpenSession { session, peer }))
             }
             MemberRequest::Forward(run) => {
                 let run = EncodedRun::parse(run).filter(fits)?;
                 node.requested_by(from);
-                (run.view()?.session, Item::of_runs(now_us, &[run]))
+                (run.view()?.session, LogPayload::of_runs(now_us, &[run]))
             }
         };
         // An unknown session is refused when the entry is applied.
@@ -85,7 +85,7 @@ impl MemberService {
 /// Returns true if the number and the sizes of the calls are within the limits, which a correct
 /// sender never exceeds.
 fn fits(run: &EncodedRun) -> bool {
-    let is_call = |call: Call<'_>| {
+    let is_call = |call: CallReader<'_>| {
         call.count_left() as usize <= MAX_COMMANDS && call.bytes() <= MAX_COMMAND_BYTES
     };
     let Some(mut run) = run.view() else { return false };
@@ -99,7 +99,7 @@ mod tests {
     use super::*;
     use crate::groups::{
         Group,
-        group::Core,
+        group::MemberState,
         state::{RunBuilder, SessionId},
         tests::{join, nodes, sum::Sum, within},
     };
@@ -109,7 +109,7 @@ mod tests {
 
     /// Starts a group of three. Returns its nodes, its handles (leader first) and the followers'
     /// internals.
-    async fn group() -> (Vec<crate::Network>, [Group<Sum>; 3], [Arc<Core>; 2]) {
+    async fn group() -> (Vec<crate::Network>, [Group<Sum>; 3], [Arc<MemberState>; 2]) {
         let nodes = nodes(3).await;
         let mut groups: Vec<_> = nodes.iter().map(join).collect();
         for group in &groups {
@@ -123,7 +123,7 @@ mod tests {
     }
 
     /// Returns true if the leader accepts this request of a member.
-    async fn is_accepted(core: &Core, request: MemberRequest) -> bool {
+    async fn is_accepted(core: &MemberState, request: MemberRequest) -> bool {
         let node = core.node().unwrap();
         let bond = core.bond_with(&node.current_view().leader.unwrap()).unwrap();
         bond.request(encode(&(node.incarnation(), request)), Duration::from_secs(5)).await.is_ok()

@@ -14,9 +14,9 @@ use crate::{
         bonds::{Agreement, BondTicketCheck, GroupSpec, RequestHandler},
         config::{GroupConfig, Quorum, Storage},
         formation,
-        group::Core,
+        group::MemberState,
         machine::LeadershipPreference,
-        raft::{Limits, Timing},
+        raft::{RaftLimits, Timing},
     },
     id::PeerId,
     ticket::Verdict,
@@ -33,7 +33,7 @@ pub(super) fn strict(config: &GroupConfig) -> Option<usize> {
     }
 }
 
-pub(super) fn formation(core: &Core, clock: &Clock) -> formation::Config {
+pub(super) fn formation(core: &MemberState, clock: &Clock) -> formation::Config {
     let config = core.config();
     let consensus = config.consensus();
     let mut formation = formation::Config::new(strict(config), config.max_voters());
@@ -84,12 +84,12 @@ pub(super) fn patience(config: &GroupConfig) -> u32 {
     }
 }
 
-pub(super) fn limits(config: &GroupConfig) -> Limits {
-    Limits { snapshot_every: config.snapshot_every(), ..Limits::default() }
+pub(super) fn limits(config: &GroupConfig) -> RaftLimits {
+    RaftLimits { snapshot_every: config.snapshot_every(), ..RaftLimits::default() }
 }
 
 pub(super) fn bonds(
-    core: &Arc<Core>,
+    core: &Arc<MemberState>,
     discovery: &Discovery,
     session: u64,
     status: Bytes,

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use super::{ActiveIncarnation, Worker, applier::IncarnationFlags};
 use crate::groups::{
     event::GroupEvent,
-    formation::{self, Discarded, Input, Membership},
-    group::Seen,
+    formation::{self, DiscardReason, Input, LoggedMembership},
+    group::LeaderStatus,
     member::MemberId,
     raft::{RaftView, Role},
 };
@@ -33,7 +33,7 @@ impl Worker {
     }
 
     async fn begin_anew(&mut self) {
-        let renewed = self.discard(Discarded::Failed).await;
+        let renewed = self.discard(DiscardReason::Failed).await;
         self.tell(renewed).await;
     }
 
@@ -58,7 +58,7 @@ impl Worker {
         running.flags.borrow().open && running.view.borrow().role != Role::Leader
     }
 
-    fn seen(&self, running: &ActiveIncarnation) -> Seen {
+    fn seen(&self, running: &ActiveIncarnation) -> LeaderStatus {
         let in_touch = running.node.is_in_touch();
         let (view, flags) = (running.view.borrow(), *running.flags.borrow());
         let leader = view.leader.and_then(|leader| self.core.peer_of(&leader));
@@ -67,12 +67,12 @@ impl Worker {
         let allowed = takes_commands(&flags) && !self.tickets_expired;
         let online = in_touch && leader.is_some() && allowed && !self.is_behind(running);
         let founded_ms = running.node.incarnation().founded_ms();
-        Seen { leader, term: view.term, founded_ms, online }
+        LeaderStatus { leader, term: view.term, founded_ms, online }
     }
 
     /// Publishes the state that the application sees, and emits events for its changes.
     pub(super) fn update_seen(&self) {
-        let now = self.running.as_ref().map_or_else(Seen::default, |it| self.seen(it));
+        let now = self.running.as_ref().map_or_else(LeaderStatus::default, |it| self.seen(it));
         let before = self.core.seen().send_replace(now);
         self.core.counts().seen(&before, &now);
         if before.leader != now.leader || before.leader.is_some() && before.term != now.term {
@@ -95,13 +95,13 @@ pub(super) fn is_leading(running: &ActiveIncarnation, view: &RaftView) -> bool {
     view.role == Role::Leader && running.node.applied().cursor.term() >= view.term
 }
 
-pub(super) fn formation_view(running: &ActiveIncarnation) -> formation::RaftView {
+pub(super) fn formation_view(running: &ActiveIncarnation) -> formation::FormationView {
     let in_touch = running.node.is_in_touch();
     let (view, flags) = (running.view.borrow(), *running.flags.borrow());
     let node = &running.node;
     // Only a leader with a quorum can add members, or win against a rival.
     let leading = is_leading(running, &view) && in_touch;
-    formation::RaftView {
+    formation::FormationView {
         member: node.me(),
         incarnation: node.incarnation(),
         leader: view.leader,
@@ -113,7 +113,7 @@ pub(super) fn formation_view(running: &ActiveIncarnation) -> formation::RaftView
         open: flags.open,
         dissolved: flags.dissolved,
         yielded_to: flags.yielded_to,
-        membership: Membership {
+        membership: LoggedMembership {
             at: view.members.at,
             term: view.members.term.0,
             configs: view.members.configs.clone(),

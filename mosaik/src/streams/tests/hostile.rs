@@ -3,14 +3,16 @@
 use tokio::time::Instant;
 
 use super::*;
-use crate::id::UniqueId;
-use crate::streams::{
-    criteria::Criteria,
-    producer::OnLag,
-    protocol::{ANSWER_LIMIT, ConsumerMessage, From, ProducerMessage, Subscribe, VERSION},
-};
-use crate::transport::{
-    BulkSlot, CloseReason, Link, MessageReader, MessageWriter, RecvStream, StreamKind,
+use crate::{
+    id::UniqueId,
+    streams::{
+        criteria::Criteria,
+        producer::OnLag,
+        protocol::{ANSWER_LIMIT, ConsumerMessage, From, ProducerMessage, Subscribe, VERSION},
+    },
+    transport::{
+        BulkSlot, CloseReason, Link, MessageReader, MessageWriter, RecvStream, StreamKind,
+    },
 };
 
 struct Raw {

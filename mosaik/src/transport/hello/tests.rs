@@ -4,7 +4,7 @@ use iroh::SecretKey;
 
 use super::{
     super::{
-        Config, LinkEvent, Parts, Transport,
+        Config, LinkEvent, Transport, TransportSetup,
         connection::LaneKind,
         sim::{SimConfig, SimNet},
     },
@@ -103,7 +103,7 @@ impl Admission for Everybody {
 }
 
 fn node(net: &SimNet, seed: u8, listens: bool) -> Transport {
-    let parts = Parts {
+    let parts = TransportSetup {
         network: NetworkId::from("test"),
         secret_key: SecretKey::from_bytes(&[seed; 32]),
         start: 1,

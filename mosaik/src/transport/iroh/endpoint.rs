@@ -15,7 +15,7 @@ use tokio::sync::{oneshot, watch};
 use super::{
     bound::BoundEndpoint,
     connection::{IrohConnection, reason_of},
-    options::{Options, builder, quic_config},
+    options::{EndpointOptions, builder, quic_config},
     sockets::sockets,
 };
 use crate::{
@@ -54,7 +54,7 @@ pub(in crate::transport) struct IrohEndpoint {
 
 impl IrohEndpoint {
     pub(in crate::transport) async fn bind(
-        options: Options,
+        options: EndpointOptions,
         config: &Config,
         tasks: &Tasks,
     ) -> Result<Self, BindError> {
@@ -196,7 +196,7 @@ fn asks_for(incoming: &endpoint::Incoming) -> Option<SideLaneKind> {
 /// Watches the endpoint's addresses, and adds those that the operator advertises.
 fn follow_addr(
     inner: &endpoint::Endpoint,
-    options: &Options,
+    options: &EndpointOptions,
     tasks: &Tasks,
 ) -> watch::Receiver<EndpointAddr> {
     let advertise: Vec<_> = options.advertise.iter().copied().map(TransportAddr::Ip).collect();

@@ -12,5 +12,5 @@ pub(super) use connection::{IrohConnection, IrohRecvStream, IrohSendStream};
 pub use endpoint::BindError;
 pub(super) use endpoint::{IrohEndpoint, IrohIncoming};
 pub use options::AddressServices;
-pub(crate) use options::{Internet, Options};
+pub(crate) use options::{EndpointOptions, Internet};
 pub(super) use sockets::machine_addresses;

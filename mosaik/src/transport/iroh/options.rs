@@ -26,7 +26,7 @@ const SLOWEST_KEEP_ALIVE: Duration = Duration::from_secs(5);
 
 /// The options for binding an endpoint.
 #[derive(Clone, Debug)]
-pub(crate) struct Options {
+pub(crate) struct EndpointOptions {
     pub(crate) secret_key: SecretKey,
     /// Empty: all interfaces, a random port.
     pub(crate) bind: BTreeSet<SocketAddr>,
@@ -64,7 +64,7 @@ pub enum AddressServices {
 
 /// Creates an iroh endpoint builder for these options and sockets.
 pub(super) fn builder(
-    options: &Options,
+    options: &EndpointOptions,
     sockets: &[Socket],
     config: &Config,
 ) -> Result<endpoint::Builder, BindError> {

@@ -23,7 +23,7 @@ use crate::{
         },
         wire::put_number,
     },
-    groups::Answer,
+    groups::MachineResponse,
 };
 
 type Scores = Map<String, u16>;
@@ -269,7 +269,7 @@ proptest! {
             }
             let answers = one.apply(&calls([&command]));
             prop_assert_eq!(&other.apply(&calls([&command])), &answers);
-            let [(_, Answer::Applied(reply))] = &answers[..] else { panic!("{answers:?}") };
+            let [(_, MachineResponse::Applied(reply))] = &answers[..] else { panic!("{answers:?}") };
             prop_assert_eq!(reply.as_bytes() == [DONE], is_so);
             prop_assert_eq!(Model::of(&one.root()), model.clone());
             prop_assert_eq!(Model::of(&other.root()), model.clone());
@@ -295,6 +295,10 @@ fn answers_without_end_are_not_kept() {
         let mut run = RunBuilder::new(SessionId(7), 1, 1);
         run.push_many(&vec![command(&[op::ALL]); times]);
         let answers = member.apply(&run.finish());
-        assert_eq!(matches!(answers[..], [(_, Answer::Applied(_))]), is_answered, "{answers:?}");
+        assert_eq!(
+            matches!(answers[..], [(_, MachineResponse::Applied(_))]),
+            is_answered,
+            "{answers:?}"
+        );
     }
 }

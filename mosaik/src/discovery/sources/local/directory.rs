@@ -15,7 +15,7 @@ use std::{
 
 use rustix::process::geteuid;
 
-use super::place::{LocalRegistration, RegistrationStatus};
+use super::registration::{LocalRegistration, RegistrationStatus};
 use crate::{
     discovery::{derived::directory_name, entry::SignedPeerEntry, shared::DiscoveryState},
     id::{NetworkId, PeerId},

@@ -1,7 +1,7 @@
 //! Nodes of the same user on the same machine: found through a directory, offline, at once.
 
 mod directory;
-mod place;
+mod registration;
 #[cfg(test)]
 mod tests;
 mod tombstone;
@@ -18,7 +18,7 @@ use tokio::{
 
 pub(in crate::discovery) use self::directory::LocalDirectory;
 #[cfg(any(test, feature = "fuzzing"))]
-pub(in crate::discovery) use self::place::peer_of_entry;
+pub(in crate::discovery) use self::registration::peer_of_entry;
 use self::watcher::DirectoryWatcher;
 use super::{PeerConnector, PeerSource};
 use crate::{discovery::entry::SignedPeerEntry, id::PeerId, random::Random};

@@ -12,7 +12,7 @@ use iroh::{EndpointAddr, SecretKey};
 use tempfile::TempDir;
 
 use super::{
-    place::{LocalRegistration, RegistrationStatus},
+    registration::{LocalRegistration, RegistrationStatus},
     *,
 };
 use crate::{

@@ -11,9 +11,9 @@ use super::{
 };
 use crate::{
     groups::bonds::protocol::{RequestHeader, RequestKind, encode},
-    transport::{MessageReader, MessageWriter, RequestError},
+    schema,
+    transport::{MessageReader, MessageWriter, RequestError, StreamKind},
 };
-use crate::{schema, transport::StreamKind};
 
 /// A bond of the first node that is not served there, to a second node that is honest, which has
 /// an honest bond with a third one.

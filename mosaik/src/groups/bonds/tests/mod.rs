@@ -26,18 +26,17 @@ use tokio::{
 };
 
 use super::{samples::agreement, *};
-use crate::groups::raft::Heartbeat;
 use crate::{
     clock::Clock,
     groups::{
         member::MemberId,
-        raft::{Wire, WireError},
+        raft::{Heartbeat, Wire, WireError},
     },
     id::{GroupId, NetworkId, PeerId, UniqueId},
     random::Random,
     tasks::Tasks,
     transport::{
-        Admission, CloseReason, Config, Link, Parts, Transport,
+        Admission, CloseReason, Config, Link, Transport, TransportSetup,
         sim::{SimConfig, SimNet},
     },
 };
@@ -63,7 +62,7 @@ impl Admission for Open {
 struct Node {
     id: PeerId,
     transport: Transport,
-    bonds: Bonds,
+    bonds: BondRegistry,
     tasks: Tasks,
 }
 
@@ -76,7 +75,7 @@ impl Node {
 
     fn on(transport: Transport, tasks: Tasks, random: Random) -> Self {
         transport.set_admission(Arc::new(Open));
-        let bonds = Bonds::start(BondsParts {
+        let bonds = BondRegistry::start(BondRegistryParts {
             transport: transport.clone(),
             tasks: tasks.child(),
             random,
@@ -96,8 +95,8 @@ impl Node {
     }
 }
 
-fn parts(seed: u8) -> Parts {
-    Parts {
+fn parts(seed: u8) -> TransportSetup {
+    TransportSetup {
         network: NetworkId::from("bonds"),
         secret_key: SecretKey::from_bytes(&[seed; 32]),
         start: 1,
@@ -150,14 +149,14 @@ impl Member {
         soon(self.events.recv()).await.expect("the worker is told")
     }
 
-    async fn up(&mut self) -> Bond {
+    async fn up(&mut self) -> BondHandle {
         match self.event().await {
             BondEvent::Up(bond) => bond,
             other => panic!("{other:?}"),
         }
     }
 
-    async fn down(&mut self) -> (Bond, CloseReason) {
+    async fn down(&mut self) -> (BondHandle, CloseReason) {
         match self.event().await {
             BondEvent::Down { bond, reason } => (bond, reason),
             other => panic!("{other:?}"),
@@ -196,8 +195,8 @@ struct Pair {
     a: Member,
     b: Member,
     /// The bond with `b`, and that with `a`.
-    to_b: Bond,
-    to_a: Bond,
+    to_b: BondHandle,
+    to_a: BondHandle,
 }
 
 async fn pair() -> Pair {

@@ -1,11 +1,11 @@
 //! The same over QUIC on loopback, in real time.
 
 use super::*;
-use crate::transport::{Internet, Options};
+use crate::transport::{EndpointOptions, Internet};
 
 async fn node(seed: u8) -> Node {
     let parts = parts(seed);
-    let options = Options {
+    let options = EndpointOptions {
         secret_key: parts.secret_key.clone(),
         bind: BTreeSet::from(["127.0.0.1:0".parse().unwrap()]),
         advertise: BTreeSet::new(),

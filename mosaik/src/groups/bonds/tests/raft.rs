@@ -6,10 +6,13 @@ use std::collections::BTreeMap;
 use super::*;
 use crate::groups::{
     index::{Index, Term},
-    machine::Panicked,
+    machine::MachinePanic,
     member::IncarnationId,
-    raft::{self, Frozen, Limits, NodeParts, Refusal, Replicated, StateError, Timing},
-    state::{Item, Step},
+    raft::{
+        self, NodeParts, ProposeError, RaftLimits, ReplicatedState, SnapshotSource, StateError,
+        Timing,
+    },
+    state::{LogPayload, Step},
 };
 
 /// Counts commands; as large as it is told to be.
@@ -25,15 +28,15 @@ impl Count {
     }
 }
 
-impl Replicated for Count {
-    fn apply(&mut self, _: Term, item: &Item) -> Step {
+impl ReplicatedState for Count {
+    fn apply(&mut self, _: Term, item: &LogPayload) -> Step {
         *self.count.lock().unwrap() += u64::from(item.commands());
         Step::Done
     }
 
     fn publish(&mut self) {}
 
-    fn freeze(&self) -> Box<dyn Frozen> {
+    fn freeze(&self) -> Box<dyn SnapshotSource> {
         Box::new(Count { count: Arc::new(Mutex::new(self.get())), ballast: self.ballast })
     }
 
@@ -45,9 +48,9 @@ impl Replicated for Count {
 
     fn rebuild(
         &mut self,
-        _: Panicked,
+        _: MachinePanic,
         _: Option<&[u8]>,
-        _: &[(Term, Item)],
+        _: &[(Term, LogPayload)],
     ) -> Result<(), StateError> {
         unreachable!("nothing here panics")
     }
@@ -57,31 +60,31 @@ impl Replicated for Count {
     }
 }
 
-impl Frozen for Count {
+impl SnapshotSource for Count {
     fn encode(self: Box<Self>) -> Result<Bytes, StateError> {
         Ok([&self.get().to_le_bytes()[..], &vec![7; self.ballast]].concat().into())
     }
 }
 
 /// An item of so many commands of 64 bytes.
-fn item(commands: u32) -> Item {
+fn item(commands: u32) -> LogPayload {
     let mut bytes = vec![0; 13 + 64 * commands as usize];
     bytes[1..5].copy_from_slice(&commands.to_le_bytes());
-    Item(bytes.into())
+    LogPayload(bytes.into())
 }
 
 struct Cluster {
     nodes: Vec<super::Node>,
     members: Vec<Member>,
-    rafts: Vec<raft::Node>,
+    rafts: Vec<raft::RaftNode>,
     counts: Vec<Count>,
-    limits: Limits,
+    limits: RaftLimits,
     ballast: usize,
 }
 
 impl Cluster {
     /// Members that are bonded, each of which runs Raft; the first `voters` of them vote.
-    async fn founded(nodes: Vec<super::Node>, voters: usize, limits: Limits) -> Self {
+    async fn founded(nodes: Vec<super::Node>, voters: usize, limits: RaftLimits) -> Self {
         let all: Vec<_> = nodes.iter().map(|node| node.id).collect();
         let (members, rafts, counts) = (Vec::new(), Vec::new(), Vec::new());
         let mut this = Self { nodes, members, rafts, counts, limits, ballast: 1_000_000 };
@@ -107,7 +110,7 @@ impl Cluster {
     async fn start(&mut self, number: usize) {
         let count = Count { ballast: self.ballast, ..Count::default() };
         let bonds = &self.members[number].bonds;
-        let node = raft::Node::start(NodeParts {
+        let node = raft::RaftNode::start(NodeParts {
             me: bonds.me(),
             incarnation: IncarnationId::new(1, [7; 16]),
             timing: Timing::default(),
@@ -135,7 +138,7 @@ impl Cluster {
                     };
                     match proposal.committed().await {
                         Ok(_) => return,
-                        Err(Refusal::NotLeader { .. } | Refusal::NotReady) => {}
+                        Err(ProposeError::NotLeader { .. } | ProposeError::NotReady) => {}
                         Err(refusal) => panic!("{refusal}"),
                     }
                 }
@@ -165,7 +168,7 @@ impl Cluster {
 #[tokio::test(start_paused = true)]
 async fn a_leader_is_elected_and_replaced() {
     let net = net(7);
-    let cluster = Cluster::founded(nodes(&net, 3), 3, Limits::default()).await;
+    let cluster = Cluster::founded(nodes(&net, 3), 3, RaftLimits::default()).await;
     let all = [0, 1, 2];
     for _ in 0..100 {
         cluster.commit(&all, 3).await;
@@ -188,8 +191,12 @@ async fn a_leader_is_elected_and_replaced() {
 
 #[tokio::test(start_paused = true)]
 async fn a_follower_far_behind_gets_a_snapshot() {
-    let limits =
-        Limits { snapshot_every: 50, keep_entries: 5, keep_bytes: 1000, ..Limits::default() };
+    let limits = RaftLimits {
+        snapshot_every: 50,
+        keep_entries: 5,
+        keep_bytes: 1000,
+        ..RaftLimits::default()
+    };
     let mut cluster = Cluster::founded(nodes(&net(8), 4), 3, limits).await;
     for _ in 0..40 {
         cluster.commit(&[0, 1, 2], 10).await;
@@ -211,7 +218,7 @@ fn commands_per_second_over_quic() {
     let runtime = runtime.worker_threads(2).enable_all().build().unwrap();
     runtime.block_on(async {
         let nodes = quic::connected(3).await;
-        let cluster = Cluster::founded(nodes, 3, Limits::default()).await;
+        let cluster = Cluster::founded(nodes, 3, RaftLimits::default()).await;
         cluster.commit(&[0, 1, 2], 1).await;
         let leader = cluster.rafts[cluster.leader()].clone();
         for (in_flight, commands) in [(1, 1), (64, 1), (4, 64), (8, 128), (4, 256)] {
@@ -225,7 +232,7 @@ fn commands_per_second_over_quic() {
     });
 }
 
-async fn write(node: &raft::Node, in_flight: usize, commands: u32) -> (f64, Duration) {
+async fn write(node: &raft::RaftNode, in_flight: usize, commands: u32) -> (f64, Duration) {
     const TIME: Duration = Duration::from_secs(3);
     let begun = Instant::now();
     let writing = (0..in_flight).map(|_| async {

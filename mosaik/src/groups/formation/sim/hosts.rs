@@ -12,7 +12,7 @@ use super::{
 use crate::{
     groups::{
         autopilot::{Autopilot, Settings},
-        formation::{Config, Effect, Formation, FormationEvent, Input, RaftView},
+        formation::{Config, Effect, Formation, FormationEvent, FormationView, Input},
         member::{IncarnationId, MemberId},
     },
     id::PeerId,
@@ -27,7 +27,7 @@ pub(super) struct Host {
     pub(super) autopilot: Autopilot,
     pub(super) led: bool,
     pub(super) joining: BTreeSet<MemberId>,
-    pub(super) shown: Option<RaftView>,
+    pub(super) shown: Option<FormationView>,
     pub(super) tick: Option<Instant>,
     pub(super) sessions: u64,
     /// For good.
@@ -59,12 +59,12 @@ impl World {
     }
 
     pub(super) fn carry_out(&mut self, host: usize, effect: Effect) {
-        if !matches!(effect, Effect::Tell(_)) {
+        if !matches!(effect, Effect::Broadcast(_)) {
             self.note(|| format!("{host}: {effect:?}"));
         }
         match effect {
             Effect::Send { to, message } => self.send(host, to, message),
-            Effect::Tell(status) => {
+            Effect::Broadcast(status) => {
                 for other in 0..self.hosts.len() {
                     self.send_status(host, other, status.clone());
                 }

@@ -10,7 +10,7 @@ use super::{
     world::{Event, World},
 };
 use crate::{
-    groups::formation::{Formation, Input, Message, Status},
+    groups::formation::{Formation, FormationStatus, Input, Message},
     id::PeerId,
 };
 
@@ -66,7 +66,7 @@ impl World {
         let pair = (host.min(other), host.max(other));
         let Some(number) = self.bonds.get(&pair).map(|bond| bond.number) else { return };
         let from = self.hosts[host].peer;
-        let input = Input::Heard { from, message };
+        let input = Input::Message { from, message };
         let delay = Duration::from_millis(self.rng.random_range(1..60));
         let wild = self.plan.wild && self.now < self.base + FAULTS;
         if wild && self.rng.random_bool(0.05) {
@@ -77,7 +77,7 @@ impl World {
         self.push(at, Event::Deliver { host: other, life, bond: Some((host, number)), input });
     }
 
-    pub(super) fn send_status(&mut self, host: usize, other: usize, status: Status) {
+    pub(super) fn send_status(&mut self, host: usize, other: usize, status: FormationStatus) {
         let pair = (host.min(other), host.max(other));
         let Some(number) = self.bonds.get(&pair).map(|bond| bond.number) else { return };
         let from = self.hosts[host].peer;

@@ -9,7 +9,7 @@ use super::{
     world::{Event, World},
 };
 use crate::groups::{
-    autopilot::{self, Action, Preference, View},
+    autopilot::{self, Action, AutopilotView, VotingPreference},
     member::MemberId,
 };
 
@@ -55,11 +55,11 @@ impl World {
         }
     }
 
-    pub(super) fn view(&self, host: usize, raft: &Raft) -> View {
+    pub(super) fn view(&self, host: usize, raft: &Raft) -> AutopilotView {
         let (at, configs, learners) = raft.config();
         let applied = raft.applied();
         let voters: BTreeSet<MemberId> = configs.iter().flatten().copied().collect();
-        let mut view = View {
+        let mut view = AutopilotView {
             me: raft.member,
             open: applied.open,
             yielded: applied.yielded.is_some_and(|winner| winner != raft.incarnation),
@@ -67,7 +67,7 @@ impl World {
             changing: raft.commit <= at,
             log_end: raft.log.len() as u64,
             joining: self.hosts[host].joining.clone(),
-            ..View::default()
+            ..AutopilotView::default()
         };
         for member in voters.iter().chain(&learners).chain(&view.joining) {
             let heard = raft.matched.get(member);
@@ -75,7 +75,11 @@ impl World {
             let state = autopilot::Member {
                 matched: heard.map(|(len, _)| *len as u64),
                 acknowledged: heard.map(|(_, at)| self.now.duration_since(*at)),
-                preference: if observer { Preference::Observer } else { Preference::Normal },
+                preference: if observer {
+                    VotingPreference::Observer
+                } else {
+                    VotingPreference::Normal
+                },
                 ..autopilot::Member::default()
             };
             view.members.insert(*member, state);

@@ -9,7 +9,7 @@ use rand::{RngExt, rngs::StdRng};
 use tokio::time::Instant;
 
 use crate::groups::{
-    formation::{Membership, Proposal, RaftView},
+    formation::{FormationProposal, FormationView, LoggedMembership},
     member::{IncarnationId, MemberId},
 };
 
@@ -17,7 +17,7 @@ use crate::groups::{
 pub(super) enum Kind {
     Blank,
     Config { configs: Vec<BTreeSet<MemberId>>, learners: BTreeSet<MemberId> },
-    Log(Proposal),
+    Log(FormationProposal),
     Command(u64),
 }
 
@@ -102,9 +102,9 @@ impl Raft {
         let mut applied = Applied::default();
         for entry in &self.log[..self.commit] {
             match &entry.kind {
-                Kind::Log(Proposal::Open) => applied.open |= !applied.dissolved,
-                Kind::Log(Proposal::Dissolve) => applied.dissolved |= !applied.open,
-                Kind::Log(Proposal::Yield { winner }) => applied.yielded = Some(*winner),
+                Kind::Log(FormationProposal::Open) => applied.open |= !applied.dissolved,
+                Kind::Log(FormationProposal::Dissolve) => applied.dissolved |= !applied.open,
+                Kind::Log(FormationProposal::Yield { winner }) => applied.yielded = Some(*winner),
                 Kind::Command(id) => {
                     applied.index += 1;
                     let gone = applied.yielded.is_some_and(|winner| winner != self.incarnation);
@@ -118,7 +118,7 @@ impl Raft {
         applied
     }
 
-    pub(super) fn view(&self) -> RaftView {
+    pub(super) fn view(&self) -> FormationView {
         let applied = self.applied();
         let (at, configs, learners) = self.config();
         let commands = |log: &[Entry]| {
@@ -130,7 +130,7 @@ impl Raft {
         } else {
             BTreeSet::new()
         };
-        RaftView {
+        FormationView {
             member: self.member,
             incarnation: self.incarnation,
             term: self.term,
@@ -142,7 +142,7 @@ impl Raft {
             open: applied.open,
             dissolved: applied.dissolved,
             yielded_to: applied.yielded,
-            membership: Membership {
+            membership: LoggedMembership {
                 at: at as u64,
                 term: self.log.get(at).map_or(0, |entry| entry.term),
                 committed: !configs.is_empty() && self.commit > at,

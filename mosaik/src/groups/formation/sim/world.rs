@@ -17,7 +17,7 @@ use super::{
 };
 use crate::groups::{
     autopilot::{Autopilot, Settings},
-    formation::{Input, RaftView, Stage},
+    formation::{FormationView, Input, Stage},
     member::{IncarnationId, MemberId},
 };
 
@@ -33,7 +33,7 @@ pub(super) enum Event {
     View {
         host: usize,
         member: MemberId,
-        view: RaftView,
+        view: FormationView,
     },
     Start {
         host: usize,

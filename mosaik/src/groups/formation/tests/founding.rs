@@ -27,7 +27,7 @@ fn a_strict_group_is_not_founded_where_two_halves_might() {
     assert_eq!(effects.iter().filter(|effect| **effect == told).count(), 1);
     assert_eq!((said(&effects), started(&effects)), (vec![], None));
     // Nor by others with this node's help.
-    let founder = Status { open: false, ..leading(1, incarnation(1)) };
+    let founder = FormationStatus { open: false, ..leading(1, incarnation(1)) };
     assert_eq!(started(&node.bonded(founder)), None);
 }
 
@@ -59,7 +59,7 @@ fn the_second_candidate_founds_if_the_first_stays_silent_for_its_turn() {
 
 #[test]
 fn a_founding_is_joined_by_candidates_and_not_by_observers() {
-    let founder = || Status { open: false, ..leading(1, incarnation(1)) };
+    let founder = || FormationStatus { open: false, ..leading(1, incarnation(1)) };
     assert_eq!(started(&Node::new(0, strict(3)).bonded(founder())), Some(false));
     let observer = Config { observer: true, ..strict(3) };
     assert_eq!(started(&Node::new(0, observer).bonded(founder())), None);
@@ -68,7 +68,8 @@ fn a_founding_is_joined_by_candidates_and_not_by_observers() {
 #[test]
 fn nobody_founds_where_somebody_is_inside() {
     let mut node = Node::new(0, elastic());
-    let founding = Status { stage: Stage::Founding, incarnation: Some(incarnation(1)), ..idle(1) };
+    let founding =
+        FormationStatus { stage: Stage::Founding, incarnation: Some(incarnation(1)), ..idle(1) };
     node.bonded(founding);
     let effects = node.waits(ms(60_000));
     assert_eq!((said(&effects), started(&effects)), (vec![], None));

@@ -4,20 +4,20 @@ use super::*;
 
 const OURS: fn() -> IncarnationId = || incarnation(1);
 
-fn closed(stored: &[usize]) -> RaftView {
+fn closed(stored: &[usize]) -> FormationView {
     let stored_by = stored.iter().map(|place| member(*place)).collect();
-    RaftView { open: false, stored_by, ..led_by(0, OURS()) }
+    FormationView { open: false, stored_by, ..led_by(0, OURS()) }
 }
 
 #[test]
 fn a_strict_group_opens_once_all_voters_have_stored_the_membership() {
     let mut node = Node::inside(0, strict(3), closed(&[0]));
     assert_eq!(proposed(&node.view(closed(&[0, 1]))), []);
-    assert_eq!(proposed(&node.view(closed(&[0, 1, 2]))), [Proposal::Open]);
+    assert_eq!(proposed(&node.view(closed(&[0, 1, 2]))), [FormationProposal::Open]);
     // Again if it does not show; and it is not given up any more.
     assert_eq!(proposed(&node.waits(ms(999))), []);
     assert!(node.waits(ms(60_000)).iter().all(|effect| {
-        !matches!(effect, Effect::Propose(proposal) if *proposal != Proposal::Open)
+        !matches!(effect, Effect::Propose(proposal) if *proposal != FormationProposal::Open)
     }));
 }
 
@@ -25,18 +25,18 @@ fn a_strict_group_opens_once_all_voters_have_stored_the_membership() {
 fn a_strict_group_that_cannot_open_is_dissolved() {
     let mut node = Node::inside(0, strict(3), closed(&[0, 1]));
     assert_eq!(proposed(&node.waits(ms(9_900))), []);
-    assert_eq!(proposed(&node.waits(ms(200))), [Proposal::Dissolve]);
+    assert_eq!(proposed(&node.waits(ms(200))), [FormationProposal::Dissolve]);
     // At once, if a founder is known to be gone.
     let mut node = Node::inside(0, strict(3), closed(&[0, 1]));
     node.bonded(idle(2));
-    let again = Status { member: MemberId::new(&peer(2), 2), ..idle(2) };
-    assert_eq!(proposed(&node.bonded(again)), [Proposal::Dissolve]);
+    let again = FormationStatus { member: MemberId::new(&peer(2), 2), ..idle(2) };
+    assert_eq!(proposed(&node.bonded(again)), [FormationProposal::Dissolve]);
     // When that is committed, all go.
-    let dissolved = RaftView { dissolved: true, ..closed(&[0]) };
-    assert_eq!(discarded(&node.view(dissolved)), Some(Discarded::Dissolved));
+    let dissolved = FormationView { dissolved: true, ..closed(&[0]) };
+    assert_eq!(discarded(&node.view(dissolved)), Some(DiscardReason::Dissolved));
 }
 
-fn with_voters(configs: &[&[usize]], mut view: RaftView) -> RaftView {
+fn with_voters(configs: &[&[usize]], mut view: FormationView) -> FormationView {
     let set = |places: &&[usize]| places.iter().copied().map(member).collect();
     view.membership.configs = configs.iter().map(set).collect();
     view
@@ -50,7 +50,7 @@ fn an_elastic_group_opens_at_once_or_waits_a_second_for_the_candidates_in_sight(
         (1..=candidates).for_each(|place| drop(node.bonded(idle(place))));
         let at_once = node.view(with_voters(&[&[0]], closed(&[0])));
         assert_eq!(proposed(&at_once).is_empty(), delay > 0);
-        assert_eq!(proposed(&[at_once, node.waits(ms(delay))].concat()), [Proposal::Open]);
+        assert_eq!(proposed(&[at_once, node.waits(ms(delay))].concat()), [FormationProposal::Open]);
     }
 }
 
@@ -58,7 +58,7 @@ fn an_elastic_group_opens_at_once_or_waits_a_second_for_the_candidates_in_sight(
 fn a_strict_group_does_not_open_with_too_few_voters_or_a_joint_configuration() {
     for configs in [&[&[0][..]][..], &[&[0], &[0, 1, 2]]] {
         let mut node = Node::inside(0, strict(3), with_voters(configs, closed(&[0, 1, 2])));
-        assert_eq!(proposed(&node.waits(ms(10_500))), [Proposal::Dissolve]);
+        assert_eq!(proposed(&node.waits(ms(10_500))), [FormationProposal::Dissolve]);
     }
 }
 
@@ -66,15 +66,15 @@ fn a_strict_group_does_not_open_with_too_few_voters_or_a_joint_configuration() {
 fn a_founding_dissolves_for_an_older_one_and_for_an_open_one() {
     for (rival, open, dissolves) in [(0, false, true), (2, false, false), (2, true, true)] {
         let mut node = Node::inside(0, strict(3), closed(&[0]));
-        let effects = node.bonded(Status { open, ..leading(3, incarnation(rival)) });
-        assert_eq!(proposed(&effects) == [Proposal::Dissolve], dissolves);
+        let effects = node.bonded(FormationStatus { open, ..leading(3, incarnation(rival)) });
+        assert_eq!(proposed(&effects) == [FormationProposal::Dissolve], dissolves);
     }
 }
 
 #[test]
 fn a_member_leaves_a_leaderless_founding_only_before_its_promise() {
     let leaves = |configs| {
-        let view = RaftView { open: false, ..following(1, 0, OURS()) };
+        let view = FormationView { open: false, ..following(1, 0, OURS()) };
         let effects = Node::inside(1, strict(3), with_voters(configs, view)).waits(ms(60_000));
         effects.iter().any(|effect| matches!(effect, Effect::Abandon { log_end: Some(5), .. }))
     };
@@ -90,7 +90,7 @@ fn nobody_can_say_that_an_open_group_was_dissolved() {
     assert_eq!(discarded(&node.hears(1, gone())), None);
     let mut closed = Node::inside(0, strict(3), closed(&[0]));
     closed.bonded(idle(1));
-    assert_eq!(discarded(&closed.hears(1, gone())), Some(Discarded::Dissolved));
+    assert_eq!(discarded(&closed.hears(1, gone())), Some(DiscardReason::Dissolved));
 }
 
 fn removed(at: u64) -> Message {
@@ -108,11 +108,11 @@ fn only_the_leader_says_that_a_member_is_removed() {
         node.bonded(leading(1, OURS()));
         node
     };
-    assert_eq!(discarded(&inside().hears(1, removed(2))), Some(Discarded::Removed));
+    assert_eq!(discarded(&inside().hears(1, removed(2))), Some(DiscardReason::Removed));
     // By a membership that this member knows already, or by one before it.
     assert_eq!(discarded(&inside().hears(1, removed(1))), None);
     // A member that follows, one that is in another incarnation, and one that only says it leads.
-    let follows = Status { leading: false, ..leading(2, OURS()) };
+    let follows = FormationStatus { leading: false, ..leading(2, OURS()) };
     for other in [follows, leading(2, incarnation(2)), leading(2, OURS())] {
         let mut node = inside();
         node.bonded(other);
@@ -132,7 +132,7 @@ fn who_was_not_taken_in_after_all_is_told_so() {
     };
     assert_eq!(discarded(&inside().waits(ms(60_000))), None);
     assert_eq!(discarded(&inside().hears(1, removed(0))), None);
-    assert_eq!(discarded(&inside().hears(1, removed(1))), Some(Discarded::Removed));
+    assert_eq!(discarded(&inside().hears(1, removed(1))), Some(DiscardReason::Removed));
 }
 
 #[test]
@@ -145,7 +145,7 @@ fn a_later_leader_knows_what_was_never_committed() {
         node.bonded(leading(1, OURS()));
         node
     };
-    for (term, ending) in [(3, None), (4, None), (5, Some(Discarded::Removed))] {
+    for (term, ending) in [(3, None), (4, None), (5, Some(DiscardReason::Removed))] {
         assert_eq!(discarded(&inside().hears(1, removed_in(term, 12))), ending);
     }
 }
@@ -157,8 +157,8 @@ fn who_was_removed_by_a_leader_it_has_never_followed_believes_it() {
     node.bonded(leading(2, OURS()));
     assert_eq!(discarded(&node.hears(2, removed(2))), None);
     // The one before has stepped down by now.
-    node.bonded(Status { leading: false, ..leading(1, OURS()) });
-    assert_eq!(discarded(&node.hears(2, removed(2))), Some(Discarded::Removed));
+    node.bonded(FormationStatus { leading: false, ..leading(1, OURS()) });
+    assert_eq!(discarded(&node.hears(2, removed(2))), Some(DiscardReason::Removed));
     // It is the leader itself.
     let mut leader = Node::inside(0, strict(3), led_by(0, OURS()));
     leader.bonded(leading(1, OURS()));
@@ -168,7 +168,7 @@ fn who_was_removed_by_a_leader_it_has_never_followed_believes_it() {
 #[test]
 fn a_leader_tells_who_is_removed_and_says_it_again() {
     let mut node = Node::inside(0, elastic(), led_by(0, OURS()));
-    let stray = Status { leading: false, ..leading(3, OURS()) };
+    let stray = FormationStatus { leading: false, ..leading(3, OURS()) };
     let told = Message::Removed { incarnation: OURS(), member: member(3), term: 0, at: 1 };
     assert_eq!(said(&node.bonded(stray)), [(3, told.clone())]);
     assert_eq!(said(&node.waits(ms(900))), []);
@@ -183,7 +183,7 @@ fn who_reads_that_it_is_no_member_any_more_goes() {
     without.membership.committed = false;
     assert_eq!(discarded(&node.view(without.clone())), None);
     without.membership.committed = true;
-    assert_eq!(discarded(&node.view(without)), Some(Discarded::Removed));
+    assert_eq!(discarded(&node.view(without)), Some(DiscardReason::Removed));
 }
 
 #[test]
@@ -196,7 +196,7 @@ fn who_only_reads_makes_room_once_those_who_vote_are_gone() {
         (0..3).for_each(|voter| drop(node.bonded(leading(voter, OURS()))));
         node
     };
-    let again = |place| Status { member: MemberId::new(&peer(place), 2), ..idle(place) };
+    let again = |place| FormationStatus { member: MemberId::new(&peer(place), 2), ..idle(place) };
     let gone = |node: &mut Node, place| node.on(Input::Unbonded(peer(place)));
 
     // All have begun anew: that is sure.
@@ -205,7 +205,7 @@ fn who_only_reads_makes_room_once_those_who_vote_are_gone() {
         for voter in [0, 1] {
             assert_eq!(discarded(&node.bonded(again(voter))), None);
         }
-        assert_eq!(discarded(&node.bonded(again(2))), Some(Discarded::Deserted));
+        assert_eq!(discarded(&node.bonded(again(2))), Some(DiscardReason::Deserted));
     }
 
     // They are out of sight: an elastic group begins without them, if somebody is there to do it.
@@ -214,7 +214,7 @@ fn who_only_reads_makes_room_once_those_who_vote_are_gone() {
     assert_eq!(discarded(&node.waits(ms(60_000))), None);
     node.bonded(idle(4));
     assert_eq!(discarded(&node.waits(ms(14_900))), None);
-    assert_eq!(discarded(&node.waits(ms(200))), Some(Discarded::Deserted));
+    assert_eq!(discarded(&node.waits(ms(200))), Some(DiscardReason::Deserted));
 
     // A strict one only when there are enough, and nobody would wait for those who voted.
     let strict_reader = || {
@@ -229,7 +229,7 @@ fn who_only_reads_makes_room_once_those_who_vote_are_gone() {
         let mut node = strict_reader();
         assert_eq!(discarded(&node.waits(ms(60_000))), None);
         assert_eq!(discarded(&node.on(all_gone)), None, "two wait, and three are needed");
-        assert_eq!(discarded(&node.bonded(idle(6))), Some(Discarded::Deserted));
+        assert_eq!(discarded(&node.bonded(idle(6))), Some(DiscardReason::Deserted));
     }
 
     // One of them is back in time.

@@ -47,8 +47,8 @@ fn strict(founders: usize) -> Config {
 }
 
 /// Of a node that is in nothing.
-fn idle(place: usize) -> Status {
-    Status {
+fn idle(place: usize) -> FormationStatus {
+    FormationStatus {
         member: member(place),
         observer: false,
         reluctant: false,
@@ -65,8 +65,8 @@ fn idle(place: usize) -> Status {
 }
 
 /// Of one that leads an incarnation which takes commands.
-fn leading(place: usize, of: IncarnationId) -> Status {
-    Status {
+fn leading(place: usize, of: IncarnationId) -> FormationStatus {
+    FormationStatus {
         stage: Stage::Member,
         incarnation: Some(of),
         leader: Some(member(place)),
@@ -79,26 +79,26 @@ fn leading(place: usize, of: IncarnationId) -> Status {
 
 /// What Raft says at a node that follows another in an incarnation of the first three, which takes
 /// commands.
-fn following(place: usize, leader: usize, of: IncarnationId) -> RaftView {
-    RaftView {
+fn following(place: usize, leader: usize, of: IncarnationId) -> FormationView {
+    FormationView {
         member: member(place),
         incarnation: of,
         leader: Some(member(leader)),
         log_end: Some(5),
         open: true,
-        membership: Membership {
+        membership: LoggedMembership {
             at: 1,
             term: 0,
             configs: vec![(0..3).map(member).collect()],
             learners: BTreeSet::new(),
             committed: true,
         },
-        ..RaftView::default()
+        ..FormationView::default()
     }
 }
 
-fn led_by(place: usize, of: IncarnationId) -> RaftView {
-    RaftView { leading: true, ..following(place, place, of) }
+fn led_by(place: usize, of: IncarnationId) -> FormationView {
+    FormationView { leading: true, ..following(place, place, of) }
 }
 
 /// One node.
@@ -114,7 +114,7 @@ impl Node {
     }
 
     /// One that is in an incarnation, as Raft says.
-    fn inside(place: usize, config: Config, view: RaftView) -> Self {
+    fn inside(place: usize, config: Config, view: FormationView) -> Self {
         let mut node = Self::new(place, config);
         node.formation.phase = Some(Phase::Member(MemberPhase::new(view.incarnation)));
         node.view(view);
@@ -125,16 +125,16 @@ impl Node {
         self.formation.on(input, self.now)
     }
 
-    fn bonded(&mut self, status: Status) -> Vec<Effect> {
+    fn bonded(&mut self, status: FormationStatus) -> Vec<Effect> {
         self.on(Input::Bonded { peer: status.member.peer().unwrap(), status })
     }
 
-    fn view(&mut self, view: RaftView) -> Vec<Effect> {
+    fn view(&mut self, view: FormationView) -> Vec<Effect> {
         self.on(Input::Raft(view))
     }
 
     fn hears(&mut self, from: usize, message: Message) -> Vec<Effect> {
-        self.on(Input::Heard { from: peer(from), message })
+        self.on(Input::Message { from: peer(from), message })
     }
 
     /// What it does within this time, whenever it wants to.
@@ -164,7 +164,7 @@ fn said(effects: &[Effect]) -> Vec<(usize, Message)> {
     said.collect()
 }
 
-fn proposed(effects: &[Effect]) -> Vec<Proposal> {
+fn proposed(effects: &[Effect]) -> Vec<FormationProposal> {
     let proposed = effects.iter().filter_map(|effect| match effect {
         Effect::Propose(proposal) => Some(*proposal),
         _ => None,
@@ -181,7 +181,7 @@ fn started(effects: &[Effect]) -> Option<bool> {
 }
 
 /// Why its log is dropped, whatever is in it.
-fn discarded(effects: &[Effect]) -> Option<Discarded> {
+fn discarded(effects: &[Effect]) -> Option<DiscardReason> {
     effects.iter().find_map(|effect| match effect {
         Effect::Discard { reason, .. } => Some(*reason),
         _ => None,

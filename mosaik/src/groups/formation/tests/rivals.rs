@@ -2,8 +2,8 @@
 
 use super::*;
 
-fn led(place: usize, of: u64, index: u64) -> RaftView {
-    RaftView { logged: index, applied: index, ..led_by(place, incarnation(of)) }
+fn led(place: usize, of: u64, index: u64) -> FormationView {
+    FormationView { logged: index, applied: index, ..led_by(place, incarnation(of)) }
 }
 
 fn score(of: u64, index: u64) -> ContestScore {
@@ -15,8 +15,8 @@ fn challenge(of: u64, index: u64, challenged: u64) -> Message {
     Message::Challenge { nonce: 7, challenger: score(of, index), challenged }
 }
 
-const fn yields(winner: IncarnationId) -> Proposal {
-    Proposal::Yield { winner }
+const fn yields(winner: IncarnationId) -> FormationProposal {
+    FormationProposal::Yield { winner }
 }
 
 #[test]
@@ -79,8 +79,8 @@ fn who_has_challenged_yields_to_the_answer_to_that_in_time() {
 
 #[test]
 fn a_loser_keeps_its_log_until_it_sees_that_the_winner_lives() {
-    let yielded = |view: RaftView| RaftView { yielded_to: Some(incarnation(2)), ..view };
-    let lost = Some(Discarded::Yielded { winner: incarnation(2) });
+    let yielded = |view: FormationView| FormationView { yielded_to: Some(incarnation(2)), ..view };
+    let lost = Some(DiscardReason::Yielded { winner: incarnation(2) });
     let mut node = Node::inside(0, elastic(), yielded(following(0, 1, incarnation(1))));
     assert_eq!(discarded(&node.waits(ms(60_000))), None);
     assert_eq!(discarded(&node.bonded(leading(3, incarnation(2)))), lost);
@@ -96,7 +96,7 @@ fn a_loser_keeps_its_log_until_it_sees_that_the_winner_lives() {
 
 #[test]
 fn a_loser_whose_winner_is_gone_takes_it_back() {
-    let yielded = RaftView { yielded_to: Some(incarnation(2)), ..led(0, 1, 10) };
+    let yielded = FormationView { yielded_to: Some(incarnation(2)), ..led(0, 1, 10) };
     let mut node = Node::inside(0, elastic(), yielded);
     assert_eq!(proposed(&node.waits(ms(14_900))), []);
     assert_eq!(proposed(&node.waits(ms(200))), [yields(incarnation(1))]);
@@ -105,10 +105,10 @@ fn a_loser_whose_winner_is_gone_takes_it_back() {
 #[test]
 fn of_a_circle_of_losers_the_oldest_takes_it_back() {
     let taken_back = |ours: u64, theirs: u64| {
-        let yielded = RaftView { yielded_to: Some(incarnation(theirs)), ..led(0, ours, 10) };
+        let yielded = FormationView { yielded_to: Some(incarnation(theirs)), ..led(0, ours, 10) };
         let mut node = Node::inside(0, elastic(), yielded);
         let other = leading(3, incarnation(theirs));
-        let other = Status { yielded_to: Some(incarnation(ours)), ..other };
+        let other = FormationStatus { yielded_to: Some(incarnation(ours)), ..other };
         proposed(&node.bonded(other))
     };
     assert_eq!(taken_back(1, 2), [yields(incarnation(1))]);
@@ -120,11 +120,12 @@ fn a_chain_is_followed_when_those_in_between_have_moved_on() {
     let mut view = led(0, 3, 1);
     view.yielded_to = Some(incarnation(2));
     let mut node = Node::inside(0, elastic(), view);
-    let between = Status { yielded_to: Some(incarnation(1)), ..leading(3, incarnation(2)) };
+    let between =
+        FormationStatus { yielded_to: Some(incarnation(1)), ..leading(3, incarnation(2)) };
     node.bonded(between);
     assert_eq!(discarded(&node.waits(ms(2_000))), None);
     node.bonded(idle(3));
     let winner = incarnation(1);
     let met = node.bonded(leading(4, winner));
-    assert_eq!(discarded(&met), Some(Discarded::Yielded { winner }));
+    assert_eq!(discarded(&met), Some(DiscardReason::Yielded { winner }));
 }

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use super::{MemoryLog, MemoryLogState, Slot};
-use crate::groups::raft::{limits::Limits, type_config::EntryId};
+use crate::groups::raft::{limits::RaftLimits, type_config::EntryId};
 
 impl MemoryLog {
     /// Returns the last index to purge so that the remaining entries up to and including `end` take
@@ -22,7 +22,7 @@ impl MemoryLog {
     /// Records that a snapshot allows a purge up to `upto`, once no member needs those entries. If
     /// a member still delays the previous purge, beyond the lag limits, those entries are given up
     /// and the member gets the snapshot.
-    pub(in crate::groups::raft) fn expect_purge(&self, upto: u64, limits: &Limits) {
+    pub(in crate::groups::raft) fn expect_purge(&self, upto: u64, limits: &RaftLimits) {
         let mut inner = self.lock();
         let Some(before) = inner.due.replace(upto) else { return };
         if inner.holds_too_much(before, limits) {
@@ -39,7 +39,7 @@ impl MemoryLog {
 
 impl MemoryLogState {
     /// Returns true if the entries up to `upto` exceed the lag limits.
-    fn holds_too_much(&self, upto: u64, limits: &Limits) -> bool {
+    fn holds_too_much(&self, upto: u64, limits: &RaftLimits) -> bool {
         let Some(last) = self.offset(upto) else { return false };
         let bytes: usize = self.entries.range(..=last).map(Slot::size).sum();
         last >= limits.lag_entries || bytes > limits.lag_bytes

@@ -12,8 +12,8 @@ use crate::{
     groups::{
         index::Cursor,
         member::{IncarnationId, MemberId},
-        raft::{Limits, Node, NodeParts, RaftView, Refusal, Timing},
-        state::Item,
+        raft::{NodeParts, ProposeError, RaftLimits, RaftNode, RaftView, Timing},
+        state::LogPayload,
     },
     tasks::Tasks,
 };
@@ -32,9 +32,9 @@ pub(super) fn member(number: u64) -> MemberId {
 
 pub(super) struct Cluster {
     pub(super) router: Router,
-    pub(super) nodes: BTreeMap<u64, Node>,
+    pub(super) nodes: BTreeMap<u64, RaftNode>,
     pub(super) states: BTreeMap<u64, Sums>,
-    pub(super) limits: Limits,
+    pub(super) limits: RaftLimits,
     pub(super) seed: u64,
     /// Who is started from now on stands for election by itself after so many times as long.
     pub(super) patience: u32,
@@ -43,7 +43,7 @@ pub(super) struct Cluster {
 
 impl Cluster {
     /// Nobody in it.
-    pub(super) fn empty(limits: Limits) -> Self {
+    pub(super) fn empty(limits: RaftLimits) -> Self {
         Self {
             router: Router::default(),
             nodes: BTreeMap::new(),
@@ -56,7 +56,7 @@ impl Cluster {
     }
 
     /// So many voters, of whom one leads.
-    pub(super) async fn founded(voters: u64, limits: Limits) -> Self {
+    pub(super) async fn founded(voters: u64, limits: RaftLimits) -> Self {
         let mut cluster = Self::empty(limits);
         cluster.found(voters).await;
         cluster
@@ -72,7 +72,7 @@ impl Cluster {
         self.leader().await;
     }
 
-    pub(super) async fn start(&mut self, number: u64) -> Node {
+    pub(super) async fn start(&mut self, number: u64) -> RaftNode {
         let state = Sums::default();
         let parts = NodeParts {
             me: member(number),
@@ -86,7 +86,7 @@ impl Cluster {
             logged: watch::Sender::default(),
             tasks: self.tasks.clone(),
         };
-        let node = Node::start(parts).await.unwrap();
+        let node = RaftNode::start(parts).await.unwrap();
         self.router.add(node.clone());
         self.nodes.insert(number, node.clone());
         self.states.insert(number, state);
@@ -123,14 +123,14 @@ impl Cluster {
     }
 
     /// Proposes until it is committed; what is not known to be refused is not tried again.
-    pub(super) async fn commit(&self, item: &Item) -> Cursor {
+    pub(super) async fn commit(&self, item: &LogPayload) -> Cursor {
         let tried = async {
             loop {
                 let leader = self.leader().await;
                 let proposal = self.nodes[&leader].propose(item.clone()).await.unwrap();
                 match proposal.committed().await {
                     Ok(place) => return place,
-                    Err(Refusal::NotLeader { .. } | Refusal::NotReady) => {}
+                    Err(ProposeError::NotLeader { .. } | ProposeError::NotReady) => {}
                     Err(refusal) => panic!("the outcome is not known: {refusal}"),
                 }
             }

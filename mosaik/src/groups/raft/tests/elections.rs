@@ -14,7 +14,7 @@ use super::{
 use crate::groups::{
     index::{Cursor, Index},
     raft::{
-        AnswerError, ChangeError, Limits, Node, Refusal, Role,
+        ChangeError, ProposeError, RaftLimits, RaftNode, RaftServeError, Role,
         messages::{RaftRequest, encode},
         type_config::{LeaderId, Types, Vote, entry_id},
     },
@@ -22,7 +22,7 @@ use crate::groups::{
 
 #[tokio::test(start_paused = true)]
 async fn what_is_proposed_is_applied_everywhere_in_order() {
-    let cluster = Cluster::founded(3, Limits::default()).await;
+    let cluster = Cluster::founded(3, RaftLimits::default()).await;
     let leader = cluster.leader().await;
     let node = &cluster.nodes[&leader];
     let mut proposals = Vec::new();
@@ -46,12 +46,12 @@ async fn what_is_proposed_is_applied_everywhere_in_order() {
 
 #[tokio::test(start_paused = true)]
 async fn a_follower_refuses_and_names_the_leader() {
-    let cluster = Cluster::founded(3, Limits::default()).await;
+    let cluster = Cluster::founded(3, RaftLimits::default()).await;
     let leader = cluster.leader().await;
     let follower = (1..=3).find(|number| *number != leader).unwrap();
     let node = &cluster.nodes[&follower];
     cluster.until("it knows", |_| node.view().borrow().leader.is_some()).await;
-    let refusal = Refusal::NotLeader { leader: Some(member(leader)) };
+    let refusal = ProposeError::NotLeader { leader: Some(member(leader)) };
     let mut proposal = node.propose(adding(&[1])).await.unwrap();
     assert_eq!(proposal.appended().await, Err(refusal.clone()));
     let proposal = node.propose(adding(&[1])).await.unwrap();
@@ -62,7 +62,7 @@ async fn a_follower_refuses_and_names_the_leader() {
 
 #[tokio::test(start_paused = true)]
 async fn another_leads_when_the_leader_is_killed() {
-    let mut cluster = Cluster::founded(3, Limits::default()).await;
+    let mut cluster = Cluster::founded(3, RaftLimits::default()).await;
     for value in 0..20 {
         cluster.add(value).await;
     }
@@ -78,7 +78,7 @@ async fn another_leads_when_the_leader_is_killed() {
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_in_a_minority_commits_nothing_and_yields_when_it_is_healed() {
-    let cluster = Cluster::founded(3, Limits::default()).await;
+    let cluster = Cluster::founded(3, RaftLimits::default()).await;
     cluster.add(1).await;
     let first = cluster.leader().await;
     let (alone, others): (Vec<_>, Vec<_>) =
@@ -108,16 +108,19 @@ async fn a_leader_in_a_minority_commits_nothing_and_yields_when_it_is_healed() {
     // Who is alone takes nothing any more, after a while, and answers no reads.
     assert!(node.read_index().await.is_none());
     let refused = node.propose(adding(&[51])).await.unwrap().committed().await;
-    assert!(matches!(refused, Err(Refusal::NotReady | Refusal::NotLeader { .. })), "{refused:?}");
+    assert!(
+        matches!(refused, Err(ProposeError::NotReady | ProposeError::NotLeader { .. })),
+        "{refused:?}"
+    );
 
     cluster.router.heal();
-    assert_eq!(lost.committed().await, Err(Refusal::Discarded));
+    assert_eq!(lost.committed().await, Err(ProposeError::Discarded));
     assert_eq!(cluster.agree(2).await.sum, 8);
 }
 
 #[tokio::test(start_paused = true)]
 async fn leadership_is_handed_over_at_once() {
-    let cluster = Cluster::founded(3, Limits::default()).await;
+    let cluster = Cluster::founded(3, RaftLimits::default()).await;
     cluster.add(1).await;
     let first = cluster.leader().await;
     let node = &cluster.nodes[&first];
@@ -144,7 +147,7 @@ async fn leadership_is_handed_over_at_once() {
 
 #[tokio::test(start_paused = true)]
 async fn a_transfer_that_fails_does_not_end_the_group() {
-    let mut cluster = Cluster::empty(Limits::default());
+    let mut cluster = Cluster::empty(RaftLimits::default());
     // Nobody else takes over.
     cluster.patience = 1000;
     cluster.found(3).await;
@@ -170,7 +173,7 @@ async fn a_transfer_that_fails_does_not_end_the_group() {
 
 #[tokio::test(start_paused = true)]
 async fn reads_share_rounds_and_see_what_was_answered() {
-    let mut cluster = Cluster::empty(Limits::default());
+    let mut cluster = Cluster::empty(RaftLimits::default());
     cluster.router.delay(Duration::from_millis(2));
     cluster.found(3).await;
     let leader = cluster.nodes[&cluster.leader().await].clone();
@@ -190,7 +193,7 @@ async fn reads_share_rounds_and_see_what_was_answered() {
 /// Openraft counts terms up without looking.
 #[tokio::test(start_paused = true)]
 async fn votes_for_others_and_terms_that_are_far_away_are_not_taken() {
-    let cluster = Cluster::founded(3, Limits::default()).await;
+    let cluster = Cluster::founded(3, RaftLimits::default()).await;
     let leader = cluster.leader().await;
     let (node, term) =
         (cluster.nodes[&leader].clone(), cluster.nodes[&leader].view().borrow().term.0);
@@ -209,7 +212,7 @@ async fn votes_for_others_and_terms_that_are_far_away_are_not_taken() {
         (other, other, term + (1 << 33)),
         (other, other, u64::MAX),
     ] {
-        assert_eq!(ask(from, of, term).await, Err(AnswerError::Malformed), "{term}");
+        assert_eq!(ask(from, of, term).await, Err(RaftServeError::Malformed), "{term}");
     }
     assert!(ask(other, other, term).await.is_ok(), "what is refused by Raft is answered");
     assert_eq!(cluster.leader().await, leader);
@@ -217,11 +220,11 @@ async fn votes_for_others_and_terms_that_are_far_away_are_not_taken() {
 
 #[tokio::test(start_paused = true)]
 async fn who_is_not_meant_does_not_answer() {
-    let mut cluster = Cluster::founded(1, Limits::default()).await;
+    let mut cluster = Cluster::founded(1, RaftLimits::default()).await;
     let node = cluster.nodes[&1].clone();
     assert_eq!(
         node.answer(member(2), bytes::Bytes::from_static(b"?")).await,
-        Err(AnswerError::Malformed)
+        Err(RaftServeError::Malformed)
     );
     // A member that another one takes for somebody else.
     let other = cluster.start(2).await;
@@ -235,7 +238,7 @@ async fn who_is_not_meant_does_not_answer() {
 async fn the_same_seeds_elect_the_same_leaders() {
     let mut leaders = Vec::new();
     for _ in 0..2 {
-        let mut cluster = Cluster::founded(5, Limits::default()).await;
+        let mut cluster = Cluster::founded(5, RaftLimits::default()).await;
         let mut history = Vec::new();
         for value in 0..2 {
             let began = Instant::now();
@@ -251,7 +254,7 @@ async fn the_same_seeds_elect_the_same_leaders() {
 
 #[tokio::test(start_paused = true)]
 async fn a_group_of_one_needs_no_clock() {
-    let cluster = Cluster::founded(1, Limits::default()).await;
+    let cluster = Cluster::founded(1, RaftLimits::default()).await;
     cluster.add(1).await;
     // With a paused clock this would take a tick every 10 ms for a day.
     let began = std::time::Instant::now();
@@ -264,20 +267,20 @@ async fn a_group_of_one_needs_no_clock() {
 /// The answer to a heartbeat takes longer than it is until the next one.
 #[tokio::test(start_paused = true)]
 async fn a_leader_far_away_is_in_touch() {
-    let mut cluster = Cluster::empty(Limits::default());
+    let mut cluster = Cluster::empty(RaftLimits::default());
     cluster.router.delay(fast().heartbeat * 9 / 10);
     cluster.found(3).await;
     let leader = cluster.leader().await;
     for _ in 0..1000 {
         tokio::time::sleep(Duration::from_millis(5)).await;
-        assert!(cluster.nodes.values().all(Node::is_in_touch));
+        assert!(cluster.nodes.values().all(RaftNode::is_in_touch));
     }
     assert_eq!(cluster.leader().await, leader);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_nobody_ever_answers_is_not_in_touch() {
-    let mut cluster = Cluster::founded(3, Limits::default()).await;
+    let mut cluster = Cluster::founded(3, RaftLimits::default()).await;
     cluster.add(1).await;
     let first = cluster.leader().await;
     cluster.router.only_votes();
@@ -297,7 +300,7 @@ async fn a_leader_that_nobody_ever_answers_is_not_in_touch() {
 
 #[tokio::test(start_paused = true)]
 async fn a_commit_index_that_is_lost_with_its_stream_is_sent_again() {
-    let mut cluster = Cluster::empty(Limits::default());
+    let mut cluster = Cluster::empty(RaftLimits::default());
     cluster.router.delay(Duration::from_millis(20));
     cluster.found(3).await;
     cluster.add(1).await;
@@ -308,7 +311,7 @@ async fn a_commit_index_that_is_lost_with_its_stream_is_sent_again() {
 
 #[tokio::test(start_paused = true)]
 async fn a_read_that_is_not_polled_holds_up_no_other() {
-    let cluster = Cluster::founded(3, Limits::default()).await;
+    let cluster = Cluster::founded(3, RaftLimits::default()).await;
     let leader = &cluster.nodes[&cluster.leader().await];
     cluster.router.delay(Duration::from_millis(20));
     let mut suspended = leader.read_index();
@@ -318,7 +321,7 @@ async fn a_read_that_is_not_polled_holds_up_no_other() {
 
 #[tokio::test(start_paused = true)]
 async fn a_log_is_not_sealed_by_a_view_that_lacks_its_last_membership() {
-    let mut cluster = Cluster::founded(1, Limits::default()).await;
+    let mut cluster = Cluster::founded(1, RaftLimits::default()).await;
     let before = cluster.view(1);
     cluster.start(2).await;
     let node = &cluster.nodes[&1];
@@ -330,7 +333,7 @@ async fn a_log_is_not_sealed_by_a_view_that_lacks_its_last_membership() {
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_is_cut_off_gives_no_read_index_even_within_its_lease() {
-    let cluster = Cluster::founded(3, Limits::default()).await;
+    let cluster = Cluster::founded(3, RaftLimits::default()).await;
     let leader = cluster.leader().await;
     cluster.router.partition(&[&[member(leader)]]);
     assert!(cluster.nodes[&leader].is_in_touch());

@@ -14,10 +14,13 @@ use super::{
 use crate::{
     groups::{
         index::{Index, Term},
-        machine::Panicked,
+        machine::MachinePanic,
         member::IncarnationId,
-        raft::{Frozen, Limits, Node, NodeParts, Refusal, Replicated, Role, StateError},
-        state::{Item, Step},
+        raft::{
+            NodeParts, ProposeError, RaftLimits, RaftNode, ReplicatedState, Role, SnapshotSource,
+            StateError,
+        },
+        state::{LogPayload, Step},
     },
     tasks::Tasks,
 };
@@ -25,14 +28,14 @@ use crate::{
 /// Cannot even be rebuilt.
 struct Broken;
 
-impl Replicated for Broken {
-    fn apply(&mut self, _: Term, _: &Item) -> Step {
+impl ReplicatedState for Broken {
+    fn apply(&mut self, _: Term, _: &LogPayload) -> Step {
         panic!("on purpose")
     }
 
     fn publish(&mut self) {}
 
-    fn freeze(&self) -> Box<dyn Frozen> {
+    fn freeze(&self) -> Box<dyn SnapshotSource> {
         unreachable!("nothing is ever applied")
     }
 
@@ -42,9 +45,9 @@ impl Replicated for Broken {
 
     fn rebuild(
         &mut self,
-        _: Panicked,
+        _: MachinePanic,
         _: Option<&[u8]>,
-        _: &[(Term, Item)],
+        _: &[(Term, LogPayload)],
     ) -> Result<(), StateError> {
         Err(StateError("on purpose".into()))
     }
@@ -55,7 +58,7 @@ impl Replicated for Broken {
 }
 
 /// What the only member of a group is made of.
-fn alone(replicated: Box<dyn Replicated>, limits: Limits, tasks: &Tasks) -> NodeParts {
+fn alone(replicated: Box<dyn ReplicatedState>, limits: RaftLimits, tasks: &Tasks) -> NodeParts {
     NodeParts {
         me: member(1),
         incarnation: IncarnationId::new(1, [7; 16]),
@@ -73,7 +76,8 @@ fn alone(replicated: Box<dyn Replicated>, limits: Limits, tasks: &Tasks) -> Node
 #[tokio::test(start_paused = true)]
 async fn a_state_that_panics_stops_its_node_which_says_so() {
     let tasks = Tasks::new();
-    let node = Node::start(alone(Box::new(Broken), Limits::default(), &tasks)).await.unwrap();
+    let node =
+        RaftNode::start(alone(Box::new(Broken), RaftLimits::default(), &tasks)).await.unwrap();
     node.initialize(set(&[member(1)])).await.unwrap();
     node.elect().await.unwrap();
     let leads = |view: &crate::groups::raft::RaftView| view.role == Role::Leader;
@@ -81,7 +85,7 @@ async fn a_state_that_panics_stops_its_node_which_says_so() {
     let proposal = node.propose(adding(&[1])).await.unwrap();
     let limit = Duration::from_secs(10);
     let outcome = timeout(limit, proposal.committed()).await.unwrap();
-    assert_eq!(outcome, Err(Refusal::Stopped));
+    assert_eq!(outcome, Err(ProposeError::Stopped));
     let mut failed = node.failed();
     let why = timeout(limit, failed.wait_for(Option::is_some)).await.unwrap().unwrap().clone();
     assert_eq!(why.as_deref(), Some("the replicated state panicked"));

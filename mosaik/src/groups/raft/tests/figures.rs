@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use futures::{StreamExt, stream::FuturesUnordered};
 
 use super::{Cluster, state::adding};
-use crate::groups::raft::{Limits, Node};
+use crate::groups::raft::{RaftLimits, RaftNode};
 
 const TIME: Duration = Duration::from_secs(3);
 
@@ -17,7 +17,7 @@ fn commands_and_reads_per_second() {
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     for members in [1, 3] {
         let node = runtime.block_on(async {
-            let cluster = Cluster::founded(members, Limits::default()).await;
+            let cluster = Cluster::founded(members, RaftLimits::default()).await;
             let leader = cluster.leader().await;
             let node = cluster.nodes[&leader].clone();
             std::mem::forget(cluster);
@@ -48,7 +48,7 @@ fn median(mut all: Vec<Duration>) -> (f64, Duration) {
     (all.len() as f64 / TIME.as_secs_f64(), all[all.len() / 2])
 }
 
-async fn write(node: Node, in_flight: usize, commands: usize) -> (f64, Duration) {
+async fn write(node: RaftNode, in_flight: usize, commands: usize) -> (f64, Duration) {
     // 64 bytes a command.
     let mut item = adding(&vec![1; commands]);
     item.0 = [&item.0[..], &vec![0; commands * 56]].concat().into();
@@ -72,7 +72,7 @@ async fn write(node: Node, in_flight: usize, commands: usize) -> (f64, Duration)
     median(all)
 }
 
-async fn read(node: Node, in_flight: usize) -> (f64, Duration) {
+async fn read(node: RaftNode, in_flight: usize) -> (f64, Duration) {
     let begin = Instant::now();
     let one = || {
         let node = node.clone();

@@ -11,7 +11,7 @@ use super::{
     cluster::{fast, member},
 };
 use crate::groups::raft::{
-    AnswerError, Limits, Node, Role,
+    RaftLimits, RaftNode, RaftServeError, Role,
     append::encode_append,
     fuzzing::sample_head,
     messages::{
@@ -21,8 +21,8 @@ use crate::groups::raft::{
 };
 
 /// A group of three with ten commands; a follower, and who leads.
-async fn group() -> (Cluster, Node, u64) {
-    let cluster = Cluster::founded(3, Limits::default()).await;
+async fn group() -> (Cluster, RaftNode, u64) {
+    let cluster = Cluster::founded(3, RaftLimits::default()).await;
     for value in 0..10 {
         cluster.add(value).await;
     }
@@ -49,7 +49,7 @@ fn blank(term: u64, index: u64) -> Entry {
 /// What a follower answers to appends on one stream, until it ends that.
 async fn append(
     cluster: &Cluster,
-    node: &Node,
+    node: &RaftNode,
     from: u64,
     requests: Vec<AppendRequest>,
 ) -> Vec<WireAppendResponse> {
@@ -137,10 +137,10 @@ async fn snapshots_that_cannot_be_are_refused() {
     for head in bad {
         let encoded = encode(&head);
         let admitted = node.admits(member(leader), &encoded, head.len);
-        assert_eq!(admitted, Err(AnswerError::Malformed), "{head:?}");
+        assert_eq!(admitted, Err(RaftServeError::Malformed), "{head:?}");
         // The same if it was not asked before.
         let installed = node.install(encoded, body.clone()).await;
-        assert_eq!(installed, Err(AnswerError::Malformed), "{head:?}");
+        assert_eq!(installed, Err(RaftServeError::Malformed), "{head:?}");
     }
     goes_on(&cluster, 11).await;
 }
@@ -156,12 +156,12 @@ async fn votes_of_the_wrong_kind_are_refused() {
     let elected = Vote::new_committed(term + 1, member(leader));
     let asked = VoteRequest::<Types>::new(elected, Some(entry_id(term, 1000)));
     for request in [RaftRequest::Vote((&asked).into()), RaftRequest::PreVote((&asked).into())] {
-        assert_eq!(ask(request).await, Err(AnswerError::Malformed));
+        assert_eq!(ask(request).await, Err(RaftServeError::Malformed));
     }
     let leader_id = LeaderId { term, voted_for: member(leader) };
     let vote = (&Vote { leader_id, committed: false }).into();
     let heartbeat = RaftRequest::Heartbeat { vote, has_quorum: true };
-    assert_eq!(ask(heartbeat).await, Err(AnswerError::Malformed));
+    assert_eq!(ask(heartbeat).await, Err(RaftServeError::Malformed));
     goes_on(&cluster, 11).await;
 }
 
@@ -181,7 +181,7 @@ async fn a_leader_outlives_the_answers_of_a_hostile_follower() {
         WireAppendResponse::HigherVote(vote_of(far, 9)),
         WireAppendResponse::HigherVote(vote_of(1000, leader)),
     ] {
-        let cluster = Cluster::founded(3, Limits::default()).await;
+        let cluster = Cluster::founded(3, RaftLimits::default()).await;
         cluster.add(0).await;
         cluster.agree(1).await;
         cluster.router.lie(member(liar), answer);

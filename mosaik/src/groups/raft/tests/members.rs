@@ -3,11 +3,11 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use super::{Cluster, cluster::member, router::set};
-use crate::groups::raft::{ChangeError, InitializeOutcome, Limits, Role};
+use crate::groups::raft::{ChangeError, InitializeOutcome, RaftLimits, Role};
 
 #[tokio::test(start_paused = true)]
 async fn one_becomes_three_and_a_dead_voter_is_replaced() {
-    let mut cluster = Cluster::founded(1, Limits::default()).await;
+    let mut cluster = Cluster::founded(1, RaftLimits::default()).await;
     cluster.add(1).await;
     for number in [2, 3] {
         cluster.start(number).await;
@@ -65,7 +65,7 @@ async fn one_becomes_three_and_a_dead_voter_is_replaced() {
 
 #[tokio::test(start_paused = true)]
 async fn one_change_at_a_time_and_only_by_the_leader() {
-    let mut cluster = Cluster::founded(3, Limits::default()).await;
+    let mut cluster = Cluster::founded(3, RaftLimits::default()).await;
     let leader = cluster.leader().await;
     let node = cluster.nodes[&leader].clone();
     let follower = cluster.nodes.values().find(|other| other.me() != node.me()).unwrap().clone();
@@ -88,7 +88,7 @@ async fn one_change_at_a_time_and_only_by_the_leader() {
 
 #[tokio::test(start_paused = true)]
 async fn a_joint_change_is_finished_by_the_next_leader() {
-    let mut cluster = Cluster::empty(Limits::default());
+    let mut cluster = Cluster::empty(RaftLimits::default());
     cluster.router.delay(Duration::from_millis(15));
     cluster.found(3).await;
     let leader = cluster.leader().await;
@@ -127,7 +127,7 @@ async fn a_joint_change_is_finished_by_the_next_leader() {
 
 #[tokio::test(start_paused = true)]
 async fn founding_twice_is_founding_once() {
-    let mut cluster = Cluster::founded(1, Limits::default()).await;
+    let mut cluster = Cluster::founded(1, RaftLimits::default()).await;
     cluster.add(5).await;
     let again = cluster.nodes[&1].initialize(set(&[member(1), member(2)])).await;
     assert_eq!(again, Ok(InitializeOutcome::Before));

@@ -22,7 +22,7 @@ use crate::groups::{
         type_config::{AppendRequest, Entry, EntryData, entry_id},
         wire::WireError,
     },
-    state::Item,
+    state::LogPayload,
 };
 
 /// Whether an answer is waited for that comes so late.
@@ -58,7 +58,7 @@ async fn is_waited_for(request: AppendRequest, delay: Duration) -> bool {
 #[tokio::test(start_paused = true)]
 async fn a_large_append_may_take_longer_than_a_small_one() {
     let large = || {
-        let item = Item(vec![7; 1 << 20].into());
+        let item = LogPayload(vec![7; 1 << 20].into());
         let payload = openraft::EntryPayload::Normal(EntryData::new(item));
         let entries = vec![Entry { log_id: entry_id(7, 8), payload }];
         AppendRequest { entries, ..sample_append() }

@@ -17,7 +17,7 @@ use tokio_util::sync::{CancellationToken, PollSender};
 use crate::groups::{
     member::MemberId,
     raft::{
-        AnswerError, Heartbeat, MessageSink, MessageSource, Node, Wire, WireError,
+        Heartbeat, MessageSink, MessageSource, RaftNode, RaftServeError, Wire, WireError,
         messages::{Address, RaftRequest, RaftResponse, WireAppendResponse, decode, encode},
     },
 };
@@ -30,7 +30,7 @@ pub(super) struct Router(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
-    nodes: HashMap<MemberId, Node>,
+    nodes: HashMap<MemberId, RaftNode>,
     /// Who is on which side of a partition; those who are on none reach each other.
     sides: HashMap<MemberId, u8>,
     /// Ends the streams that cross a new partition, or lead to somebody who is gone.
@@ -52,7 +52,7 @@ impl Router {
         self.0.lock().unwrap()
     }
 
-    pub(super) fn add(&self, node: Node) {
+    pub(super) fn add(&self, node: RaftNode) {
         self.lock().nodes.insert(node.me(), node.clone());
         let router = self.clone();
         tokio::spawn(node.tasks().token().clone().run_until_cancelled_owned(async move {
@@ -69,7 +69,7 @@ impl Router {
     /// Stands in for the heartbeat that the groups of two nodes share.
     async fn heartbeat(
         self,
-        leader: Node,
+        leader: RaftNode,
         to: MemberId,
         heartbeat: Heartbeat,
     ) -> Result<(), WireError> {
@@ -160,7 +160,7 @@ impl Router {
         Arc::new(Routed { router: self.clone(), from })
     }
 
-    fn reach(&self, from: MemberId, to: MemberId) -> Result<(Node, Duration), WireError> {
+    fn reach(&self, from: MemberId, to: MemberId) -> Result<(RaftNode, Duration), WireError> {
         let state = self.lock();
         assert_ne!(from, to, "nobody calls himself");
         let side = |member: &MemberId| state.sides.get(member).copied().unwrap_or(0);
@@ -175,10 +175,12 @@ struct Routed {
     from: MemberId,
 }
 
-fn refused(error: AnswerError) -> WireError {
+fn refused(error: RaftServeError) -> WireError {
     match error {
-        AnswerError::Gone | AnswerError::Malformed => WireError::Unreachable(error.to_string()),
-        AnswerError::Broken => WireError::Broken(error.to_string()),
+        RaftServeError::Gone | RaftServeError::Malformed => {
+            WireError::Unreachable(error.to_string())
+        }
+        RaftServeError::Broken => WireError::Broken(error.to_string()),
     }
 }
 

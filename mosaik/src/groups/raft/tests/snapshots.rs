@@ -12,7 +12,7 @@ use super::{
 use crate::groups::{
     member::IncarnationId,
     raft::{
-        AnswerError, Limits,
+        RaftLimits, RaftServeError,
         fuzzing::sample_head,
         messages::{Address, SnapshotHeader, encode},
         type_config::{Vote, entry_id},
@@ -20,13 +20,13 @@ use crate::groups::{
     tests::logged::LogLines,
 };
 
-fn small() -> Limits {
-    Limits { snapshot_every: 100, keep_entries: 10, ..Limits::default() }
+fn small() -> RaftLimits {
+    RaftLimits { snapshot_every: 100, keep_entries: 10, ..RaftLimits::default() }
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_log_does_not_grow_with_history() {
-    let limits = Limits { keep_bytes: 2000, ..small() };
+    let limits = RaftLimits { keep_bytes: 2000, ..small() };
     let cluster = Cluster::founded(3, limits).await;
     for value in 0..2000 {
         cluster.add(value).await;
@@ -44,7 +44,7 @@ async fn the_log_does_not_grow_with_history() {
 
 #[tokio::test(start_paused = true)]
 async fn bytes_are_a_reason_for_a_snapshot_as_well() {
-    let limits = Limits { snapshot_bytes: 10_000, keep_bytes: 1000, ..Limits::default() };
+    let limits = RaftLimits { snapshot_bytes: 10_000, keep_bytes: 1000, ..RaftLimits::default() };
     let cluster = Cluster::founded(1, limits).await;
     for _ in 0..50 {
         cluster.commit(&adding(&[1; 100])).await;
@@ -55,7 +55,7 @@ async fn bytes_are_a_reason_for_a_snapshot_as_well() {
 /// A group without commands, one of whose members comes and goes for ever.
 #[tokio::test(start_paused = true)]
 async fn entries_without_commands_are_a_reason_for_a_snapshot_as_well() {
-    let mut cluster = Cluster::founded(1, Limits { snapshot_every: 20, ..small() }).await;
+    let mut cluster = Cluster::founded(1, RaftLimits { snapshot_every: 20, ..small() }).await;
     let node = cluster.nodes[&1].clone();
     for number in 2..100 {
         while node.add_learner(member(number)).await.is_err() {
@@ -78,7 +78,7 @@ async fn it_is_said_of_each_snapshot_that_is_too_large_to_be_sent() {
     let words = "too large to be sent";
     let (lines, _keeping) = LogLines::keep();
     for (sent_snapshot, expected) in [(1 << 20, 0), (1000, 2)] {
-        let cluster = Cluster::founded(1, Limits { sent_snapshot, ..small() }).await;
+        let cluster = Cluster::founded(1, RaftLimits { sent_snapshot, ..small() }).await;
         cluster.states[&1].0.lock().unwrap().ballast = vec![7; 1001];
         let mut said = 0;
         for value in 0..250 {
@@ -117,7 +117,7 @@ async fn a_late_learner_gets_a_snapshot_and_then_the_log() {
 
 #[tokio::test(start_paused = true)]
 async fn who_was_cut_off_for_long_comes_back_by_a_snapshot() {
-    let cluster = Cluster::founded(3, Limits { lag_entries: 100, ..small() }).await;
+    let cluster = Cluster::founded(3, RaftLimits { lag_entries: 100, ..small() }).await;
     cluster.add(1).await;
     let leader = cluster.leader().await;
     let away = if leader == 3 { 2 } else { 3 };
@@ -137,7 +137,7 @@ async fn who_was_cut_off_for_long_comes_back_by_a_snapshot() {
 /// It always answers, and is never as far as the last snapshot.
 #[tokio::test(start_paused = true)]
 async fn the_log_does_not_grow_for_a_slow_member() {
-    let limits = Limits { lag_entries: 300, ..small() };
+    let limits = RaftLimits { lag_entries: 300, ..small() };
     let cluster = Cluster::founded(3, limits).await;
     cluster.add(0).await;
     cluster.agree(1).await;
@@ -159,7 +159,7 @@ async fn the_log_does_not_grow_for_a_slow_member() {
 
 #[tokio::test(start_paused = true)]
 async fn a_snapshot_is_made_when_asked_for() {
-    let mut cluster = Cluster::founded(1, Limits::default()).await;
+    let mut cluster = Cluster::founded(1, RaftLimits::default()).await;
     for value in 0..20 {
         cluster.add(value).await;
     }
@@ -194,7 +194,7 @@ async fn a_panic_is_repaired_from_the_snapshot_and_the_log_after_it() {
 
 #[tokio::test(start_paused = true)]
 async fn a_snapshot_is_refused_by_its_head_unless_the_leader_sends_it() {
-    let cluster = Cluster::founded(3, Limits::default()).await;
+    let cluster = Cluster::founded(3, RaftLimits::default()).await;
     let leader = cluster.leader().await;
     let followed = |cluster: &Cluster| {
         cluster.nodes.keys().all(|number| cluster.view(*number).leader == Some(member(leader)))
@@ -215,7 +215,7 @@ async fn a_snapshot_is_refused_by_its_head_unless_the_leader_sends_it() {
     assert_eq!(admits(leader, &head(right, term, leader), length), Ok(()));
     // A leader that is not known here yet.
     assert_eq!(admits(third, &head(right, term + 1, third), length), Ok(()));
-    let (gone, malformed) = (Err(AnswerError::Gone), Err(AnswerError::Malformed));
+    let (gone, malformed) = (Err(RaftServeError::Gone), Err(RaftServeError::Malformed));
     assert_eq!(admits(third, &head(right, term, third), length), gone);
     assert_eq!(admits(third, &head(right, term - 1, third), length), gone);
     assert_eq!(admits(third, &head(right, term, leader), length), malformed);

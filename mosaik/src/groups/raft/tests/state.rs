@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::groups::{
     index::{Index, Term},
-    machine::Panicked,
-    raft::{Frozen, Replicated, StateError},
-    state::{Item, Step},
+    machine::MachinePanic,
+    raft::{ReplicatedState, SnapshotSource, StateError},
+    state::{LogPayload, Step},
 };
 
 /// What a member's state is.
@@ -36,16 +36,16 @@ pub(super) struct Sums(pub(super) Arc<Mutex<Counter>>);
 const POISON: u64 = u64::MAX;
 
 /// An item of commands that add up.
-pub(super) fn adding(values: &[u64]) -> Item {
+pub(super) fn adding(values: &[u64]) -> LogPayload {
     let mut out = BytesMut::new();
     out.put_u8(0);
     out.put_u32_le(values.len() as u32);
     out.put_u64_le(0);
     values.iter().for_each(|value| out.put_u64_le(*value));
-    Item(out.freeze())
+    LogPayload(out.freeze())
 }
 
-pub(super) fn poison() -> Item {
+pub(super) fn poison() -> LogPayload {
     adding(&[POISON])
 }
 
@@ -56,13 +56,13 @@ impl Sums {
 }
 
 impl Counter {
-    fn apply(&mut self, item: &Item) -> Step {
+    fn apply(&mut self, item: &LogPayload) -> Step {
         // What follows the values is there for its size.
         for value in item.0[13..].chunks(8).take(item.commands() as usize) {
             self.index += 1;
             let value = u64::from_le_bytes(value.try_into().unwrap());
             if value == POISON && self.skipped != Some(self.index) {
-                return Step::Rebuild(Panicked {
+                return Step::Rebuild(MachinePanic {
                     index: Index(self.index),
                     message: String::new(),
                 });
@@ -76,14 +76,14 @@ impl Counter {
     }
 }
 
-impl Replicated for Sums {
-    fn apply(&mut self, _: Term, item: &Item) -> Step {
+impl ReplicatedState for Sums {
+    fn apply(&mut self, _: Term, item: &LogPayload) -> Step {
         self.0.lock().unwrap().apply(item)
     }
 
     fn publish(&mut self) {}
 
-    fn freeze(&self) -> Box<dyn Frozen> {
+    fn freeze(&self) -> Box<dyn SnapshotSource> {
         Box::new(self.get())
     }
 
@@ -97,9 +97,9 @@ impl Replicated for Sums {
 
     fn rebuild(
         &mut self,
-        panicked: Panicked,
+        panicked: MachinePanic,
         snapshot: Option<&[u8]>,
-        items: &[(Term, Item)],
+        items: &[(Term, LogPayload)],
     ) -> Result<(), StateError> {
         let mut state = self.0.lock().unwrap();
         let (skipped, rebuilt) = (Some(panicked.index.0), state.rebuilt + 1);
@@ -119,7 +119,7 @@ impl Replicated for Sums {
     }
 }
 
-impl Frozen for Counter {
+impl SnapshotSource for Counter {
     fn encode(self: Box<Self>) -> Result<Bytes, StateError> {
         let encoded = postcard::to_allocvec(&*self);
         encoded.map(Bytes::from).map_err(|error| StateError(error.to_string()))

@@ -9,7 +9,7 @@ use tokio::sync::{mpsc, watch};
 use super::Sums;
 use crate::{
     groups::raft::{
-        Limits,
+        RaftLimits,
         log::MemoryLog,
         machine::{ApplyChannels, Machine},
         snapshot::LatestSnapshot,
@@ -23,7 +23,7 @@ struct Builder;
 
 impl StoreBuilder<Types, MemoryLog, Machine, ()> for Builder {
     async fn build(&self) -> Result<((), MemoryLog, Machine), StorageError<Types>> {
-        let limits = Limits::default();
+        let limits = RaftLimits::default();
         let log = MemoryLog::new(limits.page_bytes, watch::Sender::default());
         let outlets = ApplyChannels {
             applied: watch::Sender::new(AppliedPosition::default()),

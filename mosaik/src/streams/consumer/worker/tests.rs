@@ -6,14 +6,16 @@ use futures::channel::mpsc;
 use tokio::time::sleep;
 
 use super::*;
-use crate::streams::{
-    consumer::ConsumerConfig,
-    tests::{
-        dated::{Dated, valid_until},
-        nodes, until,
+use crate::{
+    streams::{
+        consumer::ConsumerConfig,
+        tests::{
+            dated::{Dated, valid_until},
+            nodes, until,
+        },
     },
+    ticket::Ticket,
 };
-use crate::ticket::Ticket;
 
 fn worker(network: &crate::Network, config: ConsumerConfig) -> Worker {
     let core = Arc::new(ConsumerState::new(config, None, 1));

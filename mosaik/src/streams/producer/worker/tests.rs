@@ -5,15 +5,17 @@ use std::time::Duration;
 use tokio::{sync::oneshot::error::TryRecvError, time::sleep};
 
 use super::{super::ProducerConfig, *};
-use crate::streams::{
-    criteria::Criteria,
-    protocol::VERSION,
-    tests::{
-        dated::{Dated, valid_until},
-        nodes, until,
+use crate::{
+    streams::{
+        criteria::Criteria,
+        protocol::VERSION,
+        tests::{
+            dated::{Dated, valid_until},
+            nodes, until,
+        },
     },
+    ticket::Ticket,
 };
-use crate::ticket::Ticket;
 
 #[tokio::test(start_paused = true)]
 async fn a_ticket_that_was_renewed_is_seen_before_the_old_one_expires() {

@@ -10,7 +10,7 @@ const MAX_CUTS: usize = 16;
 /// The end of a log, and its recent truncations. A waiting task needs those because the log may
 /// have grown again by the time it wakes.
 #[derive(Debug, Default)]
-pub(crate) struct Watched {
+pub(crate) struct LogEndTracker {
     end: Cursor,
     /// The number of truncations so far.
     cuts: u64,
@@ -19,7 +19,7 @@ pub(crate) struct Watched {
     lowest: VecDeque<(u64, Index)>,
 }
 
-impl Watched {
+impl LogEndTracker {
     /// Returns the position of the last command.
     pub(crate) fn end(&self) -> Cursor {
         self.end
@@ -68,7 +68,7 @@ mod tests {
 
     #[test]
     fn a_tail_that_was_replaced_is_seen_by_who_looks_late() {
-        let mut log = Watched::default();
+        let mut log = LogEndTracker::default();
         assert!(log.set(at(1, 9)) && !log.set(at(1, 9)));
         let before = (log.end().index(), log.cuts());
         // A leader's first entry is no command.
@@ -83,7 +83,7 @@ mod tests {
 
     #[test]
     fn the_lowest_of_several_cuts_counts_and_few_are_kept() {
-        let mut log = Watched::default();
+        let mut log = LogEndTracker::default();
         for low in [5, 3, 8] {
             log.set(at(1, 10));
             log.set(at(1, low));

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     collections::wire::put_number,
-    groups::{Call, Core, Kind as CallKind, Settled},
+    groups::{CallOutcome, EncodedCall, Kind as CallKind, MemberState},
 };
 
 /// The minimum member timeout, in heartbeat intervals. A node counts as silent only after missing
@@ -30,7 +30,7 @@ const LOOK: Duration = Duration::from_millis(500);
 const AGAIN: Duration = Duration::from_millis(5);
 
 pub(super) struct ExpiryTask {
-    pub(super) core: Arc<Core>,
+    pub(super) core: Arc<MemberState>,
     pub(super) published: Arc<PublishedStore>,
     pub(super) me: Owner,
     /// The number of fields. Store-wide commands are numbered after them.
@@ -141,10 +141,12 @@ impl ExpiryTask {
     }
 
     async fn call(&self, command: Bytes) -> bool {
-        let Ok(made) = self.core.make(Call::One(command), CallKind::Execute) else { return false };
+        let Ok(made) = self.core.make(EncodedCall::One(command), CallKind::Execute) else {
+            return false;
+        };
         match self.core.settle(made, CallKind::Execute).await {
-            Ok((_, Settled::Applied { .. })) => true,
-            Ok((id, Settled::Timeout)) => {
+            Ok((_, CallOutcome::Applied { .. })) => true,
+            Ok((id, CallOutcome::Timeout)) => {
                 self.core.queue().forget(id);
                 false
             }
