@@ -49,12 +49,12 @@ mod ledger {
         let ledger = Ledger::join(&network, key);
         ledger.when().online().await;
 
-        let balance = ledger.deposit("ann".into(), 5).await?; // what the method returned
+        let balance = ledger.deposit("ann".into(), 5).await?; // the method's result
         assert_eq!(balance, 5);
         let refused = ledger.withdraw("ann".into(), 9).await?; // the group's error, then the method's
         assert_eq!(refused, Err(Insufficient { balance: 5 }));
-        assert_eq!(ledger.balance("ann".into()).await?, Some(5)); // as if there were one copy only
-        assert_eq!(ledger.read(|state| state.accounts.len()), 1); // what this member knows: no network
+        assert_eq!(ledger.balance("ann".into()).await?, Some(5)); // linearizable
+        assert_eq!(ledger.read(|state| state.accounts.len()), 1); // local
         drop(others);
         Ok(())
     }
@@ -68,27 +68,6 @@ mod leader {
         let group = network.groups().with_key(GroupKey::from_secret("who leads")).join();
         assert_eq!(group.when().leader_elected().await, network.local().id());
         Ok(())
-    }
-}
-
-mod patient {
-    use mosaik::groups::{CommandError, Group, StateMachine};
-    /// As patient as need be.
-    async fn execute<M: StateMachine>(
-        group: &Group<M>,
-        mut command: M::Command,
-    ) -> Result<M::Response, CommandError<M>> {
-        let mut outcome = loop {
-            match group.execute(command).await {
-                Err(CommandError::Offline(mut back)) => command = back.remove(0),
-                Err(CommandError::Timeout(pending)) => break pending.retry().await,
-                done => return done.map(|done| done.into_response()),
-            }
-        };
-        while let Err(CommandError::Timeout(pending)) = outcome {
-            outcome = pending.retry().await;
-        }
-        outcome.map(|mut done| done.responses.remove(0))
     }
 }
 
@@ -118,7 +97,7 @@ mod lease {
 
     #[mosaik::group_state]
     impl Lease {
-        /// Whether the caller has it now, for so many seconds.
+        /// Takes the lease if it is free, and returns true if so.
         pub fn take(&mut self, seconds: u32, ctx: &ApplyContext) -> bool {
             let now = ctx.timestamp().timestamp();
             let free = self.until <= now;
@@ -134,66 +113,5 @@ mod lease {
         let mut lease = Lease::default();
         assert!(lease.take(10, &ApplyContext::for_tests()));
         assert!(!lease.take(10, &ApplyContext::for_tests()));
-    }
-}
-
-mod saved {
-    use mosaik::{
-        Network,
-        groups::{GroupEvent, GroupKey, decode_state, encode_state},
-    };
-    use std::{fs, io, path::Path};
-
-    #[mosaik::group_state("guide.settings", quorum = elastic, on_rivals = "keep-winner")]
-    #[derive(Default, Clone, Debug, PartialEq)]
-    pub struct Settings {
-        volume: u8,
-    }
-
-    #[mosaik::group_state]
-    impl Settings {
-        pub fn set_volume(&mut self, volume: u8) {
-            self.volume = volume;
-        }
-    }
-
-    /// What was saved last; the default at the very first start.
-    fn load(file: &Path) -> anyhow::Result<Settings> {
-        match fs::read(file) {
-            Ok(bytes) => Ok(decode_state(&bytes)?),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Settings::default()),
-            Err(error) => Err(error.into()),
-        }
-    }
-
-    /// Whole or not at all, whenever the program is killed.
-    fn save(settings: &Settings, file: &Path) -> anyhow::Result<()> {
-        let new = file.with_extension("new");
-        fs::write(&new, encode_state(settings)?)?;
-        Ok(fs::rename(new, file)?)
-    }
-
-    #[tokio::test]
-    async fn runs() -> anyhow::Result<()> {
-        let network = Network::builder("guide-settings").offline().build().await?;
-        let key = GroupKey::from_secret("a secret that the members share");
-        let folder = std::env::temp_dir().join(format!("mosaik-guide-{}", std::process::id()));
-        fs::create_dir_all(&folder)?;
-        let file = folder.join("settings");
-        let settings = Settings::join_with(&network, key, load(&file)?);
-        let mut events = settings.events();
-        settings.when().online().await;
-        while let Ok(event) = events.try_recv() {
-            if event == GroupEvent::StartReplaced {
-                println!("this node's file was another one than the founder's, which counts");
-            }
-        }
-
-        settings.set_volume(7).await?;
-        let now = settings.read(Settings::clone);
-        save(&now, &file)?;
-        assert_eq!(load(&file)?, now);
-        fs::remove_dir_all(folder)?;
-        Ok(())
     }
 }

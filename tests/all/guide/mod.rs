@@ -4,6 +4,7 @@
 #![allow(dead_code, reason = "some examples only compile")]
 #![allow(clippy::pedantic, clippy::unwrap_used, reason = "they are written to be read")]
 
+mod alerts;
 mod attested;
 mod collections;
 mod deploying;
