@@ -235,6 +235,7 @@ impl BondGroup {
         self.shared.start_heartbeats(self);
         lock(&self.mismatches).remove(&peer);
         self.changes.send_replace(());
+        self.shared.count_change();
         let me = self.me();
         if me.version != told {
             me.tell(line);
@@ -261,6 +262,7 @@ impl BondGroup {
         }
         drop(bonds);
         self.changes.send_replace(());
+        self.shared.count_change();
         Ok(renamed)
     }
 
@@ -278,6 +280,7 @@ impl BondGroup {
         }
         drop(bonds);
         self.changes.send_replace(());
+        self.shared.count_change();
     }
 
     /// Reports that a peer has configured the group differently, unless that was reported before.

@@ -1,15 +1,14 @@
 //! The heartbeat that all groups of two nodes share.
 //!
-//! A group has no timer and sends no heartbeat of its own. One task for each heartbeat interval in
-//! use asks the groups that this node leads for their terms, and sends each peer one request with
-//! the list. While the list stays the same, the request carries only its number, so its size does
-//! not depend on the number of groups. Neither side wakes a task of a group unless something has
-//! changed.
+//! One task for each heartbeat interval in use lists the groups that this node leads, and sends each
+//! peer one request. While nothing changes and every lease is fresh, the request carries only the
+//! number of the list, and each side advances one [`LeaseStamp`]: neither bytes nor time then depend
+//! on the number of groups. Otherwise both sides look at each group in each interval.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     pin::pin,
-    sync::{Arc, Weak},
+    sync::{Arc, Mutex, Weak},
     time::Duration,
 };
 
@@ -20,7 +19,10 @@ use super::{
     group::lock, protocol::encode, raft_handler::RaftHandler, registry::BondRegistryState,
 };
 use crate::{
-    groups::{member::MemberId, raft::Heartbeat},
+    groups::{
+        member::MemberId,
+        raft::{Heartbeat, LeaseStamp},
+    },
     id::PeerId,
     transport::{
         CloseReason, Exchange, Link, ReceiveLimits, RecvStream, SendStream, StreamKind,
@@ -48,39 +50,75 @@ pub(super) struct HeartbeatResponse {
     pub(super) refused: BTreeSet<u64>,
 }
 
-/// The heartbeats of one interval for one peer.
+/// The list of heartbeats for one peer.
 struct HeartbeatRound {
     link: Link,
     heartbeats: Vec<(u64, Heartbeat)>,
     /// For each heartbeat, the leader and its follower.
     members: Vec<(Arc<dyn RaftHandler>, MemberId)>,
+    list: u64,
+    /// The time at which the last answered request was sent.
+    stamp: LeaseStamp,
+    /// The refusals that the groups have been told of; `None` before the first response.
+    refused: Mutex<Option<BTreeSet<u64>>>,
+}
+
+/// The conditions under which the groups need not be looked at again.
+struct QuietState {
+    changes: u64,
+    stamps: Vec<LeaseStamp>,
+    /// The shortest lease of the groups.
+    lease: Duration,
+}
+
+impl QuietState {
+    fn new(shared: &BondRegistryState) -> Self {
+        Self { changes: shared.changes(), stamps: Vec::new(), lease: Duration::MAX }
+    }
+
+    fn with(mut self, stamps: Vec<LeaseStamp>, lease: Duration) -> Self {
+        for stamp in stamps {
+            if !self.stamps.contains(&stamp) {
+                self.stamps.push(stamp);
+            }
+        }
+        Self { lease: self.lease.min(lease), ..self }
+    }
+
+    fn holds(&self, shared: &BondRegistryState) -> bool {
+        self.changes == shared.changes()
+            && self.stamps.iter().all(|stamp| stamp.get().elapsed() < self.lease)
+    }
+}
+
+/// A peer's list of heartbeats.
+pub(super) struct ReceivedList {
+    number: u64,
+    stamp: LeaseStamp,
+    /// Present if all its groups have accepted it, with their count.
+    accepted: Mutex<Option<(QuietState, usize)>>,
 }
 
 /// Sends the heartbeats of all groups that have this interval, until there is no such group.
 pub(super) async fn run(shared: Arc<BondRegistryState>, interval: Duration) {
-    let mut lists: BTreeMap<PeerId, HeartbeatRequest> = BTreeMap::new();
+    let mut rounds: BTreeMap<PeerId, Arc<HeartbeatRound>> = BTreeMap::new();
+    let mut quiet: Option<QuietState> = None;
     loop {
         let now = Instant::now();
-        let Some(rounds) = collect(&shared, interval, now) else { return };
-        lists.retain(|peer, _| rounds.contains_key(peer));
-        for (peer, round) in rounds {
-            let request = match lists.get(&peer) {
-                Some(last) if last.heartbeats == round.heartbeats => {
-                    HeartbeatRequest { list: last.list, heartbeats: Vec::new() }
-                }
-                _ => {
-                    let request = HeartbeatRequest {
-                        list: shared.next_number(),
-                        heartbeats: round.heartbeats.clone(),
-                    };
-                    lists.insert(peer, request.clone());
-                    request
-                }
+        if !quiet.as_ref().is_some_and(|quiet| quiet.holds(&shared)) {
+            let Some((current, state)) = collect(&shared, interval, now) else { return };
+            let keep = |(peer, round): (PeerId, HeartbeatRound)| {
+                let same = rounds.remove(&peer).filter(|last| last.is_same(&round));
+                (peer, same.unwrap_or_else(|| Arc::new(round)))
             };
+            (rounds, quiet) = (current.into_iter().map(keep).collect(), state);
+        }
+        for round in rounds.values().cloned() {
+            let registry = shared.clone();
             shared.tasks.spawn("groups.heartbeat", async move {
                 // A failed heartbeat counts as unacknowledged.
                 let _ =
-                    timeout(LIMITS.time.max(interval * 4), pin!(round.send(request, now))).await;
+                    timeout(LIMITS.time.max(interval * 4), pin!(round.send(&registry, now))).await;
             });
         }
         sleep_until(now + interval).await;
@@ -91,8 +129,8 @@ fn collect(
     shared: &BondRegistryState,
     interval: Duration,
     now: Instant,
-) -> Option<BTreeMap<PeerId, HeartbeatRound>> {
-    let mut rounds = BTreeMap::new();
+) -> Option<(BTreeMap<PeerId, HeartbeatRound>, Option<QuietState>)> {
+    let (mut rounds, mut quiet) = (BTreeMap::new(), Some(QuietState::new(shared)));
     for (group, served) in shared.groups_with(interval)? {
         served.tick(now, &mut |member, heartbeat| {
             let Some(line) = group.line_of(&member) else { return };
@@ -100,30 +138,64 @@ fn collect(
                 link: line.link.clone(),
                 heartbeats: Vec::new(),
                 members: Vec::new(),
+                list: shared.next_number(),
+                stamp: LeaseStamp::new(now),
+                refused: Mutex::default(),
             });
             round.heartbeats.push((line.their_number, heartbeat));
             round.members.push((served.clone(), member));
         });
+        quiet = quiet
+            .and_then(|quiet| Some(quiet.with(served.stamps()?, served.timing().election_max)));
     }
-    Some(rounds)
+    Some((rounds, quiet))
 }
 
 impl HeartbeatRound {
-    async fn send(self, mut request: HeartbeatRequest, sent: Instant) -> Option<()> {
-        let mut response = self.exchange(&request).await?;
+    fn is_same(&self, other: &Self) -> bool {
+        let mut pairs = self.members.iter().zip(&other.members);
+        self.heartbeats == other.heartbeats
+            && !self.link.is_closed()
+            && pairs.all(|(a, b)| Arc::ptr_eq(&a.0, &b.0) && a.1 == b.1)
+    }
+
+    async fn send(&self, shared: &BondRegistryState, sent: Instant) -> Option<()> {
+        let is_known = lock(&self.refused).is_some();
+        let mut response = self.exchange(!is_known).await?;
         if response.count != self.heartbeats.len() {
-            request.heartbeats.clone_from(&self.heartbeats);
-            response = self.exchange(&request).await?;
+            response = self.exchange(true).await?;
         }
-        for ((bond, heartbeat), (leader, member)) in self.heartbeats.iter().zip(&self.members) {
-            let accepted = (!response.refused.contains(bond)).then_some(sent);
-            leader.heartbeat_answered(*member, *heartbeat, accepted);
+        let mut refused = lock(&self.refused);
+        let is_news = !response.refused.is_empty() || refused.as_ref() != Some(&response.refused);
+        let tell = |accepted: Option<&LeaseStamp>| {
+            for ((bond, heartbeat), (leader, member)) in self.heartbeats.iter().zip(&self.members) {
+                if response.refused.contains(bond) == accepted.is_none() {
+                    leader.heartbeat_answered(*member, *heartbeat, accepted);
+                }
+            }
+        };
+        // A later response has overtaken this one.
+        if sent < self.stamp.get() {
+            return None;
         }
+        // Refusals first: the stamp must not renew their leases.
+        if is_news {
+            tell(None);
+        }
+        self.stamp.advance(sent);
+        // Without a quorum a leader does not follow the stamp.
+        if is_news || self.heartbeats.iter().any(|(_, heartbeat)| !heartbeat.has_quorum) {
+            tell(Some(&self.stamp));
+            shared.count_change();
+        }
+        *refused = Some(response.refused);
         Some(())
     }
 
-    async fn exchange(&self, request: &HeartbeatRequest) -> Option<HeartbeatResponse> {
-        let response = self.link.short_request(StreamKind::Heartbeat, None, encode(request)).await;
+    async fn exchange(&self, with_list: bool) -> Option<HeartbeatResponse> {
+        let heartbeats = if with_list { self.heartbeats.clone() } else { Vec::new() };
+        let request = encode(&HeartbeatRequest { list: self.list, heartbeats });
+        let response = self.link.short_request(StreamKind::Heartbeat, None, request).await;
         decode_message(&response.ok()?).ok()
     }
 }
@@ -151,27 +223,54 @@ fn accept(
     peer: PeerId,
     request: HeartbeatRequest,
 ) -> HeartbeatResponse {
-    let (mut refused, mut listed) = (BTreeSet::new(), Vec::new());
+    let (mut refused, bonds) = (BTreeSet::new(), (peer, 0)..=(peer, u64::MAX));
+    let (mut quiet, is_repeated) = (QuietState::new(shared), request.heartbeats.is_empty());
     let mut numbers = lock(&shared.numbers);
+    let mut lists = numbers.range(bonds.clone()).filter_map(|(_, known)| known.heartbeat.as_ref());
+    let list = match lists.find(|(list, _)| list.number == request.list) {
+        Some((list, _)) => list.clone(),
+        None => Arc::new(ReceivedList {
+            number: request.list,
+            stamp: LeaseStamp::new(Instant::now()),
+            accepted: Mutex::default(),
+        }),
+    };
+    if let Some((quiet, count)) = &*lock(&list.accepted)
+        && is_repeated
+        && quiet.holds(shared)
+    {
+        list.stamp.advance(Instant::now());
+        return HeartbeatResponse { count: *count, refused };
+    }
     for (bond, heartbeat) in request.heartbeats {
         match numbers.get_mut(&(peer, bond)) {
-            Some(known) => known.heartbeat = Some((request.list, heartbeat)),
+            Some(known) => known.heartbeat = Some((list.clone(), heartbeat)),
             None => drop(refused.insert(bond)),
         }
     }
-    for ((_, bond), known) in numbers.range((peer, 0)..=(peer, u64::MAX)) {
-        if let Some((_, heartbeat)) = known.heartbeat.filter(|(list, _)| *list == request.list) {
-            listed.push((*bond, known.group.upgrade(), heartbeat));
-        }
-    }
+    let listed = numbers.range(bonds).filter_map(|((_, bond), known)| {
+        let (_, heartbeat) = known.heartbeat.as_ref().filter(|(of, _)| Arc::ptr_eq(of, &list))?;
+        Some((*bond, known.group.upgrade(), *heartbeat))
+    });
+    let listed: Vec<_> = listed.collect();
     // A group that is dropped below takes this lock.
     drop(numbers);
-    let (count, now) = (refused.len() + listed.len(), Instant::now());
+    let count = refused.len() + listed.len();
     for (bond, group, heartbeat) in listed {
         let follower = group.and_then(|group| Some((group.served()?, group.member_of(&peer)?)));
-        if !follower.is_some_and(|(node, from)| node.accept_heartbeat(from, heartbeat, now)) {
-            refused.insert(bond);
+        match follower.filter(|(node, from)| node.accept_heartbeat(*from, heartbeat, &list.stamp)) {
+            // Shorter than the lease: no promise can end between the check and the renewal.
+            Some((node, _)) => {
+                quiet = quiet.with(vec![list.stamp.clone()], node.timing().election_min)
+            }
+            None => drop(refused.insert(bond)),
         }
+    }
+    list.stamp.advance(Instant::now());
+    *lock(&list.accepted) = refused.is_empty().then_some((quiet, count));
+    if !is_repeated {
+        // It may have taken groups from another list.
+        shared.count_change();
     }
     HeartbeatResponse { count, refused }
 }

@@ -1,7 +1,5 @@
 //! Implements [`RaftHandler`] for the Raft node.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use tokio::time::Instant;
@@ -12,7 +10,7 @@ use super::{
 };
 use crate::groups::{
     member::MemberId,
-    raft::{Heartbeat, RaftNode, RaftServeError},
+    raft::{Heartbeat, LeaseStamp, RaftNode, RaftServeError, Timing},
 };
 
 /// Logs the error and discards it: the peer gets the same refusal for every cause.
@@ -22,25 +20,29 @@ fn gone(error: RaftServeError) -> HandlerGone {
 }
 
 impl RaftHandler for RaftNode {
-    fn heartbeat_interval(&self) -> Duration {
-        self.timing().heartbeat
+    fn timing(&self) -> Timing {
+        *Self::timing(self)
+    }
+
+    fn stamps(&self) -> Option<Vec<LeaseStamp>> {
+        Self::stamps(self)
     }
 
     fn tick(&self, now: Instant, send: &mut dyn FnMut(MemberId, Heartbeat)) {
         Self::tick(self, now, send);
     }
 
-    fn accept_heartbeat(&self, from: MemberId, heartbeat: Heartbeat, now: Instant) -> bool {
-        Self::accept_heartbeat(self, from, heartbeat, now)
+    fn accept_heartbeat(&self, from: MemberId, heartbeat: Heartbeat, stamp: &LeaseStamp) -> bool {
+        self.accept_shared(from, heartbeat, stamp)
     }
 
     fn heartbeat_answered(
         &self,
         member: MemberId,
         heartbeat: Heartbeat,
-        accepted: Option<Instant>,
+        accepted: Option<&LeaseStamp>,
     ) {
-        self.contact().answered(member, heartbeat, accepted);
+        self.shared_answered(member, heartbeat, accepted);
     }
 
     fn answer(

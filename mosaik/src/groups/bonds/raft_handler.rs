@@ -1,13 +1,16 @@
 //! The interface through which bonds call a group's Raft node.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{fmt, sync::Arc};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use tokio::time::Instant;
 
 use super::append::{AppendSink, AppendSource};
-use crate::groups::{member::MemberId, raft::Heartbeat};
+use crate::groups::{
+    member::MemberId,
+    raft::{Heartbeat, LeaseStamp, Timing},
+};
 
 /// The Raft node or the worker that a message is for does not exist, has ended, or has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,16 +19,24 @@ pub(crate) struct HandlerGone;
 /// Serves the requests of other members' Raft nodes. Each request names its incarnation and member;
 /// one that is addressed to another fails with [`HandlerGone`].
 pub(crate) trait RaftHandler: Send + Sync + 'static {
-    fn heartbeat_interval(&self) -> Duration;
+    fn timing(&self) -> Timing;
 
-    /// Runs once in each interval. A leader calls `send` for each other member.
+    /// Returns the stamps that keep this member healthy, or `None` if it needs a tick.
+    fn stamps(&self) -> Option<Vec<LeaseStamp>>;
+
+    /// Checks the leases. A leader calls `send` for each other member.
     fn tick(&self, now: Instant, send: &mut dyn FnMut(MemberId, Heartbeat));
 
     /// Returns true if this member follows the sender in the term of the heartbeat.
-    fn accept_heartbeat(&self, from: MemberId, heartbeat: Heartbeat, now: Instant) -> bool;
+    fn accept_heartbeat(&self, from: MemberId, heartbeat: Heartbeat, stamp: &LeaseStamp) -> bool;
 
-    /// Records a response; `accepted` is the time of sending, or `None` for a refusal.
-    fn heartbeat_answered(&self, member: MemberId, heartbeat: Heartbeat, accepted: Option<Instant>);
+    /// Records a response; `None` is a refusal.
+    fn heartbeat_answered(
+        &self,
+        member: MemberId,
+        heartbeat: Heartbeat,
+        accepted: Option<&LeaseStamp>,
+    );
 
     /// Serves a request for a vote, a pre-vote, a leadership transfer, a confirmation of the
     /// leader, or a read index. It must be in the name of `from`, or of another member id of the

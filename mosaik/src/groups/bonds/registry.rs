@@ -17,7 +17,7 @@ use super::{
     establish,
     group::{BondGroup, GroupSpec, lock},
     handle::GroupBonds,
-    heartbeats,
+    heartbeats::{self, ReceivedList},
     raft_handler::RaftHandler,
     requests,
 };
@@ -57,6 +57,8 @@ pub(super) struct BondRegistryState {
     /// The bonds by their peers and numbers.
     pub(super) numbers: Mutex<BTreeMap<(PeerId, u64), NumberedBond>>,
     next_number: AtomicU64,
+    /// Counts the changes of bonds, Raft nodes and their views.
+    changes: AtomicU64,
     /// The heartbeat intervals for which a task runs.
     intervals: Mutex<BTreeSet<Duration>>,
 }
@@ -66,8 +68,8 @@ type ServedGroup = (Arc<BondGroup>, Arc<dyn RaftHandler>);
 /// The state that a bond number in a request or heartbeat refers to.
 pub(super) struct NumberedBond {
     pub(super) group: Weak<BondGroup>,
-    /// The peer's last heartbeat for the group, and the number of the list that had it.
-    pub(super) heartbeat: Option<(u64, Heartbeat)>,
+    /// The peer's last heartbeat for the group, and the list that had it.
+    pub(super) heartbeat: Option<(Arc<ReceivedList>, Heartbeat)>,
 }
 
 /// This node is in the group already.
@@ -87,6 +89,7 @@ impl BondRegistry {
             groups: Mutex::default(),
             numbers: Mutex::default(),
             next_number: AtomicU64::new(1),
+            changes: AtomicU64::new(0),
             intervals: Mutex::default(),
         });
         // The transport never drops its handlers, so a strong reference would form a cycle.
@@ -142,6 +145,15 @@ impl BondRegistryState {
         BondNumber { peer, number, shared: Arc::downgrade(self) }
     }
 
+    /// Makes the next heartbeats look at each group again. Call it after the change.
+    pub(super) fn count_change(&self) {
+        self.changes.fetch_add(1, Ordering::SeqCst);
+    }
+
+    pub(super) fn changes(&self) -> u64 {
+        self.changes.load(Ordering::SeqCst)
+    }
+
     /// Returns a number that this node has not used before.
     pub(super) fn next_number(&self) -> u64 {
         self.next_number.fetch_add(1, Ordering::Relaxed)
@@ -154,7 +166,8 @@ impl BondRegistryState {
 
     /// Starts the heartbeat task for a group's interval, if the group needs one and none runs.
     pub(super) fn start_heartbeats(self: &Arc<Self>, group: &BondGroup) {
-        if let Some(interval) = group.ticked().map(|served| served.heartbeat_interval())
+        self.count_change();
+        if let Some(interval) = group.ticked().map(|served| served.timing().heartbeat)
             && lock(&self.intervals).insert(interval)
         {
             self.tasks.spawn("groups.heartbeats", heartbeats::run(self.clone(), interval));
@@ -169,7 +182,7 @@ impl BondRegistryState {
         let served =
             groups.into_iter().filter_map(|group| group.ticked().map(|served| (group, served)));
         let found: Vec<_> =
-            served.filter(|(_, served)| served.heartbeat_interval() == interval).collect();
+            served.filter(|(_, served)| served.timing().heartbeat == interval).collect();
         if found.is_empty() {
             intervals.remove(&interval);
             return None;

@@ -32,6 +32,10 @@ impl GroupWire {
 }
 
 impl Wire for GroupWire {
+    fn view_changed(&self) {
+        self.0.upgrade().inspect(|group| group.shared.count_change());
+    }
+
     fn request(
         &self,
         to: MemberId,

@@ -20,6 +20,7 @@ use tokio::{
 
 use super::{
     node::RaftNode,
+    stamp::LeaseStamp,
     type_config::{Types, Vote},
     view::{RaftView, Role},
 };
@@ -48,6 +49,8 @@ pub(crate) struct Contact {
 struct ContactState {
     /// The start of this member's last promise.
     heard: Instant,
+    /// The shared heartbeat that advances `heard`.
+    stamp: Option<LeaseStamp>,
     /// The leader that holds it; `None` once this member takes part in an election.
     leader: Option<MemberId>,
     /// The term that `followers` belongs to.
@@ -56,22 +59,33 @@ struct ContactState {
 }
 
 /// A leader's contact with one member. A response counts from the time its request was sent.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct FollowerContact {
     /// The last log entry that the member has acknowledged.
     pub(super) matched: Option<u64>,
     pub(super) responded: Option<Instant>,
     promised: Option<Instant>,
+    /// The shared heartbeat that advances `responded` and `promised`.
+    stamp: Option<LeaseStamp>,
     /// The member refused the last heartbeat; openraft has to ask it for its vote.
     has_refused: bool,
     /// The time of the member's last forwarded command or read.
     pub(super) requested: Option<Instant>,
 }
 
+impl FollowerContact {
+    fn refreshed(&mut self) -> &mut Self {
+        let shared = self.stamp.as_ref().map(LeaseStamp::get);
+        (self.responded, self.promised) = (self.responded.max(shared), self.promised.max(shared));
+        self
+    }
+}
+
 impl Contact {
     pub(super) fn new(me: MemberId, lease: Duration) -> Self {
         let state = ContactState {
             heard: Instant::now(),
+            stamp: None,
             leader: None,
             term: 0,
             followers: BTreeMap::new(),
@@ -80,7 +94,9 @@ impl Contact {
     }
 
     fn lock(&self) -> MutexGuard<'_, ContactState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        state.heard = state.stamp.iter().map(LeaseStamp::get).fold(state.heard, Instant::max);
+        state
     }
 
     fn is_fresh(&self, since: Option<Instant>, now: Instant) -> bool {
@@ -90,7 +106,10 @@ impl Contact {
     /// Records that openraft has accepted a message of this leader.
     pub(super) fn heard(&self, leader: MemberId) {
         let mut state = self.lock();
-        (state.heard, state.leader) = (Instant::now(), Some(leader));
+        state.heard = Instant::now();
+        if state.leader.replace(leader) != Some(leader) {
+            state.stamp = None;
+        }
     }
 
     /// Ends this member's promise if its leader has been silent for `silence`. Otherwise returns
@@ -101,7 +120,7 @@ impl Contact {
         if Instant::now() < due {
             return Err(due);
         }
-        state.leader = None;
+        (state.leader, state.stamp) = (None, None);
         Ok(())
     }
 
@@ -120,13 +139,17 @@ impl Contact {
         let mut state = self.lock();
         let is_bound = state.leader.is_some_and(|leader| leader != candidate)
             && self.is_fresh(Some(state.heard), now);
-        state.leader.take_if(|_| is_binding && !is_bound);
+        if is_binding && !is_bound {
+            (state.leader, state.stamp) = (None, None);
+        }
         !is_bound
     }
 
     pub(super) fn follower(&self, term: u64, member: &MemberId) -> FollowerContact {
-        let state = self.lock();
-        state.followers.get(member).filter(|_| state.term == term).copied().unwrap_or_default()
+        let mut state = self.lock();
+        let is_current = state.term == term;
+        let follower = state.followers.get_mut(member).filter(|_| is_current);
+        follower.map(|it| it.refreshed().clone()).unwrap_or_default()
     }
 
     pub(super) fn update(
@@ -140,7 +163,7 @@ impl Contact {
             (state.term, state.followers) = (term, BTreeMap::new());
         }
         if term == state.term {
-            change(state.followers.entry(member).or_default());
+            change(state.followers.entry(member).or_default().refreshed());
         }
     }
 
@@ -154,6 +177,7 @@ impl Contact {
     ) {
         self.update(heartbeat.term, member, |follower| {
             follower.has_refused = accepted.is_none();
+            follower.stamp.take_if(|_| accepted.is_none());
             follower.responded = follower.responded.max(accepted);
             follower.promised = follower.promised.max(accepted.filter(|_| heartbeat.has_quorum));
         });
@@ -233,8 +257,8 @@ impl RaftNode {
         }
     }
 
-    /// Checks the leases; a leader calls `send` for each other member. Must run once in each
-    /// heartbeat interval while the group has other members.
+    /// Checks the leases; a leader calls `send` for each other member. Must run in each heartbeat
+    /// interval, unless the group is unchanged and its [stamps](Self::stamps) are fresh.
     pub(crate) fn tick(&self, now: Instant, send: &mut dyn FnMut(MemberId, Heartbeat)) {
         let (view, contact) = (self.current_view(), self.contact());
         if view.is_healthy != contact.is_healthy(&view, now) {
@@ -265,6 +289,52 @@ impl RaftNode {
             state.heard = state.heard.max(now);
         }
         is_promised
+    }
+
+    /// As [`Self::accept_heartbeat`]. From then on `stamp` renews the promise, until a refusal.
+    pub(crate) fn accept_shared(
+        &self,
+        from: MemberId,
+        heartbeat: Heartbeat,
+        stamp: &LeaseStamp,
+    ) -> bool {
+        let is_accepted = self.accept_heartbeat(from, heartbeat, Instant::now());
+        let mut state = self.contact().lock();
+        if state.leader.is_some_and(|leader| leader.is_same_peer(&from)) {
+            state.stamp = (is_accepted && heartbeat.has_quorum).then(|| stamp.clone());
+        }
+        is_accepted
+    }
+
+    /// Records a member's response to a shared heartbeat, `None` for a refusal. From then on the stamp
+    /// renews the lease, until a refusal.
+    pub(crate) fn shared_answered(
+        &self,
+        member: MemberId,
+        heartbeat: Heartbeat,
+        accepted: Option<&LeaseStamp>,
+    ) {
+        self.contact().answered(member, heartbeat, accepted.map(LeaseStamp::get));
+        let Some(stamp) = accepted.filter(|_| heartbeat.has_quorum) else { return };
+        self.contact().update(heartbeat.term, member, |follower| {
+            // Responses may overtake each other.
+            if follower.stamp.as_ref().is_none_or(|known| known.get() <= stamp.get()) {
+                follower.stamp = Some(stamp.clone());
+            }
+        });
+    }
+
+    /// Returns the stamps that keep this member healthy, or `None` if it needs [`Self::tick`].
+    pub(crate) fn stamps(&self) -> Option<Vec<LeaseStamp>> {
+        let (view, contact) = (self.current_view(), self.contact());
+        let others = view.members.iter().filter(|member| **member != contact.me);
+        match view.role {
+            _ if !view.is_healthy => None,
+            Role::Leader => {
+                others.map(|member| contact.follower(view.term.0, member).stamp).collect()
+            }
+            _ => contact.lock().stamp.clone().map(|stamp| vec![stamp]),
+        }
     }
 
     /// Records that a member waits for commits: it has forwarded commands, or reads.

@@ -35,6 +35,7 @@ mod runtime;
 mod serve;
 mod shutdown;
 mod snapshot;
+mod stamp;
 mod supervise;
 #[cfg(test)]
 mod tests;
@@ -51,5 +52,6 @@ pub(crate) use limits::{RaftLimits, SNAPSHOT_LIMIT, Timing, transmission_limit};
 pub(crate) use membership::InitializeOutcome;
 pub(crate) use node::{NodeParts, RaftNode};
 pub(crate) use replicated::{ReplicatedState, SnapshotSource, StateError};
+pub(crate) use stamp::LeaseStamp;
 pub(crate) use view::{MemberProgress, MembershipConfig, RaftView, Role};
 pub(crate) use wire::{MessageSink, MessageSource, Wire, WireError};

@@ -121,6 +121,7 @@ impl RaftNode {
             limits,
             timing,
             contact,
+            wire: network.wire.clone(),
             patience,
             random: Random::from_seed(seed),
             view: view_tx,

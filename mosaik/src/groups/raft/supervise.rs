@@ -19,6 +19,7 @@ use super::{
     snapshot::{Draft, LatestSnapshot, RaftSnapshot},
     type_config::EntryId,
     view::{RaftView, Role},
+    wire::Wire,
 };
 use crate::{groups::member::MemberId, random::Random, tasks::Tasks};
 
@@ -34,6 +35,7 @@ pub(super) struct Supervisor {
     pub(super) limits: RaftLimits,
     pub(super) timing: Timing,
     pub(super) contact: Arc<Contact>,
+    pub(super) wire: Arc<dyn Wire>,
     /// The number of election timeouts that this member waits before it stands for election.
     pub(super) patience: u32,
     pub(super) random: Random,
@@ -87,6 +89,7 @@ impl Supervisor {
         drop(making);
         Box::pin(self.ending.end(&self.raft)).await;
         self.view.send_modify(|view| view.role = Role::Stopped);
+        self.wire.view_changed();
     }
 
     /// Draws the time without contact to the leader after which this member stands for election.
@@ -131,6 +134,7 @@ impl Supervisor {
         self.contact.forget_former_members(&view);
         if *self.view.borrow() != view {
             self.view.send_replace(view);
+            self.wire.view_changed();
         }
     }
 

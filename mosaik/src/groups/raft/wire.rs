@@ -17,6 +17,9 @@ pub(crate) type MessageSource = Pin<Box<dyn Stream<Item = Result<Bytes, WireErro
 /// Delivers each request to the member with the given id, or fails. The receiving node checks again
 /// that it is the recipient.
 pub(crate) trait Wire: Send + Sync + 'static {
+    /// Reports a change of the node's view, which the shared heartbeat must take up.
+    fn view_changed(&self) {}
+
     /// Sends a small request, such as a vote, on its own stream, and returns the response. The
     /// receiver passes it to [`RaftNode::answer`](super::RaftNode::answer).
     fn request(

@@ -30,7 +30,7 @@ use crate::{
     clock::Clock,
     groups::{
         member::MemberId,
-        raft::{Heartbeat, Wire, WireError},
+        raft::{Heartbeat, LeaseStamp, Timing, Wire, WireError},
     },
     id::{GroupId, NetworkId, PeerId, UniqueId},
     random::Random,
@@ -228,27 +228,35 @@ struct Toy {
     gone: bool,
     /// The member to which it sends heartbeats.
     follower: Option<MemberId>,
-    /// The responses to them: true for each that was accepted.
-    responses: Mutex<Vec<bool>>,
+    stamp: Mutex<Option<LeaseStamp>>,
+    /// Counts the calls that heartbeats make.
+    visits: AtomicUsize,
     streams: AtomicUsize,
     snapshot: Arc<Mutex<Option<(Bytes, Bytes)>>>,
 }
 
 impl RaftHandler for Toy {
-    fn heartbeat_interval(&self) -> Duration {
-        LIMIT
+    fn timing(&self) -> Timing {
+        Timing { heartbeat: LIMIT, election_min: LIMIT * 3, election_max: LIMIT * 5 }
+    }
+
+    fn stamps(&self) -> Option<Vec<LeaseStamp>> {
+        self.visits.fetch_add(1, Ordering::Relaxed);
+        self.stamp.lock().unwrap().clone().map(|stamp| vec![stamp])
     }
 
     fn tick(&self, _: Instant, send: &mut dyn FnMut(MemberId, Heartbeat)) {
         self.follower.inspect(|to| send(*to, Heartbeat { term: 1, has_quorum: true }));
     }
 
-    fn accept_heartbeat(&self, _: MemberId, _: Heartbeat, _: Instant) -> bool {
+    fn accept_heartbeat(&self, from: MemberId, heartbeat: Heartbeat, stamp: &LeaseStamp) -> bool {
+        self.heartbeat_answered(from, heartbeat, Some(stamp));
         !self.gone
     }
 
-    fn heartbeat_answered(&self, _: MemberId, _: Heartbeat, accepted: Option<Instant>) {
-        self.responses.lock().unwrap().push(accepted.is_some());
+    fn heartbeat_answered(&self, _: MemberId, _: Heartbeat, accepted: Option<&LeaseStamp>) {
+        self.visits.fetch_add(1, Ordering::Relaxed);
+        *self.stamp.lock().unwrap() = accepted.cloned();
     }
 
     fn answer(

@@ -56,6 +56,7 @@ async fn a_member_that_asks_too_much_at_once_is_refused_the_rest() {
 #[tokio::test(start_paused = true)]
 async fn all_groups_of_two_nodes_share_one_short_heartbeat() {
     let net = net(1);
+    let follower = Arc::new(Toy::default());
     let (nodes, mut groups) = (nodes(&net, 2), Vec::new());
     for number in 0..50 {
         let name = format!("group {number}");
@@ -64,26 +65,29 @@ async fn all_groups_of_two_nodes_share_one_short_heartbeat() {
         let leader = Arc::new(Toy { follower: Some(a.up().await.member()), ..Toy::default() });
         b.up().await;
         a.bonds.serve(Some(leader.clone()));
-        b.bonds.serve(Some(Arc::new(Toy { gone: number == 7, ..Toy::default() })));
+        b.bonds.serve(Some(follower.clone()));
         groups.push((a, b, leader));
     }
-    let check = async |messages: u64| {
-        groups.iter().for_each(|(_, _, leader)| leader.responses.lock().unwrap().clear());
-        let before = net.traffic(&nodes[0].id);
-        sleep(LIMIT * 20).await;
-        for (number, (_, _, leader)) in groups.iter().enumerate() {
-            assert_eq!(*leader.responses.lock().unwrap(), [number != 7; 20]);
-        }
-        let after = net.traffic(&nodes[0].id);
-        assert_eq!(after.messages - before.messages, messages);
-        after.bytes - before.bytes
+    let without_lease = || -> Vec<usize> {
+        let stamp = |number: &usize| groups[*number].2.stamp.lock().unwrap().clone();
+        (0..50)
+            .filter(|number| stamp(number).is_none_or(|it| it.get().elapsed() > LIMIT * 2))
+            .collect()
     };
-    sleep(LIMIT * 2).await;
-    assert!(check(20).await <= 20 * 5);
-    // A receiver that lacks a part of the list gets it again.
+    let visits = || [&groups[0].2, &follower].map(|toy| toy.visits.load(Ordering::Relaxed));
+    sleep(LIMIT * 10).await;
+    let (before, visited) = (net.traffic(&nodes[0].id), visits());
+    sleep(LIMIT * 20).await;
+    let after = net.traffic(&nodes[0].id);
+    assert_eq!((after.messages - before.messages, after.bytes - before.bytes), (20, 20 * 4));
+    assert_eq!((visits(), without_lease()), (visited, vec![]));
+    // One group refuses, and the receiver has lost a part of the list.
+    groups[7].1.bonds.serve(Some(Arc::new(Toy { gone: true, ..Toy::default() })));
     let numbers = &groups[0].1.bonds.group().shared.numbers;
     numbers.lock().unwrap().values_mut().next().unwrap().heartbeat = None;
-    check(21).await;
+    sleep(LIMIT * 5).await;
+    assert_eq!(without_lease(), [7]);
+    assert_eq!(net.traffic(&nodes[0].id).messages - after.messages, 6);
 }
 
 #[tokio::test(start_paused = true)]
