@@ -18,7 +18,7 @@ pub enum Fault {
     ReadsUnchecked,
     /// Snapshots omit the table of client sessions.
     ForgetsSessions,
-    /// A founder that loses contact with its leader forgets its grants and what it stored, and
+    /// A founder that loses contact with its leader forgets the log that it acknowledged, and
     /// founds the group again.
     ForgetsGrants,
 }

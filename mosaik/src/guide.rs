@@ -65,3 +65,7 @@ pub mod metrics {}
 #[doc = include_str!("../docs/links.md")]
 #[doc = include_str!("../docs/limits.md")]
 pub mod limits {}
+
+#[doc = include_str!("../docs/links.md")]
+#[doc = include_str!("../docs/alerts.md")]
+pub mod alerts {}

@@ -27,8 +27,10 @@ pub struct Change<T> {
 }
 
 /// The listener has missed changes. Either it fell too far behind (4,096 changes or 4 MiB are
-/// buffered), or this node's whole state was replaced, by a snapshot from another member or by the
-/// state of a rival group that won. The stream continues with the changes after this version; reads
+/// buffered), or this node's whole state was replaced, by a snapshot from another member, by the
+/// state of a rival group that won, or by a rebuild after a panic.
+///
+/// The stream continues with the changes after this version; reads
 /// already include the earlier ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("changes before version {version} were missed")]

@@ -51,7 +51,7 @@ pub(crate) fn decode_opening<T: DeserializeOwned>(
             theirs,
             ours,
             "refused a peer that runs another release of mosaik: it speaks version {theirs} of this \
-             protocol, and this node version {ours}; run neighbouring releases together"
+             protocol, and this node version {ours}; run the same release on both"
         );
     }
     Err(CloseReason::UnsupportedVersion)
@@ -67,7 +67,7 @@ pub(crate) fn tell_refused(link: &Link, reason: CloseReason, protocol: &'static 
             theirs,
             ours,
             "refused by {peer}, which runs another release of mosaik: it speaks version {theirs}, and \
-             this node version {ours} of this protocol; run neighbouring releases together"
+             this node version {ours} of this protocol; run the same release on both"
         );
     }
 }

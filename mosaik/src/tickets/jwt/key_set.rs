@@ -29,8 +29,8 @@ const LOOK: Duration = Duration::from_secs(2);
 /// is used for `RS256`.
 ///
 /// A set [from a file](JwkSet::from_file) follows it, so that keys can be changed without a restart: put
-/// the new one in, then issue tickets by it, then take the old one out. Access that was given by a key ends
-/// with the ticket, not with the key. Clones share the keys.
+/// the new one in, then issue tickets by it, then take the old one out. Access that a key gave ends
+/// within a minute of its removal. Clones share the keys.
 #[derive(Clone)]
 pub struct JwkSet(Arc<JwkSetState>);
 
