@@ -25,11 +25,13 @@ pub(super) struct AppendValidator {
     end: Option<Option<EntryId>>,
     /// The first index and the number of each term that the leader may still refer to.
     terms: VecDeque<(u64, u64)>,
+    /// The first commit index of this stream.
+    first_commit: Option<u64>,
 }
 
 impl AppendValidator {
     pub(super) fn new(log: MemoryLog) -> Self {
-        Self { log, end: None, terms: VecDeque::new() }
+        Self { log, end: None, terms: VecDeque::new(), first_commit: None }
     }
 
     /// Validates a request, and limits its commit index to known entries. `is_settled` is true if
@@ -60,7 +62,12 @@ impl AppendValidator {
         }
         let end = request.entries.last().map(|entry| entry.log_id).or(previous);
         self.end = Some(end);
-        let committed = request.leader_commit.filter(|_| standing != LogMatch::Apart);
+        // A new member applies nothing until it has what was committed when it came: readers
+        // keep the state of its predecessor until then, and do not see the group's beginning.
+        self.first_commit = self.first_commit.or(request.leader_commit.map(|id| id.index));
+        let may_apply =
+            end.map(|id| id.index) >= self.first_commit || self.log.committed_id().is_some();
+        let committed = request.leader_commit.filter(|_| may_apply && standing != LogMatch::Apart);
         // Later requests repeat a commit index that lies beyond this one.
         request.leader_commit = committed.and_then(|id| self.known(id.index.min(end?.index)));
         AppendAdmission::Admitted
