@@ -4,16 +4,13 @@ use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
 use iroh::{
     NetReportConfig, RelayMode, SecretKey,
-    endpoint::{
-        self, AckFrequencyConfig, IdleTimeout, PortmapperConfig, QuicTransportConfig, VarInt,
-        presets,
-    },
+    endpoint::{self, IdleTimeout, PortmapperConfig, QuicTransportConfig, VarInt, presets},
 };
 
 use super::{address_server::AddressServer, endpoint::BindError, sockets::Socket};
 use crate::transport::{
     config::Config,
-    connection::{FlowLimits, LaneKind, SideLaneKind},
+    connection::{FlowLimits, LaneKind},
 };
 
 /// Maximum unacknowledged bytes on one connection. Beyond it the writes of every stream wait, so it
@@ -107,20 +104,13 @@ fn with_internet(internet: &Internet) -> endpoint::Builder {
     }
 }
 
-/// Lets three packets wait for their acknowledgement instead of one, on the lanes where a response
-/// follows and can carry it. The bulk lane gains nothing by it.
-fn ack_frequency(lane: LaneKind) -> Option<AckFrequencyConfig> {
-    let mut config = AckFrequencyConfig::default();
-    config.ack_eliciting_threshold(VarInt::from_u32(3));
-    (lane != LaneKind::Side(SideLaneKind::Bulk)).then_some(config)
-}
-
 /// The initial QUIC configuration of a lane. The limits are raised as the peer authenticates.
 pub(super) fn quic_config(config: &Config, lane: LaneKind) -> QuicTransportConfig {
     let stranger = FlowLimits::STRANGER;
     // A time-out beyond QUIC's range (146 years in ms) means none.
     let idle = IdleTimeout::try_from(config.idle_timeout).ok();
     let keep_alive = config.keep_alive.min(SLOWEST_KEEP_ALIVE);
+    // No `ack_frequency_config`: noq 1.4 writes that frame without checking the space, and panics.
     QuicTransportConfig::builder()
         .max_concurrent_bidi_streams(VarInt::from_u32(stranger.bi_streams))
         .max_concurrent_uni_streams(VarInt::from_u32(stranger.uni_streams))
@@ -131,7 +121,6 @@ pub(super) fn quic_config(config: &Config, lane: LaneKind) -> QuicTransportConfi
         .keep_alive_interval(keep_alive)
         .default_path_keep_alive_interval(keep_alive)
         .initial_rtt(INITIAL_RTT)
-        .ack_frequency_config(ack_frequency(lane))
         .datagram_receive_buffer_size(None)
         .build()
 }
