@@ -8,8 +8,9 @@ mod cluster;
 mod figures;
 mod raw;
 
-use cluster::{heartbeats, idle, life, load};
+use cluster::{Cluster, Counter, heartbeats, idle, life, load};
 use figures::{Figures, Goal, Unit};
+use mosaik::groups::Consistency;
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 async fn main() {
@@ -20,7 +21,7 @@ async fn main() {
     // What a command or a strong read of three members cannot do without.
     let round_trip = ("round-trip", Unit::Seconds, Goal::None);
     figures.alone_all([round_trip], async |span| [raw::ping_pong(span).await]).await;
-    load::latencies(&mut figures).await;
+    latencies(&mut figures).await;
     load::all_commands(&mut figures).await;
     load::all_reads(&mut figures).await;
     life::all_online(&mut figures).await;
@@ -29,4 +30,35 @@ async fn main() {
     heartbeats::all(&mut figures).await;
     idle::all(&mut figures).await;
     figures.finish();
+}
+
+/// One write or strong read at a time in a group of three. The twin is a raw round trip between two
+/// runtimes, so the ratios count round trips.
+async fn latencies(figures: &mut Figures) {
+    let cases = [
+        ("write", "leader", 2.5),
+        ("write", "follower", 3.5),
+        ("read", "leader", 1.3),
+        ("read", "follower", 2.3),
+    ];
+    let other = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_all()
+        .build()
+        .expect("a runtime");
+    for (call, from, goal) in cases {
+        let name = format!("latency/{call}-{from}");
+        if !figures.wants(&name) {
+            continue;
+        }
+        let cluster = Cluster::<Counter>::found(3).await;
+        let group = if from == "leader" { cluster.leader() } else { cluster.follower() };
+        let ours = async |span| match call {
+            "write" => load::commands(group, span, 1, 64).await[1],
+            _ => load::queries(group, span, 1, Consistency::Strong).await[1],
+        };
+        let twin = |span| raw::round_trip(span, other.handle());
+        figures.compare(&name, Unit::Seconds, Goal::Ratio(goal), ours, twin).await;
+    }
+    other.shutdown_background();
 }

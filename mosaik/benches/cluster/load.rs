@@ -46,7 +46,7 @@ where
     [rate, median(times.clone()), quantile_of(times, 0.99)]
 }
 
-async fn commands(
+pub async fn commands(
     group: &Group<Counter>,
     span: Duration,
     in_flight: usize,
@@ -62,7 +62,7 @@ async fn commands(
     drive(span, in_flight, call).await
 }
 
-async fn queries(
+pub async fn queries(
     group: &Group<Counter>,
     span: Duration,
     in_flight: usize,
@@ -115,37 +115,6 @@ async fn print<O>(
 /// In a quick run there are too many of these for the usual span.
 fn short(figures: &Figures, span: Duration) -> Duration {
     if figures.is_quick() { span * 3 / 7 } else { span }
-}
-
-/// One write or strong read at a time in a group of three. The twin is a raw round trip between two
-/// runtimes, so the ratios count round trips.
-pub async fn latencies(figures: &mut Figures) {
-    let cases = [
-        ("write", "leader", 2.5),
-        ("write", "follower", 3.5),
-        ("read", "leader", 1.3),
-        ("read", "follower", 2.3),
-    ];
-    let other = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(1)
-        .enable_all()
-        .build()
-        .expect("a runtime");
-    for (call, from, goal) in cases {
-        let name = format!("latency/{call}-{from}");
-        if !figures.wants(&name) {
-            continue;
-        }
-        let cluster = Cluster::<Counter>::found(3).await;
-        let group = if from == "leader" { cluster.leader() } else { cluster.follower() };
-        let ours = async |span| match call {
-            "write" => commands(group, span, 1, 64).await[1],
-            _ => queries(group, span, 1, Consistency::Strong).await[1],
-        };
-        let twin = |span| crate::raw::round_trip(span, other.handle());
-        figures.compare(&name, Unit::Seconds, Goal::Ratio(goal), ours, twin).await;
-    }
-    other.shutdown_background();
 }
 
 /// Commands, from the leader and from a follower.

@@ -113,12 +113,15 @@ pub(super) async fn run(shared: Arc<BondRegistryState>, interval: Duration) {
             };
             (rounds, quiet) = (current.into_iter().map(keep).collect(), state);
         }
-        for round in rounds.values().cloned() {
-            let registry = shared.clone();
+        for round in rounds.values() {
+            let (round, registry, is_quiet) = (round.clone(), shared.clone(), quiet.is_some());
             shared.tasks.spawn("groups.heartbeat", async move {
                 // A failed heartbeat counts as unacknowledged.
-                let _ =
-                    timeout(LIMITS.time.max(interval * 4), pin!(round.send(&registry, now))).await;
+                let _ = timeout(
+                    LIMITS.time.max(interval * 4),
+                    pin!(round.send(&registry, now, is_quiet)),
+                )
+                .await;
             });
         }
         sleep_until(now + interval).await;
@@ -159,14 +162,15 @@ impl HeartbeatRound {
             && pairs.all(|(a, b)| Arc::ptr_eq(&a.0, &b.0) && a.1 == b.1)
     }
 
-    async fn send(&self, shared: &BondRegistryState, sent: Instant) -> Option<()> {
+    /// While the node `is_quiet`, the groups are told only of a response that differs from the last.
+    async fn send(&self, shared: &BondRegistryState, sent: Instant, is_quiet: bool) -> Option<()> {
         let is_known = lock(&self.refused).is_some();
         let mut response = self.exchange(!is_known).await?;
         if response.count != self.heartbeats.len() {
             response = self.exchange(true).await?;
         }
         let mut refused = lock(&self.refused);
-        let is_news = !response.refused.is_empty() || refused.as_ref() != Some(&response.refused);
+        let is_news = refused.as_ref() != Some(&response.refused);
         let tell = |accepted: Option<&LeaseStamp>| {
             for ((bond, heartbeat), (leader, member)) in self.heartbeats.iter().zip(&self.members) {
                 if response.refused.contains(bond) == accepted.is_none() {
@@ -179,13 +183,14 @@ impl HeartbeatRound {
             return None;
         }
         // Refusals first: the stamp must not renew their leases.
-        if is_news {
+        if is_news || !is_quiet {
             tell(None);
         }
         self.stamp.advance(sent);
-        // Without a quorum a leader does not follow the stamp.
-        if is_news || self.heartbeats.iter().any(|(_, heartbeat)| !heartbeat.has_quorum) {
+        if is_news || !is_quiet {
             tell(Some(&self.stamp));
+        }
+        if is_news {
             shared.count_change();
         }
         *refused = Some(response.refused);

@@ -9,6 +9,7 @@ use crate::groups::member::{IncarnationId, MemberId};
 
 /// The phase of a formation. Each variant names the files that hold its rules.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "there is one, and it is mostly `Member`")]
 pub(super) enum Phase {
     /// In no incarnation since this time (`founding.rs`).
     Idle(Instant),

@@ -62,8 +62,8 @@ impl AppendValidator {
         }
         let end = request.entries.last().map(|entry| entry.log_id).or(previous);
         self.end = Some(end);
-        // A new member applies nothing until it has what was committed when it came: readers
-        // keep the state of its predecessor until then, and do not see the group's beginning.
+        // A new member applies nothing until it has what was committed when it came: the readers
+        // of a collection keep the state of its predecessor while the log is on its way.
         self.first_commit = self.first_commit.or(request.leader_commit.map(|id| id.index));
         let may_apply =
             end.map(|id| id.index) >= self.first_commit || self.log.committed_id().is_some();

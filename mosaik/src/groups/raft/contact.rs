@@ -139,7 +139,8 @@ impl Contact {
         let mut state = self.lock();
         let is_bound = state.leader.is_some_and(|leader| leader != candidate)
             && self.is_fresh(Some(state.heard), now);
-        if is_binding && !is_bound {
+        // The leader's own request may arrive after its election.
+        if is_binding && !is_bound && state.leader != Some(candidate) {
             (state.leader, state.stamp) = (None, None);
         }
         !is_bound

@@ -88,6 +88,10 @@ async fn all_groups_of_two_nodes_share_one_short_heartbeat() {
     sleep(LIMIT * 5).await;
     assert_eq!(without_lease(), [7]);
     assert_eq!(net.traffic(&nodes[0].id).messages - after.messages, 6);
+    // A late refusal of an earlier list has taken a stamp away.
+    *groups[3].2.stamp.lock().unwrap() = None;
+    sleep(LIMIT * 2).await;
+    assert_eq!(without_lease(), [7]);
 }
 
 #[tokio::test(start_paused = true)]
