@@ -65,7 +65,13 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
 /// Decodes a value from the start of `bytes`, within the limits of [`decode`]. Trailing bytes are
 /// ignored as fields of a later version.
 pub(crate) fn decode_prefix<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
-    T::deserialize(&mut BoundedDecoder::new(bytes))
+    take(bytes).map(|(value, _)| value)
+}
+
+/// Like [`decode_prefix`], and returns the bytes after the value.
+pub(crate) fn take<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, &[u8]), DecodeError> {
+    let mut decoder = BoundedDecoder::new(bytes);
+    Ok((T::deserialize(&mut decoder)?, decoder.rest()))
 }
 
 /// Lets postcard append to an existing buffer.

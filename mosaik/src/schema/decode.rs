@@ -105,6 +105,10 @@ impl<'de> BoundedDecoder<'de> {
         Self { input, total: input.len(), levels_left, empty_elements: 0, elements_to_come: owed }
     }
 
+    pub(super) fn rest(&self) -> &'de [u8] {
+        self.input
+    }
+
     /// Fails if there are bytes left.
     pub(super) fn finish(self) -> Result<()> {
         match self.input.len() {

@@ -20,8 +20,8 @@ pub(crate) mod varint;
 mod tests;
 
 pub(crate) use canonical::{encode_canonical_into, own_name};
-pub(crate) use codec::decode_prefix;
 pub use codec::{EncodeError, decode, encode, encode_into};
+pub(crate) use codec::{decode_prefix, take};
 pub use datum::{Datum, Payload};
 pub use decode::DecodeError;
 pub use difference::Difference;

@@ -14,6 +14,7 @@ use super::{
     type_config::{AppendRequest, Entry, EntryData, RaftMembership, entry_id},
 };
 use crate::groups::state::LogPayload;
+use crate::schema;
 
 const ENTRY_HEAD: usize = 8 + 1 + 4;
 /// An upper bound on the size of an encoded header.
@@ -57,8 +58,8 @@ fn put(out: &mut BytesMut, kind: u8, content: &[u8]) {
 }
 
 pub(super) fn decode_append(mut message: Bytes) -> Result<AppendRequest, RaftServeError> {
-    let (head, rest) = postcard::take_from_bytes::<AppendHeader>(&message)
-        .map_err(|_| RaftServeError::Malformed)?;
+    let (head, rest) =
+        schema::take::<AppendHeader>(&message).map_err(|_| RaftServeError::Malformed)?;
     message.advance(message.len() - rest.len());
     let places = [head.previous, head.committed];
     if !places.into_iter().flatten().all(|place| place.is_possible(&head.vote)) {

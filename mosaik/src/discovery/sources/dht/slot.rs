@@ -182,7 +182,7 @@ impl DhtRecord {
         let read = || {
             let id = PeerId::from_bytes(id).ok()?;
             // A later release may append to it.
-            let (content, _) = postcard::take_from_bytes(body).ok()?;
+            let content = crate::schema::decode_prefix(body).ok()?;
             Some(Self { id, content, body: body.to_vec(), signature: *signature })
         };
         Some((read(), rest))
