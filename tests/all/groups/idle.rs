@@ -1,16 +1,24 @@
 //! Idle groups: they cost no traffic of their own, and wake without delay.
 
-use std::time::Duration;
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
 
 use mosaik::{
-    Network,
+    Network, UniqueId,
+    discovery::PeerEntry,
     groups::{ConsensusConfig, Consistency, Group, GroupEvent, GroupKey, Quorum},
     testing::LinkQuality,
+    tickets::{Expiration, InvalidTicket, Ticket, TicketClass, TicketValidator},
 };
 use mosaik_tests::{Counter, secs, within};
 use tokio::time::{Instant, sleep};
 
-use super::{all_equal, all_online, event, founded, join, one_leader};
+use super::{all_equal, all_online, builder, event, founded, join, one_leader};
 
 async fn named(nodes: &[Network], name: &str) -> Vec<Group<Counter>> {
     let member = |node: &Network| {
@@ -100,4 +108,40 @@ async fn followers_apply_the_last_write_of_a_burst(nodes: [Network; 3]) {
         leader.execute(number).await.unwrap();
     }
     assert_eq!(all_equal(&groups).await.len(), 50);
+}
+
+/// Passes every ticket, and counts them.
+#[derive(Clone, Default)]
+struct CountingValidator(Arc<AtomicUsize>);
+
+impl TicketValidator for CountingValidator {
+    fn class(&self) -> TicketClass {
+        "counted".into()
+    }
+
+    fn signature(&self) -> UniqueId {
+        self.class()
+    }
+
+    fn validate(&self, _: &[u8], _: &PeerEntry) -> Result<Expiration, InvalidTicket> {
+        self.0.fetch_add(1, Ordering::Relaxed);
+        Ok(Expiration::Never)
+    }
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn an_idle_group_rarely_validates_tickets_and_sees_a_change_at_once(nodes: [Network; 3]) {
+    let validator = CountingValidator::default();
+    let groups = nodes.each_ref().map(|node| {
+        node.discovery().add_ticket(Ticket::new(validator.class(), "any".into())).unwrap();
+        builder(node).require_ticket(validator.clone()).join()
+    });
+    sleep(secs(35)).await;
+    let leader = one_leader(&groups).await;
+    validator.0.store(0, Ordering::Relaxed);
+    sleep(secs(60)).await;
+    let validations = validator.0.load(Ordering::Relaxed);
+    assert!((9..200).contains(&validations), "{validations}");
+    nodes[leader].discovery().remove_tickets_of(validator.class());
+    within(secs(2), "a transfer", groups[leader].when().is_follower()).await;
 }

@@ -46,6 +46,7 @@ use self::{
     opening::LocalInitialState,
     proposer::Proposer,
     sessions::OrphanedSessions,
+    tickets::OwnRecordWatch,
 };
 pub(crate) use self::{
     reads::{ReadBarrier, catch_up},
@@ -82,6 +83,9 @@ const FOLLOWING: Duration = Duration::from_secs(1);
 /// The tick interval without a Raft node, at a lone leader, and while only client sessions are left
 /// to expire.
 const REST: Duration = Duration::from_secs(10);
+/// The interval at which a quiet group validates its tickets again, since no event announces a
+/// revocation. All groups of a node share the wake-up.
+const REVOCATION: Duration = Duration::from_secs(30);
 /// The most task reports queued for the worker; further senders wait.
 const INNER: usize = 8;
 /// The timeout for each step of a graceful leave, unless the election timeout is longer. Beyond it
@@ -296,6 +300,7 @@ impl Worker {
     async fn run(&mut self, mut inputs: GroupWorkerInputs) {
         let leave = inputs.leave.clone();
         let mut applied = self.core.applied_watch().subscribe();
+        let mut own_record = OwnRecordWatch::new(&self.core);
         while !self.left {
             let is_resting = self.members.is_leading()
                 && self.next_tick.is_none_or(|at| at > Instant::now() + TICK);
@@ -316,6 +321,7 @@ impl Worker {
                 () = running_changed(&mut self.running) => Box::pin(self.look()).await,
                 // Commands make a checkpoint and a new status due.
                 Ok(()) = applied.changed(), if is_resting => {}
+                Some(()) = own_record.changed() => {}
                 Some(()) = OptionFuture::from(next_wakeup.map(sleep_until)) => {
                     heard = false;
                     Box::pin(self.tick()).await;
@@ -368,6 +374,7 @@ impl Worker {
         match self.wants_ticks() {
             _ if self.is_about_to_open() => Some(OPENING),
             _ if !has_tickets && self.is_settled() => self.strangers.are_waiting().then_some(REST),
+            _ if self.is_settled() && self.do_tickets_outlast(REVOCATION) => Some(REVOCATION),
             _ if !has_tickets && self.is_following() => Some(FOLLOWING),
             // A leader notices soon after its lease that it has lost its quorum.
             true => Some(TICK.min(self.core.config().consensus().lease() / 4)),

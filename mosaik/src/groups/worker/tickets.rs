@@ -13,9 +13,15 @@ use std::{
     time::Duration,
 };
 
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::{Worker, spec};
+use crate::{
+    clock::to_delta,
+    discovery::{Catalog, SignedPeerEntry},
+    groups::MemberState,
+};
 use crate::{
     groups::{event::GroupEvent, member::MemberId, raft::Role},
     id::PeerId,
@@ -33,7 +39,36 @@ const HAND_ON: Duration = Duration::from_secs(5);
 /// A peer whose tickets or record are missing for this long counts as having no ticket.
 const UNCLEAR: Duration = Duration::from_secs(10);
 
+/// Watches this node's own record, whose tickets the group's peer deltas leave out.
+pub(super) struct OwnRecordWatch(Option<(watch::Receiver<Catalog>, SignedPeerEntry)>);
+
+impl OwnRecordWatch {
+    pub(super) fn new(core: &MemberState) -> Self {
+        let watched = || (core.discovery().catalog_watch(), core.discovery().me());
+        Self((!core.config().auth().is_empty()).then(watched))
+    }
+
+    /// Waits for a new version. Returns `None` if the group requires no tickets. Cancel safe.
+    pub(super) async fn changed(&mut self) -> Option<()> {
+        let (catalog, known) = self.0.as_mut()?;
+        let is_new = |catalog: &Catalog| catalog.local().update_version() != known.update_version();
+        let current = catalog.wait_for(is_new).await.ok()?.local().clone();
+        *known = current;
+        Some(())
+    }
+}
+
 impl Worker {
+    /// Returns true if the tickets of this node and of all bonded peers stay valid for `span`.
+    pub(super) fn do_tickets_outlast(&self, span: Duration) -> bool {
+        let (auth, date) = (self.core.config().auth(), self.discovery.date() + to_delta(span));
+        let peers = self.bonds.bonds().into_iter().map(|bond| bond.peer());
+        peers.chain([self.core.local()]).all(|peer| {
+            let verdict = spec::verdict(auth, &self.discovery, &peer);
+            matches!(verdict, Some(Verdict::Valid(until)) if !until.is_expired_at(date))
+        })
+    }
+
     /// Checks the tickets of all peers, and closes the bonds that are no longer allowed.
     pub(super) fn judge_tickets(&mut self) {
         if self.core.config().auth().is_empty() {
