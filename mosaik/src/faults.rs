@@ -1,13 +1,15 @@
 //! Deliberately injected bugs, which show that the test campaigns detect them.
 //!
-//! They exist only in tests and with the feature `faults`. A fault affects only the thread that
-//! enabled it: a simulation runs on one thread, so concurrent simulations are unaffected.
+//! They exist only in tests and with the feature `faults`. A simulation runs on one thread, and
+//! enables a fault for that thread alone, so concurrent simulations are unaffected.
 
-use std::{cell::Cell, fmt, str::FromStr};
+use std::{cell::Cell, fmt, str::FromStr, sync::OnceLock};
 
 thread_local! {
     static PRESENT: Cell<Option<Fault>> = const { Cell::new(None) };
 }
+
+static IN_PROCESS: OnceLock<Fault> = OnceLock::new();
 
 /// A bug that can be injected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,10 +23,12 @@ pub enum Fault {
     /// A founder that loses contact with its leader forgets the log that it acknowledged, and
     /// founds the group again.
     ForgetsGrants,
+    /// A member on disk restarts without its term and its vote.
+    ForgetsVotes,
 }
 
 impl Fault {
-    /// All faults.
+    /// The faults that affect groups in memory.
     pub const ALL: [Self; 4] =
         [Self::AcknowledgesEarly, Self::ReadsUnchecked, Self::ForgetsSessions, Self::ForgetsGrants];
 
@@ -36,7 +40,13 @@ impl Fault {
             Self::ReadsUnchecked => "reads-unchecked",
             Self::ForgetsSessions => "forgets-sessions",
             Self::ForgetsGrants => "forgets-grants",
+            Self::ForgetsVotes => "forgets-votes",
         }
+    }
+
+    /// Enables the fault on all threads, for good. Only the first call has an effect.
+    pub fn begin_in_process(self) {
+        IN_PROCESS.get_or_init(|| self);
     }
 
     /// Enables the fault on this thread until the returned guard is dropped.
@@ -78,5 +88,5 @@ impl Drop for InjectedFaultGuard {
 
 /// Returns true if the fault is enabled on this thread.
 pub(crate) fn is_present(fault: Fault) -> bool {
-    PRESENT.get() == Some(fault)
+    PRESENT.get() == Some(fault) || IN_PROCESS.get() == Some(&fault)
 }
