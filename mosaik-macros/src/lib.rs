@@ -122,7 +122,7 @@ pub fn stream(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `quorum = 3` | three members found the group, and ever after a majority must agree; must be odd. Below it, the group stops |
 /// | `quorum = elastic` | one member is enough to begin, and the group grows; founders that have not met yet both go on |
 /// | `on_rivals = "keep-winner"` | of two elastic groups that were founded apart one is kept when they meet, and `GroupEvent::Merged` tells what the other lost; must be stated |
-/// | `storage = "memory"` | where members keep what they know |
+/// | `storage = "disk"` | `"disk"` survives a restart of all members, `"memory"` does not; default: the node's `--storage` |
 /// | `max_voters = 5` | how many vote; further members learn |
 /// | `snapshot_every = 20_000` | commands after which the state is saved and the log cut |
 /// | `require_ticket = validator` | what the tickets of members must pass; repeatable, all must be passed |
@@ -172,7 +172,7 @@ pub fn group_state(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | Option | Meaning |
 /// |---|---|
 /// | `quorum = 3` | three writers found it, and ever after a majority must agree; must be odd. `elastic` if not given: one is enough |
-/// | `storage = "memory"` | where members keep what they know |
+/// | `storage = "disk"` | `"disk"` survives a restart of all members, `"memory"` does not; default: the node's `--storage` |
 /// | `max_voters = 5` | how many writers vote; further ones learn |
 /// | `snapshot_every = 20_000` | writes after which the state is saved and the log cut |
 /// | `require_ticket = validator` | what the tickets of members must pass; repeatable, all must be passed |

@@ -3,7 +3,7 @@
 //! They exist only in tests and with the feature `faults`. A simulation runs on one thread, and
 //! enables a fault for that thread alone, so concurrent simulations are unaffected.
 
-use std::{cell::Cell, fmt, str::FromStr, sync::OnceLock};
+use std::{cell::Cell, fmt, io, path::Path, str::FromStr, sync::OnceLock};
 
 thread_local! {
     static PRESENT: Cell<Option<Fault>> = const { Cell::new(None) };
@@ -89,4 +89,31 @@ impl Drop for InjectedFaultGuard {
 /// Returns true if the fault is enabled on this thread.
 pub(crate) fn is_present(fault: Fault) -> bool {
     PRESENT.get() == Some(fault) || IN_PROCESS.get() == Some(&fault)
+}
+
+/// The points in disk storage at which the hook of [`set_disk_hook`] runs.
+pub const DISK_STEPS: [&str; 8] = [
+    "before-append",
+    "within-append",
+    "before-fsync",
+    "after-fsync",
+    "before-rename",
+    "after-rename",
+    "before-purge",
+    "after-purge",
+];
+
+type DiskHook = dyn Fn(&str, &Path) -> io::Result<()> + Send + Sync;
+
+static DISK_HOOK: OnceLock<Box<DiskHook>> = OnceLock::new();
+
+/// Runs `hook` at each of [`DISK_STEPS`], with the step and the store's folder. It may end the
+/// process, or return an error for the disk. Only the first call has an effect.
+pub fn set_disk_hook(hook: impl Fn(&str, &Path) -> io::Result<()> + Send + Sync + 'static) {
+    DISK_HOOK.get_or_init(|| Box::new(hook));
+}
+
+pub(crate) fn disk_step(step: &'static str, folder: &Path) -> io::Result<()> {
+    debug_assert!(DISK_STEPS.contains(&step));
+    DISK_HOOK.get().map_or(Ok(()), |hook| hook(step, folder))
 }

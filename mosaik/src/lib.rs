@@ -49,7 +49,9 @@ pub mod declare;
 mod decoder;
 pub mod discovery;
 #[cfg(any(test, feature = "faults"))]
+#[cfg_attr(not(feature = "faults"), allow(dead_code, reason = "unit tests use a part"))]
 mod faults;
+mod files;
 mod fmt;
 pub mod functions;
 #[cfg(any(test, feature = "fuzzing"))]

@@ -40,7 +40,7 @@ pub mod groups {
     pub use crate::groups::typed::*;
 }
 #[cfg(feature = "faults")]
-pub use crate::faults::Fault as DeliberateFault;
+pub use crate::faults::{DISK_STEPS, Fault as DeliberateFault, set_disk_hook};
 pub use crate::{
     Bytes, BytesMut, Digest, Network, StreamId, UniqueId,
     runtime::testing,

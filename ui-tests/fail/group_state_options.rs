@@ -1,7 +1,7 @@
 #[mosaik::group_state(
     "a",
     quorum = 3,
-    storage = "disk",
+    storage = "file",
     max_voters = 0,
     snapshot_every = "often",
     require_ticket = "staff",

@@ -1,4 +1,4 @@
-#[mosaik::replicated("a", quorum = 2, storage = "disk", size = 3)]
+#[mosaik::replicated("a", quorum = 2, storage = "file", size = 3)]
 pub struct A {
     pub values: Vec<u64>,
 }

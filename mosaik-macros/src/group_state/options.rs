@@ -72,6 +72,17 @@ pub(crate) enum Quorum {
 
 pub(crate) enum Storage {
     Memory,
+    Disk,
+}
+
+/// The name of the runtime's variant.
+impl quote::ToTokens for Storage {
+    fn to_tokens(&self, tokens: &mut TokenStream) {
+        tokens.extend(match self {
+            Self::Memory => quote::quote!(Memory),
+            Self::Disk => quote::quote!(Disk),
+        });
+    }
 }
 
 /// Reads the list above a type.
@@ -228,9 +239,8 @@ pub(crate) fn storage(expr: &Expr, errors: &mut Errors) -> Option<Storage> {
     let text = values::text(expr, STORAGE, errors)?;
     match text.value().as_str() {
         "memory" => return Some(Storage::Memory),
-        "disk" => errors
-            .at(text, format!("storage on disk comes with a later version: write `{STORAGE}`")),
-        _ => errors.at(text, "`storage` is `\"memory\"`"),
+        "disk" => return Some(Storage::Disk),
+        _ => errors.at(text, "`storage` is `\"memory\"` or `\"disk\"`"),
     }
     None
 }

@@ -44,6 +44,7 @@ pub(super) struct Input {
 /// What is said above the struct.
 pub(super) struct Settings {
     pub(super) quorum: Quorum,
+    pub(super) storage: Option<options::Storage>,
     pub(super) max_voters: Option<Expr>,
     pub(super) snapshot_every: Option<Expr>,
     pub(super) require_ticket: Vec<Expr>,
@@ -68,12 +69,9 @@ pub(super) fn parse(
         Some(expr) if options::is_elastic(expr, errors) => Quorum::Elastic,
         Some(expr) => options::strict(expr, max_voters.as_ref(), errors),
     };
-    if let Some(expr) = options.expr("storage") {
-        // In memory is the only one so far.
-        let _ = options::storage(expr, errors);
-    }
     let settings = Settings {
         quorum,
+        storage: options.expr("storage").and_then(|expr| options::storage(expr, errors)),
         snapshot_every: count("snapshot_every", SNAPSHOT_EVERY, errors),
         require_ticket: options
             .exprs("require_ticket")

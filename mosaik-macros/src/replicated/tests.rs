@@ -57,7 +57,7 @@ fn mistakes_are_told_together() {
             hidden: Cell<u64>,
         }
     };
-    let told = messages(replicated(quote!(quorum = 2, storage = "disk", size = 3), item));
+    let told = messages(replicated(quote!(quorum = 2, storage = "file", size = 3), item));
     assert_snapshot!(told.join("\n"));
 }
 

@@ -3,7 +3,7 @@
 use std::{fmt, ops::RangeInclusive, sync::Arc, time::Duration};
 
 use crate::{
-    groups::{ConsensusConfig, DEFAULT_MAX_VOTERS, DEFAULT_SNAPSHOT_EVERY, Quorum},
+    groups::{ConsensusConfig, DEFAULT_MAX_VOTERS, DEFAULT_SNAPSHOT_EVERY, Quorum, Storage},
     tickets::{self, TicketValidator, ZoneRef},
 };
 
@@ -27,6 +27,7 @@ const MEMBER_TIMEOUT: RangeInclusive<Duration> = Duration::from_secs(2)..=Durati
 pub struct CollectionConfig {
     pub(crate) validators: Vec<Arc<dyn TicketValidator>>,
     pub(crate) quorum: Quorum,
+    pub(crate) storage: Option<Storage>,
     pub(crate) consensus: ConsensusConfig,
     pub(crate) max_voters: usize,
     pub(crate) snapshot_every: u64,
@@ -40,6 +41,7 @@ impl Default for CollectionConfig {
         Self {
             validators: Vec::new(),
             quorum: Quorum::default(),
+            storage: None,
             consensus: ConsensusConfig::default(),
             max_voters: DEFAULT_MAX_VOTERS,
             snapshot_every: DEFAULT_SNAPSHOT_EVERY,
@@ -71,6 +73,13 @@ impl CollectionConfig {
     /// with a single writer.
     pub fn with_quorum(mut self, quorum: Quorum) -> Self {
         self.quorum = quorum;
+        self
+    }
+
+    /// Sets the storage, which must be the same on all nodes. Default: that of the
+    /// [node](crate::network::NetworkBuilder::with_storage). A reader needs no data directory.
+    pub const fn with_storage(mut self, storage: Storage) -> Self {
+        self.storage = Some(storage);
         self
     }
 

@@ -8,7 +8,7 @@ use tokio::sync::broadcast::{
 };
 
 use crate::{
-    groups::{GroupEvent, LeaveReason},
+    groups::{GroupEvent, LeaveReason, StorageError},
     id::PeerId,
 };
 
@@ -74,6 +74,8 @@ pub enum CollectionEvent {
     /// This node has discarded its state and adopts that of the other members. Writes made only on
     /// this side are lost, which is logged.
     Replaced,
+    /// This node cannot use its disk. See [`GroupEvent::StorageFailed`].
+    StorageFailed(StorageError),
 }
 
 impl CollectionEvent {
@@ -85,6 +87,7 @@ impl CollectionEvent {
             GroupEvent::QuorumLost { left, voters, needed } => {
                 Self::QuorumLost { left, writers: voters, needed }
             }
+            GroupEvent::StorageFailed(error) => Self::StorageFailed(error),
             GroupEvent::NoVoters => Self::NoWriters,
             GroupEvent::TooFewFounders { founders, needed } => {
                 Self::TooFewWriters { writers: founders, needed }
@@ -97,7 +100,11 @@ impl CollectionEvent {
                 Self::ConfigMismatch { peer, field, ours, theirs }
             }
             GroupEvent::Left {
-                reason: LeaveReason::Yielded | LeaveReason::Deserted | LeaveReason::Failed,
+                reason:
+                    LeaveReason::Yielded
+                    | LeaveReason::Deserted
+                    | LeaveReason::Failed
+                    | LeaveReason::RolledBack,
             } => Self::Replaced,
             _ => return None,
         })

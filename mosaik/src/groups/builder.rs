@@ -47,7 +47,7 @@ struct GroupOptions {
     consensus: ConsensusConfig,
     quorum: Quorum,
     on_rivals: OnRivals,
-    storage: Storage,
+    storage: Option<Storage>,
     max_voters: usize,
     snapshot_every: u64,
     validators: Vec<Arc<dyn TicketValidator>>,
@@ -100,6 +100,9 @@ pub enum JoinError {
     /// names the type and the fix.
     #[error("{0}")]
     Unreadable(String),
+    /// The group cannot be kept on disk, or its stored state does not fit the state machine.
+    #[error(transparent)]
+    Storage(#[from] super::StorageError),
 }
 
 impl<'g> GroupBuilder<'g> {
@@ -108,7 +111,7 @@ impl<'g> GroupBuilder<'g> {
             consensus: ConsensusConfig::default(),
             quorum: Quorum::default(),
             on_rivals: OnRivals::default(),
-            storage: Storage::default(),
+            storage: None,
             max_voters: DEFAULT_MAX_VOTERS,
             snapshot_every: DEFAULT_SNAPSHOT_EVERY,
             validators: Vec::new(),
@@ -163,9 +166,9 @@ impl<M> GroupBuilder<'_, M> {
     }
 
     /// Sets the storage for the log and snapshots, which must be the same on all members. Default:
-    /// [`Storage::Memory`].
+    /// that of the [node](crate::network::NetworkBuilder::with_storage).
     pub fn with_storage(mut self, storage: Storage) -> Self {
-        self.options.storage = storage;
+        self.options.storage = Some(storage);
         self
     }
 
@@ -223,7 +226,11 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
             Ok(group) => group,
             Err(error) => {
                 tracing::error!(group = %config.id.fmt_short(), %error, "cannot join the group");
-                groups.ended(config, machine)
+                let group = groups.ended(config, machine);
+                if let JoinError::Storage(error) = error {
+                    group.core().set_storage_error(Some(error));
+                }
+                group
             }
         }
     }
@@ -259,13 +266,14 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
             consensus: options.consensus,
             quorum: options.quorum,
             on_rivals: options.on_rivals,
-            storage: options.storage,
+            storage: groups.storage_of(options.storage, zone.is_some()),
             max_voters: options.max_voters,
             snapshot_every: options.snapshot_every,
             validators: options.validators,
             preference: machine.leadership_preference(),
             machine_version: machine.version(),
             schema: machine.schema(),
+            state_schema: M::__state_schema().map(|schema| schema.fingerprint()),
             zone: zone.map(|zone| zone.label()),
         };
         (groups, config, machine)

@@ -3,7 +3,7 @@
 mod consensus;
 mod group;
 
-use std::time::Duration;
+use std::{fmt, str::FromStr, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
@@ -63,6 +63,32 @@ pub enum Storage {
     /// In memory: a node that restarts joins as a new member and gets the state from the others.
     #[default]
     Memory,
+    /// In the node's data directory: a command is acknowledged once a majority has synced it, and a
+    /// node that restarts resumes as the same member. See the [guide](crate::guide::storage).
+    Disk,
+}
+
+/// `memory` or `disk`.
+impl fmt::Display for Storage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Memory => "memory",
+            Self::Disk => "disk",
+        })
+    }
+}
+
+/// Reads `memory` or `disk`, in any case.
+impl FromStr for Storage {
+    type Err = ConfigBuilderError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let is_named = |storage: &Self| storage.to_string().eq_ignore_ascii_case(text.trim());
+        let found = [Self::Memory, Self::Disk].into_iter().find(is_named);
+        found.ok_or_else(|| {
+            ConfigBuilderError::ValidationError("the storage is `memory` or `disk`".into())
+        })
+    }
 }
 
 /// The consistency level of a query.

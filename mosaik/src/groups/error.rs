@@ -165,6 +165,10 @@ pub enum OperateError {
     /// The change did not complete in time. It may still take effect.
     #[error("the group did not agree in time")]
     Timeout,
+    /// The member waits for its disk, and did nothing. See
+    /// [`Group::storage_error`](super::Group::storage_error).
+    #[error("the member is offline until it can store its log again")]
+    StorageFailed,
 }
 
 /// [`OperateError`] under the name that mosaik 0.4 has for a group's errors.

@@ -50,6 +50,9 @@ pub enum LeaveReason {
     Deserted,
     /// The member stopped with an error, which is logged, and lost its Raft log.
     Failed,
+    /// Another member has seen a later state of this node's data directory, which was rolled back or
+    /// copied.
+    RolledBack,
 }
 
 /// An event in a group, as one of its members sees it. See [`Group::events`](super::Group::events).
@@ -178,6 +181,9 @@ pub enum GroupEvent {
         /// The number of commands that were applied in both.
         repeated: u64,
     },
+    /// This member cannot use its disk. After a failed write it is offline, and resumes by itself. If
+    /// its stored state cannot be read, the group has ended on this node.
+    StorageFailed(super::StorageError),
     /// Never emitted.
     #[deprecated(note = "a command that panics is skipped at once: see `GroupEvent::Skipped`")]
     Poisoned {
@@ -226,6 +232,7 @@ impl fmt::Display for LeaveReason {
             Self::Yielded => "the group has yielded to another",
             Self::Deserted => "those who vote are gone, and others begin anew",
             Self::Failed => "stopped at an error",
+            Self::RolledBack => "its data directory was rolled back or copied",
         })
     }
 }

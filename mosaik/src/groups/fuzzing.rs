@@ -1,6 +1,6 @@
 //! The decoders of groups.
 
-use super::{bonds, raft, state, worker};
+use super::{bonds, raft, state, storage, worker};
 use crate::decoder::Decoder;
 
 pub(crate) fn decoders() -> Vec<Decoder> {
@@ -8,6 +8,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         bonds::fuzzing::decoders(),
         raft::fuzzing::decoders(),
         state::fuzzing::decoders(),
+        storage::fuzzing::decoders(),
         worker::fuzzing::decoders(),
     ];
     parts.into_iter().flatten().collect()

@@ -34,8 +34,8 @@ use crate::{
 
 /// A member of a consensus group: the handle by which a node takes part.
 ///
-/// Cheap to clone; clones share the member. When the last one is dropped the node leaves the
-/// group.
+/// Cheap to clone; clones share the member. When the last one is dropped, a member in memory leaves
+/// the group. One on disk stops, and keeps its log and its vote for the next join.
 pub struct Group<M: StateMachine>(Arc<MemberHandle<M>>);
 
 /// The value shared by all clones of a [`Group`]. Dropping it makes the member leave.
@@ -60,7 +60,7 @@ impl<M: StateMachine> Group<M> {
         &self.0.shared
     }
 
-    fn core(&self) -> &Arc<MemberState> {
+    pub(super) fn core(&self) -> &Arc<MemberState> {
         self.0.shared.core()
     }
 
@@ -111,6 +111,13 @@ impl<M: StateMachine> Group<M> {
     #[must_use]
     pub fn log_position(&self) -> Cursor {
         self.core().log_position()
+    }
+
+    /// Returns the reason why this member cannot use its disk, if there is one: it is then offline,
+    /// or the group has ended on this node.
+    #[must_use]
+    pub fn storage_error(&self) -> Option<super::StorageError> {
+        self.core().storage_error()
     }
 
     /// Subscribes to the group's events from now on.

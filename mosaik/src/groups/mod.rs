@@ -32,6 +32,7 @@ mod outage;
 mod raft;
 mod registry;
 mod state;
+mod storage;
 #[cfg(test)]
 mod tests;
 pub(crate) mod typed;
@@ -61,6 +62,7 @@ pub use self::{
         ApplyContext, Command, LeadershipPreference, NoOp, Query, QueryResult, Response,
         StateMachine, StateMachineMessage, decode_state, digest_state, encode_state,
     },
+    storage::StorageError,
     when::{CursorWatcher, Position, When},
 };
 pub(crate) use self::{
@@ -71,6 +73,7 @@ pub(crate) use self::{
     outage::Title,
     registry::{MakeMachine, NewMemberParts},
     state::{CallsReader, MachineResponse},
+    storage::DiskStore,
 };
 use crate::{
     clock::Clock,
@@ -95,6 +98,10 @@ pub(crate) struct GroupsParts {
     pub(crate) clock: Clock,
     pub(crate) random: Random,
     pub(crate) config: Config,
+    /// The storage of groups that name none.
+    pub(crate) storage: Storage,
+    /// `None` without a data directory.
+    pub(crate) store: Option<DiskStore>,
     pub(crate) local: PeerId,
     pub(crate) network_id: NetworkId,
     pub(crate) telemetry: Meters,
@@ -122,6 +129,17 @@ impl Groups {
     #[must_use]
     pub fn config(&self) -> &Config {
         self.0.config()
+    }
+
+    /// Returns the storage that a group names, or else that of the node.
+    pub(crate) fn storage_of(&self, named: Option<Storage>, is_in_zone: bool) -> Storage {
+        if named.is_none() && is_in_zone && self.0.storage == Storage::Disk {
+            tracing::warn!(
+                "a group in a trust zone stays in memory, although the node's storage is the disk"
+            );
+            return Storage::Memory;
+        }
+        named.unwrap_or(self.0.storage)
     }
 
     /// The zones that groups can be in.

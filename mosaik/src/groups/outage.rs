@@ -48,11 +48,15 @@ impl Outage {
     }
 
     /// Returns the log text that describes the outage and its remedy.
-    pub(crate) fn explain(&self, title: &Title, strict: bool) -> String {
+    pub(crate) fn explain(&self, title: &Title, strict: bool, is_on_disk: bool) -> String {
         let Title { name, voters: who } = title;
         let anew = "close it on all nodes, or end their processes, and open it again: it begins anew, \
                     without what it held";
         match self {
+            Self::QuorumLost { left, voters, needed } if is_on_disk => format!(
+                "{name}: {left} of its {voters} {who} can be reached, {needed} are needed; start \
+                 the others with their data directories"
+            ),
             Self::QuorumLost { left: 0, voters, .. } if !strict => format!(
                 "{name}: none of its {voters} {who} can be reached; it restarts without its data \
                  when a node opens it as one of its {who}"

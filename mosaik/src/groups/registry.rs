@@ -11,7 +11,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::Instrument;
 
 use super::{
-    GroupsParts,
+    GroupsParts, LeadershipPreference, Storage,
     bonds::{BondRegistry, BondRegistryParts, Mismatch},
     builder::JoinError,
     config::{Config, GroupConfig},
@@ -19,6 +19,7 @@ use super::{
     group::{Group, MemberHandle, MemberState, MemberStateParts, TypedMember},
     machine::{ErasedMachine, MachineHost, StateMachine},
     state::Replica,
+    storage::{DiskStore, StorageError, StoredMember},
     worker::{self, WorkerParts, WorkerSuccession},
 };
 use crate::{
@@ -69,6 +70,8 @@ pub(super) struct Registry {
     grid: TickGrid,
     random: Random,
     config: Config,
+    pub(super) storage: Storage,
+    store: Option<DiskStore>,
     local: PeerId,
     network_id: NetworkId,
     telemetry: Meters,
@@ -99,6 +102,8 @@ impl Registry {
             grid: TickGrid::new(),
             random,
             config,
+            storage: parts.storage,
+            store: parts.store,
             local,
             network_id,
             telemetry,
@@ -162,6 +167,7 @@ impl Registry {
         if self.leaving.is_cancelled() || self.tasks.token().is_cancelled() {
             return Err(JoinError::NetworkGone);
         }
+        self.check_storage(&config)?;
         let id = config.id;
         // A handle must not be dropped while the registry is locked.
         let (existing, core) = {
@@ -194,6 +200,29 @@ impl Registry {
         }
     }
 
+    fn check_storage(&self, config: &GroupConfig) -> Result<(), StorageError> {
+        let format = |member: &StoredMember| member.last_index().map(|_| member.machine);
+        let stored = self.store.as_ref().and_then(|store| store.read(&config.id, format)?);
+        // An observer never votes, so it may keep its copy in memory.
+        let needs_store = config.preference != LeadershipPreference::Observer;
+        match (config.storage, stored) {
+            (Storage::Disk, _) if config.zone.is_some() => Err(StorageError::InTrustZone),
+            (Storage::Disk, _) if needs_store && self.store.is_none() => {
+                Err(StorageError::NoDataDir)
+            }
+            (Storage::Disk, Some(stored)) => config.check_format(stored),
+            (Storage::Memory, Some(_)) => {
+                tracing::warn!(
+                    "{} is opened in memory, without the state that the data directory holds \
+                    for it; open it on disk (--storage disk) to use that state",
+                    config.title.name
+                );
+                Ok(())
+            }
+            (_, None) => Ok(()),
+        }
+    }
+
     fn begin<H>(
         &self,
         config: GroupConfig,
@@ -214,7 +243,8 @@ impl Registry {
         let make_replica = move || Replica::new(make_machine(), config.id, network_id);
         let worker = worker::run(WorkerParts {
             core: core.clone(),
-            make_replica: Box::new(make_replica),
+            make_replica: Arc::new(make_replica),
+            store: self.store.clone().filter(|_| config.storage == Storage::Disk),
             asked,
             bonds: self.bonds.clone(),
             discovery: self.discovery.clone(),

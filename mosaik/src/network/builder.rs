@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
+use futures::future::OptionFuture;
 use iroh::{RelayMode, SecretKey};
 use tokio::time::timeout;
 
@@ -21,7 +22,7 @@ use crate::{
     clock::Clock,
     discovery::{self, Discovery, DiscoveryParts},
     functions::{self, Functions, FunctionsParts},
-    groups::{self, Groups, GroupsParts},
+    groups::{self, DiskStore, Groups, GroupsParts, Storage, StorageError},
     id::{NetworkId, PeerId},
     random::Random,
     streams::{self, Streams, StreamsParts},
@@ -154,10 +155,18 @@ impl NetworkBuilder {
         self
     }
 
-    /// Sets the directory for persistent state: the node's key (mode 0600) and its last start time.
-    /// The directory is created if it is missing. Only one running node can use it at a time.
+    /// Sets the directory for persistent state: the node's key (mode 0600), its last start time, and
+    /// its groups on disk. The directory is created if it is missing. Only one running node can use it
+    /// at a time.
     pub fn data_dir(mut self, path: impl Into<PathBuf>) -> Self {
         self.config.data_dir = Some(path.into());
+        self
+    }
+
+    /// Sets the storage of all groups and collections that name none and are in no trust zone. Default:
+    /// [`Storage::Memory`]. [`Storage::Disk`] needs a [`data_dir`](Self::data_dir).
+    pub fn with_storage(mut self, storage: Storage) -> Self {
+        self.config.storage = storage;
         self
     }
 
@@ -276,17 +285,28 @@ impl NetworkBuilder {
         let groups_config = config.groups.clone().build()?;
         config.transport.check()?;
         let data_dir = match &config.data_dir {
-            Some(path) => Some(DataDir::open_when_free(path).await?),
+            Some(path) => Some(Arc::new(DataDir::open_when_free(path).await?)),
+            None if config.storage == Storage::Disk => return Err(StorageError::NoDataDir.into()),
             None => None,
         };
         let keys = sim.as_ref().map_or_else(Random::from_system, |sim| sim.net().keys().clone());
-        let secret_key = secret_key(&config, data_dir.as_ref(), &keys)?;
+        let secret_key = secret_key(&config, data_dir.as_deref(), &keys)?;
         let random = match &sim {
             Some(sim) => sim.net().node_random(secret_key.public()),
             None => keys,
         };
         let clock = sim.as_ref().map_or_else(Clock::system, SimulatedNode::clock);
         let (tasks, leaving) = (Tasks::new(), Tasks::new());
+        let store = data_dir.as_ref().map(|data_dir| {
+            DiskStore::open(
+                data_dir.path(),
+                data_dir.clone(),
+                secret_key.public(),
+                random.clone(),
+                tasks.clone(),
+            )
+        });
+        let store = OptionFuture::from(store).await.transpose()?;
         #[cfg(feature = "prometheus")]
         let exporter = exporter(&config, &network_id, &leaving)?;
         let (mut sampler, telemetry) = Sampler::new(&network_id);
@@ -354,6 +374,8 @@ impl NetworkBuilder {
             clock,
             random: random.clone(),
             config: groups_config,
+            storage: config.storage,
+            store,
             local: secret_key.public(),
             network_id,
             telemetry,
@@ -454,11 +476,10 @@ fn say_goodbye(
     upper: UpperSubsystems,
     discovery: Discovery,
     transport: Transport,
-    data_dir: Option<DataDir>,
+    data_dir: Option<Arc<DataDir>>,
 ) {
     let (all, leaving) = (tasks.clone(), leaving.token().clone());
     tasks.spawn_uncancelled("network.goodbye", async move {
-        let data_dir = data_dir.map(Arc::new);
         tokio::select! {
             // Cancellation without a shutdown request is a crash.
             () = all.token().cancelled() => return,

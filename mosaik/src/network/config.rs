@@ -35,6 +35,8 @@ pub struct NetworkConfig {
     pub secret_key: Option<SecretKey>,
     /// The directory for the node's persistent state. Default: none.
     pub data_dir: Option<PathBuf>,
+    /// The storage of groups and collections that name none. Default: memory.
+    pub storage: groups::Storage,
     /// The validators that every peer must pass, all of them. Default: none.
     pub ticket_validators: Vec<Arc<dyn TicketValidator>>,
     /// The configuration of peer discovery.
@@ -64,6 +66,7 @@ impl Default for NetworkConfig {
             advertise: BTreeSet::new(),
             secret_key: None,
             data_dir: None,
+            storage: groups::Storage::Memory,
             ticket_validators: Vec::new(),
             discovery: discovery::ConfigBuilder::default(),
             functions: functions::ConfigBuilder::default(),

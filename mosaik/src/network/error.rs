@@ -54,6 +54,9 @@ pub enum Error {
         /// The directory.
         path: PathBuf,
     },
+    /// The groups in the data directory cannot be read, or there is no directory for them.
+    #[error(transparent)]
+    Storage(#[from] crate::groups::StorageError),
     /// The data directory, or a file in it, cannot be used. What was in it is unchanged.
     #[error("{}: {reason}{}", path.display(), way_out(reason))]
     DataDir {

@@ -10,7 +10,8 @@ use std::{
 use iroh::SecretKey;
 use tokio::time::{Instant, sleep};
 
-use super::{error::Error, private};
+use super::error::Error;
+use crate::files;
 
 const KEY_FILE: &str = "node.key";
 const START_FILE: &str = "node.start";
@@ -32,11 +33,15 @@ pub(super) struct DataDir {
 }
 
 impl DataDir {
+    pub(super) fn path(&self) -> &Path {
+        &self.path
+    }
+
     /// Creates the directory if it is missing (mode 0700), and locks it.
     pub(super) fn open(path: &Path) -> Result<Self, Error> {
         let failed = |reason| Error::DataDir { path: path.to_owned(), reason };
-        private::create_dir(path).map_err(failed)?;
-        let lock = private::options().create(true).write(true).open(path.join(LOCK_FILE));
+        files::create_dir(path).map_err(failed)?;
+        let lock = files::options().create(true).write(true).open(path.join(LOCK_FILE));
         let lock = lock.map_err(failed)?;
         match lock.try_lock() {
             Ok(()) => Ok(Self { path: path.to_owned(), _lock: lock }),
@@ -66,7 +71,7 @@ impl DataDir {
             Err(Error::DataDir { reason, .. }) if reason.kind() == io::ErrorKind::NotFound => {
                 let key = make();
                 let failed = |reason| Error::DataDir { path: path.clone(), reason };
-                private::write_line(&path, &hex(&key.to_bytes())).map_err(failed)?;
+                files::write_line(&path, &hex(&key.to_bytes())).map_err(failed)?;
                 Ok(key)
             }
             read => read,
@@ -95,7 +100,7 @@ impl DataDir {
     /// Persists the start time, so that the next run can choose a later one.
     pub(super) fn keep_start(&self, start: u64) -> Result<(), Error> {
         let path = self.path.join(START_FILE);
-        let written = private::write_line(&path, &start.to_string());
+        let written = files::write_line(&path, &start.to_string());
         written.map_err(|reason| Error::DataDir { path, reason })
     }
 }
@@ -112,7 +117,7 @@ fn read_key(path: &Path, forbidden: u32) -> Result<SecretKey, Error> {
     let failed = |reason| Error::DataDir { path: path.to_owned(), reason };
     let wrong = |reason| Error::Key { path: path.to_owned(), reason };
     let file = File::open(path).map_err(failed)?;
-    if !private::is_without(&file, forbidden).map_err(failed)? {
+    if !files::is_without(&file, forbidden).map_err(failed)? {
         return Err(wrong("others can read it: chmod 600 it, and make a new key if they have"));
     }
     let mut text = String::new();

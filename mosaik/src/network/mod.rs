@@ -8,7 +8,6 @@ pub mod error;
 pub(crate) mod fuzzing;
 mod identity;
 mod local;
-mod private;
 mod simulated;
 mod startup_log;
 #[cfg(feature = "tdx")]
@@ -19,6 +18,8 @@ mod topology;
 
 use std::{fmt, sync::Arc};
 
+#[cfg(feature = "main")]
+pub(crate) use self::identity::read_key_file;
 pub(crate) use self::simulated::SimulatedNode;
 pub use self::{
     builder::NetworkBuilder,
@@ -27,8 +28,6 @@ pub use self::{
     local::LocalNode,
     topology::{Flow, NodeRoles, Topology},
 };
-#[cfg(feature = "main")]
-pub(crate) use self::{identity::read_key_file, private::write_line};
 
 pub use crate::{
     id::{NetworkId, PeerId},

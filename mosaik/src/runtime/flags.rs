@@ -11,6 +11,7 @@ use clap::{ArgAction, ArgMatches, Args as _, Command, FromArgMatches as _};
 use super::{parameters::NetworkCount, relays::Relay};
 use crate::{
     discovery::{Bootstrap, Label},
+    groups::Storage,
     network::AddressServer,
 };
 
@@ -123,9 +124,14 @@ pub(crate) struct MosaikFlags {
     #[arg(long, id = "mosaik-dht-node", value_name = "NODE", action = ArgAction::Append)]
     pub(crate) dht_node: Vec<String>,
 
-    /// Directory that keeps this node's key between runs [env: MOSAIK_DATA_DIR]
+    /// Directory that keeps this node's key and its groups on disk [env: MOSAIK_DATA_DIR]
     #[arg(long, id = "mosaik-data-dir", value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
+
+    /// Storage of the groups and collections that name none: memory, or disk, which needs --data-dir
+    /// [env: MOSAIK_STORAGE]
+    #[arg(long, id = "mosaik-storage", value_name = "KIND")]
+    pub(crate) storage: Option<Storage>,
 
     /// Address at which metrics are served for Prometheus, with /healthz and /readyz [env:
     /// MOSAIK_PROMETHEUS_ADDR]
@@ -154,10 +160,18 @@ pub(super) fn parse(
     Ok((flags, matches))
 }
 
+/// Returns the arguments of a command and of all its subcommands.
+fn arguments(command: &Command) -> Vec<&clap::Arg> {
+    command.get_arguments().chain(command.get_subcommands().flat_map(arguments)).collect()
+}
+
 fn merge(program: Command, networks: NetworkCount) -> Command {
-    let longs = program.get_arguments().filter_map(|arg| arg.get_long()).map(str::to_owned);
-    let longs = longs.collect::<Vec<_>>();
-    let shorts = program.get_arguments().filter_map(|arg| arg.get_short()).collect::<Vec<_>>();
+    let own = arguments(&program);
+    let longs = own
+        .iter()
+        .flat_map(|arg| arg.get_all_aliases().into_iter().flatten().chain(arg.get_long()));
+    let longs: Vec<String> = longs.map(str::to_owned).collect();
+    let shorts: Vec<char> = own.iter().filter_map(|arg| arg.get_short()).collect();
     let has_subcommands = program.has_subcommands();
     let merged = MosaikFlags::augment_args(program);
     merged.mut_args(|arg| {

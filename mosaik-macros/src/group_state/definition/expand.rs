@@ -4,10 +4,7 @@ use proc_macro2::{Span, TokenStream};
 use quote::quote;
 use syn::{Generics, Ident, parse_quote};
 
-use super::{
-    super::options::{Quorum, Storage},
-    model::Model,
-};
+use super::{super::options::Quorum, model::Model};
 use crate::generics::{folded, travelling};
 
 pub(super) fn expand(model: &Model) -> TokenStream {
@@ -141,14 +138,12 @@ fn settings(model: &Model) -> TokenStream {
         }),
         Quorum::Unknown => None,
     };
-    let storage = settings.storage.as_ref().map(|storage| match storage {
-        Storage::Memory => quote!(.with_storage(#private::groups::Storage::Memory)),
-    });
+    let storage = settings.storage.iter();
     let (max_voters, snapshot_every) = (settings.max_voters.iter(), settings.snapshot_every.iter());
     let (consensus, require_ticket) = (settings.consensus.iter(), &settings.require_ticket);
     quote! {
         #quorum
-        #storage
+        #(.with_storage(#private::groups::Storage::#storage))*
         #(.with_max_voters(#max_voters))*
         #(.with_consensus_config(#consensus))*
         #(.snapshot_every(#snapshot_every))*

@@ -117,12 +117,13 @@ fn config(model: &Model) -> TokenStream {
     };
     let (max_voters, snapshot_every) = (settings.max_voters.iter(), settings.snapshot_every.iter());
     let (consensus, require_ticket) = (settings.consensus.iter(), &settings.require_ticket);
-    let zone = settings.zone.iter();
+    let (zone, storage) = (settings.zone.iter(), settings.storage.iter());
     let (member_timeout, name) =
         (settings.member_timeout.iter(), model.intent.text_tokens(&model.krate));
     quote! {
         <#private::collections::CollectionConfig as #private::core::default::Default>::default()
             #quorum
+            #(.with_storage(#private::groups::Storage::#storage))*
             #(.with_max_voters(#max_voters))*
             #(.with_consensus_config(#consensus))*
             #(.snapshot_every(#snapshot_every))*

@@ -15,12 +15,11 @@ use crate::{
     Network,
     collections::{config::CollectionConfig, when::When},
     groups::{
-        GroupConfig, GroupKey, LeadershipPreference, MakeMachine, NewMemberParts, OnRivals,
-        Storage, Title,
+        GroupConfig, GroupKey, Groups, LeadershipPreference, MakeMachine, NewMemberParts, OnRivals,
+        Title,
     },
     id::{Digest, UniqueId},
     tasks::Tasks,
-    tickets::Zones,
 };
 
 const KEY_CONTEXT: &str = "mosaik 2026 collection";
@@ -82,10 +81,10 @@ impl StoreSpec<'_> {
         format!("{} {name}", self.kind)
     }
 
-    fn config(&self, config: &CollectionConfig, zones: &Zones, observer: bool) -> GroupConfig {
+    fn config(&self, config: &CollectionConfig, groups: &Groups, observer: bool) -> GroupConfig {
         let signature = UniqueId::hash_str("mosaik collection").derive(self.kind);
         let (mut key, mut validators) = (self.key(), config.validators.clone());
-        let zone = config.zone.as_ref().map(|zone| zones.enter(zone));
+        let zone = config.zone.as_ref().map(|zone| groups.zones().enter(zone));
         if let Some(zone) = &zone {
             key = key.in_zone(&zone.digest());
             validators.extend(zone.validators());
@@ -100,7 +99,7 @@ impl StoreSpec<'_> {
             consensus: config.consensus.clone(),
             quorum: config.quorum,
             on_rivals: OnRivals::KeepWinner,
-            storage: Storage::Memory,
+            storage: groups.storage_of(config.storage, zone.is_some()),
             max_voters: config.max_voters,
             snapshot_every: config.snapshot_every,
             validators,
@@ -108,6 +107,7 @@ impl StoreSpec<'_> {
             preference,
             machine_version: self.version,
             schema: self.schema(),
+            state_schema: None,
             title: Title { name: self.title(config).into(), voters: "writers" },
         }
     }
@@ -128,7 +128,7 @@ impl Store {
         observer: bool,
     ) -> Arc<Self> {
         let (checked, member_timeout) = (config.check(), config.member_timeout);
-        let config = spec.config(config, network.groups().zones(), observer);
+        let config = spec.config(config, network.groups(), observer);
         let life = life(network);
         let make = |begun: NewMemberParts, tasks: Tasks| {
             Self::make(spec, life, member_timeout, begun, tasks)

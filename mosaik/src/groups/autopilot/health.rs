@@ -89,7 +89,8 @@ impl Health {
             (Some(age), Some(since)) => age.min(now.duration_since(*since)),
             (Some(age), None) => age,
         };
-        (silent >= settings.evict_after).then_some(Reason::Silent)
+        let limit = settings.replace_after.filter(|_| view.voters.contains(member));
+        (silent >= limit.unwrap_or(settings.evict_after)).then_some(Reason::Silent)
     }
 
     /// Returns true if the member has been healthy and caught up for long enough to vote.

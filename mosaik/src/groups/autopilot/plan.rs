@@ -258,7 +258,7 @@ impl Autopilot {
     /// Removes or replaces the first voter that is due for removal and can safely go.
     fn remove_voter(&mut self, view: &AutopilotView, now: Instant) -> Option<Action> {
         let possible = |(reason, _, voters): &(Reason, MemberId, BTreeSet<MemberId>)| {
-            let kept = self.settings.disk && *reason == Reason::Silent;
+            let kept = self.settings.replace_after.is_some() && *reason == Reason::Silent;
             let replaced = voters.len() == view.voters.len();
             self.is_enough(voters.len()) && (!kept || replaced) && self.is_safe(view, voters, now)
         };

@@ -8,9 +8,9 @@ pub(crate) struct Settings {
     /// `Strict(n)`: never fewer voters than n.
     pub(crate) strict: Option<usize>,
     pub(crate) max_voters: usize,
-    /// True if logs are on disk. A silent voter may then return, so it is removed only if a learner
-    /// replaces it.
-    pub(crate) disk: bool,
+    /// With logs on disk, a silent voter may return: it is removed only after this time, and only if
+    /// a learner replaces it.
+    pub(crate) replace_after: Option<Duration>,
     /// The time for which a member counts as healthy after an acknowledgement: a few heartbeats.
     pub(crate) fresh: Duration,
     /// The time without an acknowledgement after which a member is removed.
@@ -28,13 +28,13 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    pub(crate) fn new(strict: Option<usize>, max_voters: usize, disk: bool) -> Self {
+    pub(crate) fn new(strict: Option<usize>, max_voters: usize) -> Self {
         Self {
             strict,
             max_voters: max_voters.max(1),
-            disk,
+            replace_after: None,
             fresh: Duration::from_secs(1),
-            evict_after: Duration::from_secs(if disk { 3_600 } else { 10 }),
+            evict_after: Duration::from_secs(10),
             stabilization: Duration::from_secs(2),
             stabilization_max: Duration::from_secs(600),
             lag: 64,

@@ -32,7 +32,7 @@ fn group(voters: u8, learners: u8) -> AutopilotView {
 }
 
 fn pilot(strict: Option<usize>) -> Autopilot {
-    Autopilot::new(Settings::new(strict, 5, false))
+    Autopilot::new(Settings::new(strict, 5))
 }
 
 fn edit(view: &mut AutopilotView, number: u8, f: impl FnOnce(&mut Member)) {
@@ -85,7 +85,10 @@ fn a_silent_voter_is_removed_only_if_the_rest_is_a_quorum() {
     assert_eq!((two.len(), reason), (2, Reason::Silent));
     edit(&mut view, 2, silent);
     assert_eq!(after(&mut pilot(None), &view, LATER), None);
-    let mut disk = Autopilot::new(Settings::new(None, 5, true));
+    let mut disk = Autopilot::new(Settings {
+        replace_after: Some(Duration::from_secs(3_600)),
+        ..Settings::new(None, 5)
+    });
     let mut view = group(3, 0);
     edit(&mut view, 3, |it| it.acknowledged = Some(Duration::from_secs(7_200)));
     assert_eq!(after(&mut disk, &view, Duration::from_secs(7_200)), None);

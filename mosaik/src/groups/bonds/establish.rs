@@ -76,6 +76,7 @@ impl LocalBondHello {
             number: number.get(),
             log_slot: log_slot.id(),
             status: me.status.to_vec(),
+            testimony: group.witness.as_ref().map(|witness| witness.testify(&link.peer())),
         };
         let traffic = group.traffic.clone();
         Self { hello, number, log_slot, version: me.version, traffic }
@@ -228,7 +229,8 @@ impl BondHandshake {
         Ok(made)
     }
 
-    /// Refuses the bond if the configurations differ, or if both sides are observers.
+    /// Refuses the bond if the configurations differ, this member's disk was rolled back, or both sides
+    /// are observers.
     async fn compare(
         &mut self,
         group: &BondGroup,
@@ -238,6 +240,11 @@ impl BondHandshake {
         if let Some(mismatch) = ours.agreement.differs_from(&theirs.agreement) {
             group.differs(self.link.peer(), mismatch).await;
             return Err(CloseReason::GroupMismatch);
+        }
+        if let (Some(witness), Some(testimony)) = (&group.witness, &theirs.testimony)
+            && !witness.accepts(testimony)
+        {
+            return Err(CloseReason::Cancelled);
         }
         if ours.observer && theirs.observer {
             // Observers never replicate from each other.

@@ -22,6 +22,7 @@ use super::{
     registry::{BondNumber, BondRegistryState},
     traffic::Traffic,
 };
+use crate::groups::storage::Testimony;
 use crate::{
     groups::member::MemberId,
     id::{GroupId, PeerId, UniqueId},
@@ -43,6 +44,14 @@ pub(crate) type BondTicketCheck = Arc<dyn Fn(PeerId) -> BoxFuture<'static, bool>
 pub(crate) type RequestHandler =
     Box<dyn Fn(MemberId, Bytes) -> BoxFuture<'static, Option<Bytes>> + Send + Sync>;
 
+/// Compares the disks of two members with what each has seen of the other, before they bond.
+pub(crate) trait DiskWitness: Send + Sync {
+    fn testify(&self, peer: &PeerId) -> Testimony;
+
+    /// Returns false if this member's disk was rolled back; it must then not bond.
+    fn accepts(&self, testimony: &Testimony) -> bool;
+}
+
 /// The parameters of a group's bonds.
 pub(crate) struct GroupSpec {
     pub(crate) id: GroupId,
@@ -56,6 +65,7 @@ pub(crate) struct GroupSpec {
     pub(crate) status: Bytes,
     pub(crate) judge: BondTicketCheck,
     pub(crate) handler: RequestHandler,
+    pub(crate) witness: Option<Box<dyn DiskWitness>>,
 }
 
 /// The identity and status that this member announces to its peers.
@@ -90,6 +100,7 @@ pub(super) struct BondGroup {
     pub(super) agreement: Agreement,
     pub(super) judge: BondTicketCheck,
     pub(super) handler: RequestHandler,
+    pub(super) witness: Option<Box<dyn DiskWitness>>,
     /// A group that has never had a bond needs no heartbeat task.
     was_bonded: AtomicBool,
     pub(super) local: PeerId,
@@ -122,6 +133,7 @@ impl BondGroup {
             agreement: spec.agreement,
             judge: spec.judge,
             handler: spec.handler,
+            witness: spec.witness,
             was_bonded: AtomicBool::new(false),
             local: shared.transport.id(),
             shared,

@@ -13,6 +13,7 @@ use std::fmt::Display;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::protocol::{PROTOCOL, VERSION};
+use crate::groups::storage::Testimony;
 use crate::{
     id::{GroupId, PeerId, UniqueId},
     transport::{Binding, CloseReason, Link, decode_message, decode_opening},
@@ -161,6 +162,8 @@ pub(super) struct Hello {
     pub(super) log_slot: u64,
     /// The worker's encoded status.
     pub(super) status: Vec<u8>,
+    /// The sender's knowledge of the receiver's disk.
+    pub(super) testimony: Option<Testimony>,
 }
 
 /// The response to a claim.

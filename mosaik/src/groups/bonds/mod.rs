@@ -37,7 +37,7 @@ pub(crate) use self::{
 };
 pub(crate) use self::{
     bond::{BondEvent, BondHandle},
-    group::{BondTicketCheck, GroupSpec, RequestHandler},
+    group::{BondTicketCheck, DiskWitness, GroupSpec, RequestHandler},
     handle::GroupBonds,
     handshake::{Agreement, Mismatch},
     registry::{BondRegistry, BondRegistryParts},

@@ -5,6 +5,7 @@ use crate::id::UniqueId;
 
 pub(super) fn hello() -> Hello {
     Hello {
+        testimony: Some(Default::default()),
         session: u64::MAX,
         observer: true,
         agreement: agreement(),

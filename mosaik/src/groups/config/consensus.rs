@@ -58,9 +58,17 @@ pub struct ConsensusConfig {
     /// The time that a new member must be reachable and up to date before it becomes a voter.
     /// Doubles with each eviction of the same node, up to 10 minutes. Default 2 s.
     pub stabilization: Duration,
-    /// The time after which a silent voter is removed, if the remaining voters form a quorum.
-    /// Default 10 s.
+    /// The time after which a silent member is removed, if the remaining voters form a quorum. It
+    /// does not apply to voters on disk. Default 10 s.
     pub evict_after: Duration,
+    /// The time after which a silent voter on disk is replaced, if a learner has caught up. Without
+    /// one it stays a voter. Default 1 h.
+    #[serde(default = "default_replace_after")]
+    pub replace_after: Duration,
+}
+
+const fn default_replace_after() -> Duration {
+    Duration::from_secs(3600)
 }
 
 impl Default for ConsensusConfig {
@@ -76,6 +84,7 @@ impl Default for ConsensusConfig {
             query_timeout: Duration::from_secs(2),
             stabilization: Duration::from_secs(2),
             evict_after: Duration::from_secs(10),
+            replace_after: default_replace_after(),
         }
     }
 }
@@ -181,6 +190,7 @@ impl ConsensusConfig {
             self.query_timeout,
             self.stabilization,
             self.evict_after,
+            self.replace_after,
         ];
         if spans.into_iter().any(|span| span > LONGEST) {
             return refuse("a span must be at most a year");
@@ -264,6 +274,12 @@ impl ConsensusConfigBuilder {
     /// See [`ConsensusConfig::evict_after`].
     pub fn with_evict_after(mut self, span: Duration) -> Self {
         self.0.evict_after = span;
+        self
+    }
+
+    /// See [`ConsensusConfig::replace_after`].
+    pub fn with_replace_after(mut self, span: Duration) -> Self {
+        self.0.replace_after = span;
         self
     }
 

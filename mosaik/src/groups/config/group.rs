@@ -3,6 +3,7 @@
 use std::{fmt, sync::Arc};
 
 use super::{ConsensusConfig, OnRivals, Quorum, Storage};
+use crate::groups::storage::{MachineFormat, StorageError};
 use crate::{
     discovery::{PeerEntry, SignedPeerEntry},
     groups::{key::GroupKey, machine::LeadershipPreference, outage::Title},
@@ -28,12 +29,30 @@ pub struct GroupConfig {
     pub(crate) preference: LeadershipPreference,
     pub(crate) machine_version: u32,
     pub(crate) schema: UniqueId,
+    /// The fingerprint of the state's type, if `schema` does not cover it.
+    pub(crate) state_schema: Option<UniqueId>,
     pub(crate) title: Title,
     /// The trust zone of all members.
     pub(crate) zone: Option<&'static ZoneLabel>,
 }
 
 impl GroupConfig {
+    pub(crate) fn format(&self) -> MachineFormat {
+        MachineFormat::new(self.machine_version, self.schema, self.state_schema)
+    }
+
+    /// Checks that the state machine can continue from a state of this format.
+    pub(crate) fn check_format(&self, stored: MachineFormat) -> Result<(), StorageError> {
+        match Some(self.format()).filter(|known| known.version == stored.version) {
+            Some(known) if known == stored => Ok(()),
+            Some(_) => Err(StorageError::MachineSchema { version: stored.version }),
+            None => Err(StorageError::MachineVersion {
+                stored: stored.version,
+                current: self.machine_version,
+            }),
+        }
+    }
+
     /// Returns the group id, which derives from the key and the state machine's signature.
     #[must_use]
     pub fn group_id(&self) -> &GroupId {

@@ -15,6 +15,8 @@ pub(crate) struct Config {
     pub(crate) observer: bool,
     /// True if this node prefers not to vote.
     pub(crate) reluctant: bool,
+    /// True if members keep their logs on disk.
+    pub(crate) is_on_disk: bool,
     /// The Raft timing of an incarnation that this node founds.
     pub(crate) timing: Timing,
     /// The longest wait for other candidates to bond before this node may found without them.
@@ -45,6 +47,7 @@ impl Config {
             max_voters: max_voters.max(1),
             observer: false,
             reluctant: false,
+            is_on_disk: false,
             timing: Timing::default(),
             bootstrap_delay: Duration::from_secs(1),
             date_us: 0,

@@ -84,6 +84,19 @@ impl Formation {
         formation
     }
 
+    /// Continues as a member whose log was stored. Call it before the first input.
+    pub(crate) fn resume(&mut self, me: MemberId, incarnation: IncarnationId, timing: Timing) {
+        (self.me, self.timing) = (me, timing);
+        self.phase = Some(Phase::Member(MemberPhase::new(incarnation)));
+        // Without a `bootstrap_delay`, a new formation has begun to found.
+        self.out.clear();
+    }
+
+    /// Before the first input: returns the incarnation that was passed to [`Self::resume`].
+    pub(crate) fn resumed(&self) -> Option<IncarnationId> {
+        self.incarnation().filter(|_| matches!(self.phase, Some(Phase::Member(_))))
+    }
+
     /// Handles an input and returns the effects to carry out.
     pub(crate) fn on(&mut self, input: Input, now: Instant) -> Vec<Effect> {
         self.now = self.now.max(now);
@@ -158,6 +171,9 @@ impl Formation {
             Input::Bonded { peer, status } | Input::Status { from: peer, status } => {
                 let (of, winner) = (status.incarnation, status.yielded_to);
                 let leads = status.leads_open();
+                if self.config.is_on_disk {
+                    self.peers.allow_return(&peer);
+                }
                 if peer != self.peer && self.peers.tell(peer, status) {
                     match (of, winner) {
                         (Some(of), Some(winner)) => {

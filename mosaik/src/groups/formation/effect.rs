@@ -76,6 +76,8 @@ pub(crate) enum DiscardReason {
     Deserted,
     /// The local Raft node stopped with an error.
     Failed,
+    /// The stored log is older than another member has seen it.
+    RolledBack,
     /// The incarnation yielded, or lost its quorum for good while another one is alive.
     Yielded { winner: IncarnationId },
 }

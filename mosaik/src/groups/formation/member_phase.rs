@@ -52,7 +52,8 @@ impl Formation {
             return Some(parting);
         }
         let lost = view.membership.is_lost(|member| self.peers.is_dead(member));
-        if !view.open {
+        // A resumed member may not know yet that `Open` is committed; a command proves it.
+        if !view.open && !(self.config.is_on_disk && view.logged > 0) {
             return self.leave_founding(state, view, lost);
         }
         if !lost {
@@ -75,6 +76,10 @@ impl Formation {
             return None;
         }
         let voters = view.membership.voters();
+        // A voter on disk may have resumed as an observer.
+        if voters.contains(&self.me) {
+            return None;
+        }
         let lost = voters.iter().all(|voter| self.peers.is_forgotten(voter));
         let is_seen = || self.peers.bonded().any(|(_, status)| voters.contains(&status.member));
         let is_waited_for = self.peers.founders().count() >= self.config.strict.unwrap_or(1);

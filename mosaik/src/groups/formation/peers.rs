@@ -53,6 +53,13 @@ impl Peers {
         true
     }
 
+    /// Lets an earlier session of the peer count again: it may have run without its disk meanwhile.
+    pub(super) fn allow_return(&mut self, peer: &PeerId) {
+        if let Some(lives) = self.lives.get_mut(peer) {
+            lives.over.clear();
+        }
+    }
+
     fn is_present(&mut self, peer: &PeerId, session: u64) -> bool {
         if let Some(lives) = self.lives.get_mut(peer) {
             if lives.over.contains(&session) {

@@ -81,6 +81,7 @@ impl<M: StateMachine> Group<M> {
 
     /// Leaves the group: transfers leadership, and notifies the leader that this member will not
     /// return. This terminates all handles of the member. Joining again creates a new member.
+    /// A member on disk deletes its copy of the state, even if that is the last one.
     ///
     /// Dropping the future cancels the request only if it is not queued yet: before the first poll,
     /// or while 16 other operations are waiting.
@@ -88,7 +89,8 @@ impl<M: StateMachine> Group<M> {
     /// # Errors
     /// [`Error::Timeout`] if there are other members and none acknowledged in time. The node has
     /// still left, and they detect that by timeout. [`Error::GroupTerminated`] if the group had
-    /// already ended on this node.
+    /// already ended on this node. [`Error::StorageFailed`] if the member waits for its disk, and has
+    /// not left.
     pub async fn leave(&self) -> Result<(), Error> {
         self.core().operate(Operation::Leave).await
     }

@@ -14,6 +14,7 @@ use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use crate::{
     discovery::Discovery,
     groups::{
+        StorageError,
         bonded::BondedPeer,
         bonds::BondHandle,
         calls::Queue,
@@ -98,6 +99,7 @@ pub(crate) struct MemberState {
     leaving: AtomicBool,
     /// True while the member is an observer.
     observer: AtomicBool,
+    storage_error: ArcSwapOption<StorageError>,
     tasks: Tasks,
 }
 
@@ -123,6 +125,7 @@ impl MemberState {
             operations,
             leaving: AtomicBool::new(false),
             observer: AtomicBool::new(observer),
+            storage_error: ArcSwapOption::empty(),
             tasks,
         };
         (core, asked)
@@ -263,6 +266,17 @@ impl MemberState {
 
     pub(crate) fn events(&self) -> &broadcast::Sender<GroupEvent> {
         &self.events
+    }
+
+    pub(crate) fn storage_error(&self) -> Option<StorageError> {
+        self.storage_error.load().as_deref().cloned()
+    }
+
+    /// Publishes the state of the member's storage. Returns true, and emits an event, for a new error.
+    pub(crate) fn set_storage_error(&self, error: Option<StorageError>) -> bool {
+        let before = self.storage_error.swap(error.clone().map(Arc::new));
+        let new = error.filter(|error| before.as_deref() != Some(error));
+        new.map(|error| self.tell(GroupEvent::StorageFailed(error))).is_some()
     }
 
     /// Emits an event to all subscribers.

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use super::{
-    log::{LogMatch, MemoryLog},
+    log::{LogMatch, RaftLog},
     type_config::{AppendRequest, EntryId, entry_id},
 };
 
@@ -20,7 +20,7 @@ pub(super) enum AppendAdmission {
 
 /// Validates the requests of one append stream, and tracks the log that they describe.
 pub(super) struct AppendValidator {
-    log: MemoryLog,
+    log: RaftLog,
     /// The last entry of the stream so far; `None` before the first request.
     end: Option<Option<EntryId>>,
     /// The first index and the number of each term that the leader may still refer to.
@@ -30,7 +30,7 @@ pub(super) struct AppendValidator {
 }
 
 impl AppendValidator {
-    pub(super) fn new(log: MemoryLog) -> Self {
+    pub(super) fn new(log: RaftLog) -> Self {
         Self { log, end: None, terms: VecDeque::new(), first_commit: None }
     }
 
@@ -113,8 +113,8 @@ mod tests {
     }
 
     /// Entries of terms 1, 1, 2, 2, 2, of which the first three are committed.
-    async fn log() -> MemoryLog {
-        let mut log = MemoryLog::new(1 << 20, watch::Sender::default());
+    async fn log() -> RaftLog {
+        let mut log = RaftLog::new(1 << 20, watch::Sender::default());
         let all = entries(&[(1, 0), (1, 1), (2, 2), (2, 3), (2, 4)]);
         log.append(all, IOFlushed::noop()).await.unwrap();
         log.save_committed(Some(entry_id(2, 2))).await.unwrap();

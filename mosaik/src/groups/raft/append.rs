@@ -11,7 +11,7 @@ use super::{
     errors::RaftServeError,
     log::content_len,
     messages::{AppendHeader, WireMembership, decode, encode},
-    type_config::{AppendRequest, Entry, EntryData, RaftMembership, entry_id},
+    type_config::{AppendRequest, Entry, EntryData, RaftMembership, RaftPayload, entry_id},
 };
 use crate::groups::state::LogPayload;
 use crate::schema;
@@ -39,15 +39,21 @@ pub(super) fn encode_append(request: &AppendRequest) -> Bytes {
     out.extend_from_slice(&encode(&head(request)));
     for entry in &request.entries {
         out.put_u64_le(entry.log_id.committed_leader_id().term);
-        match &entry.payload {
-            EntryPayload::Blank => put(&mut out, BLANK, &[]),
-            EntryPayload::Normal(logged) => put(&mut out, ITEM, &logged.item.0),
-            EntryPayload::Membership(membership) => {
-                put(&mut out, MEMBERSHIP, &encode(&WireMembership::from(membership)));
-            }
-        }
+        let (kind, content) = encode_payload(&entry.payload);
+        put(&mut out, kind, &content);
     }
     out.freeze()
+}
+
+/// Returns the kind and the content of an entry, for the wire and for the disk.
+pub(super) fn encode_payload(payload: &RaftPayload) -> (u8, Bytes) {
+    match payload {
+        EntryPayload::Blank => (BLANK, Bytes::new()),
+        EntryPayload::Normal(logged) => (ITEM, logged.item.0.clone()),
+        EntryPayload::Membership(membership) => {
+            (MEMBERSHIP, encode(&WireMembership::from(membership)))
+        }
+    }
 }
 
 fn put(out: &mut BytesMut, kind: u8, content: &[u8]) {
@@ -111,8 +117,14 @@ fn take_entry(message: &mut Bytes, index: u64) -> Result<Entry, RaftServeError> 
     if len > message.len() {
         return Err(RaftServeError::Malformed);
     }
-    let content = message.split_to(len);
-    let payload = match kind {
+    Ok(Entry {
+        log_id: entry_id(term, index),
+        payload: decode_payload(kind, message.split_to(len))?,
+    })
+}
+
+pub(super) fn decode_payload(kind: u8, content: Bytes) -> Result<RaftPayload, RaftServeError> {
+    Ok(match kind {
         BLANK if content.is_empty() => EntryPayload::Blank,
         ITEM => EntryPayload::Normal(EntryData::new(LogPayload(content))),
         MEMBERSHIP => {
@@ -120,6 +132,5 @@ fn take_entry(message: &mut Bytes, index: u64) -> Result<Entry, RaftServeError> 
             EntryPayload::Membership(RaftMembership::try_from(membership)?)
         }
         _ => return Err(RaftServeError::Malformed),
-    };
-    Ok(Entry { log_id: entry_id(term, index), payload })
+    })
 }

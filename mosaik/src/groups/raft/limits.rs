@@ -131,7 +131,7 @@ pub(super) fn config(timing: &Timing, limits: &RaftLimits) -> Config {
         log_stage_capacity: Some(16),
         max_in_snapshot_log_to_keep: limits.keep_entries,
         install_snapshot_timeout: ms(limits.snapshot_progress),
-        // The log is in memory, so a member never restarts with the same id.
+        // The stored commit index may be stale, so a leader that restarts needs a new term.
         enable_leader_restore: Some(false),
         // Otherwise openraft would detect the injected fault before it has an effect.
         #[cfg(any(test, feature = "faults"))]

@@ -1,31 +1,27 @@
-//! The in-memory Raft log.
+//! The Raft log. It is read from memory; a member on disk also writes each change to its store.
 
 mod matching;
 mod retention;
+mod storage;
 
 use std::{
     collections::{BTreeSet, VecDeque},
-    fmt::Debug,
-    io,
-    ops::{Bound, RangeBounds},
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
 };
 
-use openraft::{
-    EntryPayload, LogState, OptionalSend, RaftLogReader,
-    storage::{IOFlushed, RaftLogStorage},
-};
+use openraft::{EntryPayload, storage::RaftLogStorage};
 
 use tokio::sync::watch;
 
-use super::type_config::{Entry, EntryId, Types, Vote, term_of};
+use super::type_config::{Entry, EntryId, Vote, term_of};
 use crate::groups::{
     index::{Cursor, Index, Term},
     log_end::LogEndTracker,
     member::MemberId,
+    storage::MemberDisk,
 };
 
 /// The memory that an entry takes in addition to its content.
@@ -39,8 +35,8 @@ pub(super) use self::matching::LogMatch;
 /// The Raft log; clones share it. Each entry is stored with the index of the last command up to it,
 /// which maps Raft's indices to the application's.
 #[derive(Clone)]
-pub(super) struct MemoryLog {
-    inner: Arc<Mutex<MemoryLogState>>,
+pub(super) struct RaftLog {
+    inner: Arc<Mutex<RaftLogState>>,
     /// The number of entries that are known to be committed.
     committed: Arc<AtomicU64>,
     /// Entries below this index are no longer kept for lagging members.
@@ -48,16 +44,19 @@ pub(super) struct MemoryLog {
     page_bytes: usize,
     /// Publishes the end of the log.
     watched: watch::Sender<LogEndTracker>,
+    disk: Option<Arc<MemberDisk>>,
 }
 
 #[derive(Default)]
-struct MemoryLogState {
+struct RaftLogState {
     entries: VecDeque<Slot>,
     /// The last purged entry.
     purged: Option<EntryId>,
     /// The index of the last command up to `purged`.
     purged_commands: Index,
     vote: Option<Vote>,
+    /// The commit index that openraft has saved. It applies the log up to there when it starts.
+    saved_commit: Option<EntryId>,
     bytes: usize,
     /// The log index and command index of each received snapshot, in ascending order. The log may
     /// be purged up to one of them without ever having held the entries.
@@ -94,13 +93,38 @@ pub(super) fn content_len(entry: &Entry) -> usize {
     }
 }
 
-impl MemoryLog {
+impl RaftLog {
     /// Creates an empty log.
     pub(super) fn new(page_bytes: usize, watched: watch::Sender<LogEndTracker>) -> Self {
         let (inner, committed, given_up) = (Arc::default(), Arc::default(), Arc::default());
-        let log = Self { inner, committed, given_up, page_bytes, watched };
+        let log = Self { inner, committed, given_up, page_bytes, watched, disk: None };
         log.publish(Cursor::zero());
         log
+    }
+
+    /// Fills an empty log with what `disk` holds. `purged` is the last entry and the last command of
+    /// its snapshot.
+    pub(super) fn resume(
+        &mut self,
+        disk: Arc<MemberDisk>,
+        vote: Option<Vote>,
+        purged: Option<(EntryId, Index)>,
+        entries: Vec<Entry>,
+        committed: Option<u64>,
+    ) {
+        self.disk = Some(disk);
+        let mut inner = self.lock();
+        if let Some((last, commands)) = purged {
+            (inner.purged, inner.purged_commands) = (Some(last), commands);
+        }
+        entries.into_iter().for_each(|entry| inner.append(entry));
+        (inner.vote, inner.saved_commit) = (vote, committed.and_then(|index| inner.id_at(index)));
+        self.commit(inner.saved_commit);
+        self.publish(inner.last());
+    }
+
+    pub(super) fn disk(&self) -> Option<&Arc<MemberDisk>> {
+        self.disk.as_ref()
     }
 
     /// Publishes the end of the log. Updates are ordered, since only openraft's core writes.
@@ -108,7 +132,7 @@ impl MemoryLog {
         self.watched.send_if_modified(|watched| watched.set(end));
     }
 
-    fn lock(&self) -> MutexGuard<'_, MemoryLogState> {
+    fn lock(&self) -> MutexGuard<'_, RaftLogState> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -200,7 +224,7 @@ impl MemoryLog {
     }
 }
 
-impl MemoryLogState {
+impl RaftLogState {
     /// Returns the index of the first entry, or of the next one if the log is empty.
     fn first(&self) -> u64 {
         let next = self.purged.map_or(0, |id| id.index + 1);
@@ -285,100 +309,5 @@ impl MemoryLogState {
         if self.entries.capacity() > 4 * self.entries.len().max(1024) {
             self.entries.shrink_to(2 * self.entries.len());
         }
-    }
-}
-
-impl RaftLogReader<Types> for MemoryLog {
-    async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
-        &mut self,
-        range: RB,
-    ) -> Result<Vec<Entry>, io::Error> {
-        let start = match range.start_bound() {
-            Bound::Included(start) => *start,
-            Bound::Excluded(start) => start.saturating_add(1),
-            Bound::Unbounded => 0,
-        };
-        let end = match range.end_bound() {
-            Bound::Included(end) => end.saturating_add(1),
-            Bound::Excluded(end) => *end,
-            Bound::Unbounded => u64::MAX,
-        };
-        Ok(self.read(start, end, usize::MAX))
-    }
-
-    /// Returns the entries for one append.
-    async fn limited_get_log_entries(
-        &mut self,
-        start: u64,
-        end: u64,
-    ) -> Result<Vec<Entry>, io::Error> {
-        Ok(self.read(start, end, self.page_bytes))
-    }
-
-    async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
-        Ok(self.lock().vote)
-    }
-}
-
-impl RaftLogStorage<Types> for MemoryLog {
-    type LogReader = Self;
-
-    async fn get_log_state(&mut self) -> Result<LogState<Types>, io::Error> {
-        let inner = self.lock();
-        Ok(LogState { last_purged_log_id: inner.purged, last_log_id: inner.last_id() })
-    }
-
-    async fn get_log_reader(&mut self) -> Self {
-        self.clone()
-    }
-
-    async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
-        self.lock().vote = Some(*vote);
-        Ok(())
-    }
-
-    /// Records the commit index. Openraft never reads it back, since the log is not persistent.
-    async fn save_committed(&mut self, committed: Option<EntryId>) -> Result<(), io::Error> {
-        self.commit(committed);
-        Ok(())
-    }
-
-    async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types>) -> Result<(), io::Error>
-    where
-        I: IntoIterator<Item = Entry> + OptionalSend,
-        I::IntoIter: OptionalSend,
-    {
-        let end = {
-            let mut inner = self.lock();
-            if inner.sealed {
-                return Err(io::Error::other("the incarnation is being left"));
-            }
-            entries.into_iter().for_each(|entry| inner.append(entry));
-            inner.last()
-        };
-        self.publish(end);
-        callback.io_completed(Ok(()));
-        Ok(())
-    }
-
-    async fn truncate_after(&mut self, last_log_id: Option<EntryId>) -> Result<(), io::Error> {
-        let end = {
-            let mut inner = self.lock();
-            inner.truncate_after(last_log_id.map(|id| id.index));
-            inner.last()
-        };
-        self.publish(end);
-        Ok(())
-    }
-
-    async fn purge(&mut self, log_id: EntryId) -> Result<(), io::Error> {
-        // After a snapshot is installed, `log_id` may be beyond the end of the log.
-        let end = {
-            let mut inner = self.lock();
-            inner.purge(log_id);
-            inner.last()
-        };
-        self.publish(end);
-        Ok(())
     }
 }

@@ -19,7 +19,7 @@ use tokio::{
 
 use super::{
     limits::RaftLimits,
-    log::{MemoryLog, content_len},
+    log::{RaftLog, content_len},
     replicated::{ReplicatedState, StateError},
     snapshot::{Builder, Draft, LatestSnapshot, RaftSnapshot, SnapshotBody},
     type_config::{Entry, EntryId, SnapshotMeta, StoredMembership, Types, term_of},
@@ -45,7 +45,7 @@ pub(super) struct Machine {
     replicated: Option<Box<dyn ReplicatedState>>,
     last: Option<EntryId>,
     membership: StoredMembership,
-    log: MemoryLog,
+    log: RaftLog,
     current: LatestSnapshot,
     /// The last entry of the newest snapshot that openraft knows.
     announced: Option<EntryId>,
@@ -91,7 +91,7 @@ impl SinceSnapshot {
 impl Machine {
     pub(super) fn new(
         replicated: Box<dyn ReplicatedState>,
-        log: MemoryLog,
+        log: RaftLog,
         current: LatestSnapshot,
         limits: RaftLimits,
         tasks: Tasks,
@@ -289,7 +289,9 @@ impl RaftStateMachine<Types> for Machine {
         self.membership = meta.last_membership.clone();
         self.since = SinceSnapshot::default();
         self.announced = self.announced.max(meta.last_log_id);
-        self.current.offer(RaftSnapshot { meta: meta.clone(), snapshot });
+        let snapshot = RaftSnapshot { meta: meta.clone(), snapshot };
+        self.log.save_snapshot(&snapshot).await.map_err(|error| self.fail(&error.to_string()))?;
+        self.current.offer(snapshot);
         self.publish();
         Ok(())
     }

@@ -13,6 +13,7 @@ mod append;
 mod channel;
 mod commit_delay;
 mod contact;
+mod disk;
 #[cfg(any(test, feature = "faults"))]
 mod early_ack;
 mod errors;

@@ -34,7 +34,7 @@ use tokio::{
 use super::{
     contact::{Contact, Heartbeat},
     limits::{RaftLimits, Timing},
-    log::MemoryLog,
+    log::RaftLog,
     messages::{
         Address, RaftRequest, RaftResponse, SnapshotHeader, WireMembership, decode, encode,
     },
@@ -67,7 +67,7 @@ pub(super) struct RaftSender {
     pub(super) timing: Timing,
     pub(super) limits: RaftLimits,
     pub(super) wire: Arc<dyn Wire>,
-    pub(super) log: MemoryLog,
+    pub(super) log: RaftLog,
     pub(super) contact: Arc<Contact>,
     pub(super) view: watch::Receiver<RaftView>,
     /// The members whose responses to a pre-vote are outstanding.
@@ -208,9 +208,11 @@ impl Client {
 
     /// Returns an append with the commit index, after a pause, if the last stream broke and the member
     /// has the whole log. Openraft sends each commit index once, and it may have been lost.
-    async fn lost_commit(&self) -> Option<AppendRequest> {
-        if self.lane.lock().unwrap_or_else(PoisonError::into_inner).is_some() {
-            return None;
+    async fn lost_commit(&mut self) -> Option<AppendRequest> {
+        let idle = self.lane.get_mut().unwrap_or_else(PoisonError::into_inner);
+        if let Some(stream) = idle {
+            stream.ended().await;
+            *idle = None;
         }
         let (network, log) = (&self.network, &self.network.log);
         sleep(network.timing.heartbeat).await;

@@ -7,10 +7,12 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::sync::{mpsc, watch};
 
 use super::{
+    StateError,
     contact::Contact,
+    disk,
     errors::Stopped,
     limits::{RaftLimits, Timing, config},
-    log::MemoryLog,
+    log::RaftLog,
     machine::{ApplyChannels, Machine},
     messages::Address,
     network::RaftSender,
@@ -18,7 +20,6 @@ use super::{
     replicated::ReplicatedState,
     runtime::Runtime,
     shutdown::{LogSilencer, RaftShutdown},
-    snapshot::LatestSnapshot,
     supervise::Supervisor,
     type_config::Types,
     view::{AppliedPosition, MemberProgress, RaftView},
@@ -29,7 +30,9 @@ use crate::{
         index::Cursor,
         log_end::LogEndTracker,
         member::{IncarnationId, MemberId},
+        storage::StoredLog,
     },
+    id::PeerId,
     random::Random,
     tasks::Tasks,
 };
@@ -38,7 +41,7 @@ pub(super) type Raft = openraft::Raft<Types, Machine>;
 
 /// The arguments of [`RaftNode::start`].
 pub(crate) struct NodeParts {
-    /// A member id that was never used before, since the log starts empty.
+    /// The id of the stored member, or one that was never used before.
     pub(crate) me: MemberId,
     pub(crate) incarnation: IncarnationId,
     pub(crate) timing: Timing,
@@ -47,6 +50,8 @@ pub(crate) struct NodeParts {
     pub(crate) limits: RaftLimits,
     pub(crate) replicated: Box<dyn ReplicatedState>,
     pub(crate) wire: Arc<dyn Wire>,
+    /// `None` keeps the log in memory only.
+    pub(crate) stored: Option<StoredLog>,
     /// The seed of the random election timeouts.
     pub(crate) seed: u64,
     /// Publishes the end of the log.
@@ -63,7 +68,7 @@ struct RaftNodeState {
     address: Address,
     timing: Timing,
     raft: Raft,
-    log: MemoryLog,
+    log: RaftLog,
     rounds: ReadIndexRounds,
     network: Arc<RaftSender>,
     view: watch::Receiver<RaftView>,
@@ -74,14 +79,14 @@ struct RaftNodeState {
 }
 
 impl RaftNode {
-    /// Starts a learner with an empty log, which waits for a leader or for
-    /// [`RaftNode::initialize`].
-    pub(crate) async fn start(parts: NodeParts) -> Result<Self, Stopped> {
+    /// Starts from the stored log, and applies its committed part. With an empty log the node is a
+    /// learner, which waits for a leader or for [`RaftNode::initialize`].
+    pub(crate) async fn start(parts: NodeParts) -> Result<Self, StateError> {
         let NodeParts { me, incarnation, timing, patience, limits, .. } = parts;
         let NodeParts { replicated, wire, seed, tasks, logged, .. } = parts;
         let tasks = tasks.child();
-        let log = MemoryLog::new(limits.page_bytes, logged);
-        let current = LatestSnapshot::default();
+        let (log, current) = disk::load(parts.stored, limits.page_bytes, logged)
+            .map_err(|_| StateError("a stored log entry is malformed".into()))?;
         let (applied_tx, applied) = watch::channel(AppliedPosition::default());
         let (failed_tx, failed) = watch::channel(None);
         let (drafts_tx, drafts) = mpsc::channel(1);
@@ -102,16 +107,13 @@ impl RaftNode {
             view: view.clone(),
             pre_votes: Default::default(),
         });
-        let config = config(&timing, &limits).validate().map_err(|error| {
-            tracing::error!(%error, "group cannot start: invalid heartbeat or election timeouts");
-            Stopped
-        })?;
+        let config =
+            config(&timing, &limits).validate().map_err(|error| StateError(error.to_string()))?;
         let started = Raft::new(me, Arc::new(config), network.clone(), log.clone(), machine);
         let silence = LogSilencer::default();
         let ending = RaftShutdown::new(tasks.token().clone(), silence.clone());
         let raft = Runtime::seeded(seed, silence, started).await.map_err(|error| {
-            tracing::error!(%error, "group cannot start: its Raft node failed");
-            Stopped
+            StateError(failed.borrow().clone().unwrap_or_else(|| error.to_string()))
         })?;
         let supervisor = Supervisor {
             me,
@@ -182,7 +184,7 @@ impl RaftNode {
         self.call(call).map(|result| result?.map_err(|_| Stopped))
     }
 
-    pub(super) fn log(&self) -> &MemoryLog {
+    pub(super) fn log(&self) -> &RaftLog {
         &self.0.log
     }
 
@@ -203,7 +205,7 @@ impl RaftNode {
         self.0.view.borrow()
     }
 
-    pub(super) fn tasks(&self) -> &Tasks {
+    pub(crate) fn tasks(&self) -> &Tasks {
         &self.0.tasks
     }
 
@@ -272,7 +274,7 @@ impl RaftNode {
         self.0.log.len()
     }
 
-    /// Watches the cause of a fatal failure. A failed node must be replaced by one with a new id.
+    /// Watches the cause of a fatal failure. A failed node must be replaced.
     pub(crate) fn failed(&self) -> watch::Receiver<Option<String>> {
         self.0.failed.clone()
     }
@@ -299,6 +301,21 @@ impl RaftNode {
     /// Stands for election at once, without a pre-vote.
     pub(crate) async fn elect(&self) -> Result<(), Stopped> {
         self.ask(self.0.raft.trigger().elect(false)).await
+    }
+
+    /// Stands for election at once if a quorum grants its pre-votes.
+    pub(crate) async fn ask_for_pre_votes(&self) -> Result<(), Stopped> {
+        self.ask(self.0.raft.trigger().elect(true)).await
+    }
+
+    /// At a leader: returns the members of a peer, each with the term and the last index that it has
+    /// acknowledged.
+    pub(crate) fn acknowledged_by(&self, peer: &PeerId) -> Vec<(MemberId, u64, u64)> {
+        let view = self.current_view();
+        let matched = |member: &MemberId| {
+            Some((*member, view.term.0, self.contact().follower(view.term.0, member).matched?))
+        };
+        view.members.iter().filter(|member| member.is_of(peer)).filter_map(matched).collect()
     }
 
     /// Resets the backoff of a member that has become reachable.
@@ -328,7 +345,7 @@ impl RaftNode {
         self.0.ending.silence();
     }
 
-    /// Stops the node and discards its log. Returns when openraft has stopped.
+    /// Stops the node. Returns when openraft has stopped.
     pub(crate) async fn shutdown(&self) {
         self.0.ending.end(&self.0.raft).await;
     }

@@ -18,7 +18,7 @@ use super::{
     commit_delay::CommitDelay,
     contact::Contact,
     limits::transmission_limit,
-    log::MemoryLog,
+    log::RaftLog,
     messages::{Address, decode, encode},
     responses::{InFlightAppend, ResponseValidator, malformed},
     type_config::{AppendRequest, AppendResult},
@@ -37,12 +37,17 @@ impl AppendStream {
     pub(super) fn new(sink: MessageSink, source: MessageSource, address: Address) -> Self {
         Self { sink, source, greeting: Some(encode(&address)) }
     }
+
+    /// Waits until an idle stream is no longer usable. Cancel safe.
+    pub(super) async fn ended(&mut self) {
+        self.source.next().await;
+    }
 }
 
 /// The context and the limits of one replication session.
 pub(super) struct ReplicationContext {
     pub(super) exchange: ResponseValidator,
-    pub(super) log: MemoryLog,
+    pub(super) log: RaftLog,
     pub(super) contact: Arc<Contact>,
     pub(super) most_in_flight: usize,
     /// The timeout of the oldest request, without its transmission time.

@@ -13,7 +13,7 @@ use tokio::{
 use super::{
     contact::Contact,
     limits::{RaftLimits, Timing},
-    log::MemoryLog,
+    log::RaftLog,
     node::Raft,
     shutdown::RaftShutdown,
     snapshot::{Draft, LatestSnapshot, RaftSnapshot},
@@ -30,7 +30,7 @@ const SNAPSHOT_KNOWN: Duration = Duration::from_secs(10);
 pub(super) struct Supervisor {
     pub(super) me: MemberId,
     pub(super) raft: Raft,
-    pub(super) log: MemoryLog,
+    pub(super) log: RaftLog,
     pub(super) current: LatestSnapshot,
     pub(super) limits: RaftLimits,
     pub(super) timing: Timing,
@@ -158,7 +158,13 @@ impl Supervisor {
             );
         }
         let Some(last) = snapshot.meta.last_log_id else { return };
-        self.announce(snapshot, last).await;
+        match self.log.save_snapshot(&snapshot).await {
+            Ok(()) => self.announce(snapshot, last).await,
+            Err(_) if self.tasks.token().is_cancelled() => {}
+            Err(error) => {
+                tracing::error!(%error, "cannot snapshot a group's state; its log keeps growing")
+            }
+        }
     }
 
     /// Passes a snapshot to openraft, which purges the log down to `keep_entries`; then purges it

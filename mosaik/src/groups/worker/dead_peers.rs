@@ -60,7 +60,11 @@ impl Worker {
     /// Until a strict group is founded: checks which of the unbonded peers have died on this
     /// machine.
     pub(super) fn look_for_the_dead(&mut self) {
-        if self.running.is_some() || spec::strict(self.core.config()).is_none() {
+        // A node on disk keeps its promises when it dies, and so still counts.
+        if self.running.is_some()
+            || self.store.is_some()
+            || spec::strict(self.core.config()).is_none()
+        {
             return;
         }
         let missing = self.candidates.iter().filter(|peer| self.bonds.get(peer).is_none());

@@ -11,7 +11,7 @@ use tokio::{
 };
 
 use super::{
-    ActiveIncarnation, Worker,
+    ActiveIncarnation, Worker, WorkerExit,
     applier::{IncarnationFlags, ReplicaApplier, ReplicaApplierChannels, SessionOwners},
     checkpoints,
     messages::{WorkerNotice, encode, now_us},
@@ -26,6 +26,7 @@ use crate::groups::{
     member::{IncarnationId, MemberId},
     raft::{NodeParts, RaftNode, Timing},
     state::{Control, LogPayload, SessionId},
+    storage::{StorageError, StoredLog},
 };
 
 /// The most incarnations remembered as left with unanswered calls. Beyond it the oldest is
@@ -83,8 +84,37 @@ impl Worker {
         timing: Timing,
         is_founder: bool,
     ) -> Option<Input> {
+        let started = async {
+            let stored = self.create_log(incarnation, timing).await?;
+            self.start_node(incarnation, timing, stored).await
+        };
+        let node = match started.await {
+            Ok(node) => node,
+            Err(error) if self.store.is_some() => {
+                self.exit = Some(WorkerExit::Failed(error));
+                return None;
+            }
+            Err(error) => {
+                tracing::error!(%error, "group cannot start: its Raft node failed");
+                return Some(self.discard(DiscardReason::NoLeader).await);
+            }
+        };
+        if is_founder && let Err(error) = node.initialize(BTreeSet::from([node.me()])).await {
+            tracing::warn!(%error, "cannot initialize the Raft log to found a group");
+        }
+        None
+    }
+
+    pub(super) async fn start_node(
+        &mut self,
+        incarnation: IncarnationId,
+        timing: Timing,
+        stored: Option<StoredLog>,
+    ) -> Result<RaftNode, StorageError> {
+        self.disk = stored.as_ref().map(|stored| stored.disk.clone());
         self.begin_session(incarnation);
         let (flags_told, flags) = watch::channel(IncarnationFlags::default());
+        self.replica_flags = Some(flags.clone());
         let (checkpoints_told, checkpoints) = mpsc::channel(1);
         self.callers.send_replace(SessionOwners::default());
         let (callers_told, callers) = (self.callers.clone(), self.callers.subscribe());
@@ -107,18 +137,14 @@ impl Worker {
             limits: spec::limits(config),
             replicated: Box::new(hosting),
             wire: Arc::new(self.bonds.wire()),
+            stored,
             seed: u64::from_le_bytes(self.random.bytes()),
             logged: self.core.logged_watch().clone(),
             tasks: self.core.tasks().child(),
         });
-        let Ok(node) = started.await else {
-            return Some(self.discard(DiscardReason::NoLeader).await);
-        };
+        let node = started.await.map_err(|error| StorageError::Machine(error.0))?;
         self.core.set_node(Some(Arc::new(node.clone())));
         self.bonds.serve(Some(Arc::new(node.clone())));
-        if is_founder && let Err(error) = node.initialize(BTreeSet::from([node.me()])).await {
-            tracing::warn!(%error, "cannot initialize the Raft log to found a group");
-        }
         self.autopilot.set_fresh(spec::fresh(&timing));
         let (view, failed) = (node.view(), node.failed());
         let digests = checkpoints::digest(
@@ -130,7 +156,7 @@ impl Worker {
         self.core.tasks().spawn("groups.checkpoints", digests);
         let reach = self.members.commands_of(incarnation);
         self.running = Some(ActiveIncarnation {
-            node,
+            node: node.clone(),
             view,
             flags,
             callers,
@@ -138,12 +164,37 @@ impl Worker {
             start,
             reach,
             entered: false,
+            is_current: watch::channel(true).1,
         });
         self.tick_soon();
         self.forget_members();
         self.forget_digests();
         self.strangers = OrphanedSessions::default();
-        None
+        Ok(node)
+    }
+
+    /// Shuts the Raft node down, and waits until its replica is gone.
+    pub(super) async fn stop_node(&mut self) {
+        let node = self.core.node();
+        self.bonds.serve(None);
+        self.core.set_node(None);
+        self.running = None;
+        if let Some(node) = &node {
+            node.silence();
+            node.tasks().cancel();
+        }
+        // Openraft cannot stop while it waits for a write.
+        self.disk.iter().for_each(|disk| disk.close());
+        if let Some(node) = node {
+            node.shutdown().await;
+        }
+        // The next replica writes to the state that handles read: a restore or rebuild of this one must
+        // have ended.
+        if let Some(flags) = &mut self.replica_flags {
+            while flags.changed().await.is_ok() {}
+        }
+        self.forget_members();
+        self.update_seen();
     }
 
     /// Begins a new client session, unless this member rejoins the same incarnation with calls in
@@ -172,18 +223,9 @@ impl Worker {
     /// Shuts the Raft node down, and gives this node a new member id.
     pub(super) async fn discard(&mut self, reason: DiscardReason) -> Input {
         tracing::debug!(group = %self.core.config().group_id().fmt_short(), ?reason, "leaving an incarnation");
-        self.bonds.serve(None);
-        self.core.set_node(None);
-        let mut entered = false;
-        if let Some(mut running) = self.running.take() {
-            entered = running.entered;
-            running.node.shutdown().await;
-            // The next replica writes to the state that handles read: a restore or rebuild of
-            // this one must have ended. The channel closes when the replica is dropped.
-            while running.flags.changed().await.is_ok() {}
-        }
-        self.forget_members();
-        self.update_seen();
+        let entered = self.running.as_ref().is_some_and(|running| running.entered);
+        self.stop_node().await;
+        self.close_log(true).await;
         if entered {
             self.core.tell(GroupEvent::Left { reason: reason.into() });
         }
@@ -300,6 +342,7 @@ impl From<DiscardReason> for LeaveReason {
             DiscardReason::Yielded { .. } => Self::Yielded,
             DiscardReason::Deserted => Self::Deserted,
             DiscardReason::Failed => Self::Failed,
+            DiscardReason::RolledBack => Self::RolledBack,
         }
     }
 }

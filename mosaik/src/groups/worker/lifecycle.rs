@@ -68,6 +68,7 @@ impl Worker {
         }
         self.tell_unwanted_to(&bond);
         self.tell_deaths_to(&bond);
+        self.send_mark(&bond);
         if let Some(status) = decode::<FormationStatus>(bond.status()) {
             self.members.statuses.insert(peer, status.clone());
             self.tell(Input::Bonded { peer, status }).await;
@@ -106,6 +107,11 @@ impl Worker {
                     self.heard_unwanted(from, evict, barred);
                 }
             }
+            WorkerNotice::Mark(mark) => {
+                if let Some(disk) = self.disk.as_ref().filter(|_| self.is_member(&from)) {
+                    disk.defer_mark(from, mark);
+                }
+            }
             WorkerNotice::Died { lives } => self.died(lives).await,
             WorkerNotice::Refused { incarnation, index } => {
                 if self.is_in(incarnation) && self.is_member(&from) {
@@ -130,6 +136,22 @@ impl Worker {
     pub(super) fn is_member(&self, member: &MemberId) -> bool {
         let members = self.running.as_ref().map(|it| it.view.borrow().members.clone());
         members.is_some_and(|it| it.voters.contains(member) || it.learners.contains(member))
+    }
+
+    /// Stops gracefully. A member on disk stays in the group, and only transfers leadership.
+    pub(super) async fn stop(&mut self) {
+        let (Some(disk), Some(node)) = (&self.disk, self.core.node()) else {
+            self.farewell().await;
+            return;
+        };
+        disk.flush();
+        node.silence();
+        // Of fewer voters, the rest is no quorum.
+        if node.current_view().members.voters.len() > 2 {
+            drop(timeout(FAREWELL.max(node.timing().election_max), self.hand_on(&node)).await);
+        }
+        node.shutdown().await;
+        self.close_log(false).await;
     }
 
     /// Leaves gracefully: transfers leadership, and asks the leader to remove this member. Returns

@@ -11,6 +11,7 @@ use crate::{
         index::{Index, Term},
         member::{IncarnationId, MemberId},
         state::SessionId,
+        storage::DiskMark,
     },
     id::Digest,
     schema,
@@ -32,6 +33,8 @@ pub(super) enum WorkerNotice {
     Refused { incarnation: IncarnationId, index: Index },
     /// These nodes have died on the machine of a member.
     Died { lives: DeadPeerStartTimes },
+    /// The progress of the sender's disk.
+    Mark(DiskMark),
 }
 
 /// Identifies a checkpoint. Successive leaders may each log one after the same command, and the

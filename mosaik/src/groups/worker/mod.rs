@@ -18,9 +18,12 @@ mod operations;
 mod outages;
 mod proposer;
 mod reads;
+mod resume;
+mod rollback;
 mod service;
 mod sessions;
 mod spec;
+mod supervisor;
 mod tickets;
 mod views;
 
@@ -33,7 +36,7 @@ use std::{
 use futures::future::OptionFuture;
 use tokio::{
     sync::{mpsc, watch},
-    time::{Instant, sleep, sleep_until},
+    time::{Instant, sleep_until},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -44,32 +47,31 @@ use self::{
     members::{MemberTracker, MembershipChangeResult},
     messages::CheckpointId,
     opening::LocalInitialState,
-    proposer::Proposer,
     sessions::OrphanedSessions,
     tickets::OwnRecordWatch,
 };
 pub(crate) use self::{
     reads::{ReadBarrier, catch_up},
     spec::agreement,
+    supervisor::{WorkerParts, WorkerSuccession, run},
 };
 use super::{
     autopilot::Autopilot,
-    bonds::{BondEvent, BondRegistry, GroupBonds},
+    bonds::{BondEvent, GroupBonds},
     formation::{Effect, Formation, Input},
     grid::TickGrid,
     group::{MemberState, OperationRequest},
     member::{IncarnationId, MemberId},
-    meter::Meter,
     outage::OutageWatch,
     raft::{RaftNode, RaftView},
     state::Replica,
+    storage::{DiskMark, DiskStore, MemberDisk, StorageError},
 };
 use crate::{
     clock::Clock,
     discovery::{Discovery, PeerDelta, PeerDeltas},
     id::{Digest, PeerId},
     random::Random,
-    telemetry::Meters,
 };
 
 /// The tick interval of a group that is not quiet. At each tick the leader checks the membership,
@@ -97,32 +99,7 @@ const LAST_WORDS: Duration = Duration::from_millis(50);
 const AGAIN: Duration = Duration::from_millis(10);
 
 /// Creates a replica in the initial state, with nothing applied.
-pub(crate) type MakeReplica = Box<dyn Fn() -> Replica + Send + Sync>;
-
-/// The dependencies of a member's worker.
-pub(crate) struct WorkerParts {
-    pub(crate) core: Arc<MemberState>,
-    pub(crate) make_replica: MakeReplica,
-    pub(crate) asked: mpsc::Receiver<OperationRequest>,
-    pub(crate) bonds: BondRegistry,
-    pub(crate) discovery: Discovery,
-    pub(crate) clock: Clock,
-    pub(crate) grid: TickGrid,
-    pub(crate) random: Random,
-    pub(crate) telemetry: Meters,
-    /// Cancelled to make the member leave gracefully.
-    pub(crate) leave: CancellationToken,
-    pub(crate) turn: WorkerSuccession,
-}
-
-/// Orders the successive workers of one group on this node: each starts when the previous one has
-/// ended.
-pub(crate) struct WorkerSuccession {
-    /// Cancelled when the previous worker has ended.
-    pub(crate) earlier: Option<CancellationToken>,
-    /// Cancelled by this worker when it ends.
-    pub(crate) gone: CancellationToken,
-}
+pub(crate) type MakeReplica = Arc<dyn Fn() -> Replica + Send + Sync>;
 
 /// The Raft node of this member's current incarnation, and the channels that report its state.
 struct ActiveIncarnation {
@@ -138,6 +115,8 @@ struct ActiveIncarnation {
     reach: u64,
     /// True once `GroupEvent::Entered` has been emitted.
     entered: bool,
+    /// False until a resumed member has applied all that was acknowledged before it started.
+    is_current: watch::Receiver<bool>,
 }
 
 struct Worker {
@@ -151,6 +130,12 @@ struct Worker {
     formation: Formation,
     autopilot: Autopilot,
     running: Option<ActiveIncarnation>,
+    /// Closes when the last replica is dropped, even if its Raft node never started.
+    replica_flags: Option<watch::Receiver<IncarnationFlags>>,
+    store: Option<DiskStore>,
+    disk: Option<Arc<MemberDisk>>,
+    /// The mark that was last sent to all peers.
+    mark: Option<DiskMark>,
     /// The incarnation that this node's client session belongs to.
     session_of: Option<IncarnationId>,
     /// The incarnations that this node has left with unanswered calls.
@@ -177,7 +162,14 @@ struct Worker {
     inner: mpsc::Sender<WorkerTaskReport>,
     /// `None` while the group is quiet: only an event wakes the worker.
     next_tick: Option<Instant>,
-    left: bool,
+    exit: Option<WorkerExit>,
+}
+
+/// The reason why a worker ends.
+enum WorkerExit {
+    Left,
+    /// The member must start again from its disk.
+    Failed(StorageError),
 }
 
 /// A report from one of the member's tasks to its worker.
@@ -191,118 +183,32 @@ enum WorkerTaskReport {
     Leaving(MemberId),
     /// Nodes that have died on this machine.
     Died(DeadPeerStartTimes),
+    /// A peer has seen a later state of this member's disk.
+    RolledBack(MemberId),
 }
 
 /// The worker's input channels, apart from those of its Raft node.
 struct GroupWorkerInputs {
     events: mpsc::Receiver<BondEvent>,
     peers: PeerDeltas,
-    asked: mpsc::Receiver<OperationRequest>,
     inner: mpsc::Receiver<WorkerTaskReport>,
     leave: CancellationToken,
 }
 
-/// Runs a member until it leaves or its node ends.
-pub(crate) async fn run(parts: WorkerParts) {
-    let core = parts.core.clone();
-    // Signals the end of this worker last, even after a panic.
-    let _gone = parts.turn.gone.clone().drop_guard();
-    let ended = core.tasks().token().clone();
-    ended.run_until_cancelled(Box::pin(serve(parts))).await;
-    core.set_node(None);
-    core.queue().end();
-    core.seen().send_replace(super::group::LeaderStatus::default());
-    // A removal cannot make the record too large. If the node has joined again meanwhile, the new
-    // worker starts after this, and announces the group itself.
-    let _ = core.discovery().remove_group(*core.config().group_id());
-    core.tasks().cancel();
-}
-
-async fn serve(parts: WorkerParts) {
-    let WorkerParts { core, make_replica, asked, bonds, discovery, clock, random, .. } = parts;
-    let (grid, telemetry, leave) = (parts.grid, parts.telemetry, parts.leave);
-    if let Some(earlier) = parts.turn.earlier {
-        earlier.cancelled().await;
-        announce(&core);
-    }
-    let me = MemberId::new(&core.local(), u64::from_le_bytes(random.bytes()));
-    let mut formation = Formation::new(
-        spec::formation(&core, &clock),
-        core.local(),
-        me,
-        random.bytes(),
-        Instant::now(),
-    );
-    let status = messages::encode(&formation.status());
-    let (inner_told, inner) = mpsc::channel(INNER);
-    let callers = watch::Sender::default();
-    let (bonds, events) = loop {
-        let handler =
-            service::handler(core.clone(), clock.clone(), callers.subscribe(), inner_told.clone());
-        let spec = spec::bonds(&core, &discovery, me.session(), status.clone(), handler);
-        match bonds.join(spec) {
-            Ok(joined) => break joined,
-            // An earlier worker of this group has panicked, and its tasks have not ended yet.
-            Err(_) => sleep(AGAIN).await,
-        }
-    };
-    // Sampled until this member ends.
-    let meter = Arc::new(Meter { core: core.clone(), traffic: bonds.traffic() });
-    telemetry.add(meter.clone());
-    let proposer = Proposer { core: core.clone(), clock: clock.clone() };
-    core.tasks().spawn("groups.proposer", proposer.run());
-    let peers = discovery.group_peers(*core.config().group_id());
-    let begin = formation.on(Input::Tick, Instant::now());
-    let mut worker = Worker {
-        autopilot: Autopilot::new(spec::autopilot(core.config())),
-        members: MemberTracker::new(inner_told.clone()),
-        core,
-        make_replica,
-        bonds,
-        discovery,
-        clock,
-        grid,
-        random,
-        formation,
-        running: None,
-        session_of: None,
-        left_waiting: BTreeSet::new(),
-        candidates: BTreeSet::new(),
-        callers,
-        digests: Digests::default(),
-        strangers: OrphanedSessions::default(),
-        leader_without_ticket: None,
-        unclear: BTreeMap::new(),
-        quorum_lost_since: None,
-        tickets_expired: false,
-        outages: OutageWatch::default(),
-        deaths: DeadPeerTracker::default(),
-        barred_told: BTreeSet::new(),
-        turned_away: BTreeSet::new(),
-        inner: inner_told,
-        next_tick: Some(Instant::now()),
-        left: false,
-    };
-    worker.do_all(begin).await;
-    worker.run(GroupWorkerInputs { events, peers, asked, inner, leave }).await;
-    drop(meter);
-}
-
-/// Adds the group to this node's record again, after the previous worker has removed it.
-fn announce(core: &MemberState) {
-    let group = *core.config().group_id();
-    if let Err(error) = core.discovery().add_group(group) {
-        tracing::error!(group = %group.fmt_short(), %error, "a group cannot be announced: peers will not find this node");
-    }
-}
-
 impl Worker {
-    async fn run(&mut self, mut inputs: GroupWorkerInputs) {
+    async fn run(
+        &mut self,
+        mut inputs: GroupWorkerInputs,
+        asked: &mut mpsc::Receiver<OperationRequest>,
+    ) -> WorkerExit {
         let leave = inputs.leave.clone();
         let mut applied = self.core.applied_watch().subscribe();
         let mut own_record = OwnRecordWatch::new(&self.core);
-        while !self.left {
-            let is_resting = self.members.is_leading()
+        loop {
+            if let Some(exit) = self.exit.take() {
+                return exit;
+            }
+            let is_resting = (self.members.is_leading() || self.disk.is_some())
                 && self.next_tick.is_none_or(|at| at > Instant::now() + TICK);
             let next_wakeup = self.next_wakeup();
             let mut heard = true;
@@ -310,16 +216,15 @@ impl Worker {
                 // Fixed priority: bond events are handled in order, ahead of the inputs below.
                 biased;
                 () = leave.cancelled() => {
-                    // No caller waits for the result.
-                    Box::pin(self.farewell()).await;
-                    return;
+                    Box::pin(self.stop()).await;
+                    return WorkerExit::Left;
                 }
                 Some(event) = inputs.events.recv() => Box::pin(self.heard(event)).await,
                 Some(deltas) = inputs.peers.next() => Box::pin(self.seek(deltas)).await,
-                Some(asked) = inputs.asked.recv() => Box::pin(self.operate(asked)).await,
+                Some(asked) = asked.recv() => Box::pin(self.operate(asked)).await,
                 Some(inner) = inputs.inner.recv() => Box::pin(self.hear(inner)).await,
                 () = running_changed(&mut self.running) => Box::pin(self.look()).await,
-                // Commands make a checkpoint and a new status due.
+                // Commands make a checkpoint, a new status and a new mark due.
                 Ok(()) = applied.changed(), if is_resting => {}
                 Some(()) = own_record.changed() => {}
                 Some(()) = OptionFuture::from(next_wakeup.map(sleep_until)) => {
@@ -349,6 +254,7 @@ impl Worker {
                 }
             }
             WorkerTaskReport::Died(lives) => self.died(lives).await,
+            WorkerTaskReport::RolledBack(member) => self.rolled_back(member).await,
         }
     }
 
@@ -390,6 +296,7 @@ impl Worker {
             self.checkpoint().await;
             self.judge_tickets();
             self.relent();
+            self.exchange_marks();
             self.look_for_the_dead();
             self.end_sessions().await;
             let regular = self.pause().map(|pause| self.grid.after(now, pause));
@@ -456,6 +363,7 @@ async fn running_changed(running: &mut Option<ActiveIncarnation>) {
         Ok(()) = running.flags.changed() => {}
         Ok(()) = running.callers.changed() => {}
         Ok(()) = running.failed.changed() => {}
+        Ok(()) = running.is_current.changed() => {}
         else => std::future::pending().await,
     }
 }

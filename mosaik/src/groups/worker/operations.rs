@@ -19,7 +19,8 @@ impl Worker {
         if let Operation::Leave = operation {
             self.core.set_leaving();
             let heard = self.farewell().await;
-            self.left = true;
+            self.close_log(true).await;
+            self.exit = Some(super::WorkerExit::Left);
             // The caller may have stopped waiting.
             let _ = done.send(heard.then_some(()).ok_or(Error::Timeout));
             return;

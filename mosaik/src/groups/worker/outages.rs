@@ -18,7 +18,11 @@ impl Worker {
         let told = self.outages.see(self.outage(), founds, Instant::now());
         if let Some(outage) = told {
             let config = self.core.config();
-            let explained = outage.explain(&config.title, spec::strict(config).is_some());
+            let explained = outage.explain(
+                &config.title,
+                spec::strict(config).is_some(),
+                spec::is_on_disk(config),
+            );
             tracing::warn!(group = %config.group_id().fmt_short(), "{explained}");
             self.core.tell(outage.into());
         }

@@ -33,12 +33,17 @@ pub(super) fn strict(config: &GroupConfig) -> Option<usize> {
     }
 }
 
+pub(super) fn is_on_disk(config: &GroupConfig) -> bool {
+    config.storage() == Storage::Disk
+}
+
 pub(super) fn formation(core: &MemberState, clock: &Clock) -> formation::Config {
     let config = core.config();
     let consensus = config.consensus();
     let mut formation = formation::Config::new(strict(config), config.max_voters());
     formation.observer = core.is_observer();
     formation.reluctant = matches!(config.preference, LeadershipPreference::Reluctant { .. });
+    formation.is_on_disk = is_on_disk(config);
     formation.timing = timing(config);
     formation.bootstrap_delay = consensus.bootstrap_delay;
     formation.date_us = u64::try_from(clock.now().timestamp_micros()).unwrap_or(0);
@@ -54,7 +59,8 @@ pub(super) fn formation(core: &MemberState, clock: &Clock) -> formation::Config 
 
 pub(super) fn autopilot(config: &GroupConfig) -> autopilot::Settings {
     let consensus = config.consensus();
-    let mut settings = autopilot::Settings::new(strict(config), config.max_voters(), false);
+    let mut settings = autopilot::Settings::new(strict(config), config.max_voters());
+    settings.replace_after = is_on_disk(config).then_some(consensus.replace_after);
     settings.fresh = fresh(&timing(config));
     settings.evict_after = consensus.evict_after;
     settings.stabilization = consensus.stabilization;
@@ -67,7 +73,7 @@ pub(super) fn fresh(timing: &Timing) -> Duration {
 }
 
 /// Returns the Raft timing of an incarnation that this member founds.
-fn timing(config: &GroupConfig) -> Timing {
+pub(super) fn timing(config: &GroupConfig) -> Timing {
     let consensus = config.consensus();
     Timing {
         heartbeat: consensus.heartbeat_interval,
@@ -104,6 +110,7 @@ pub(super) fn bonds(
         observer: core.is_observer(),
         status,
         handler,
+        witness: None,
         judge: judge(config.auth().to_vec().into(), discovery.clone()),
     }
 }
@@ -118,9 +125,7 @@ pub(crate) fn agreement(config: &GroupConfig) -> Agreement {
         validators: config.auth().iter().map(|it| it.signature().to_string()).collect(),
         machine_version: config.machine_version,
         schema: config.schema,
-        storage: match config.storage() {
-            Storage::Memory => "memory".into(),
-        },
+        storage: config.storage().to_string(),
     }
 }
 

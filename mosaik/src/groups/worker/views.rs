@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::{ActiveIncarnation, Worker, applier::IncarnationFlags};
+use super::{ActiveIncarnation, Worker, WorkerExit, applier::IncarnationFlags};
 use crate::groups::{
+    StorageError,
     event::GroupEvent,
     formation::{self, DiscardReason, Input, LoggedMembership},
     group::LeaderStatus,
@@ -22,6 +23,10 @@ impl Worker {
         let failure = running.failed.borrow_and_update().clone();
         self.update_seen();
         if let Some(failure) = failure {
+            if self.disk.is_some() {
+                self.exit = Some(WorkerExit::Failed(StorageError::Machine(failure)));
+                return;
+            }
             tracing::error!(%failure, "a group's Raft node has failed; rejoining as a new member");
             return self.begin_anew().await;
         }
@@ -64,7 +69,8 @@ impl Worker {
         let leader = view.leader.and_then(|leader| self.core.peer_of(&leader));
         // A leader without contact to a quorum does not report itself as leader.
         let leader = leader.filter(|_| in_touch || view.role != Role::Leader);
-        let allowed = takes_commands(&flags) && !self.tickets_expired;
+        let allowed =
+            takes_commands(&flags) && !self.tickets_expired && *running.is_current.borrow();
         let online = in_touch && leader.is_some() && allowed && !self.is_behind(running);
         let founded_ms = running.node.incarnation().founded_ms();
         LeaderStatus { leader, term: view.term, founded_ms, online }

@@ -10,10 +10,7 @@ use std::{
 };
 
 use super::error::SettingsError;
-use crate::{
-    id::NetworkId,
-    network::{NetworkError, write_line},
-};
+use crate::{files::write_line, id::NetworkId, network::NetworkError};
 
 const OWNER_FILE: &str = "network.name";
 const OTHERS: &str = "networks";

@@ -22,6 +22,7 @@ use super::{flags::MosaikFlags, logging, parameters::NetworkCount, program::Prog
 use crate::{
     Network,
     discovery::{self, Bootstrap, Label},
+    groups::Storage,
     id::Tag,
     network::{AddressServer, AddressServices, NetworkBuilder},
 };
@@ -34,6 +35,7 @@ pub(crate) struct ProgramSettings {
     pub(crate) tags: Vec<Tag>,
     pub(crate) labels: Vec<Label>,
     pub(crate) offline: bool,
+    storage: Storage,
     pub(crate) relays: RelayMode,
     pub(crate) address_services: AddressServices,
     pub(crate) address_servers: Vec<AddressServer>,
@@ -70,6 +72,12 @@ impl ProgramSettings {
             offline: match flags.offline {
                 Some(offline) => offline,
                 None => env.flag("MOSAIK_OFFLINE")?.unwrap_or(program.offline),
+            },
+            storage: match flags.storage {
+                Some(storage) => storage,
+                None => env
+                    .value("MOSAIK_STORAGE", "kind of storage: memory or disk")?
+                    .unwrap_or_default(),
             },
             relays: relays::mode(or_else(flags.relay, || env.list("MOSAIK_RELAY", "URL"))?),
             address_services: match flags.address_services {
@@ -122,6 +130,7 @@ impl ProgramSettings {
         let mut builder = Network::builder(network.name.as_str())
             .named(&network.name)
             .with_discovery(discovery)
+            .with_storage(self.storage)
             .with_relay_mode(self.relays.clone())
             .with_address_services(self.address_services);
         for server in &self.address_servers {

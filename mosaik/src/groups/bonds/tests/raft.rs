@@ -111,6 +111,7 @@ impl Cluster {
         let count = Count { ballast: self.ballast, ..Count::default() };
         let bonds = &self.members[number].bonds;
         let node = raft::RaftNode::start(NodeParts {
+            stored: None,
             me: bonds.me(),
             incarnation: IncarnationId::new(1, [7; 16]),
             timing: Timing::default(),

@@ -144,7 +144,7 @@ impl World {
         self.note(|| format!("{host}: starts as {member}"));
         let peer = self.hosts[host].peer;
         self.hosts[host].formation = Some(Formation::new(config, peer, member, seed, self.now));
-        self.hosts[host].autopilot = Autopilot::new(Settings::new(self.plan.strict, 5, false));
+        self.hosts[host].autopilot = Autopilot::new(Settings::new(self.plan.strict, 5));
         let life = self.hosts[host].life;
         if self.plan.succession.is_none() {
             let everybody = self.hosts.iter().map(|it| it.peer).collect();

@@ -124,7 +124,7 @@ impl World {
                 observer,
                 life: 0,
                 formation: None,
-                autopilot: Autopilot::new(Settings::new(world.plan.strict, 5, false)),
+                autopilot: Autopilot::new(Settings::new(world.plan.strict, 5)),
                 led: false,
                 joining: BTreeSet::new(),
                 shown: None,

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use super::{MemoryLog, MemoryLogState};
+use super::{RaftLog, RaftLogState};
 use crate::groups::raft::type_config::{Entry, EntryId};
 
 /// The relation of an append to the local log.
@@ -26,7 +26,7 @@ enum EntryMatch {
     Impossible,
 }
 
-impl MemoryLog {
+impl RaftLog {
     /// Compares `previous`, if given, and the `entries` after it with the log. Their indices must
     /// be consecutive, and their terms must not decrease.
     pub(in crate::groups::raft) fn standing(
@@ -58,8 +58,8 @@ impl MemoryLog {
     }
 }
 
-impl MemoryLogState {
-    fn id_at(&self, index: u64) -> Option<EntryId> {
+impl RaftLogState {
+    pub(super) fn id_at(&self, index: u64) -> Option<EntryId> {
         if let Some(purged) = self.purged.filter(|purged| purged.index == index) {
             return Some(purged);
         }

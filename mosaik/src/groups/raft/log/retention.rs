@@ -2,10 +2,10 @@
 
 use std::sync::atomic::Ordering;
 
-use super::{MemoryLog, MemoryLogState, Slot};
+use super::{RaftLog, RaftLogState, Slot};
 use crate::groups::raft::{limits::RaftLimits, type_config::EntryId};
 
-impl MemoryLog {
+impl RaftLog {
     /// Returns the last index to purge so that the remaining entries up to and including `end` take
     /// at most `keep_bytes`, or `None` if they already do.
     pub(in crate::groups::raft) fn surplus(&self, end: u64, keep_bytes: usize) -> Option<u64> {
@@ -37,7 +37,7 @@ impl MemoryLog {
     }
 }
 
-impl MemoryLogState {
+impl RaftLogState {
     /// Returns true if the entries up to `upto` exceed the lag limits.
     fn holds_too_much(&self, upto: u64, limits: &RaftLimits) -> bool {
         let Some(last) = self.offset(upto) else { return false };

@@ -75,6 +75,7 @@ impl Cluster {
     pub(super) async fn start(&mut self, number: u64) -> RaftNode {
         let state = Sums::default();
         let parts = NodeParts {
+            stored: None,
             me: member(number),
             incarnation: IncarnationId::new(1, [7; 16]),
             timing: fast(),

@@ -60,6 +60,7 @@ impl ReplicatedState for Broken {
 /// What the only member of a group is made of.
 fn alone(replicated: Box<dyn ReplicatedState>, limits: RaftLimits, tasks: &Tasks) -> NodeParts {
     NodeParts {
+        stored: None,
         me: member(1),
         incarnation: IncarnationId::new(1, [7; 16]),
         timing: fast(),

@@ -13,7 +13,7 @@ use crate::groups::{
     index::{Cursor, Index, Term},
     member::MemberId,
     raft::{
-        log::{MemoryLog, content_len},
+        log::{RaftLog, content_len},
         type_config::{Entry, EntryData, RaftMembership, entry_id},
     },
 };
@@ -26,11 +26,11 @@ fn entry(term: u64, index: u64, commands: usize) -> Entry {
     Entry { log_id: entry_id(term, index), payload }
 }
 
-fn empty(page_bytes: usize) -> MemoryLog {
-    MemoryLog::new(page_bytes, watch::Sender::default())
+fn empty(page_bytes: usize) -> RaftLog {
+    RaftLog::new(page_bytes, watch::Sender::default())
 }
 
-async fn append(log: &mut MemoryLog, entries: impl IntoIterator<Item = Entry>) {
+async fn append(log: &mut RaftLog, entries: impl IntoIterator<Item = Entry>) {
     log.append(entries.into_iter().collect::<Vec<_>>(), IOFlushed::noop()).await.unwrap();
 }
 
@@ -113,7 +113,7 @@ async fn what_is_kept_is_limited_in_bytes() {
 #[tokio::test]
 async fn whoever_watches_hears_of_what_is_appended_and_of_what_is_cut() {
     let watched = watch::Sender::default();
-    let mut log = MemoryLog::new(1 << 20, watched.clone());
+    let mut log = RaftLog::new(1 << 20, watched.clone());
     let end = || watched.borrow().end();
     append(&mut log, [entry(1, 0, 0), entry(1, 1, 3), entry(1, 2, 2)]).await;
     assert_eq!((end(), watched.borrow().cuts()), (at(1, 5), 0));
@@ -126,7 +126,7 @@ async fn whoever_watches_hears_of_what_is_appended_and_of_what_is_cut() {
     log.purge(entry_id(4, 40)).await.unwrap();
     assert_eq!((end(), watched.borrow().cuts()), (at(4, 500), 1));
     // Another incarnation.
-    let _log = MemoryLog::new(1 << 20, watched.clone());
+    let _log = RaftLog::new(1 << 20, watched.clone());
     assert_eq!((end(), watched.borrow().cuts()), (at(0, 0), 2));
 }
 

@@ -15,7 +15,7 @@ use crate::groups::{
     raft::{
         contact::Contact,
         fuzzing::sample_append,
-        log::MemoryLog,
+        log::RaftLog,
         messages::{Address, WireAppendResponse, encode},
         replication::{AppendStream, Replication, ReplicationContext},
         responses::ResponseValidator,
@@ -44,7 +44,7 @@ async fn is_waited_for(request: AppendRequest, delay: Duration) -> bool {
     let lane = AppendStream::new(Box::pin(sink), Box::pin(source), address);
     let session = ReplicationContext {
         exchange: ResponseValidator { me: member(1), member: member(2), vote: request.vote },
-        log: MemoryLog::new(1 << 20, watch::Sender::default()),
+        log: RaftLog::new(1 << 20, watch::Sender::default()),
         contact: Contact::new(member(1), fast().election_max).into(),
         most_in_flight: 8,
         limit: fast().append_limit(),

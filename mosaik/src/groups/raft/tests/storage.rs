@@ -10,7 +10,7 @@ use super::Sums;
 use crate::{
     groups::raft::{
         RaftLimits,
-        log::MemoryLog,
+        log::RaftLog,
         machine::{ApplyChannels, Machine},
         snapshot::LatestSnapshot,
         type_config::Types,
@@ -21,10 +21,10 @@ use crate::{
 
 struct Builder;
 
-impl StoreBuilder<Types, MemoryLog, Machine, ()> for Builder {
-    async fn build(&self) -> Result<((), MemoryLog, Machine), StorageError<Types>> {
+impl StoreBuilder<Types, RaftLog, Machine, ()> for Builder {
+    async fn build(&self) -> Result<((), RaftLog, Machine), StorageError<Types>> {
         let limits = RaftLimits::default();
-        let log = MemoryLog::new(limits.page_bytes, watch::Sender::default());
+        let log = RaftLog::new(limits.page_bytes, watch::Sender::default());
         let outlets = ApplyChannels {
             applied: watch::Sender::new(AppliedPosition::default()),
             drafts: mpsc::channel(1).0,

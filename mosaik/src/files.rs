@@ -20,23 +20,23 @@ mod system {
         directory.mode(0o700);
     }
 
-    pub(in crate::network) fn options() -> OpenOptions {
+    pub(crate) fn options() -> OpenOptions {
         let mut options = OpenOptions::new();
         options.mode(0o600);
         options
     }
 
-    pub(in crate::network) fn restrict(file: &File) -> io::Result<()> {
+    pub(crate) fn restrict(file: &File) -> io::Result<()> {
         file.set_permissions(Permissions::from_mode(0o600))
     }
 
     /// Returns true if the file's mode has none of these bits.
-    pub(in crate::network) fn is_without(file: &File, bits: u32) -> io::Result<bool> {
+    pub(crate) fn is_without(file: &File, bits: u32) -> io::Result<bool> {
         Ok(file.metadata()?.mode() & bits == 0)
     }
 
     /// Syncs a directory, so that renames in it survive a crash.
-    pub(in crate::network) fn sync_dir(path: &Path) -> io::Result<()> {
+    pub(crate) fn sync_dir(path: &Path) -> io::Result<()> {
         File::open(path)?.sync_all()
     }
 }
@@ -47,43 +47,56 @@ mod system {
 
     pub(super) fn make_private(_: &mut DirBuilder) {}
 
-    pub(in crate::network) fn options() -> OpenOptions {
+    pub(crate) fn options() -> OpenOptions {
         OpenOptions::new()
     }
 
-    pub(in crate::network) fn restrict(_: &File) -> io::Result<()> {
+    pub(crate) fn restrict(_: &File) -> io::Result<()> {
         Ok(())
     }
 
-    pub(in crate::network) fn is_without(_: &File, _: u32) -> io::Result<bool> {
+    pub(crate) fn is_without(_: &File, _: u32) -> io::Result<bool> {
         Ok(true)
     }
 
-    pub(in crate::network) fn sync_dir(_: &Path) -> io::Result<()> {
+    pub(crate) fn sync_dir(_: &Path) -> io::Result<()> {
         Ok(())
     }
 }
 
-pub(super) use system::{is_without, options};
-use system::{restrict, sync_dir};
+use system::restrict;
+pub(crate) use system::{is_without, options, sync_dir};
+
+/// The extension of a file that is being written.
+pub(crate) const TEMPORARY: &str = "tmp";
 
 /// Makes a directory, and those above it that are missing.
-pub(super) fn create_dir(path: &Path) -> io::Result<()> {
+pub(crate) fn create_dir(path: &Path) -> io::Result<()> {
     let mut builder = DirBuilder::new();
     system::make_private(&mut builder);
     builder.recursive(true).create(path)
 }
 
-/// Writes a one-line file atomically, by syncing and renaming a temporary file. A crash leaves the
-/// whole line or none of it.
+/// Writes a one-line file atomically.
 pub(crate) fn write_line(path: &Path, line: &str) -> io::Result<()> {
-    let aside = path.with_extension("tmp");
+    write(path, format!("{line}\n").as_bytes(), || Ok(()))
+}
+
+/// Writes a file atomically, by syncing and renaming a temporary file. A crash leaves all of the
+/// bytes or none.
+pub(crate) fn write(
+    path: &Path,
+    bytes: &[u8],
+    before_rename: impl FnOnce() -> io::Result<()>,
+) -> io::Result<()> {
+    let aside = path.with_extension(TEMPORARY);
     let written = options().create(true).truncate(true).write(true).open(&aside);
     let written = written.and_then(|mut file| {
         // The mode applies only at creation; a leftover temporary file may have another.
         restrict(&file)?;
-        writeln!(file, "{line}")?;
+        file.write_all(bytes)?;
         file.sync_all()?;
+        before_rename()?;
         fs::rename(&aside, path)
     });
     if written.is_err() {

@@ -1,0 +1,80 @@
+//! Translates between Raft's types and those of the disk store.
+
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+
+use super::{
+    RaftServeError,
+    append::{decode_payload, encode_payload},
+    log::RaftLog,
+    messages::{WireEntryId, WireMembership, decode, encode},
+    snapshot::{LatestSnapshot, RaftSnapshot, SnapshotBody},
+    type_config::{Entry, SnapshotMeta, StoredMembership, Vote, entry_id, term_of},
+};
+use crate::groups::{
+    index::Index,
+    log_end::LogEndTracker,
+    storage::{StorageError, StoredEntry, StoredLog},
+};
+
+/// The stored description of a snapshot; part of the disk format.
+#[derive(Serialize, Deserialize)]
+struct StoredSnapshotMeta {
+    last: WireEntryId,
+    membership_at: Option<WireEntryId>,
+    membership: WireMembership,
+    /// The index of the last command.
+    index: Index,
+}
+
+pub(super) fn stored_entry(entry: &Entry) -> StoredEntry {
+    let (kind, content) = encode_payload(&entry.payload);
+    StoredEntry { term: term_of(&entry.log_id).0, index: entry.log_id.index, kind, content }
+}
+
+/// Returns the log and the snapshot that a member has stored, or empty ones for a member in memory.
+pub(super) fn load(
+    stored: Option<StoredLog>,
+    page_bytes: usize,
+    logged: watch::Sender<LogEndTracker>,
+) -> Result<(RaftLog, LatestSnapshot), RaftServeError> {
+    let (mut log, latest) = (RaftLog::new(page_bytes, logged), LatestSnapshot::default());
+    let Some(StoredLog { disk, member, snapshot }) = stored else { return Ok((log, latest)) };
+    let mut purged = None;
+    if let Some((stored, bytes)) = member.snapshot.zip(snapshot) {
+        let StoredSnapshotMeta { last, membership_at, membership, index } = decode(&stored.meta)?;
+        let last_membership =
+            StoredMembership::new(membership_at.map(Into::into), membership.try_into()?);
+        let meta = SnapshotMeta { last_log_id: Some(last.into()), last_membership };
+        latest.offer(RaftSnapshot {
+            meta,
+            snapshot: SnapshotBody { bytes, hash: stored.hash, index },
+        });
+        purged = Some((last.into(), index));
+    }
+    let entry = |StoredEntry { term, index, kind, content }| {
+        Ok(Entry { log_id: entry_id(term, index), payload: decode_payload(kind, content)? })
+    };
+    let entries = member.entries.into_iter().map(entry).collect::<Result<_, RaftServeError>>()?;
+    // Never a committed vote: a former leader would serve reads from its stale commit index.
+    let vote = member.vote.map(|(term, candidate)| Vote::new(term, candidate));
+    #[cfg(any(test, feature = "faults"))]
+    let vote = vote.filter(|_| !crate::faults::is_present(crate::faults::Fault::ForgetsVotes));
+    log.resume(disk, vote, purged, entries, member.committed);
+    Ok((log, latest))
+}
+
+impl RaftLog {
+    /// Stores a snapshot if the log is on disk. That also purges the log there.
+    pub(super) async fn save_snapshot(&self, snapshot: &RaftSnapshot) -> Result<(), StorageError> {
+        let RaftSnapshot { meta, snapshot: body } = snapshot;
+        let (Some(disk), Some(last)) = (self.disk(), meta.last_log_id) else { return Ok(()) };
+        let meta = encode(&StoredSnapshotMeta {
+            last: last.into(),
+            membership_at: meta.last_membership.log_id().map(Into::into),
+            membership: meta.last_membership.membership().into(),
+            index: body.index,
+        });
+        Box::pin(disk.save_snapshot(last.index, meta, body.hash, body.bytes.clone())).await
+    }
+}

@@ -1,0 +1,218 @@
+//! The stored state of a member, and the changes to it that the write-ahead log holds.
+//!
+//! The encoding of these types is the disk format: changing one needs a new format version.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::history::{DiskMark, StartHistory};
+use crate::{
+    groups::member::{IncarnationId, MemberId},
+    id::{GroupId, UniqueId},
+};
+
+/// An upper bound on the encoded size of an entry, without its content.
+const ENTRY_OVERHEAD: u64 = 32;
+
+/// The version of a state machine, and the fingerprint of its state, commands and responses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct MachineFormat {
+    pub(crate) version: u32,
+    pub(crate) schema: UniqueId,
+}
+
+impl MachineFormat {
+    pub(crate) fn new(version: u32, messages: UniqueId, state: Option<UniqueId>) -> Self {
+        Self { version, schema: state.map_or(messages, |state| messages.derive(state)) }
+    }
+}
+
+/// A log entry. Its kind and content are those of an append on the wire.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StoredEntry {
+    pub(crate) term: u64,
+    pub(crate) index: u64,
+    pub(crate) kind: u8,
+    pub(crate) content: Bytes,
+}
+
+impl StoredEntry {
+    pub(super) fn size(&self) -> u64 {
+        ENTRY_OVERHEAD + self.content.len() as u64
+    }
+}
+
+/// Describes a snapshot file.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StoredSnapshot {
+    /// The number in the file's name.
+    pub(super) file: u64,
+    /// The index of the last log entry that the snapshot covers.
+    pub(super) index: u64,
+    pub(crate) hash: [u8; 32],
+    /// Raft's description of the snapshot.
+    pub(crate) meta: Bytes,
+}
+
+/// All that a member needs to resume, apart from its snapshot file.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StoredMember {
+    pub(crate) id: MemberId,
+    pub(crate) incarnation: IncarnationId,
+    /// The heartbeat interval and election timeouts, if the leader's replaced the member's own.
+    pub(crate) timing: Option<[Duration; 3]>,
+    pub(crate) machine: MachineFormat,
+    pub(crate) history: StartHistory,
+    /// The latest term, and the member that has this member's vote in it.
+    pub(crate) vote: Option<(u64, MemberId)>,
+    /// The index of an entry that is known to be committed; later ones may be.
+    pub(crate) committed: Option<u64>,
+    pub(crate) snapshot: Option<StoredSnapshot>,
+    /// The log after the snapshot.
+    pub(crate) entries: VecDeque<StoredEntry>,
+}
+
+impl StoredMember {
+    pub(crate) fn new(id: MemberId, incarnation: IncarnationId, machine: MachineFormat) -> Self {
+        Self {
+            id,
+            incarnation,
+            timing: None,
+            machine,
+            history: StartHistory::default(),
+            vote: None,
+            committed: None,
+            snapshot: None,
+            entries: VecDeque::new(),
+        }
+    }
+
+    /// Returns the index of the last log entry, or `None` before the first.
+    pub(crate) fn last_index(&self) -> Option<u64> {
+        self.entries.back().map(|entry| entry.index).or(self.snapshot_index())
+    }
+
+    pub(super) fn snapshot_index(&self) -> Option<u64> {
+        self.snapshot.as_ref().map(|snapshot| snapshot.index)
+    }
+
+    /// Returns the number of stored entries up to and including `index`.
+    fn count_through(&self, index: Option<u64>) -> usize {
+        self.entries.partition_point(|entry| Some(entry.index) <= index)
+    }
+}
+
+/// A change to the stored member of one group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum StoredChange {
+    /// Replaces all earlier changes: for a new member, and to free an old segment.
+    Member(Box<StoredMember>),
+    Remove,
+    Start {
+        nonce: u64,
+    },
+    Vote {
+        term: u64,
+        candidate: MemberId,
+    },
+    Append(Vec<StoredEntry>),
+    TruncateAfter(Option<u64>),
+    Commit {
+        term: u64,
+        index: u64,
+    },
+    /// Replaces an older snapshot, and purges the entries that the new one covers.
+    Snapshot(StoredSnapshot),
+    /// Another member has reported this mark.
+    Witness(MemberId, DiskMark),
+    Machine(MachineFormat),
+}
+
+/// A stored member, and its share of the write-ahead log.
+#[derive(Debug)]
+pub(super) struct MemberSlot {
+    pub(super) member: StoredMember,
+    /// The position of the batch with the last [`StoredChange::Member`].
+    pub(super) base: u64,
+    entry_bytes: u64,
+}
+
+impl MemberSlot {
+    /// Returns about the number of bytes that rewriting the member takes.
+    pub(super) fn size(&self) -> u64 {
+        self.entry_bytes + self.member.history.size()
+    }
+
+    /// Returns the snapshot that is no longer needed, if there is one.
+    fn apply(&mut self, change: StoredChange) -> Option<StoredSnapshot> {
+        let Self { member, entry_bytes, .. } = self;
+        match change {
+            StoredChange::Member(_) | StoredChange::Remove => {}
+            StoredChange::Start { nonce } => member.history.start(nonce),
+            StoredChange::Vote { term, candidate } => {
+                member.history.count_write();
+                member.vote = Some((term, candidate));
+            }
+            StoredChange::Append(entries) => {
+                member.history.count_write();
+                *entry_bytes += entries.iter().map(StoredEntry::size).sum::<u64>();
+                member.entries.extend(entries);
+            }
+            StoredChange::TruncateAfter(index) => {
+                let dropped = member.entries.drain(member.count_through(index)..);
+                *entry_bytes -= dropped.map(|entry| entry.size()).sum::<u64>();
+            }
+            StoredChange::Commit { term, index } => {
+                // The entry may be in a snapshot that is not stored yet, and the log may differ.
+                let found = member.entries.binary_search_by_key(&index, |entry| entry.index);
+                if found.is_ok_and(|at| member.entries[at].term == term) {
+                    member.committed = member.committed.max(Some(index));
+                }
+            }
+            StoredChange::Snapshot(snapshot) if Some(snapshot.index) <= member.snapshot_index() => {
+                return Some(snapshot);
+            }
+            StoredChange::Snapshot(snapshot) => {
+                member.history.count_write();
+                let dropped = member.entries.drain(..member.count_through(Some(snapshot.index)));
+                *entry_bytes -= dropped.map(|entry| entry.size()).sum::<u64>();
+                member.committed = member.committed.max(Some(snapshot.index));
+                return member.snapshot.replace(snapshot);
+            }
+            StoredChange::Witness(other, mark) => member.history.witness(other, mark),
+            StoredChange::Machine(machine) => member.machine = machine,
+        }
+        None
+    }
+}
+
+/// The result of all changes in the write-ahead log.
+#[derive(Debug, Default)]
+pub(super) struct StoredMembers(pub(super) BTreeMap<GroupId, MemberSlot>);
+
+impl StoredMembers {
+    /// Applies a change of the batch at `position`. Returns the snapshot that is no longer needed.
+    pub(super) fn apply(
+        &mut self,
+        position: u64,
+        group: GroupId,
+        change: StoredChange,
+    ) -> Option<StoredSnapshot> {
+        match change {
+            StoredChange::Member(member) => {
+                let entry_bytes = member.entries.iter().map(StoredEntry::size).sum();
+                let kept = member.snapshot.clone();
+                let slot = MemberSlot { member: *member, base: position, entry_bytes };
+                self.0.insert(group, slot)?.member.snapshot.filter(|old| Some(old) != kept.as_ref())
+            }
+            StoredChange::Remove => self.0.remove(&group)?.member.snapshot,
+            // Without a slot, the member's base was purged because a later one follows.
+            change => self.0.get_mut(&group)?.apply(change),
+        }
+    }
+}

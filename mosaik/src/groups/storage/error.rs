@@ -1,0 +1,110 @@
+//! The errors of disk storage.
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
+
+use crate::id::PeerId;
+
+/// The reason why groups cannot use the disk. No stored data was changed or reset because of it.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum StorageError {
+    /// The node has no data directory.
+    #[error(
+        "storage on disk needs a data directory: pass --data-dir, or call `data_dir` on the \
+        network's builder"
+    )]
+    NoDataDir,
+    /// The group is in a trust zone, whose sealed values must not reach a file.
+    #[error(
+        "a group in a trust zone cannot be stored on disk, since the files are not encrypted: \
+        keep it in memory"
+    )]
+    InTrustZone,
+    /// The operating system refused an operation. A running member continues once writes succeed.
+    #[error("{}: {reason}; {}", path.display(), remedy(*kind))]
+    #[non_exhaustive]
+    Io {
+        /// The file or folder.
+        path: PathBuf,
+        /// The kind of the error, such as [`io::ErrorKind::StorageFull`].
+        kind: io::ErrorKind,
+        /// The operating system's message.
+        reason: String,
+    },
+    /// A file is missing, or does not hold what was written to it.
+    #[error("{} is damaged: {reason}. Move the folder `groups` out of the data directory and start \
+        again: the node then gets the state from the other members. Without other members, restore \
+        a backup", path.display())]
+    #[non_exhaustive]
+    Damaged {
+        /// The file.
+        path: PathBuf,
+        /// The defect.
+        reason: String,
+    },
+    /// A later release of mosaik has written the files.
+    #[error("{} has format version {stored}, and this release of mosaik reads version {supported}: \
+        run the release that wrote it", path.display())]
+    #[non_exhaustive]
+    FormatVersion {
+        /// The file.
+        path: PathBuf,
+        /// The format version of the file.
+        stored: u32,
+        /// The latest format version that this release reads.
+        supported: u32,
+    },
+    /// A node with another key has written the files.
+    #[error("{} belongs to node {}: start with that node's key or, if the folder is a copy, move it \
+        out of the data directory", path.display(), owner.fmt_short())]
+    #[non_exhaustive]
+    OtherNode {
+        /// The folder.
+        path: PathBuf,
+        /// The node that wrote it.
+        owner: PeerId,
+    },
+    /// The stored state is of a `version` from which the state machine has no migration.
+    #[error("the stored state has version {stored}, and this program has version {current}: run \
+        version {stored}{}", if stored < current { ", or migrate the state (`migrate = path` in #[group_state])" } else { "" })]
+    #[non_exhaustive]
+    MachineVersion {
+        /// The version of the stored state.
+        stored: u32,
+        /// The version of the state machine.
+        current: u32,
+    },
+    /// The types of the state or of its commands have changed, and `version` has not.
+    #[error(
+        "the stored state has version {version} with other fields or commands than in this \
+        program: declare that version as it was, and make the change in a higher `version`"
+    )]
+    #[non_exhaustive]
+    MachineSchema {
+        /// The version of the stored state.
+        version: u32,
+    },
+    /// The state machine refused its stored state or its log, for the given reason.
+    #[error("the member cannot go on from its stored state: {0}")]
+    Machine(String),
+}
+
+impl StorageError {
+    pub(super) fn io(path: &Path) -> impl Fn(io::Error) -> Self {
+        |error| Self::Io { path: path.to_owned(), kind: error.kind(), reason: error.to_string() }
+    }
+
+    pub(super) fn damaged(path: &Path, reason: impl Into<String>) -> Self {
+        Self::Damaged { path: path.to_owned(), reason: reason.into() }
+    }
+}
+
+fn remedy(kind: io::ErrorKind) -> &'static str {
+    match kind {
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => "free some space on that disk",
+        _ => "check that disk, and this user's access to it",
+    }
+}

@@ -1,0 +1,50 @@
+//! The decoders of the disk format.
+
+use std::path::Path;
+
+use super::{
+    MachineFormat, StoredChange, StoredEntry, StoredMember, change::StoredMembers, head::WalHead,
+    writer::replay,
+};
+use crate::{
+    decoder::Decoder,
+    id::{GroupId, PeerId, UniqueId},
+    schema,
+};
+
+pub(super) fn owner() -> PeerId {
+    iroh::SecretKey::from_bytes(&[7; 32]).public()
+}
+
+pub(crate) fn new_member() -> StoredMember {
+    let machine = MachineFormat { version: 7, schema: UniqueId::zero() };
+    StoredMember::new(Default::default(), Default::default(), machine)
+}
+
+pub(super) fn append(index: u64, bytes: usize) -> StoredChange {
+    StoredChange::Append(vec![StoredEntry {
+        term: 1,
+        index,
+        kind: 1,
+        content: vec![7; bytes].into(),
+    }])
+}
+
+pub(crate) fn decoders() -> Vec<Decoder> {
+    let changes = [
+        StoredChange::Member(Box::new(new_member())),
+        StoredChange::Start { nonce: 7 },
+        append(0, 7),
+        StoredChange::Commit { term: 1, index: 0 },
+        StoredChange::TruncateAfter(None),
+    ];
+    let batch = schema::encode(&changes.map(|change| (GroupId::zero(), change)));
+    vec![
+        Decoder::new("groups/disk-batch", |bytes| {
+            replay(&mut StoredMembers::default(), 0, bytes).is_some()
+        })
+        .sample(batch.unwrap_or_default()),
+        Decoder::new("groups/disk-head", |bytes| WalHead::decode(Path::new("head"), bytes).is_ok())
+            .sample(WalHead { owner: owner(), first: 7, end: 70 }.encode()),
+    ]
+}

@@ -1,0 +1,148 @@
+//! One member's access to the store, from its start until it stops.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use bytes::Bytes;
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    DiskMark, DiskStore, StorageError, StoredChange, StoredEntry, StoredMember,
+    change::StoredSnapshot,
+    store::{OnDurable, QUEUED_BYTES, notification},
+};
+use crate::{groups::member::MemberId, id::GroupId};
+
+/// All that a Raft node on disk starts from.
+pub(crate) struct StoredLog {
+    pub(crate) disk: Arc<MemberDisk>,
+    pub(crate) member: StoredMember,
+    /// The verified content of the member's snapshot file.
+    pub(crate) snapshot: Option<Bytes>,
+}
+
+/// Writes the changes of one member.
+#[derive(Debug)]
+pub(crate) struct MemberDisk {
+    store: DiskStore,
+    group: GroupId,
+    deferred: Mutex<DeferredChanges>,
+    closed: CancellationToken,
+}
+
+/// Changes that are not worth an fsync of their own, and go with the next write.
+#[derive(Debug, Default)]
+struct DeferredChanges {
+    commit: Option<StoredChange>,
+    marks: BTreeMap<MemberId, DiskMark>,
+}
+
+impl DiskStore {
+    /// Counts a start of the group's stored member, or of a `new` one that replaces it.
+    pub(crate) async fn start(
+        &self,
+        group: GroupId,
+        new: Option<StoredMember>,
+    ) -> Result<StoredLog, StorageError> {
+        let start = StoredChange::Start { nonce: u64::from_le_bytes(self.random.bytes()) };
+        let new = new.map(|member| StoredChange::Member(Box::new(member)));
+        let written = self.write(group, new.into_iter().chain([start]).collect()).await;
+        let member = written.and_then(|()| self.read(&group, StoredMember::clone));
+        let member = member.ok_or_else(|| self.interrupted())?;
+        let snapshot = match member.snapshot.clone() {
+            Some(snapshot) => Some(self.in_folder(move |folder| snapshot.read(folder)).await?),
+            None => None,
+        };
+        let (deferred, closed) = Default::default();
+        let disk = Arc::new(MemberDisk { store: self.clone(), group, deferred, closed });
+        Ok(StoredLog { disk, member, snapshot })
+    }
+}
+
+impl MemberDisk {
+    fn lock(&self) -> MutexGuard<'_, DeferredChanges> {
+        self.deferred.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Reads the member as it is on disk.
+    pub(crate) fn read<R>(&self, read: impl FnOnce(&StoredMember) -> R) -> Option<R> {
+        self.store.read(&self.group, read)
+    }
+
+    fn submit(&self, change: Option<StoredChange>, on_durable: OnDurable) {
+        // Held until the changes are queued, so that none follows `close`.
+        let mut deferred = self.lock();
+        let DeferredChanges { commit, marks } = std::mem::take(&mut *deferred);
+        let marks = marks.into_iter().map(|(member, mark)| StoredChange::Witness(member, mark));
+        let changes: Vec<_> = marks.chain(commit).chain(change).collect();
+        if !changes.is_empty() && !self.closed.is_cancelled() {
+            self.store.submit(self.group, changes, on_durable);
+        }
+    }
+
+    /// Stores a change, and waits until it is synced. Fails only if the member stops.
+    pub(crate) async fn write(&self, change: StoredChange) -> Result<(), StorageError> {
+        let (durable, on_durable) = notification();
+        self.submit(Some(change), on_durable);
+        let written = self.closed.run_until_cancelled(durable).await;
+        written.and_then(Result::ok).ok_or_else(|| self.store.interrupted())
+    }
+
+    /// Queues log entries; waits only while the store's queue is full.
+    pub(crate) async fn append(
+        &self,
+        entries: Vec<StoredEntry>,
+        on_durable: impl FnOnce() + Send + 'static,
+    ) {
+        let bytes = entries.iter().map(StoredEntry::size).sum::<u64>().min(QUEUED_BYTES.into());
+        let permits = self.store.capacity.clone().acquire_many_owned(bytes as u32);
+        let permits = self.closed.run_until_cancelled(permits).await;
+        let on_durable = move || {
+            drop(permits);
+            on_durable();
+        };
+        self.submit(Some(StoredChange::Append(entries)), Box::new(on_durable));
+    }
+
+    /// Stores a snapshot of the log up to `index`, unless the stored one covers as much.
+    pub(crate) async fn save_snapshot(
+        &self,
+        index: u64,
+        meta: Bytes,
+        hash: [u8; 32],
+        bytes: Bytes,
+    ) -> Result<(), StorageError> {
+        if self.read(StoredMember::snapshot_index).flatten() >= Some(index) {
+            return Ok(());
+        }
+        let file = u64::from_le_bytes(self.store.random.bytes());
+        let snapshot = StoredSnapshot { file, index, hash, meta };
+        let written =
+            self.store.in_folder(move |folder| snapshot.write(folder, &bytes).map(|()| snapshot));
+        self.write(StoredChange::Snapshot(written.await?)).await
+    }
+
+    /// Stores the commit index with the next write.
+    pub(crate) fn defer_commit(&self, term: u64, index: u64) {
+        self.lock().commit = Some(StoredChange::Commit { term, index });
+    }
+
+    /// Stores another member's mark with the next write.
+    pub(crate) fn defer_mark(&self, member: MemberId, mark: DiskMark) {
+        self.lock().marks.insert(member, mark);
+    }
+
+    /// Queues the deferred changes, if there are any.
+    pub(crate) fn flush(&self) {
+        self.submit(None, Box::new(|| {}));
+    }
+
+    /// Refuses all further changes, so that late ones cannot reach the member's successor.
+    pub(crate) fn close(&self) {
+        self.flush();
+        let _submitting = self.lock();
+        self.closed.cancel();
+    }
+}

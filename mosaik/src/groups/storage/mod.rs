@@ -1,0 +1,34 @@
+//! Keeps the members of a node's groups on disk. `docs/formats.md` describes the files.
+//!
+//! All groups share one write-ahead log, so one fsync serves them all. It is read only when the
+//! node starts: snapshots bound each Raft log, which therefore stays in memory as well.
+
+mod change;
+mod error;
+#[cfg(any(test, feature = "fuzzing"))]
+pub(super) mod fuzzing;
+mod head;
+mod history;
+mod member;
+mod snapshots;
+mod store;
+#[cfg(test)]
+mod tests;
+mod wal;
+mod writer;
+
+pub use self::error::StorageError;
+pub(crate) use self::{
+    change::{MachineFormat, StoredChange, StoredEntry, StoredMember},
+    history::{DiskMark, Testimony},
+    member::{MemberDisk, StoredLog},
+    store::DiskStore,
+};
+#[cfg(any(test, feature = "faults"))]
+use crate::faults::disk_step;
+
+/// Names a point at which tests crash the process or fail the disk.
+#[cfg(not(any(test, feature = "faults")))]
+fn disk_step(_: &'static str, _: &std::path::Path) -> std::io::Result<()> {
+    Ok(())
+}

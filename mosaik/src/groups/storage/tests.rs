@@ -1,0 +1,194 @@
+//! The write-ahead log on real files, and the detection of rollbacks.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+};
+
+use bytes::Bytes;
+use tempfile::{TempDir, tempdir};
+
+use super::{
+    StorageError, StoredChange, StoredMember, Testimony,
+    change::{StoredMembers, StoredSnapshot},
+    fuzzing::{append, new_member, owner},
+    head::{CHECKSUM_BYTES, checksum},
+    wal::SEGMENT_BYTES,
+    writer::DiskWriter,
+};
+use crate::{id::GroupId, random::Random};
+
+fn open(folder: &Path) -> DiskWriter {
+    DiskWriter::open(folder, owner()).unwrap()
+}
+
+fn commit(writer: &mut DiskWriter, group: GroupId, change: StoredChange) {
+    writer.commit(&mut vec![(group, change)]).unwrap();
+    writer.compact();
+    writer.take_garbage().iter().for_each(|file| drop(fs::remove_file(file)));
+}
+
+fn members(members: &StoredMembers) -> BTreeMap<GroupId, StoredMember> {
+    members.0.iter().map(|(group, slot)| (*group, slot.member.clone())).collect()
+}
+
+fn last_index(writer: &DiskWriter) -> Option<u64> {
+    writer.members.lock().0[&GroupId::zero()].member.last_index()
+}
+
+/// Returns the segments in their order, then the head.
+fn files(folder: &Path) -> Vec<PathBuf> {
+    let mut files: Vec<_> = fs::read_dir(folder).unwrap().map(|it| it.unwrap().path()).collect();
+    files.sort();
+    files
+}
+
+/// Returns a store with the entries 0 to 9 in three segments.
+fn filled() -> (TempDir, DiskWriter) {
+    let folder = tempdir().unwrap();
+    let mut writer = open(folder.path());
+    commit(&mut writer, GroupId::zero(), StoredChange::Member(Box::new(new_member())));
+    (0..10).for_each(|index| commit(&mut writer, GroupId::zero(), append(index, 1000)));
+    assert_eq!(files(folder.path()).len(), 4);
+    (folder, writer)
+}
+
+#[test]
+fn random_changes_are_read_back_and_an_idle_member_does_not_pin_the_log() {
+    let (random, (folder, mut writer)) = (Random::from_seed(1), filled());
+    let mut model = std::mem::take(&mut *open(folder.path()).members.lock());
+    for step in 0..1500 {
+        let group = GroupId::from_bytes([1 + random.below(3) as u8; 32]);
+        let last = model.0.get(&group).map(|slot| slot.member.last_index());
+        let change = match (last, random.below(40)) {
+            (None, _) => StoredChange::Member(Box::new(new_member())),
+            (_, 0) => StoredChange::Remove,
+            (_, 1) => StoredChange::Start { nonce: step },
+            (_, 2) => StoredChange::Vote { term: step, candidate: Default::default() },
+            (Some(Some(last)), 3) => StoredChange::TruncateAfter(last.checked_sub(2)),
+            (Some(Some(index)), 4..10) => StoredChange::Snapshot(StoredSnapshot {
+                file: step,
+                index,
+                hash: [0; 32],
+                meta: Bytes::new(),
+            }),
+            (Some(last), _) => append(last.map_or(0, |last| last + 1), 500),
+        };
+        model.apply(0, group, change.clone());
+        commit(&mut writer, group, change);
+        if step % 13 == 0 {
+            writer = open(folder.path());
+            assert_eq!(members(&writer.members.lock()), members(&model), "step {step}");
+            let bytes: u64 =
+                files(folder.path()).iter().map(|it| it.metadata().unwrap().len()).sum();
+            assert!(bytes < 30 * SEGMENT_BYTES, "{bytes} bytes at step {step}");
+        }
+    }
+    assert_eq!(last_index(&writer), Some(9));
+}
+
+#[test]
+fn a_changed_shortened_or_missing_file_is_named_and_left_as_it_is() {
+    let (folder, _) = filled();
+    for file in files(folder.path()) {
+        let whole = fs::read(&file).unwrap();
+        let assert_named = || match DiskWriter::open(folder.path(), owner()) {
+            Err(StorageError::Damaged { path, .. }) => assert_eq!(path, file),
+            other => panic!("{}: {:?}", file.display(), other.err()),
+        };
+        for at in (0..70).chain((70..whole.len()).rev().step_by(41)) {
+            let mut changed = whole.clone();
+            changed[at] ^= 0x40;
+            for damaged in [&changed[..], &whole[..at]] {
+                fs::write(&file, damaged).unwrap();
+                assert_named();
+                assert_eq!(fs::read(&file).unwrap(), damaged);
+            }
+        }
+        fs::remove_file(&file).unwrap();
+        assert_named();
+        fs::write(&file, whole).unwrap();
+    }
+    assert_eq!(last_index(&open(folder.path())), Some(9));
+}
+
+#[test]
+fn an_interrupted_batch_is_dropped_and_overwritten() {
+    let (folder, mut writer) = filled();
+    let [.., segment, head] = &files(folder.path())[..] else { unreachable!() };
+    let (synced, old_head) = (fs::read(segment).unwrap().len(), fs::read(head).unwrap());
+    commit(&mut writer, GroupId::zero(), append(10, 20));
+    let whole = fs::read(segment).unwrap();
+    for (cut, zeros) in (synced..whole.len()).flat_map(|cut| [(cut, 0), (cut, 512)]) {
+        fs::write(head, &old_head).unwrap();
+        fs::write(segment, [&whole[..cut], &vec![0; zeros]].concat()).unwrap();
+        let mut writer = open(folder.path());
+        assert_eq!(last_index(&writer), Some(9));
+        commit(&mut writer, GroupId::zero(), append(10, 20));
+        assert_eq!(fs::read(segment).unwrap(), whole);
+    }
+}
+
+#[test]
+fn batches_beyond_a_head_that_lags_are_read() {
+    let (folder, mut writer) = filled();
+    let head = folder.path().join("head");
+    let old = fs::read(&head).unwrap();
+    (10..20).for_each(|index| commit(&mut writer, GroupId::zero(), append(index, 1000)));
+    fs::write(head, old).unwrap();
+    assert_eq!(last_index(&open(folder.path())), Some(19));
+}
+
+#[test]
+fn a_later_format_is_refused_with_both_versions() {
+    let (folder, _) = filled();
+    let path = folder.path().join("head");
+    let mut head = fs::read(&path).unwrap();
+    head.truncate(head.len() - CHECKSUM_BYTES);
+    head[8] = 2;
+    head.extend(checksum(0, &head));
+    fs::write(&path, head).unwrap();
+    let refusal = DiskWriter::open(folder.path(), owner()).unwrap_err();
+    assert_eq!(refusal, StorageError::FormatVersion { path, stored: 2, supported: 1 });
+}
+
+#[test]
+fn a_commit_counts_only_for_an_entry_that_is_stored() {
+    let (_folder, mut writer) = filled();
+    for (term, index, committed) in [(2, 5, None), (1, 10, None), (1, 5, Some(5)), (1, 3, Some(5))]
+    {
+        commit(&mut writer, GroupId::zero(), StoredChange::Commit { term, index });
+        assert_eq!(writer.members.lock().0[&GroupId::zero()].member.committed, committed);
+    }
+}
+
+#[test]
+fn a_mark_refutes_each_older_copy_however_often_that_has_started() {
+    let mut member = new_member();
+    member.history.start(1);
+    let stopped = member.clone();
+    member.history.start(2);
+    let running = member.clone();
+    member.history.count_write();
+    let marks = vec![(member.id, member.history.mark().unwrap())];
+    let testimony = Testimony { marks, ..Testimony::default() };
+    for (mut copy, is_old) in [(stopped, true), (running, true), (member, false)] {
+        for nonce in 3..10 {
+            assert_eq!(testimony.refutes(&copy), is_old);
+            copy.history.start(nonce);
+            copy.history.count_write();
+        }
+    }
+}
+
+#[test]
+fn a_leader_refutes_a_member_that_lacks_what_it_acknowledged_in_that_term() {
+    let mut member = filled().1.members.lock().0[&GroupId::zero()].member.clone();
+    member.vote = Some((2, member.id));
+    for (term, index, is_refuted) in [(2, 9, false), (2, 10, true), (3, 1, true), (1, 50, false)] {
+        let testimony =
+            Testimony { marks: Vec::new(), acknowledged: vec![(member.id, term, index)] };
+        assert_eq!(testimony.refutes(&member), is_refuted);
+    }
+}

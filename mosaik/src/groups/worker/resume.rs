@@ -1,0 +1,119 @@
+//! Resumes a member from its disk, and suspends it while the disk fails.
+
+use std::{sync::Arc, time::Duration};
+
+use tokio::{sync::watch, time::sleep};
+
+use super::{AGAIN, Worker, spec};
+use crate::{
+    groups::{
+        GroupEvent, MemberState,
+        member::IncarnationId,
+        raft::{RaftNode, Role, Timing},
+        storage::{StorageError, StoredChange, StoredLog, StoredMember},
+    },
+    random::Random,
+};
+
+/// The first pause between the early elections of a resumed member; it doubles each time.
+const EARLY_ELECTION: Duration = Duration::from_millis(40);
+
+/// Returns the Raft timing of a stored member.
+pub(super) fn timing(core: &MemberState, member: &StoredMember) -> Timing {
+    match member.timing {
+        Some([heartbeat, election_min, election_max]) => {
+            Timing { heartbeat, election_min, election_max }
+        }
+        None => spec::timing(core.config()),
+    }
+}
+
+impl Worker {
+    /// Stores a new member, if the group is on disk.
+    pub(super) async fn create_log(
+        &self,
+        incarnation: IncarnationId,
+        timing: Timing,
+    ) -> Result<Option<StoredLog>, StorageError> {
+        let (Some(store), config) = (&self.store, self.core.config()) else { return Ok(None) };
+        let mut member = StoredMember::new(self.formation.me(), incarnation, config.format());
+        member.timing = (timing != spec::timing(config)).then_some([
+            timing.heartbeat,
+            timing.election_min,
+            timing.election_max,
+        ]);
+        store.start(*config.group_id(), Some(member)).await.map(Some)
+    }
+
+    /// Starts the Raft node of the stored member, if the formation has resumed one.
+    pub(super) async fn resume(&mut self) -> Result<(), StorageError> {
+        let (Some(store), Some(incarnation)) = (&self.store, self.formation.resumed()) else {
+            return Ok(());
+        };
+        let stored = store.start(*self.core.config().group_id(), None).await?;
+        let node =
+            self.start_node(incarnation, timing(&self.core, &stored.member), Some(stored)).await?;
+        let (caught_up, is_current) = watch::channel(false);
+        if let Some(running) = &mut self.running {
+            (running.is_current, running.entered) = (is_current, true);
+        }
+        self.core.tell(GroupEvent::Entered);
+        let elections = elect_early(node.clone(), self.core.clone(), self.random.clone());
+        node.tasks().clone().spawn("groups.resume", async move {
+            tokio::select! {
+                Some(()) = catch_up(&node) => drop(caught_up.send_replace(true)),
+                _ = elections => {}
+            }
+        });
+        Ok(())
+    }
+
+    /// Waits until the member's changes are on disk, and then deletes it if it `is_removed`.
+    pub(super) async fn close_log(&mut self, is_removed: bool) {
+        if let (Some(store), Some(disk)) = (&self.store, self.disk.take()) {
+            disk.close();
+            let changes = Vec::from_iter(is_removed.then_some(StoredChange::Remove));
+            store.write(*self.core.config().group_id(), changes).await;
+        }
+    }
+
+    /// Stops the member as a crash would, so that the others go on without it.
+    pub(super) async fn suspend(&mut self) {
+        self.stop_node().await;
+        self.core.set_bonds(Vec::new());
+        self.members.statuses.keys().for_each(|peer| self.core.tell(GroupEvent::Unbonded(*peer)));
+    }
+}
+
+/// Waits until the member has applied all that the group acknowledged before the member started.
+async fn catch_up(node: &RaftNode) -> Option<()> {
+    loop {
+        node.view()
+            .wait_for(|view| view.leader.is_some() && view.is_healthy || view.role == Role::Leader)
+            .await
+            .ok()?;
+        if let Some(index) = node.read_index().await {
+            return node.wait_applied(index).await.ok().map(drop);
+        }
+        sleep(AGAIN).await;
+    }
+}
+
+/// Asks for pre-votes after each new bond, so that a group whose members have all restarted need not
+/// wait for the lease of a leader that no longer exists. Members that have a leader refuse them.
+async fn elect_early(node: RaftNode, core: Arc<MemberState>, random: Random) -> Option<()> {
+    let mut bonds = core.bonds().subscribe();
+    loop {
+        let mut pause = EARLY_ELECTION;
+        while pause < node.timing().election_min {
+            let term = node.current_view().term;
+            sleep(random.jittered(pause, 0.5)).await;
+            let view = node.current_view().clone();
+            if view.role == Role::Follower && view.leader.is_none() && view.term == term {
+                node.ask_for_pre_votes().await.ok()?;
+            }
+            pause *= 2;
+        }
+        bonds.changed().await.ok()?;
+    }
+}

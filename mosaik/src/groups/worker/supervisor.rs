@@ -1,0 +1,243 @@
+//! Starts a member's worker, and starts a new one after the member's disk has failed.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    pin::pin,
+    sync::Arc,
+    time::Duration,
+};
+
+use futures::future::OptionFuture;
+use tokio::{
+    sync::{mpsc, watch},
+    time::{Instant, sleep},
+};
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    AGAIN, GroupWorkerInputs, INNER, MakeReplica, Worker, WorkerExit, checkpoints::Digests,
+    dead_peers::DeadPeerTracker, members::MemberTracker, messages, proposer::Proposer, resume,
+    rollback::RollbackGuard, service, sessions::OrphanedSessions, spec,
+};
+use crate::{
+    clock::Clock,
+    discovery::Discovery,
+    groups::{
+        OperateError,
+        autopilot::Autopilot,
+        bonds::BondRegistry,
+        formation::{Formation, Input},
+        grid::TickGrid,
+        group::{LeaderStatus, MemberState, OperationRequest},
+        member::MemberId,
+        meter::Meter,
+        outage::OutageWatch,
+        storage::DiskStore,
+    },
+    random::Random,
+    telemetry::Meters,
+};
+
+/// The shortest time for which a member stays suspended.
+const SUSPENSION: Duration = Duration::from_secs(1);
+
+/// The dependencies of a member's worker.
+pub(crate) struct WorkerParts {
+    pub(crate) core: Arc<MemberState>,
+    pub(crate) make_replica: MakeReplica,
+    pub(crate) asked: mpsc::Receiver<OperationRequest>,
+    pub(crate) bonds: BondRegistry,
+    pub(crate) discovery: Discovery,
+    pub(crate) clock: Clock,
+    pub(crate) grid: TickGrid,
+    pub(crate) random: Random,
+    pub(crate) telemetry: Meters,
+    /// `None` for a member in memory.
+    pub(crate) store: Option<DiskStore>,
+    /// Cancelled to stop the member gracefully.
+    pub(crate) leave: CancellationToken,
+    pub(crate) turn: WorkerSuccession,
+}
+
+/// Orders the successive workers of one group on this node: each starts when the previous one has
+/// ended.
+pub(crate) struct WorkerSuccession {
+    /// Cancelled when the previous worker has ended.
+    pub(crate) earlier: Option<CancellationToken>,
+    /// Cancelled by this worker when it ends.
+    pub(crate) gone: CancellationToken,
+}
+
+/// Runs a member until it leaves or its node ends.
+pub(crate) async fn run(parts: WorkerParts) {
+    let core = parts.core.clone();
+    // Signals the end of this worker last, even after a panic.
+    let _gone = parts.turn.gone.clone().drop_guard();
+    let ended = core.tasks().token().clone();
+    ended.run_until_cancelled(Box::pin(serve(parts))).await;
+    core.set_node(None);
+    core.queue().end();
+    core.seen().send_replace(LeaderStatus::default());
+    // A removal cannot make the record too large. If the node has joined again meanwhile, the new
+    // worker starts after this, and announces the group itself.
+    let _ = core.discovery().remove_group(*core.config().group_id());
+    core.tasks().cancel();
+}
+
+async fn serve(mut parts: WorkerParts) {
+    let core = parts.core.clone();
+    if let Some(earlier) = parts.turn.earlier.take() {
+        earlier.cancelled().await;
+        announce(&core);
+    }
+    let proposer = Proposer { core: core.clone(), clock: parts.clock.clone() };
+    core.tasks().spawn("groups.proposer", proposer.run());
+    let (group, mut sessions) = (core.config().group_id().fmt_short(), Default::default());
+    loop {
+        let (mut worker, inputs) = Box::pin(new_worker(&parts)).await;
+        (worker.session_of, worker.left_waiting) = sessions;
+        // Sampled until this worker ends.
+        let meter = Arc::new(Meter { core: core.clone(), traffic: worker.bonds.traffic() });
+        parts.telemetry.add(meter.clone());
+        let work = async {
+            Box::pin(worker.resume()).await?;
+            core.set_storage_error(None);
+            Box::pin(worker.tell(Input::Tick)).await;
+            Ok(worker.run(inputs, &mut parts.asked).await)
+        };
+        let failed = OptionFuture::from(parts.store.as_ref().map(DiskStore::failed));
+        let exit = tokio::select! {
+            biased;
+            Some(Some(error)) = failed => Ok(WorkerExit::Failed(error)),
+            exit = work => exit,
+        };
+        match exit {
+            Ok(WorkerExit::Left) => return,
+            _ if core.tasks().token().is_cancelled() => return,
+            Ok(WorkerExit::Failed(error)) => {
+                if core.set_storage_error(Some(error.clone())) {
+                    tracing::error!(%group, %error, "the member is offline until it can store its log again");
+                }
+            }
+            Err(error) => {
+                tracing::error!(%group, %error, "the stored member cannot be resumed, and the group ends on this node");
+                core.set_storage_error(Some(error));
+                return;
+            }
+        }
+        Box::pin(worker.suspend()).await;
+        sessions = (worker.session_of, std::mem::take(&mut worker.left_waiting));
+        drop((worker, meter));
+        if Box::pin(wait_for_disk(&mut parts)).await.is_none() {
+            return;
+        }
+    }
+}
+
+/// Waits until the disk has taken all queued changes. Returns `None` if the member stops first.
+async fn wait_for_disk(parts: &mut WorkerParts) -> Option<()> {
+    let mut recovered = pin!(async {
+        sleep(SUSPENSION).await;
+        parts.store.as_ref()?.write(*parts.core.config().group_id(), Vec::new()).await
+    });
+    loop {
+        tokio::select! {
+            () = parts.leave.cancelled() => return None,
+            recovered = &mut recovered => return recovered,
+            // The caller may have stopped waiting.
+            Some((_, done)) = parts.asked.recv() => drop(done.send(Err(OperateError::StorageFailed))),
+        }
+    }
+}
+
+/// Returns the formation of the stored member, or else of a new one.
+fn new_formation(parts: &WorkerParts) -> Formation {
+    let WorkerParts { core, clock, random, .. } = parts;
+    let me = MemberId::new(&core.local(), u64::from_le_bytes(random.bytes()));
+    let mut formation = Formation::new(
+        spec::formation(core, clock),
+        core.local(),
+        me,
+        random.bytes(),
+        Instant::now(),
+    );
+    if let Some(store) = &parts.store {
+        store.read(core.config().group_id(), |member| {
+            // A member with an empty log has promised nothing.
+            if member.last_index().is_some() {
+                formation.resume(member.id, member.incarnation, resume::timing(core, member));
+            }
+        });
+    }
+    formation
+}
+
+async fn new_worker(parts: &WorkerParts) -> (Worker, GroupWorkerInputs) {
+    let WorkerParts { core, discovery, clock, store, .. } = parts;
+    let formation = new_formation(parts);
+    let status = messages::encode(&formation.status());
+    let (reports, inner) = mpsc::channel(INNER);
+    let callers = watch::Sender::default();
+    let (bonds, events) = loop {
+        let handler =
+            service::handler(core.clone(), clock.clone(), callers.subscribe(), reports.clone());
+        let mut spec =
+            spec::bonds(core, discovery, formation.me().session(), status.clone(), handler);
+        if let Some(store) = store.clone() {
+            spec.witness = Some(Box::new(RollbackGuard {
+                core: core.clone(),
+                store,
+                worker: reports.clone(),
+            }));
+        }
+        match parts.bonds.join(spec) {
+            Ok(joined) => break joined,
+            // An earlier worker of this group has panicked, and its tasks have not ended yet.
+            Err(_) => sleep(AGAIN).await,
+        }
+    };
+    let peers = discovery.group_peers(*core.config().group_id());
+    let worker = Worker {
+        autopilot: Autopilot::new(spec::autopilot(core.config())),
+        members: MemberTracker::new(reports.clone()),
+        core: core.clone(),
+        make_replica: parts.make_replica.clone(),
+        bonds,
+        discovery: discovery.clone(),
+        clock: clock.clone(),
+        grid: parts.grid,
+        random: parts.random.clone(),
+        store: store.clone(),
+        disk: None,
+        mark: None,
+        formation,
+        running: None,
+        replica_flags: None,
+        session_of: None,
+        left_waiting: BTreeSet::new(),
+        candidates: BTreeSet::new(),
+        callers,
+        digests: Digests::default(),
+        strangers: OrphanedSessions::default(),
+        leader_without_ticket: None,
+        unclear: BTreeMap::new(),
+        quorum_lost_since: None,
+        tickets_expired: false,
+        outages: OutageWatch::default(),
+        deaths: DeadPeerTracker::default(),
+        barred_told: BTreeSet::new(),
+        turned_away: BTreeSet::new(),
+        inner: reports,
+        next_tick: Some(Instant::now()),
+        exit: None,
+    };
+    (worker, GroupWorkerInputs { events, peers, inner, leave: parts.leave.clone() })
+}
+
+/// Adds the group to this node's record again, after the previous worker has removed it.
+fn announce(core: &MemberState) {
+    let group = *core.config().group_id();
+    if let Err(error) = core.discovery().add_group(group) {
+        tracing::error!(group = %group.fmt_short(), %error, "a group cannot be announced: peers will not find this node");
+    }
+}
