@@ -129,6 +129,7 @@ pub fn stream(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `zone = "billing"` | the trust zone that it is in: a name that `network.zones()` knows, or a `TrustZone` |
 /// | `consensus = ConsensusConfig::fast()` | how patient members are with each other |
 /// | `version = 2` | members of different versions refuse each other; 0 if not given |
+/// | `migrate = from_v1` | a `fn(Previous) -> Self` for a stored state of a lower version; `Previous` is the group state as it was declared then, and has a `Default` |
 /// | `serde = false` | adds no derives: for hand-written impls |
 /// | `crate = ::path` | where a renamed mosaik is found; on both halves |
 ///

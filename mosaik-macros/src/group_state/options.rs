@@ -20,6 +20,7 @@ pub(crate) const REQUIRE_TICKET: &str = "require_ticket = StaffOnly";
 pub(crate) const ZONE: &str = "zone = \"billing\"";
 pub(crate) const CONSENSUS: &str = "consensus = ConsensusConfig::fast()";
 pub(crate) const VERSION: &str = "version = 2";
+const MIGRATE: &str = "migrate = from_v1";
 const THREE_WAYS: &str = "say who must agree, in one of three ways:\n\
     - `quorum = 3`: three members found the group, and a majority decides ever after; below it, \
     the group stops\n\
@@ -44,6 +45,7 @@ const SPEC: Spec = Spec {
         Key::expr("zone", ZONE),
         Key::expr("consensus", CONSENSUS),
         Key::expr("version", VERSION),
+        Key::expr("migrate", MIGRATE),
         Key::expr("serde", "serde = false"),
         Key::CRATE,
     ],
@@ -59,6 +61,7 @@ pub(super) struct Settings {
     pub(super) zone: Option<Expr>,
     pub(super) consensus: Option<Expr>,
     pub(super) version: Option<Expr>,
+    pub(super) migrate: Option<Expr>,
     pub(super) serde: bool,
 }
 
@@ -105,6 +108,7 @@ pub(super) fn of_definition(tokens: TokenStream, errors: &mut Errors) -> (Option
         zone: options.expr("zone").and_then(|expr| values::zone(expr, ZONE, errors)).cloned(),
         consensus: options.expr("consensus").and_then(|expr| consensus(expr, errors)),
         version: options.expr("version").and_then(|expr| version(expr, errors)),
+        migrate: migrate(&options, errors),
         serde: options
             .expr("serde")
             .and_then(|expr| values::boolean(expr, "serde", errors))
@@ -243,6 +247,22 @@ pub(crate) fn storage(expr: &Expr, errors: &mut Errors) -> Option<Storage> {
         _ => errors.at(text, "`storage` is `\"memory\"` or `\"disk\"`"),
     }
     None
+}
+
+fn migrate(options: &Options, errors: &mut Errors) -> Option<Expr> {
+    let expr = options.expr("migrate")?;
+    if literal(expr).is_some() {
+        errors.at(
+            expr,
+            format!("`migrate` names a function from the previous state to this one: `{MIGRATE}`"),
+        );
+        return None;
+    }
+    if options.expr("version").is_none() {
+        errors
+            .at(expr, format!("`migrate` needs a version above the previous one: add `{VERSION}`"));
+    }
+    Some(expr.clone())
 }
 
 pub(crate) fn consensus(expr: &Expr, errors: &mut Errors) -> Option<Expr> {

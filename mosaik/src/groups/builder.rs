@@ -100,6 +100,11 @@ pub enum JoinError {
     /// names the type and the fix.
     #[error("{0}")]
     Unreadable(String),
+    /// A migration does not lead to a higher `version`.
+    #[error(
+        "a migration must lead to a higher version: raise `version` above that of the previous machine"
+    )]
+    Migration,
     /// The group cannot be kept on disk, or its stored state does not fit the state machine.
     #[error(transparent)]
     Storage(#[from] super::StorageError),
@@ -273,6 +278,7 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
             preference: machine.leadership_preference(),
             machine_version: machine.version(),
             schema: machine.schema(),
+            earlier: M::migration().map(|migration| migration.earlier).unwrap_or_default(),
             state_schema: M::__state_schema().map(|schema| schema.fingerprint()),
             zone: zone.map(|zone| zone.label()),
         };
@@ -282,6 +288,9 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
 
 pub(super) fn check(config: &GroupConfig) -> Result<(), JoinError> {
     config.consensus.check()?;
+    if !config.formats().is_sorted_by(|earlier, later| earlier.version < later.version) {
+        return Err(JoinError::Migration);
+    }
     let max_voters = config.max_voters;
     if !(1..=MOST_VOTERS).contains(&max_voters) {
         return Err(JoinError::MaxVoters(max_voters));

@@ -9,6 +9,7 @@
 //! The [guide](crate::guide::groups) says what each [`Quorum`] promises.
 
 mod autopilot;
+mod backup;
 mod bonded;
 mod bonds;
 mod builder;
@@ -45,6 +46,7 @@ use self::registry::Registry;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use self::state::{EncodedRun, RunBuilder, SessionId};
 pub use self::{
+    backup::BackupError,
     bonded::{Bond, Bonds},
     builder::{GroupBuilder, JoinError},
     calls::Pending,
@@ -59,7 +61,7 @@ pub use self::{
     index::{Cursor, Index, IndexRange, Term},
     key::GroupKey,
     machine::{
-        ApplyContext, Command, LeadershipPreference, NoOp, Query, QueryResult, Response,
+        ApplyContext, Command, LeadershipPreference, Migration, NoOp, Query, QueryResult, Response,
         StateMachine, StateMachineMessage, decode_state, digest_state, encode_state,
     },
     storage::StorageError,

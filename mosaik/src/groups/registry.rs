@@ -240,7 +240,10 @@ impl Registry {
         let core = Arc::new(core);
         let begun = NewMemberParts { core: core.clone(), leave: leave.clone().drop_guard() };
         let (handle, make_machine) = begin(begun);
-        let make_replica = move || Replica::new(make_machine(), config.id, network_id);
+        let make_replica = move || {
+            Replica::new(make_machine(), config.id, network_id)
+                .with_versions(config.machine_version, config.earlier.clone())
+        };
         let worker = worker::run(WorkerParts {
             core: core.clone(),
             make_replica: Arc::new(make_replica),

@@ -10,7 +10,7 @@ pub use super::{
     error::{CommandError, QueryError},
     group::Group,
     key::GroupKey,
-    machine::{ApplyContext, StateMachine, decode_state, digest_state, encode_state},
+    machine::{ApplyContext, Migration, StateMachine, decode_state, digest_state, encode_state},
 };
 pub use crate::watching::Watching;
 use crate::{
@@ -35,6 +35,11 @@ pub trait GroupStateStruct: Sized {
 
     /// Returns the trust zone that the attribute names.
     fn __declared_zone() -> Option<crate::tickets::ZoneRef> {
+        None
+    }
+
+    /// For [`StateMachine::migration`].
+    fn __migration() -> Option<Migration<Self>> {
         None
     }
 
@@ -64,6 +69,13 @@ pub trait GroupStateImplBlock: StateMachine {
 
     /// Wraps a joined group in the generated handle.
     fn open(group: Group<Self>) -> Self::Handle;
+}
+
+/// Returns the migration of `migrate = convert`.
+pub fn migration<Previous: StateMachine + Default, M: StateMachine>(
+    convert: fn(Previous) -> M,
+) -> Option<Migration<M>> {
+    Some(Migration::new(Previous::default(), convert))
 }
 
 /// Executes a command. `reply` extracts its response from the enum of all responses.

@@ -35,7 +35,7 @@ fn state_impl(model: &Model, generics: &Generics) -> TokenStream {
     let (text, id) = (model.intent.text_tokens(&model.krate), model.intent.id_tokens(&model.krate));
     let id = folded(&model.item.input.generics, &private, id);
     let version = model.settings.version.as_ref().map_or_else(|| quote!(0), |n| quote!(#n));
-    let zone = model.settings.zone.iter();
+    let (zone, migrate) = (model.settings.zone.iter(), model.settings.migrate.iter());
     quote! {
         #[automatically_derived]
         #[allow(deprecated)]
@@ -47,6 +47,10 @@ fn state_impl(model: &Model, generics: &Generics) -> TokenStream {
 
             #(fn __declared_zone() -> #private::core::option::Option<#private::ZoneRef> {
                 #private::core::option::Option::Some(#private::core::convert::Into::into(#zone))
+            })*
+
+            #(fn __migration() -> #private::core::option::Option<#private::groups::Migration<Self>> {
+                #private::groups::migration(#migrate)
             })*
 
             fn snapshot(

@@ -15,8 +15,8 @@ use crate::{
     Network,
     collections::{config::CollectionConfig, when::When},
     groups::{
-        GroupConfig, GroupKey, Groups, LeadershipPreference, MakeMachine, NewMemberParts, OnRivals,
-        Title,
+        GroupConfig, GroupKey, Groups, JoinError, LeadershipPreference, MakeMachine,
+        NewMemberParts, OnRivals, Title,
     },
     id::{Digest, UniqueId},
     tasks::Tasks,
@@ -108,6 +108,7 @@ impl StoreSpec<'_> {
             machine_version: self.version,
             schema: self.schema(),
             state_schema: None,
+            earlier: Vec::new(),
             title: Title { name: self.title(config).into(), voters: "writers" },
         }
     }
@@ -134,11 +135,15 @@ impl Store {
             Self::make(spec, life, member_timeout, begun, tasks)
         };
         let checked = checked.and_then(|()| spec.check(observer));
+        let mut storage_error = None;
         let joined = checked.and_then(|()| {
             let joined = network.groups().join_with(config.clone(), |begun| {
                 let tasks = begun.core.tasks().clone();
                 make(begun, tasks)
             });
+            if let Err(JoinError::Storage(error)) = &joined {
+                storage_error = Some(error.clone());
+            }
             joined.map_err(|error| error.to_string())
         });
         let refused = match joined {
@@ -154,6 +159,7 @@ impl Store {
         let (group, name) = (config.group_id(), &config.title.name);
         tracing::error!(group = %group.fmt_short(), error = %refused, "{name} is not opened");
         network.groups().ended_with(config, |begun| {
+            begun.core.set_storage_error(storage_error);
             let tasks = begun.core.tasks().clone();
             make(begun, tasks).0
         })

@@ -3,10 +3,15 @@
 use std::{fmt, sync::Arc};
 
 use super::{ConsensusConfig, OnRivals, Quorum, Storage};
-use crate::groups::storage::{MachineFormat, StorageError};
 use crate::{
     discovery::{PeerEntry, SignedPeerEntry},
-    groups::{key::GroupKey, machine::LeadershipPreference, outage::Title},
+    groups::{
+        key::GroupKey,
+        machine::EarlierVersion,
+        machine::LeadershipPreference,
+        outage::Title,
+        storage::{MachineFormat, StorageError},
+    },
     id::{GroupId, UniqueId},
     sealed::ZoneLabel,
     tickets::TicketValidator,
@@ -31,6 +36,8 @@ pub struct GroupConfig {
     pub(crate) schema: UniqueId,
     /// The fingerprint of the state's type, if `schema` does not cover it.
     pub(crate) state_schema: Option<UniqueId>,
+    /// The versions that the machine migrates from, oldest first.
+    pub(crate) earlier: Vec<EarlierVersion>,
     pub(crate) title: Title,
     /// The trust zone of all members.
     pub(crate) zone: Option<&'static ZoneLabel>,
@@ -41,9 +48,14 @@ impl GroupConfig {
         MachineFormat::new(self.machine_version, self.schema, self.state_schema)
     }
 
+    /// Returns the formats of all known versions, oldest first.
+    pub(crate) fn formats(&self) -> impl Iterator<Item = MachineFormat> {
+        self.earlier.iter().map(|earlier| earlier.format).chain([self.format()])
+    }
+
     /// Checks that the state machine can continue from a state of this format.
     pub(crate) fn check_format(&self, stored: MachineFormat) -> Result<(), StorageError> {
-        match Some(self.format()).filter(|known| known.version == stored.version) {
+        match self.formats().find(|known| known.version == stored.version) {
             Some(known) if known == stored => Ok(()),
             Some(_) => Err(StorageError::MachineSchema { version: stored.version }),
             None => Err(StorageError::MachineVersion {

@@ -8,7 +8,7 @@ use std::{
     },
 };
 
-use arc_swap::ArcSwapOption;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 
 use crate::{
@@ -27,7 +27,7 @@ use crate::{
         member::MemberId,
         meter::MemberCounters,
         raft::RaftNode,
-        state::SessionId,
+        state::{SessionId, StateOrigin},
         when::When,
     },
     id::PeerId,
@@ -99,6 +99,7 @@ pub(crate) struct MemberState {
     leaving: AtomicBool,
     /// True while the member is an observer.
     observer: AtomicBool,
+    origin: ArcSwap<StateOrigin>,
     storage_error: ArcSwapOption<StorageError>,
     tasks: Tasks,
 }
@@ -125,6 +126,7 @@ impl MemberState {
             operations,
             leaving: AtomicBool::new(false),
             observer: AtomicBool::new(observer),
+            origin: ArcSwap::default(),
             storage_error: ArcSwapOption::empty(),
             tasks,
         };
@@ -266,6 +268,16 @@ impl MemberState {
 
     pub(crate) fn events(&self) -> &broadcast::Sender<GroupEvent> {
         &self.events
+    }
+
+    pub(crate) fn origin(&self) -> StateOrigin {
+        **self.origin.load()
+    }
+
+    pub(crate) fn set_origin(&self, origin: StateOrigin) {
+        if self.origin() != origin {
+            self.origin.store(Arc::new(origin));
+        }
     }
 
     pub(crate) fn storage_error(&self) -> Option<StorageError> {

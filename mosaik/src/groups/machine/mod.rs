@@ -4,6 +4,7 @@ mod canonical;
 mod context;
 mod encoding;
 mod host;
+mod migration;
 mod noop;
 mod preference;
 mod reply;
@@ -20,6 +21,8 @@ use serde::{Serialize, de::DeserializeOwned};
 pub use context::ApplyContext;
 pub use encoding::{decode_state, digest_state, encode_state};
 pub(crate) use host::{ErasedMachine, FrozenMachine, MachineHost, MachinePanic, PublishedState};
+pub use migration::Migration;
+pub(crate) use migration::{EarlierVersion, migrate};
 pub use noop::NoOp;
 pub use preference::LeadershipPreference;
 pub(crate) use reply::Reply;
@@ -105,6 +108,12 @@ pub trait StateMachine: Sized + Clone + Send + Sync + 'static {
     /// since the same command could have different effects on them.
     fn version(&self) -> u32 {
         0
+    }
+
+    /// Returns the migration for states of a lower [`version`](StateMachine::version), on disk or in a
+    /// backup. Default: none, and such a state is refused.
+    fn migration() -> Option<Migration<Self>> {
+        None
     }
 
     /// Returns a fingerprint of the wire format of commands and responses. Members with different

@@ -12,7 +12,7 @@ use std::{
     },
 };
 
-use openraft::{EntryPayload, storage::RaftLogStorage};
+use openraft::EntryPayload;
 
 use tokio::sync::watch;
 
@@ -268,7 +268,7 @@ impl RaftLogState {
     fn append(&mut self, mut entry: Entry) {
         let mut commands = self.commands();
         if let EntryPayload::Normal(logged) = &mut entry.payload {
-            commands.0 = commands.0.saturating_add(u64::from(logged.item.commands()));
+            commands.0 = commands.0.saturating_add(logged.item.indices());
             if let Some(appended) = logged.appended.take() {
                 // The proposer may have stopped waiting.
                 let _ = appended.send(Cursor(term_of(&entry.log_id), commands));

@@ -71,6 +71,7 @@ struct SinceSnapshot {
     /// Includes entries without commands, since a log may hold nothing else.
     entries: u64,
     bytes: usize,
+    is_replaced: bool,
 }
 
 impl SinceSnapshot {
@@ -85,6 +86,7 @@ impl SinceSnapshot {
     fn is_due(&self, limits: &RaftLimits) -> bool {
         self.commands.max(self.entries) >= limits.snapshot_every
             || self.bytes >= limits.snapshot_bytes
+            || self.is_replaced
     }
 }
 
@@ -126,6 +128,10 @@ impl Machine {
             Ok(Step::Done) => Ok(()),
             Ok(Step::Rebuild(panicked)) => self.rebuild(panicked, id).await,
             Ok(Step::Begin) => self.elsewhere("raft-begin", |state| state.begin()).await,
+            Ok(Step::Replace) => {
+                self.since.is_replaced = true;
+                self.elsewhere("raft-replace", |state| state.begin()).await
+            }
             Err(_) => Err(self.fail("the replicated state panicked")),
         }
     }
@@ -182,7 +188,7 @@ impl Machine {
         }
     }
 
-    fn draft(&self) -> Option<Draft> {
+    pub(super) fn draft(&self) -> Option<Draft> {
         let replicated = self.replicated.as_ref()?;
         let meta =
             SnapshotMeta { last_log_id: self.last, last_membership: self.membership.clone() };

@@ -2,6 +2,7 @@
 
 use std::{fmt, sync::Arc};
 
+use bytes::Bytes;
 use futures::FutureExt;
 use openraft::async_runtime::WatchReceiver;
 use tokio::sync::{mpsc, watch};
@@ -321,6 +322,17 @@ impl RaftNode {
     /// Resets the backoff of a member that has become reachable.
     pub(crate) async fn reachable(&self, member: MemberId) -> Result<(), Stopped> {
         self.ask(self.0.raft.trigger().reset_backoff([member])).await
+    }
+
+    /// Encodes the applied state as a snapshot, without keeping it. `None` if the node has stopped.
+    pub(crate) async fn encode_state(&self) -> Option<Result<Bytes, StateError>> {
+        let draft =
+            self.0.raft.with_state_machine(|machine| Box::pin(std::future::ready(machine.draft())));
+        let draft = self.ask(draft).await.ok()??;
+        self.0
+            .tasks
+            .blocking("raft-backup", || draft.encode().map(|made| made.snapshot.bytes))
+            .await
     }
 
     /// Makes a snapshot now, unless one is being made.

@@ -31,7 +31,7 @@ pub(crate) trait ReplicatedState: Send + Sync + 'static {
         items: &[(Term, LogPayload)],
     ) -> Result<(), StateError>;
 
-    /// Adopts the group's start state after [`Step::Begin`]. Runs on a blocking thread.
+    /// Replaces the state after [`Step::Begin`] or [`Step::Replace`]. Runs on a blocking thread.
     fn begin(&mut self) -> Result<(), StateError> {
         Ok(())
     }

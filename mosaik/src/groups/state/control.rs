@@ -23,4 +23,6 @@ pub(crate) enum Control {
     Resume,
     /// Another incarnation has won; no command is applied until a `Resume`.
     Yield { winner: IncarnationId },
+    /// Converts the state to this version of the machine, unless it has reached it.
+    Migrate { version: u32 },
 }

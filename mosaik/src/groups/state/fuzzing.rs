@@ -144,7 +144,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
             Step::Rebuild(panicked) => {
                 drop(replica.rebuild(panicked, None, &[(Term(1), item.clone())], &mut out))
             }
-            Step::Begin => drop(replica.begin()),
+            Step::Begin | Step::Replace => drop(replica.begin()),
         }
         item.content().is_some()
     });

@@ -16,6 +16,7 @@ const COMMANDS: u8 = 0;
 const CONTROL: u8 = 1;
 /// A part of the start state. Versions that do not know this kind skip it.
 const START: u8 = 2;
+const BACKUP: u8 = 3;
 /// The size of the header: the kind, the number of commands and the time.
 const HEAD_BYTES: usize = 1 + 4 + 8;
 
@@ -23,7 +24,7 @@ const HEAD_BYTES: usize = 1 + 4 + 8;
 ///
 /// Encoded as: the kind (1 byte), the number of commands (4 bytes, little-endian; 0 for all kinds
 /// but commands), the leader's time in microseconds since 1970 (8 bytes, little-endian), and the
-/// body. The body is a sequence of callers' runs, a [`Control`], or a part of the start state.
+/// body. The body is a sequence of callers' runs, a [`Control`], or a part of a whole state.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LogPayload(pub(crate) Bytes);
 
@@ -33,6 +34,7 @@ pub(crate) enum DecodedPayload<'a> {
     Commands(Runs<'a>),
     Control(Control),
     Start(StartPart<'a>),
+    Backup(StartPart<'a>),
 }
 
 impl LogPayload {
@@ -60,13 +62,31 @@ impl LogPayload {
 
     /// Encodes a part of the start state.
     pub(super) fn start(time_us: u64, part: &[u8]) -> Self {
+        Self::part(START, time_us, part)
+    }
+
+    /// Encodes a part of a backup; `None` if it is malformed. It has no time of its own.
+    pub(crate) fn backup(part: &[u8]) -> Option<Self> {
+        StartPart::parse(part).map(|_| Self::part(BACKUP, 0, part))
+    }
+
+    fn part(kind: u8, time_us: u64, part: &[u8]) -> Self {
         let mut out = BytesMut::with_capacity(HEAD_BYTES + part.len());
-        head(&mut out, START, 0, time_us);
+        head(&mut out, kind, 0, time_us);
         out.extend_from_slice(part);
         Self(out.freeze())
     }
 
-    /// Returns the number of commands, by which the entry advances the application index.
+    /// Returns the number by which the entry advances the application index.
+    pub(crate) fn indices(&self) -> u64 {
+        if self.0.first() == Some(&BACKUP)
+            && let Some(DecodedPayload::Backup(part)) = self.content()
+        {
+            return part.indices;
+        }
+        self.commands().into()
+    }
+
     pub(crate) fn commands(&self) -> u32 {
         match self.0.get(1..5) {
             Some(&[a, b, c, d]) => u32::from_le_bytes([a, b, c, d]),
@@ -100,6 +120,7 @@ impl LogPayload {
             CONTROL if self.commands() == 0 => {
                 schema::decode(body).ok().map(DecodedPayload::Control)
             }
+            BACKUP if self.commands() == 0 => StartPart::parse(body).map(DecodedPayload::Backup),
             START if self.commands() == 0 => StartPart::parse(body).map(DecodedPayload::Start),
             _ => None,
         }

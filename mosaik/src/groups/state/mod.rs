@@ -10,6 +10,7 @@ mod run;
 mod session;
 mod snapshot;
 mod start;
+mod versions;
 
 #[cfg(test)]
 mod properties;
@@ -24,5 +25,5 @@ pub(crate) use outcome::{ApplyOutcome, ApplyOutcomeKind, MachineResponse, Step};
 pub(crate) use replica::Replica;
 pub(crate) use run::{CallReader, CallsReader, EncodedRun, Run, RunBuilder, Runs, call_bytes};
 pub(crate) use session::SessionId;
-pub(crate) use snapshot::{FrozenReplica, RestoreError};
+pub(crate) use snapshot::{FrozenReplica, RestoreError, StateOrigin, machine_state};
 pub(crate) use start::StartState;

@@ -73,4 +73,6 @@ pub(crate) enum Step {
     Rebuild(MachinePanic),
     /// The start state is complete, and the replica must adopt it.
     Begin,
+    /// Like `Begin`, for a backup or a migration. A snapshot should follow, so that it is done once.
+    Replace,
 }

@@ -1,22 +1,26 @@
 //! A member's replica of the group's state, which is a function of the log alone.
 
+mod replace;
+
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
+use self::replace::StateReplacement;
 use super::{
-    Control, FrozenReplica, LogPayload, RestoreError, Run, Runs, SessionId,
+    Control, FrozenReplica, LogPayload, RestoreError, Run, Runs, SessionId, StateOrigin,
     item::DecodedPayload,
     outcome::{ApplyOutcome, ApplyOutcomeKind, MachineResponse, Step},
     session::{ClientSessionState, OpenSessionOutcome},
     snapshot::{self, ReplicaStatus},
-    start::{StartPart, StartState, StartStateAssembler},
+    start::StartStateAssembler,
+    versions::VersionedMachine,
 };
 use crate::{
     groups::{
         index::{Cursor, Index, Term},
-        machine::{ApplyContext, ErasedMachine, FrozenMachine, MachinePanic},
+        machine::{ApplyContext, EarlierVersion, ErasedMachine, FrozenMachine, MachinePanic},
         member::IncarnationId,
     },
-    id::{Digest, GroupId, NetworkId, PeerId},
+    id::{GroupId, NetworkId, PeerId},
 };
 
 /// A panic message is cut to this many characters.
@@ -30,7 +34,7 @@ const MAX_PANIC_CHARS: usize = 1024;
 /// A command that panics may leave the machine half changed. The replica then asks to be rebuilt,
 /// and skips the call with that command.
 pub(crate) struct Replica {
-    machine: Box<dyn ErasedMachine>,
+    machine: VersionedMachine,
     status: ReplicaStatus,
     ctx: ApplyContext,
     /// The panic messages of the commands to skip, back to the last snapshot.
@@ -41,10 +45,9 @@ pub(crate) struct Replica {
     refused: Index,
     /// The last command whose effects readers see; `None` if they may still see another state.
     shown: Option<Index>,
-    /// The parts of the start state received so far.
+    /// The parts of the start state or of a backup received so far.
     assembly: StartStateAssembler,
-    /// The complete start state, until [`Replica::begin`] adopts it.
-    start: Option<StartState>,
+    replacement: Option<StateReplacement>,
 }
 
 /// The progress of a client session.
@@ -60,7 +63,7 @@ pub(crate) struct SessionStatus {
 impl Replica {
     pub(crate) fn new(machine: Box<dyn ErasedMachine>, group: GroupId, network: NetworkId) -> Self {
         Self {
-            machine,
+            machine: VersionedMachine::new(machine),
             status: ReplicaStatus::default(),
             ctx: ApplyContext::new(group, network),
             panics: BTreeMap::new(),
@@ -69,8 +72,23 @@ impl Replica {
             refused: Index::zero(),
             shown: None,
             assembly: StartStateAssembler::default(),
-            start: None,
+            replacement: None,
         }
+    }
+
+    /// Sets the version of the machine, and those that it migrates from.
+    pub(crate) fn with_versions(mut self, current: u32, earlier: Vec<EarlierVersion>) -> Self {
+        self.machine.set_versions(current, earlier);
+        self
+    }
+
+    /// Returns true while the state is of an earlier version than the machine.
+    pub(crate) fn is_outdated(&self) -> bool {
+        self.machine.is_outdated()
+    }
+
+    pub(crate) fn origin(&self) -> StateOrigin {
+        self.status.origin
     }
 
     /// Returns this member's own start state, or `None` if all members start with the same.
@@ -98,6 +116,9 @@ impl Replica {
         self.ctx.begin(before, term, commands, self.status.time_us);
         let step = match item.content() {
             Some(DecodedPayload::Commands(runs)) => {
+                if !std::mem::replace(&mut self.status.origin.has_commands, true) {
+                    self.assembly = StartStateAssembler::default();
+                }
                 let earlier = out.len();
                 if let Err(panicked) = self.apply_runs(runs, out) {
                     out.truncate(earlier);
@@ -105,15 +126,13 @@ impl Replica {
                 }
                 Step::Done
             }
-            Some(DecodedPayload::Control(control)) => {
-                self.control(control, out);
-                Step::Done
-            }
+            Some(DecodedPayload::Control(control)) => self.control(control, out),
             Some(DecodedPayload::Start(part)) => self.take_start(part),
+            Some(DecodedPayload::Backup(part)) => self.take_backup(part),
             None => Step::Done,
         };
-        if commands > 0 {
-            self.status.applied = Cursor(term, before.index() + commands);
+        if let indices @ 1.. = item.indices() {
+            self.status.applied = Cursor(term, before.index() + indices);
         }
         step
     }
@@ -225,7 +244,7 @@ impl Replica {
         self.listening.is_none_or(|listening| listening == session)
     }
 
-    fn control(&mut self, control: Control, out: &mut Vec<ApplyOutcome>) {
+    fn control(&mut self, control: Control, out: &mut Vec<ApplyOutcome>) -> Step {
         let now = self.status.applied.index();
         match control {
             Control::OpenSession { session, peer } => {
@@ -236,7 +255,7 @@ impl Replica {
                     }
                     OpenSessionOutcome::Ended => ApplyOutcomeKind::UnknownSession,
                     // Another peer used this id, which does not affect the session's owner.
-                    OpenSessionOutcome::Foreign => return,
+                    OpenSessionOutcome::Foreign => return Step::Done,
                 };
                 if self.is_heard(session) {
                     out.push(ApplyOutcome::new(session, 0, now, kind));
@@ -258,54 +277,15 @@ impl Replica {
                 self.publish();
                 self.checkpoint = Some(self.freeze());
             }
+            Control::Migrate { version } => return self.take_migration(version),
         }
+        Step::Done
     }
 
     fn tell_ended(&self, ended: Vec<SessionId>, now: Index, out: &mut Vec<ApplyOutcome>) {
         for session in ended.into_iter().filter(|session| self.is_heard(*session)) {
             out.push(ApplyOutcome::new(session, 0, now, ApplyOutcomeKind::UnknownSession));
         }
-    }
-
-    /// Adds a part of the start state. The last start state logged before `Open` wins. A new leader
-    /// that knows of one does not log its own.
-    fn take_start(&mut self, part: StartPart<'_>) -> Step {
-        let status = &self.status;
-        if status.open || status.dissolved || !status.applied.index().is_zero() {
-            return Step::Done;
-        }
-        self.start = self.assembly.add(part);
-        if self.start.is_some() { Step::Begin } else { Step::Done }
-    }
-
-    /// Adopts the start state from the log. Returns true if it differs from this member's own. On
-    /// an error nothing has changed.
-    ///
-    /// It runs the user's code, on a state that may be large.
-    pub(crate) fn begin(&mut self) -> Result<bool, RestoreError> {
-        let (Some(start), Some(own)) = (self.start.take(), self.machine.start()) else {
-            return Ok(false);
-        };
-        let is_own = own.encode().is_ok_and(|own| own == start.bytes);
-        if is_own {
-            // Keeps the fields of the start value that are not encoded.
-            self.machine.reset();
-        } else {
-            self.machine.restore(&start.bytes, Index::zero())?;
-        }
-        self.status.began = Some(start.digest());
-        // Compares digests, since each member encodes a hash map in a different order.
-        Ok(!is_own && StartState::of(&*own).is_ok_and(|own| own.digest() != start.digest()))
-    }
-
-    /// Returns the digest of the start state, if the log held one.
-    pub(crate) fn began(&self) -> Option<Digest> {
-        self.status.began
-    }
-
-    /// Returns true while the start state is partly received; a snapshot would lose the parts.
-    pub(crate) fn is_beginning(&self) -> bool {
-        self.assembly.is_partial()
     }
 
     /// Recovers from a panic in the last of `items`: restores the snapshot, or the start value, and
@@ -331,7 +311,7 @@ impl Replica {
             self.replay(snapshot, earlier)?;
             match self.apply(*term, last, out) {
                 Step::Rebuild(next) => panicked = next,
-                Step::Done | Step::Begin => return Ok(skipped),
+                Step::Done | Step::Begin | Step::Replace => return Ok(skipped),
             }
         }
     }
@@ -359,7 +339,7 @@ impl Replica {
             repeated.clear();
             match self.apply(*term, item, &mut repeated) {
                 Step::Done => {}
-                Step::Begin => drop(self.begin()?),
+                Step::Begin | Step::Replace => drop(self.begin()?),
                 Step::Rebuild(panicked) => return Err(RestoreError::PanicsAgain(panicked.index)),
             }
         }
@@ -374,7 +354,7 @@ impl Replica {
         out: &mut Vec<ApplyOutcome>,
     ) -> Result<(), RestoreError> {
         let (status, machine) = snapshot::split(bytes)?;
-        self.machine.restore(machine, status.applied.index())?;
+        self.machine.load(status.version, machine, status.applied.index())?;
         self.begin_with(status);
         if let Some(session) = self.listening {
             self.recall(session, out);
@@ -384,7 +364,7 @@ impl Replica {
 
     /// Resets the replica to its start value, for a new incarnation or a rebuild.
     pub(crate) fn reset(&mut self) {
-        self.machine.reset();
+        self.machine.restart();
         self.begin_with(ReplicaStatus::default());
     }
 
@@ -413,7 +393,8 @@ impl Replica {
 
     /// Returns a cheap copy of the last published state.
     pub(crate) fn freeze(&self) -> FrozenReplica {
-        FrozenReplica { status: self.status.clone(), machine: self.machine.freeze() }
+        let status = ReplicaStatus { version: self.machine.version(), ..self.status.clone() };
+        FrozenReplica { status, machine: self.machine.freeze() }
     }
 
     /// The state at the last checkpoint, if it has not been taken yet.

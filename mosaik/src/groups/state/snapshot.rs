@@ -21,7 +21,7 @@ use crate::{
     schema::{self, DecodeError, EncodeError},
 };
 
-const VERSION: u8 = 2;
+const VERSION: u8 = 3;
 
 /// A replica could not be restored. It is unchanged, unless the error comes from a rebuild.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -35,6 +35,23 @@ pub(crate) enum RestoreError {
     /// The machine is not deterministic, or panics outside of `apply`.
     #[error("the state machine panicked at command {0} while its state was rebuilt")]
     PanicsAgain(Index),
+    #[error("{0}")]
+    Migration(String),
+}
+
+/// The changes to the machine's state since the group opened.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StateOrigin {
+    /// The digest of the backup that was restored.
+    pub(crate) restored: Option<Digest>,
+    pub(super) has_commands: bool,
+}
+
+impl StateOrigin {
+    /// Returns true if a backup may be restored.
+    pub(crate) fn is_new(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 /// The state of a replica apart from its machine.
@@ -50,6 +67,9 @@ pub(super) struct ReplicaStatus {
     /// The digest of the state that the group began with.
     pub(super) began: Option<Digest>,
     pub(super) sessions: Sessions,
+    pub(super) origin: StateOrigin,
+    /// In a snapshot: the version of the machine's state.
+    pub(super) version: u32,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -62,6 +82,8 @@ struct ReplicaHeader {
     began: Option<Digest>,
     sessions: Vec<SessionRecord>,
     ended: Vec<SessionId>,
+    origin: StateOrigin,
+    version: u32,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -96,6 +118,8 @@ impl ReplicaStatus {
             dissolved: self.dissolved,
             yielded_to: self.yielded_to,
             began: self.began,
+            origin: self.origin,
+            version: self.version,
             sessions: self.sessions.open.iter().map(session).collect(),
             ended: self.sessions.ended.iter().copied().collect(),
         })
@@ -124,6 +148,8 @@ impl ReplicaStatus {
             dissolved: head.dissolved,
             yielded_to: head.yielded_to,
             began: head.began,
+            origin: head.origin,
+            version: head.version,
             sessions,
         })
     }
@@ -174,6 +200,11 @@ impl fmt::Debug for FrozenReplica {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("FrozenReplica").field("applied", &self.applied()).finish_non_exhaustive()
     }
+}
+
+/// Returns the index of a snapshot's last command, and the machine's bytes.
+pub(crate) fn machine_state(snapshot: &Bytes) -> Result<(Index, Bytes), RestoreError> {
+    split(snapshot).map(|(status, machine)| (status.applied.index(), snapshot.slice_ref(machine)))
 }
 
 /// Splits a snapshot into the decoded status and the machine's bytes.

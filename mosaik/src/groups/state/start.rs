@@ -1,23 +1,34 @@
-//! Replicates a group's start state through the log, in parts.
+//! Replicates a group's start state, or a backup, through the log in parts.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::LogPayload;
-use crate::{groups::machine::FrozenMachine, id::Digest, schema::EncodeError};
+use crate::{
+    groups::{index::Index, machine::FrozenMachine},
+    id::Digest,
+    schema::EncodeError,
+};
 
 /// The most bytes of the start state in one log entry; the rest go in further entries.
 const PART_BYTES: usize = 1024 * 1024;
 /// The most parts of a start state: 4 GiB, as for a snapshot. A larger state is not replicated; a
 /// member with a different start state then keeps its own, which is logged.
 const MAX_PARTS: u32 = 4096;
-/// The size of a part's header: the digest, the part's number and the number of parts.
-const HEAD_BYTES: usize = 32 + 4 + 4;
+/// The size of a part's header: the digest, the part's number, the number of parts, the machine's
+/// version, and the number of indices that the entry consumes.
+const HEAD_BYTES: usize = 32 + 4 + 4 + 4 + 8;
+/// A part that claims more indices is malformed, so that it cannot exhaust them.
+const MAX_INDICES: u64 = 1 << 48;
 
 /// The encoded state that a group starts with.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct StartState {
     digest: Digest,
     pub(super) bytes: Bytes,
+    /// The version of the machine.
+    pub(crate) version: u32,
+    /// The number of indices that the last part consumes, so that none in a backup is used again.
+    indices: u64,
 }
 
 impl StartState {
@@ -25,7 +36,16 @@ impl StartState {
     pub(crate) fn of(machine: &dyn FrozenMachine) -> Result<Self, EncodeError> {
         let bytes = machine.encode()?;
         let digest = machine.digest().unwrap_or_else(|_| Digest::hash(&bytes));
-        Ok(Self { digest, bytes })
+        Ok(Self { digest, bytes, version: 0, indices: 0 })
+    }
+
+    /// Hashes the state of a backup whose last command is `index`. Call it on a blocking thread.
+    pub(crate) fn of_backup(bytes: Bytes, version: u32, index: Index) -> Self {
+        Self { digest: Digest::hash(&bytes), bytes, version, indices: index.next().0 }
+    }
+
+    pub(crate) fn size(&self) -> usize {
+        self.bytes.len()
     }
 
     /// Returns the digest by which members compare this state with their own.
@@ -35,6 +55,11 @@ impl StartState {
 
     /// Returns the log entries that carry the state; none if it exceeds [`MAX_PARTS`].
     pub(crate) fn items(&self, time_us: u64) -> impl Iterator<Item = LogPayload> + '_ {
+        self.parts().map(move |part| LogPayload::start(time_us, &part))
+    }
+
+    /// Returns the encoded parts.
+    pub(crate) fn parts(&self) -> impl Iterator<Item = Bytes> + '_ {
         let parts = self.bytes.len().div_ceil(PART_BYTES).max(1);
         let parts = u32::try_from(parts).ok().filter(|parts| *parts <= MAX_PARTS).unwrap_or(0);
         (0..parts).map(move |number| {
@@ -45,8 +70,10 @@ impl StartState {
             body.put_slice(self.digest.as_bytes());
             body.put_u32_le(number);
             body.put_u32_le(parts);
+            body.put_u32_le(self.version);
+            body.put_u64_le(if number + 1 == parts { self.indices } else { 0 });
             body.put_slice(part);
-            LogPayload::start(time_us, &body)
+            body.freeze()
         })
     }
 }
@@ -57,19 +84,23 @@ pub(crate) struct StartPart<'a> {
     digest: Digest,
     number: u32,
     parts: u32,
+    version: u32,
+    pub(super) indices: u64,
     bytes: &'a [u8],
 }
 
 impl<'a> StartPart<'a> {
     /// Decodes a part; `None` if it is malformed or exceeds the limits.
     pub(super) fn parse(body: &'a [u8]) -> Option<Self> {
-        let (digest, rest) = body.split_first_chunk::<32>()?;
-        let (number, rest) = rest.split_first_chunk()?;
-        let (parts, bytes) = rest.split_first_chunk()?;
-        let (number, parts) = (u32::from_le_bytes(*number), u32::from_le_bytes(*parts));
-        let is_possible = number < parts && parts <= MAX_PARTS && bytes.len() <= PART_BYTES;
+        let (digest, mut bytes) = body.split_first_chunk::<32>()?;
+        let (number, parts) = (bytes.try_get_u32_le().ok()?, bytes.try_get_u32_le().ok()?);
+        let (version, indices) = (bytes.try_get_u32_le().ok()?, bytes.try_get_u64_le().ok()?);
+        let is_possible = number < parts
+            && parts <= MAX_PARTS
+            && bytes.len() <= PART_BYTES
+            && indices <= MAX_INDICES;
         let digest = Digest::from_bytes(*digest);
-        is_possible.then_some(Self { digest, number, parts, bytes })
+        is_possible.then_some(Self { digest, number, parts, version, indices, bytes })
     }
 }
 
@@ -77,6 +108,7 @@ impl<'a> StartPart<'a> {
 /// leader starts again with the first part.
 #[derive(Debug, Default)]
 pub(super) struct StartStateAssembler {
+    digest: Option<Digest>,
     next: u32,
     bytes: BytesMut,
 }
@@ -85,9 +117,9 @@ impl StartStateAssembler {
     /// Adds the next part, and returns the state once it is complete.
     pub(super) fn add(&mut self, part: StartPart<'_>) -> Option<StartState> {
         if part.number == 0 {
-            *self = Self::default();
+            *self = Self { digest: Some(part.digest), ..Self::default() };
         }
-        if part.number != self.next {
+        if part.number != self.next || self.digest != Some(part.digest) {
             *self = Self::default();
             return None;
         }
@@ -97,7 +129,17 @@ impl StartStateAssembler {
             return None;
         }
         let bytes = std::mem::take(self).bytes.freeze();
-        Some(StartState { digest: part.digest, bytes })
+        Some(StartState {
+            digest: part.digest,
+            bytes,
+            version: part.version,
+            indices: part.indices,
+        })
+    }
+
+    /// Returns true if this part has been added already.
+    pub(super) fn has(&self, part: &StartPart<'_>) -> bool {
+        self.digest == Some(part.digest) && part.number < self.next
     }
 
     /// Returns true if some parts have arrived, but not all.

@@ -74,7 +74,7 @@ fn items_say_what_they_were_made_of() {
                 assert_eq!(read, [vec![1, 2], vec![1]]);
                 assert_eq!((item.commands(), item.time_us()), (4, 3));
             }
-            DecodedPayload::Start(part) => panic!("{part:?}"),
+            DecodedPayload::Start(part) | DecodedPayload::Backup(part) => panic!("{part:?}"),
         }
     }
     let nothing = LogPayload::of_runs(1, &[run(1, &[])]);

@@ -13,7 +13,7 @@ mod member;
 mod snapshots;
 mod store;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 mod wal;
 mod writer;
 

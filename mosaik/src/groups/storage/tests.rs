@@ -4,23 +4,36 @@ use std::{
     collections::BTreeMap,
     fs,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use bytes::Bytes;
 use tempfile::{TempDir, tempdir};
 
 use super::{
-    StorageError, StoredChange, StoredMember, Testimony,
+    DiskStore, StorageError, StoredChange, StoredLog, StoredMember, Testimony,
     change::{StoredMembers, StoredSnapshot},
     fuzzing::{append, new_member, owner},
     head::{CHECKSUM_BYTES, checksum},
     wal::SEGMENT_BYTES,
     writer::DiskWriter,
 };
-use crate::{id::GroupId, random::Random};
+use crate::{id::GroupId, random::Random, tasks::Tasks};
 
 fn open(folder: &Path) -> DiskWriter {
     DiskWriter::open(folder, owner()).unwrap()
+}
+
+/// Returns an empty log in a data directory.
+pub(crate) async fn new_log(data_dir: &Path) -> StoredLog {
+    let store =
+        DiskStore::open(data_dir, Arc::new(()), owner(), Random::from_seed(1), Tasks::new());
+    store.await.unwrap().start(GroupId::zero(), Some(new_member())).await.unwrap()
+}
+
+/// Reads the member of [`new_log`] from the files.
+pub(crate) fn read_member(data_dir: &Path) -> StoredMember {
+    open(&data_dir.join("groups")).members.lock().0[&GroupId::zero()].member.clone()
 }
 
 fn commit(writer: &mut DiskWriter, group: GroupId, change: StoredChange) {

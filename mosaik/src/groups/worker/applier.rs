@@ -34,6 +34,8 @@ pub(super) struct IncarnationFlags {
     pub(super) refused: Index,
     /// The digest of the state that the group began with.
     pub(super) began: Option<Digest>,
+    /// The state waits for its migration.
+    pub(super) outdated: bool,
 }
 
 /// A state that was reached at a checkpoint.
@@ -76,6 +78,7 @@ impl ReplicaApplier {
     /// Publishes the state before the outcomes and flags, so that a caller can read its own write.
     fn tell(&mut self) {
         self.replica.publish();
+        self.core.set_origin(self.replica.origin());
         let applied = self.replica.applied();
         self.core.applied_watch().send_if_modified(|known| known.set(applied));
         self.tell_callers();
@@ -85,6 +88,7 @@ impl ReplicaApplier {
             yielded_to: self.replica.yielded_to(),
             refused: self.replica.refused(),
             began: self.replica.began(),
+            outdated: self.replica.is_outdated(),
         };
         self.outlets.flags.send_if_modified(|known| std::mem::replace(known, flags) != flags);
     }
@@ -232,9 +236,10 @@ impl ReplicatedState for ReplicaApplier {
     }
 
     fn begin(&mut self) -> Result<(), StateError> {
-        let is_another = self.replica.begin().map_err(|error| {
-            StateError(format!("the state that the group begins with is refused: {error}"))
-        })?;
+        let is_another = self
+            .replica
+            .begin()
+            .map_err(|error| StateError(format!("a state in the log is refused: {error}")))?;
         if is_another {
             let group = self.core.config().group_id();
             tracing::info!(group = %group.fmt_short(), "the group's initial state replaces this member's own");

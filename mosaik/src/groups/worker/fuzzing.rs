@@ -37,6 +37,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     let requests = Decoder::new("groups/request", |bytes| {
         decode::<(IncarnationId, MemberRequest)>(bytes).is_some()
     })
+    .sample(encode(&(incarnation, MemberRequest::Restore(run.clone()))))
     .sample(encode(&(incarnation, MemberRequest::Forward(run))))
     .sample(encode(&(incarnation, MemberRequest::OpenSession(SessionId(7)))));
     let status = FormationStatus {

@@ -59,6 +59,8 @@ pub(super) enum MemberRequest {
     OpenSession(SessionId),
     /// The sender leaves the group for good.
     Leave,
+    /// Appends a part of a backup.
+    Restore(Bytes),
 }
 
 /// Returns the time for a log entry, in microseconds since 1970.

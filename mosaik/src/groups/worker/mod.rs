@@ -51,6 +51,7 @@ use self::{
     tickets::OwnRecordWatch,
 };
 pub(crate) use self::{
+    proposer::log_backup_part,
     reads::{ReadBarrier, catch_up},
     spec::agreement,
     supervisor::{WorkerParts, WorkerSuccession, run},

@@ -48,7 +48,8 @@ impl Worker {
         let Ok(turn) = running.start.turn.clone().try_acquire_owned() else { return };
         let group = *self.core.config().group_id();
         let (clock, tasks) = (self.clock.clone(), self.core.tasks().clone());
-        let opening = GroupOpener { group, node, clock, tasks };
+        let opening =
+            GroupOpener { group, version: self.core.config().machine_version, node, clock, tasks };
         self.core.tasks().spawn("groups.opening", async move {
             if opening.begin_with(start).await.is_some() {
                 let open = LogPayload::control(now_us(&opening.clock), &Control::Open);
@@ -61,6 +62,7 @@ impl Worker {
 
 struct GroupOpener {
     group: GroupId,
+    version: u32,
     node: RaftNode,
     clock: Clock,
     tasks: Tasks,
@@ -71,7 +73,7 @@ impl GroupOpener {
     /// is unencodable or too large is skipped with a warning.
     async fn begin_with(&self, start: Arc<dyn FrozenMachine>) -> Option<()> {
         let encoded = self.tasks.blocking("groups.start", move || StartState::of(&*start)).await?;
-        let start = match encoded {
+        let mut start = match encoded {
             Ok(start) => start,
             Err(error) => {
                 tracing::warn!(group = %self.group.fmt_short(), %error, "the initial state cannot be \
@@ -79,6 +81,7 @@ impl GroupOpener {
                 return Some(());
             }
         };
+        start.version = self.version;
         let mut last = None;
         for part in start.items(now_us(&self.clock)) {
             let mut proposal = self.node.propose(part).await.ok()?;

@@ -5,6 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use futures::{StreamExt, stream::FuturesUnordered};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -187,4 +188,21 @@ impl Proposer {
             queue.settle(|calls, told| calls.expire(Instant::now(), committed, told));
         }
     }
+}
+
+/// Has the leader append a part of a backup. Returns the application index at its entry.
+pub(crate) async fn log_backup_part(
+    core: &MemberState,
+    node: &RaftNode,
+    part: Bytes,
+) -> Option<Index> {
+    let leader = node.current_view().leader?;
+    if leader == node.me() {
+        return Some(
+            node.propose(LogPayload::backup(&part)?).await.ok()?.committed().await.ok()?.index(),
+        );
+    }
+    let request = encode(&(node.incarnation(), MemberRequest::Restore(part)));
+    let limit = core.limit().saturating_add(transmission_limit(request.len()));
+    decode(&core.bond_with(&leader)?.request(request, limit).await.ok()?)
 }

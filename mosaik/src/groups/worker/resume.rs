@@ -4,12 +4,13 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::{sync::watch, time::sleep};
 
-use super::{AGAIN, Worker, spec};
+use super::{AGAIN, Worker, spec, views};
 use crate::{
     groups::{
         GroupEvent, MemberState,
         member::IncarnationId,
         raft::{RaftNode, Role, Timing},
+        state::Control,
         storage::{StorageError, StoredChange, StoredLog, StoredMember},
     },
     random::Random,
@@ -66,6 +67,27 @@ impl Worker {
             }
         });
         Ok(())
+    }
+
+    /// At the leader: logs the migration of an outdated state. At each member: stores the new format
+    /// once the state has it.
+    pub(super) async fn migrate(&self) {
+        let (Some(running), format) = (&self.running, self.core.config().format()) else { return };
+        let (flags, is_online) = (*running.flags.borrow(), self.core.seen().borrow().online);
+        let is_idle = running.node.applied().entry == running.node.log_end();
+        if flags.open
+            && flags.outdated
+            && is_idle
+            && views::is_leading(running, &running.view.borrow())
+        {
+            self.log(&running.node, &Control::Migrate { version: format.version }).await;
+        }
+        if let Some(disk) = self.disk.as_ref().filter(|_| is_online)
+            && disk.read(|member| member.machine) != Some(format)
+        {
+            // Fails only if the member stops.
+            let _ = disk.write(StoredChange::Machine(format)).await;
+        }
     }
 
     /// Waits until the member's changes are on disk, and then deletes it if it `is_removed`.

@@ -61,17 +61,21 @@ impl MemberService {
             }
             MemberRequest::OpenSession(session) => {
                 let peer = self.core.peer_of(&from)?;
-                (session, LogPayload::control(now_us, &Control::OpenSession { session, peer }))
+                (
+                    Some(session),
+                    LogPayload::control(now_us, &Control::OpenSession { session, peer }),
+                )
             }
             MemberRequest::Forward(run) => {
                 let run = EncodedRun::parse(run).filter(fits)?;
                 node.requested_by(from);
-                (run.view()?.session, LogPayload::of_runs(now_us, &[run]))
+                (Some(run.view()?.session), LogPayload::of_runs(now_us, &[run]))
             }
+            MemberRequest::Restore(part) => (None, LogPayload::backup(&part)?),
         };
         // An unknown session is refused when the entry is applied.
-        let is_foreign =
-            self.callers.borrow().get(&session).is_some_and(|owner| !from.is_of(owner));
+        let owner = session.and_then(|session| self.callers.borrow().get(&session).copied());
+        let is_foreign = owner.is_some_and(|owner| !from.is_of(&owner));
         if is_foreign || !self.core.seen().borrow().online {
             return None;
         }

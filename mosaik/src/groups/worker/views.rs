@@ -30,6 +30,7 @@ impl Worker {
             tracing::error!(%failure, "a group's Raft node has failed; rejoining as a new member");
             return self.begin_anew().await;
         }
+        self.migrate().await;
         let Some(running) = &self.running else { return };
         let view = formation_view(running);
         self.tell_changes();
@@ -93,7 +94,7 @@ impl Worker {
 }
 
 fn takes_commands(flags: &IncarnationFlags) -> bool {
-    flags.open && !flags.dissolved && flags.yielded_to.is_none()
+    flags.open && !flags.outdated && !flags.dissolved && flags.yielded_to.is_none()
 }
 
 /// Returns true if this node leads, and has applied the first entry of its own term.

@@ -126,3 +126,13 @@ fn help_says_what_flags_mean_for_several_networks() {
     assert_eq!(several.matches("each further one has the next port").count(), 2, "{several}");
     assert!(several.contains("the key of each network's node"), "{several}");
 }
+
+#[test]
+fn a_flag_of_a_subcommand_wins_too() {
+    let own = Command::new("serve").arg(clap::Arg::new("storage").long("storage"));
+    let line = "app serve --storage s3 --mosaik-storage Disk".split(' ').map(OsString::from);
+    let (flags, matches) =
+        parse(Command::new("app").subcommand(own), NetworkCount::One, line).unwrap();
+    assert_eq!(flags.storage, Some(Storage::Disk));
+    assert_eq!(matches.subcommand().unwrap().1.get_one::<String>("storage").unwrap(), "s3");
+}

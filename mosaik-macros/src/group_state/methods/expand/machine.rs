@@ -79,6 +79,10 @@ pub(super) fn expand(model: &Model, names: &Names) -> TokenStream {
                 <Self as #private::groups::GroupStateStruct>::__declared_zone()
             }
 
+            fn migration() -> #private::core::option::Option<#private::groups::Migration<Self>> {
+                <Self as #private::groups::GroupStateStruct>::__migration()
+            }
+
             fn __state_schema() -> #private::core::option::Option<
                 #private::std::sync::Arc<#private::Schema>,
             > {

@@ -1,0 +1,130 @@
+//! Backs up the state of a running group, and restores it into a new one through the log.
+
+mod error;
+mod file;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    time::timeout,
+};
+
+pub use self::error::BackupError;
+use self::file::BackupFile;
+use super::{
+    Group, Index, MemberState, StateMachine,
+    machine::migrate,
+    raft::{RaftNode, SNAPSHOT_LIMIT, transmission_limit},
+    state::{self, StartState},
+    worker::{catch_up, log_backup_part},
+};
+
+impl<M: StateMachine> Group<M> {
+    /// Writes a backup of the state, and returns the index of its last command.
+    ///
+    /// It works on any member and with any storage, while commands continue. The backup holds every
+    /// command that was acknowledged before this call. The writer is flushed, but a file is not
+    /// synced. Dropping the future leaves a partial backup, which [`restore`](Self::restore) refuses.
+    ///
+    /// # Errors
+    /// See [`BackupError`].
+    pub async fn backup(&self, writer: impl AsyncWrite + Unpin) -> Result<Index, BackupError> {
+        self.core().backup(writer).await
+    }
+
+    /// Replaces the state of a new group with a [backup](Self::backup), on all members.
+    ///
+    /// Call it on any member, once the group is online and before its first command. A backup of an
+    /// earlier `version` is migrated first. Indices continue above that of the backup. If the future
+    /// is dropped, the backup takes effect as a whole or not at all.
+    ///
+    /// # Errors
+    /// [`BackupError::NotNew`] if the group has a state already; for the rest see [`BackupError`].
+    pub async fn restore(&self, reader: impl AsyncRead + Unpin) -> Result<(), BackupError> {
+        self.core().restore(reader).await
+    }
+}
+
+impl MemberState {
+    pub(crate) async fn backup(
+        self: &Arc<Self>,
+        writer: impl AsyncWrite + Unpin,
+    ) -> Result<Index, BackupError> {
+        let node = self.tasks().entered(self.current_node()).await?;
+        let snapshot =
+            self.tasks().entered(node.encode_state()).await.ok_or(BackupError::Offline)?;
+        let snapshot = snapshot
+            .map_err(|error| BackupError::State(format!("the state cannot be encoded: {error}")))?;
+        let (index, state) = state::machine_state(&snapshot)
+            .map_err(|error| BackupError::State(error.to_string()))?;
+        BackupFile { machine: self.config().format(), index, state: limited(state)? }
+            .write(writer)
+            .await?;
+        Ok(index)
+    }
+
+    pub(crate) async fn restore(
+        self: &Arc<Self>,
+        reader: impl AsyncRead + Unpin,
+    ) -> Result<(), BackupError> {
+        let BackupFile { machine, index, state } = BackupFile::read(reader).await?;
+        self.config().check_format(machine)?;
+        let (earlier, version) = (self.config().earlier.clone(), self.config().machine_version);
+        let prepared = self.tasks().blocking("groups.restore", move || {
+            let state =
+                migrate(&earlier, state, machine.version, version).map_err(BackupError::State);
+            limited(state?).map(|state| StartState::of_backup(state, version, index))
+        });
+        let backup = prepared.await.ok_or(BackupError::GroupTerminated)??;
+        self.tasks().entered(self.replicate(&backup)).await
+    }
+
+    async fn replicate(self: &Arc<Self>, backup: &StartState) -> Result<(), BackupError> {
+        let node = self.current_node().await?;
+        if !self.origin().is_new() {
+            return Err(BackupError::NotNew);
+        }
+        let applied = async {
+            let mut last = Index::zero();
+            for part in backup.parts() {
+                last = log_backup_part(self, &node, part).await?;
+            }
+            self.applied_watch()
+                .subscribe()
+                .wait_for(|applied| applied.end().index() >= last)
+                .await
+                .ok()
+                .map(drop)
+        };
+        let (mut seen, term) = (self.seen().subscribe(), node.current_view().term);
+        tokio::select! {
+            _ = timeout(self.limit() + transmission_limit(backup.size()), applied) => {}
+            _ = seen.wait_for(|seen| !seen.online || seen.term > term) => {}
+        }
+        match self.origin() {
+            origin if origin.restored == Some(backup.digest()) => Ok(()),
+            origin if origin.is_new() => Err(BackupError::Interrupted),
+            _ => Err(BackupError::NotNew),
+        }
+    }
+
+    /// Returns the Raft node, once it has applied every command that was acknowledged so far.
+    async fn current_node(self: &Arc<Self>) -> Result<Arc<RaftNode>, BackupError> {
+        if self.config().zone.is_some() {
+            return Err(BackupError::InTrustZone);
+        }
+        let caught_up = timeout(self.config().consensus().query_timeout, catch_up(self)).await;
+        let barrier =
+            caught_up.map_err(|_| BackupError::Offline)?.ok_or(BackupError::GroupTerminated)?;
+        self.node()
+            .filter(|node| barrier.covers(self, node.applied().cursor.index()))
+            .ok_or(BackupError::Offline)
+    }
+}
+
+fn limited(state: Bytes) -> Result<Bytes, BackupError> {
+    let too_large = || BackupError::State("the state takes more than 4 GiB".into());
+    Some(state).filter(|state| state.len() as u64 <= SNAPSHOT_LIMIT).ok_or_else(too_large)
+}

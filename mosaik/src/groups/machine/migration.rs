@@ -1,0 +1,73 @@
+//! Migrations from the earlier versions of a state machine.
+
+use std::{any::TypeId, fmt, marker::PhantomData, sync::Arc};
+
+use bytes::Bytes;
+
+use super::{ErasedMachine, MachineHost, StateMachine, host::guarded};
+use crate::groups::storage::MachineFormat;
+
+/// Converts the state of the previous version of a state machine; see [`StateMachine::migration`].
+///
+/// It needs the previous machine and not only its state, because a stored log may hold commands that
+/// only the previous code can apply. The group converts its state at one index of the log, on all
+/// members, before it accepts a new command.
+pub struct Migration<M> {
+    /// Oldest first.
+    pub(crate) earlier: Vec<EarlierVersion>,
+    to: PhantomData<fn() -> M>,
+}
+
+impl<M: StateMachine> Migration<M> {
+    /// Creates the migration from the version of `previous`, whose state does not matter. Like
+    /// [`apply`](StateMachine::apply), `convert` must be deterministic. If the previous machine has a
+    /// migration too, older states pass through both.
+    pub fn new<Previous: StateMachine>(previous: Previous, convert: fn(Previous) -> M) -> Self {
+        // A machine that migrates from its own type would recurse without end.
+        let chain = (TypeId::of::<Previous>() != TypeId::of::<M>()).then(Previous::migration);
+        let mut earlier = chain.flatten().map(|chain| chain.earlier).unwrap_or_default();
+        let state_schema = Previous::__state_schema().map(|schema| schema.fingerprint());
+        earlier.push(EarlierVersion {
+            format: MachineFormat::new(previous.version(), previous.schema(), state_schema),
+            host: Arc::new(move || Box::new(MachineHost::new(previous.clone()))),
+            convert: Arc::new(move |state| {
+                let state = Previous::restore(state).map_err(|error| error.to_string())?;
+                convert(state).snapshot().map_err(|error| error.to_string())
+            }),
+        });
+        Self { earlier, to: PhantomData }
+    }
+}
+
+impl<M> fmt::Debug for Migration<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let from: Vec<u32> = self.earlier.iter().map(|it| it.format.version).collect();
+        f.debug_struct("Migration").field("from", &from).finish()
+    }
+}
+
+type ConvertState = dyn Fn(&[u8]) -> Result<Bytes, String> + Send + Sync;
+
+/// An earlier version of a state machine, with its type erased.
+#[derive(Clone)]
+pub(crate) struct EarlierVersion {
+    pub(crate) format: MachineFormat,
+    pub(crate) host: Arc<dyn Fn() -> Box<dyn ErasedMachine> + Send + Sync>,
+    /// Converts an encoded state to the next version.
+    convert: Arc<ConvertState>,
+}
+
+/// Converts an encoded state between two known versions. It runs the user's code, and may block.
+pub(crate) fn migrate(
+    earlier: &[EarlierVersion],
+    mut state: Bytes,
+    from: u32,
+    to: u32,
+) -> Result<Bytes, String> {
+    for step in earlier.iter().filter(|step| (from..to).contains(&step.format.version)) {
+        state = guarded(|| (step.convert)(&state)).flatten().map_err(|reason| {
+            format!("the migration from version {} failed: {reason}", step.format.version)
+        })?;
+    }
+    Ok(state)
+}

@@ -1,0 +1,102 @@
+//! The log entries that replace the machine's whole state: the start state, a backup, a migration.
+
+use super::Replica;
+use crate::{
+    groups::{
+        index::Index,
+        state::{
+            RestoreError, Step,
+            start::{StartPart, StartState},
+        },
+    },
+    id::Digest,
+};
+
+/// A replacement that waits for [`Replica::begin`].
+pub(super) enum StateReplacement {
+    Start(StartState),
+    Backup(StartState),
+    Migration { to: u32 },
+}
+
+impl Replica {
+    /// Adds a part of the start state. The last start state logged before `Open` wins. A new leader
+    /// that knows of one does not log its own.
+    pub(super) fn take_start(&mut self, part: StartPart<'_>) -> Step {
+        let status = &self.status;
+        if status.open || status.dissolved || !status.applied.index().is_zero() {
+            return Step::Done;
+        }
+        self.replacement = self.assembly.add(part).map(StateReplacement::Start);
+        if self.replacement.is_some() { Step::Begin } else { Step::Done }
+    }
+
+    /// Adds a part of a backup, if the group is new. Several members may log the same one at once.
+    pub(super) fn take_backup(&mut self, part: StartPart<'_>) -> Step {
+        let status = &self.status;
+        if !status.open
+            || status.yielded_to.is_some()
+            || !status.origin.is_new()
+            || self.assembly.has(&part)
+        {
+            return Step::Done;
+        }
+        self.replacement = self.assembly.add(part).map(StateReplacement::Backup);
+        if self.replacement.is_some() { Step::Replace } else { Step::Done }
+    }
+
+    pub(super) fn take_migration(&mut self, to: u32) -> Step {
+        if to <= self.machine.version() {
+            return Step::Done;
+        }
+        self.assembly = Default::default();
+        self.replacement = Some(StateReplacement::Migration { to });
+        Step::Replace
+    }
+
+    /// Replaces the state after [`Step::Begin`] or [`Step::Replace`]. Returns true for a start state
+    /// that differs from this member's own. On an error nothing has changed.
+    ///
+    /// It runs the user's code, on a state that may be large.
+    pub(crate) fn begin(&mut self) -> Result<bool, RestoreError> {
+        let index = self.index();
+        match self.replacement.take() {
+            Some(StateReplacement::Start(start)) => return self.adopt_start(&start),
+            Some(StateReplacement::Migration { to }) => self.machine.migrate(to, index)?,
+            // A backup that the machine refuses must not stop the group.
+            Some(StateReplacement::Backup(backup)) => {
+                match self.machine.restore(&backup.bytes, index) {
+                    Ok(()) => self.status.origin.restored = Some(backup.digest()),
+                    Err(error) => tracing::warn!(%error, "the state machine refused a backup"),
+                }
+            }
+            None => {}
+        }
+        Ok(false)
+    }
+
+    fn adopt_start(&mut self, start: &StartState) -> Result<bool, RestoreError> {
+        let Some(own) = self.machine.start() else { return Ok(false) };
+        let is_same_version = start.version == self.machine.version();
+        let is_own = is_same_version && own.encode().is_ok_and(|own| own == start.bytes);
+        if is_own {
+            // Keeps the fields of the start value that are not encoded.
+            self.machine.reset();
+        } else {
+            self.machine.load(start.version, &start.bytes, Index::zero())?;
+        }
+        self.status.began = Some(start.digest());
+        // Compares digests, since each member encodes a hash map in a different order.
+        Ok(!is_own && StartState::of(&*own).is_ok_and(|own| own.digest() != start.digest()))
+    }
+
+    /// Returns the digest of the start state, if the log held one.
+    pub(crate) fn began(&self) -> Option<Digest> {
+        self.status.began
+    }
+
+    /// Returns true while a state is partly received; a snapshot would lose the parts.
+    pub(crate) fn is_beginning(&self) -> bool {
+        self.assembly.is_partial()
+    }
+}
