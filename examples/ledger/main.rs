@@ -14,7 +14,7 @@
 //! and it gets all accounts and, ten seconds after the dead one was last heard of, its vote. Until
 //! then both that are left are needed: two votes of three. The accounts are kept in memory. When
 //! two of the three are gone at once, what the last one has cannot be changed any more; stop it, and
-//! start anew.
+//! start anew. With `--storage disk` and a `--data-dir` for each, all three may stop and resume.
 //!
 //! `bank.rs` is the bank, and the part to copy: a struct and its methods.
 

@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeMap,
     env,
+    path::{Path, PathBuf},
     process::Stdio,
     time::{Duration, Instant},
 };
@@ -28,13 +29,20 @@ pub const PATIENCE: Duration = Duration::from_secs(20);
 #[derive(Debug)]
 pub struct Cast {
     network: String,
+    /// The folder of the data directories, if the nodes have any.
+    root: Option<PathBuf>,
     started: usize,
     pub actors: Vec<Actor>,
 }
 
 impl Cast {
     pub fn new(network: String) -> Self {
-        Self { network, started: 0, actors: Vec::new() }
+        Self { network, root: None, started: 0, actors: Vec::new() }
+    }
+
+    /// Makes each node keep its groups on disk, in a folder of its name.
+    pub fn on_disk(self, root: &Path) -> Self {
+        Self { root: Some(root.to_owned()), ..self }
     }
 
     /// The network that all of them are in.
@@ -46,6 +54,7 @@ impl Cast {
     pub async fn start(&mut self, name: &'static str) -> anyhow::Result<()> {
         let mut child = Command::new(env::current_exe()?)
             .args([NODE, &self.network])
+            .args(self.root.as_ref().map(|root| root.join(name)))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             // In a group of its own, so that Ctrl-C reaches the parent only, which ends the story.

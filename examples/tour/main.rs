@@ -5,8 +5,8 @@
 //! ```
 //!
 //! It starts three nodes as processes of their own, lets them find each other, exchange data, share a
-//! struct, work for each other and agree, kills one and then another, and checks that all it says is so. A claim that fails
-//! ends it with exit code 1.
+//! struct, work for each other and agree, kills one and then another, restarts a group from its
+//! disks, and checks that all it says is so. A claim that fails ends it with exit code 1.
 //!
 //! What a node does stands in `node.rs`, `fair.rs`, `work.rs` and `counting.rs`; those are the parts to read and
 //! to copy.
@@ -24,6 +24,7 @@ mod meeting;
 mod newcomer;
 mod node;
 mod report;
+mod restart;
 mod sharing;
 mod story;
 mod streaming;
@@ -36,7 +37,8 @@ use mosaik::{UniqueId, primitives::ShortFmtExt};
 use cast::Cast;
 use story::Story;
 
-/// With this argument, and the name of a network, the program is one of the tour's nodes.
+/// With this argument, the name of a network and perhaps a data directory,
+/// the program is one of the tour's nodes.
 const NODE: &str = "--node";
 
 #[tokio::main]
@@ -44,8 +46,8 @@ async fn main() -> anyhow::Result<ExitCode> {
     let arguments: Vec<String> = env::args().skip(1).collect();
     match &arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         [] => tour().await,
-        [NODE, network] => {
-            node::run(network).await?;
+        [NODE, network, data_dir @ ..] => {
+            node::run(network, data_dir.first().copied()).await?;
             Ok(ExitCode::SUCCESS)
         }
         _ => {
@@ -99,5 +101,6 @@ async fn tell(story: &mut Story) -> anyhow::Result<()> {
     calling::tell(story, &mut cast).await?;
     admission::tell(story, &mut cast).await?;
     agreement::tell(story, &mut cast).await?;
-    farewell::tell(story, &mut cast).await
+    farewell::tell(story, &mut cast).await?;
+    restart::tell(story, cast.network()).await
 }

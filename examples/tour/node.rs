@@ -12,6 +12,7 @@ use anyhow::Context;
 use futures::StreamExt;
 use mosaik::{
     Network, PeerId,
+    groups::Storage,
     streams::{Consumer, Producer},
 };
 use mosaik_examples::{
@@ -48,8 +49,12 @@ struct Reading {
 }
 
 /// Runs until it is told to leave, or nobody is left to tell.
-pub async fn run(network: &str) -> anyhow::Result<()> {
-    let network = Network::builder(network).offline().build().await?;
+pub async fn run(network: &str, data_dir: Option<&str>) -> anyhow::Result<()> {
+    let mut builder = Network::builder(network).offline();
+    if let Some(data_dir) = data_dir {
+        builder = builder.data_dir(data_dir).with_storage(Storage::Disk);
+    }
+    let network = builder.build().await?;
     Report::Up(network.local().id()).say();
 
     let producer = Reading::producer(&network);
