@@ -5,14 +5,17 @@ pub mod idle;
 pub mod life;
 pub mod load;
 
-use std::time::Duration;
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use mosaik::{
     Bytes, Network, UniqueId, discovery,
     futures::future::join_all,
     groups::{
-        ApplyContext, ConsensusConfig, Group, GroupKey, Quorum, StateMachine, decode_state,
-        encode_state,
+        ApplyContext, ConsensusConfig, Group, GroupKey, Quorum, StateMachine, Storage,
+        decode_state, encode_state,
     },
     primitives::encoding::{DecodeError, EncodeError},
 };
@@ -65,16 +68,30 @@ pub fn command(size: usize) -> Bytes {
 
 /// A node that nobody finds who is not told of it.
 pub async fn node(name: UniqueId) -> Network {
+    node_in(name, None).await
+}
+
+async fn node_in(name: UniqueId, data_dir: Option<PathBuf>) -> Network {
     let config = discovery::Config::builder().with_local(false);
     let loopback = "127.0.0.1:0".parse().expect("an address");
-    let builder = Network::builder(name).offline().bind(loopback).with_discovery(config);
+    let mut builder = Network::builder(name).offline().bind(loopback).with_discovery(config);
+    if let Some(data_dir) = data_dir {
+        builder = builder.data_dir(data_dir).with_storage(Storage::Disk);
+    }
     builder.build().await.expect("a node")
 }
 
 /// Nodes that know each other.
 pub async fn nodes(count: usize) -> Vec<Network> {
+    nodes_in(count, None).await
+}
+
+/// The same; with `root`, each keeps its groups on disk in a folder of it.
+pub async fn nodes_in(count: usize, root: Option<&Path>) -> Vec<Network> {
     let name = UniqueId::random();
-    let nodes = join_all((0..count).map(|_| node(name))).await;
+    let nodes =
+        join_all((0..count).map(|at| node_in(name, root.map(|root| root.join(at.to_string())))))
+            .await;
     for node in &nodes[1..] {
         node.discovery().dial(nodes[0].local().addr()).await;
     }
@@ -103,7 +120,11 @@ pub struct Cluster<M: StateMachine> {
 impl<M: StateMachine + Default> Cluster<M> {
     /// Founds a group, with the default times.
     pub async fn found(members: usize) -> Self {
-        let nodes = nodes(members).await;
+        Self::found_on(nodes(members).await).await
+    }
+
+    pub async fn found_on(nodes: Vec<Network>) -> Self {
+        let members = nodes.len();
         let groups = nodes
             .iter()
             .map(|node| join(node, "bench", members, M::default(), ConsensusConfig::default()));
