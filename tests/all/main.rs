@@ -17,6 +17,7 @@ mod metrics;
 mod network;
 mod released;
 mod sim;
+mod storage;
 mod streams;
 mod tickets;
 mod zones;

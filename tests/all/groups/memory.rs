@@ -1,6 +1,6 @@
 //! What many commands leave behind.
 
-use mosaik_tests::{NodeProcess, unique_name};
+use mosaik_tests::{NodeProcess, private_dir, unique_name};
 
 /// In a debug build; a release build takes a million of them in as much time:
 /// `cargo run --release -p mosaik-tests --bin test-node -- fill fill 1000000`.
@@ -8,10 +8,19 @@ const COMMANDS: u64 = 60_000;
 
 #[test]
 fn resident_memory_is_flat_after_the_first_snapshot() {
+    assert_flat(&[]);
+}
+
+#[test]
+fn resident_memory_is_flat_on_disk_too() {
+    assert_flat(&[private_dir().unwrap().path().to_str().unwrap()]);
+}
+
+fn assert_flat(directory: &[&str]) {
     let name = unique_name();
     let process = NodeProcess::start(
         env!("CARGO_BIN_EXE_test-node"),
-        &[&name, "fill", &COMMANDS.to_string()],
+        &[&[&name, "fill", &COMMANDS.to_string()], directory].concat(),
     );
     let sizes: Vec<(u64, u64)> = (0..4)
         .map(|_| {

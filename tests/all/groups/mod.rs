@@ -57,19 +57,19 @@ fn join_strict(node: &Network, founders: usize) -> Group<Counter> {
 }
 
 /// Members on all of these nodes, all of which vote; online.
-async fn founded(nodes: &[Network]) -> Vec<Group<Counter>> {
+pub(crate) async fn founded(nodes: &[Network]) -> Vec<Group<Counter>> {
     let groups: Vec<_> = nodes.iter().map(|node| join_strict(node, nodes.len())).collect();
     all_online(&groups).await;
     groups
 }
 
-async fn all_online<'a>(groups: impl IntoIterator<Item = &'a Group<Counter>>) {
+pub(crate) async fn all_online<'a>(groups: impl IntoIterator<Item = &'a Group<Counter>>) {
     for group in groups {
         within(secs(20), "a group's start", group.when().online()).await;
     }
 }
 
-fn is_online(group: &Group<Counter>) -> bool {
+pub(crate) fn is_online(group: &Group<Counter>) -> bool {
     group.when().online().now_or_never().is_some()
 }
 
@@ -87,7 +87,7 @@ async fn one_leader(groups: &[Group<Counter>]) -> usize {
 }
 
 /// Waits until all have applied the same, as much as this one.
-async fn all_equal(groups: &[Group<Counter>]) -> Vec<u64> {
+pub(crate) async fn all_equal(groups: &[Group<Counter>]) -> Vec<u64> {
     let numbers = |group: &Group<Counter>| group.read(|counter| counter.numbers.clone());
     let equal = || groups.iter().all(|group| numbers(group) == numbers(&groups[0]));
     eventually(secs(20), "equal states", equal).await;
@@ -95,7 +95,10 @@ async fn all_equal(groups: &[Group<Counter>]) -> Vec<u64> {
 }
 
 /// Waits for an event.
-async fn event<T: Debug>(events: &mut Events, find: impl Fn(&GroupEvent) -> Option<T>) -> T {
+pub(crate) async fn event<T: Debug>(
+    events: &mut Events,
+    find: impl Fn(&GroupEvent) -> Option<T>,
+) -> T {
     let found = async {
         loop {
             match events.recv().await {
@@ -113,7 +116,7 @@ async fn event<T: Debug>(events: &mut Events, find: impl Fn(&GroupEvent) -> Opti
 }
 
 /// Waits for just this event.
-async fn told(events: &mut Events, what: GroupEvent) {
+pub(crate) async fn told(events: &mut Events, what: GroupEvent) {
     event(events, |event| (*event == what).then_some(())).await;
 }
 

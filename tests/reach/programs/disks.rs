@@ -7,7 +7,10 @@ use mosaik_tests::netns;
 
 use super::{Outcome, Program, is_permitted};
 
-pub(super) const PROGRAMS: &[Program] = &[("disks::full_and_read_only", full_and_read_only)];
+pub(super) const PROGRAMS: &[Program] = &[
+    ("disks::full_and_read_only", full_and_read_only),
+    ("disks::full_under_a_group", full_under_a_group),
+];
 
 /// A disk of 64 KiB, which is filled, emptied, and made read-only.
 const DISKS: &str = r"
@@ -39,5 +42,36 @@ fn full_and_read_only() -> Outcome {
     assert_eq!([after, at_last], [id, id]);
     assert!(full.contains("/mnt/data") && full.contains("free some space"), "{full}");
     assert!(read_only.contains("/mnt/data") && read_only.contains("can write to"), "{read_only}");
+    Ok(())
+}
+
+/// A disk that is filled and emptied while a list is kept on it.
+const UNDER_A_GROUP: &str = r#"
+set -e
+ip link set lo up
+mount -t tmpfs -o size=256k tmpfs /mnt
+mkfifo /mnt/in /mnt/out
+timeout 60 $NODE list 1 --storage disk --data-dir /mnt/data </mnt/in >/mnt/out &
+exec 3>/mnt/in 4</mnt/out
+ask() { echo $1 >&3; read -r line <&4; echo "$line"; }
+ask length
+ask push
+cat /dev/zero >/mnt/rest 2>/dev/null || true
+ask push
+rm /mnt/rest
+ask length
+ask push
+"#;
+
+fn full_under_a_group() -> Outcome {
+    let script = format!("NODE={}\n{UNDER_A_GROUP}", env!("CARGO_BIN_EXE_stored-node"));
+    is_permitted(&script)?;
+    let output = Command::new("unshare").args(netns::machine(&script)).output().unwrap();
+    let output = String::from_utf8(output.stdout).unwrap();
+    // The write that failed was queued, and takes effect once there is room.
+    let ["0", "pushed", full, "2", "pushed"] = output.lines().collect::<Vec<_>>()[..] else {
+        panic!("{output}")
+    };
+    assert!(full.contains("/mnt/data/groups") && full.contains("free some space"), "{full}");
     Ok(())
 }

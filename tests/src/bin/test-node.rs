@@ -16,7 +16,8 @@
 //! `test-node NETWORK far-group PROFILE`: the same on all interfaces; also reads `add N`, gives that
 //! command until it is answered, and prints `added TOTAL`; prints `leader ID` when another leads.
 //! `test-node NETWORK fill COMMANDS`: gives a group of three members in this process so many commands,
-//! and prints, after each quarter of them, how many those were and how many bytes are resident.
+//! and prints, after each quarter of them, how many those were and how many bytes are resident. With a
+//! `DIRECTORY` after it, the group is on disk.
 //! `test-node NETWORK map elastic | strict`: has a map, and does with it as it is told; see
 //! `tests/src/map_node.rs`.
 //! `test-node NETWORK transfer MEGABYTES`: has a process of its own read a map of that size, and prints
@@ -32,7 +33,7 @@ use mosaik::{
     discovery::{Config, ConfigBuilder, Event, NodeTicket},
     futures::{StreamExt, future::try_join_all},
     groups::{
-        ApplyContext, ConsensusConfig, Group, GroupEvent, GroupKey, Quorum, StateMachine,
+        ApplyContext, ConsensusConfig, Group, GroupEvent, GroupKey, Quorum, StateMachine, Storage,
         decode_state, encode_state,
     },
     primitives::encoding::{DecodeError, EncodeError},
@@ -44,7 +45,7 @@ use tokio::{
 };
 
 const USAGE: &str = "usage: test-node NETWORK \
-    produce [DIRECTORY] | consume | short-lived KIND COUNT | group PROFILE | far-group PROFILE | local-group DIRECTORY | fill COMMANDS | map elastic | map strict | transfer MEGABYTES | watch DIRECTORY | everywhere DIRECTORY | mdns | no-mdns | announce MILLISECONDS | once DIRECTORY";
+    produce [DIRECTORY] | consume | short-lived KIND COUNT | group PROFILE | far-group PROFILE | local-group DIRECTORY | fill COMMANDS [DIRECTORY] | map elastic | map strict | transfer MEGABYTES | watch DIRECTORY | everywhere DIRECTORY | mdns | no-mdns | announce MILLISECONDS | once DIRECTORY";
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> anyhow::Result<()> {
@@ -58,7 +59,8 @@ async fn main() -> anyhow::Result<()> {
         [name, "group", profile] => group(lone(name).await?, profile).await,
         [name, "local-group", directory] => group(local(name, directory).await?, "fast").await,
         [name, "far-group", profile] => group(on_lan(name, false).await?, profile).await,
-        [name, "fill", commands] => fill(name, commands.parse()?).await,
+        [name, "fill", commands] => fill(name, commands.parse()?, None).await,
+        [name, "fill", commands, directory] => fill(name, commands.parse()?, Some(directory)).await,
         [name, "map", "elastic"] => map_node::obey(&lone(name).await?, Quorum::Elastic).await,
         [name, "map", "strict"] => map_node::obey(&lone(name).await?, Quorum::Strict(3)).await,
         [name, "transfer", megabytes] => transfer::measure(name, megabytes.parse()?),
@@ -254,12 +256,19 @@ impl StateMachine for Sum {
     }
 }
 
-async fn fill(name: &str, commands: u64) -> anyhow::Result<()> {
+async fn fill(name: &str, commands: u64, directory: Option<&str>) -> anyhow::Result<()> {
     const MEMBERS: usize = 3;
     const AT_ONCE: u64 = 250;
-    let mut nodes = vec![lone(name).await?];
+    let start = |at: usize| match directory {
+        Some(root) => {
+            mosaik_tests::lone(name).data_dir(format!("{root}/{at}")).with_storage(Storage::Disk)
+        }
+        None => mosaik_tests::lone(name),
+    };
+    let mut nodes = vec![start(0).build().await?];
+    println!("{}", nodes[0].local().ticket());
     while nodes.len() < MEMBERS {
-        let node = mosaik_tests::lone(name).build().await?;
+        let node = start(nodes.len()).build().await?;
         node.discovery().sync_with(nodes[0].local().addr()).await?;
         nodes.push(node);
     }

@@ -1,0 +1,74 @@
+//! Data directories that were rolled back or copied.
+
+use mosaik::{
+    groups::{GroupEvent, LeaveReason, MembershipReason, StorageError},
+    network::NetworkError,
+    testing::Faults,
+};
+use mosaik_tests::secs;
+use tokio::time::sleep;
+
+use super::{copy, count, on_disks, roles};
+use crate::groups::{is_online, told};
+
+pub(super) const REFUSED: GroupEvent = GroupEvent::Left { reason: LeaveReason::RolledBack };
+
+/// Only the leader and the rolled back member had the last commands. With the third member, it would
+/// form a quorum that lacks them.
+#[test]
+fn a_rolled_back_member_forms_no_quorum_with_a_follower_that_has_restarted_too() {
+    on_disks(3, async |disks| {
+        let mut groups = disks.online().await;
+        let ([leader, rolled, witness], old) = (roles(&groups), disks.root.path().join("old"));
+        disks.crash(rolled).await;
+        copy(&disks.store(rolled), &old);
+        groups[rolled] = disks.rejoin(rolled).await;
+        sleep(secs(3)).await;
+        disks.crash(witness).await;
+        count(&groups[leader], 5).await;
+        disks.crash(leader).await;
+        disks.crash(rolled).await;
+        copy(&old, &disks.store(rolled));
+        groups[witness] = disks.rejoin(witness).await;
+        groups[rolled] = disks.rejoin(rolled).await;
+        told(&mut groups[rolled].events(), REFUSED).await;
+        sleep(secs(30)).await;
+        assert!(!groups.iter().any(is_online));
+        groups[leader] = disks.rejoin(leader).await;
+        assert_eq!(count(&groups[rolled], 1).await, 6);
+    });
+}
+
+#[test]
+fn a_copy_from_the_same_start_is_refused_and_replaced() {
+    on_disks(3, async |disks| {
+        let groups = disks.online().await;
+        let ([leader, rolled, _], old) = (roles(&groups), disks.root.path().join("old"));
+        sleep(secs(3)).await;
+        copy(&disks.store(rolled), &old);
+        count(&groups[rolled], 3).await;
+        disks.crash(rolled).await;
+        copy(&old, &disks.store(rolled));
+        let (mut changes, member) = (groups[leader].events(), disks.rejoin(rolled).await);
+        told(&mut member.events(), REFUSED).await;
+        let id = disks.nodes[rolled].local().id();
+        told(&mut changes, GroupEvent::MemberRemoved(id, MembershipReason::Restarted)).await;
+        disks.nodes.crash(leader);
+        assert_eq!(count(&member, 1).await, 4);
+    });
+}
+
+#[test]
+fn a_copy_under_another_key_does_not_start() {
+    on_disks(1, async |disks| {
+        count(&disks.member(0).join(), 1).await;
+        disks.crash(0).await;
+        copy(&disks.store(0), &disks.store(1));
+        let refusal =
+            disks.simulation.builder().data_dir(disks.data_dir(1)).build().await.unwrap_err();
+        let NetworkError::Storage(StorageError::OtherNode { path, owner, .. }) = refusal else {
+            panic!("{refusal}")
+        };
+        assert_eq!((path, owner), (disks.store(1), disks.nodes[0].local().id()));
+    });
+}
