@@ -38,6 +38,14 @@ pub mod groups {}
 pub mod collections {}
 
 #[doc = include_str!("../docs/links.md")]
+#[doc = include_str!("../docs/storage.md")]
+pub mod storage {}
+
+#[doc = include_str!("../docs/links.md")]
+#[doc = include_str!("../docs/formats.md")]
+pub mod formats {}
+
+#[doc = include_str!("../docs/links.md")]
 #[doc = include_str!("../docs/tickets.md")]
 pub mod tickets {}
 

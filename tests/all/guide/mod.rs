@@ -14,6 +14,7 @@ mod groups;
 mod metrics;
 mod networks;
 mod readme;
+mod storage;
 mod streams;
 mod testing;
 mod tickets;
