@@ -186,11 +186,11 @@ fn the_methods_of_a_group_are_known() {
     let parts =
         fs::read_dir(groups.join("group")).expect("the methods are in files of a directory");
     let parts = parts.map(|part| part.expect("the directory can be read").path());
-    let files = parts.chain([groups.join("group.rs")]);
+    let files = parts.chain([groups.join("group.rs"), groups.join("backup/mod.rs")]);
     let methods = files.flat_map(methods_of_group).collect::<Vec<_>>();
     assert!(methods.len() > 15, "the methods are elsewhere: only {methods:?} are seen");
     // Came when there were programs whose states may have one: that hides it.
-    let later = ["watch"];
+    let later = ["backup_local", "storage_error", "watch"];
     for name in methods.iter().filter(|name| !later.contains(&&***name)) {
         assert!(super::methods::OF_GROUP.contains(&&**name), "`{name}` is missing");
     }
