@@ -64,19 +64,6 @@ macro_rules! handle {
                 $name { port: crate::collections::handle::open(network, store_id.into(), config.into(), true) }
             }
 
-            /// Replaces the contents of a new collection with a backup, like
-            /// [`Group::restore`](crate::groups::Group::restore). On a field of a replicated struct
-            /// it restores the whole struct.
-            ///
-            /// # Errors
-            /// See [`BackupError`](crate::groups::BackupError).
-            pub async fn restore(
-                &self,
-                reader: impl tokio::io::AsyncRead + Unpin,
-            ) -> Result<(), crate::groups::BackupError> {
-                self.port.store().core().restore(reader).await
-            }
-
             /// Executes a command like the method of the same name, but returns only the version.
             ///
             /// # Errors
@@ -125,25 +112,6 @@ macro_rules! handle {
                 self.port.store().events()
             }
 
-            /// Writes a backup and returns its version, like
-            /// [`Group::backup`](crate::groups::Group::backup). On a field of a replicated struct
-            /// it backs up the whole struct.
-            ///
-            /// # Errors
-            /// See [`BackupError`](crate::groups::BackupError).
-            pub async fn backup(
-                &self,
-                writer: impl tokio::io::AsyncWrite + Unpin,
-            ) -> Result<crate::collections::Version, crate::groups::BackupError> {
-                self.port.store().core().backup(writer).await.map(crate::collections::Version)
-            }
-
-            /// Returns the reason why this node cannot keep the collection on disk, if there is one.
-            #[must_use]
-            pub fn storage_error(&self) -> Option<crate::groups::StorageError> {
-                self.port.store().core().storage_error()
-            }
-
             /// Returns the version of the last write that is visible on this node.
             #[must_use]
             pub fn version(&self) -> crate::collections::Version {
@@ -156,6 +124,8 @@ macro_rules! handle {
                 self.port.store().id()
             }
         }
+
+        crate::collections::operate::operations!([$($generics)*] $name [$($args),*]);
 
         impl<$($generics)*, const IS_WRITER: bool> Clone for $name<$($args,)* IS_WRITER> {
             fn clone(&self) -> Self {

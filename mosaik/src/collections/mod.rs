@@ -25,8 +25,9 @@ pub(crate) mod fuzzing;
 mod handle;
 mod map;
 mod once;
-mod queue;
 #[cfg(any(test, feature = "fuzzing"))]
+mod operate;
+mod queue;
 mod raw_command;
 mod renew;
 mod scratch;

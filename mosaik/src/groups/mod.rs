@@ -70,7 +70,7 @@ pub use self::{
 pub(crate) use self::{
     calls::{CallOutcome, EncodedCall, Kind},
     config::{DEFAULT_MAX_VOTERS, DEFAULT_SNAPSHOT_EVERY, MAX_COMMAND_BYTES},
-    group::{CallAbort, InvalidCall, MemberState},
+    group::{CallAbort, InvalidCall, MemberState, Operation},
     machine::{ErasedMachine, FrozenMachine, MachinePanic, Reply},
     outage::Title,
     registry::{MakeMachine, NewMemberParts},

@@ -86,7 +86,10 @@ impl DataDir {
         let start = match fs::read_to_string(&path) {
             Ok(text) => {
                 let last = parse_start(&text).ok_or_else(|| {
-                    failed(io::Error::new(io::ErrorKind::InvalidData, "it does not hold a date"))
+                    failed(io::Error::new(
+                        io::ErrorKind::InvalidData,
+                        "it does not hold a date; delete it",
+                    ))
                 })?;
                 now.max(last.saturating_add(1))
             }

@@ -99,7 +99,13 @@ fn a_disk_that_is_full_at_the_founding_or_for_snapshots_loses_nothing() {
         // The others now have no log from before their snapshots.
         disks.restart_all().await;
         let groups = [0, 1, 2].map(|at| disks.member(at).join());
-        eventually(secs(20), "the refused snapshot", || groups[0].storage_error().is_some()).await;
+        eventually(secs(20), "the refused snapshot", || {
+            matches!(
+                groups[0].storage_error(),
+                Some(StorageError::Io { kind: ErrorKind::StorageFull, .. })
+            )
+        })
+        .await;
         disks.free(0);
         assert_eq!(count(&groups[0], 1).await, 81);
     });
@@ -138,5 +144,19 @@ fn a_damaged_snapshot_ends_its_group_and_resets_nothing() {
         );
         disks.damage(0, "snapshot");
         assert_eq!(count(&disks.member(0).join(), 1).await, 26);
+    });
+}
+
+#[test]
+fn a_member_that_leaves_on_a_full_disk_does_not_come_back() {
+    on_disks(1, async |disks| {
+        let group = disks.member(0).join();
+        count(&group, 3).await;
+        disks.fill(0, "before-append");
+        assert_eq!(group.leave().await, Err(OperateError::GroupTerminated));
+        disks.free(0);
+        sleep(secs(10)).await;
+        assert!(!is_online(&group));
+        assert_eq!(count(&disks.member(0).join(), 1).await, 1);
     });
 }

@@ -21,6 +21,7 @@ mod migrations;
 mod processes;
 mod restarts;
 mod rollbacks;
+mod voters;
 
 /// Simulated nodes that keep their groups on disk, each in a real directory.
 struct DiskNodes {

@@ -72,3 +72,30 @@ fn a_copy_under_another_key_does_not_start() {
         assert_eq!((path, owner), (disks.store(1), disks.nodes[0].local().id()));
     });
 }
+
+#[test]
+fn voters_that_a_later_member_refutes_keep_their_logs_and_found_nothing() {
+    on_disks(4, async |disks| {
+        let old = [0, 1, 2].map(|at| disks.root.path().join(format!("old-{at}")));
+        count(&disks.online().await[0], 5).await;
+        disks.restart_all().await;
+        (0..3).for_each(|at| copy(&disks.store(at), &old[at]));
+        let (_voters, later) = (disks.online().await, disks.member(3).join());
+        count(&later, 1).await;
+        sleep(secs(3)).await;
+        for (at, old) in old.iter().enumerate() {
+            disks.crash(at).await;
+            copy(old, &disks.store(at));
+        }
+        let mut groups = Vec::new();
+        for at in 0..3 {
+            groups.push(disks.rejoin(at).await);
+            told(&mut groups[at].events(), REFUSED).await;
+        }
+        disks.crash(3).await;
+        sleep(secs(60)).await;
+        assert!(!groups.iter().any(is_online));
+        disks.restart_all().await;
+        assert_eq!(count(&disks.online().await[0], 1).await, 6);
+    });
+}

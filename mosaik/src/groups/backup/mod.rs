@@ -14,7 +14,7 @@ use tokio::{
 pub use self::error::BackupError;
 use self::file::BackupFile;
 use super::{
-    Group, Index, MemberState, StateMachine,
+    Consistency, Group, Index, MemberState, StateMachine,
     machine::migrate,
     raft::{RaftNode, SNAPSHOT_LIMIT, transmission_limit},
     state::{self, StartState},
@@ -31,7 +31,21 @@ impl<M: StateMachine> Group<M> {
     /// # Errors
     /// See [`BackupError`].
     pub async fn backup(&self, writer: impl AsyncWrite + Unpin) -> Result<Index, BackupError> {
-        self.core().backup(writer).await
+        self.core().backup(writer, Consistency::Strong).await
+    }
+
+    /// Writes a [backup](Self::backup) of the state that this member has applied, which may lack the
+    /// last acknowledged commands. It needs no other member, and so rescues a group that has lost its
+    /// quorum for good.
+    ///
+    /// # Errors
+    /// [`BackupError::Offline`] if this member has no state within `query_timeout`; for the rest see
+    /// [`BackupError`].
+    pub async fn backup_local(
+        &self,
+        writer: impl AsyncWrite + Unpin,
+    ) -> Result<Index, BackupError> {
+        self.core().backup(writer, Consistency::Weak).await
     }
 
     /// Replaces the state of a new group with a [backup](Self::backup), on all members.
@@ -51,17 +65,19 @@ impl MemberState {
     pub(crate) async fn backup(
         self: &Arc<Self>,
         writer: impl AsyncWrite + Unpin,
+        consistency: Consistency,
     ) -> Result<Index, BackupError> {
-        let node = self.tasks().entered(self.current_node()).await?;
+        let node = self.tasks().entered(self.node_with(consistency)).await?;
         let snapshot =
             self.tasks().entered(node.encode_state()).await.ok_or(BackupError::Offline)?;
         let snapshot = snapshot
             .map_err(|error| BackupError::State(format!("the state cannot be encoded: {error}")))?;
-        let (index, state) = state::machine_state(&snapshot)
+        let (index, version, state) = state::machine_state(&snapshot)
             .map_err(|error| BackupError::State(error.to_string()))?;
-        BackupFile { machine: self.config().format(), index, state: limited(state)? }
-            .write(writer)
-            .await?;
+        // Without a quorum, the state may still wait for its migration.
+        let machine = self.config().formats().find(|format| format.version == version);
+        let machine = machine.expect("a replica runs only known versions");
+        BackupFile { machine, index, state: limited(state)? }.write(writer).await?;
         Ok(index)
     }
 
@@ -82,7 +98,7 @@ impl MemberState {
     }
 
     async fn replicate(self: &Arc<Self>, backup: &StartState) -> Result<(), BackupError> {
-        let node = self.current_node().await?;
+        let node = self.node_with(Consistency::Strong).await?;
         if !self.origin().is_new() {
             return Err(BackupError::NotNew);
         }
@@ -110,17 +126,28 @@ impl MemberState {
         }
     }
 
-    /// Returns the Raft node, once it has applied every command that was acknowledged so far.
-    async fn current_node(self: &Arc<Self>) -> Result<Arc<RaftNode>, BackupError> {
+    /// Returns the Raft node once it has a state: if `Strong`, with all commands acknowledged so far.
+    async fn node_with(
+        self: &Arc<Self>,
+        consistency: Consistency,
+    ) -> Result<Arc<RaftNode>, BackupError> {
         if self.config().zone.is_some() {
             return Err(BackupError::InTrustZone);
         }
-        let caught_up = timeout(self.config().consensus().query_timeout, catch_up(self)).await;
-        let barrier =
-            caught_up.map_err(|_| BackupError::Offline)?.ok_or(BackupError::GroupTerminated)?;
-        self.node()
-            .filter(|node| barrier.covers(self, node.applied().cursor.index()))
-            .ok_or(BackupError::Offline)
+        let found = async {
+            if consistency == Consistency::Strong {
+                let barrier = catch_up(self).await?;
+                return self
+                    .node()
+                    .filter(|node| barrier.covers(self, node.applied().cursor.index()));
+            }
+            let applied = || self.node().filter(|node| node.applied().entry.is_some());
+            self.seen().subscribe().wait_for(|_| applied().is_some()).await.ok()?;
+            applied()
+        };
+        let found = timeout(self.config().consensus().query_timeout, found);
+        let found = self.tasks().token().run_until_cancelled(found).await;
+        found.ok_or(BackupError::GroupTerminated)?.ok().flatten().ok_or(BackupError::Offline)
     }
 }
 

@@ -242,7 +242,7 @@ impl BondHandshake {
             return Err(CloseReason::GroupMismatch);
         }
         if let (Some(witness), Some(testimony)) = (&group.witness, &theirs.testimony)
-            && !witness.accepts(testimony)
+            && !witness.accepts(ours.session, testimony)
         {
             return Err(CloseReason::Cancelled);
         }

@@ -48,8 +48,8 @@ pub(crate) type RequestHandler =
 pub(crate) trait DiskWitness: Send + Sync {
     fn testify(&self, peer: &PeerId) -> Testimony;
 
-    /// Returns false if this member's disk was rolled back; it must then not bond.
-    fn accepts(&self, testimony: &Testimony) -> bool;
+    /// Returns false if the disk of this node's `session` was rolled back; it must then not bond.
+    fn accepts(&self, session: u64, testimony: &Testimony) -> bool;
 }
 
 /// The parameters of a group's bonds.

@@ -45,6 +45,8 @@ pub(crate) struct Formation {
     /// The time since which nothing keeps this node from founding.
     pub(super) unblocked_since: Option<Instant>,
     pub(super) too_many_told: bool,
+    /// See [`Self::await_readmission`].
+    pub(super) rejoins: Option<IncarnationId>,
     pub(super) now: Instant,
     wake: Option<Instant>,
     told: Option<(FormationStatus, Instant)>,
@@ -75,6 +77,7 @@ impl Formation {
             ready_since: None,
             unblocked_since: None,
             too_many_told: false,
+            rejoins: None,
             now,
             wake: None,
             told: None,
@@ -95,6 +98,12 @@ impl Formation {
     /// Before the first input: returns the incarnation that was passed to [`Self::resume`].
     pub(crate) fn resumed(&self) -> Option<IncarnationId> {
         self.incarnation().filter(|_| matches!(self.phase, Some(Phase::Member(_))))
+    }
+
+    /// Once this node has left its incarnation, it only joins that one again, and founds none: either
+    /// would replace its stored log, which is safe only if a quorum has the state.
+    pub(crate) fn await_readmission(&mut self) {
+        self.rejoins = self.incarnation();
     }
 
     /// Handles an input and returns the effects to carry out.

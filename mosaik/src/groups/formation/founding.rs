@@ -12,6 +12,14 @@ use crate::groups::member::IncarnationId;
 
 impl Formation {
     pub(super) fn settle_idle(&mut self, since: Instant) -> Phase {
+        if let Some(incarnation) = self.rejoins {
+            return match self.peers.leader_of(incarnation) {
+                Some((leader, status)) if status.yielded_to.is_none() => {
+                    self.join(*leader, incarnation, !status.open)
+                }
+                _ => Phase::Idle(since),
+            };
+        }
         self.look_around();
         if let Some((leader, incarnation)) = self.peers.best_to_join() {
             return self.join(*leader, incarnation, false);

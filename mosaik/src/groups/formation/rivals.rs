@@ -246,7 +246,11 @@ impl Formation {
         let ours = state.incarnation;
         let kept = self.peers.best_to_join().map(|(_, incarnation)| incarnation)?;
         let lost = view.membership.is_lost(|member| self.peers.is_dead(member));
-        if lost && kept != ours {
+        // A voter on disk may hold the last copy, and the rival may be empty: an operator decides.
+        let is_kept = self.config.is_on_disk
+            && view.logged > 0
+            && view.membership.voters().contains(&self.me);
+        if lost && kept != ours && !is_kept {
             // Without a quorum, not even `Yield` can be committed.
             return Some(self.give_way(ours, kept, view));
         }

@@ -88,7 +88,8 @@ impl<M: StateMachine> Group<M> {
     ///
     /// # Errors
     /// [`Error::Timeout`] if there are other members and none acknowledged in time. The node has
-    /// still left, and they detect that by timeout. [`Error::GroupTerminated`] if the group had
+    /// still left, and they detect that by timeout; a member on disk has only stopped, and must
+    /// join and leave again. [`Error::GroupTerminated`] if the group had
     /// already ended on this node. [`Error::StorageFailed`] if the member waits for its disk, and has
     /// not left.
     pub async fn leave(&self) -> Result<(), Error> {

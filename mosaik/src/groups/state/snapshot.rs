@@ -202,9 +202,11 @@ impl fmt::Debug for FrozenReplica {
     }
 }
 
-/// Returns the index of a snapshot's last command, and the machine's bytes.
-pub(crate) fn machine_state(snapshot: &Bytes) -> Result<(Index, Bytes), RestoreError> {
-    split(snapshot).map(|(status, machine)| (status.applied.index(), snapshot.slice_ref(machine)))
+/// Returns the index of a snapshot's last command, and the machine's version and bytes.
+pub(crate) fn machine_state(snapshot: &Bytes) -> Result<(Index, u32, Bytes), RestoreError> {
+    split(snapshot).map(|(status, machine)| {
+        (status.applied.index(), status.version, snapshot.slice_ref(machine))
+    })
 }
 
 /// Splits a snapshot into the decoded status and the machine's bytes.

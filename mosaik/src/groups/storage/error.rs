@@ -36,8 +36,8 @@ pub enum StorageError {
     },
     /// A file is missing, or does not hold what was written to it.
     #[error("{} is damaged: {reason}. Move the folder `groups` out of the data directory and start \
-        again: the node then gets the state from the other members. Without other members, restore \
-        a backup", path.display())]
+        again: the node then gets the state from the other voters, if they are a majority. If not, \
+        restore a backup into a new group; `backup_local` makes one on any member that is left", path.display())]
     #[non_exhaustive]
     Damaged {
         /// The file.
@@ -88,7 +88,10 @@ pub enum StorageError {
         version: u32,
     },
     /// The state machine refused its stored state or its log, for the given reason.
-    #[error("the member cannot go on from its stored state: {0}")]
+    #[error(
+        "the member cannot go on from its stored state: {0}; correct the state machine or \
+        its migration, and start again"
+    )]
     Machine(String),
 }
 

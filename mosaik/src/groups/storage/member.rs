@@ -5,6 +5,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
+use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
 
@@ -30,6 +31,7 @@ pub(crate) struct MemberDisk {
     group: GroupId,
     deferred: Mutex<DeferredChanges>,
     closed: CancellationToken,
+    snapshot_error: ArcSwapOption<StorageError>,
 }
 
 /// Changes that are not worth an fsync of their own, and go with the next write.
@@ -55,8 +57,9 @@ impl DiskStore {
             Some(snapshot) => Some(self.in_folder(move |folder| snapshot.read(folder)).await?),
             None => None,
         };
-        let (deferred, closed) = Default::default();
-        let disk = Arc::new(MemberDisk { store: self.clone(), group, deferred, closed });
+        let (deferred, closed, snapshot_error) = Default::default();
+        let disk =
+            Arc::new(MemberDisk { store: self.clone(), group, deferred, closed, snapshot_error });
         Ok(StoredLog { disk, member, snapshot })
     }
 }
@@ -121,7 +124,14 @@ impl MemberDisk {
         let snapshot = StoredSnapshot { file, index, hash, meta };
         let written =
             self.store.in_folder(move |folder| snapshot.write(folder, &bytes).map(|()| snapshot));
-        self.write(StoredChange::Snapshot(written.await?)).await
+        let written = written.await;
+        self.snapshot_error.store(written.clone().err().map(Arc::new));
+        self.write(StoredChange::Snapshot(written?)).await
+    }
+
+    /// Returns the error of the last snapshot file, of which openraft passes on only the text.
+    pub(crate) fn snapshot_error(&self) -> Option<StorageError> {
+        self.snapshot_error.load().as_deref().cloned()
     }
 
     /// Stores the commit index with the next write.

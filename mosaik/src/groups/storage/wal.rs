@@ -179,11 +179,15 @@ impl Wal {
 
     /// Returns the purged segments that a crash has left behind.
     pub(super) fn leftovers(&self) -> Result<Vec<PathBuf>, StorageError> {
-        let starts = numbered_files(&self.folder, SEGMENT)?.into_iter();
-        Ok(starts
-            .filter(|start| *start < self.head.first)
-            .map(|start| self.segment(start))
-            .collect())
+        let mut starts = numbered_files(&self.folder, SEGMENT)?;
+        starts.retain(|start| *start < self.head.first);
+        if !starts.is_empty() {
+            // The crash may have come before the head that gives them up was synced.
+            let head = self.folder.join(HEAD_FILE);
+            let synced = files::options().write(true).open(&head).and_then(|file| file.sync_data());
+            synced.map_err(StorageError::io(&head))?;
+        }
+        Ok(starts.into_iter().map(|start| self.segment(start)).collect())
     }
 
     fn segment(&self, start: u64) -> PathBuf {

@@ -225,7 +225,7 @@ impl Worker {
         tracing::debug!(group = %self.core.config().group_id().fmt_short(), ?reason, "leaving an incarnation");
         let entered = self.running.as_ref().is_some_and(|running| running.entered);
         self.stop_node().await;
-        self.close_log(true).await;
+        self.close_log(reason != DiscardReason::RolledBack).await;
         if entered {
             self.core.tell(GroupEvent::Left { reason: reason.into() });
         }

@@ -176,7 +176,7 @@ impl Worker {
         if let Some(bond) = bond {
             // If the request is lost, the leader removes this member for its silence.
             heard |= bond.request(leaving, limit).await.is_ok();
-            drop(timeout(limit, released(&node)).await);
+            heard &= timeout(limit, released(&node)).await.is_ok() || self.disk.is_none();
         }
         node.shutdown().await;
         heard

@@ -19,7 +19,8 @@ impl Worker {
         if let Operation::Leave = operation {
             self.core.set_leaving();
             let heard = self.farewell().await;
-            self.close_log(true).await;
+            // Unless the others know, they may need this vote again.
+            self.close_log(heard).await;
             self.exit = Some(super::WorkerExit::Left);
             // The caller may have stopped waiting.
             let _ = done.send(heard.then_some(()).ok_or(Error::Timeout));

@@ -6,6 +6,7 @@ use super::{ActiveIncarnation, Worker, spec};
 use crate::groups::{
     formation::{FormationStatus, Stage},
     outage::Outage,
+    raft::RaftView,
 };
 
 impl Worker {
@@ -35,7 +36,15 @@ impl Worker {
         let members = self.running.as_ref().and_then(|running| self.outage_of(running));
         let is_member =
             self.running.as_ref().is_some_and(|it| !it.view.borrow().members.voters.is_empty());
-        if is_member { members } else { self.outage_in_sight() }
+        let too_few = || self.missing_voters(&self.running.as_ref()?.view.borrow());
+        if is_member { members.or_else(too_few) } else { self.outage_in_sight() }
+    }
+
+    /// Returns an outage if a group on disk has resumed with a higher strict quorum than it has voters.
+    pub(super) fn missing_voters(&self, view: &RaftView) -> Option<Outage> {
+        let needed = spec::strict(self.core.config()).filter(|_| self.disk.is_some())?;
+        let founders = view.members.configs.iter().map(|voters| voters.len()).min().unwrap_or(0);
+        (founders < needed).then_some(Outage::TooFewFounders { founders, needed })
     }
 
     /// At a member: returns an outage if no majority of some voter set is reachable.

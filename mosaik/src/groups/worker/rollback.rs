@@ -28,6 +28,10 @@ pub(super) struct RollbackGuard {
 
 impl DiskWitness for RollbackGuard {
     fn testify(&self, peer: &PeerId) -> Testimony {
+        // An operator who puts all directories back does not think of those of readers.
+        if self.core.is_observer() {
+            return Testimony::default();
+        }
         let marks = self.store.read(self.core.config().group_id(), |it| it.history.marks_of(peer));
         let acknowledged = self.core.node().map(|node| node.acknowledged_by(peer));
         Testimony {
@@ -36,10 +40,10 @@ impl DiskWitness for RollbackGuard {
         }
     }
 
-    fn accepts(&self, testimony: &Testimony) -> bool {
-        let refuted = self
-            .store
-            .read(self.core.config().group_id(), |it| testimony.refutes(it).then_some(it.id));
+    fn accepts(&self, session: u64, testimony: &Testimony) -> bool {
+        let refuted = self.store.read(self.core.config().group_id(), |it| {
+            (it.id.session() == session && testimony.refutes(it)).then_some(it.id)
+        });
         let Some(member) = refuted.flatten() else { return true };
         // If the queue is full, the next handshake reports it.
         let _ = self.worker.try_send(WorkerTaskReport::RolledBack(member));
@@ -52,7 +56,9 @@ impl Worker {
         if member == self.formation.me() {
             let group = self.core.config().group_id().fmt_short();
             tracing::error!(%group, "the data directory was rolled back or copied: another member has \
-                seen a later state of it; this node drops its log and joins as a new member");
+                seen a later state of it; this node does not vote, and rejoins as a new member once \
+                the others have a leader");
+            self.formation.await_readmission();
             let renewed = self.discard(DiscardReason::RolledBack).await;
             self.tell(renewed).await;
         }

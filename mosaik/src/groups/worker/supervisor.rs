@@ -40,6 +40,9 @@ use crate::{
 
 /// The shortest time for which a member stays suspended.
 const SUSPENSION: Duration = Duration::from_secs(1);
+/// The time doubles up to this while the Raft node keeps failing, since each attempt may transfer a
+/// snapshot.
+const LONGEST_SUSPENSION: Duration = Duration::from_secs(30);
 
 /// The dependencies of a member's worker.
 pub(crate) struct WorkerParts {
@@ -93,6 +96,7 @@ async fn serve(mut parts: WorkerParts) {
     let proposer = Proposer { core: core.clone(), clock: parts.clock.clone() };
     core.tasks().spawn("groups.proposer", proposer.run());
     let (group, mut sessions) = (core.config().group_id().fmt_short(), Default::default());
+    let mut pause = SUSPENSION;
     loop {
         let (mut worker, inputs) = Box::pin(new_worker(&parts)).await;
         (worker.session_of, worker.left_waiting) = sessions;
@@ -108,7 +112,10 @@ async fn serve(mut parts: WorkerParts) {
         let failed = OptionFuture::from(parts.store.as_ref().map(DiskStore::failed));
         let exit = tokio::select! {
             biased;
-            Some(Some(error)) = failed => Ok(WorkerExit::Failed(error)),
+            Some(Some(error)) = failed => {
+                pause = SUSPENSION;
+                Ok(WorkerExit::Failed(error))
+            }
             exit = work => exit,
         };
         match exit {
@@ -128,16 +135,17 @@ async fn serve(mut parts: WorkerParts) {
         Box::pin(worker.suspend()).await;
         sessions = (worker.session_of, std::mem::take(&mut worker.left_waiting));
         drop((worker, meter));
-        if Box::pin(wait_for_disk(&mut parts)).await.is_none() {
+        if core.is_leaving() || Box::pin(wait_for_disk(&mut parts, pause)).await.is_none() {
             return;
         }
+        pause = LONGEST_SUSPENSION.min(pause * 2);
     }
 }
 
 /// Waits until the disk has taken all queued changes. Returns `None` if the member stops first.
-async fn wait_for_disk(parts: &mut WorkerParts) -> Option<()> {
+async fn wait_for_disk(parts: &mut WorkerParts, pause: Duration) -> Option<()> {
     let mut recovered = pin!(async {
-        sleep(SUSPENSION).await;
+        sleep(pause).await;
         parts.store.as_ref()?.write(*parts.core.config().group_id(), Vec::new()).await
     });
     loop {

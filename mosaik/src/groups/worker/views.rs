@@ -23,8 +23,9 @@ impl Worker {
         let failure = running.failed.borrow_and_update().clone();
         self.update_seen();
         if let Some(failure) = failure {
-            if self.disk.is_some() {
-                self.exit = Some(WorkerExit::Failed(StorageError::Machine(failure)));
+            if let Some(disk) = &self.disk {
+                let error = disk.snapshot_error().unwrap_or(StorageError::Machine(failure));
+                self.exit = Some(WorkerExit::Failed(error));
                 return;
             }
             tracing::error!(%failure, "a group's Raft node has failed; rejoining as a new member");
@@ -70,8 +71,10 @@ impl Worker {
         let leader = view.leader.and_then(|leader| self.core.peer_of(&leader));
         // A leader without contact to a quorum does not report itself as leader.
         let leader = leader.filter(|_| in_touch || view.role != Role::Leader);
-        let allowed =
-            takes_commands(&flags) && !self.tickets_expired && *running.is_current.borrow();
+        let allowed = takes_commands(&flags)
+            && !self.tickets_expired
+            && *running.is_current.borrow()
+            && self.missing_voters(&view).is_none();
         let online = in_touch && leader.is_some() && allowed && !self.is_behind(running);
         let founded_ms = running.node.incarnation().founded_ms();
         LeaderStatus { leader, term: view.term, founded_ms, online }

@@ -1,0 +1,90 @@
+//! Groups on disk with too few voters to lose one.
+
+use std::fs;
+
+use mosaik::{
+    Network,
+    collections::Set,
+    groups::{OperateError, Quorum},
+    testing::Faults,
+};
+use mosaik_tests::{secs, within};
+use tokio::time::sleep;
+
+use super::{DiskNodes, count, on_disks};
+use crate::groups::is_online;
+
+async fn online(node: &Network, name: &str) -> Set<u8> {
+    let set = Set::writer(node, name);
+    within(secs(30), "the set", set.when().online()).await;
+    set
+}
+
+/// Returns two voters of a set that holds 7.
+async fn pair(disks: &DiskNodes) -> [Set<u8>; 2] {
+    let sets = [online(&disks.nodes[0], "pair").await, online(&disks.nodes[1], "pair").await];
+    sets[0].insert(7).await.unwrap();
+    sleep(secs(10)).await;
+    sets
+}
+
+#[test]
+fn the_last_copy_does_not_yield_to_an_empty_rival_and_can_be_backed_up() {
+    on_disks(2, async |disks| {
+        let _old = pair(disks).await;
+        disks.crash(1).await;
+        fs::remove_dir_all(disks.store(1)).unwrap();
+        disks.restart_all().await;
+        let _empty = online(&disks.nodes[1], "pair").await;
+        let (last, mut backup) = (Set::<u8>::writer(&disks.nodes[0], "pair"), Vec::new());
+        sleep(secs(60)).await;
+        last.backup_local(&mut backup).await.unwrap();
+        let new = online(&disks.nodes[1], "new").await;
+        new.restore(&backup[..]).await.unwrap();
+        assert!(new.contains(&7));
+    });
+}
+
+#[test]
+fn a_writer_is_retired_only_by_a_leave_that_the_other_has_heard() {
+    on_disks(2, async |disks| {
+        let [leaver, _other] = pair(disks).await;
+        disks.crash(1).await;
+        assert_eq!(leaver.leave().await, Err(OperateError::Timeout));
+        disks.nodes.restart(1).await;
+        let (leaver, other) =
+            tokio::join!(online(&disks.nodes[0], "pair"), online(&disks.nodes[1], "pair"));
+        leaver.leave().await.unwrap();
+        sleep(secs(1)).await;
+        disks.restart_all().await;
+        drop(other);
+        assert!(online(&disks.nodes[1], "pair").await.contains(&7));
+    });
+}
+
+#[test]
+fn the_leading_writer_evicts_one_that_is_gone() {
+    on_disks(3, async |disks| {
+        let (sets, _third) = (pair(disks).await, online(&disks.nodes[2], "pair").await);
+        sleep(secs(10)).await;
+        disks.crash(2).await;
+        let gone = disks.nodes[2].local().id();
+        assert_eq!(
+            [sets[1].evict(gone).await, sets[0].evict(gone).await],
+            [Err(OperateError::NotLeader), Ok(())]
+        );
+    });
+}
+
+#[test]
+fn a_raised_quorum_waits_for_its_voters() {
+    on_disks(3, async |disks| {
+        count(&disks.member(0).with_quorum(Quorum::Elastic).join(), 2).await;
+        let alone = disks.member(0).join();
+        sleep(secs(30)).await;
+        assert!(!is_online(&alone));
+        let groups = disks.online().await;
+        disks.nodes.crash(0);
+        assert_eq!(count(&groups[1], 1).await, 3);
+    });
+}
