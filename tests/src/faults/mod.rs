@@ -1,0 +1,44 @@
+//! The fault harness: members of a strict group in real processes, under seeded faults.
+//!
+//! One program has three roles. The `campaign` starts a process for each `run`, in namespaces of
+//! its own. That process executes the seed's `plan` on a `cluster`, whose packets all pass the
+//! `forwarder`. Each `member` runs clients and reports their operations, which form the `history`
+//! that the `checker` judges.
+
+mod campaign;
+mod checker;
+mod cluster;
+mod forwarder;
+mod history;
+mod isolation;
+mod member;
+mod model;
+mod namespaces;
+mod options;
+mod plan;
+mod protocol;
+mod run;
+mod verdict;
+
+use std::{env, process::ExitCode};
+
+use anyhow::Result;
+use clap::Parser;
+
+use self::{options::FaultOptions, protocol::HarnessRole};
+
+/// Runs the role that the parent process has given this one, or else the command line's campaign.
+///
+/// # Errors
+/// If the harness itself cannot work. A violation is an exit status, not an error.
+pub fn main() -> Result<ExitCode> {
+    let Ok(role) = env::var(protocol::ROLE) else {
+        return campaign::execute(&FaultOptions::parse());
+    };
+    match serde_json::from_str(&role)? {
+        HarnessRole::Proof(spec) => namespaces::serve(|| isolation::prove(&spec)),
+        HarnessRole::Run(spec) => namespaces::serve(|| run::run(&spec)),
+        HarnessRole::Member(spec) => member::serve(&spec),
+    }?;
+    Ok(ExitCode::SUCCESS)
+}

@@ -1,0 +1,91 @@
+//! The messages between the harness's processes: JSON, in the environment or in lines on pipes.
+
+use std::path::PathBuf;
+
+use rustix::time::{ClockId, clock_gettime};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    checker::OperationResult,
+    model::{ObjectAction, ObjectState, WorkloadKind},
+    options::{InjectedBug, MemberStorage},
+};
+
+/// The environment variable with a child process's [`HarnessRole`].
+pub const ROLE: &str = "FAULTS_ROLE";
+
+#[derive(Debug, Serialize, Deserialize)]
+pub enum HarnessRole {
+    Proof(FaultRunSpec),
+    Run(FaultRunSpec),
+    Member(MemberProcessSpec),
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct FaultRunSpec {
+    pub seed: u64,
+    pub workload: WorkloadKind,
+    pub storage: MemberStorage,
+    pub inject: Option<InjectedBug>,
+    /// The directory for the run's history, logs and data.
+    pub dir: PathBuf,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct MemberProcessSpec {
+    pub run: FaultRunSpec,
+    pub node: usize,
+    pub nodes: usize,
+    /// The number of this process among all that the run has started.
+    pub process: u64,
+}
+
+/// A request of the run to a member.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub enum HarnessRequest {
+    /// Log enough bytes that a member which misses them needs a snapshot.
+    FillLog,
+    /// Let the clients finish their operations, and begin no more.
+    StopClients,
+    /// Read every object, then report the local replica.
+    ReportState,
+}
+
+/// One line of a history.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct HistoryLine {
+    pub at_us: u64,
+    /// The reporting member; `None` for the harness.
+    pub node: Option<usize>,
+    pub event: HistoryEvent,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub enum HistoryEvent {
+    /// The harness takes a step of its plan.
+    Step(String),
+    /// The member's node is running, and begins to look for the group.
+    Started,
+    /// A client begins an operation. It has at most one at a time.
+    Invoked { client: u64, key: u8, action: ObjectAction },
+    /// A client's operation has ended.
+    Returned { client: u64, result: OperationResult },
+    /// The member leads. The fencing token identifies the incarnation and the term.
+    Leads { token: u64 },
+    /// The group has removed the member that this node was before its restart.
+    Replaced(usize),
+    /// The member has carried out `FillLog`.
+    LogFilled,
+    /// The member has carried out `StopClients`.
+    ClientsStopped,
+    /// The member is online, and its replica has these objects.
+    State(Vec<ObjectState>),
+    /// A panic, an exit, or an event or error that a strict group must not produce.
+    Violation(String),
+}
+
+/// Returns the time on the monotonic clock, which all processes of the machine share.
+pub fn now_us() -> u64 {
+    let now = clock_gettime(ClockId::Monotonic);
+    now.tv_sec.unsigned_abs() * 1_000_000 + now.tv_nsec as u64 / 1_000
+}
