@@ -53,7 +53,8 @@ impl Formation {
         }
         let lost = view.membership.is_lost(|member| self.peers.is_dead(member));
         // A resumed member may not know yet that `Open` is committed; a command proves it.
-        if !view.open && !(self.config.is_on_disk && view.logged > 0) {
+        let has_opened = view.open || self.config.is_on_disk && view.logged > 0;
+        if !has_opened {
             return self.leave_founding(state, view, lost);
         }
         if !lost {
