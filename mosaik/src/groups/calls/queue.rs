@@ -26,6 +26,9 @@ pub(crate) const MAX_CALLS: usize = 65_536;
 /// accepts a call of any size.
 pub(crate) const MAX_CALL_BYTES: usize = 256 * 1024 * 1024;
 
+/// The most times that [`Queue::gather`] yields.
+const GATHER_ROUNDS: usize = 8;
+
 pub(crate) type Waiter = oneshot::Sender<CallOutcome>;
 
 /// A call that the queue has accepted. Dropping this discards the outcome.
@@ -183,6 +186,23 @@ impl Queue {
     /// Waits until there may be something to send. Cancel safe.
     pub(crate) async fn woken(&self) {
         self.wake.notified().await;
+    }
+
+    /// Lets the callers that are ready to run add their calls, as long as more keep coming.
+    pub(crate) async fn gather(&self) {
+        for _ in 0..GATHER_ROUNDS {
+            let before = {
+                let calls = self.lock();
+                if !calls.has_work() {
+                    return;
+                }
+                calls.len()
+            };
+            tokio::task::yield_now().await;
+            if self.lock().len() == before {
+                return;
+            }
+        }
     }
 
     pub(crate) fn take(&self, max_calls: u64, max_bytes: usize) -> Option<Batch> {

@@ -3,8 +3,9 @@
 use std::path::Path;
 
 use super::{
-    MachineFormat, StoredChange, StoredEntry, StoredMember, change::StoredMembers, head::WalHead,
-    writer::replay,
+    MachineFormat, StoredChange, StoredEntry, StoredMember,
+    head::WalHead,
+    writer::{decode_batch, replay},
 };
 use crate::{
     decoder::Decoder,
@@ -41,7 +42,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     let batch = schema::encode(&changes.map(|change| (GroupId::zero(), change)));
     vec![
         Decoder::new("groups/disk-batch", |bytes| {
-            replay(&mut StoredMembers::default(), 0, bytes).is_some()
+            decode_batch(bytes).map(|changes| replay(vec![(0, changes)])).is_some()
         })
         .sample(batch.unwrap_or_default()),
         Decoder::new("groups/disk-head", |bytes| WalHead::decode(Path::new("head"), bytes).is_ok())

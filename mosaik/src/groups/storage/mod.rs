@@ -10,6 +10,7 @@ pub(super) mod fuzzing;
 mod head;
 mod history;
 mod member;
+mod parallel;
 mod snapshots;
 mod store;
 #[cfg(test)]

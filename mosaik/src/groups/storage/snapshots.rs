@@ -2,7 +2,8 @@
 
 use std::{
     collections::BTreeSet,
-    fs,
+    fs::File,
+    io::{self, Read, Seek, SeekFrom},
     path::{Path, PathBuf},
 };
 
@@ -11,12 +12,14 @@ use bytes::Bytes;
 use super::{
     StorageError,
     change::{StoredMembers, StoredSnapshot},
-    disk_step,
+    disk_step, parallel,
     wal::{is_absent, numbered_file, numbered_files},
 };
 use crate::files;
 
 pub(super) const SNAPSHOT: &str = "snapshot";
+/// The bytes of a snapshot that one thread reads at a time.
+const PART_BYTES: usize = if cfg!(test) { 64 } else { 32 << 20 };
 
 impl StoredSnapshot {
     pub(super) fn path(&self, folder: &Path) -> PathBuf {
@@ -31,13 +34,23 @@ impl StoredSnapshot {
 
     pub(super) fn read(&self, folder: &Path) -> Result<Bytes, StorageError> {
         let path = self.path(folder);
-        match fs::read(&path) {
+        match read_file(&path) {
             Ok(bytes) if blake3::hash(&bytes) == self.hash => Ok(bytes.into()),
             Ok(_) => Err(StorageError::damaged(&path, "its checksum is wrong")),
             Err(error) if is_absent(&error) => Err(StorageError::damaged(&path, "it is missing")),
             Err(error) => Err(StorageError::io(&path)(error)),
         }
     }
+}
+
+fn read_file(path: &Path) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; usize::try_from(path.metadata()?.len()).map_err(io::Error::other)?];
+    let parts = parallel::map(bytes.chunks_mut(PART_BYTES).enumerate(), |(at, part)| {
+        let mut file = File::open(path)?;
+        file.seek(SeekFrom::Start((at * PART_BYTES) as u64))?;
+        file.read_exact(part)
+    });
+    parts.into_iter().collect::<io::Result<()>>().map(|()| bytes)
 }
 
 /// Returns the unfinished and replaced snapshots that a crash has left behind.

@@ -131,14 +131,14 @@ fn an_interrupted_batch_is_dropped_and_overwritten() {
     let (folder, mut writer) = filled();
     let [.., segment, head] = &files(folder.path())[..] else { unreachable!() };
     let (synced, old_head) = (fs::read(segment).unwrap().len(), fs::read(head).unwrap());
-    commit(&mut writer, GroupId::zero(), append(10, 20));
+    commit(&mut writer, GroupId::zero(), append(10, 40));
     let whole = fs::read(segment).unwrap();
     for (cut, zeros) in (synced..whole.len()).flat_map(|cut| [(cut, 0), (cut, 512)]) {
         fs::write(head, &old_head).unwrap();
         fs::write(segment, [&whole[..cut], &vec![0; zeros]].concat()).unwrap();
         let mut writer = open(folder.path());
         assert_eq!(last_index(&writer), Some(9));
-        commit(&mut writer, GroupId::zero(), append(10, 20));
+        commit(&mut writer, GroupId::zero(), append(10, 40));
         assert_eq!(fs::read(segment).unwrap(), whole);
     }
 }
@@ -204,4 +204,16 @@ fn a_leader_refutes_a_member_that_lacks_what_it_acknowledged_in_that_term() {
             Testimony { marks: Vec::new(), acknowledged: vec![(member.id, term, index)] };
         assert_eq!(testimony.refutes(&member), is_refuted);
     }
+}
+
+#[test]
+fn a_snapshot_is_read_whole_and_is_a_leftover_until_the_log_names_it() {
+    let ((folder, mut writer), bytes) = (filled(), Random::from_seed(1).bytes::<1000>());
+    let snapshot =
+        StoredSnapshot { file: 7, index: 5, hash: blake3::hash(&bytes).into(), meta: Bytes::new() };
+    snapshot.write(folder.path(), &bytes).unwrap();
+    assert_eq!(snapshot.read(folder.path()).unwrap(), bytes[..]);
+    assert_eq!(open(folder.path()).take_garbage(), [snapshot.path(folder.path())]);
+    commit(&mut writer, GroupId::zero(), StoredChange::Snapshot(snapshot));
+    assert!(open(folder.path()).take_garbage().is_empty());
 }

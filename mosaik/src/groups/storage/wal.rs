@@ -13,6 +13,7 @@ use std::{
 use super::{
     StorageError, disk_step,
     head::{CHECKSUM_BYTES, WalHead, checksum},
+    parallel,
 };
 use crate::{files, id::PeerId};
 
@@ -20,6 +21,9 @@ use crate::{files, id::PeerId};
 pub(super) const SEGMENT_BYTES: u64 = if cfg!(test) { 4 << 10 } else { 8 << 20 };
 /// The size of a batch's header: the length of its body, and the checksum.
 const HEADER_BYTES: u64 = 8 + CHECKSUM_BYTES as u64;
+/// A segment of at least this size is extended by as many zeros ahead of small batches. An fsync is
+/// faster if the file has not grown.
+const PADDING_BYTES: u64 = if cfg!(test) { 1 << 10 } else { 512 << 10 };
 const HEAD_FILE: &str = "head";
 const SEGMENT: &str = "log";
 
@@ -31,16 +35,18 @@ pub(super) struct Wal {
     segments: VecDeque<u64>,
     /// The head and the last segment, from the first write until one fails.
     files: Option<(File, File)>,
+    /// The length to which the open segment was padded.
+    padded: u64,
 }
 
 impl Wal {
-    /// Reads the log, and passes each batch with its position to `replay`, which returns `None` if
-    /// the batch is malformed. Writes nothing.
-    pub(super) fn open(
+    /// Reads the log, and returns it with its batches and their positions. `decode` returns `None` for
+    /// a malformed batch. Writes nothing.
+    pub(super) fn open<B: Send>(
         folder: &Path,
         owner: PeerId,
-        mut replay: impl FnMut(u64, &[u8]) -> Option<()>,
-    ) -> Result<Self, StorageError> {
+        decode: fn(&[u8]) -> Option<B>,
+    ) -> Result<(Self, Vec<(u64, B)>), StorageError> {
         let mut segments = numbered_files(folder, SEGMENT)?;
         let path = folder.join(HEAD_FILE);
         let head = match fs::read(&path) {
@@ -58,38 +64,65 @@ impl Wal {
             return Err(StorageError::OtherNode { path: folder.to_owned(), owner: head.owner });
         }
         segments.retain(|start| *start >= head.first);
-        let mut wal =
-            Self { folder: folder.to_owned(), head, segments: segments.into(), files: None };
-        wal.head.end = wal.read(&mut replay)?;
-        Ok(wal)
+        let mut wal = Self {
+            folder: folder.to_owned(),
+            head,
+            segments: segments.into(),
+            files: None,
+            padded: 0,
+        };
+        let batches = wal.read(decode)?;
+        Ok((wal, batches))
     }
 
-    /// Returns the position after the last valid batch.
-    fn read(&self, replay: &mut dyn FnMut(u64, &[u8]) -> Option<()>) -> Result<u64, StorageError> {
-        let (mut position, mut body) = (self.head.first, Vec::new());
+    /// Reads all segments, and moves the end of the log behind the last valid batch.
+    fn read<B: Send>(
+        &mut self,
+        decode: fn(&[u8]) -> Option<B>,
+    ) -> Result<Vec<(u64, B)>, StorageError> {
         let synced = self.head.end.max(self.segments.back().copied().unwrap_or(0));
-        while self.segments.contains(&position) {
-            let (start, path) = (position, self.segment(position));
-            let file = File::open(&path).map_err(StorageError::io(&path))?;
-            let mut reader = BufReader::new(file);
-            while position - start < SEGMENT_BYTES {
-                let is_whole = read_batch(&mut reader, position, &mut body)
-                    .map_err(StorageError::io(&path))?;
-                if !is_whole && position >= synced {
-                    return Ok(position);
-                }
-                if !is_whole || replay(position, &body).is_none() {
-                    let reason =
-                        format!("the data at byte {} is cut off or changed", position - start);
-                    return Err(StorageError::damaged(&path, reason));
-                }
-                position += HEADER_BYTES + body.len() as u64;
+        let read =
+            parallel::map(self.segments.iter(), |start| self.read_segment(*start, synced, decode));
+        let (mut end, mut batches) = (self.head.first, Vec::new());
+        for (start, read) in self.segments.iter().zip(read) {
+            if *start != end {
+                break;
             }
+            let (next, more) = read?;
+            end = next;
+            batches.extend(more);
         }
-        if position < synced {
-            return Err(StorageError::damaged(&self.segment(position), "it is missing"));
+        if end < synced {
+            return Err(StorageError::damaged(&self.segment(end), "it is missing"));
         }
-        Ok(position)
+        self.head.end = end;
+        Ok(batches)
+    }
+
+    /// Returns the position after the segment's last valid batch, and its batches.
+    fn read_segment<B>(
+        &self,
+        start: u64,
+        synced: u64,
+        decode: fn(&[u8]) -> Option<B>,
+    ) -> Result<(u64, Vec<(u64, B)>), StorageError> {
+        let (path, mut position) = (self.segment(start), start);
+        let mut reader = BufReader::new(File::open(&path).map_err(StorageError::io(&path))?);
+        let (mut body, mut batches) = (Vec::new(), Vec::new());
+        while position - start < SEGMENT_BYTES {
+            let is_whole =
+                read_batch(&mut reader, position, &mut body).map_err(StorageError::io(&path))?;
+            if !is_whole && position >= synced {
+                break;
+            }
+            let Some(batch) = is_whole.then(|| decode(&body)).flatten() else {
+                let reason = format!("the data at byte {} is cut off or changed", position - start);
+                return Err(StorageError::damaged(&path, reason));
+            };
+            batches.push((position, batch));
+            position += HEADER_BYTES + body.len() as u64;
+        }
+        Ok((position, batches))
     }
 
     /// Appends a batch and syncs it. Returns its position. After an error the log is unchanged.
@@ -113,11 +146,20 @@ impl Wal {
         )?;
         disk_step("within-append", folder)?;
         segment.write_all(body)?;
+        let used = position - start + HEADER_BYTES + body.len() as u64;
+        if (self.padded.max(PADDING_BYTES)..SEGMENT_BYTES).contains(&used)
+            && (body.len() as u64) < PADDING_BYTES / 16
+        {
+            self.padded = SEGMENT_BYTES.min(used + PADDING_BYTES);
+            // The batch needs no padding, for which there may be no room.
+            let _ = segment.write_all(&vec![0; (self.padded - used) as usize]);
+            segment.seek(SeekFrom::Start(used))?;
+        }
         disk_step("before-fsync", folder)?;
         segment.sync_data()?;
         disk_step("after-fsync", folder)?;
         // The head is not synced: after a power failure it may lag, which hides no batch.
-        let head = WalHead { end: position + HEADER_BYTES + body.len() as u64, ..self.head };
+        let head = WalHead { end: start + used, ..self.head };
         head_file.rewind()?;
         head_file.write_all(&head.encode())?;
         (self.head, self.files) = (head, Some((head_file, segment)));
@@ -139,7 +181,7 @@ impl Wal {
         let mut segment = open(self.segment(start))?;
         // Drops the remains of a write that failed or was interrupted.
         segment.set_len(self.head.end - start)?;
-        segment.seek(SeekFrom::End(0))?;
+        self.padded = segment.seek(SeekFrom::End(0))?;
         files::sync_dir(&self.folder)?;
         if self.segments.back() != Some(&start) {
             self.segments.push_back(start);

@@ -44,9 +44,8 @@ pub(super) struct DiskWriter {
 
 impl DiskWriter {
     pub(super) fn open(folder: &Path, owner: PeerId) -> Result<Self, StorageError> {
-        let mut members = StoredMembers::default();
-        let wal =
-            Wal::open(folder, owner, |position, batch| replay(&mut members, position, batch))?;
+        let (wal, batches) = Wal::open(folder, owner, decode_batch)?;
+        let members = replay(batches);
         let garbage = [wal.leftovers()?, snapshots::leftovers(folder, &members)?].concat();
         let members = DurableMembers(Arc::new(Mutex::new(members)));
         Ok(Self { wal, folder: folder.to_owned(), members, garbage, retry_at: 0 })
@@ -105,12 +104,24 @@ impl DiskWriter {
     }
 }
 
-/// Applies an encoded batch; returns `None` if it is malformed.
-pub(super) fn replay(members: &mut StoredMembers, position: u64, mut batch: &[u8]) -> Option<()> {
+pub(super) fn decode_batch(mut batch: &[u8]) -> Option<Vec<GroupChange>> {
+    let mut changes = Vec::new();
     while !batch.is_empty() {
-        let ((group, change), rest) = schema::take::<GroupChange>(batch).ok()?;
-        members.apply(position, group, change);
+        let (change, rest) = schema::take(batch).ok()?;
+        changes.push(change);
         batch = rest;
     }
-    Some(())
+    changes.shrink_to_fit();
+    Some(changes)
+}
+
+/// Applies batches, each at its position.
+pub(super) fn replay(batches: Vec<(u64, Vec<GroupChange>)>) -> StoredMembers {
+    let mut members = StoredMembers::default();
+    for (position, changes) in batches {
+        for (group, change) in changes {
+            members.apply(position, group, change);
+        }
+    }
+    members
 }

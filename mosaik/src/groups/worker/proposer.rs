@@ -13,6 +13,7 @@ use super::messages::{MemberRequest, decode, encode, now_us};
 use crate::{
     clock::Clock,
     groups::{
+        Storage,
         bonds::BondHandle,
         group::MemberState,
         index::{Index, Term},
@@ -138,6 +139,10 @@ impl Proposer {
     async fn propose(&self, node: &RaftNode) -> Option<()> {
         let (queue, mut uncommitted) = (self.core.queue(), FuturesUnordered::new());
         loop {
+            // A call that just misses an entry would wait for that entry's fsync, and then its own.
+            if self.core.config().storage() == Storage::Disk {
+                queue.gather().await;
+            }
             queue.session()?;
             while uncommitted.len() < MAX_UNCOMMITTED
                 && let Some(batch) = queue.take(MAX_CALLS, MAX_ITEM_BYTES)
