@@ -25,9 +25,9 @@ pub(crate) mod fuzzing;
 mod handle;
 mod map;
 mod once;
-#[cfg(any(test, feature = "fuzzing"))]
 mod operate;
 mod queue;
+#[cfg(any(test, feature = "fuzzing"))]
 mod raw_command;
 mod renew;
 mod scratch;
