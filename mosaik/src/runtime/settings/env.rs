@@ -58,7 +58,6 @@ impl<F: Fn(&str) -> Option<OsString>> Env<F> {
         }
     }
 
-    #[cfg(feature = "prometheus")]
     pub(super) fn value<T: FromStr>(
         &self,
         name: &'static str,
