@@ -22,4 +22,12 @@ pub struct Tape;
 #[mosaik::group_state]
 impl Tape {}
 
+#[mosaik::group_state("migrated.a", quorum = 1, migrate = from_v1)]
+#[derive(Clone)]
+struct WithoutVersion;
+
+#[mosaik::group_state("migrated.b", quorum = 1, version = 2, migrate = "from_v1")]
+#[derive(Clone)]
+struct Quoted;
+
 fn main() {}
