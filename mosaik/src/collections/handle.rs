@@ -174,7 +174,8 @@ macro_rules! handle {
         }
 
         impl<$($generics)*, const IS_WRITER: bool> $name<$($args,)* IS_WRITER> {
-            /// Returns a stream of the changes from now on.
+            /// Returns a stream of the changes from now on. Until the collection is online, those
+            /// include the earlier writes that it loads from its disk or from other nodes.
             ///
             /// The stream ends when the collection has ended on this node. It keeps the collection
             /// open. See [`Changes`](crate::collections::Changes).
@@ -183,7 +184,8 @@ macro_rules! handle {
             }
 
             /// Returns a stream of the changes after `version`. It begins with
-            /// [`Lagged`](crate::collections::Lagged) if some are no longer buffered.
+            /// [`Lagged`](crate::collections::Lagged) if some are no longer buffered. Call it once
+            /// the collection is online: until then, earlier changes may follow a `Lagged`.
             pub fn changes_since(
                 &self,
                 version: crate::collections::Version,

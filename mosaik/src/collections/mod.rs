@@ -1,7 +1,7 @@
 //! Replicated collections: a map, a vector, a set, a cell, a write-once value and a priority queue,
 //! each shared by all nodes that open it under the same id, and structs of these whose fields
 //! change together (`#[mosaik::replicated]`). Unless it is [on disk](crate::guide::storage), a
-//! collection lives in the memory of its writers: if one of two writers is killed, the other can no
+//! collection lives in the memory of its writers. If one of two writers is killed, the other can no
 //! longer write and reports a [`CollectionEvent`].
 //!
 //! Each collection has its own consensus group: the writers agree on the order of all writes, and

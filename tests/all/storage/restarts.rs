@@ -8,6 +8,7 @@ use std::{
 
 use mosaik::{
     Network,
+    collections::{Map, WorkQueue},
     groups::{
         ConsensusConfig, Consistency, Group, GroupEvent, JoinError, MembershipReason, Storage,
         StorageError,
@@ -142,6 +143,27 @@ fn a_reader_needs_no_data_directory_and_a_writer_may_reopen_as_a_reader_first() 
             assert_eq!(reader.scores().len(), usize::from(round));
             disks.nodes.crash(0);
             disks.nodes.restart(0).await;
+        }
+    });
+}
+
+#[test]
+fn jobs_and_entries_of_the_previous_process_are_released() {
+    on_disks(1, async |disks| {
+        let open =
+            |node: &Network| (WorkQueue::<u8>::new(node, "jobs"), Map::<u8, u8>::new(node, "map"));
+        let (jobs, map) = open(&disks.nodes[0]);
+        jobs.push(7).await.unwrap();
+        let _held = jobs.take().await.unwrap();
+        map.insert(1, 1).await.unwrap();
+        map.insert_while_member(2, 2).await.unwrap();
+        map.insert_for(3, 3, secs(60)).await.unwrap();
+        disks.restart_all().await;
+        let (jobs, map) = open(&disks.nodes[0]);
+        assert_eq!(*within(secs(20), "the job", jobs.take()).await.unwrap(), 7);
+        for (after, left) in [(20, [true, false, true]), (60, [true, false, false])] {
+            sleep(secs(after)).await;
+            assert_eq!([1, 2, 3].map(|key| map.contains_key(&key)), left);
         }
     });
 }

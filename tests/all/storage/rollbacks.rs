@@ -8,7 +8,7 @@ use mosaik::{
 use mosaik_tests::secs;
 use tokio::time::sleep;
 
-use super::{copy, count, on_disks, roles};
+use super::{copy, count, files, on_disks, roles};
 use crate::groups::{is_online, told};
 
 pub(super) const REFUSED: GroupEvent = GroupEvent::Left { reason: LeaveReason::RolledBack };
@@ -34,6 +34,8 @@ fn a_rolled_back_member_forms_no_quorum_with_a_follower_that_has_restarted_too()
         told(&mut groups[rolled].events(), REFUSED).await;
         sleep(secs(30)).await;
         assert!(!groups.iter().any(is_online));
+        disks.crash(rolled).await;
+        groups[rolled] = disks.rejoin(rolled).await;
         groups[leader] = disks.rejoin(leader).await;
         assert_eq!(count(&groups[rolled], 1).await, 6);
     });
@@ -95,7 +97,18 @@ fn voters_that_a_later_member_refutes_keep_their_logs_and_found_nothing() {
         disks.crash(3).await;
         sleep(secs(60)).await;
         assert!(!groups.iter().any(is_online));
+        for (at, group) in groups.iter_mut().enumerate() {
+            disks.crash(at).await;
+            *group = disks.rejoin(at).await;
+        }
+        sleep(secs(60)).await;
+        assert!(!groups.iter().any(is_online));
         disks.restart_all().await;
+        for file in (0..3).flat_map(|at| files(&disks.store(at))) {
+            if file.extension().is_some_and(|it| it == "refused") {
+                std::fs::remove_file(file).unwrap();
+            }
+        }
         assert_eq!(count(&disks.online().await[0], 1).await, 6);
     });
 }

@@ -88,3 +88,26 @@ fn a_raised_quorum_waits_for_its_voters() {
         assert_eq!(count(&groups[1], 1).await, 3);
     });
 }
+
+#[test]
+fn a_voter_cannot_leave_while_the_quorum_needs_it() {
+    on_disks(3, async |disks| {
+        let groups = disks.online().await;
+        disks.crash(2).await;
+        sleep(secs(20)).await;
+        assert!(matches!(groups[0].leave().await, Err(OperateError::Unsuitable(..))));
+        assert_eq!(count(&groups[0], 1).await, 1);
+    });
+}
+
+#[test]
+fn the_last_writer_leaves_although_a_reader_stays() {
+    on_disks(2, async |disks| {
+        let (writer, reader) =
+            (online(&disks.nodes[0], "set").await, Set::<u8>::reader(&disks.nodes[1], "set"));
+        within(secs(20), "the reader", reader.when().reaches(writer.insert(7).await.unwrap()))
+            .await;
+        writer.leave().await.unwrap();
+        assert!(online(&disks.nodes[0], "set").await.is_empty());
+    });
+}

@@ -92,8 +92,8 @@ fn join(model: &Model, generics: &Generics) -> TokenStream {
         impl #impl_generics #name #type_generics #bounds {
             /// Joins the group of this state, and begins with its default if there is none yet.
             ///
-            /// Members are those nodes of the network that hold the same key. The group is left
-            /// when its last handle is dropped.
+            /// Members are those nodes of the network that hold the same key. The member stops
+            /// when its last handle is dropped; one in memory then leaves the group.
             #[must_use = "the group is left when its last handle is dropped"]
             #vis fn join(
                 #network: &#private::Network,

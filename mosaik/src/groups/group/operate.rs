@@ -90,8 +90,9 @@ impl<M: StateMachine> Group<M> {
     /// [`Error::Timeout`] if there are other members and none acknowledged in time. The node has
     /// still left, and they detect that by timeout; a member on disk has only stopped, and must
     /// join and leave again. [`Error::GroupTerminated`] if the group had
-    /// already ended on this node. [`Error::StorageFailed`] if the member waits for its disk, and has
-    /// not left.
+    /// already ended on this node. [`Error::StorageFailed`] if the member waits for its disk, and
+    /// [`Error::Unsuitable`] if it votes on disk and the connected voters are no quorum without it; it
+    /// has then not left.
     pub async fn leave(&self) -> Result<(), Error> {
         self.core().operate(Operation::Leave).await
     }

@@ -11,6 +11,7 @@ mod head;
 mod history;
 mod member;
 mod parallel;
+mod refusal;
 mod snapshots;
 mod store;
 #[cfg(test)]

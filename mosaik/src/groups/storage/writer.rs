@@ -11,7 +11,7 @@ use bytes::BytesMut;
 use super::{
     StorageError,
     change::{MemberSlot, StoredChange, StoredMembers},
-    snapshots,
+    refusal, snapshots,
     wal::{SEGMENT_BYTES, Wal},
 };
 use crate::{
@@ -46,7 +46,12 @@ impl DiskWriter {
     pub(super) fn open(folder: &Path, owner: PeerId) -> Result<Self, StorageError> {
         let (wal, batches) = Wal::open(folder, owner, decode_batch)?;
         let members = replay(batches);
-        let garbage = [wal.leftovers()?, snapshots::leftovers(folder, &members)?].concat();
+        let garbage = [
+            wal.leftovers()?,
+            snapshots::leftovers(folder, &members)?,
+            refusal::leftovers(folder, &members)?,
+        ]
+        .concat();
         let members = DurableMembers(Arc::new(Mutex::new(members)));
         Ok(Self { wal, folder: folder.to_owned(), members, garbage, retry_at: 0 })
     }

@@ -9,6 +9,7 @@ use super::{
     messages::{MemberRequest, WorkerNotice, decode, encode},
 };
 use crate::groups::{
+    autopilot::VotingPreference,
     bonds::{BondEvent, BondHandle, Mismatch},
     event::GroupEvent,
     formation::{FormationStatus, Input, Message},
@@ -169,7 +170,13 @@ impl Worker {
             let view = node.view();
             let view = view.borrow();
             let members = view.members.voters.iter().chain(&view.members.learners);
-            (view.leader, members.filter(|member| **member != node.me()).count())
+            // Observers cannot take over, and must not keep the last voter from deleting its log.
+            let may_vote = |member: &&MemberId| {
+                self.disk.is_none()
+                    || view.members.voters.contains(member)
+                    || self.members.preference(member) != VotingPreference::Observer
+            };
+            (view.leader, members.filter(may_vote).filter(|member| **member != node.me()).count())
         };
         let bond = leader.and_then(|leader| self.bonds.member(&leader));
         let mut heard = others == 0;

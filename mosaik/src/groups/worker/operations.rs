@@ -17,6 +17,13 @@ use crate::groups::{
 impl Worker {
     pub(super) async fn operate(&mut self, (operation, done): OperationRequest) {
         if let Operation::Leave = operation {
+            if self.is_needed_on_disk() {
+                let _ = done.send(Err(Error::Unsuitable(
+                    self.core.local(),
+                    "without it there is no quorum",
+                )));
+                return;
+            }
             self.core.set_leaving();
             let heard = self.farewell().await;
             // Unless the others know, they may need this vote again.
@@ -48,6 +55,14 @@ impl Worker {
             }
             Operation::Evict(peer) => self.evict(&node, peer, done).await,
         }
+    }
+
+    /// Returns true if the other voters that are bonded could not go on without this member's log.
+    fn is_needed_on_disk(&self) -> bool {
+        let (Some(node), Some(_)) = (self.core.node(), &self.disk) else { return false };
+        let voters = node.current_view().members.voters.clone();
+        let bonded = voters.iter().filter(|voter| self.bonds.member(voter).is_some()).count();
+        voters.contains(&node.me()) && bonded + 1 < voters.len() && bonded <= voters.len() / 2
     }
 
     /// Turns this observer into a member that may vote and found the group, and announces that.

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     groups::{
-        MemberState,
+        GroupEvent, LeaveReason, MemberState,
         bonds::{BondHandle, DiskWitness},
         formation::DiscardReason,
         member::MemberId,
@@ -51,17 +51,28 @@ impl DiskWitness for RollbackGuard {
     }
 }
 
+pub(super) fn log_refusal(core: &MemberState) {
+    let group = core.config().group_id().fmt_short();
+    tracing::error!(%group, "the data directory was rolled back or copied: another member has seen a \
+        later state of it; this node does not vote, and rejoins as a new member once the others \
+        have a leader");
+}
+
 impl Worker {
     pub(super) async fn rolled_back(&mut self, member: MemberId) {
-        if member == self.formation.me() {
-            let group = self.core.config().group_id().fmt_short();
-            tracing::error!(%group, "the data directory was rolled back or copied: another member has \
-                seen a later state of it; this node does not vote, and rejoins as a new member once \
-                the others have a leader");
-            self.formation.await_readmission();
-            let renewed = self.discard(DiscardReason::RolledBack).await;
-            self.tell(renewed).await;
+        let Some(store) = self.store.clone().filter(|_| member == self.formation.me()) else {
+            return;
+        };
+        // First, so that it casts no vote while the refusal is synced.
+        self.stop_node().await;
+        log_refusal(&self.core);
+        if let Err(error) = store.refuse(member).await {
+            tracing::error!(%error, "cannot store that the member was rolled back");
         }
+        self.formation.await_readmission();
+        let renewed = self.discard(DiscardReason::RolledBack).await;
+        self.core.tell(GroupEvent::Left { reason: LeaveReason::RolledBack });
+        self.tell(renewed).await;
     }
 
     /// Stores the deferred changes, and sends this member's mark to all peers if it has changed.

@@ -15,9 +15,17 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    AGAIN, GroupWorkerInputs, INNER, MakeReplica, Worker, WorkerExit, checkpoints::Digests,
-    dead_peers::DeadPeerTracker, members::MemberTracker, messages, proposer::Proposer, resume,
-    rollback::RollbackGuard, service, sessions::OrphanedSessions, spec,
+    AGAIN, GroupWorkerInputs, INNER, MakeReplica, Worker, WorkerExit,
+    checkpoints::Digests,
+    dead_peers::DeadPeerTracker,
+    members::MemberTracker,
+    messages,
+    proposer::Proposer,
+    resume,
+    rollback::{self, RollbackGuard},
+    service,
+    sessions::OrphanedSessions,
+    spec,
 };
 use crate::{
     clock::Clock,
@@ -159,7 +167,7 @@ async fn wait_for_disk(parts: &mut WorkerParts, pause: Duration) -> Option<()> {
 }
 
 /// Returns the formation of the stored member, or else of a new one.
-fn new_formation(parts: &WorkerParts) -> Formation {
+async fn new_formation(parts: &WorkerParts) -> Formation {
     let WorkerParts { core, clock, random, .. } = parts;
     let me = MemberId::new(&core.local(), u64::from_le_bytes(random.bytes()));
     let mut formation = Formation::new(
@@ -169,20 +177,25 @@ fn new_formation(parts: &WorkerParts) -> Formation {
         random.bytes(),
         Instant::now(),
     );
-    if let Some(store) = &parts.store {
-        store.read(core.config().group_id(), |member| {
-            // A member with an empty log has promised nothing.
-            if member.last_index().is_some() {
-                formation.resume(member.id, member.incarnation, resume::timing(core, member));
-            }
-        });
+    let Some(store) = &parts.store else { return formation };
+    // A member with an empty log has promised nothing.
+    let stored = store.read(core.config().group_id(), |it| {
+        it.last_index().map(|_| (it.id, it.incarnation, resume::timing(core, it)))
+    });
+    let Some((member, incarnation, timing)) = stored.flatten() else { return formation };
+    formation.resume(member, incarnation, timing);
+    if store.is_refused(member).await {
+        rollback::log_refusal(core);
+        formation.await_readmission();
+        // Without peers, the only effect is a status, which the bonds start with anyway.
+        formation.on(Input::Renewed(me), Instant::now());
     }
     formation
 }
 
 async fn new_worker(parts: &WorkerParts) -> (Worker, GroupWorkerInputs) {
     let WorkerParts { core, discovery, clock, store, .. } = parts;
-    let formation = new_formation(parts);
+    let formation = new_formation(parts).await;
     let status = messages::encode(&formation.status());
     let (reports, inner) = mpsc::channel(INNER);
     let callers = watch::Sender::default();
