@@ -26,8 +26,18 @@ impl Tape {}
 #[derive(Clone)]
 struct WithoutVersion;
 
+#[mosaik::group_state]
+impl WithoutVersion {}
+
 #[mosaik::group_state("migrated.b", quorum = 1, version = 2, migrate = "from_v1")]
 #[derive(Clone)]
 struct Quoted;
+
+#[mosaik::group_state]
+impl Quoted {}
+
+fn from_v1(_: mosaik::groups::NoOp) -> WithoutVersion {
+    WithoutVersion
+}
 
 fn main() {}
