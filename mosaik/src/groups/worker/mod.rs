@@ -278,10 +278,12 @@ impl Worker {
     /// Returns the pause until the next tick, or `None` if nothing can become due without an event.
     fn pause(&self) -> Option<Duration> {
         let has_tickets = !self.core.config().auth().is_empty();
+        // A trust zone keeps ticking, so that it cuts a revoked peer off at once.
+        let may_rest = || self.core.config().zone.is_none() && self.do_tickets_outlast(REVOCATION);
         match self.wants_ticks() {
             _ if self.is_about_to_open() => Some(OPENING),
             _ if !has_tickets && self.is_settled() => self.strangers.are_waiting().then_some(REST),
-            _ if self.is_settled() && self.do_tickets_outlast(REVOCATION) => Some(REVOCATION),
+            _ if self.is_settled() && may_rest() => Some(REVOCATION),
             _ if !has_tickets && self.is_following() => Some(FOLLOWING),
             // A leader notices soon after its lease that it has lost its quorum.
             true => Some(TICK.min(self.core.config().consensus().lease() / 4)),
