@@ -25,9 +25,12 @@ impl DiskStore {
     }
 
     pub(crate) async fn is_refused(&self, member: MemberId) -> bool {
-        let exists =
-            move |folder: &Path| Ok(numbered_file(folder, member.session(), REFUSED).exists());
-        self.in_folder(exists).await.unwrap_or(false)
+        let exists = move |folder: &Path| {
+            let path = numbered_file(folder, member.session(), REFUSED);
+            path.try_exists().map_err(StorageError::io(&path))
+        };
+        // In doubt the member must not vote. It keeps its log until a quorum has readmitted it.
+        self.in_folder(exists).await.unwrap_or(true)
     }
 }
 

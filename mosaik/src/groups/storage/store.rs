@@ -79,7 +79,9 @@ impl DiskStore {
         };
         let commit =
             GroupCommit { writer, changes: Vec::new(), callbacks: Vec::new(), _lock: lock };
-        store.tasks.spawn("groups.disk", commit.run(submissions, failed, tasks));
+        store
+            .tasks
+            .spawn("groups.disk", commit.run(submissions, failed, store.folder.clone(), tasks));
         Ok(store)
     }
 
@@ -152,6 +154,7 @@ impl GroupCommit {
         mut self,
         mut queue: mpsc::UnboundedReceiver<Submission>,
         failed: watch::Sender<Option<StorageError>>,
+        folder: Arc<Path>,
         tasks: Tasks,
     ) {
         let mut submissions = Vec::new();
@@ -161,10 +164,16 @@ impl GroupCommit {
                 self.callbacks.push(callback);
             }
             loop {
-                let failed = failed.clone();
+                let report = failed.clone();
                 // A blocking task, not a thread of its own: simulated time stands still meanwhile.
-                let attempt = tasks.blocking("groups.disk", move || (self.commit(&failed), self));
-                let Some((is_durable, this)) = attempt.await else { return };
+                let attempt = tasks.blocking("groups.disk", move || (self.commit(&report), self));
+                let Some((is_durable, this)) = attempt.await else {
+                    // Unless the node stops, the writer has panicked, and the members must not wait for it.
+                    if !tasks.token().is_cancelled() {
+                        failed.send_replace(Some(interrupted(&folder)));
+                    }
+                    return;
+                };
                 self = this;
                 delete(&tasks, self.writer.take_garbage());
                 if is_durable {
