@@ -120,8 +120,9 @@ pub fn stream(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | Option, above the type | Meaning |
 /// |---|---|
 /// | `quorum = 3` | three members found the group, and ever after a majority must agree; must be odd. Below it, the group stops |
-/// | `quorum = elastic` | one member is enough to begin, and the group grows; founders that have not met yet both go on |
-/// | `on_rivals = "keep-winner"` | of two elastic groups that were founded apart one is kept when they meet, and `GroupEvent::Merged` tells what the other lost; must be stated |
+/// | `quorum = elastic` | one member is enough, and the group goes on 15 s after it has lost its majority; when two halves meet, the commands of one are replayed on the other, and `GroupEvent::Replayed` lists those whose results differ |
+/// | `on_rivals = "keep-winner"` | no replay: the half with the longer log is kept, and `GroupEvent::Merged` counts what the other lost; default `"replay"` |
+/// | `rebuild = restate` | a `fn(&Self) -> Vec<LedgerCommand>` that restates the state, for halves that were founded apart and no longer have their commands |
 /// | `storage = "disk"` | `"disk"` survives a restart of all members, `"memory"` does not; default: the node's `--storage` |
 /// | `max_voters = 5` | how many vote; further members learn |
 /// | `snapshot_every = 20_000` | commands after which the state is saved and the log cut |
@@ -173,6 +174,7 @@ pub fn group_state(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | Option | Meaning |
 /// |---|---|
 /// | `quorum = 3` | three writers found it, and ever after a majority must agree; must be odd. `elastic` if not given: one is enough |
+/// | `on_rivals = "keep-winner"` | when two elastic halves meet, the writes of one are dropped; default `"replay"` |
 /// | `storage = "disk"` | `"disk"` survives a restart of all members, `"memory"` does not; default: the node's `--storage` |
 /// | `max_voters = 5` | how many writers vote; further ones learn |
 /// | `snapshot_every = 20_000` | writes after which the state is saved and the log cut |

@@ -31,6 +31,14 @@ pub(crate) struct ZoneLabel {
 static LABELS: LazyLock<Mutex<HashMap<UniqueId, &'static ZoneLabel>>> =
     LazyLock::new(Mutex::default);
 
+impl PartialEq for ZoneLabel {
+    fn eq(&self, other: &Self) -> bool {
+        self.digest == other.digest
+    }
+}
+
+impl Eq for ZoneLabel {}
+
 impl ZoneLabel {
     pub(crate) fn of(name: &str, digest: UniqueId) -> &'static Self {
         let mut labels = LABELS.lock().unwrap_or_else(PoisonError::into_inner);

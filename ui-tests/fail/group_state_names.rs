@@ -7,10 +7,6 @@ impl Ledger {
     pub fn read(&self) {}
 
     pub fn is_leader(&mut self) {}
-
-    fn merge(&mut self, other: Self) {
-        let _ = other;
-    }
 }
 
 fn main() {}

@@ -1,4 +1,4 @@
-#[mosaik::group_state("a", quorum = elastic)]
+#[mosaik::group_state("a", quorum = elastic, rebuild = "restate")]
 #[derive(Clone, Default)]
 pub struct Split;
 

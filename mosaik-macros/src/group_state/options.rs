@@ -12,7 +12,7 @@ use crate::{
 
 pub(super) const ATTRIBUTE: &str = "mosaik::group_state";
 pub(crate) const QUORUM: &str = "quorum = 3";
-const ON_RIVALS: &str = "on_rivals = \"keep-winner\"";
+pub(crate) const ON_RIVALS: &str = "on_rivals = \"keep-winner\"";
 pub(crate) const STORAGE: &str = "storage = \"memory\"";
 pub(crate) const MAX_VOTERS: &str = "max_voters = 5";
 pub(crate) const SNAPSHOT_EVERY: &str = "snapshot_every = 20_000";
@@ -20,14 +20,13 @@ pub(crate) const REQUIRE_TICKET: &str = "require_ticket = StaffOnly";
 pub(crate) const ZONE: &str = "zone = \"billing\"";
 pub(crate) const CONSENSUS: &str = "consensus = ConsensusConfig::fast()";
 pub(crate) const VERSION: &str = "version = 2";
+const REBUILD: &str = "rebuild = restate";
 const MIGRATE: &str = "migrate = from_v1";
-const THREE_WAYS: &str = "say who must agree, in one of three ways:\n\
+const TWO_WAYS: &str = "say who must agree, in one of two ways:\n\
     - `quorum = 3`: three members found the group, and a majority decides ever after; below it, \
     the group stops\n\
-    - `quorum = elastic, on_rivals = \"keep-winner\"`: one member is enough to begin; of two \
-    groups that were founded apart, one is kept when they meet\n\
-    - `quorum = elastic` with a `merge` method: as above, and the two become one (comes with a \
-    later version)";
+    - `quorum = elastic`: one member is enough; both sides of a long split go on, and the commands \
+    of one are replayed on the other when they meet";
 
 /// How many voters a group has unless it says otherwise, as in the runtime.
 const DEFAULT_MAX_VOTERS: u64 = 5;
@@ -46,6 +45,7 @@ const SPEC: Spec = Spec {
         Key::expr("consensus", CONSENSUS),
         Key::expr("version", VERSION),
         Key::expr("migrate", MIGRATE),
+        Key::expr("rebuild", REBUILD),
         Key::expr("serde", "serde = false"),
         Key::CRATE,
     ],
@@ -62,13 +62,15 @@ pub(super) struct Settings {
     pub(super) consensus: Option<Expr>,
     pub(super) version: Option<Expr>,
     pub(super) migrate: Option<Expr>,
+    pub(super) rebuild: Option<Expr>,
     pub(super) serde: bool,
 }
 
 pub(crate) enum Quorum {
     Strict(Expr),
-    /// With keep-winner, the only rule for rivals so far.
-    Elastic,
+    Elastic {
+        keeps_winner: bool,
+    },
     /// Reported.
     Unknown,
 }
@@ -95,8 +97,14 @@ pub(super) fn of_definition(tokens: TokenStream, errors: &mut Errors) -> (Option
         values::count(options.expr(name)?, name, example, errors).cloned()
     };
     let max_voters = count("max_voters", MAX_VOTERS, errors);
+    // One in a wrong form is reported already.
+    if options.lacks("quorum") {
+        errors.at_span(Span::call_site(), TWO_WAYS);
+    }
+    let quorum = quorum(&options, max_voters.as_ref(), errors);
     let settings = Settings {
-        quorum: quorum(&options, max_voters.as_ref(), errors),
+        rebuild: rebuild(&options, &quorum, errors),
+        quorum,
         storage: options.expr("storage").and_then(|expr| storage(expr, errors)),
         snapshot_every: count("snapshot_every", SNAPSHOT_EVERY, errors),
         require_ticket: options
@@ -135,39 +143,23 @@ pub(super) fn of_methods(tokens: TokenStream, errors: &mut Errors) -> CratePath 
     CratePath::new(options.crate_path())
 }
 
-fn quorum(options: &Options, max_voters: Option<&Expr>, errors: &mut Errors) -> Quorum {
+/// Reads `quorum` and `on_rivals`. Without either, the group is elastic and replays.
+pub(crate) fn quorum(options: &Options, max_voters: Option<&Expr>, errors: &mut Errors) -> Quorum {
     let rivals = options.expr("on_rivals").map(|expr| keeps_winner(expr, errors));
-    let Some(expr) = options.expr("quorum") else {
-        // One in a wrong form is reported already.
-        if options.lacks("quorum") {
-            errors.at_span(Span::call_site(), THREE_WAYS);
-        }
-        return Quorum::Unknown;
+    let Some(count) = options.expr("quorum").filter(|expr| !is_elastic(expr, errors)) else {
+        return Quorum::Elastic { keeps_winner: rivals == Some(true) };
     };
-    match (is_elastic(expr, errors), rivals) {
-        (true, Some(_)) => Quorum::Elastic,
-        (true, None) => {
-            errors.at(
-                expr,
-                "founders of an elastic group that have not met yet both go on: say what becomes \
-                 of the two groups when they meet: `on_rivals = \"keep-winner\"` (a `merge` \
-                 method comes with a later version)",
-            );
-            Quorum::Elastic
-        }
-        (false, Some(_)) => {
-            errors.at(
-                options.key("on_rivals"),
-                "`on_rivals` goes with `quorum = elastic`: founders of a fixed number have no \
-                 rivals; remove it",
-            );
-            strict(expr, max_voters, errors)
-        }
-        (false, None) => strict(expr, max_voters, errors),
+    if rivals.is_some() {
+        errors.at(
+            options.key("on_rivals"),
+            "`on_rivals` goes with `quorum = elastic`: founders of a fixed number have no rivals; \
+             remove it",
+        );
     }
+    strict(count, max_voters, errors)
 }
 
-pub(crate) fn is_elastic(expr: &Expr, errors: &mut Errors) -> bool {
+fn is_elastic(expr: &Expr, errors: &mut Errors) -> bool {
     match expr {
         Expr::Path(ExprPath { qself: None, path, .. }) => path.is_ident("elastic"),
         Expr::Group(group) => is_elastic(&group.expr, errors),
@@ -182,7 +174,7 @@ pub(crate) fn is_elastic(expr: &Expr, errors: &mut Errors) -> bool {
 }
 
 /// A number of founders. What is no literal is the compiler's to judge, and the builder's.
-pub(crate) fn strict(expr: &Expr, max_voters: Option<&Expr>, errors: &mut Errors) -> Quorum {
+fn strict(expr: &Expr, max_voters: Option<&Expr>, errors: &mut Errors) -> Quorum {
     match literal(expr) {
         Some(Lit::Int(int)) if !matches!(expr, Expr::Unary(_)) => founders(int, max_voters, errors),
         Some(_) => {
@@ -227,16 +219,27 @@ fn founders(int: &LitInt, max_voters: Option<&Expr>, errors: &mut Errors) {
     }
 }
 
-fn keeps_winner(expr: &Expr, errors: &mut Errors) {
-    let Some(text) = values::text(expr, ON_RIVALS, errors) else { return };
-    match text.value().as_str() {
-        "keep-winner" => {}
-        "merge" => errors.at(
-            text,
-            "merging rivals comes with a later version: write `on_rivals = \"keep-winner\"`",
-        ),
-        _ => errors.at(text, "`on_rivals` is `\"keep-winner\"`"),
+fn keeps_winner(expr: &Expr, errors: &mut Errors) -> bool {
+    let Some(text) = values::text(expr, ON_RIVALS, errors) else { return false };
+    if !["replay", "keep-winner"].contains(&text.value().as_str()) {
+        errors.at(text, "`on_rivals` is `\"replay\"` or `\"keep-winner\"`");
     }
+    text.value() == "keep-winner"
+}
+
+fn rebuild(options: &Options, quorum: &Quorum, errors: &mut Errors) -> Option<Expr> {
+    let expr = options.expr("rebuild")?;
+    if literal(expr).is_some() {
+        errors.at(
+            expr,
+            format!("`rebuild` names a function from the state to commands: `{REBUILD}`"),
+        );
+        return None;
+    }
+    if matches!(quorum, Quorum::Strict(_) | Quorum::Elastic { keeps_winner: true }) {
+        errors.at(expr, "`rebuild` is used only by an elastic group that replays; remove it");
+    }
+    Some(expr.clone())
 }
 
 pub(crate) fn storage(expr: &Expr, errors: &mut Errors) -> Option<Storage> {

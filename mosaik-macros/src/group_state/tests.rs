@@ -118,7 +118,6 @@ fn all_mistakes_of_a_block_are_reported_together() {
             pub fn read(&self) -> u8 {}
             pub fn foo_bar(&mut self) {}
             pub fn fooBar(&mut self) {}
-            fn merge(&mut self, other: Self) {}
             pub fn join(&mut self) {}
             pub unsafe fn unsound(&mut self) {}
         }
@@ -136,8 +135,8 @@ fn a_quorum_must_be_stated() {
         )
     };
     let of = |attribute| messages(group_state(attribute, item()));
-    assert!(of(quote!())[0].contains("in one of three ways"));
-    assert!(of(quote!(quorum = elastic))[0].contains("keep-winner"));
+    assert!(of(quote!())[0].contains("in one of two ways"));
+    assert!(of(quote!(quorum = 3, rebuild = restate))[0].contains("only by an elastic group"));
     assert_eq!(of(quote!(quorum(3))), ["write `quorum = 3`"]);
     for fine in [
         quote!(quorum = 1),

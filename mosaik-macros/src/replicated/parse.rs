@@ -22,6 +22,7 @@ const SPEC: Spec = Spec {
     intent: true,
     keys: &[
         Key::expr("quorum", QUORUM),
+        Key::expr("on_rivals", options::ON_RIVALS),
         Key::expr("storage", STORAGE),
         Key::expr("max_voters", MAX_VOTERS),
         Key::expr("snapshot_every", SNAPSHOT_EVERY),
@@ -64,11 +65,7 @@ pub(super) fn parse(
         values::count(options.expr(name)?, name, example, errors).cloned()
     };
     let max_voters = count("max_voters", MAX_VOTERS, errors);
-    let quorum = match options.expr("quorum") {
-        None => Quorum::Elastic,
-        Some(expr) if options::is_elastic(expr, errors) => Quorum::Elastic,
-        Some(expr) => options::strict(expr, max_voters.as_ref(), errors),
-    };
+    let quorum = options::quorum(&options, max_voters.as_ref(), errors);
     let settings = Settings {
         quorum,
         storage: options.expr("storage").and_then(|expr| options::storage(expr, errors)),

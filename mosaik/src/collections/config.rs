@@ -2,6 +2,7 @@
 
 use std::{fmt, ops::RangeInclusive, sync::Arc, time::Duration};
 
+use crate::groups::OnRivals;
 use crate::{
     groups::{ConsensusConfig, DEFAULT_MAX_VOTERS, DEFAULT_SNAPSHOT_EVERY, Quorum, Storage},
     tickets::{self, TicketValidator, ZoneRef},
@@ -27,6 +28,7 @@ const MEMBER_TIMEOUT: RangeInclusive<Duration> = Duration::from_secs(2)..=Durati
 pub struct CollectionConfig {
     pub(crate) validators: Vec<Arc<dyn TicketValidator>>,
     pub(crate) quorum: Quorum,
+    pub(super) on_rivals: OnRivals,
     pub(crate) storage: Option<Storage>,
     pub(crate) consensus: ConsensusConfig,
     pub(crate) max_voters: usize,
@@ -41,6 +43,7 @@ impl Default for CollectionConfig {
         Self {
             validators: Vec::new(),
             quorum: Quorum::default(),
+            on_rivals: OnRivals::Replay,
             storage: None,
             consensus: ConsensusConfig::default(),
             max_voters: DEFAULT_MAX_VOTERS,
@@ -73,6 +76,13 @@ impl CollectionConfig {
     /// with a single writer.
     pub fn with_quorum(mut self, quorum: Quorum) -> Self {
         self.quorum = quorum;
+        self
+    }
+
+    /// Sets the rule for two halves of an elastic collection that meet, which must be the same on all nodes.
+    /// Default: [`OnRivals::Replay`].
+    pub const fn on_rivals(mut self, rule: OnRivals) -> Self {
+        self.on_rivals = rule;
         self
     }
 

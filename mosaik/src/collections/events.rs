@@ -7,6 +7,7 @@ use tokio::sync::broadcast::{
     error::{RecvError, TryRecvError},
 };
 
+use crate::groups::{ChangedCommand, DroppedCalls};
 use crate::{
     groups::{GroupEvent, LeaveReason, StorageError},
     id::PeerId,
@@ -20,7 +21,8 @@ pub enum CollectionEvent {
     Online,
     /// The collection is temporarily not online, for example during a leader election.
     Offline,
-    /// Too few voting writers are reachable. Nothing can be written until more return.
+    /// Too few voting writers are reachable. Nothing can be written until more return, or the
+    /// collection is [reformed](Self::Reformed).
     ///
     /// Emitted about 2 s after their connections time out, both on remaining writers and on nodes
     /// that try to join; after 10 s or more if no writer remains. It is not repeated until the
@@ -71,9 +73,26 @@ pub enum CollectionEvent {
         /// The peer's value.
         theirs: String,
     },
-    /// This node has discarded its state and adopts that of the other members. Writes made only on
-    /// this side are lost, which is logged.
+    /// This node adopts the state of other members. Writes made only on this side are
+    /// [replayed](Self::Replayed), or their loss is logged.
     Replaced,
+    /// The collection had no quorum, and goes on from this node's copy. See [`GroupEvent::Reformed`].
+    Reformed,
+    /// The writes of another half were replayed. See [`GroupEvent::Replayed`].
+    Replayed {
+        /// The number of writes that have the same result as before.
+        same: u64,
+        /// The writes whose results differ now.
+        changed: Vec<ChangedCommand>,
+        /// The writes that could not be replayed.
+        dropped: Vec<DroppedCalls>,
+    },
+    /// This node's copy had writes that the collection no longer has. See [`GroupEvent::Merged`].
+    #[non_exhaustive]
+    WritesLost {
+        /// The number of writes.
+        writes: u64,
+    },
     /// This node cannot use its disk. See [`GroupEvent::StorageFailed`].
     StorageFailed(StorageError),
 }
@@ -88,6 +107,11 @@ impl CollectionEvent {
                 Self::QuorumLost { left, writers: voters, needed }
             }
             GroupEvent::StorageFailed(error) => Self::StorageFailed(error),
+            GroupEvent::Reformed { .. } => Self::Reformed,
+            GroupEvent::Replayed { same, changed, dropped } => {
+                Self::Replayed { same, changed, dropped }
+            }
+            GroupEvent::Merged { dropped: writes @ 1.., .. } => Self::WritesLost { writes },
             GroupEvent::NoVoters => Self::NoWriters,
             GroupEvent::TooFewFounders { founders, needed } => {
                 Self::TooFewWriters { writers: founders, needed }

@@ -16,6 +16,15 @@ macro_rules! operations {
                 self.port.store().core().restore(reader).await
             }
 
+            /// Makes a collection that has lost its quorum go on with the reachable writers. Acknowledged
+            /// writes can be lost.
+            ///
+            /// # Errors
+            /// See [`Group::recover`](crate::groups::Group::recover).
+            pub async fn recover(&self) -> Result<(), crate::groups::OperateError> {
+                self.port.store().core().operate(crate::groups::Operation::Recover).await
+            }
+
             /// Removes another node from the collection. Only the leading writer can, so call it on
             /// each.
             ///

@@ -3,6 +3,8 @@
 //! They are kept in a persistent B-tree (imbl's) in the order of their keys' hashes, which is the
 //! same on every member whatever order they were inserted in.
 
+mod encoding;
+
 use std::{fmt, sync::Arc, time::Duration};
 
 use bytes::{BufMut, BytesMut};
@@ -14,11 +16,7 @@ use super::{
     slot::{HashedEntry, Keyed, Probe, StoredEncoding},
     store::{CommandContext, EntryExpiry, ExpiryIndex, ExpiryTrigger, Owner},
     value::{Key, Value},
-    wire::{CommandReader, Malformed, number_len, put_bytes, put_number},
-};
-use crate::{
-    id::PeerId,
-    schema::{self, DecodeError},
+    wire::{Malformed, put_bytes, put_number},
 };
 
 /// Opcodes: the first byte of a command.
@@ -36,6 +34,17 @@ pub(super) mod op {
     pub(in crate::collections) const CONTAINS: u8 = 9;
     pub(in crate::collections) const LEN: u8 = 10;
     pub(in crate::collections) const ALL: u8 = 11;
+    /// The name of each opcode that writes.
+    pub(in crate::collections) const METHODS: &[&str] = &[
+        "insert",
+        "extend",
+        "remove",
+        "remove_many",
+        "clear",
+        "compare_exchange",
+        "insert_for",
+        "insert_while_member",
+    ];
     /// Opcode flag that requests the previous value in the response.
     pub(in crate::collections) use crate::collections::command::ANSWER;
 }
@@ -387,50 +396,6 @@ impl<K: Key, V: Value> EntryTable<K, V> {
             self.take(&key, events);
         }
     }
-
-    pub(super) fn size(&self) -> usize {
-        let of = |entry: &TableEntry<K, V>| {
-            let (key, value) = (entry.key_len as u64, entry.value_bytes().len() as u64);
-            let life = match entry.life() {
-                None => 0,
-                Some(EntryExpiry::Until(deadline)) => number_len(deadline),
-                Some(EntryExpiry::Of(owner)) => 32 + number_len(owner.life),
-            };
-            number_len(key) + number_len(value) + 1 + life
-        };
-        self.bytes + self.iter().map(of).sum::<usize>()
-    }
-
-    /// Appends the key, value and expiry of each entry. `part` may drain `out` after each.
-    pub(super) fn encode(&self, out: &mut BytesMut, part: &mut dyn FnMut(&mut BytesMut)) {
-        for entry in self.iter() {
-            put_bytes(out, entry.key_bytes());
-            put_bytes(out, entry.value_bytes());
-            match entry.life() {
-                None => out.extend_from_slice(&[0]),
-                Some(EntryExpiry::Until(deadline)) => {
-                    out.extend_from_slice(&[1]);
-                    put_number(out, deadline);
-                }
-                Some(EntryExpiry::Of(owner)) => {
-                    out.extend_from_slice(&[2]);
-                    out.extend_from_slice(owner.peer.as_bytes());
-                    put_number(out, owner.life);
-                }
-            }
-            part(out);
-        }
-    }
-
-    pub(super) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let refused = |Malformed| -> DecodeError { serde::de::Error::custom("no entries") };
-        let mut table = Self::default();
-        let mut input = CommandReader(bytes);
-        while !input.is_empty() {
-            table.put(take_entry(&mut input).map_err(refused)?, &mut |_| {});
-        }
-        Ok(table)
-    }
 }
 
 /// An iterator over a snapshot of a table.
@@ -489,26 +454,6 @@ fn keep<K, V>(
         encoded,
         life: life.map(Box::new),
     })
-}
-
-/// Decodes an entry from a snapshot.
-fn take_entry<K: Key, V: Value>(
-    input: &mut CommandReader<'_>,
-) -> Result<TableEntry<K, V>, Malformed> {
-    let (key, value) = (input.bytes()?, input.bytes()?);
-    let life = match input.byte()? {
-        0 => None,
-        1 => Some(EntryExpiry::Until(input.number()?)),
-        2 => {
-            let (peer, rest) = input.0.split_first_chunk::<32>().ok_or(Malformed)?;
-            input.0 = rest;
-            let peer = PeerId::from_bytes(peer).map_err(|_| Malformed)?;
-            Some(EntryExpiry::Of(Owner { peer, life: input.number()? }))
-        }
-        _ => return Err(Malformed),
-    };
-    let decode = || Some((schema::decode(key).ok()?, schema::decode(value).ok()?));
-    keep(decode().ok_or(Malformed)?, (key, value), life)
 }
 
 impl<K: fmt::Debug, V: fmt::Debug> fmt::Debug for EntryTable<K, V> {

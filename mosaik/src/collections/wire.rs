@@ -99,6 +99,14 @@ impl<'a> CommandReader<'a> {
         self.0.is_empty()
     }
 
+    /// Reads items until no bytes remain.
+    pub(crate) fn take_all<T>(
+        &mut self,
+        take: impl Fn(&mut Self) -> Result<T, Malformed>,
+    ) -> Result<Vec<T>, Malformed> {
+        std::iter::from_fn(|| (!self.is_empty()).then(|| take(self))).collect()
+    }
+
     /// Fails if any bytes remain.
     pub(crate) fn finish(self) -> Result<(), Malformed> {
         if self.0.is_empty() { Ok(()) } else { Err(Malformed) }

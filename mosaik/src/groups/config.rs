@@ -31,11 +31,12 @@ pub(crate) const MAX_COMMAND_BYTES: usize = 8 * 1024 * 1024;
 ///   that sees more refuses, with an event) and no founder restarts during a partition while the
 ///   group is kept in memory. `n` is odd and at most `max_voters`. The group never shrinks below
 ///   `n` voters.
-/// - **`Elastic`**: the group works with one member and grows. It is linearizable within one
-///   incarnation. Two incarnations that were founded apart both accept commands. When they discover
-///   each other, one yields according to [`OnRivals`]. Its lost commands are reported by
-///   [`GroupEvent::Merged`](super::GroupEvent::Merged) and logged at error level, so no
-///   acknowledged command is lost silently.
+/// - **`Elastic`**: the group works with one member, grows, and goes on when it has had no majority
+///   for [`reform_after`](ConsensusConfig::reform_after). It is linearizable within one incarnation.
+///   After a longer split, or if two founders have not met yet, both sides accept commands. When they
+///   meet, one yields according to [`OnRivals`], and every lost command is reported.
+///
+/// The [guide](crate::guide::quorums) helps to choose.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Quorum {
     /// The group needs this many voters to open, and never has fewer afterwards.
@@ -54,6 +55,10 @@ pub enum OnRivals {
     /// [`GroupEvent::Merged`](super::GroupEvent::Merged).
     #[default]
     KeepWinner,
+    /// One incarnation continues, and the commands of the other are executed on it.
+    /// [`GroupEvent::Replayed`](super::GroupEvent::Replayed) lists those whose responses differ. It is the
+    /// default of collections and of `quorum = elastic`, and has no effect on a strict group.
+    Replay,
 }
 
 /// The storage for a member's log and snapshots.

@@ -43,7 +43,7 @@ pub enum LeaveReason {
     /// many founders, or gave way to another incarnation.
     Dissolved,
     /// This incarnation yielded to another, which either won by the rule for rivals or can still
-    /// commit while this one cannot. See [`GroupEvent::Merged`].
+    /// commit while this one cannot. See [`GroupEvent::Replayed`] and [`GroupEvent::Merged`].
     Yielded,
     /// This member is an observer and discards its state, because another node founds the group
     /// anew. The old voters are permanently gone or, in an elastic group, were not seen for 15 s.
@@ -53,6 +53,8 @@ pub enum LeaveReason {
     /// Another member has seen a later state of this node's data directory, which was rolled back or
     /// copied.
     RolledBack,
+    /// The incarnation lost its quorum. This member goes on from its own log, or joins one that has.
+    Reforming,
 }
 
 /// An event in a group, as one of its members sees it. See [`Group::events`](super::Group::events).
@@ -137,7 +139,8 @@ pub enum GroupEvent {
         /// The maximum number, `2n - 1`.
         limit: usize,
     },
-    /// So many voters have lost their logs that the group can never commit again.
+    /// So many voters of a strict group have lost their logs that only
+    /// [`Group::recover`](super::Group::recover) can make it commit again.
     QuorumUnrecoverable {
         /// The number of voters that have lost their logs.
         dead: usize,
@@ -169,7 +172,28 @@ pub enum GroupEvent {
         /// The number of founders required.
         needed: usize,
     },
-    /// Two incarnations of an elastic group discovered each other, and this member's has yielded.
+    /// The group had no quorum, and goes on from this member's log. The other reachable members join it.
+    #[non_exhaustive]
+    Reformed {
+        /// The index of the last command in that log.
+        index: Index,
+    },
+    /// The commands of another half were [replayed](crate::guide::quorums#replay) on the group.
+    ///
+    /// Every member of both halves emits it, and so does a node that joins or restarts in the next ten
+    /// minutes. A replay of more than 1 MiB may take several events, and halves with nothing to replay
+    /// take none.
+    Replayed {
+        /// The number of commands that have the same response as before.
+        same: u64,
+        /// The commands whose responses differ now, in the order of the replay.
+        changed: Vec<super::ChangedCommand>,
+        /// The calls that could not be replayed.
+        dropped: Vec<super::DroppedCalls>,
+    },
+    /// This member has given up its state for that of another incarnation, without a replay: under
+    /// [`OnRivals::KeepWinner`](super::OnRivals::KeepWinner), after
+    /// [`Group::recover`](super::Group::recover), or as an observer whose voters are gone.
     #[non_exhaustive]
     Merged {
         /// The number of commands in the winning incarnation, as far as this member knows.
@@ -231,6 +255,7 @@ impl fmt::Display for LeaveReason {
             Self::Dissolved => "the group never took a command",
             Self::Yielded => "the group has yielded to another",
             Self::Deserted => "those who vote are gone, and others begin anew",
+            Self::Reforming => "the group has lost its quorum, and is reformed",
             Self::Failed => "stopped at an error",
             Self::RolledBack => "its data directory was rolled back or copied",
         })

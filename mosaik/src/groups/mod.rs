@@ -6,7 +6,8 @@
 //! Raft leaves open: how a group forms with no operator, who votes, how a call survives the loss
 //! of a leader.
 //!
-//! The [guide](crate::guide::groups) says what each [`Quorum`] promises.
+//! The guide describes [groups](crate::guide::groups), and what each [quorum](crate::guide::quorums)
+//! promises.
 
 mod autopilot;
 mod backup;
@@ -32,6 +33,7 @@ mod meter;
 mod outage;
 mod raft;
 mod registry;
+mod replay;
 mod state;
 mod storage;
 #[cfg(test)]
@@ -64,6 +66,7 @@ pub use self::{
         ApplyContext, Command, LeadershipPreference, Migration, NoOp, Query, QueryResult, Response,
         StateMachine, StateMachineMessage, decode_state, digest_state, encode_state,
     },
+    replay::{ChangedCommand, DropReason, DroppedCalls},
     storage::StorageError,
     when::{CursorWatcher, Position, When},
 };
@@ -71,7 +74,7 @@ pub(crate) use self::{
     calls::{CallOutcome, EncodedCall, Kind},
     config::{DEFAULT_MAX_VOTERS, DEFAULT_SNAPSHOT_EVERY, MAX_COMMAND_BYTES},
     group::{CallAbort, InvalidCall, MemberState, Operation},
-    machine::{ErasedMachine, FrozenMachine, MachinePanic, Reply},
+    machine::{ErasedMachine, FrozenMachine, MachinePanic, Reply, ResponseSink},
     outage::Title,
     registry::{MakeMachine, NewMemberParts},
     state::{CallsReader, MachineResponse},

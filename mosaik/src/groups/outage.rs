@@ -50,12 +50,14 @@ impl Outage {
     /// Returns the log text that describes the outage and its remedy.
     pub(crate) fn explain(&self, title: &Title, strict: bool, is_on_disk: bool) -> String {
         let Title { name, voters: who } = title;
-        let anew = "close it on all nodes, or end their processes, and open it again: it begins anew, \
-                    without what it held";
+        let remedy = match strict {
+            true => "If they are gone for good, call `recover()` on a remaining member",
+            false => "Otherwise it goes on without them after `reform_after`",
+        };
         match self {
             Self::QuorumLost { left, voters, needed } if is_on_disk => format!(
                 "{name}: {left} of its {voters} {who} can be reached, {needed} are needed; start \
-                 the others with their data directories"
+                 the others with their data directories. {remedy}"
             ),
             Self::QuorumLost { left: 0, voters, .. } if !strict => format!(
                 "{name}: none of its {voters} {who} can be reached; it restarts without its data \
@@ -64,7 +66,7 @@ impl Outage {
             Self::QuorumLost { left, voters, needed } => format!(
                 "{name}: {left} of its {voters} {who} can be reached, {needed} are needed; nothing \
                  can be written until they return. A process that was started again is not the one \
-                 that was there before. If they are gone for good, {anew}"
+                 that was there before. {remedy}"
             ),
             Self::NoVoters => format!(
                 "{name}: none of its {who} can be reached; this node only reads, and waits for one"

@@ -240,9 +240,11 @@ impl Registry {
         let core = Arc::new(core);
         let begun = NewMemberParts { core: core.clone(), leave: leave.clone().drop_guard() };
         let (handle, make_machine) = begin(begun);
+        let replay_limit = if config.replays() { config.consensus.replay_limit.max(1) } else { 0 };
         let make_replica = move || {
             Replica::new(make_machine(), config.id, network_id)
                 .with_versions(config.machine_version, config.earlier.clone())
+                .with_replay(replay_limit, config.zone)
         };
         let worker = worker::run(WorkerParts {
             core: core.clone(),

@@ -43,6 +43,11 @@ pub trait GroupStateStruct: Sized {
         None
     }
 
+    /// For [`StateMachine::rebuild`].
+    fn __rebuild(_: &Self) -> Option<Box<dyn std::any::Any>> {
+        None
+    }
+
     /// For [`StateMachine::snapshot`].
     fn snapshot(&self) -> Result<Bytes, EncodeError>;
 
@@ -76,6 +81,20 @@ pub fn migration<Previous: StateMachine + Default, M: StateMachine>(
     convert: fn(Previous) -> M,
 ) -> Option<Migration<M>> {
     Some(Migration::new(Previous::default(), convert))
+}
+
+/// Calls the function of `rebuild = restate`. The type is erased, since [`GroupStateStruct`] cannot name
+/// the commands.
+pub fn restate<M: StateMachine>(
+    state: &M,
+    restate: fn(&M) -> Vec<M::Command>,
+) -> Option<Box<dyn std::any::Any>> {
+    Some(Box::new(restate(state)))
+}
+
+/// Returns the commands of [`restate`].
+pub fn rebuild<M: StateMachine + GroupStateStruct>(state: &M) -> Option<Vec<M::Command>> {
+    M::__rebuild(state)?.downcast().ok().map(|commands| *commands)
 }
 
 /// Executes a command. `reply` extracts its response from the enum of all responses.

@@ -35,6 +35,7 @@ fn state_impl(model: &Model, generics: &Generics) -> TokenStream {
     let (text, id) = (model.intent.text_tokens(&model.krate), model.intent.id_tokens(&model.krate));
     let id = folded(&model.item.input.generics, &private, id);
     let version = model.settings.version.as_ref().map_or_else(|| quote!(0), |n| quote!(#n));
+    let (rebuild, state) = (model.settings.rebuild.iter(), local("state"));
     let (zone, migrate) = (model.settings.zone.iter(), model.settings.migrate.iter());
     quote! {
         #[automatically_derived]
@@ -51,6 +52,12 @@ fn state_impl(model: &Model, generics: &Generics) -> TokenStream {
 
             #(fn __migration() -> #private::core::option::Option<#private::groups::Migration<Self>> {
                 #private::groups::migration(#migrate)
+            })*
+
+            #(fn __rebuild(#state: &Self) -> #private::core::option::Option<
+                #private::std::boxed::Box<dyn #private::core::any::Any>,
+            > {
+                #private::groups::restate(#state, #rebuild)
             })*
 
             fn snapshot(
@@ -136,10 +143,13 @@ fn settings(model: &Model) -> TokenStream {
         Quorum::Strict(count) => Some(quote! {
             .with_quorum(#private::groups::Quorum::Strict(#count))
         }),
-        Quorum::Elastic => Some(quote! {
-            .with_quorum(#private::groups::Quorum::Elastic)
-            .on_rivals(#private::groups::OnRivals::KeepWinner)
-        }),
+        Quorum::Elastic { keeps_winner } => {
+            let rule = if *keeps_winner { quote!(KeepWinner) } else { quote!(Replay) };
+            Some(quote! {
+                .with_quorum(#private::groups::Quorum::Elastic)
+                .on_rivals(#private::groups::OnRivals::#rule)
+            })
+        }
         Quorum::Unknown => None,
     };
     let storage = settings.storage.iter();

@@ -178,13 +178,7 @@ impl Reader<'_> {
     fn check_name(&self, sig: &Signature, errors: &mut Errors) {
         let ident = &sig.ident;
         let name = ident.unraw().to_string();
-        if name == "merge" && sig.receiver().is_some() {
-            errors.at(
-                ident,
-                "`merge` is the rule by which two groups that meet become one, which comes with a \
-                 later version: rename this method, and write `on_rivals = \"keep-winner\"`",
-            );
-        } else if names::OF_STATE.contains(&name.as_str()) {
+        if names::OF_STATE.contains(&name.as_str()) {
             let state = self.name;
             errors.at(ident, format!("`{state}::{name}` joins the group: rename this method"));
         }

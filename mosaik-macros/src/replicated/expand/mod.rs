@@ -113,7 +113,10 @@ fn config(model: &Model) -> TokenStream {
         Quorum::Strict(count) => Some(quote! {
             .with_quorum(#private::groups::Quorum::Strict(#count))
         }),
-        Quorum::Elastic | Quorum::Unknown => None,
+        Quorum::Elastic { keeps_winner: true } => {
+            Some(quote!(.on_rivals(#private::groups::OnRivals::KeepWinner)))
+        }
+        Quorum::Elastic { keeps_winner: false } | Quorum::Unknown => None,
     };
     let (max_voters, snapshot_every) = (settings.max_voters.iter(), settings.snapshot_every.iter());
     let (consensus, require_ticket) = (settings.consensus.iter(), &settings.require_ticket);

@@ -64,6 +64,8 @@ impl<T: Value> CollectionKind for CellKind<T> {
     type State = CellState<T>;
     type Event = CellEvent<T>;
 
+    const METHODS: &[&str] = &["write", "clear", "compare_exchange"];
+
     fn name() -> Cow<'static, str> {
         "cell".into()
     }
@@ -77,6 +79,18 @@ impl<T: Value> CollectionKind for CellKind<T> {
         step: CommandContext<'_, CellEvent<T>>,
     ) -> Result<(), Malformed> {
         state.step(step)
+    }
+
+    fn adopt(
+        state: &mut Self::State,
+        step: CommandContext<'_, Self::Event>,
+    ) -> Result<(), Malformed> {
+        let OptionalElement(value) =
+            OptionalElement::decode(step.input.0).map_err(|_| Malformed)?;
+        if state.is_none() {
+            state.put(value, step.events);
+        }
+        Ok(())
     }
 
     fn len(state: &CellState<T>) -> usize {

@@ -52,6 +52,8 @@ impl<T: Value> CollectionKind for OnceKind<T> {
     type State = OnceState<T>;
     type Event = OnceEvent<T>;
 
+    const METHODS: &[&str] = &["write"];
+
     fn name() -> Cow<'static, str> {
         "once".into()
     }
@@ -65,6 +67,19 @@ impl<T: Value> CollectionKind for OnceKind<T> {
         step: CommandContext<'_, OnceEvent<T>>,
     ) -> Result<(), Malformed> {
         state.step(step)
+    }
+
+    fn adopt(
+        state: &mut Self::State,
+        step: CommandContext<'_, Self::Event>,
+    ) -> Result<(), Malformed> {
+        let OptionalElement(value) =
+            OptionalElement::decode(step.input.0).map_err(|_| Malformed)?;
+        if let Some(value) = value.filter(|_| state.is_none()) {
+            state.0 = OptionalElement(Some(value.clone()));
+            (step.events)(OnceEvent(value));
+        }
+        Ok(())
     }
 
     fn len(state: &OnceState<T>) -> usize {

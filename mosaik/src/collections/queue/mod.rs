@@ -7,6 +7,7 @@ mod entry;
 pub(super) mod fuzzing;
 mod iter;
 mod range;
+mod replay;
 mod state;
 mod step;
 #[cfg(test)]

@@ -4,7 +4,9 @@ use std::{any::TypeId, borrow::Cow, fmt, sync::Arc};
 
 use bytes::BytesMut;
 
+use super::step::op;
 use super::{entries::Entries, entry::QueueEvent};
+use crate::collections::store::ElementSearch;
 use crate::{
     collections::{
         changes::ChangeSource,
@@ -64,6 +66,21 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> CollectionKind for QueueKi
     type State = QueueState<P, K, V>;
     type Event = QueueEvent<P, K, V>;
 
+    const METHODS: &[&str] = &[
+        "insert",
+        "extend",
+        "remove",
+        "remove_keys",
+        "clear",
+        "compare_exchange_value",
+        "update_priority",
+        "update_value",
+        "remove_range",
+        "pop_min",
+        "pop_max",
+    ];
+    const BULK_REMOVALS: &[u8] = &[op::CLEAR, op::REMOVE_RANGE];
+
     fn name() -> Cow<'static, str> {
         if CAP == u64::MAX { "queue".into() } else { format!("queue/{CAP}").into() }
     }
@@ -82,6 +99,26 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> CollectionKind for QueueKi
         step: CommandContext<'_, Self::Event>,
     ) -> Result<(), Malformed> {
         state.0.step(step, CAP)
+    }
+
+    fn note(state: &Self::State, step: &CommandContext<'_, Self::Event>, note: &mut BytesMut) {
+        state.0.note(step.input, note);
+    }
+
+    fn replay(
+        state: &mut Self::State,
+        step: CommandContext<'_, Self::Event>,
+        note: &[u8],
+        _: &mut ElementSearch,
+    ) -> Result<(), Malformed> {
+        state.0.replay(step, note, CAP)
+    }
+
+    fn adopt(
+        state: &mut Self::State,
+        step: CommandContext<'_, Self::Event>,
+    ) -> Result<(), Malformed> {
+        state.0.adopt(step, CAP)
     }
 
     fn len(state: &Self::State) -> usize {

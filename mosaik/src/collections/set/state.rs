@@ -14,6 +14,10 @@ use crate::{
     },
     schema::{DecodeError, Schema, checked_schema_of},
 };
+use crate::{
+    collections::{store::EntrySink, table::op},
+    id::PeerId,
+};
 
 /// The contents of a set at one version: a plain value that is cheap to clone.
 pub struct SetState<T>(pub(super) EntryTable<T, ()>);
@@ -41,6 +45,9 @@ impl<T: Key> CollectionKind for SetKind<T> {
     const REDO: Option<fn(&mut Self::State, &Self::Event)> =
         Some(|state, event| state.0.redo(event));
 
+    const METHODS: &[&str] = op::METHODS;
+    const BULK_REMOVALS: &[u8] = &[op::CLEAR];
+
     fn name() -> Cow<'static, str> {
         "set".into()
     }
@@ -54,6 +61,17 @@ impl<T: Key> CollectionKind for SetKind<T> {
         step: CommandContext<'_, Self::Event>,
     ) -> Result<(), Malformed> {
         state.0.step(step)
+    }
+
+    fn adopt(
+        state: &mut Self::State,
+        step: CommandContext<'_, Self::Event>,
+    ) -> Result<(), Malformed> {
+        state.0.adopt(step)
+    }
+
+    fn restate_owned(state: &Self::State, owner: PeerId, out: &mut BytesMut, part: EntrySink<'_>) {
+        state.0.encode_owned(owner, out, part);
     }
 
     fn len(state: &SetState<T>) -> usize {

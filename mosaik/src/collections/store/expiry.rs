@@ -3,6 +3,7 @@
 use imbl::{OrdMap, OrdSet};
 
 use super::kind::{ExpiryTrigger, Owner};
+use crate::id::PeerId;
 
 /// The condition on which an entry expires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,6 +60,12 @@ impl ExpiryIndex {
                 owned.map(|keys| keys.iter().cloned().collect()).unwrap_or_default()
             }
         }
+    }
+
+    /// Returns the keys that any run of this node owns.
+    pub(crate) fn owned_by(&self, peer: PeerId) -> impl Iterator<Item = &[u8]> {
+        let runs = Owner { peer, life: 0 }..=Owner { peer, life: u64::MAX };
+        self.owned.range(runs).flat_map(|(_, keys)| keys).map(|key| &key[..])
     }
 
     pub(crate) fn is_empty(&self) -> bool {

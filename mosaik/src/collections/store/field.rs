@@ -10,12 +10,14 @@ use std::{
 
 use bytes::BytesMut;
 
+use super::replay::ElementSearch;
 use super::{
     change_buffer::ChangeBuffer,
     kind::{CollectionKind, CommandContext, CommandOrigin, ExpiryTrigger},
     refusal::WriteRefusal,
     root::{FieldState, TypedFieldState, is_much_more},
 };
+use crate::collections::{command::ANSWER, wire::Malformed};
 use crate::{
     collections::wire::CommandReader,
     groups::Index,
@@ -71,6 +73,38 @@ pub(super) trait WorkingField: Send + Sync {
         answer: &mut BytesMut,
     ) -> Result<(), WriteRefusal>;
 
+    /// Like `step`, and appends the command's note. Returns true if it has changed an entry.
+    fn record(
+        &mut self,
+        command: CommandReader<'_>,
+        at: &CommandOrigin,
+        answer: &mut BytesMut,
+        note: &mut BytesMut,
+    ) -> Result<bool, WriteRefusal>;
+
+    /// Like `step`, for a replay with this note and in this log entry.
+    fn replay(
+        &mut self,
+        command: CommandReader<'_>,
+        at: &CommandOrigin,
+        answer: &mut BytesMut,
+        replay: (&[u8], u64),
+    ) -> Result<(), WriteRefusal>;
+
+    /// See [`CollectionKind::adopt`].
+    fn adopt(&mut self, entries: CommandReader<'_>, at: &CommandOrigin)
+    -> Result<(), WriteRefusal>;
+
+    fn is_bulk_removal(&self, command: CommandReader<'_>) -> bool;
+
+    fn method_name(&self, command: CommandReader<'_>) -> &'static str;
+
+    /// Returns the number of entries.
+    fn len(&mut self) -> usize;
+
+    /// Drops the published changes, instead of passing them to listeners.
+    fn forget_changes(&mut self);
+
     fn end(&mut self, ending: &ExpiryTrigger, at: &CommandOrigin);
 
     /// Starts a transaction by saving the current state.
@@ -110,13 +144,22 @@ struct DoubleBufferedField<K: CollectionKind> {
     changes: Vec<(Index, usize, K::Event)>,
     /// The rollback point of an open transaction: the state and the number of changes.
     before: Option<(K::State, usize)>,
+    search: Option<Box<ElementSearch>>,
     outlet: Arc<ChangeBuffer<K::Event>>,
 }
 
 impl<K: CollectionKind> DoubleBufferedField<K> {
     fn new(outlet: Arc<ChangeBuffer<K::Event>>) -> Self {
         let state = Some(K::State::default());
-        Self { state, published: None, last: None, changes: Vec::new(), before: None, outlet }
+        Self {
+            state,
+            search: None,
+            published: None,
+            last: None,
+            changes: Vec::new(),
+            before: None,
+            outlet,
+        }
     }
 
     fn with(&self, state: K::State) -> Box<dyn WorkingField> {
@@ -140,6 +183,12 @@ impl<K: CollectionKind> DoubleBufferedField<K> {
     }
 }
 
+type StateChange<'a, K> = dyn FnMut(
+        &mut <K as CollectionKind>::State,
+        CommandContext<'_, <K as CollectionKind>::Event>,
+    ) -> Result<(), Malformed>
+    + 'a;
+
 /// A copy of a state to try commands on.
 pub(super) fn trial<K: CollectionKind>(state: K::State) -> Box<dyn WorkingField> {
     DoubleBufferedField::<K>::new(Arc::default()).with(state)
@@ -154,19 +203,23 @@ fn keep<K: CollectionKind>(
     move |event| changes.push((version, K::event_bytes(&event), event))
 }
 
-impl<K: CollectionKind> WorkingField for DoubleBufferedField<K> {
-    fn step(
+impl<K: CollectionKind> DoubleBufferedField<K> {
+    /// Runs a change of the state, and undoes it if it panics.
+    fn guarded(
         &mut self,
         input: CommandReader<'_>,
         at: &CommandOrigin,
         answer: &mut BytesMut,
+        change: &mut StateChange<'_, K>,
     ) -> Result<(), WriteRefusal> {
+        // Only a replay keeps it up to date.
+        self.search = None;
         let (state, changes) = self.work();
         let before = K::is_fragile().then(|| state.clone());
         let (told, answered) = (changes.len(), answer.len());
         let step = AssertUnwindSafe(|| {
             let mut events = keep::<K>(changes, at);
-            K::step(state, CommandContext { input, at, answer, events: &mut events })
+            change(state, CommandContext { input, at, answer, events: &mut events })
         });
         catch_unwind(step).map_or_else(
             |panic| {
@@ -179,6 +232,77 @@ impl<K: CollectionKind> WorkingField for DoubleBufferedField<K> {
             },
             |done| done.map_err(WriteRefusal::from),
         )
+    }
+}
+
+impl<K: CollectionKind> WorkingField for DoubleBufferedField<K> {
+    fn step(
+        &mut self,
+        command: CommandReader<'_>,
+        at: &CommandOrigin,
+        answer: &mut BytesMut,
+    ) -> Result<(), WriteRefusal> {
+        self.guarded(command, at, answer, &mut K::step)
+    }
+
+    fn record(
+        &mut self,
+        command: CommandReader<'_>,
+        at: &CommandOrigin,
+        answer: &mut BytesMut,
+        note: &mut BytesMut,
+    ) -> Result<bool, WriteRefusal> {
+        let before = self.changes.len();
+        self.guarded(command, at, answer, &mut |state, step| {
+            K::note(state, &step, note);
+            K::step(state, step)
+        })?;
+        Ok(self.changes.len() > before)
+    }
+
+    fn replay(
+        &mut self,
+        command: CommandReader<'_>,
+        at: &CommandOrigin,
+        answer: &mut BytesMut,
+        (note, entry): (&[u8], u64),
+    ) -> Result<(), WriteRefusal> {
+        let mut search =
+            self.search.take().filter(|search| search.entry == entry).unwrap_or_default();
+        search.entry = entry;
+        self.guarded(command, at, answer, &mut |state, step| {
+            K::replay(state, step, note, &mut search)
+        })?;
+        self.search = Some(search);
+        Ok(())
+    }
+
+    fn adopt(
+        &mut self,
+        entries: CommandReader<'_>,
+        at: &CommandOrigin,
+    ) -> Result<(), WriteRefusal> {
+        self.guarded(entries, at, &mut BytesMut::new(), &mut K::adopt)
+    }
+
+    fn is_bulk_removal(&self, command: CommandReader<'_>) -> bool {
+        command.0.first().is_some_and(|op| K::BULK_REMOVALS.contains(op))
+    }
+
+    fn method_name(&self, command: CommandReader<'_>) -> &'static str {
+        command
+            .0
+            .first()
+            .and_then(|op| K::METHODS.get(usize::from(op & !ANSWER)))
+            .unwrap_or(&"read")
+    }
+
+    fn len(&mut self) -> usize {
+        K::len(self.work().0)
+    }
+
+    fn forget_changes(&mut self) {
+        self.changes.clear();
     }
 
     fn end(&mut self, ending: &ExpiryTrigger, at: &CommandOrigin) {
@@ -193,12 +317,14 @@ impl<K: CollectionKind> WorkingField for DoubleBufferedField<K> {
 
     fn settle(&mut self, keep: bool) {
         if let Some((state, changes)) = self.before.take().filter(|_| !keep) {
+            self.search.take_if(|_| self.changes.len() > changes);
             self.state = Some(state);
             self.changes.truncate(changes);
         }
     }
 
     fn state(&mut self) -> Arc<dyn FieldState> {
+        self.search = None;
         if let Some(state) = self.state.take() {
             let state = Arc::new(TypedFieldState(state));
             let last = self.published.replace(state.clone());
@@ -233,90 +359,4 @@ impl<K: CollectionKind> WorkingField for DoubleBufferedField<K> {
 }
 
 #[cfg(test)]
-mod tests {
-    use proptest::{collection::vec, prelude::*};
-
-    use super::*;
-    use crate::collections::{
-        fuzzing::place,
-        map::{MapKind, MapState},
-        table::op,
-        testing::{carry_out, ending, words},
-    };
-
-    type Numbers = MapKind<u8, u16>;
-
-    fn command() -> impl Strategy<Value = Vec<u8>> {
-        let (key, value) = (0..6_u8, any::<u16>());
-        let stay = (0..3_u64).prop_map(|times| times * 1_000_000_000);
-        prop_oneof![
-            4 => (key.clone(), value)
-                .prop_map(|(key, value)| words(op::INSERT).value(&key).value(&value)),
-            2 => (key.clone(), value, stay).prop_map(|(key, value, stay)| {
-                words(op::INSERT_FOR).value(&key).value(&value).number(stay)
-            }),
-            2 => key.prop_map(|key| words(op::REMOVE).value(&key)),
-            1 => Just(()).prop_map(|()| words(op::CLEAR)),
-        ]
-        .prop_map(|words| words.bytes().to_vec())
-    }
-
-    /// Commands that are published together.
-    #[derive(Clone, Debug)]
-    struct Batch {
-        commands: Vec<Vec<u8>>,
-        ending: Option<ExpiryTrigger>,
-        /// If set, the batch runs as a transaction that is kept (true) or rolled back (false).
-        tried: Option<bool>,
-        /// True if a reader holds on to the published state.
-        looks: bool,
-    }
-
-    fn batch() -> impl Strategy<Value = Batch> {
-        let commands = vec(command(), 0..4);
-        (commands, prop::option::of(ending()), any::<Option<bool>>(), any::<bool>())
-            .prop_map(|(commands, ending, tried, looks)| Batch { commands, ending, tried, looks })
-    }
-
-    proptest! {
-        #![proptest_config(ProptestConfig::with_cases(256))]
-
-        #[test]
-        fn two_states_that_take_turns_are_as_one(batches in vec(batch(), 1..20)) {
-            let kind = FieldKind::of::<Numbers>();
-            let mut field = kind.work(kind.make().1);
-            let mut expected = MapState::<u8, u16>::default();
-            let mut seen = Vec::new();
-            for Batch { commands, ending, tried, looks } in batches {
-                let at = CommandOrigin { index: 1, time_us: 1_000_000, ..place() };
-                let before = expected.clone();
-                if tried.is_some() {
-                    field.begin();
-                }
-                for command in commands {
-                    field.step(CommandReader(&command), &at, &mut BytesMut::new()).unwrap();
-                    carry_out::<Numbers>(&mut expected, &command).unwrap();
-                }
-                if let Some(ending) = ending {
-                    field.end(&ending, &at);
-                    Numbers::end(&mut expected, &ending, &mut |_| {});
-                }
-                if let Some(keep) = tried {
-                    field.settle(keep);
-                    expected = if keep { expected } else { before };
-                }
-                let published = field.state();
-                field.tell();
-                seen.push((published.clone(), expected.clone()));
-                for (published, expected) in &seen {
-                    let published: &MapState<u8, u16> = published.as_any().downcast_ref().unwrap();
-                    prop_assert_eq!(published, expected);
-                    prop_assert_eq!(Numbers::lives(published), Numbers::lives(expected));
-                }
-                if !looks {
-                    seen.pop();
-                }
-            }
-        }
-    }
-}
+mod tests;

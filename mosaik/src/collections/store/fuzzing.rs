@@ -84,7 +84,7 @@ impl Member {
         ctx.set_caller(place().caller);
         let mut answers = Vec::new();
         if let Some(run) = run.view() {
-            let answered = &mut |index, answer| answers.push((index, answer));
+            let answered = &mut |index, answer, _: &[u8]| answers.push((index, answer));
             self.machine.apply(run.calls, &mut ctx, answered).expect("nothing panics");
         }
         self.machine.publish(before + run.commands());

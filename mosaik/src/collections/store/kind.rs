@@ -4,6 +4,7 @@ use std::{borrow::Cow, sync::Arc};
 
 use bytes::BytesMut;
 
+use super::replay::{ElementSearch, EntrySink};
 use super::{expiry::ExpiryIndex, jobs::WorkCounts};
 use crate::{
     collections::wire::{CommandReader, Malformed},
@@ -24,6 +25,12 @@ pub trait CollectionKind: Sized + 'static {
     /// to clone but expensive to change after cloning.
     const REDO: Option<fn(&mut Self::State, &Self::Event)> = None;
 
+    /// The name of the method that sends each opcode, for the report of a replay.
+    const METHODS: &[&str];
+
+    /// The opcodes that remove entries without naming them, and have no response.
+    const BULK_REMOVALS: &[u8] = &[];
+
     /// Returns the name of the kind, which is part of the group id.
     fn name() -> Cow<'static, str>;
 
@@ -38,6 +45,34 @@ pub trait CollectionKind: Sized + 'static {
 
     /// Applies a command. A malformed command changes nothing.
     fn step(
+        state: &mut Self::State,
+        step: CommandContext<'_, Self::Event>,
+    ) -> Result<(), Malformed>;
+
+    /// Before a command: appends what [`Self::replay`] needs to act on the same element. It appends
+    /// nothing if the command will change nothing.
+    fn note(_: &Self::State, _: &CommandContext<'_, Self::Event>, _note: &mut BytesMut) {}
+
+    /// Applies a command that has changed the state of another half.
+    fn replay(
+        state: &mut Self::State,
+        step: CommandContext<'_, Self::Event>,
+        _note: &[u8],
+        _: &mut ElementSearch,
+    ) -> Result<(), Malformed> {
+        Self::step(state, step)
+    }
+
+    /// Appends the entries for [`Self::adopt`].
+    fn restate(state: &Self::State, out: &mut BytesMut, part: EntrySink<'_>) {
+        Self::encode_in_parts(state, out, part);
+    }
+
+    /// Like [`Self::restate`], for the entries that last while `owner` is a member.
+    fn restate_owned(_: &Self::State, _owner: PeerId, _: &mut BytesMut, _: EntrySink<'_>) {}
+
+    /// Adds those of another state's entries that are missing.
+    fn adopt(
         state: &mut Self::State,
         step: CommandContext<'_, Self::Event>,
     ) -> Result<(), Malformed>;

@@ -1,9 +1,9 @@
 //! The state machine behind all collections: fields, each with a state of its kind, changed by
 //! commands that name their field.
 //!
-//! A command is a field number followed by bytes that the field's kind interprets. The three
-//! numbers after the last field denote a [transaction](super::transaction) and the two expiry
-//! commands.
+//! A command is a field number followed by bytes that the field's kind interprets. The four
+//! numbers after the last field denote a [transaction](super::transaction), the two expiry commands, and
+//! the adoption of [restated](super::replay) entries.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -12,6 +12,7 @@ use std::{
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
+use super::replay::Execution;
 use super::{
     field::{FieldKind, WorkingField},
     kind::{CommandOrigin, ExpiryTrigger, Owner},
@@ -19,6 +20,7 @@ use super::{
     root::{PublishedStore, Root, is_much_more},
     transaction,
 };
+use crate::groups::ResponseSink;
 use crate::{
     collections::wire::{CommandReader, Malformed, put_bytes, put_number},
     groups::{
@@ -35,6 +37,7 @@ use crate::{
 pub(super) const TRANSACTION: u64 = 0;
 pub(super) const EXPIRE: u64 = 1;
 pub(super) const GONE: u64 = 2;
+pub(super) const ADOPT: u64 = 3;
 
 pub(super) type WorkingFields = Vec<Box<dyn WorkingField>>;
 
@@ -44,7 +47,12 @@ pub(super) struct StoreMachine {
     /// Drops large old states in the background.
     tasks: Tasks,
     answer: BytesMut,
-    /// True while readers still see the state that an earlier machine published.
+    note: BytesMut,
+    /// The names of the fields; empty for a stand-alone collection.
+    names: Vec<&'static str>,
+    /// The published state, until `reveal` shows it to readers.
+    hidden: Option<Arc<Root>>,
+    /// True if the next published state does not follow from the last one.
     anew: bool,
     /// True from a panic until the next `publish`: readers keep the last published state.
     is_torn: bool,
@@ -60,8 +68,29 @@ impl StoreMachine {
         let outlets = published.outlets();
         let fields = kinds.iter().zip(outlets).map(|(kind, outlet)| kind.work(outlet.clone()));
         let (fields, answer) = (fields.collect(), BytesMut::new());
-        let anew = !published.look().version.is_zero();
-        Self { fields, published, tasks, answer, anew, is_torn: false, warned: false, zone: None }
+        Self {
+            fields,
+            published,
+            tasks,
+            answer,
+            note: BytesMut::new(),
+            names: Vec::new(),
+            hidden: None,
+            anew: false,
+            is_torn: false,
+            warned: false,
+            zone: None,
+        }
+    }
+
+    /// Keeps the state from readers until `reveal`.
+    pub(super) fn hide(mut self) -> Self {
+        self.hidden = Some(self.root(Index::zero()));
+        self
+    }
+
+    pub(super) fn with_names(self, names: Vec<&'static str>) -> Self {
+        Self { names, ..self }
     }
 
     /// Sets the trust zone of the members.
@@ -69,23 +98,37 @@ impl StoreMachine {
         Self { zone, ..self }
     }
 
-    fn carry_out(&mut self, command: &[u8], at: &CommandOrigin) -> Result<(), WriteRefusal> {
-        let Self { fields, answer, .. } = self;
+    /// `replay` holds the note of a replayed command, and the last index of its log entry.
+    fn carry_out(
+        &mut self,
+        command: &[u8],
+        at: &CommandOrigin,
+        replay: Option<(&[u8], u64)>,
+    ) -> Result<(), WriteRefusal> {
+        let Self { fields, answer, note, .. } = self;
+        let execution = replay
+            .map_or(Execution::First(note), |(note, entry)| Execution::Replay { note, entry });
         let mut input = CommandReader(command);
         let number = input.number()?;
         let field = usize::try_from(number).ok().and_then(|number| fields.get_mut(number));
         if let Some(field) = field {
-            return field.step(input, at, answer);
+            return execution.apply(&mut **field, input, at, answer);
         }
         match number - fields.len() as u64 {
-            TRANSACTION => transaction::apply(fields, input, at, answer),
+            TRANSACTION => transaction::apply(fields, input, at, answer, execution),
             EXPIRE => {
                 input.finish()?;
+                note.put_u8(1);
                 fields
                     .iter_mut()
                     .for_each(|field| field.end(&ExpiryTrigger::Until(at.time_us), at));
                 Ok(())
             }
+            ADOPT => {
+                let number = usize::try_from(input.number()?).map_err(|_| Malformed)?;
+                fields.get_mut(number).ok_or(Malformed)?.adopt(input, at)
+            }
+            // It leaves no note, and so is not replayed: the owner may be in the other half.
             GONE => {
                 let gone = ExpiryTrigger::Of(take_owner(&mut input)?);
                 input.finish()?;
@@ -97,13 +140,21 @@ impl StoreMachine {
     }
 
     fn apply_one(&mut self, command: &[u8], ctx: &ApplyContext) -> Result<(), WriteRefusal> {
-        let at = CommandOrigin {
+        let mut at = CommandOrigin {
             index: ctx.index().0,
             time_us: u64::try_from(ctx.timestamp().timestamp_micros()).unwrap_or(0),
             caller: ctx.caller(),
         };
         self.answer.clear();
-        self.carry_out(command, &at)
+        self.note.clear();
+        let Some(first) = ctx.first_execution() else { return self.carry_out(command, &at, None) };
+        if first.note.is_empty() {
+            self.answer.extend_from_slice(ctx.first_response().unwrap_or_default());
+            return Ok(());
+        }
+        // Deadlines stay where they were.
+        at.time_us = first.time_us;
+        self.carry_out(command, &at, Some((&first.note, ctx.log_position().index().0)))
     }
 
     fn warn(&mut self, refusal: &WriteRefusal, ctx: &ApplyContext) {
@@ -119,15 +170,25 @@ impl StoreMachine {
         if self.is_torn {
             return;
         }
+        if self.hidden.is_some() {
+            self.hidden = Some(self.root(version));
+            return self.fields.iter_mut().for_each(|field| field.forget_changes());
+        }
         self.show(version);
         self.fields.iter_mut().for_each(|field| field.reset(version));
         self.published.tell(version);
     }
 
+    fn root(&mut self, version: Index) -> Arc<Root> {
+        Arc::new(Root {
+            version,
+            fields: self.fields.iter_mut().map(|field| field.state()).collect(),
+        })
+    }
+
     fn show(&mut self, version: Index) {
-        let fields = self.fields.iter_mut().map(|field| field.state()).collect();
-        let before = self.published.put(Root { version, fields });
-        self.drop_elsewhere(before);
+        let root = self.root(version);
+        self.drop_elsewhere(self.published.put(root));
     }
 
     /// Drops a much larger old state in the background, so that the next command does not wait.
@@ -159,7 +220,7 @@ impl ErasedMachine for StoreMachine {
         &mut self,
         calls: CallsReader<'_>,
         ctx: &mut ApplyContext,
-        answered: &mut dyn FnMut(Index, MachineResponse),
+        answered: ResponseSink<'_>,
     ) -> Result<(), MachinePanic> {
         for call in calls {
             let index = ctx.index();
@@ -188,14 +249,15 @@ impl ErasedMachine for StoreMachine {
                 (false, true) => MachineResponse::Applied(Reply::new(&answers)),
                 (false, false) => MachineResponse::Applied(Reply::new(&self.answer)),
             };
-            answered(index, answer);
+            // No handle makes a call of several commands.
+            answered(index, answer, if many { &[] } else { &self.note });
         }
         Ok(())
     }
 
     fn publish(&mut self, version: Index) {
         (self.warned, self.is_torn) = (false, false);
-        if self.anew {
+        if self.anew || self.hidden.is_some() {
             return self.begin(version);
         }
         // Nothing new has been applied, so there is nothing to publish.
@@ -208,7 +270,7 @@ impl ErasedMachine for StoreMachine {
     }
 
     fn freeze(&self) -> Box<dyn FrozenMachine> {
-        Box::new(self.published.root())
+        Box::new(self.hidden.clone().unwrap_or_else(|| self.published.root()))
     }
 
     fn restore(&mut self, bytes: &[u8], version: Index) -> Result<(), DecodeError> {
@@ -219,6 +281,24 @@ impl ErasedMachine for StoreMachine {
         };
         self.begin(version);
         Ok(())
+    }
+
+    fn reveal(&mut self) {
+        let Some(version) = self.hidden.take().map(|hidden| hidden.version) else { return };
+        // Listeners of a state that was empty and still is have missed nothing.
+        if !version.is_zero() || !self.published.look().version.is_zero() {
+            self.begin(version);
+        }
+    }
+
+    fn method_name(&self, command: &[u8]) -> String {
+        let mut input = CommandReader(command);
+        let number = input.number().map_or(usize::MAX, |number| number as usize);
+        let Some(field) = self.fields.get(number) else { return "transaction".into() };
+        match self.names.get(number).filter(|name| !name.is_empty()) {
+            Some(name) => format!("{name}.{}", field.method_name(input)),
+            None => field.method_name(input).into(),
+        }
     }
 
     fn reset(&mut self) {
@@ -248,6 +328,14 @@ impl FrozenMachine for Arc<Root> {
             out.freeze()
         };
         guarded(encode).map_err(|_| EncodeError::Refused)
+    }
+
+    fn rebuild(&self) -> Option<Vec<Bytes>> {
+        Some(self.restate(None))
+    }
+
+    fn reclaim(&self, owner: PeerId) -> Vec<Bytes> {
+        self.restate(Some(owner))
     }
 
     /// Hashes the encoding in chunks, since the state may be large.

@@ -17,6 +17,7 @@ mod open;
 mod pending;
 mod port;
 mod refusal;
+mod replay;
 mod root;
 mod transacting;
 mod transaction;
@@ -32,8 +33,6 @@ use std::{
 
 use tokio_util::sync::DropGuard;
 
-#[cfg(any(test, feature = "fuzzing"))]
-pub(crate) use self::kind::CommandOrigin;
 pub use self::{
     execute::Part,
     jobs::WorkCounts,
@@ -45,10 +44,12 @@ pub use self::{
 pub(crate) use self::{
     expiry::{EntryExpiry, ExpiryIndex},
     field::FieldKind,
+    kind::CommandOrigin,
     machine::{put_owner, take_owner},
     open::{FieldSpec, StoreSpec},
     pending::{PendingCall, StoreCallError, ask, insist},
     port::{EncodedWrite, Listener},
+    replay::{ElementSearch, EntrySink},
     root::{PublishedStore, Root},
     tx::FieldTx,
 };

@@ -16,7 +16,7 @@ use crate::{
     collections::{config::CollectionConfig, when::When},
     groups::{
         GroupConfig, GroupKey, Groups, JoinError, LeadershipPreference, MakeMachine,
-        NewMemberParts, OnRivals, Title,
+        NewMemberParts, Title,
     },
     id::{Digest, UniqueId},
     tasks::Tasks,
@@ -98,7 +98,7 @@ impl StoreSpec<'_> {
             key,
             consensus: config.consensus.clone(),
             quorum: config.quorum,
-            on_rivals: OnRivals::KeepWinner,
+            on_rivals: config.on_rivals,
             storage: groups.storage_of(config.storage, zone.is_some()),
             max_voters: config.max_voters,
             snapshot_every: config.snapshot_every,
@@ -177,10 +177,12 @@ impl Store {
         let (states, outlets): (Vec<_>, Vec<_>) = kinds.iter().map(FieldKind::make).unzip();
         let published =
             Arc::new(PublishedStore::new(states.into(), outlets.into(), spec.kinds().into()));
+        let names: Vec<_> = spec.fields.iter().map(|field| field.name).collect();
         let shown = published.clone();
         let zone = core.config().zone;
         let make: MakeMachine = Box::new(move || {
-            Box::new(StoreMachine::new(&kinds, shown.clone(), tasks.clone()).in_zone(zone))
+            let machine = StoreMachine::new(&kinds, shown.clone(), tasks.clone());
+            Box::new(machine.in_zone(zone).with_names(names.clone()).hide())
         });
         let when = When::new(core.clone(), published.clone());
         let keeper = ExpiryTask {

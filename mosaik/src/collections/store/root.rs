@@ -9,6 +9,7 @@ use arc_swap::{ArcSwap, Guard};
 use bytes::BytesMut;
 use tokio::sync::{Notify, watch};
 
+use super::replay::EntrySink;
 use super::{
     change_buffer::ChangeBuffer,
     expiry::ExpiryIndex,
@@ -17,6 +18,7 @@ use super::{
     kind::CollectionKind,
 };
 use crate::groups::Index;
+use crate::id::PeerId;
 
 /// A field's state, of whatever kind.
 pub(super) trait FieldState: Send + Sync {
@@ -26,6 +28,9 @@ pub(super) trait FieldState: Send + Sync {
     fn weight(&self) -> usize;
     fn encode(&self, out: &mut BytesMut);
     fn encode_in_parts(&self, out: &mut BytesMut, part: &mut dyn FnMut(&mut BytesMut));
+    /// Appends all entries, or those of one owner, for [`CollectionKind::adopt`].
+    fn restate(&self, owner: Option<PeerId>, out: &mut BytesMut, part: EntrySink<'_>);
+
     fn lives(&self) -> Option<&ExpiryIndex>;
     fn jobs(&self) -> Option<WorkCounts>;
     /// Returns a copy to try commands on. Its changes reach no listener.
@@ -53,6 +58,13 @@ impl<K: CollectionKind> FieldState for TypedFieldState<K> {
 
     fn encode_in_parts(&self, out: &mut BytesMut, part: &mut dyn FnMut(&mut BytesMut)) {
         K::encode_in_parts(&self.0, out, part);
+    }
+
+    fn restate(&self, owner: Option<PeerId>, out: &mut BytesMut, part: EntrySink<'_>) {
+        match owner {
+            Some(owner) => K::restate_owned(&self.0, owner, out, part),
+            None => K::restate(&self.0, out, part),
+        }
     }
 
     fn lives(&self) -> Option<&ExpiryIndex> {
@@ -157,8 +169,8 @@ impl PublishedStore {
     }
 
     /// Replaces the state and returns the previous one.
-    pub(super) fn put(&self, root: Root) -> Arc<Root> {
-        self.root.swap(Arc::new(root))
+    pub(super) fn put(&self, root: Arc<Root>) -> Arc<Root> {
+        self.root.swap(root)
     }
 
     /// Resolves when the expiring entries may have changed since this call or the previous one.

@@ -1,7 +1,7 @@
 //! Applies several commands atomically, provided the values they read are unchanged.
 //!
 //! A transaction first runs at its caller, on a copy of the local state, and is recorded as steps:
-//! commands, each with the digest of its response if the caller read that. Applying it replays the
+//! commands, each with the digest of its response if the caller read that. Applying it runs the
 //! steps. If a response differs, the state is rolled back and the caller runs it again. This is
 //! optimistic concurrency control with validation at commit (Kung and Robinson, 1981); the log's
 //! order makes the validation the same on every member.
@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 
 use bytes::{BufMut, BytesMut};
 
+use super::{field::WorkingField, replay::Execution};
 use super::{kind::CommandOrigin, machine::WorkingFields, refusal::WriteRefusal};
 use crate::collections::wire::{CommandReader, Malformed, put_bytes, put_number};
 
@@ -52,22 +53,27 @@ pub(super) fn apply(
     mut input: CommandReader<'_>,
     at: &CommandOrigin,
     answer: &mut BytesMut,
+    mut execution: Execution<'_>,
 ) -> Result<(), WriteRefusal> {
     let keep = input.flag()?;
     let mut touched = BTreeSet::new();
-    let done = run(fields, &mut touched, input, at);
+    let done = run(fields, &mut touched, input, at, &mut execution);
     let keep = keep && done == Ok(true);
     touched.into_iter().for_each(|number| fields[number].settle(keep));
+    if let (false, Execution::First(note)) = (keep, execution) {
+        note.clear();
+    }
     answer.put_u8(if done? { DONE } else { CONFLICT });
     Ok(())
 }
 
-/// Replays the steps. Returns false at the first response that differs from the recorded one.
+/// Runs the steps. Returns false at the first response that differs from the recorded one.
 fn run(
     fields: &mut WorkingFields,
     touched: &mut BTreeSet<usize>,
     mut input: CommandReader<'_>,
     at: &CommandOrigin,
+    execution: &mut Execution<'_>,
 ) -> Result<bool, WriteRefusal> {
     let mut said = BytesMut::new();
     while !input.is_empty() {
@@ -85,10 +91,43 @@ fn run(
             field.begin();
         }
         said.clear();
-        field.step(command, at, &mut said)?;
-        if seen.is_some_and(|seen| *seen != digest(&said)) {
+        let is_as_before =
+            run_step(&mut **field, (command, seen.is_some()), at, &mut said, execution)?;
+        if !is_as_before || seen.is_some_and(|seen| *seen != digest(&said)) {
             return Ok(false);
         }
     }
     Ok(true)
+}
+
+/// Runs one step. Its part of the transaction's note is its own note and, for a bulk removal, its response.
+/// Returns false if a replayed bulk removal has another response.
+fn run_step(
+    field: &mut dyn WorkingField,
+    (command, is_read): (CommandReader<'_>, bool),
+    at: &CommandOrigin,
+    said: &mut BytesMut,
+    execution: &mut Execution<'_>,
+) -> Result<bool, WriteRefusal> {
+    let is_bulk = field.is_bulk_removal(command);
+    match execution {
+        Execution::First(notes) => {
+            let mut note = BytesMut::new();
+            Execution::First(&mut note).apply(field, command, at, said)?;
+            put_bytes(notes, &note);
+            put_bytes(notes, if is_bulk { said } else { &[] });
+            Ok(true)
+        }
+        Execution::Replay { note: notes, entry } => {
+            let mut rest = CommandReader(notes);
+            let (note, removed) = (rest.bytes()?, rest.bytes()?);
+            *notes = rest.0;
+            if is_read && note.is_empty() {
+                field.step(command, at, said)?;
+            } else {
+                Execution::Replay { note, entry: *entry }.apply(field, command, at, said)?;
+            }
+            Ok(!is_bulk || removed == &said[..])
+        }
+    }
 }

@@ -4,6 +4,7 @@ mod command;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(super) mod fuzzing;
 mod iter;
+mod replay;
 mod state;
 mod step;
 #[cfg(test)]

@@ -5,6 +5,8 @@ use std::{borrow::Cow, fmt, sync::Arc};
 use bytes::BytesMut;
 use imbl::Vector;
 
+use super::step::op;
+use crate::collections::store::ElementSearch;
 use crate::{
     collections::{
         changes::ChangeSource,
@@ -76,6 +78,20 @@ impl<T: Value> CollectionKind for VecKind<T> {
     type State = VecState<T>;
     type Event = VecEvent<T>;
 
+    const METHODS: &[&str] = &[
+        "push_back",
+        "push_front",
+        "extend",
+        "insert",
+        "remove",
+        "swap",
+        "truncate",
+        "pop_back",
+        "pop_front",
+        "clear",
+    ];
+    const BULK_REMOVALS: &[u8] = &[op::TRUNCATE, op::CLEAR];
+
     fn name() -> Cow<'static, str> {
         "vec".into()
     }
@@ -89,6 +105,26 @@ impl<T: Value> CollectionKind for VecKind<T> {
         step: CommandContext<'_, VecEvent<T>>,
     ) -> Result<(), Malformed> {
         state.step(step)
+    }
+
+    fn note(state: &Self::State, step: &CommandContext<'_, Self::Event>, note: &mut BytesMut) {
+        state.note(step.input, note);
+    }
+
+    fn replay(
+        state: &mut Self::State,
+        step: CommandContext<'_, Self::Event>,
+        note: &[u8],
+        search: &mut ElementSearch,
+    ) -> Result<(), Malformed> {
+        state.replay(step, note, search)
+    }
+
+    fn adopt(
+        state: &mut Self::State,
+        step: CommandContext<'_, Self::Event>,
+    ) -> Result<(), Malformed> {
+        state.extend(step.input, step.events)
     }
 
     fn len(state: &VecState<T>) -> usize {

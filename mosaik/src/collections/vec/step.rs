@@ -132,7 +132,7 @@ impl<T: Value> VecState<T> {
         events(VecEvent::Inserted(index as u64, element));
     }
 
-    fn extend(
+    pub(super) fn extend(
         &mut self,
         mut input: CommandReader<'_>,
         events: VecEventSink<'_, T>,
@@ -156,7 +156,11 @@ impl<T: Value> VecState<T> {
         index.map(|index| self.put(index, element, events)).is_some()
     }
 
-    fn remove(&mut self, index: u64, events: VecEventSink<'_, T>) -> Option<Arc<Element<T>>> {
+    pub(super) fn remove(
+        &mut self,
+        index: u64,
+        events: VecEventSink<'_, T>,
+    ) -> Option<Arc<Element<T>>> {
         let at = usize::try_from(index).ok().filter(|at| *at < self.len())?;
         let element = self.elements.remove(at);
         self.bytes -= element.framed_len();

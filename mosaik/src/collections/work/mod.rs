@@ -8,6 +8,7 @@ pub(super) mod fuzzing;
 mod inbox;
 mod job;
 mod options;
+mod replay;
 mod state;
 mod step;
 #[cfg(test)]

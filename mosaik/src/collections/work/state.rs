@@ -5,10 +5,12 @@ use std::{borrow::Cow, cmp::Reverse, fmt, sync::Arc};
 use bytes::BytesMut;
 use imbl::{OrdMap, OrdSet};
 
+use super::step::op;
 use super::{
     change::WorkEvent,
     entry::{JobAssignment, JobEntry, JobPhase},
 };
+use crate::collections::store::{ElementSearch, EntrySink};
 use crate::{
     collections::{
         store::{CollectionKind, CommandContext, ExpiryIndex, ExpiryTrigger, WorkCounts},
@@ -39,6 +41,21 @@ impl<T: Value> CollectionKind for WorkKind<T> {
     type State = WorkState<T>;
     type Event = WorkEvent<T>;
 
+    const METHODS: &[&str] = &[
+        "push",
+        "extend",
+        "take",
+        "done",
+        "give_back",
+        "prolong",
+        "push_again",
+        "remove",
+        "clear",
+        "counts",
+        "give_back",
+    ];
+    const BULK_REMOVALS: &[u8] = &[op::CLEAR];
+
     fn name() -> Cow<'static, str> {
         "work queue".into()
     }
@@ -52,6 +69,26 @@ impl<T: Value> CollectionKind for WorkKind<T> {
         step: CommandContext<'_, WorkEvent<T>>,
     ) -> Result<(), Malformed> {
         state.step(step)
+    }
+
+    fn note(state: &Self::State, step: &CommandContext<'_, Self::Event>, note: &mut BytesMut) {
+        state.note(step.input, step.at, note);
+    }
+
+    fn replay(
+        state: &mut Self::State,
+        step: CommandContext<'_, Self::Event>,
+        note: &[u8],
+        search: &mut ElementSearch,
+    ) -> Result<(), Malformed> {
+        state.replay(step, note, search)
+    }
+
+    fn adopt(
+        state: &mut Self::State,
+        step: CommandContext<'_, Self::Event>,
+    ) -> Result<(), Malformed> {
+        state.adopt(step)
     }
 
     fn len(state: &WorkState<T>) -> usize {
@@ -78,6 +115,10 @@ impl<T: Value> CollectionKind for WorkKind<T> {
         part: &mut dyn FnMut(&mut BytesMut),
     ) {
         put_number(out, state.next);
+        Self::restate(state, out, part);
+    }
+
+    fn restate(state: &WorkState<T>, out: &mut BytesMut, part: EntrySink<'_>) {
         for (id, entry) in &state.jobs {
             entry.put_head(*id, out);
             put_bytes(out, entry.value.encoded());
@@ -211,26 +252,27 @@ impl<T> WorkState<T> {
         }
     }
 
-    /// Returns the job if node `by` still holds it under this assignment number.
+    /// Returns the job that node `by` holds under this assignment number, with its id. That is `id`, unless a
+    /// replay has given it another.
     pub(super) fn of_turn(
         &self,
         id: u64,
         by: PeerId,
         number: u64,
-    ) -> Option<(&JobEntry<T>, JobAssignment)> {
-        let entry = self.jobs.get(&id)?;
-        match entry.phase {
-            JobPhase::Taken(turn) if (turn.owner.peer, turn.number) == (by, number) => {
-                Some((entry, turn))
-            }
-            _ => None,
-        }
+    ) -> Option<(u64, &JobEntry<T>, JobAssignment)> {
+        let held = |id| {
+            let entry = self.jobs.get(&id)?;
+            let JobPhase::Taken(turn) = entry.phase else { return None };
+            ((turn.owner.peer, turn.number) == (by, number)).then_some((id, entry, turn))
+        };
+        held(id).or_else(|| {
+            self.lives.owned_by(by).find_map(|key| held(u64::from_be_bytes(key.try_into().ok()?)))
+        })
     }
 
-    /// Like [`WorkState::of_turn`], but scans all jobs and also returns the id.
+    /// Like [`WorkState::of_turn`], for a job whose id is unknown.
     pub(super) fn find_turn(&self, by: PeerId, number: u64) -> Option<(u64, &JobEntry<T>)> {
-        let mut ids = self.jobs.keys();
-        ids.find_map(|id| Some((*id, self.of_turn(*id, by, number)?.0)))
+        self.of_turn(0, by, number).map(|(id, job, _)| (id, job))
     }
 }
 

@@ -67,7 +67,7 @@ impl<T: Value> WorkState<T> {
     ) -> Result<(), Malformed> {
         match step.input.byte()? {
             op @ (op::PUSH | op::EXTEND) => self.push_step(op, step),
-            op::TAKE => self.take_step(step),
+            op::TAKE => self.assign(self.next_waiting().map(|(id, _)| (id, id)), step),
             op @ (op::DONE | op::GIVE_BACK | op::PUT_BACK | op::PROLONG) => {
                 self.worker_step(op, step)
             }
@@ -98,17 +98,22 @@ impl<T: Value> WorkState<T> {
         Ok(())
     }
 
-    fn take_step(&mut self, step: CommandContext<'_, WorkEvent<T>>) -> Result<(), Malformed> {
+    /// Gives a job to the caller of a `TAKE`. `job` holds its id, and the id to respond with.
+    pub(super) fn assign(
+        &mut self,
+        job: Option<(u64, u64)>,
+        step: CommandContext<'_, WorkEvent<T>>,
+    ) -> Result<(), Malformed> {
         let CommandContext { mut input, at, answer, events } = step;
         let (life, number, lease) = (input.number()?, input.number()?, input.number()?);
         input.finish()?;
-        let next = self.next_waiting().map(|(id, entry)| (id, entry.clone()));
+        let next = job.and_then(|(id, shown)| Some((id, shown, self.jobs.get(&id)?.clone())));
         tell_flag(answer, next.is_some());
-        if let Some((id, entry)) = next {
+        if let Some((id, shown, entry)) = next {
             let owner = Owner { peer: at.caller, life };
             let turn = JobAssignment { number, owner, until: at.later(lease) };
             let attempts = entry.attempts.saturating_add(1);
-            put_number(answer, id);
+            put_number(answer, shown);
             put_number(answer, u64::from(attempts));
             answer.extend_from_slice(entry.value.encoded());
             self.set(id, Some(JobEntry { attempts, ..entry.at(JobPhase::Taken(turn)) }));
@@ -128,7 +133,7 @@ impl<T: Value> WorkState<T> {
         let has_span = op == op::GIVE_BACK || op == op::PROLONG;
         let later = if has_span { at.later(input.number()?) } else { None };
         input.finish()?;
-        let Some((entry, turn)) = self.of_turn(id, at.caller, number) else {
+        let Some((id, entry, turn)) = self.of_turn(id, at.caller, number) else {
             answer.put_u8(match op {
                 op::DONE if !self.jobs.contains_key(&id) => said::UNKNOWN,
                 _ => said::ANOTHERS,

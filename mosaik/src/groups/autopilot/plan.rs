@@ -310,12 +310,9 @@ impl Autopilot {
         let missing = wanted.checked_sub(view.voters.len()).filter(|missing| *missing > 0)?;
         let subjects: BTreeSet<MemberId> = stable.into_iter().take(missing).collect();
         let voters: BTreeSet<MemberId> = view.voters.union(&subjects).copied().collect();
-        (self.is_enough(wanted) && self.is_safe(view, &voters, now)).then_some(Action::SetVoters {
-            voters,
-            retain: true,
-            subjects,
-            reason: Reason::Stable,
-        })
+        // A strict group that was recovered grows from one voter.
+        ((view.open || self.is_enough(wanted)) && self.is_safe(view, &voters, now))
+            .then_some(Action::SetVoters { voters, retain: true, subjects, reason: Reason::Stable })
     }
 
     /// Demotes one voter if there are more than the target number: four voters tolerate no more

@@ -228,6 +228,11 @@ impl Queue {
         self.wake.notify_one();
     }
 
+    /// Returns the lowest sequence number that is unanswered.
+    pub(crate) fn lowest(&self) -> u64 {
+        self.lock().lowest()
+    }
+
     pub(crate) fn close_session(&self) {
         self.lock().close();
     }

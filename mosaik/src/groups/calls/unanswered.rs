@@ -192,6 +192,11 @@ impl<W> CallTable<W> {
         !self.sent.is_empty()
     }
 
+    /// Returns the lowest sequence number that is unanswered.
+    pub(crate) fn lowest(&self) -> u64 {
+        self.lowest
+    }
+
     /// Returns true if there is a call to send.
     pub(crate) fn has_work(&self) -> bool {
         self.session.is_some() && (self.given < self.sent.len() || !self.unsent.is_empty())

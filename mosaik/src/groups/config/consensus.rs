@@ -65,6 +65,24 @@ pub struct ConsensusConfig {
     /// one it stays a voter. Default 1 h.
     #[serde(default = "default_replace_after")]
     pub replace_after: Duration,
+    /// The time without a quorum after which the reachable members of an elastic group go on by
+    /// themselves. It is raised to four leases, and they also wait until their connections to the others
+    /// have timed out. Default 15 s.
+    #[serde(default = "default_reform_after")]
+    pub reform_after: Duration,
+    /// The most bytes of commands and responses that a group keeps for a replay after it has reformed;
+    /// otherwise it keeps a 32nd. Older commands are [dropped](crate::groups::DropReason). Give all members
+    /// the same value. At most 1 GiB; default 64 MiB.
+    #[serde(default = "default_replay_limit")]
+    pub replay_limit: usize,
+}
+
+const fn default_reform_after() -> Duration {
+    Duration::from_secs(15)
+}
+
+const fn default_replay_limit() -> usize {
+    64 * 1024 * 1024
 }
 
 const fn default_replace_after() -> Duration {
@@ -85,6 +103,8 @@ impl Default for ConsensusConfig {
             stabilization: Duration::from_secs(2),
             evict_after: Duration::from_secs(10),
             replace_after: default_replace_after(),
+            reform_after: default_reform_after(),
+            replay_limit: default_replay_limit(),
         }
     }
 }
@@ -184,6 +204,9 @@ impl ConsensusConfig {
         if self.forward_timeout.is_zero() || self.query_timeout.is_zero() {
             return refuse("forward_timeout and query_timeout must be more than zero");
         }
+        if self.replay_limit > 1 << 30 {
+            return refuse("replay_limit must be at most 1 GiB");
+        }
         let spans = [
             self.bootstrap_delay,
             self.forward_timeout,
@@ -191,6 +214,7 @@ impl ConsensusConfig {
             self.stabilization,
             self.evict_after,
             self.replace_after,
+            self.reform_after,
         ];
         if spans.into_iter().any(|span| span > LONGEST) {
             return refuse("a span must be at most a year");
@@ -283,6 +307,18 @@ impl ConsensusConfigBuilder {
         self
     }
 
+    /// See [`ConsensusConfig::reform_after`].
+    pub fn with_reform_after(mut self, span: Duration) -> Self {
+        self.0.reform_after = span;
+        self
+    }
+
+    /// See [`ConsensusConfig::replay_limit`].
+    pub fn with_replay_limit(mut self, bytes: usize) -> Self {
+        self.0.replay_limit = bytes;
+        self
+    }
+
     /// Validates and returns the configuration.
     ///
     /// # Errors
@@ -291,6 +327,7 @@ impl ConsensusConfigBuilder {
     /// - `election_timeout_jitter` is at least 1 ms, and at most an hour together with
     ///   `election_timeout`;
     /// - `forward_timeout` and `query_timeout` are more than zero;
+    /// - `replay_limit` is at most 1 GiB;
     /// - none of the others is longer than a year.
     ///
     /// A configuration that was not made by a builder is checked when a group is joined with it.

@@ -48,6 +48,11 @@ impl GroupConfig {
         MachineFormat::new(self.machine_version, self.schema, self.state_schema)
     }
 
+    /// Returns true if the commands of a rival are replayed.
+    pub(crate) fn replays(&self) -> bool {
+        self.quorum == Quorum::Elastic && self.on_rivals == OnRivals::Replay
+    }
+
     /// Returns the formats of all known versions, oldest first.
     pub(crate) fn formats(&self) -> impl Iterator<Item = MachineFormat> {
         self.earlier.iter().map(|earlier| earlier.format).chain([self.format()])

@@ -35,9 +35,11 @@ pub(crate) struct Config {
     pub(crate) dissolve_after: Duration,
     /// The interval at which requests and proposals are repeated.
     pub(crate) retry: Duration,
-    /// The time after which a yield is withdrawn if the winner is not seen. An observer of an
-    /// elastic group waits equally long for a voter before it leaves for a new founding.
-    pub(crate) winner_gone_after: Duration,
+    /// The time without a quorum after which an elastic group reforms. A loser waits equally long for
+    /// its winner, and an observer for a voter before it leaves for a new founding.
+    pub(crate) reform_after: Duration,
+    /// True if the commands of a rival are replayed.
+    pub(crate) replays: bool,
 }
 
 impl Config {
@@ -56,7 +58,8 @@ impl Config {
             abandon_after: Duration::from_secs(5),
             dissolve_after: Duration::from_secs(10),
             retry: Duration::from_secs(1),
-            winner_gone_after: Duration::from_secs(15),
+            replays: false,
+            reform_after: Duration::from_secs(15),
         }
     }
 

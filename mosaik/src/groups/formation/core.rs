@@ -14,6 +14,8 @@ use super::{
     phase::{MemberPhase, PartingPhase, Phase},
     status::{FormationStatus, Stage},
 };
+use super::{effect::LogRetention, retention::Retention};
+use crate::groups::replay::HistorySummary;
 use crate::{
     groups::{
         member::{IncarnationId, MemberId},
@@ -47,6 +49,12 @@ pub(crate) struct Formation {
     pub(super) too_many_told: bool,
     /// See [`Self::await_readmission`].
     pub(super) rejoins: Option<IncarnationId>,
+    pub(super) retention: Option<Retention>,
+    /// The end of an operator's request to recover.
+    pub(super) recovers_until: Option<Instant>,
+    pub(super) has_ticket: bool,
+    /// See [`Self::set_history`].
+    pub(super) history: Option<Box<HistorySummary>>,
     pub(super) now: Instant,
     wake: Option<Instant>,
     told: Option<(FormationStatus, Instant)>,
@@ -78,6 +86,10 @@ impl Formation {
             unblocked_since: None,
             too_many_told: false,
             rejoins: None,
+            retention: None,
+            recovers_until: None,
+            has_ticket: true,
+            history: None,
             now,
             wake: None,
             told: None,
@@ -100,7 +112,7 @@ impl Formation {
         self.incarnation().filter(|_| matches!(self.phase, Some(Phase::Member(_))))
     }
 
-    /// Once this node has left its incarnation, it only joins that one again, and founds none: either
+    /// Once this node has left its incarnation, it only joins that one or a descendant: anything else
     /// would replace its stored log, which is safe only if a quorum has the state.
     pub(crate) fn await_readmission(&mut self) {
         self.rejoins = self.incarnation();
@@ -123,6 +135,11 @@ impl Formation {
     /// Returns this node's current member id.
     pub(crate) fn me(&self) -> MemberId {
         self.me
+    }
+
+    /// Sets the summary of the applied state. Under replay, a leader holds no contest without it.
+    pub(crate) fn set_history(&mut self, history: Option<HistorySummary>) {
+        self.history = history.map(Box::new);
     }
 
     /// Turns an observer into a node that may found and vote.
@@ -170,6 +187,8 @@ impl Formation {
             index: view.logged,
             voters: u16::try_from(view.membership.voters().len()).unwrap_or(u16::MAX),
             timing: self.timing,
+            quorum: self.quorum_status(),
+            lineage: view.lineage,
         }
     }
 
@@ -212,6 +231,9 @@ impl Formation {
                 self.timing = self.config.timing;
                 self.phase = Some(Phase::Idle(self.now));
             }
+            Input::HandedOver(to, outcome) => self.handed_over(to, outcome),
+            Input::Recover => self.recover(),
+            Input::Ticket(is_valid) => self.has_ticket = is_valid,
             Input::Tick => {}
         }
     }
@@ -349,7 +371,16 @@ impl Formation {
         incarnation: IncarnationId,
         reason: DiscardReason,
     ) -> PartingPhase {
-        self.out.push(Effect::Discard { incarnation, reason });
+        self.part(incarnation, reason, LogRetention::Nothing)
+    }
+
+    pub(super) fn part(
+        &mut self,
+        incarnation: IncarnationId,
+        reason: DiscardReason,
+        retain: LogRetention,
+    ) -> PartingPhase {
+        self.out.push(Effect::Discard { incarnation, reason, retain });
         self.event(FormationEvent::Left { incarnation, reason });
         PartingPhase { incarnation }
     }

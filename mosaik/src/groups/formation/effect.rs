@@ -30,7 +30,21 @@ pub(crate) enum Effect {
     Discard {
         incarnation: IncarnationId,
         reason: DiscardReason,
+        retain: LogRetention,
     },
+    /// Starts a Raft node from the retained log, as the only voter of a new incarnation.
+    Reform {
+        incarnation: IncarnationId,
+        timing: Timing,
+    },
+    /// Hands the retained log over to a leader. The worker responds with `Input::HandedOver`.
+    HandOver {
+        leader: PeerId,
+        incarnation: IncarnationId,
+        has_lost: bool,
+    },
+    /// Drops the retained log.
+    Release,
     /// Like `Discard`, but only if the log still ends at `log_end`. The log must check this under
     /// its lock, and accept no entry afterwards. If it has grown, the worker responds with
     /// `Input::Kept`.
@@ -47,6 +61,15 @@ pub(crate) enum Effect {
     /// Passes a join request to the autopilot. Repeated until the peer is a learner.
     AddMember(MemberId),
     Event(FormationEvent),
+}
+
+/// The part of a discarded log that the worker retains.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LogRetention {
+    /// Nothing of this log. One that was retained earlier stays.
+    Nothing,
+    Committed,
+    All,
 }
 
 /// A control entry that a formation proposes to the log.
@@ -78,6 +101,8 @@ pub(crate) enum DiscardReason {
     Failed,
     /// The stored log is older than another member has seen it.
     RolledBack,
+    /// The incarnation has lost its quorum.
+    Reforming,
     /// The incarnation yielded, or lost its quorum for good while another one is alive.
     Yielded { winner: IncarnationId },
 }
@@ -119,13 +144,13 @@ pub(crate) enum FormationEvent {
         ours: IncarnationId,
         theirs: IncarnationId,
     },
-    /// This node left `merged` for `kept`, which lacks the commands up to index `dropped`.
+    /// This node left the strict `merged` for `kept`, which lacks the commands up to index `dropped`.
     Merged {
         kept: IncarnationId,
         merged: IncarnationId,
         dropped: u64,
     },
-    /// The leader withdraws the yield because the winner was not seen for `winner_gone_after`.
+    /// The leader withdraws the yield because the winner was not seen for `reform_after`.
     YieldWithdrawn {
         incarnation: IncarnationId,
     },

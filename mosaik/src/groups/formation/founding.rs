@@ -13,12 +13,21 @@ use crate::groups::member::IncarnationId;
 impl Formation {
     pub(super) fn settle_idle(&mut self, since: Instant) -> Phase {
         if let Some(incarnation) = self.rejoins {
-            return match self.peers.leader_of(incarnation) {
+            let heir = self
+                .peers
+                .bonded()
+                .find(|(_, it)| it.leads_open() && it.lineage.contains(incarnation));
+            return match self.peers.leader_of(incarnation).or(heir) {
                 Some((leader, status)) if status.yielded_to.is_none() => {
-                    self.join(*leader, incarnation, !status.open)
+                    self.join(*leader, status.incarnation.unwrap_or(incarnation), !status.open)
                 }
                 _ => Phase::Idle(since),
             };
+        }
+        if let Some(mut retention) = self.retention.take() {
+            let next = self.settle_retention(&mut retention);
+            self.retention = Some(retention);
+            return next.unwrap_or(Phase::Idle(since));
         }
         self.look_around();
         if let Some((leader, incarnation)) = self.peers.best_to_join() {
@@ -69,11 +78,15 @@ impl Formation {
         Some(ready_since.max(idle_since).max(since) + turn)
     }
 
-    fn found(&mut self) -> Phase {
+    pub(super) fn new_incarnation(&mut self) -> IncarnationId {
         let elapsed = self.now.duration_since(self.started).as_micros();
         let elapsed = u64::try_from(elapsed).unwrap_or(u64::MAX);
         let created_us = self.config.date_us.saturating_add(elapsed);
-        let incarnation = IncarnationId::new(created_us, self.rng.random());
+        IncarnationId::new(created_us, self.rng.random())
+    }
+
+    fn found(&mut self) -> Phase {
+        let incarnation = self.new_incarnation();
         self.timing = self.config.timing;
         self.emit(Effect::Start { incarnation, timing: self.timing, is_founder: true });
         Phase::Entering(self.entering(incarnation, true))

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{message::Message, status::FormationStatus};
+use crate::groups::replay::Lineage;
 use crate::{
     groups::member::{IncarnationId, MemberId},
     id::PeerId,
@@ -38,8 +39,27 @@ pub(crate) enum Input {
     /// An [`Effect::Discard`](super::Effect::Discard) or `Abandon` has completed: Raft is stopped,
     /// the log is dropped, and the node has this new member id.
     Renewed(MemberId),
+    /// An [`Effect::HandOver`](super::Effect::HandOver) to this incarnation has ended.
+    HandedOver(IncarnationId, HandoverOutcome),
+    /// An operator asks to go on without the missing voters.
+    Recover,
+    /// True while this node's tickets are valid. Without them it does not reform.
+    Ticket(bool),
     /// The time of [`Formation::next_wakeup`](super::Formation::next_wakeup) is reached.
     Tick,
+}
+
+/// The end of a handover.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum HandoverOutcome {
+    /// The incarnation includes the retained state, or the difference is reported.
+    Accepted,
+    /// Calls would be dropped.
+    Refused,
+    /// A request has failed.
+    Failed,
+    /// The retained log cannot be applied.
+    Unreadable,
 }
 
 /// The voters and learners of the last membership entry in the log.
@@ -88,6 +108,11 @@ pub(crate) struct FormationView {
     pub(crate) leading: bool,
     /// The Raft index of the last entry in the log; `None` while it is empty, snapshot included.
     pub(crate) log_end: Option<u64>,
+    /// The term of that entry.
+    pub(crate) last_term: u64,
+    /// True if this member neither leads with a quorum, nor is in contact with a leader that does.
+    pub(crate) is_stranded: bool,
+    pub(crate) lineage: Lineage,
     /// The last application index in the log.
     pub(crate) logged: u64,
     /// The last application index applied here.

@@ -17,6 +17,7 @@ impl Formation {
         let Some(view) = self.raft.take() else { return Phase::Member(state) };
         let parted = self.left_behind(&mut state, &view);
         let parted = parted.or_else(|| self.rivalry(&mut state, &view));
+        let parted = parted.or_else(|| self.reform(&mut state, &view));
         if parted.is_none() {
             self.lead(&mut state, &view);
         }
@@ -45,19 +46,20 @@ impl Formation {
         let named = view.membership.contains(&self.me);
         // A node that is catching up sees memberships from before it joined.
         if state.enrolled && !named && view.membership.committed {
-            return Some(self.discard(incarnation, DiscardReason::Removed));
+            return Some(self.removed(view));
         }
         state.enrolled |= named;
+        if named && view.membership.committed && self.retention.take().is_some() {
+            self.emit(Effect::Release);
+        }
         if let Some(parting) = self.deserted(state, view) {
             return Some(parting);
         }
         let lost = view.membership.is_lost(|member| self.peers.is_dead(member));
-        // A resumed member may not know yet that `Open` is committed; a command proves it.
-        let has_opened = view.open || self.config.is_on_disk && view.logged > 0;
-        if !has_opened {
+        if !self.has_opened(view) {
             return self.leave_founding(state, view, lost);
         }
-        if !lost {
+        if !lost || self.config.strict.is_none() {
             state.lost_told = false;
             return None;
         }
@@ -71,7 +73,7 @@ impl Formation {
     }
 
     /// Makes an observer leave so that it does not block nodes that wait to found: when all voters
-    /// are dead or forgotten or, in an elastic group, none was seen for `winner_gone_after`.
+    /// are dead or forgotten or, in an elastic group, none was seen for `reform_after`.
     fn deserted(&mut self, state: &mut MemberPhase, view: &FormationView) -> Option<PartingPhase> {
         if !self.config.observer {
             return None;
@@ -89,7 +91,7 @@ impl Formation {
             state.deserted_since = None;
             return None;
         }
-        let patience = if lost { Duration::ZERO } else { self.config.winner_gone_after };
+        let patience = if lost { Duration::ZERO } else { self.config.reform_after };
         let until = *state.deserted_since.get_or_insert(self.now) + patience;
         if self.now < until {
             self.wake_at(until);
@@ -262,12 +264,16 @@ impl Formation {
                     && member == self.me
                     && is_news
                     && self.is_known_leader(&from, state, &view);
-                removed.then(|| self.discard(incarnation, DiscardReason::Removed))
+                removed.then(|| self.removed(&view))
             }
-            Message::Challenge { nonce, challenger, challenged }
+            Message::Challenge { nonce, challenger, challenged, history }
                 if challenged == state.incarnation =>
             {
-                self.challenged(state, &view, from, nonce, challenger);
+                self.challenged(state, &view, from, nonce, (challenger, &history));
+                None
+            }
+            Message::Recover { incarnation } if incarnation == state.incarnation => {
+                self.recovers_until = Some(self.now + super::RECOVERY);
                 None
             }
             Message::Prevail { nonce, winner, loser } if loser == state.incarnation => {

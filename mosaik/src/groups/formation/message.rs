@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::groups::member::{IncarnationId, MemberId};
+use crate::groups::replay::HistorySummary;
 
 /// The way in which an incarnation ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,6 +28,27 @@ impl ContestScore {
     pub(super) fn beats(&self, other: &Self) -> bool {
         (self.index, self.voters, other.incarnation) > (other.index, other.voters, self.incarnation)
     }
+
+    /// The rule under replay. The side that would drop more calls wins, then an ancestor, then the only
+    /// side with calls that the other lacks, then more voters, then the smaller id.
+    pub(super) fn outlasts(
+        &self,
+        ours: &HistorySummary,
+        other: &Self,
+        theirs: &HistorySummary,
+    ) -> bool {
+        let rank = |score: &Self, own: &HistorySummary, rival: &HistorySummary| {
+            let (loss, id) = (own.loss_against(rival), score.incarnation);
+            (
+                loss.unwrap_or(0),
+                rival.lineage.contains(id),
+                loss.is_some(),
+                score.voters,
+                std::cmp::Reverse(id),
+            )
+        };
+        rank(self, ours, theirs) > rank(other, theirs, ours)
+    }
 }
 
 /// A message from one node's formation to another's.
@@ -39,7 +61,14 @@ pub(crate) enum Message {
     /// Sent by the leader of `term`: the membership committed at index `at` excludes `member`.
     Removed { incarnation: IncarnationId, member: MemberId, term: u64, at: u64 },
     /// Starts a contest between the leaders of two incarnations. The loser yields.
-    Challenge { nonce: u64, challenger: ContestScore, challenged: IncarnationId },
+    Challenge {
+        nonce: u64,
+        challenger: ContestScore,
+        challenged: IncarnationId,
+        history: Box<HistorySummary>,
+    },
     /// The response to a `Challenge` if the challenged incarnation wins.
     Prevail { nonce: u64, winner: ContestScore, loser: IncarnationId },
+    /// Passes on an operator's request to recover, since the receiver may have the longest log.
+    Recover { incarnation: IncarnationId },
 }

@@ -10,6 +10,8 @@ mod member_phase;
 mod message;
 mod peers;
 mod phase;
+mod reforming;
+mod retention;
 mod rivals;
 mod status;
 
@@ -21,8 +23,9 @@ mod tests;
 pub(crate) use self::{
     config::{Config, wanted_voters},
     core::Formation,
-    effect::{DiscardReason, Effect, FormationEvent, FormationProposal},
-    input::{FormationView, Input, LoggedMembership},
+    effect::{DiscardReason, Effect, FormationEvent, FormationProposal, LogRetention},
+    input::{FormationView, HandoverOutcome, Input, LoggedMembership},
     message::Message,
+    reforming::RECOVERY,
     status::{FormationStatus, Stage},
 };

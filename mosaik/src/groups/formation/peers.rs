@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{
     message::IncarnationEnd,
-    status::{FormationStatus, Stage},
+    status::{FormationStatus, QuorumStatus, Stage},
 };
 use crate::{
     groups::member::{IncarnationId, MemberId},
@@ -143,9 +143,16 @@ impl Peers {
         others.peek().is_some() && others.all(|peer| self.bonded.contains_key(peer))
     }
 
-    /// Returns true if a peer is in an incarnation: there is one to join, or to wait for.
+    /// Returns true if a peer is in an incarnation or retains a log: there is one to join, or to wait
+    /// for.
     pub(super) fn any_inside(&self) -> bool {
-        self.bonded.values().any(|status| status.inside().is_some())
+        self.bonded
+            .values()
+            .any(|status| status.inside().is_some() || status.quorum != QuorumStatus::Intact)
+    }
+
+    pub(super) fn any_reforming(&self) -> bool {
+        self.bonded.values().any(|status| status.quorum == QuorumStatus::Reforming)
     }
 
     /// Returns the leader of the oldest incarnation that is not open yet.

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::Instant;
 
 use super::effect::FormationProposal;
+use super::reforming::QuorumLoss;
 use crate::groups::member::{IncarnationId, MemberId};
 
 /// The phase of a formation. Each variant names the files that hold its rules.
@@ -59,6 +60,7 @@ pub(super) struct MemberPhase {
     pub(super) stuck_since: Option<Instant>,
     /// The time since which this observer has seen no voter while other nodes wait to found.
     pub(super) deserted_since: Option<Instant>,
+    pub(super) quorum_loss: Option<QuorumLoss>,
 }
 
 /// A challenge that waits for its response.
@@ -86,6 +88,7 @@ impl MemberPhase {
             lost_told: false,
             stuck_since: None,
             deserted_since: None,
+            quorum_loss: None,
         }
     }
 }

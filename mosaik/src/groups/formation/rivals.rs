@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use rand::RngExt;
 
+use super::retention::NextStep;
 use super::{
     core::Formation,
     effect::{DiscardReason, FormationEvent, FormationProposal},
@@ -11,6 +12,7 @@ use super::{
     message::{ContestScore, IncarnationEnd, Message},
     phase::{Challenge, MemberPhase, PartingPhase},
 };
+use crate::groups::replay::HistorySummary;
 use crate::{groups::member::IncarnationId, id::PeerId};
 
 /// The most rivals reported with `RivalMet` per incarnation. Further ones are not reported.
@@ -103,12 +105,17 @@ impl Formation {
             }
         }
         let (peer, rival) = *larger[self.rng.random_range(0..larger.len())];
+        let Some(history) = self.contest_history() else { return };
         let nonce = self.nonce();
         let challenger = score(state, view);
-        self.send(peer, Message::Challenge { nonce, challenger, challenged: rival });
+        self.send(peer, Message::Challenge { nonce, challenger, challenged: rival, history });
         let again_at = self.now + self.config.retry;
         state.challenge = Some(Challenge { nonce, rival, again_at });
         self.wake_at(again_at);
+    }
+
+    fn contest_history(&self) -> Option<Box<HistorySummary>> {
+        if self.config.replays { self.history.clone() } else { Some(Box::default()) }
     }
 
     /// Returns true if a `Yield` was proposed and may still be committed.
@@ -132,14 +139,19 @@ impl Formation {
         view: &FormationView,
         from: PeerId,
         nonce: u64,
-        challenger: ContestScore,
+        (challenger, theirs): (ContestScore, &HistorySummary),
     ) {
         let able = view.leading && view.open && self.gave_way(state, view).is_none();
         if !able || self.is_yielding(state) || challenger.incarnation == state.incarnation {
             return;
         }
         let winner = score(state, view);
-        if challenger.beats(&winner) {
+        let Some(ours) = self.contest_history() else { return };
+        let has_lost = match self.config.replays {
+            true => challenger.outlasts(theirs, &winner, &ours),
+            false => challenger.beats(&winner),
+        };
+        if has_lost {
             self.propose_once(state, FormationProposal::Yield { winner: challenger.incarnation });
         } else {
             let loser = challenger.incarnation;
@@ -181,19 +193,28 @@ impl Formation {
         match self.end_of_chain(ours, winner) {
             Winner::Alive(kept) => {
                 // The leader leaves last, because the followers learn of the yield from it.
-                if view.leading && self.now < seen + self.config.retry {
+                let mut members = view
+                    .membership
+                    .voters()
+                    .into_iter()
+                    .chain(view.membership.learners.iter().copied());
+                let has_followers = members.any(|it| it != self.me && !self.peers.is_dead(&it));
+                if view.leading && has_followers && self.now < seen + self.config.retry {
                     self.wake_at(seen + self.config.retry);
                     return None;
                 }
                 self.ended.insert(ours, IncarnationEnd::Yielded(winner));
-                Some(self.give_way(ours, kept, view))
+                // A member that has not applied the yield may lack calls that the others can replay.
+                let has_lost = view.yielded_to == Some(winner) || !self.config.replays;
+                let next = NextStep::Join { target: kept, has_lost };
+                Some(self.retain(view, DiscardReason::Yielded { winner: kept }, next))
             }
             Winner::Cycle(smallest) if smallest == ours && view.leading => {
                 self.propose_once(state, take_back);
                 None
             }
             Winner::Cycle(_) | Winner::Unseen => {
-                let until = seen + self.config.winner_gone_after;
+                let until = seen + self.config.reform_after;
                 if view.leading && self.now >= until {
                     let proposed = state.proposed.map(|(proposal, _)| proposal);
                     if proposed != Some(take_back) {
@@ -206,16 +227,6 @@ impl Formation {
                 None
             }
         }
-    }
-
-    fn give_way(
-        &mut self,
-        merged: IncarnationId,
-        kept: IncarnationId,
-        view: &FormationView,
-    ) -> PartingPhase {
-        self.event(FormationEvent::Merged { kept, merged, dropped: view.applied });
-        self.discard(merged, DiscardReason::Yielded { winner: kept })
     }
 
     fn end_of_chain(&self, ours: IncarnationId, winner: IncarnationId) -> Winner {
@@ -250,9 +261,10 @@ impl Formation {
         let is_kept = self.config.is_on_disk
             && view.logged > 0
             && view.membership.voters().contains(&self.me);
-        if lost && kept != ours && !is_kept {
+        if lost && kept != ours && !is_kept && self.successor(ours).is_none() {
             // Without a quorum, not even `Yield` can be committed.
-            return Some(self.give_way(ours, kept, view));
+            self.event(FormationEvent::Merged { kept, merged: ours, dropped: view.applied });
+            return Some(self.discard(ours, DiscardReason::Yielded { winner: kept }));
         }
         // An elastic founding that has not opened here and holds no command is safe to leave.
         let empty = !view.open && view.logged == 0 && self.config.strict.is_none();

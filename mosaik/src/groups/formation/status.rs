@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::groups::replay::Lineage;
 use crate::groups::{
     member::{IncarnationId, MemberId},
     raft::Timing,
@@ -18,6 +19,27 @@ pub(crate) enum Stage {
     Joining,
     /// Its log is not empty.
     Member,
+}
+
+/// The end of a Raft log. A later one is longer.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct LogPosition {
+    pub(super) term: u64,
+    pub(super) index: u64,
+}
+
+/// A node's part in a reforming.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum QuorumStatus {
+    /// It is a member with a quorum, or has no log to go on from.
+    #[default]
+    Intact,
+    /// It is a member without a quorum. Holds the end of its log, if it may reform.
+    Lost(Option<LogPosition>),
+    /// It retains a log that ends at this application index, and looks for a leader.
+    Retaining { index: u64 },
+    /// It is starting an incarnation from its retained log.
+    Reforming,
 }
 
 /// A node's state in the group, sent at the start of each bond and on each change.
@@ -47,6 +69,8 @@ pub(crate) struct FormationStatus {
     pub(crate) voters: u16,
     /// The Raft timing of the incarnation, which joiners adopt. An idle node sends its own.
     pub(crate) timing: Timing,
+    pub(crate) quorum: QuorumStatus,
+    pub(crate) lineage: Lineage,
 }
 
 impl FormationStatus {
@@ -65,6 +89,6 @@ impl FormationStatus {
 
     /// Returns true if the node can take part in a founding now.
     pub(super) fn may_found(&self) -> bool {
-        !self.observer && self.stage == Stage::Idle
+        !self.observer && self.stage == Stage::Idle && self.quorum == QuorumStatus::Intact
     }
 }

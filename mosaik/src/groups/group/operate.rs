@@ -65,6 +65,26 @@ impl<M: StateMachine> Group<M> {
         self.core().operate(Operation::Evict(peer)).await
     }
 
+    /// Makes a group that has lost its quorum go on with the reachable members, from the longest log
+    /// among them. Returns when this node is online again. Call it on one member.
+    ///
+    /// **Acknowledged commands can be lost**: those that only the missing members hold. If those members
+    /// still run and form a quorum, both sides accept commands, and a strict group keeps only the longer
+    /// log when they meet. So make sure first that they are gone. A `Strict(n)` group then serves with
+    /// fewer than `n` voters until more have joined.
+    ///
+    /// An elastic group does this by itself after
+    /// [`reform_after`](crate::groups::ConsensusConfig::reform_after). Dropping the future does not cancel
+    /// the request.
+    ///
+    /// # Errors
+    /// [`Error::Unsuitable`] if the group has a quorum, or this node has no log. [`Error::Timeout`] if it
+    /// is not online within 30 s, after which the request lapses. [`Error::GroupTerminated`] if the group
+    /// has ended on this node, and [`Error::StorageFailed`] if the member waits for its disk.
+    pub async fn recover(&self) -> Result<(), Error> {
+        self.core().operate(Operation::Recover).await
+    }
+
     /// Does nothing: each member automatically skips a command that panics.
     ///
     /// # Errors
@@ -106,6 +126,9 @@ impl<M: StateMachine> Group<M> {
     /// A leader that is cut off notices only after a lease (`election_timeout` plus its jitter),
     /// and its messages may arrive later still. Pass the token to the external systems that the
     /// work touches, and have them refuse a token smaller than the largest they have seen.
+    ///
+    /// An elastic group has a leader on each side of a split that outlasts
+    /// [`reform_after`](crate::groups::ConsensusConfig::reform_after).
     ///
     /// Dropping the future drops that of `work`.
     pub async fn while_leader<F, Fut>(&self, mut work: F) -> Option<Fut::Output>

@@ -11,6 +11,7 @@ use std::{
 use arc_swap::{ArcSwap, ArcSwapOption};
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 
+use crate::groups::replay::ReportId;
 use crate::{
     discovery::Discovery,
     groups::{
@@ -61,6 +62,7 @@ pub(crate) enum Operation {
     /// Turns an observer into a regular member.
     Enlist,
     Leave,
+    Recover,
 }
 
 /// An operation and the channel for its result.
@@ -100,6 +102,8 @@ pub(crate) struct MemberState {
     /// True while the member is an observer.
     observer: AtomicBool,
     origin: ArcSwap<StateOrigin>,
+    /// The recent replays that this member has emitted.
+    pub(in crate::groups) reported: std::sync::Mutex<std::collections::BTreeSet<ReportId>>,
     storage_error: ArcSwapOption<StorageError>,
     tasks: Tasks,
 }
@@ -127,6 +131,7 @@ impl MemberState {
             leaving: AtomicBool::new(false),
             observer: AtomicBool::new(observer),
             origin: ArcSwap::default(),
+            reported: Default::default(),
             storage_error: ArcSwapOption::empty(),
             tasks,
         };

@@ -1,11 +1,19 @@
 //! The context in which a state machine applies a command.
 
+use std::sync::{Arc, LazyLock};
+
+use bytes::Bytes;
 use chrono::{DateTime, Utc};
 use iroh::SecretKey;
+use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
     groups::index::{Cursor, Index, Term},
     id::{GroupId, NetworkId, PeerId},
+};
+use crate::{
+    schema,
+    sealed::{self, ZoneLabel},
 };
 
 /// The metadata passed to a state machine with each command. It is the same on every member,
@@ -31,6 +39,22 @@ pub struct ApplyContext {
     pub(super) caller: PeerId,
     group: GroupId,
     network: NetworkId,
+    first: Option<Arc<FirstExecution>>,
+}
+
+/// The first execution of a call that is being replayed.
+#[derive(derive_more::Debug)]
+pub(crate) struct FirstExecution {
+    /// The index of the call's first command in this replay.
+    pub(crate) start: Index,
+    pub(crate) time_us: u64,
+    /// The value that each command returned.
+    #[debug(skip)]
+    pub(crate) responses: Vec<Bytes>,
+    /// The note that the machine made.
+    #[debug(skip)]
+    pub(crate) note: Bytes,
+    pub(crate) zone: Option<&'static ZoneLabel>,
 }
 
 impl ApplyContext {
@@ -43,13 +67,14 @@ impl ApplyContext {
             caller: nobody(),
             group,
             network,
+            first: None,
         }
     }
 
     /// Starts a log entry whose `commands` commands follow `before`. `time_us` is the leader's
     /// timestamp.
     pub(crate) fn begin(&mut self, before: Cursor, term: Term, commands: u32, time_us: u64) {
-        self.before = before;
+        (self.before, self.first) = (before, None);
         self.index = before.index().next();
         self.log = Cursor(term, before.index() + commands);
         self.time = date(time_us);
@@ -58,6 +83,21 @@ impl ApplyContext {
     /// Sets the caller of the following commands.
     pub(crate) fn set_caller(&mut self, caller: PeerId) {
         self.caller = caller;
+    }
+
+    pub(crate) fn set_first_execution(&mut self, first: Option<FirstExecution>) {
+        self.first = first.map(Arc::new);
+    }
+
+    pub(crate) fn first_execution(&self) -> Option<&FirstExecution> {
+        self.first.as_deref()
+    }
+
+    /// Returns the encoded value of [`Self::replayed`].
+    pub(crate) fn first_response(&self) -> Option<&[u8]> {
+        let first = self.first_execution()?;
+        let at = usize::try_from(self.index.0.checked_sub(first.start.0)?).ok()?;
+        first.responses.get(at).map(|response| &response[..])
     }
 
     /// Advances the context by this many commands.
@@ -108,6 +148,17 @@ impl ApplyContext {
         self.caller
     }
 
+    /// Returns the command's first response if it is being [replayed](crate::guide::quorums#replay).
+    ///
+    /// `R` is the return type of the method for a `#[group_state]`, and
+    /// [`Response`](super::StateMachine::Response) for any other state machine. The result is `None`
+    /// if the command runs for the first time, or if the response does not decode as an `R`.
+    #[must_use]
+    pub fn replayed<R: DeserializeOwned>(&self) -> Option<R> {
+        let (zone, response) = (self.first_execution()?.zone, self.first_response()?);
+        sealed::within(zone, || schema::decode(response)).ok()
+    }
+
     /// The group.
     pub const fn group_id(&self) -> &GroupId {
         &self.group
@@ -152,6 +203,22 @@ impl ApplyContext {
         self
     }
 
+    /// The context of a command that is replayed, and had this response. Call it after
+    /// [`with_index`](Self::with_index).
+    #[must_use]
+    pub fn with_replayed<R: Serialize>(mut self, response: &R) -> Self {
+        let responses = schema::encode(response).into_iter().collect();
+        let first = FirstExecution {
+            start: self.index,
+            time_us: 0,
+            responses,
+            note: Bytes::new(),
+            zone: None,
+        };
+        self.set_first_execution(Some(first));
+        self
+    }
+
     /// The context of this peer's command.
     #[must_use]
     pub fn with_caller(mut self, caller: PeerId) -> Self {
@@ -160,9 +227,10 @@ impl ApplyContext {
     }
 }
 
-/// Returns a placeholder for the caller, used before the first command.
-fn nobody() -> PeerId {
-    SecretKey::from_bytes(&[1; 32]).public()
+/// Returns the placeholder for an unknown caller.
+pub(crate) fn nobody() -> PeerId {
+    static NOBODY: LazyLock<PeerId> = LazyLock::new(|| SecretKey::from_bytes(&[1; 32]).public());
+    *NOBODY
 }
 
 /// Converts a log timestamp to a date, saturating at chrono's maximum.

@@ -10,6 +10,7 @@ use bytes::{Bytes, BytesMut};
 use serde::Serialize;
 
 use super::{ApplyContext, Reply, StateMachine, round_trip};
+use super::{ErasedMachine, FrozenMachine, MachinePanic, ResponseSink, digest_state};
 use crate::{
     groups::{
         index::Index,
@@ -25,67 +26,6 @@ use crate::{
 /// split.
 const COMMANDS_A_TURN: u32 = 64;
 
-/// A panic of the state machine. The state may be half-changed and must be rebuilt.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct MachinePanic {
-    /// The index of the command that panicked (the first of a batch).
-    pub(crate) index: Index,
-    /// The panic message.
-    pub(crate) message: String,
-}
-
-/// A type-erased state machine.
-pub(crate) trait ErasedMachine: Send + Sync {
-    /// Applies calls in order, and passes the first index and the response of each to `answered`.
-    /// `ctx` starts at the first command and is advanced past the last.
-    ///
-    /// After a panic the state must be restored or reset. Readers see neither the half-changed
-    /// state nor an older one: the next state that they see is that of the next `publish`.
-    fn apply(
-        &mut self,
-        calls: CallsReader<'_>,
-        ctx: &mut ApplyContext,
-        answered: &mut dyn FnMut(Index, MachineResponse),
-    ) -> Result<(), MachinePanic>;
-
-    /// Marks the state as current up to `index`, including skipped commands, and wakes the readers
-    /// that wait for a rebuild.
-    fn publish(&mut self, index: Index);
-
-    /// Returns a cheap copy-on-write snapshot of the current state.
-    fn freeze(&self) -> Box<dyn FrozenMachine>;
-
-    /// Replaces the state with a snapshot taken after the command at `index`. On an error the state
-    /// is unchanged.
-    fn restore(&mut self, bytes: &[u8], index: Index) -> Result<(), DecodeError>;
-
-    /// Resets the machine to its initial state.
-    fn reset(&mut self);
-
-    /// Returns the initial state, or `None` if it is always the same on all members.
-    fn start(&self) -> Option<Arc<dyn FrozenMachine>> {
-        None
-    }
-}
-
-/// An immutable state. Its methods run user code and are slow for large states, so they are called
-/// on a thread that may block.
-pub(crate) trait FrozenMachine: Send + Sync {
-    fn encode(&self) -> Result<Bytes, EncodeError>;
-
-    /// Encodes the state with `head` as a prefix. Implementations can override this to avoid a
-    /// copy.
-    fn encode_behind(&self, head: &[u8]) -> Result<Bytes, EncodeError> {
-        let state = self.encode()?;
-        let mut out = BytesMut::with_capacity(head.len() + state.len());
-        out.extend_from_slice(head);
-        out.extend_from_slice(&state);
-        Ok(out.freeze())
-    }
-
-    fn digest(&self) -> Result<Digest, EncodeError>;
-}
-
 /// An immutable state, and the trust zone that it is encoded for.
 struct FrozenState<M>(Arc<M>, Option<&'static ZoneLabel>);
 
@@ -98,6 +38,11 @@ impl<M: StateMachine> FrozenMachine for FrozenState<M> {
     fn digest(&self) -> Result<Digest, EncodeError> {
         let digest = || sealed::locally(|| M::digest(&self.0));
         guarded(digest).unwrap_or(Err(EncodeError::Refused))
+    }
+
+    fn rebuild(&self) -> Option<Vec<Bytes>> {
+        let encode = |command| sealed::within(self.1, || schema::encode(&command)).ok();
+        guarded(|| M::rebuild(&self.0)?.into_iter().map(encode).collect()).ok()?
     }
 }
 
@@ -154,6 +99,8 @@ impl<M> fmt::Debug for PublishedState<M> {
 pub(crate) struct MachineHost<M> {
     start: Arc<M>,
     published: PublishedState<M>,
+    /// The state that the handles read, until `reveal` makes it `published`.
+    handles: Option<PublishedState<M>>,
     /// Responses are encoded here.
     scratch: BytesMut,
     /// True from a panic until the next `publish`.
@@ -170,14 +117,20 @@ impl<M: StateMachine> MachineHost<M> {
     pub(crate) fn begin(start: Arc<M>) -> Self {
         let view = IndexedState { state: start.clone(), index: Index::zero(), rebuilt: None };
         let published = PublishedState(Arc::new(RwLock::new(view)));
-        Self { start, published, scratch: BytesMut::new(), is_torn: false, zone: None }
+        Self {
+            start,
+            published,
+            handles: None,
+            scratch: BytesMut::new(),
+            is_torn: false,
+            zone: None,
+        }
     }
 
-    /// Creates the host for a new incarnation, resetting the state that existing handles read.
+    /// Creates the host for a new incarnation. The handles keep their state until it is revealed.
     pub(crate) fn again(start: Arc<M>, published: PublishedState<M>) -> Self {
-        let mut hosted =
-            Self { start, published, scratch: BytesMut::new(), is_torn: false, zone: None };
-        hosted.reset();
+        let mut hosted = Self::begin(start);
+        hosted.handles = Some(published);
         hosted
     }
 
@@ -208,7 +161,7 @@ impl<M: StateMachine> MachineHost<M> {
         &mut self,
         calls: &mut CallsReader<'_>,
         ctx: &mut ApplyContext,
-        answered: &mut dyn FnMut(Index, MachineResponse),
+        answered: ResponseSink<'_>,
     ) -> Result<bool, String> {
         let owned = guarded(|| self.own());
         let mut view = self.published.change();
@@ -218,7 +171,8 @@ impl<M: StateMachine> MachineHost<M> {
             while applied < COMMANDS_A_TURN {
                 let Some(call) = calls.next() else { return false };
                 applied = applied.saturating_add(call.count_left());
-                answered(ctx.index(), answer(machine, call, ctx, (&mut self.scratch, self.zone)));
+                let index = ctx.index();
+                answered(index, answer(machine, call, ctx, (&mut self.scratch, self.zone)), &[]);
             }
             true
         };
@@ -304,7 +258,7 @@ impl<M: StateMachine> ErasedMachine for MachineHost<M> {
         &mut self,
         mut calls: CallsReader<'_>,
         ctx: &mut ApplyContext,
-        answered: &mut dyn FnMut(Index, MachineResponse),
+        answered: ResponseSink<'_>,
     ) -> Result<(), MachinePanic> {
         loop {
             match self.turn(&mut calls, ctx, answered) {
@@ -336,6 +290,34 @@ impl<M: StateMachine> ErasedMachine for MachineHost<M> {
 
     fn reset(&mut self) {
         self.replace(self.start.clone(), Index::zero());
+    }
+
+    fn reveal(&mut self) {
+        if let Some(handles) = self.handles.take() {
+            let hidden = std::mem::replace(&mut self.published, handles);
+            let hidden = hidden.view();
+            self.replace(hidden.state.clone(), hidden.index);
+        }
+    }
+
+    fn method_name(&self, command: &[u8]) -> String {
+        let variant = varint::take_u32(command).ok();
+        variant
+            .and_then(|(at, _)| M::__methods().get(at as usize))
+            .unwrap_or(&"command")
+            .to_string()
+    }
+
+    fn return_value<'a>(&self, response: &'a [u8]) -> &'a [u8] {
+        let variant = varint::take_u32(response).ok().filter(|_| !M::__methods().is_empty());
+        variant.map_or(response, |(_, value)| value)
+    }
+
+    /// Each member encodes a hash map in a different order.
+    fn is_same_response(&self, one: &[u8], other: &[u8]) -> bool {
+        let digest = |bytes| digest_state(&schema::decode::<M::Response>(bytes).ok()?).ok();
+        let is_same = || digest(one).is_some_and(|one| Some(one) == digest(other));
+        guarded(|| sealed::locally(is_same)).unwrap_or(false)
     }
 
     fn start(&self) -> Option<Arc<dyn FrozenMachine>> {

@@ -3,6 +3,7 @@
 mod canonical;
 mod context;
 mod encoding;
+mod erased;
 mod host;
 mod migration;
 mod noop;
@@ -19,13 +20,15 @@ use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
 
 pub use context::ApplyContext;
+pub(crate) use context::{FirstExecution, nobody};
 pub use encoding::{decode_state, digest_state, encode_state};
-pub(crate) use host::{ErasedMachine, FrozenMachine, MachineHost, MachinePanic, PublishedState};
+pub(crate) use erased::{ErasedMachine, FrozenMachine, MachinePanic, ResponseSink};
+pub(crate) use host::{MachineHost, PublishedState};
 pub use migration::Migration;
 pub(crate) use migration::{EarlierVersion, migrate};
 pub use noop::NoOp;
 pub use preference::LeadershipPreference;
-pub(crate) use reply::Reply;
+pub(crate) use reply::{Reply, split_responses};
 
 use crate::{
     id::{Digest, UniqueId},
@@ -181,6 +184,16 @@ pub trait StateMachine: Sized + Clone + Send + Sync + 'static {
         self.snapshot().map(|bytes| Digest::hash(&bytes))
     }
 
+    /// Restates a state as commands, for a [replay](crate::guide::quorums#limits) between halves that
+    /// were founded apart, when the original commands are no longer kept. Default: `None`, and those
+    /// commands are lost.
+    ///
+    /// Equal states must yield the same commands in the same order. They should insert what is missing,
+    /// because an interrupted replay may send them again.
+    fn rebuild(_state: &Self) -> Option<Vec<Self::Command>> {
+        None
+    }
+
     /// Returns this member's willingness to lead. Called once, when the group is joined.
     fn leadership_preference(&self) -> LeadershipPreference {
         LeadershipPreference::Normal
@@ -190,6 +203,12 @@ pub trait StateMachine: Sized + Clone + Send + Sync + 'static {
     #[doc(hidden)]
     fn __name() -> Option<&'static str> {
         None
+    }
+
+    /// Returns the method of each variant of the commands and responses, for `#[group_state]`.
+    #[doc(hidden)]
+    fn __methods() -> &'static [&'static str] {
+        &[]
     }
 
     /// Returns the trust zone that `#[group_state]` names, which holds however the group is joined.

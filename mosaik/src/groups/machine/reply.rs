@@ -49,20 +49,27 @@ impl Reply {
         &self,
         commands: usize,
     ) -> Result<Vec<R>, DecodeError> {
-        if commands == 1 {
-            return Ok(vec![self.decode()?]);
-        }
-        let mut rest = self.as_bytes();
-        let mut responses = Vec::with_capacity(commands.min(rest.len()));
-        while !rest.is_empty() {
-            let (len, after) = varint::take_u32(rest).map_err(|_| DecodeError::BadInteger)?;
-            let (response, after) =
-                after.split_at_checked(len as usize).ok_or(DecodeError::UnexpectedEnd)?;
-            responses.push(schema::decode(response)?);
-            rest = after;
-        }
-        if responses.len() == commands { Ok(responses) } else { Err(DecodeError::UnexpectedEnd) }
+        split_responses(self.as_bytes(), commands)?.into_iter().map(schema::decode).collect()
     }
+}
+
+/// Splits the reply to a call into the response to each of its commands.
+pub(crate) fn split_responses(
+    mut reply: &[u8],
+    commands: usize,
+) -> Result<Vec<&[u8]>, DecodeError> {
+    if commands == 1 {
+        return Ok(vec![reply]);
+    }
+    let mut responses = Vec::with_capacity(commands.min(reply.len()));
+    while !reply.is_empty() && responses.len() <= commands {
+        let (len, rest) = varint::take_u32(reply).map_err(|_| DecodeError::BadInteger)?;
+        let (response, rest) =
+            rest.split_at_checked(len as usize).ok_or(DecodeError::UnexpectedEnd)?;
+        responses.push(response);
+        reply = rest;
+    }
+    if responses.len() == commands { Ok(responses) } else { Err(DecodeError::UnexpectedEnd) }
 }
 
 impl PartialEq for Reply {

@@ -28,7 +28,7 @@ fn apply<M: StateMachine>(
     let Some(DecodedPayload::Commands(mut runs)) = item.content() else { panic!("commands") };
     let calls = runs.next().unwrap().calls;
     let mut answers = Vec::new();
-    let applied = hosted.apply(calls, ctx, &mut |index, answer| answers.push((index, answer)));
+    let applied = hosted.apply(calls, ctx, &mut |index, answer, _| answers.push((index, answer)));
     (answers, applied)
 }
 

@@ -60,8 +60,21 @@ pub(super) fn load(
     let vote = member.vote.map(|(term, candidate)| Vote::new(term, candidate));
     #[cfg(any(test, feature = "faults"))]
     let vote = vote.filter(|_| !crate::faults::is_present(crate::faults::Fault::ForgetsVotes));
-    log.resume(disk, vote, purged, entries, member.committed);
+    log.resume(Some(disk), vote, purged, entries, member.committed);
     Ok((log, latest))
+}
+
+pub(super) fn stored_meta(
+    snapshot: &RaftSnapshot,
+    last: super::type_config::EntryId,
+) -> bytes::Bytes {
+    let membership = &snapshot.meta.last_membership;
+    encode(&StoredSnapshotMeta {
+        last: last.into(),
+        membership_at: membership.log_id().map(Into::into),
+        membership: membership.membership().into(),
+        index: snapshot.snapshot.index,
+    })
 }
 
 impl RaftLog {
@@ -69,12 +82,7 @@ impl RaftLog {
     pub(super) async fn save_snapshot(&self, snapshot: &RaftSnapshot) -> Result<(), StorageError> {
         let RaftSnapshot { meta, snapshot: body } = snapshot;
         let (Some(disk), Some(last)) = (self.disk(), meta.last_log_id) else { return Ok(()) };
-        let meta = encode(&StoredSnapshotMeta {
-            last: last.into(),
-            membership_at: meta.last_membership.log_id().map(Into::into),
-            membership: meta.last_membership.membership().into(),
-            index: body.index,
-        });
+        let meta = stored_meta(snapshot, last);
         Box::pin(disk.save_snapshot(last.index, meta, body.hash, body.bytes.clone())).await
     }
 }

@@ -102,17 +102,17 @@ impl RaftLog {
         log
     }
 
-    /// Fills an empty log with what `disk` holds. `purged` is the last entry and the last command of
+    /// Fills an empty log with a stored one. `purged` is the last entry and the last command of
     /// its snapshot.
     pub(super) fn resume(
         &mut self,
-        disk: Arc<MemberDisk>,
+        disk: Option<Arc<MemberDisk>>,
         vote: Option<Vote>,
         purged: Option<(EntryId, Index)>,
         entries: Vec<Entry>,
         committed: Option<u64>,
     ) {
-        self.disk = Some(disk);
+        self.disk = disk;
         let mut inner = self.lock();
         if let Some((last, commands)) = purged {
             (inner.purged, inner.purged_commands) = (Some(last), commands);

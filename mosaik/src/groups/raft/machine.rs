@@ -113,7 +113,13 @@ impl Machine {
         }
     }
 
-    fn replicated(&mut self) -> io::Result<&mut dyn ReplicatedState> {
+    fn set_membership(&mut self, membership: StoredMembership) -> io::Result<()> {
+        self.replicated()?.set_members(&(&membership).into());
+        self.membership = membership;
+        Ok(())
+    }
+
+    pub(super) fn replicated(&mut self) -> io::Result<&mut dyn ReplicatedState> {
         match self.replicated.as_mut() {
             Some(replicated) => Ok(&mut **replicated),
             None => Err(io::Error::other("the state is gone")),
@@ -248,7 +254,7 @@ impl RaftStateMachine<Types> for Machine {
                     }
                 }
                 EntryPayload::Membership(membership) => {
-                    self.membership = StoredMembership::new(Some(entry.log_id), membership);
+                    self.set_membership(StoredMembership::new(Some(entry.log_id), membership))?;
                 }
             }
             self.last = Some(entry.log_id);
@@ -292,7 +298,7 @@ impl RaftStateMachine<Types> for Machine {
         let bytes = snapshot.bytes.clone();
         self.elsewhere("raft-restore", move |state| state.restore(&bytes)).await?;
         self.last = meta.last_log_id;
-        self.membership = meta.last_membership.clone();
+        self.set_membership(meta.last_membership.clone())?;
         self.since = SinceSnapshot::default();
         self.announced = self.announced.max(meta.last_log_id);
         let snapshot = RaftSnapshot { meta: meta.clone(), snapshot };

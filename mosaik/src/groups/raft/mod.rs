@@ -29,6 +29,7 @@ mod network;
 mod node;
 mod propose;
 mod reads;
+mod reform;
 mod replicated;
 mod replication;
 mod responses;
@@ -52,6 +53,7 @@ pub(crate) use limits::{RaftLimits, SNAPSHOT_LIMIT, Timing, transmission_limit};
 #[cfg(test)]
 pub(crate) use membership::InitializeOutcome;
 pub(crate) use node::{NodeParts, RaftNode};
+pub(crate) use reform::InitialSnapshot;
 pub(crate) use replicated::{ReplicatedState, SnapshotSource, StateError};
 pub(crate) use stamp::LeaseStamp;
 pub(crate) use view::{MemberProgress, MembershipConfig, RaftView, Role};

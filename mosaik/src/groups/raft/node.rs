@@ -26,6 +26,7 @@ use super::{
     view::{AppliedPosition, MemberProgress, RaftView},
     wire::Wire,
 };
+use super::{reform::InitialSnapshot, snapshot::LatestSnapshot};
 use crate::{
     groups::{
         index::Cursor,
@@ -53,6 +54,8 @@ pub(crate) struct NodeParts {
     pub(crate) wire: Arc<dyn Wire>,
     /// `None` keeps the log in memory only.
     pub(crate) stored: Option<StoredLog>,
+    /// The start of a reformed log in memory.
+    pub(crate) initial: Option<InitialSnapshot>,
     /// The seed of the random election timeouts.
     pub(crate) seed: u64,
     /// Publishes the end of the log.
@@ -70,6 +73,7 @@ struct RaftNodeState {
     timing: Timing,
     raft: Raft,
     log: RaftLog,
+    latest: LatestSnapshot,
     rounds: ReadIndexRounds,
     network: Arc<RaftSender>,
     view: watch::Receiver<RaftView>,
@@ -86,8 +90,11 @@ impl RaftNode {
         let NodeParts { me, incarnation, timing, patience, limits, .. } = parts;
         let NodeParts { replicated, wire, seed, tasks, logged, .. } = parts;
         let tasks = tasks.child();
-        let (log, current) = disk::load(parts.stored, limits.page_bytes, logged)
+        let (mut log, current) = disk::load(parts.stored, limits.page_bytes, logged)
             .map_err(|_| StateError("a stored log entry is malformed".into()))?;
+        if let Some(initial) = parts.initial {
+            initial.load(&mut log, &current);
+        }
         let (applied_tx, applied) = watch::channel(AppliedPosition::default());
         let (failed_tx, failed) = watch::channel(None);
         let (drafts_tx, drafts) = mpsc::channel(1);
@@ -120,7 +127,7 @@ impl RaftNode {
             me,
             raft: raft.clone(),
             log: log.clone(),
-            current,
+            current: current.clone(),
             limits,
             timing,
             contact,
@@ -141,6 +148,7 @@ impl RaftNode {
             timing,
             raft,
             log,
+            latest: current,
             rounds,
             network,
             view,
@@ -199,6 +207,22 @@ impl RaftNode {
 
     pub(super) fn network(&self) -> &RaftSender {
         &self.0.network
+    }
+
+    pub(super) fn latest_snapshot(&self) -> &LatestSnapshot {
+        &self.0.latest
+    }
+
+    /// Reads the replicated state, whose type is `S`, between two entries. `None` if the node has stopped.
+    pub(crate) async fn inspect<S: ReplicatedState, R: Send + 'static>(
+        &self,
+        read: impl FnOnce(&S) -> R + Send + 'static,
+    ) -> Option<R> {
+        let found = self.0.raft.with_state_machine(|machine| {
+            let state = machine.replicated().ok().map(|state| state as &dyn std::any::Any);
+            Box::pin(std::future::ready(state.and_then(|state| state.downcast_ref()).map(read)))
+        });
+        self.ask(found).await.ok()?
     }
 
     /// Borrows the view. The node publishes no new one meanwhile, and borrows must not nest.

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::view::MembershipConfig;
 use crate::groups::{
     index::{Index, Term},
     machine::MachinePanic,
@@ -9,7 +10,7 @@ use crate::groups::{
 };
 
 /// The state that the log is applied to, in the order of the log, by one task.
-pub(crate) trait ReplicatedState: Send + Sync + 'static {
+pub(crate) trait ReplicatedState: std::any::Any + Send + Sync {
     /// Applies an item.
     fn apply(&mut self, term: Term, item: &LogPayload) -> Step;
 
@@ -40,6 +41,9 @@ pub(crate) trait ReplicatedState: Send + Sync + 'static {
     fn is_beginning(&self) -> bool {
         false
     }
+
+    /// Receives the voters and learners of each applied membership.
+    fn set_members(&mut self, _: &MembershipConfig) {}
 
     /// Returns the index of the last applied command.
     fn index(&self) -> Index;

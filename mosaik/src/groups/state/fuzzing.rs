@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     ApplyOutcome, Control, EncodedRun, LogPayload, Replica, RunBuilder, SessionId, StartState, Step,
 };
+use crate::groups::replay::{Handover, HandoverTerms, HistorySummary, ReplayBatch};
 use crate::{
     decoder::Decoder,
     groups::{
@@ -114,7 +115,7 @@ pub(super) fn run(first: u64, calls: &[&[Line]]) -> EncodedRun {
 
 pub(super) fn replica() -> Replica {
     let machine = Box::new(MachineHost::new(Journal::default()));
-    Replica::new(machine, GroupId::zero(), NetworkId::zero())
+    Replica::new(machine, GroupId::zero(), NetworkId::zero()).with_replay(2048, None)
 }
 
 pub(super) fn items() -> Vec<LogPayload> {
@@ -152,7 +153,15 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     let start = StartState::of(&*MachineHost::new(start).freeze()).into_iter();
     let starts: Vec<LogPayload> =
         start.flat_map(|start| start.items(8).collect::<Vec<_>>()).collect();
-    items_decoder.samples = items().iter().chain(&starts).map(|item| item.0.to_vec()).collect();
+    let batches = handover(&HistorySummary::default());
+    let replays: Vec<_> =
+        batches.iter().filter_map(|batch| LogPayload::replay(9, batch, 1_u64.into())).collect();
+    let mut summaries = Decoder::new("groups/history", |bytes| {
+        schema::decode(bytes).map(|theirs| handover(&theirs)).is_ok()
+    });
+    summaries.samples.extend(schema::encode(&applied().summary()).map(Vec::from));
+    items_decoder.samples =
+        items().iter().chain(&starts).chain(&replays).map(|item| item.0.to_vec()).collect();
     let runs = Decoder::new("groups/run", |bytes| {
         EncodedRun::parse(Bytes::copy_from_slice(bytes)).is_some()
     })
@@ -171,5 +180,33 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         let _ = replica.apply(Term(1), &item, &mut Vec::new());
         snapshots.samples.extend(replica.freeze().encode().map(|bytes| bytes.to_vec()));
     }
-    vec![items_decoder, runs, snapshots]
+    vec![items_decoder, summaries, runs, snapshots]
+}
+
+/// Returns a replica that has applied [`items`].
+fn applied() -> Replica {
+    let mut replica = replica();
+    items().iter().for_each(|item| drop(replica.apply(Term(1), item, &mut Vec::new())));
+    replica
+}
+
+/// Plans the handover of [`applied`], whose journal lacks the first call.
+fn handover(theirs: &HistorySummary) -> Vec<ReplayBatch> {
+    let (from, to) = Default::default();
+    let terms = HandoverTerms {
+        from,
+        to,
+        sender: peer(),
+        session: Some(SESSION),
+        replays: true,
+        has_lost: true,
+        is_observer: false,
+        version: 0,
+    };
+    let replica = applied();
+    theirs.loss_against(&replica.summary());
+    match Handover::plan(&replica.freeze(), theirs, terms) {
+        Handover::Send { batches, .. } => batches,
+        Handover::Refuse => Vec::new(),
+    }
 }

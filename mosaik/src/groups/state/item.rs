@@ -8,8 +8,9 @@ use serde::{Deserialize, Serialize};
 use super::{
     control::Control,
     run::{EncodedRun, Runs},
-    start::StartPart,
+    start::{MAX_INDICES, StartPart},
 };
+use crate::groups::{index::Index, replay::ReplayBatch};
 use crate::schema;
 
 const COMMANDS: u8 = 0;
@@ -17,14 +18,17 @@ const CONTROL: u8 = 1;
 /// A part of the start state. Versions that do not know this kind skip it.
 const START: u8 = 2;
 const BACKUP: u8 = 3;
+/// The number of skipped indices (8 bytes, little-endian), and a batch.
+const REPLAY: u8 = 4;
 /// The size of the header: the kind, the number of commands and the time.
 const HEAD_BYTES: usize = 1 + 4 + 8;
 
 /// The payload of one log entry, encoded once by the leader.
 ///
 /// Encoded as: the kind (1 byte), the number of commands (4 bytes, little-endian; 0 for all kinds
-/// but commands), the leader's time in microseconds since 1970 (8 bytes, little-endian), and the
-/// body. The body is a sequence of callers' runs, a [`Control`], or a part of a whole state.
+/// but calls), the leader's time in microseconds since 1970 (8 bytes, little-endian), and the
+/// body. The body is a sequence of callers' runs, a [`Control`], a part of a whole state, or a
+/// [`ReplayBatch`].
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LogPayload(pub(crate) Bytes);
 
@@ -35,6 +39,7 @@ pub(crate) enum DecodedPayload<'a> {
     Control(Control),
     Start(StartPart<'a>),
     Backup(StartPart<'a>),
+    Replay(ReplayBatch),
 }
 
 impl LogPayload {
@@ -70,6 +75,25 @@ impl LogPayload {
         StartPart::parse(part).map(|_| Self::part(BACKUP, 0, part))
     }
 
+    /// Encodes a batch for a log that has reached `index`; `None` if the batch is malformed.
+    pub(crate) fn replay(time_us: u64, batch: &ReplayBatch, index: Index) -> Option<Self> {
+        let mut out = BytesMut::new();
+        head(&mut out, REPLAY, batch.count_commands()?, time_us);
+        out.put_u64_le(batch.floor.0.saturating_sub(index.0));
+        out.extend_from_slice(&batch.encode());
+        (batch.floor.0 <= MAX_INDICES).then(|| Self(out.freeze()))
+    }
+
+    /// Returns the number of indices that the entry skips before its first command.
+    pub(crate) fn skipped(&self) -> u64 {
+        let body = self.0.get(HEAD_BYTES..).filter(|_| self.is_replay());
+        body.and_then(<[u8]>::first_chunk).map_or(0, |it| u64::from_le_bytes(*it).min(MAX_INDICES))
+    }
+
+    pub(crate) fn is_replay(&self) -> bool {
+        self.0.first() == Some(&REPLAY)
+    }
+
     fn part(kind: u8, time_us: u64, part: &[u8]) -> Self {
         let mut out = BytesMut::with_capacity(HEAD_BYTES + part.len());
         head(&mut out, kind, 0, time_us);
@@ -84,7 +108,7 @@ impl LogPayload {
         {
             return part.indices;
         }
-        self.commands().into()
+        self.skipped() + u64::from(self.commands())
     }
 
     pub(crate) fn commands(&self) -> u32 {
@@ -119,6 +143,11 @@ impl LogPayload {
             }
             CONTROL if self.commands() == 0 => {
                 schema::decode(body).ok().map(DecodedPayload::Control)
+            }
+            REPLAY => {
+                let batch: ReplayBatch = schema::decode(body.get(8..)?).ok()?;
+                (batch.count_commands()? == self.commands())
+                    .then_some(DecodedPayload::Replay(batch))
             }
             BACKUP if self.commands() == 0 => StartPart::parse(body).map(DecodedPayload::Backup),
             START if self.commands() == 0 => StartPart::parse(body).map(DecodedPayload::Start),

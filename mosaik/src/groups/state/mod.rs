@@ -23,7 +23,9 @@ pub(crate) use item::DecodedPayload;
 pub(crate) use item::LogPayload;
 pub(crate) use outcome::{ApplyOutcome, ApplyOutcomeKind, MachineResponse, Step};
 pub(crate) use replica::Replica;
-pub(crate) use run::{CallReader, CallsReader, EncodedRun, Run, RunBuilder, Runs, call_bytes};
+pub(crate) use run::{
+    CallReader, CallsReader, EncodedRun, Run, RunBuilder, Runs, call_bytes, encode_call,
+};
 pub(crate) use session::SessionId;
 pub(crate) use snapshot::{FrozenReplica, RestoreError, StateOrigin, machine_state};
 pub(crate) use start::StartState;

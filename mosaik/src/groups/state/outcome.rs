@@ -33,7 +33,7 @@ pub(crate) struct ApplyOutcome {
 }
 
 impl ApplyOutcome {
-    pub(super) fn new(
+    pub(crate) fn new(
         session: SessionId,
         sequence: u64,
         index: Index,

@@ -1,30 +1,31 @@
 //! A member's replica of the group's state, which is a function of the log alone.
 
+mod calls;
+mod rebuild;
 mod replace;
+mod replay;
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use self::replace::StateReplacement;
 use super::{
-    Control, FrozenReplica, LogPayload, RestoreError, Run, Runs, SessionId, StateOrigin,
+    Control, FrozenReplica, LogPayload, RestoreError, SessionId, StateOrigin,
     item::DecodedPayload,
-    outcome::{ApplyOutcome, ApplyOutcomeKind, MachineResponse, Step},
+    outcome::{ApplyOutcome, ApplyOutcomeKind, Step},
     session::{ClientSessionState, OpenSessionOutcome},
     snapshot::{self, ReplicaStatus},
     start::StartStateAssembler,
     versions::VersionedMachine,
 };
+use crate::sealed::ZoneLabel;
 use crate::{
     groups::{
         index::{Cursor, Index, Term},
-        machine::{ApplyContext, EarlierVersion, ErasedMachine, FrozenMachine, MachinePanic},
+        machine::{ApplyContext, EarlierVersion, ErasedMachine, FrozenMachine},
         member::IncarnationId,
     },
     id::{GroupId, NetworkId, PeerId},
 };
-
-/// A panic message is cut to this many characters.
-const MAX_PANIC_CHARS: usize = 1024;
 
 /// A state machine together with the client sessions and the status of its incarnation.
 ///
@@ -48,6 +49,10 @@ pub(crate) struct Replica {
     /// The parts of the start state or of a backup received so far.
     assembly: StartStateAssembler,
     replacement: Option<StateReplacement>,
+    /// Zero if calls are never replayed.
+    replay_limit: usize,
+    zone: Option<&'static ZoneLabel>,
+    has_new_report: bool,
 }
 
 /// The progress of a client session.
@@ -73,6 +78,9 @@ impl Replica {
             shown: None,
             assembly: StartStateAssembler::default(),
             replacement: None,
+            replay_limit: 0,
+            zone: None,
+            has_new_report: false,
         }
     }
 
@@ -80,6 +88,18 @@ impl Replica {
     pub(crate) fn with_versions(mut self, current: u32, earlier: Vec<EarlierVersion>) -> Self {
         self.machine.set_versions(current, earlier);
         self
+    }
+
+    /// Makes the replica keep a journal of its calls.
+    pub(crate) fn with_replay(mut self, limit: usize, zone: Option<&'static ZoneLabel>) -> Self {
+        (self.replay_limit, self.zone) = (limit, zone);
+        self
+    }
+
+    /// Shows the state to the group's handles, in place of that of an earlier replica.
+    pub(crate) fn reveal(&mut self) {
+        self.publish();
+        self.machine.reveal();
     }
 
     /// Returns true while the state is of an earlier version than the machine.
@@ -113,12 +133,15 @@ impl Replica {
         let commands = item.commands();
         let before = self.status.applied;
         self.status.time_us = self.status.time_us.max(item.time_us());
-        self.ctx.begin(before, term, commands, self.status.time_us);
+        self.ctx.begin(
+            Cursor(before.term(), before.index() + item.skipped()),
+            term,
+            commands,
+            self.status.time_us,
+        );
         let step = match item.content() {
             Some(DecodedPayload::Commands(runs)) => {
-                if !std::mem::replace(&mut self.status.origin.has_commands, true) {
-                    self.assembly = StartStateAssembler::default();
-                }
+                self.begin_commands();
                 let earlier = out.len();
                 if let Err(panicked) = self.apply_runs(runs, out) {
                     out.truncate(earlier);
@@ -129,12 +152,28 @@ impl Replica {
             Some(DecodedPayload::Control(control)) => self.control(control, out),
             Some(DecodedPayload::Start(part)) => self.take_start(part),
             Some(DecodedPayload::Backup(part)) => self.take_backup(part),
+            Some(DecodedPayload::Replay(batch)) => match self.apply_replay(&batch) {
+                Ok(()) => Step::Done,
+                Err(panicked) => return Step::Rebuild(panicked),
+            },
             None => Step::Done,
         };
+        self.status.history.trim(self.replay_limit, self.status.time_us);
         if let indices @ 1.. = item.indices() {
             self.status.applied = Cursor(term, before.index() + indices);
         }
         step
+    }
+
+    /// Ends the time in which a backup may be restored.
+    fn begin_commands(&mut self) {
+        if !std::mem::replace(&mut self.status.origin.has_commands, true) {
+            self.assembly = StartStateAssembler::default();
+        }
+    }
+
+    fn is_closed(&self) -> bool {
+        self.status.dissolved || self.status.yielded_to.is_some()
     }
 
     /// Makes the applied commands visible to readers.
@@ -142,101 +181,6 @@ impl Replica {
         let index = self.index();
         if self.shown.replace(index) != Some(index) {
             self.machine.publish(index);
-        }
-    }
-
-    fn apply_runs(
-        &mut self,
-        runs: Runs<'_>,
-        out: &mut Vec<ApplyOutcome>,
-    ) -> Result<(), MachinePanic> {
-        let closed = self.status.dissolved || self.status.yielded_to.is_some();
-        for run in runs {
-            if closed {
-                self.close(run, out);
-            } else {
-                self.apply_run(run, out)?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Applies a run. Its sequence numbers are consecutive, so any duplicates precede the new
-    /// calls.
-    fn apply_run(&mut self, run: Run<'_>, out: &mut Vec<ApplyOutcome>) -> Result<(), MachinePanic> {
-        let heard = self.is_heard(run.session);
-        let Self { machine, status: ReplicaStatus { sessions, .. }, panics, ctx, refused, .. } =
-            self;
-        let Run { session: id, first, lowest_unanswered, mut calls } = run;
-        let Some(session) = sessions.open.get_mut(&id) else {
-            if heard {
-                out.push(ApplyOutcome::new(
-                    id,
-                    first,
-                    Index::zero(),
-                    ApplyOutcomeKind::UnknownSession,
-                ));
-            }
-            ctx.skip(calls.count_commands());
-            return Ok(());
-        };
-        session.used = ctx.log_position().index();
-        session.release(lowest_unanswered);
-        let due = session.next();
-        if first > due {
-            if heard {
-                let gap = ApplyOutcomeKind::Gap { expected: due };
-                out.push(ApplyOutcome::new(id, first, Index::zero(), gap));
-            }
-            ctx.skip(calls.count_commands());
-            return Ok(());
-        }
-        for sequence in first..due {
-            let Some(call) = calls.next() else { break };
-            if heard {
-                let (index, kind) = session.repeat(sequence);
-                out.push(ApplyOutcome::new(id, sequence, index, kind));
-            }
-            ctx.skip(call.count_left());
-        }
-
-        ctx.set_caller(session.peer);
-        let mut keep = |index, answer: MachineResponse| {
-            if matches!(answer, MachineResponse::Undecodable | MachineResponse::Panicked(_)) {
-                *refused = index;
-            }
-            if heard {
-                let kind = ApplyOutcomeKind::Answered(answer.clone());
-                out.push(ApplyOutcome::new(id, session.next(), index, kind));
-            }
-            session.keep(index, answer);
-        };
-        if panics.range(ctx.index()..).next().is_none() {
-            return machine.apply(calls, ctx, &mut keep);
-        }
-        while let Some(call) = calls.split_first() {
-            let commands = call.count_commands();
-            if let Some((_, message)) = panics.range(ctx.index()..ctx.index() + commands).next() {
-                keep(ctx.index(), MachineResponse::Panicked(message.clone()));
-                ctx.skip(commands);
-            } else {
-                machine.apply(call, ctx, &mut keep)?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Refuses the calls of a run, because the incarnation has yielded or dissolved.
-    fn close(&mut self, run: Run<'_>, out: &mut Vec<ApplyOutcome>) {
-        if self.is_heard(run.session) {
-            for (sequence, _) in (run.first..).zip(run.calls) {
-                out.push(ApplyOutcome::new(
-                    run.session,
-                    sequence,
-                    Index::zero(),
-                    ApplyOutcomeKind::Closed,
-                ));
-            }
         }
     }
 
@@ -288,64 +232,6 @@ impl Replica {
         }
     }
 
-    /// Recovers from a panic in the last of `items`: restores the snapshot, or the start value, and
-    /// applies the items again without the commands that panic. Adds the outcomes of the last item
-    /// to `out`, and returns its panics.
-    ///
-    /// After an error the replica is unusable.
-    pub(crate) fn rebuild(
-        &mut self,
-        mut panicked: MachinePanic,
-        snapshot: Option<&[u8]>,
-        items: &[(Term, LogPayload)],
-        out: &mut Vec<ApplyOutcome>,
-    ) -> Result<Vec<MachinePanic>, RestoreError> {
-        let ((term, last), earlier) = items.split_last().ok_or(RestoreError::Malformed)?;
-        let mut skipped = Vec::new();
-        loop {
-            let message = panicked.message.chars().take(MAX_PANIC_CHARS).collect();
-            if self.panics.insert(panicked.index, message).is_some() {
-                return Err(RestoreError::PanicsAgain(panicked.index));
-            }
-            skipped.push(panicked);
-            self.replay(snapshot, earlier)?;
-            match self.apply(*term, last, out) {
-                Step::Rebuild(next) => panicked = next,
-                Step::Done | Step::Begin | Step::Replace => return Ok(skipped),
-            }
-        }
-    }
-
-    /// Restores the state after `items`, all of which were applied and answered before.
-    fn replay(
-        &mut self,
-        snapshot: Option<&[u8]>,
-        items: &[(Term, LogPayload)],
-    ) -> Result<(), RestoreError> {
-        let mut repeated = Vec::new();
-        match snapshot {
-            Some(snapshot) => self.restore(snapshot, &mut repeated)?,
-            None => self.reset(),
-        }
-        self.panics = self.panics.split_off(&self.index());
-        for (term, item) in items {
-            // A checkpoint would publish an old state.
-            if item.is_control()
-                && matches!(item.content(), Some(DecodedPayload::Control(Control::Checkpoint)))
-            {
-                self.status.time_us = self.status.time_us.max(item.time_us());
-                continue;
-            }
-            repeated.clear();
-            match self.apply(*term, item, &mut repeated) {
-                Step::Done => {}
-                Step::Begin | Step::Replace => drop(self.begin()?),
-                Step::Rebuild(panicked) => return Err(RestoreError::PanicsAgain(panicked.index)),
-            }
-        }
-        Ok(())
-    }
-
     /// Replaces the state with a snapshot, and adds the kept outcomes of the session selected by
     /// [`Replica::listen_to`] to `out`. On an error nothing has changed.
     pub(crate) fn restore(
@@ -374,6 +260,7 @@ impl Replica {
         self.status = status;
         self.assembly = StartStateAssembler::default();
         self.checkpoint = None;
+        self.has_new_report = true;
         self.refused = Index::zero();
     }
 
@@ -432,7 +319,6 @@ impl Replica {
     }
 
     /// Returns the progress of a session, if it is open.
-    #[cfg(test)]
     pub(crate) fn session(&self, id: SessionId) -> Option<SessionStatus> {
         self.status.sessions.open.get(&id).map(SessionStatus::of)
     }

@@ -3,6 +3,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::session::SessionId;
+use crate::groups::config::MAX_COMMANDS;
 use crate::schema::varint;
 
 /// The size of a run's header; see [`RunBuilder`] for its fields.
@@ -185,7 +186,30 @@ impl<'a> Iterator for Runs<'a> {
     }
 }
 
-impl CallsReader<'_> {
+/// Encodes a call of one command.
+pub(crate) fn encode_call(command: &[u8]) -> Vec<u8> {
+    let mut call = vec![1];
+    varint::put(&mut call, command.len() as u64);
+    call.extend_from_slice(command);
+    call
+}
+
+impl<'a> CallsReader<'a> {
+    /// Reads an encoded call; `None` unless the bytes are exactly one call within the limits.
+    pub(crate) fn one(bytes: &'a [u8]) -> Option<Self> {
+        let calls = Self { rest: bytes, left: 1 };
+        let mut end = calls;
+        let is_sized = (1..=MAX_COMMANDS).contains(&(end.next()?.left as usize));
+        (is_sized && end.rest.is_empty()).then_some(calls)
+    }
+
+    /// Returns the next call as it is encoded.
+    pub(crate) fn next_encoded(&mut self) -> Option<&'a [u8]> {
+        let before = self.rest;
+        self.next()?;
+        before.get(..before.len() - self.rest.len())
+    }
+
     /// Returns the number of commands in the remaining calls.
     pub(crate) fn count_commands(&self) -> u32 {
         self.fold(0, |sum: u32, call| sum.saturating_add(call.left))

@@ -26,6 +26,15 @@ pub(super) const MAX_ENDED: usize = 1024;
 )]
 pub(crate) struct SessionId(pub(crate) u64);
 
+impl SessionId {
+    /// Returns the session for calls that no process has made. Equal sources yield equal ids.
+    pub(crate) fn derive(source: &impl Serialize) -> Self {
+        let (mut id, source) = ([0; 8], crate::schema::encode(source).unwrap_or_default());
+        blake3::Hasher::new().update(&source).finalize_xof().fill(&mut id);
+        Self(u64::from_le_bytes(id))
+    }
+}
+
 /// A client session. Its calls are applied in the order of their sequence numbers, from 1.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ClientSessionState {
@@ -90,6 +99,13 @@ impl ClientSessionState {
         }
     }
 
+    /// Skips to this sequence number, if calls before it are missing.
+    pub(super) fn continue_at(&mut self, next: u64) {
+        if self.next() != next {
+            *self = Self::new(self.peer, next, self.used);
+        }
+    }
+
     fn drop_first(&mut self) {
         if let Some(kept) = self.kept.pop_front() {
             self.bytes -= kept.len();
@@ -138,6 +154,15 @@ impl Sessions {
         }
         self.open.insert(id, ClientSessionState::new(peer, 1, now));
         OpenSessionOutcome::Open { ended }
+    }
+
+    /// Opens a session that comes from another incarnation, even if it has ended in this one.
+    pub(super) fn resume(&mut self, id: SessionId, peer: PeerId, next: u64, now: Index) {
+        if !self.open.contains_key(&id) {
+            self.ended.retain(|ended| *ended != id);
+            self.open(id, peer, now);
+            self.open.insert(id, ClientSessionState::new(peer, next, now));
+        }
     }
 
     /// Ends the sessions of a peer, and returns their ids.

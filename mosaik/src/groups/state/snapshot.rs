@@ -1,7 +1,8 @@
 //! The snapshot format of a replica.
 //!
-//! Encoded as: the format version (1 byte), the length of the header (8 bytes, little-endian), the
-//! header, and the machine's own encoding. The Raft layer checks the bytes for corruption.
+//! Encoded as: the format version (1 byte), the header, the call history, and the machine's own
+//! encoding. The header and the history each follow their length (8 bytes, little-endian). The Raft
+//! layer checks the bytes for corruption.
 
 use std::{collections::VecDeque, fmt};
 
@@ -11,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::session::{
     CachedResponse, ClientSessionState, MAX_ANSWERS, MAX_ENDED, MAX_SESSIONS, SessionId, Sessions,
 };
+use crate::groups::replay::CallHistory;
 use crate::{
     groups::{
         index::{Cursor, Index},
@@ -21,7 +23,9 @@ use crate::{
     schema::{self, DecodeError, EncodeError},
 };
 
-const VERSION: u8 = 3;
+const VERSION: u8 = 4;
+/// The version in disk format 1, which has no call history.
+const WITHOUT_HISTORY: u8 = 3;
 
 /// A replica could not be restored. It is unchanged, unless the error comes from a rebuild.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -55,7 +59,7 @@ impl StateOrigin {
 }
 
 /// The state of a replica apart from its machine.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct ReplicaStatus {
     /// The position of the last processed command, whether applied or refused.
     pub(super) applied: Cursor,
@@ -68,6 +72,7 @@ pub(super) struct ReplicaStatus {
     pub(super) began: Option<Digest>,
     pub(super) sessions: Sessions,
     pub(super) origin: StateOrigin,
+    pub(super) history: CallHistory,
     /// In a snapshot: the version of the machine's state.
     pub(super) version: u32,
 }
@@ -150,6 +155,7 @@ impl ReplicaStatus {
             began: head.began,
             origin: head.origin,
             version: head.version,
+            history: CallHistory::default(),
             sessions,
         })
     }
@@ -168,13 +174,52 @@ impl FrozenReplica {
         self.status.applied
     }
 
+    pub(crate) fn history(&self) -> &CallHistory {
+        &self.status.history
+    }
+
+    pub(crate) fn machine(&self) -> &dyn FrozenMachine {
+        &*self.machine
+    }
+
+    /// Returns the version of the machine's state.
+    pub(crate) fn version(&self) -> u32 {
+        self.status.version
+    }
+
+    /// Returns the latest time that a leader gave.
+    pub(crate) fn time_us(&self) -> u64 {
+        self.status.time_us
+    }
+
     /// Encodes the state as a snapshot.
     pub(crate) fn encode(self) -> Result<Bytes, EncodeError> {
-        let head = self.status.encode()?;
+        self.encode_with(&self.status)
+    }
+
+    /// Encodes the snapshot that a child of the incarnation `parent` starts from.
+    pub(crate) fn encode_reformed(
+        &self,
+        parent: IncarnationId,
+        now_us: u64,
+    ) -> Result<Bytes, EncodeError> {
+        let mut status =
+            ReplicaStatus { open: true, dissolved: false, yielded_to: None, ..self.status.clone() };
+        status.history.reform(parent, now_us);
+        self.encode_with(&status)
+    }
+
+    fn encode_with(&self, status: &ReplicaStatus) -> Result<Bytes, EncodeError> {
+        let head = status.encode()?;
         let mut out = BytesMut::with_capacity(1 + 8 + head.len());
         out.put_u8(VERSION);
         out.put_u64_le(head.len() as u64);
         out.extend_from_slice(&head);
+        out.put_u64_le(0);
+        let start = out.len();
+        status.history.encode(&mut out)?;
+        let length = (out.len() - start) as u64;
+        out[start - 8..start].copy_from_slice(&length.to_le_bytes());
         self.machine.encode_behind(&out)
     }
 
@@ -212,12 +257,25 @@ pub(crate) fn machine_state(snapshot: &Bytes) -> Result<(Index, u32, Bytes), Res
 /// Splits a snapshot into the decoded status and the machine's bytes.
 pub(super) fn split(bytes: &[u8]) -> Result<(ReplicaStatus, &[u8]), RestoreError> {
     let (version, rest) = bytes.split_first().ok_or(RestoreError::Malformed)?;
-    if *version != VERSION {
+    if ![VERSION, WITHOUT_HISTORY].contains(version) {
         return Err(RestoreError::Version(*version));
     }
-    let (len, rest) = rest.split_first_chunk().ok_or(RestoreError::Malformed)?;
-    let len = usize::try_from(u64::from_le_bytes(*len)).map_err(|_| RestoreError::Malformed)?;
-    let (head, machine) = rest.split_at_checked(len).ok_or(RestoreError::Malformed)?;
-    let status = ReplicaStatus::decode(head).ok_or(RestoreError::Malformed)?;
+    let (head, rest) = section(rest).ok_or(RestoreError::Malformed)?;
+    let mut status = ReplicaStatus::decode(head).ok_or(RestoreError::Malformed)?;
+    if *version == WITHOUT_HISTORY {
+        status.history = CallHistory::unknown(status.applied.index(), status.time_us);
+        for (id, session) in status.sessions.open.iter().filter(|(_, it)| it.next() > 1) {
+            status.history.include_gap((*id, session.peer), 1..session.next(), status.time_us);
+        }
+        return Ok((status, rest));
+    }
+    let (history, machine) = section(rest).ok_or(RestoreError::Malformed)?;
+    status.history = CallHistory::decode(history).ok_or(RestoreError::Malformed)?;
     Ok((status, machine))
+}
+
+/// Splits off bytes that follow their length.
+fn section(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (len, rest) = bytes.split_first_chunk()?;
+    rest.split_at_checked(usize::try_from(u64::from_le_bytes(*len)).ok()?)
 }

@@ -18,7 +18,7 @@ const MAX_PARTS: u32 = 4096;
 /// version, and the number of indices that the entry consumes.
 const HEAD_BYTES: usize = 32 + 4 + 4 + 4 + 8;
 /// A part that claims more indices is malformed, so that it cannot exhaust them.
-const MAX_INDICES: u64 = 1 << 48;
+pub(super) const MAX_INDICES: u64 = 1 << 48;
 
 /// The encoded state that a group starts with.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -67,6 +67,9 @@ fn items_say_what_they_were_made_of() {
                 assert_eq!(LogPayload::control(item.time_us(), &control), item);
                 assert_eq!(item.commands(), 0);
             }
+            DecodedPayload::Replay(batch) => {
+                assert_eq!(batch.count_commands(), Some(item.commands()))
+            }
             DecodedPayload::Commands(runs) => {
                 assert!(!item.is_control());
                 let read: Vec<Vec<usize>> =

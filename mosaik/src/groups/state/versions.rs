@@ -35,6 +35,11 @@ impl VersionedMachine {
         self.outdated.is_some()
     }
 
+    /// See [`ErasedMachine::reveal`].
+    pub(super) fn reveal(&mut self) {
+        self.current.1.reveal();
+    }
+
     /// Returns to the initial state of this program's machine.
     pub(super) fn restart(&mut self) {
         self.outdated = None;

@@ -42,6 +42,19 @@ struct DeferredChanges {
 }
 
 impl DiskStore {
+    /// Writes a snapshot file, which counts only once a change names it.
+    pub(crate) async fn write_snapshot(
+        &self,
+        index: u64,
+        meta: Bytes,
+        hash: [u8; 32],
+        bytes: Bytes,
+    ) -> Result<StoredSnapshot, StorageError> {
+        let snapshot =
+            StoredSnapshot { file: u64::from_le_bytes(self.random.bytes()), index, hash, meta };
+        self.in_folder(move |folder| snapshot.write(folder, &bytes).map(|()| snapshot)).await
+    }
+
     /// Counts a start of the group's stored member, or of a `new` one that replaces it.
     pub(crate) async fn start(
         &self,
@@ -120,11 +133,7 @@ impl MemberDisk {
         if self.read(StoredMember::snapshot_index).flatten() >= Some(index) {
             return Ok(());
         }
-        let file = u64::from_le_bytes(self.store.random.bytes());
-        let snapshot = StoredSnapshot { file, index, hash, meta };
-        let written =
-            self.store.in_folder(move |folder| snapshot.write(folder, &bytes).map(|()| snapshot));
-        let written = written.await;
+        let written = self.store.write_snapshot(index, meta, hash, bytes).await;
         self.snapshot_error.store(written.clone().err().map(Arc::new));
         self.write(StoredChange::Snapshot(written?)).await
     }

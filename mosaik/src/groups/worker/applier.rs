@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use bytes::Bytes;
 use tokio::sync::{mpsc, watch};
 
+use crate::groups::{member::MemberId, raft::MembershipConfig, replay::Lineage};
 use crate::{
     groups::{
         calls::{CallNotifications, CallOutcome, CallTable, Waiter},
@@ -36,6 +37,9 @@ pub(super) struct IncarnationFlags {
     pub(super) began: Option<Digest>,
     /// The state waits for its migration.
     pub(super) outdated: bool,
+    /// True once the group's handles read this replica.
+    pub(super) is_revealed: bool,
+    pub(super) lineage: Lineage,
 }
 
 /// A state that was reached at a checkpoint.
@@ -44,6 +48,9 @@ pub(super) type Checkpoint = (CheckpointId, Box<state::FrozenReplica>);
 /// Applies committed log entries to the replica and reports each result.
 pub(super) struct ReplicaApplier {
     replica: Replica,
+    me: MemberId,
+    /// False until the log has added this member: it is then at least as far as its earlier replica.
+    is_revealed: bool,
     core: Arc<MemberState>,
     random: Random,
     /// The client session of this node's calls.
@@ -66,22 +73,41 @@ impl ReplicaApplier {
     /// `replica` has applied nothing yet.
     pub(super) fn new(
         mut replica: Replica,
+        me: MemberId,
         core: Arc<MemberState>,
         random: Random,
         outlets: ReplicaApplierChannels,
     ) -> Self {
         let session = core.session();
         replica.listen_to(session);
-        Self { replica, core, random, session, outlets, out: Vec::new() }
+        Self { replica, me, is_revealed: false, core, random, session, outlets, out: Vec::new() }
+    }
+
+    pub(super) fn replica(&self) -> &Replica {
+        &self.replica
+    }
+
+    /// Shows the replica to the group's handles.
+    pub(super) fn reveal(&mut self) {
+        self.is_revealed = true;
+        self.replica.reveal();
+        self.tell();
     }
 
     /// Publishes the state before the outcomes and flags, so that a caller can read its own write.
     fn tell(&mut self) {
         self.replica.publish();
-        self.core.set_origin(self.replica.origin());
-        let applied = self.replica.applied();
-        self.core.applied_watch().send_if_modified(|known| known.set(applied));
-        self.tell_callers();
+        if self.is_revealed {
+            self.core.set_origin(self.replica.origin());
+            let applied = self.replica.applied();
+            self.core.applied_watch().send_if_modified(|known| known.set(applied));
+            self.tell_callers();
+            if self.replica.take_report_signal() {
+                super::reports::emit(&self.core, self.replica.history());
+            }
+        }
+        // While the replica is hidden, calls get their responses when they are sent again.
+        self.out.clear();
         let flags = IncarnationFlags {
             open: self.replica.is_open(),
             dissolved: self.replica.is_dissolved(),
@@ -89,11 +115,13 @@ impl ReplicaApplier {
             refused: self.replica.refused(),
             began: self.replica.began(),
             outdated: self.replica.is_outdated(),
+            is_revealed: self.is_revealed,
+            lineage: self.replica.history().lineage(),
         };
         self.outlets.flags.send_if_modified(|known| std::mem::replace(known, flags) != flags);
     }
 
-    /// Publishes the open client sessions. Among log entries, only control entries change them.
+    /// Publishes the open client sessions. Among log entries, only controls and replays change them.
     fn tell_sessions(&self) {
         let callers: SessionOwners =
             self.replica.sessions().map(|(id, session)| (id, session.peer)).collect();
@@ -185,7 +213,7 @@ impl ReplicatedState for ReplicaApplier {
             let mark = CheckpointId { index: self.replica.index(), term, time_us: item.time_us() };
             let _ = self.outlets.checkpoints.try_send((mark, Box::new(frozen)));
         }
-        if item.is_control() {
+        if item.is_control() || item.is_replay() {
             self.tell_sessions();
         }
         step
@@ -246,6 +274,24 @@ impl ReplicatedState for ReplicaApplier {
             self.core.tell(GroupEvent::StartReplaced);
         }
         Ok(())
+    }
+
+    fn set_members(&mut self, members: &MembershipConfig) {
+        if self.is_revealed || !members.contains(&self.me) {
+            return;
+        }
+        self.out.clear();
+        let (queue, session) = (self.core.queue(), self.session);
+        let continues = self.replica.session(session).is_some_and(|it| it.next >= queue.lowest());
+        if queue.session() == Some(session) && !continues {
+            self.out.push(ApplyOutcome::new(
+                session,
+                0,
+                Index::zero(),
+                ApplyOutcomeKind::UnknownSession,
+            ));
+        }
+        self.reveal();
     }
 
     fn is_beginning(&self) -> bool {

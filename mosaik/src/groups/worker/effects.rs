@@ -1,37 +1,20 @@
 //! Executes the effects of the formation.
 
-use std::{
-    collections::{BTreeSet, VecDeque},
-    sync::Arc,
-};
+use std::collections::VecDeque;
 
-use tokio::{
-    sync::{mpsc, watch},
-    time::Instant,
-};
+use tokio::time::Instant;
 
+use super::node::LogStart;
 use super::{
-    ActiveIncarnation, Worker, WorkerExit,
-    applier::{IncarnationFlags, ReplicaApplier, ReplicaApplierChannels, SessionOwners},
-    checkpoints,
+    Worker,
     messages::{WorkerNotice, encode, now_us},
-    opening::LocalInitialState,
-    sessions::OrphanedSessions,
-    spec,
 };
 use crate::groups::{
     event::{GroupEvent, LeaveReason},
-    formation::{DiscardReason, Effect, FormationEvent, FormationProposal, Input, Stage},
-    index::Cursor,
-    member::{IncarnationId, MemberId},
-    raft::{NodeParts, RaftNode, Timing},
-    state::{Control, LogPayload, SessionId},
-    storage::{StorageError, StoredLog},
+    formation::{DiscardReason, Effect, FormationEvent, FormationProposal},
+    raft::RaftNode,
+    state::{Control, LogPayload},
 };
-
-/// The most incarnations remembered as left with unanswered calls. Beyond it the oldest is
-/// forgotten, and calls that were sent in it may be applied there again.
-const MAX_LEFT: usize = 64;
 
 impl Worker {
     /// Executes the effects in order, followed by those that their results cause.
@@ -51,9 +34,18 @@ impl Worker {
                     None
                 }
                 Effect::Start { incarnation, timing, is_founder } => {
-                    self.start(incarnation, timing, is_founder).await
+                    let start = if is_founder { LogStart::Founded } else { LogStart::Joined };
+                    self.start(incarnation, timing, start).await
                 }
-                Effect::Discard { reason, .. } => Some(self.discard(reason).await),
+                Effect::Reform { incarnation, timing } => self.reform(incarnation, timing).await,
+                Effect::HandOver { leader, incarnation, has_lost } => {
+                    self.begin_handover(leader, incarnation, has_lost)
+                }
+                Effect::Release => {
+                    self.retained = None;
+                    None
+                }
+                Effect::Discard { reason, retain, .. } => Some(self.part(reason, retain).await),
                 Effect::Abandon { incarnation, log_end, reason } => {
                     Some(self.abandon(incarnation, log_end, reason).await)
                 }
@@ -75,181 +67,6 @@ impl Worker {
                 effects.extend(self.formation.on(input, Instant::now()));
             }
         }
-    }
-
-    /// Starts a Raft node with an empty log.
-    async fn start(
-        &mut self,
-        incarnation: IncarnationId,
-        timing: Timing,
-        is_founder: bool,
-    ) -> Option<Input> {
-        let started = async {
-            let stored = self.create_log(incarnation, timing).await?;
-            self.start_node(incarnation, timing, stored).await
-        };
-        let node = match started.await {
-            Ok(node) => node,
-            Err(error) if self.store.is_some() => {
-                self.exit = Some(WorkerExit::Failed(error));
-                return None;
-            }
-            Err(error) => {
-                tracing::error!(%error, "group cannot start: its Raft node failed");
-                return Some(self.discard(DiscardReason::NoLeader).await);
-            }
-        };
-        if is_founder && let Err(error) = node.initialize(BTreeSet::from([node.me()])).await {
-            tracing::warn!(%error, "cannot initialize the Raft log to found a group");
-        }
-        None
-    }
-
-    pub(super) async fn start_node(
-        &mut self,
-        incarnation: IncarnationId,
-        timing: Timing,
-        stored: Option<StoredLog>,
-    ) -> Result<RaftNode, StorageError> {
-        self.disk = stored.as_ref().map(|stored| stored.disk.clone());
-        self.begin_session(incarnation);
-        let (flags_told, flags) = watch::channel(IncarnationFlags::default());
-        self.replica_flags = Some(flags.clone());
-        let (checkpoints_told, checkpoints) = mpsc::channel(1);
-        self.callers.send_replace(SessionOwners::default());
-        let (callers_told, callers) = (self.callers.clone(), self.callers.subscribe());
-        let outlets = ReplicaApplierChannels {
-            flags: flags_told,
-            callers: callers_told,
-            checkpoints: checkpoints_told,
-        };
-        let replica = (self.make_replica)();
-        let start = LocalInitialState::new(replica.own_start());
-        let hosting = ReplicaApplier::new(replica, self.core.clone(), self.random.clone(), outlets);
-        // The new replica has applied nothing.
-        self.core.applied_watch().send_if_modified(|known| known.set(Cursor::zero()));
-        let config = self.core.config();
-        let started = RaftNode::start(NodeParts {
-            me: self.formation.me(),
-            incarnation,
-            timing,
-            patience: spec::patience(config),
-            limits: spec::limits(config),
-            replicated: Box::new(hosting),
-            wire: Arc::new(self.bonds.wire()),
-            stored,
-            seed: u64::from_le_bytes(self.random.bytes()),
-            logged: self.core.logged_watch().clone(),
-            tasks: self.core.tasks().child(),
-        });
-        let node = started.await.map_err(|error| StorageError::Machine(error.0))?;
-        self.core.set_node(Some(Arc::new(node.clone())));
-        self.bonds.serve(Some(Arc::new(node.clone())));
-        self.autopilot.set_fresh(spec::fresh(&timing));
-        let (view, failed) = (node.view(), node.failed());
-        let digests = checkpoints::digest(
-            incarnation,
-            checkpoints,
-            self.core.tasks().clone(),
-            self.inner.clone(),
-        );
-        self.core.tasks().spawn("groups.checkpoints", digests);
-        let reach = self.members.commands_of(incarnation);
-        self.running = Some(ActiveIncarnation {
-            node: node.clone(),
-            view,
-            flags,
-            callers,
-            failed,
-            start,
-            reach,
-            entered: false,
-            is_current: watch::channel(true).1,
-        });
-        self.tick_soon();
-        self.forget_members();
-        self.forget_digests();
-        self.strangers = OrphanedSessions::default();
-        Ok(node)
-    }
-
-    /// Shuts the Raft node down, and waits until its replica is gone.
-    pub(super) async fn stop_node(&mut self) {
-        let node = self.core.node();
-        self.bonds.serve(None);
-        self.core.set_node(None);
-        self.running = None;
-        if let Some(node) = &node {
-            node.silence();
-            node.tasks().cancel();
-        }
-        // Openraft cannot stop while it waits for a write.
-        self.disk.iter().for_each(|disk| disk.close());
-        if let Some(node) = node {
-            node.shutdown().await;
-        }
-        // The next replica writes to the state that handles read: a restore or rebuild of this one must
-        // have ended.
-        if let Some(flags) = &mut self.replica_flags {
-            while flags.changed().await.is_ok() {}
-        }
-        self.forget_members();
-        self.update_seen();
-    }
-
-    /// Begins a new client session, unless this member rejoins the same incarnation with calls in
-    /// progress: the old session keeps them from being applied twice. If it was in another
-    /// incarnation meanwhile, their outcome is unknown and they fail as lost.
-    fn begin_session(&mut self, incarnation: IncarnationId) {
-        let before = self.session_of.replace(incarnation);
-        let (is_another, queue) = (before != Some(incarnation), self.core.queue());
-        let is_under_way = queue.is_under_way();
-        if !is_another && is_under_way {
-            return;
-        }
-        self.left_waiting.extend(before.filter(|_| is_another && is_under_way));
-        if self.left_waiting.len() > MAX_LEFT {
-            self.left_waiting.pop_first();
-        }
-        if self.left_waiting.contains(&incarnation) {
-            let fed = queue.settle(|calls, told| calls.lose_all_sent(told));
-            let group = self.core.config().group_id();
-            tracing::warn!(group = %group.fmt_short(), fed, "rejoined an incarnation that was left with unanswered calls; their outcome is unknown");
-        }
-        queue.close_session();
-        self.core.set_session(SessionId(u64::from_le_bytes(self.random.bytes())));
-    }
-
-    /// Shuts the Raft node down, and gives this node a new member id.
-    pub(super) async fn discard(&mut self, reason: DiscardReason) -> Input {
-        tracing::debug!(group = %self.core.config().group_id().fmt_short(), ?reason, "leaving an incarnation");
-        let entered = self.running.as_ref().is_some_and(|running| running.entered);
-        self.stop_node().await;
-        self.close_log(reason != DiscardReason::RolledBack).await;
-        if entered {
-            self.core.tell(GroupEvent::Left { reason: reason.into() });
-        }
-        let session = u64::from_le_bytes(self.random.bytes());
-        let observer = self.core.is_observer();
-        // The formation's status has the old member id until it gets `Input::Renewed`.
-        let member = MemberId::new(&self.core.local(), session);
-        let mut status = self.formation.status();
-        status.member = member;
-        status.stage = Stage::Idle;
-        status.incarnation = None;
-        self.bonds.renew(session, observer, encode(&status));
-        Input::Renewed(member)
-    }
-
-    /// Discards the Raft node, unless its log has grown beyond `log_end`.
-    async fn abandon(
-        &mut self,
-        incarnation: IncarnationId,
-        log_end: Option<u64>,
-        reason: DiscardReason,
-    ) -> Input {
-        let sealed = self.running.as_ref().is_none_or(|running| running.node.seal(log_end));
-        if sealed { self.discard(reason).await } else { Input::Kept(incarnation) }
     }
 
     async fn propose(&self, proposal: FormationProposal) {
@@ -306,11 +123,7 @@ impl Worker {
                 self.core.tell(GroupEvent::QuorumUnrecoverable { dead, voters });
             }
             FormationEvent::Merged { kept, dropped, .. } => {
-                if dropped > 0 {
-                    tracing::error!(group = %group.fmt_short(), dropped, "commands are lost: this incarnation has yielded to a rival");
-                }
-                let kept = self.members.commands_of(kept);
-                self.core.tell(GroupEvent::Merged { kept, merged: 0, dropped, repeated: 0 });
+                super::handover::report_merge(&self.core, self.members.commands_of(kept), dropped);
             }
             FormationEvent::Entered { incarnation } => {
                 tracing::debug!(group = %group.fmt_short(), %incarnation, "joined an incarnation");
@@ -342,6 +155,7 @@ impl From<DiscardReason> for LeaveReason {
             DiscardReason::Yielded { .. } => Self::Yielded,
             DiscardReason::Deserted => Self::Deserted,
             DiscardReason::Failed => Self::Failed,
+            DiscardReason::Reforming => Self::Reforming,
             DiscardReason::RolledBack => Self::RolledBack,
         }
     }

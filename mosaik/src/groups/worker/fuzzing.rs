@@ -38,6 +38,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         decode::<(IncarnationId, MemberRequest)>(bytes).is_some()
     })
     .sample(encode(&(incarnation, MemberRequest::Restore(run.clone()))))
+    .sample(encode(&(incarnation, MemberRequest::Replay(Default::default()))))
     .sample(encode(&(incarnation, MemberRequest::Forward(run))))
     .sample(encode(&(incarnation, MemberRequest::OpenSession(SessionId(7)))));
     let status = FormationStatus {
@@ -53,6 +54,8 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         index: 7,
         voters: 3,
         timing,
+        quorum: Default::default(),
+        lineage: Default::default(),
     };
     let statuses =
         Decoder::new("groups/status", |bytes| decode::<FormationStatus>(bytes).is_some())

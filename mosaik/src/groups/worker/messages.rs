@@ -4,6 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::dead_peers::DeadPeerStartTimes;
+use crate::groups::replay::ReplayBatch;
 use crate::{
     clock::Clock,
     groups::{
@@ -61,6 +62,10 @@ pub(super) enum MemberRequest {
     Leave,
     /// Appends a part of a backup.
     Restore(Bytes),
+    /// Asks for the summary of the applied state.
+    History,
+    /// Commits a batch. The response is false if the state included it already.
+    Replay(ReplayBatch),
 }
 
 /// Returns the time for a log entry, in microseconds since 1970.

@@ -10,14 +10,17 @@ mod effects;
 mod evictions;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
+mod handover;
 mod lifecycle;
 mod members;
 mod messages;
+mod node;
 mod opening;
 mod operations;
 mod outages;
 mod proposer;
 mod reads;
+mod reports;
 mod resume;
 mod rollback;
 mod service;
@@ -139,6 +142,9 @@ struct Worker {
     mark: Option<DiskMark>,
     /// The incarnation that this node's client session belongs to.
     session_of: Option<IncarnationId>,
+    /// The next incarnation, if the client session was carried over to it.
+    session_continues_in: Option<IncarnationId>,
+    retained: Option<Arc<handover::RetainedState>>,
     /// The incarnations that this node has left with unanswered calls.
     left_waiting: BTreeSet<IncarnationId>,
     candidates: BTreeSet<PeerId>,
@@ -179,13 +185,18 @@ enum WorkerTaskReport {
     /// A membership change has succeeded or failed.
     Changed(Box<MembershipChangeResult>),
     /// A checkpoint's digest.
-    Digest { incarnation: IncarnationId, mark: CheckpointId, digest: Digest },
+    Digest {
+        incarnation: IncarnationId,
+        mark: CheckpointId,
+        digest: Digest,
+    },
     /// A member has announced that it leaves.
     Leaving(MemberId),
     /// Nodes that have died on this machine.
     Died(DeadPeerStartTimes),
     /// A peer has seen a later state of this member's disk.
     RolledBack(MemberId),
+    HandedOver(handover::HandoverResult),
 }
 
 /// The worker's input channels, apart from those of its Raft node.
@@ -254,6 +265,7 @@ impl Worker {
                     self.look_after_members().await;
                 }
             }
+            WorkerTaskReport::HandedOver(result) => self.handed_over(result).await,
             WorkerTaskReport::Died(lives) => self.died(lives).await,
             WorkerTaskReport::RolledBack(member) => self.rolled_back(member).await,
         }
@@ -298,6 +310,7 @@ impl Worker {
             self.look_after_members().await;
             self.checkpoint().await;
             self.judge_tickets();
+            self.judge_own_tickets().await;
             self.relent();
             self.exchange_marks();
             self.look_for_the_dead();
@@ -311,8 +324,10 @@ impl Worker {
     }
 
     /// Passes an input to the formation, and executes its effects. The current Raft view goes
-    /// first, because of two rival incarnations the one with more commands survives.
+    /// first, because it decides which of two rival incarnations survives.
     async fn tell(&mut self, input: Input) {
+        let history = self.contest_summary().await;
+        self.formation.set_history(history);
         if let Some(running) = self.running.as_ref().filter(|_| !matches!(input, Input::Raft(_))) {
             let view = views::formation_view(running);
             let effects = self.formation.on(Input::Raft(view), Instant::now());

@@ -1,10 +1,11 @@
-//! Operations requested through a group's handle: leave, enlist, step down, transfer, evict.
+//! Operations requested through a group's handle: leave, enlist, step down, transfer, evict, recover.
 
 use std::collections::BTreeMap;
 
 use tokio::{sync::oneshot, time::sleep};
 
 use super::{Worker, messages::encode};
+use crate::groups::formation::RECOVERY;
 use crate::groups::{
     autopilot::VotingPreference,
     error::Error,
@@ -33,6 +34,9 @@ impl Worker {
             let _ = done.send(heard.then_some(()).ok_or(Error::Timeout));
             return;
         }
+        if let Operation::Recover = operation {
+            return self.recover(done).await;
+        }
         if let Operation::Enlist = operation {
             self.enlist().await;
             let _ = done.send(Ok(()));
@@ -43,7 +47,7 @@ impl Worker {
             return;
         };
         match operation {
-            Operation::Leave | Operation::Enlist => {}
+            Operation::Leave | Operation::Enlist | Operation::Recover => {}
             Operation::StepDown => {
                 let me = self.core.local();
                 let unsuitable = Error::Unsuitable(me, "no other voter can lead");
@@ -55,6 +59,39 @@ impl Worker {
             }
             Operation::Evict(peer) => self.evict(&node, peer, done).await,
         }
+    }
+
+    async fn recover(&mut self, done: oneshot::Sender<Result<(), Error>>) {
+        self.look().await;
+        if !self.formation.is_recoverable() {
+            let reason = match self.running {
+                Some(_) => "its group has a quorum",
+                None => "it has no log to go on from",
+            };
+            // Here and below, the caller may have stopped waiting.
+            let _ = done.send(Err(Error::Unsuitable(self.core.local(), reason)));
+            return;
+        }
+        let (group, name) =
+            (self.core.config().group_id().fmt_short(), &self.core.config().title.name);
+        tracing::warn!(%group, "{name} is recovered by hand: acknowledged commands that only the missing \
+            members hold can be lost, and so can new ones if those members still run");
+        self.tell(Input::Recover).await;
+        let core = self.core.clone();
+        self.core.tasks().spawn("groups.recover", async move {
+            let mut seen = core.seen().subscribe();
+            // A follower counts as online for another lease after it has lost its leader.
+            let is_stranded = || {
+                core.node().is_none_or(|node| {
+                    let view = node.current_view();
+                    view.role != Role::Leader && !view.is_healthy
+                })
+            };
+            let online =
+                tokio::time::timeout(RECOVERY, seen.wait_for(|seen| seen.online && !is_stranded()))
+                    .await;
+            let _ = done.send(online.map(drop).map_err(|_| Error::Timeout));
+        });
     }
 
     /// Returns true if the other voters that are bonded could not go on without this member's log.

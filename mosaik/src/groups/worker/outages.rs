@@ -43,6 +43,8 @@ impl Worker {
     /// Returns an outage if a group on disk has resumed with a higher strict quorum than it has voters.
     pub(super) fn missing_voters(&self, view: &RaftView) -> Option<Outage> {
         let needed = spec::strict(self.core.config()).filter(|_| self.disk.is_some())?;
+        // A group that was recovered by hand serves with the voters that it has.
+        self.running.as_ref().filter(|it| it.flags.borrow().lineage.root().is_none())?;
         let founders = view.members.configs.iter().map(|voters| voters.len()).min().unwrap_or(0);
         (founders < needed).then_some(Outage::TooFewFounders { founders, needed })
     }

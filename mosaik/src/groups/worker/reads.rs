@@ -19,7 +19,7 @@ pub(crate) struct ReadBarrier {
 impl ReadBarrier {
     /// Returns true if the state at `index` may serve the read: it is recent enough, and the member
     /// id is unchanged. Call it while the state cannot change; a member that restarts drops its
-    /// Raft node before it resets its state.
+    /// Raft node before it replaces its state.
     pub(crate) fn covers(&self, core: &MemberState, index: Index) -> bool {
         index >= self.applied && core.node().is_some_and(|node| node.me() == self.member)
     }

@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::{sync::watch, time::sleep};
 
+use super::node::LogStart;
 use super::{AGAIN, Worker, spec, views};
 use crate::{
     groups::{
@@ -30,11 +31,12 @@ pub(super) fn timing(core: &MemberState, member: &StoredMember) -> Timing {
 }
 
 impl Worker {
-    /// Stores a new member, if the group is on disk.
+    /// Stores a new member, which takes the snapshot of `start`, if the group is on disk.
     pub(super) async fn create_log(
         &self,
         incarnation: IncarnationId,
         timing: Timing,
+        start: &mut LogStart,
     ) -> Result<Option<StoredLog>, StorageError> {
         let (Some(store), config) = (&self.store, self.core.config()) else { return Ok(None) };
         let mut member = StoredMember::new(self.formation.me(), incarnation, config.format());
@@ -43,6 +45,9 @@ impl Worker {
             timing.election_min,
             timing.election_max,
         ]);
+        if let Some(initial) = start.take_snapshot() {
+            initial.store(store, &mut member).await?;
+        }
         store.start(*config.group_id(), Some(member)).await.map(Some)
     }
 
@@ -52,8 +57,14 @@ impl Worker {
             return Ok(());
         };
         let stored = store.start(*self.core.config().group_id(), None).await?;
-        let node =
-            self.start_node(incarnation, timing(&self.core, &stored.member), Some(stored)).await?;
+        let node = self
+            .start_node(
+                incarnation,
+                timing(&self.core, &stored.member),
+                Some(stored),
+                LogStart::Resumed,
+            )
+            .await?;
         let (caught_up, is_current) = watch::channel(false);
         if let Some(running) = &mut self.running {
             (running.is_current, running.entered) = (is_current, true);
@@ -92,8 +103,9 @@ impl Worker {
 
     /// Waits until the member's changes are on disk, and then deletes it if it `is_removed`.
     pub(super) async fn close_log(&mut self, is_removed: bool) {
-        if let (Some(store), Some(disk)) = (&self.store, self.disk.take()) {
-            disk.close();
+        let is_stored =
+            self.disk.take().inspect(|disk| disk.close()).is_some() || self.retained.is_some();
+        if let Some(store) = self.store.as_ref().filter(|_| is_stored) {
             let changes = Vec::from_iter(is_removed.then_some(StoredChange::Remove));
             store.write(*self.core.config().group_id(), changes).await;
         }

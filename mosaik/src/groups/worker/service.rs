@@ -6,12 +6,14 @@ use bytes::Bytes;
 use futures::FutureExt;
 use tokio::sync::{Semaphore, mpsc, watch};
 
+use super::applier::ReplicaApplier;
 use super::{
     WorkerTaskReport,
     applier::SessionOwners,
     messages::{MemberRequest, decode, encode, now_us},
     proposer::MAX_CALLS,
 };
+use crate::groups::{raft::RaftNode, replay::ReplayBatch};
 use crate::{
     clock::Clock,
     groups::{
@@ -35,6 +37,8 @@ struct MemberService {
     callers: watch::Receiver<SessionOwners>,
     worker: mpsc::Sender<WorkerTaskReport>,
     uncommitted: Arc<Semaphore>,
+    /// Has one permit, so that a batch which several members send is logged once.
+    replaying: Arc<Semaphore>,
 }
 
 pub(super) fn handler(
@@ -44,7 +48,8 @@ pub(super) fn handler(
     worker: mpsc::Sender<WorkerTaskReport>,
 ) -> RequestHandler {
     let uncommitted = Arc::new(Semaphore::new(MAX_UNCOMMITTED));
-    let service = Arc::new(MemberService { core, clock, callers, worker, uncommitted });
+    let replaying = Arc::new(Semaphore::new(1));
+    let service = Arc::new(MemberService { core, clock, callers, worker, uncommitted, replaying });
     Box::new(move |from, request| service.clone().respond(from, request).boxed())
 }
 
@@ -71,6 +76,13 @@ impl MemberService {
                 node.requested_by(from);
                 (Some(run.view()?.session), LogPayload::of_runs(now_us, &[run]))
             }
+            MemberRequest::History => {
+                let summary = node.inspect(|applier: &ReplicaApplier| applier.replica().summary());
+                return Some(encode(&Box::pin(summary).await?));
+            }
+            MemberRequest::Replay(batch) => {
+                return Some(encode(&Box::pin(self.replay(&node, from, batch)).await?));
+            }
             MemberRequest::Restore(part) => (None, LogPayload::backup(&part)?),
         };
         // An unknown session is refused when the entry is applied.
@@ -83,6 +95,25 @@ impl MemberService {
         let permits = self.uncommitted.clone().acquire_many_owned(permits).await.ok()?;
         let mut proposal = node.propose_holding(item, permits).await.ok()?;
         Some(encode(&proposal.appended().await.ok()?.index()))
+    }
+
+    /// Returns once the state includes the batch: true if it had to be logged.
+    async fn replay(&self, node: &RaftNode, from: MemberId, batch: ReplayBatch) -> Option<bool> {
+        let is_own = |session| batch.callers.get(&session).is_some_and(|owner| from.is_of(owner));
+        let permit = self.replaying.clone().acquire_owned().await.ok()?;
+        if !batch.resumed.is_none_or(is_own) || !self.core.seen().borrow().online {
+            return None;
+        }
+        let item = LogPayload::replay(now_us(&self.clock), &batch, node.last().index())?;
+        let is_included = |batch: ReplayBatch| {
+            node.inspect(move |applier: &ReplicaApplier| applier.replica().includes(&batch))
+        };
+        if is_included(batch.clone()).await? {
+            return Some(false);
+        }
+        node.propose_holding(item, permit).await.ok()?.committed().await.ok()?;
+        // The incarnation may have yielded first.
+        is_included(batch).await?.then_some(true)
     }
 }
 

@@ -44,12 +44,14 @@ pub(super) fn formation(core: &MemberState, clock: &Clock) -> formation::Config 
     formation.observer = core.is_observer();
     formation.reluctant = matches!(config.preference, LeadershipPreference::Reluctant { .. });
     formation.is_on_disk = is_on_disk(config);
+    formation.replays = config.replays();
     formation.timing = timing(config);
     formation.bootstrap_delay = consensus.bootstrap_delay;
     formation.date_us = u64::try_from(clock.now().timestamp_micros()).unwrap_or(0);
     // A lease is a few round trips.
     let lease = consensus.lease();
     formation.gather_for = formation.gather_for.max(lease * 2);
+    formation.reform_after = consensus.reform_after.max(lease * 4);
     formation.turn = formation.turn.max(lease / 2);
     formation.retry = formation.retry.max(lease);
     formation.abandon_after = formation.abandon_after.max(lease * 4);

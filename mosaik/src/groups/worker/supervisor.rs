@@ -235,6 +235,8 @@ async fn new_worker(parts: &WorkerParts) -> (Worker, GroupWorkerInputs) {
         running: None,
         replica_flags: None,
         session_of: None,
+        session_continues_in: None,
+        retained: None,
         left_waiting: BTreeSet::new(),
         candidates: BTreeSet::new(),
         callers,

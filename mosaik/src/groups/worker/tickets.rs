@@ -17,6 +17,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::{Worker, spec};
+use crate::groups::formation::Input;
 use crate::{
     clock::to_delta,
     discovery::{Catalog, SignedPeerEntry},
@@ -67,6 +68,13 @@ impl Worker {
             let verdict = spec::verdict(auth, &self.discovery, &peer);
             matches!(verdict, Some(Verdict::Valid(until)) if !until.is_expired_at(date))
         })
+    }
+
+    /// Keeps a member that was shut out for its tickets from going on alone.
+    pub(super) async fn judge_own_tickets(&mut self) {
+        if !self.core.config().auth().is_empty() {
+            self.tell(Input::Ticket(!self.has_no_ticket(&self.core.local()))).await;
+        }
     }
 
     /// Checks the tickets of all peers, and closes the bonds that are no longer allowed.

@@ -97,7 +97,11 @@ impl Worker {
 }
 
 fn takes_commands(flags: &IncarnationFlags) -> bool {
-    flags.open && !flags.outdated && !flags.dissolved && flags.yielded_to.is_none()
+    flags.open
+        && flags.is_revealed
+        && !flags.outdated
+        && !flags.dissolved
+        && flags.yielded_to.is_none()
 }
 
 /// Returns true if this node leads, and has applied the first entry of its own term.
@@ -118,6 +122,12 @@ pub(super) fn formation_view(running: &ActiveIncarnation) -> formation::Formatio
         leading,
         term: view.term.0,
         log_end: node.log_end_of(&view),
+        last_term: node.last().term().0,
+        is_stranded: match view.role {
+            Role::Leader => !in_touch,
+            _ => !view.is_healthy || view.leader.is_none(),
+        },
+        lineage: flags.lineage,
         logged: node.last().index().0,
         applied: node.applied().cursor.index().0,
         open: flags.open,

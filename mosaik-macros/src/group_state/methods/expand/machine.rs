@@ -21,6 +21,10 @@ pub(super) fn expand(model: &Model, names: &Names) -> TokenStream {
         calls(model, names, Kind::Command, &asked, &context),
         calls(model, names, Kind::Query, &asked, &context),
     );
+    let methods = model.of_kind(Kind::Command).map(|Method { cfgs, name, .. }| {
+        let name = syn::ext::IdentExt::unraw(name).to_string();
+        quote!(#(#cfgs)* #name)
+    });
     let other_half = quote!(<Self as #private::groups::GroupStateStruct>);
     quote! {
         #[automatically_derived]
@@ -67,6 +71,16 @@ pub(super) fn expand(model: &Model, names: &Names) -> TokenStream {
                 &self,
             ) -> #private::core::result::Result<#private::Digest, #private::EncodeError> {
                 #other_half::digest(self)
+            }
+
+            fn rebuild(
+                #asked: &Self,
+            ) -> #private::core::option::Option<#private::std::vec::Vec<Self::Command>> {
+                #private::groups::rebuild(#asked)
+            }
+
+            fn __methods() -> &'static [&'static #private::str] {
+                &[#(#methods),*]
             }
 
             fn __name() -> #private::core::option::Option<&'static #private::str> {

@@ -112,6 +112,7 @@ impl Cluster {
         let bonds = &self.members[number].bonds;
         let node = raft::RaftNode::start(NodeParts {
             stored: None,
+            initial: None,
             me: bonds.me(),
             incarnation: IncarnationId::new(1, [7; 16]),
             timing: Timing::default(),

@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use super::world::World;
 use crate::groups::member::IncarnationId;
+use crate::groups::replay::tests::{ROOMY, numbers};
 
 /// Everybody is a member of one incarnation, which is open and has a leader.
 pub(super) fn is_whole(world: &World) -> Result<IncarnationId, String> {
@@ -24,9 +25,7 @@ pub(super) fn is_whole(world: &World) -> Result<IncarnationId, String> {
     let leader =
         world.rafts.iter().flatten().filter(|raft| raft.is_settled()).max_by_key(|it| it.term);
     let Some(leader) = leader else { return Err("no leader".to_owned()) };
-    let applied = leader.applied();
-    let gone = applied.yielded.is_some_and(|winner| winner != *only);
-    if !applied.open || gone {
+    if !leader.is_online() {
         return Err(format!("{only} is not open"));
     }
     let (_, configs, learners) = leader.config();
@@ -56,19 +55,13 @@ pub(super) fn verdict(world: &World) -> Result<Duration, String> {
     if world.plan.strict.is_some() && world.opened.len() > 1 {
         return Err(format!("{} strict incarnations opened", world.opened.len()));
     }
-    let kept = is_whole(world).map_err(|what| format!("not whole: {what}"))?;
-    let held =
-        world.rafts.iter().flatten().map(|raft| raft.applied().commands).max_by_key(Vec::len);
-    let held: BTreeSet<u64> = held.unwrap_or_default().into_iter().collect();
-    for (incarnation, commands) in &world.committed {
-        let reported = world.merged.get(incarnation).copied().unwrap_or_default() as usize;
-        if *incarnation != kept && commands.len() > reported && !world.lost.contains(incarnation) {
-            return Err(format!("{incarnation}: {} commands, {reported} reported", commands.len()));
-        }
-        if *incarnation == kept && commands.iter().any(|command| !held.contains(command)) {
-            return Err(format!("{incarnation}: a committed command is gone"));
-        }
+    is_whole(world).map_err(|what| format!("not whole: {what}"))?;
+    let states: Vec<_> = world.rafts.iter().flatten().map(|raft| raft.replica.freeze()).collect();
+    if states.iter().any(|state| state.digest() != states[0].digest()) {
+        return Err("the members' states differ".to_owned());
     }
+    let may_drop = world.plan.strict.is_none() && world.plan.replay_limit < ROOMY;
+    world.oracle.check(&numbers(&states[0]), may_drop)?;
     let healed = world.healed_at.ok_or("it never healed")?;
     Ok(healed.duration_since(world.faults_ended()))
 }

@@ -10,6 +10,8 @@ use super::{
     world::{Event, World},
 };
 use crate::groups::member::MemberId;
+use crate::groups::replay::HistorySummary;
+use crate::groups::state::FrozenReplica;
 
 impl World {
     /// Whether a restart of this host leaves every open incarnation a quorum.
@@ -47,18 +49,63 @@ impl World {
             }
             3 if self.plan.restarts => {
                 let host = self.rng.random_range(0..hosts);
-                // A founder in memory must not restart during a partition.
-                let allowed = self.plan.strict.is_none() || self.cut.is_empty();
-                if allowed && self.hosts[host].formation.is_some() && self.may_die(host) {
-                    self.stop(host);
-                    let at = self.soon(3_000);
-                    self.push(at, Event::Back { host });
-                }
+                self.crash(host);
             }
             _ => self.heal(),
         }
         let at = self.soon(self.plan.calm_ms).min(end);
         self.push(at, Event::Fault);
+    }
+
+    /// Stops a host. It restarts within 3 s, or much later, or never.
+    pub(super) fn crash(&mut self, host: usize) {
+        // A strict founder in memory must not restart during a partition.
+        let is_elastic = self.plan.strict.is_none();
+        let allowed = is_elastic || self.cut.is_empty() && self.may_die(host);
+        if !allowed || self.hosts[host].formation.is_none() || self.now >= self.faults_ended() {
+            return;
+        }
+        let writers = self.hosts.iter().filter(|it| !it.is_dead && !it.observer).count();
+        self.hosts[host].is_dead = is_elastic && writers > 2 && self.rng.random_bool(0.08);
+        self.stop(host);
+        if !self.hosts[host].is_dead {
+            let most_ms = if is_elastic && self.rng.random_bool(0.3) { 40_000 } else { 3_000 };
+            let at = self.soon(most_ms).min(self.faults_ended());
+            self.push(at, Event::Back { host });
+        }
+    }
+
+    /// Drops all that a crash destroys, and tells the oracle of last copies.
+    pub(super) fn lose_memory(&mut self, host: usize) {
+        let lost = self.copy_of(host);
+        let (raft, crashed) = (self.rafts[host].take(), &mut self.hosts[host]);
+        crashed.stored =
+            raft.or(crashed.stored.take()).filter(|_| self.plan.is_on_disk && !crashed.is_dead);
+        (crashed.retained, crashed.handover, crashed.client) = Default::default();
+        let writers = (0..self.hosts.len()).filter(|it| !self.hosts[*it].observer);
+        let remaining: Vec<_> = writers.filter_map(|it| self.copy_of(it)).collect();
+        if let Some(lost) = lost.filter(|_| self.plan.strict.is_none()) {
+            self.oracle.crashed(&lost, &remaining);
+        }
+    }
+
+    /// Returns the history that a host would go on from.
+    fn copy_of(&self, host: usize) -> Option<HistorySummary> {
+        let summary = |state: &FrozenReplica| state.history().summary(state.applied().index());
+        if let Some((_, state)) = &self.hosts[host].retained {
+            return Some(summary(state));
+        }
+        let raft = self.rafts[host].as_ref().or(self.hosts[host].stored.as_ref())?;
+        Some(summary(&raft.retain(raft.log.len(), 0).1))
+    }
+
+    /// May split the network, or crash one of these hosts, within the step that has just begun.
+    pub(super) fn strike_soon(&mut self, hosts: &[usize]) {
+        self.split_soon(if self.plan.strict.is_some() { 0.15 } else { 0.05 });
+        if self.plan.restarts && self.rng.random_bool(0.05) {
+            let (at, host) = (self.soon(200), hosts[self.rng.random_range(0..hosts.len())]);
+            self.push(at, Event::Crash { host });
+        }
     }
 
     /// Splits the network within the step that has just begun, with this probability.

@@ -5,14 +5,19 @@ use std::collections::BTreeSet;
 use rand::RngExt;
 use tokio::time::Instant;
 
+use super::{clients::SimClient, handover::PendingHandover, raft::Raft};
 use super::{
     raft::Kind,
     world::{Event, World},
 };
+use crate::groups::{
+    formation::{FormationProposal, LogRetention},
+    state::{Control, FrozenReplica, LogPayload},
+};
 use crate::{
     groups::{
         autopilot::{Autopilot, Settings},
-        formation::{Config, Effect, Formation, FormationEvent, FormationView, Input},
+        formation::{Config, Effect, Formation, FormationView, Input},
         member::{IncarnationId, MemberId},
     },
     id::PeerId,
@@ -32,12 +37,19 @@ pub(super) struct Host {
     pub(super) sessions: u64,
     /// For good.
     pub(super) is_dead: bool,
+    pub(super) client: SimClient,
+    pub(super) retained: Option<(IncarnationId, FrozenReplica)>,
+    pub(super) handover: Option<PendingHandover>,
+    /// The log on disk while no Raft runs.
+    pub(super) stored: Option<Raft>,
 }
 
 impl World {
     pub(super) fn input(&mut self, host: usize, input: Input) {
         let now = self.now;
         let Some(formation) = &mut self.hosts[host].formation else { return };
+        let leader = self.rafts[host].as_ref().filter(|raft| raft.leading);
+        formation.set_history(leader.map(|raft| raft.replica.summary()));
         let effects = formation.on(input, now);
         let wake = formation.next_wakeup();
         if let Some(at) = wake {
@@ -71,12 +83,35 @@ impl World {
             }
             Effect::Start { incarnation, is_founder, .. } => {
                 let member = self.me(host);
-                let founding = is_founder.then(|| BTreeSet::from([member]));
-                self.split_soon(0.15);
+                self.strike_soon(&[host]);
                 let at = self.soon(60);
-                self.push(at, Event::Start { host, member, incarnation, founding });
+                self.push(
+                    at,
+                    Event::Start { host, member, incarnation, is_founder, snapshot: None },
+                );
             }
-            Effect::Discard { incarnation, .. } => {
+            Effect::Reform { incarnation, .. } => {
+                let (parent, state) =
+                    self.hosts[host].retained.as_ref().expect("a log is retained");
+                let bytes = state.encode_reformed(*parent, self.time_us()).unwrap();
+                let snapshot = Some(Kind::Snapshot(bytes, state.applied().index()));
+                self.oracle.reformings += 1;
+                self.strike_soon(&[host]);
+                let (at, member) = (self.soon(60), self.me(host));
+                self.push(
+                    at,
+                    Event::Start { host, member, incarnation, is_founder: true, snapshot },
+                );
+            }
+            Effect::HandOver { leader, incarnation: to, has_lost } => {
+                let leader = self.hosts.iter().position(|it| it.peer == leader).unwrap();
+                self.hosts[host].handover =
+                    Some(PendingHandover { leader, to, has_lost, batches: None, waited: 0 });
+                self.strike_soon(&[host, leader]);
+            }
+            Effect::Release => self.hosts[host].retained = None,
+            Effect::Discard { incarnation, retain, .. } => {
+                self.stop_raft(host, retain);
                 let (at, life) = (self.soon(200), self.hosts[host].life);
                 self.push(at, Event::Drop { host, life, incarnation, only_at: None });
             }
@@ -85,22 +120,51 @@ impl World {
                 self.push(at, Event::Drop { host, life, incarnation, only_at: Some(log_end) });
             }
             Effect::Propose(proposal) => {
-                self.split_soon(0.15);
+                let control = self.control(host, proposal);
                 let (at, member) = (self.soon(60), self.me(host));
-                self.push(at, Event::Propose { host, member, kind: Kind::Log(proposal) });
+                self.push(
+                    at,
+                    Event::Propose {
+                        host,
+                        member,
+                        kind: Kind::Item(LogPayload::control(self.time_us(), &control)),
+                    },
+                );
             }
             Effect::AddMember(member) => {
                 self.hosts[host].joining.insert(member);
             }
-            Effect::Event(FormationEvent::Merged { merged, dropped, .. }) => {
-                let most = self.merged.entry(merged).or_default();
-                *most = dropped.max(*most);
-            }
-            Effect::Event(FormationEvent::QuorumUnrecoverable { incarnation, .. }) => {
-                self.lost.insert(incarnation);
-            }
             Effect::Event(_) => {}
         }
+    }
+
+    /// Translates a proposal, and may strike at the hosts that it concerns.
+    fn control(&mut self, host: usize, proposal: FormationProposal) -> Control {
+        let leader_of = |winner| {
+            self.rafts
+                .iter()
+                .position(|it| it.as_ref().is_some_and(|it| it.leading && it.incarnation == winner))
+        };
+        let own = self.hosts[host].formation.as_ref().and_then(Formation::incarnation);
+        let (control, other) = match proposal {
+            FormationProposal::Open => (Control::Open, None),
+            FormationProposal::Dissolve => (Control::Dissolve, None),
+            FormationProposal::Yield { winner } if Some(winner) == own => (Control::Resume, None),
+            FormationProposal::Yield { winner } => (Control::Yield { winner }, leader_of(winner)),
+        };
+        self.strike_soon(&[host, other.unwrap_or(host)]);
+        control
+    }
+
+    fn stop_raft(&mut self, host: usize, retain: LogRetention) {
+        let Some(raft) = self.rafts[host].take() else { return };
+        if retain != LogRetention::Nothing {
+            let len = if retain == LogRetention::All { raft.log.len() } else { raft.commit };
+            self.hosts[host].retained = Some(raft.retain(len, self.plan.replay_limit));
+            self.strike_soon(&[host]);
+        }
+        self.hosts[host].stored =
+            Some(raft).filter(|_| self.plan.is_on_disk && self.hosts[host].retained.is_some());
     }
 
     pub(super) fn drop_log(
@@ -143,8 +207,19 @@ impl World {
         config.date_us = self.now.duration_since(self.base).as_micros() as u64;
         self.note(|| format!("{host}: starts as {member}"));
         let peer = self.hosts[host].peer;
-        self.hosts[host].formation = Some(Formation::new(config, peer, member, seed, self.now));
-        self.hosts[host].autopilot = Autopilot::new(Settings::new(self.plan.strict, 5));
+        (config.replays, config.is_on_disk) = (self.plan.replays(), self.plan.is_on_disk);
+        config.reform_after = self.plan.reform_after;
+        let mut formation = Formation::new(config, peer, member, seed, self.now);
+        if let Some(mut raft) = self.hosts[host].stored.take().filter(|raft| !raft.log.is_empty()) {
+            formation.resume(raft.member, raft.incarnation, Default::default());
+            (raft.leading, raft.leader) = (false, None);
+            self.rafts[host] = Some(raft);
+        }
+        self.hosts[host].formation = Some(formation);
+        let mut settings = Settings::new(self.plan.strict, 5);
+        settings.replace_after =
+            self.plan.is_on_disk.then_some(std::time::Duration::from_secs(3600));
+        self.hosts[host].autopilot = Autopilot::new(settings);
         let life = self.hosts[host].life;
         if self.plan.succession.is_none() {
             let everybody = self.hosts.iter().map(|it| it.peer).collect();
@@ -160,7 +235,7 @@ impl World {
         self.hosts[host].life += 1;
         self.hosts[host].formation = None;
         self.hosts[host].shown = None;
-        self.rafts[host] = None;
+        self.lose_memory(host);
         for other in 0..self.hosts.len() {
             self.unbond(host, other);
         }

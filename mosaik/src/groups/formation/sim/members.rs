@@ -1,4 +1,4 @@
-//! The hosts as members: their Raft is shown to their formations, written to, and led.
+//! The hosts as members: their Raft is shown to their formations, and led.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -14,19 +14,8 @@ use crate::groups::{
 };
 
 impl World {
-    /// A leader that takes commands is given one now and then.
-    pub(super) fn write(&mut self, host: usize) {
-        let Some(raft) = &mut self.rafts[host] else { return };
-        let applied = raft.applied();
-        let gone = applied.yielded.is_some_and(|winner| winner != raft.incarnation);
-        if raft.is_settled() && applied.open && !gone && self.rng.random_bool(0.03) {
-            self.next_command += 1;
-            raft.propose(Kind::Command(self.next_command));
-        }
-    }
-
     pub(super) fn show(&mut self, host: usize) {
-        let Some(view) = self.rafts[host].as_ref().map(Raft::view) else { return };
+        let Some(view) = self.rafts[host].as_ref().map(|raft| raft.view(self.now)) else { return };
         if self.hosts[host].shown.as_ref() != Some(&view) {
             self.hosts[host].shown = Some(view.clone());
             let at = self.in_order(host, host, Duration::from_millis(30));
@@ -57,12 +46,11 @@ impl World {
 
     pub(super) fn view(&self, host: usize, raft: &Raft) -> AutopilotView {
         let (at, configs, learners) = raft.config();
-        let applied = raft.applied();
         let voters: BTreeSet<MemberId> = configs.iter().flatten().copied().collect();
         let mut view = AutopilotView {
             me: raft.member,
-            open: applied.open,
-            yielded: applied.yielded.is_some_and(|winner| winner != raft.incarnation),
+            open: raft.replica.is_open(),
+            yielded: raft.replica.yielded_to().is_some(),
             joint: configs.len() > 1,
             changing: raft.commit <= at,
             log_end: raft.log.len() as u64,

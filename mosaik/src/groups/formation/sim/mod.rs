@@ -1,17 +1,22 @@
-//! Formations, autopilots and a Raft in miniature on a network that loses, delays, reorders and
-//! splits: seeded, without sockets or clocks.
+//! Formations, autopilots, replicas and a Raft in miniature on a network that loses, delays, reorders
+//! and splits: seeded, without sockets or clocks.
 //!
 //! `MOSAIK_RUNS` and `MOSAIK_SEED` choose how many seeds are run, and the first.
 
 mod check;
+mod clients;
 mod faults;
+mod handover;
 mod hosts;
 mod links;
 mod members;
+mod oracle;
 mod plan;
 mod raft;
 mod succession;
 mod world;
+
+use std::collections::BTreeMap;
 
 use self::{plan::Plan, world::World};
 use crate::faults::Fault;
@@ -23,12 +28,25 @@ fn seeds(runs: u64) -> impl Iterator<Item = u64> {
     first..first + number("MOSAIK_RUNS").unwrap_or(runs)
 }
 
-fn campaign(name: &str, runs: u64, plan: impl Fn(u64) -> Plan) {
+fn campaign(name: &str, runs: u64, plan: impl Fn(u64) -> Plan) -> BTreeMap<&'static str, u64> {
+    let mut counts = BTreeMap::new();
     let mut slowest = (std::time::Duration::ZERO, 0);
     let mut failed = Vec::new();
     for seed in seeds(runs) {
         let mut world = World::new(plan(seed), seed);
         world.run();
+        let oracle = &world.oracle;
+        for (what, count) in [
+            ("acknowledged", oracle.acknowledged.len() as u64),
+            ("reformings", oracle.reformings),
+            ("replayed", oracle.reports.values().map(|it| it.0).sum()),
+            ("reported as dropped", oracle.reports.values().map(|it| it.1).sum()),
+            ("last copy crashed", oracle.destroyed.len() as u64),
+            ("runs with three halves", u64::from(oracle.halves == 3)),
+            ("runs with four or more halves", u64::from(oracle.halves > 3)),
+        ] {
+            *counts.entry(what).or_default() += count;
+        }
         match check::verdict(&world) {
             Ok(healed) => slowest = slowest.max((healed, seed)),
             Err(what) => failed.push(format!("seed {seed}: {what}")),
@@ -37,8 +55,9 @@ fn campaign(name: &str, runs: u64, plan: impl Fn(u64) -> Plan) {
             eprintln!("{}", world.trace.join("\n"));
         }
     }
-    println!("{name}: slowest healing {:?} (seed {})", slowest.0, slowest.1);
+    println!("{name}: slowest healing {:?} (seed {}); {counts:?}", slowest.0, slowest.1);
     assert!(failed.is_empty(), "{name}: {} failed\n{}", failed.len(), failed.join("\n"));
+    counts
 }
 
 #[test]
@@ -61,6 +80,16 @@ fn elastic_groups_become_one() {
     campaign("elastic", 20, Plan::elastic);
 }
 
+#[test]
+fn halves_are_replayed_into_one_group() {
+    let counts = campaign("replay", 20, Plan::replay);
+    let is_default = std::env::var_os("MOSAIK_RUNS").is_none();
+    assert!(
+        !is_default || counts.values().all(|count| *count > 0),
+        "a case is not reached: {counts:?}"
+    );
+}
+
 /// Founders that forget what they have stored found a second time.
 #[test]
 fn a_forgotten_grant_is_found() {
@@ -79,7 +108,7 @@ fn a_forgotten_grant_is_found() {
 #[test]
 fn one_seed_is_one_run() {
     let run = |seed| {
-        let mut world = World::new(Plan::elastic(seed), seed);
+        let mut world = World::new(Plan::replay(seed), seed);
         world.run();
         world.trace
     };

@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use crate::groups::replay::tests::ROOMY;
+
 /// How long faults last, and how long there is to heal after them.
 pub(super) const FAULTS: Duration = Duration::from_secs(100);
-pub(super) const HEALING: Duration = Duration::from_secs(30);
+pub(super) const HEALING: Duration = Duration::from_secs(40);
 
 /// What a run is about.
 #[derive(Clone, Debug)]
@@ -19,6 +21,10 @@ pub(super) struct Plan {
     pub(super) wild: bool,
     /// The first half of the hosts dies for good, and the other half comes later.
     pub(super) succession: Option<Succession>,
+    /// Zero for keep-winner.
+    pub(super) replay_limit: usize,
+    pub(super) reform_after: Duration,
+    pub(super) is_on_disk: bool,
 }
 
 /// How others take the places of those who die.
@@ -40,6 +46,9 @@ impl Plan {
             calm_ms: calm_ms(seed),
             wild: seed.is_multiple_of(2),
             succession: None,
+            replay_limit: 0,
+            reform_after: Duration::from_secs(15),
+            is_on_disk: false,
         }
     }
 
@@ -56,15 +65,20 @@ impl Plan {
         let hosts = 1 + (seed % 7) as usize;
         let observers = usize::from(seed.is_multiple_of(5) && hosts > 2);
         let restarts = !seed.is_multiple_of(3);
-        Self {
-            strict: None,
-            hosts,
-            observers,
-            restarts,
-            calm_ms: calm_ms(seed),
-            wild: seed.is_multiple_of(2),
-            succession: None,
-        }
+        Self { strict: None, hosts, observers, restarts, ..Self::strict(seed) }
+    }
+
+    /// Halves that go on and meet again. A short `reform_after` makes more of them, and a small limit makes
+    /// them drop calls.
+    pub(super) fn replay(seed: u64) -> Self {
+        let hosts = 2 + (seed % 7) as usize;
+        let replay_limit = if seed % 11 < 3 { 1000 } else { ROOMY };
+        let reform_after = Duration::from_secs(if seed % 13 < 4 { 15 } else { 4 });
+        Self { hosts, replay_limit, reform_after, is_on_disk: seed % 4 < 2, ..Self::elastic(seed) }
+    }
+
+    pub(super) fn replays(&self) -> bool {
+        self.replay_limit > 0
     }
 }
 

@@ -5,20 +5,30 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use rand::{RngExt, rngs::StdRng};
 use tokio::time::Instant;
 
 use crate::groups::{
-    formation::{FormationProposal, FormationView, LoggedMembership},
+    formation::{FormationView, LoggedMembership},
     member::{IncarnationId, MemberId},
+};
+use crate::groups::{
+    index::{Index, Term},
+    replay::tests::replica,
+    state::{LogPayload, Replica, Step},
 };
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Kind {
     Blank,
-    Config { configs: Vec<BTreeSet<MemberId>>, learners: BTreeSet<MemberId> },
-    Log(FormationProposal),
-    Command(u64),
+    Config {
+        configs: Vec<BTreeSet<MemberId>>,
+        learners: BTreeSet<MemberId>,
+    },
+    /// The state that a reformed log begins with, and its index.
+    Snapshot(Bytes, Index),
+    Item(LogPayload),
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -28,7 +38,7 @@ pub(super) struct Entry {
 }
 
 /// One member's Raft.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(super) struct Raft {
     pub(super) member: MemberId,
     pub(super) incarnation: IncarnationId,
@@ -43,20 +53,21 @@ pub(super) struct Raft {
     pub(super) matched: BTreeMap<MemberId, (usize, Instant)>,
     /// A leader's quorum has answered of late.
     in_touch: bool,
-}
-
-/// What of the log has been applied.
-#[derive(Default)]
-pub(super) struct Applied {
-    pub(super) open: bool,
-    pub(super) dissolved: bool,
-    pub(super) yielded: Option<IncarnationId>,
-    pub(super) index: u64,
-    pub(super) commands: Vec<u64>,
+    /// The last contact with a leader that has a quorum.
+    led_at: Option<Instant>,
+    pub(super) replica: Replica,
+    applied: usize,
+    /// True once an applied membership has included this member.
+    pub(super) is_revealed: bool,
 }
 
 impl Raft {
-    pub(super) fn new(member: MemberId, incarnation: IncarnationId, now: Instant) -> Self {
+    pub(super) fn new(
+        member: MemberId,
+        incarnation: IncarnationId,
+        replay_limit: usize,
+        now: Instant,
+    ) -> Self {
         Self {
             member,
             incarnation,
@@ -69,15 +80,22 @@ impl Raft {
             patience: Duration::from_secs(1),
             matched: BTreeMap::new(),
             in_touch: false,
+            led_at: None,
+            replica: replica(replay_limit),
+            applied: 0,
+            is_revealed: false,
         }
     }
 
-    pub(super) fn initialize(&mut self, voters: BTreeSet<MemberId>) {
-        if self.log.is_empty() {
-            let kind = Kind::Config { configs: vec![voters], learners: BTreeSet::new() };
-            self.log.push(Entry { term: 0, kind });
-            self.patience = Duration::ZERO;
-        }
+    pub(super) fn initialize(&mut self, snapshot: Option<Kind>) {
+        let config = Kind::Config {
+            configs: vec![BTreeSet::from([self.member])],
+            learners: BTreeSet::new(),
+        };
+        self.log =
+            snapshot.into_iter().chain([config]).map(|kind| Entry { term: 0, kind }).collect();
+        (self.commit, self.patience) = (self.log.len(), Duration::ZERO);
+        self.apply();
     }
 
     /// The effective configuration, and where it is.
@@ -95,37 +113,53 @@ impl Raft {
 
     /// It leads, and an entry of its own term is committed.
     pub(super) fn is_settled(&self) -> bool {
-        self.leading && self.log[..self.commit].iter().any(|entry| entry.term == self.term)
+        self.leading && self.log[..self.commit].last().is_some_and(|entry| entry.term == self.term)
     }
 
-    pub(super) fn applied(&self) -> Applied {
-        let mut applied = Applied::default();
-        for entry in &self.log[..self.commit] {
+    /// Applies the newly committed entries.
+    pub(super) fn apply(&mut self) {
+        for entry in &self.log[self.applied..self.commit] {
             match &entry.kind {
-                Kind::Log(FormationProposal::Open) => applied.open |= !applied.dissolved,
-                Kind::Log(FormationProposal::Dissolve) => applied.dissolved |= !applied.open,
-                Kind::Log(FormationProposal::Yield { winner }) => applied.yielded = Some(*winner),
-                Kind::Command(id) => {
-                    applied.index += 1;
-                    let gone = applied.yielded.is_some_and(|winner| winner != self.incarnation);
-                    if applied.open && !gone {
-                        applied.commands.push(*id);
-                    }
+                Kind::Snapshot(bytes, _) => self.replica.restore(bytes, &mut Vec::new()).unwrap(),
+                Kind::Item(item) => assert_eq!(
+                    self.replica.apply(Term(entry.term), item, &mut Vec::new()),
+                    Step::Done
+                ),
+                Kind::Config { configs, learners } => {
+                    self.is_revealed |=
+                        configs.iter().chain([learners]).any(|it| it.contains(&self.member))
                 }
-                Kind::Blank | Kind::Config { .. } => {}
+                Kind::Blank => {}
             }
         }
-        applied
+        self.applied = self.commit;
     }
 
-    pub(super) fn view(&self) -> FormationView {
-        let applied = self.applied();
+    /// Returns true if it leads an incarnation that accepts commands.
+    pub(super) fn is_online(&self) -> bool {
+        self.is_settled()
+            && self.in_touch
+            && self.replica.is_open()
+            && self.replica.yielded_to().is_none()
+    }
+
+    /// Returns the last application index in the log.
+    pub(super) fn logged(&self) -> Index {
+        self.log[self.applied..].iter().fold(self.replica.index(), |index, entry| {
+            match &entry.kind {
+                Kind::Snapshot(_, last) => *last,
+                Kind::Item(item) => index + item.indices(),
+                Kind::Blank | Kind::Config { .. } => index,
+            }
+        })
+    }
+
+    pub(super) fn view(&self, now: Instant) -> FormationView {
+        let replica = &self.replica;
+        let is_led = self.led_at.is_some_and(|at| now - at < Duration::from_secs(1));
         let (at, configs, learners) = self.config();
-        let commands = |log: &[Entry]| {
-            log.iter().filter(|entry| matches!(entry.kind, Kind::Command(_))).count() as u64
-        };
         let stored = self.matched.iter().filter(|(_, (len, _))| *len > at).map(|(it, _)| *it);
-        let stored_by = if self.leading && !applied.open {
+        let stored_by = if self.leading && !replica.is_open() {
             stored.chain([self.member]).collect()
         } else {
             BTreeSet::new()
@@ -137,11 +171,14 @@ impl Raft {
             leader: self.leader,
             leading: self.is_settled() && self.in_touch,
             log_end: self.log.len().checked_sub(1).map(|end| end as u64),
-            logged: commands(&self.log),
-            applied: applied.index,
-            open: applied.open,
-            dissolved: applied.dissolved,
-            yielded_to: applied.yielded,
+            logged: self.logged().0,
+            applied: replica.index().0,
+            open: replica.is_open(),
+            dissolved: replica.is_dissolved(),
+            yielded_to: replica.yielded_to(),
+            last_term: self.last().0,
+            is_stranded: if self.leading { !self.in_touch } else { !is_led },
+            lineage: replica.history().lineage(),
             membership: LoggedMembership {
                 at: at as u64,
                 term: self.log.get(at).map_or(0, |entry| entry.term),
@@ -172,16 +209,18 @@ impl Raft {
         to.leading = false;
         to.leader = Some(self.member);
         to.heard = now;
-        let same = self.log.iter().zip(&to.log).take_while(|(a, b)| a == b).count();
+        to.led_at = self.in_touch.then_some(now).or(to.led_at);
+        let common = self.log.iter().zip(&to.log).rposition(|(a, b)| a.term == b.term);
+        let same = common.map_or(0, |at| at + 1);
         if same < to.log.len() && same < self.log.len() {
             assert!(to.commit <= same, "what was committed is never taken back");
             to.log.truncate(same);
         }
-        let end = (same + rng.random_range(0..8)).min(self.log.len());
+        let end = (same + rng.random_range(0..40)).min(self.log.len());
         if end > to.log.len() {
             to.log.extend_from_slice(&self.log[to.log.len()..end]);
         }
-        let known = to.log.len().min(self.log.len());
+        let known = end;
         to.commit = to.commit.max(self.commit.min(known));
         if answers {
             self.matched.insert(to.member, (known, now));

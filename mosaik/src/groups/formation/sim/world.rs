@@ -9,6 +9,7 @@ use iroh::SecretKey;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::time::Instant;
 
+use super::oracle::CommandOracle;
 use super::{
     hosts::Host,
     links::Bond,
@@ -39,7 +40,8 @@ pub(super) enum Event {
         host: usize,
         member: MemberId,
         incarnation: IncarnationId,
-        founding: Option<BTreeSet<MemberId>>,
+        is_founder: bool,
+        snapshot: Option<Kind>,
     },
     Drop {
         host: usize,
@@ -61,6 +63,9 @@ pub(super) enum Event {
     Back {
         host: usize,
     },
+    Crash {
+        host: usize,
+    },
     Die {
         host: usize,
     },
@@ -79,13 +84,9 @@ pub(super) struct World {
     pub(super) cut: BTreeSet<(usize, usize)>,
     pub(super) bonds: BTreeMap<(usize, usize), Bond>,
     pub(super) in_order: BTreeMap<(usize, usize), Instant>,
-    pub(super) next_command: u64,
-    /// Of each incarnation: commands in the order in which they were committed.
-    pub(super) committed: BTreeMap<IncarnationId, Vec<u64>>,
+    pub(super) oracle: CommandOracle,
     /// Incarnations that ever opened, and when.
     pub(super) opened: BTreeMap<IncarnationId, Instant>,
-    pub(super) merged: BTreeMap<IncarnationId, u64>,
-    pub(super) lost: BTreeSet<IncarnationId>,
     pub(super) broken: Option<String>,
     pub(super) healed_at: Option<Instant>,
     pub(super) trace: Vec<String>,
@@ -100,17 +101,14 @@ impl World {
             base,
             now: base,
             hosts: Vec::new(),
-            rafts: vec![None; plan.hosts],
+            rafts: (0..plan.hosts).map(|_| None).collect(),
             queue: BTreeMap::new(),
             sequence: 0,
             cut: BTreeSet::new(),
             bonds: BTreeMap::new(),
             in_order: BTreeMap::new(),
-            next_command: 0,
-            committed: BTreeMap::new(),
+            oracle: CommandOracle::default(),
             opened: BTreeMap::new(),
-            merged: BTreeMap::new(),
-            lost: BTreeSet::new(),
             broken: None,
             healed_at: None,
             trace: Vec::new(),
@@ -131,6 +129,10 @@ impl World {
                 tick: None,
                 sessions: 0,
                 is_dead: false,
+                client: Default::default(),
+                retained: None,
+                handover: None,
+                stored: None,
             });
             let at = world.first_start(number);
             world.push(at, Event::Back { host: number });
@@ -174,15 +176,19 @@ impl World {
                     self.input(host, Input::Raft(view));
                 }
             }
-            Event::Start { host, member, incarnation, founding } => {
-                let mut raft = Raft::new(member, incarnation, self.now);
-                if let Some(voters) = founding {
-                    raft.initialize(voters);
+            Event::Start { host, member, incarnation, is_founder, snapshot } => {
+                let mut raft = Raft::new(member, incarnation, self.plan.replay_limit, self.now);
+                if is_founder {
+                    raft.initialize(snapshot);
                 }
                 let present =
                     self.hosts[host].formation.as_ref().map(|it| (it.me(), it.incarnation()));
                 if present == Some((member, Some(incarnation))) {
-                    self.rafts[host] = Some(raft);
+                    (self.rafts[host], self.hosts[host].stored) = (Some(raft), None);
+                    let client = &mut self.hosts[host].client;
+                    if client.pending.is_none() || !self.plan.replays() {
+                        client.end_session();
+                    }
                 }
             }
             Event::Drop { host, life, incarnation, only_at } => {
@@ -209,6 +215,7 @@ impl World {
                 self.back(host);
                 self.tell_who_is_there();
             }
+            Event::Crash { host } => self.crash(host),
             Event::Die { host } => self.die(host),
         }
     }
@@ -220,8 +227,10 @@ impl World {
         let cut = self.cut.clone();
         let passes = |from: usize, to: usize| !cut.contains(&(from, to));
         raft::step(&mut self.rafts, &passes, self.now, &mut self.rng);
+        self.rafts.iter_mut().flatten().for_each(Raft::apply);
         for host in 0..self.hosts.len() {
             self.write(host);
+            self.hand_over(host);
             self.show(host);
             self.pilot(host);
         }
@@ -229,17 +238,14 @@ impl World {
     }
 
     fn record(&mut self) {
-        for raft in self.rafts.iter().flatten() {
-            let applied = raft.applied();
-            let known = self.committed.entry(raft.incarnation).or_default();
-            let same = applied.commands.iter().zip(known.iter()).all(|(a, b)| a == b);
-            if !same {
-                self.broken = Some(format!("{}: two histories", raft.incarnation));
+        let online = self.rafts.iter().flatten().filter(|raft| raft.is_online());
+        let halves = online.map(|raft| raft.incarnation).collect::<BTreeSet<_>>().len();
+        self.oracle.halves = self.oracle.halves.max(halves);
+        for raft in self.rafts.iter_mut().flatten() {
+            if raft.is_revealed && raft.replica.take_report_signal() {
+                self.oracle.read_reports(&raft.replica);
             }
-            if applied.commands.len() > known.len() {
-                *known = applied.commands;
-            }
-            if applied.open {
+            if raft.replica.is_open() {
                 self.opened.entry(raft.incarnation).or_insert(self.now);
             }
         }
@@ -252,6 +258,15 @@ impl World {
                 Err(_) => self.healed_at = None,
             }
         }
+    }
+
+    pub(super) fn time_us(&self) -> u64 {
+        (self.now - self.base).as_micros() as u64
+    }
+
+    /// Clients stop early, so that the final states can be compared.
+    pub(super) fn writes_end(&self) -> Instant {
+        self.faults_ended() + HEALING / 2
     }
 
     pub(super) fn faults_ended(&self) -> Instant {

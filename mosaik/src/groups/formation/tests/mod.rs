@@ -61,6 +61,8 @@ fn idle(place: usize) -> FormationStatus {
         index: 0,
         voters: 0,
         timing: Timing::default(),
+        quorum: Default::default(),
+        lineage: Default::default(),
     }
 }
 

@@ -12,7 +12,12 @@ fn score(of: u64, index: u64) -> ContestScore {
 
 fn challenge(of: u64, index: u64, challenged: u64) -> Message {
     let challenged = incarnation(challenged);
-    Message::Challenge { nonce: 7, challenger: score(of, index), challenged }
+    Message::Challenge {
+        nonce: 7,
+        challenger: score(of, index),
+        challenged,
+        history: Box::default(),
+    }
 }
 
 const fn yields(winner: IncarnationId) -> FormationProposal {
@@ -84,14 +89,15 @@ fn a_loser_keeps_its_log_until_it_sees_that_the_winner_lives() {
     let mut node = Node::inside(0, elastic(), yielded(following(0, 1, incarnation(1))));
     assert_eq!(discarded(&node.waits(ms(60_000))), None);
     assert_eq!(discarded(&node.bonded(leading(3, incarnation(2)))), lost);
-    // The leader goes last, and tells what is lost.
+    // The leader goes last, and then hands its log over.
     let mut leader = Node::inside(0, elastic(), yielded(led(0, 1, 10)));
     assert_eq!(discarded(&leader.bonded(leading(3, incarnation(2)))), None);
     let effects = leader.waits(ms(1_000));
     assert_eq!(discarded(&effects), lost);
-    let (kept, merged) = (incarnation(2), incarnation(1));
-    let told = FormationEvent::Merged { kept, merged, dropped: 10 };
-    assert!(effects.contains(&Effect::Event(told)), "{effects:?}");
+    let effects = leader.on(Input::Renewed(MemberId::new(&peer(0), 2)));
+    let handover =
+        Effect::HandOver { leader: peer(3), incarnation: incarnation(2), has_lost: true };
+    assert!(effects.contains(&handover), "{effects:?}");
 }
 
 #[test]

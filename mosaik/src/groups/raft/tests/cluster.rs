@@ -76,6 +76,7 @@ impl Cluster {
         let state = Sums::default();
         let parts = NodeParts {
             stored: None,
+            initial: None,
             me: member(number),
             incarnation: IncarnationId::new(1, [7; 16]),
             timing: fast(),

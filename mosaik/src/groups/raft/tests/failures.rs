@@ -61,6 +61,7 @@ impl ReplicatedState for Broken {
 fn alone(replicated: Box<dyn ReplicatedState>, limits: RaftLimits, tasks: &Tasks) -> NodeParts {
     NodeParts {
         stored: None,
+        initial: None,
         me: member(1),
         incarnation: IncarnationId::new(1, [7; 16]),
         timing: fast(),

@@ -1,6 +1,7 @@
 //! The log entries that replace the machine's whole state: the start state, a backup, a migration.
 
 use super::Replica;
+use crate::groups::{machine::nobody, state::SessionId};
 use crate::{
     groups::{
         index::Index,
@@ -62,11 +63,20 @@ impl Replica {
         let index = self.index();
         match self.replacement.take() {
             Some(StateReplacement::Start(start)) => return self.adopt_start(&start),
-            Some(StateReplacement::Migration { to }) => self.machine.migrate(to, index)?,
+            Some(StateReplacement::Migration { to }) => {
+                self.machine.migrate(to, index)?;
+                // The new machine cannot apply the commands of the previous one.
+                self.status.history.shrink_journal(0);
+            }
             // A backup that the machine refuses must not stop the group.
             Some(StateReplacement::Backup(backup)) => {
                 match self.machine.restore(&backup.bytes, index) {
-                    Ok(()) => self.status.origin.restored = Some(backup.digest()),
+                    Ok(()) => {
+                        self.status.origin.restored = Some(backup.digest());
+                        // It counts as a call, or this state would seem to have nothing to lose.
+                        let owner = (SessionId::derive(&backup.digest()), nobody());
+                        self.status.history.include_gap(owner, 1..2, self.status.time_us);
+                    }
                     Err(error) => tracing::warn!(%error, "the state machine refused a backup"),
                 }
             }

@@ -1,0 +1,111 @@
+//! The encoding of a table in snapshots, and in the commands that restate it.
+
+use bytes::BytesMut;
+
+use super::{EntryTable, TableEntry, TableEvent, keep};
+use crate::{
+    collections::{
+        slot::Keyed,
+        store::{CommandContext, EntryExpiry, EntrySink, Owner},
+        value::{Key, Value},
+        wire::{CommandReader, Malformed, number_len, put_bytes, put_number},
+    },
+    id::PeerId,
+    schema::{self, DecodeError},
+};
+
+impl<K: Key, V: Value> EntryTable<K, V> {
+    pub(crate) fn size(&self) -> usize {
+        let of = |entry: &TableEntry<K, V>| {
+            let (key, value) = (entry.key_len as u64, entry.value_bytes().len() as u64);
+            let life = match entry.life() {
+                None => 0,
+                Some(EntryExpiry::Until(deadline)) => number_len(deadline),
+                Some(EntryExpiry::Of(owner)) => 32 + number_len(owner.life),
+            };
+            number_len(key) + number_len(value) + 1 + life
+        };
+        self.bytes + self.iter().map(of).sum::<usize>()
+    }
+
+    /// Appends the key, value and expiry of each entry. `part` may drain `out` after each.
+    pub(crate) fn encode(&self, out: &mut BytesMut, part: &mut dyn FnMut(&mut BytesMut)) {
+        Self::encode_entries(self.iter(), out, part);
+    }
+
+    /// Like [`Self::encode`], for the entries that last while `owner` is a member.
+    pub(crate) fn encode_owned(&self, owner: PeerId, out: &mut BytesMut, part: EntrySink<'_>) {
+        Self::encode_entries(
+            self.lives.owned_by(owner).filter_map(|key| Some(&**self.find(key)?)),
+            out,
+            part,
+        );
+    }
+
+    /// Adds encoded entries whose keys are missing.
+    pub(crate) fn adopt(
+        &mut self,
+        mut step: CommandContext<'_, TableEvent<K, V>>,
+    ) -> Result<(), Malformed> {
+        for entry in step.input.take_all(take_entry)? {
+            if self.find(entry.key_bytes()).is_none() {
+                self.put(entry, step.events);
+            }
+        }
+        Ok(())
+    }
+
+    fn encode_entries<'a>(
+        entries: impl Iterator<Item = &'a TableEntry<K, V>>,
+        out: &mut BytesMut,
+        part: EntrySink<'_>,
+    ) {
+        for entry in entries {
+            put_bytes(out, entry.key_bytes());
+            put_bytes(out, entry.value_bytes());
+            match entry.life() {
+                None => out.extend_from_slice(&[0]),
+                Some(EntryExpiry::Until(deadline)) => {
+                    out.extend_from_slice(&[1]);
+                    put_number(out, deadline);
+                }
+                Some(EntryExpiry::Of(owner)) => {
+                    out.extend_from_slice(&[2]);
+                    out.extend_from_slice(owner.peer.as_bytes());
+                    put_number(out, owner.life);
+                }
+            }
+            part(out);
+        }
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let refused = |Malformed| -> DecodeError { serde::de::Error::custom("no entries") };
+        let mut table = Self::default();
+        let mut input = CommandReader(bytes);
+        while !input.is_empty() {
+            table.put(take_entry(&mut input).map_err(refused)?, &mut |_| {});
+        }
+        Ok(table)
+    }
+}
+
+/// Decodes an entry from a snapshot.
+fn take_entry<K: Key, V: Value>(
+    input: &mut CommandReader<'_>,
+) -> Result<TableEntry<K, V>, Malformed> {
+    let (key, value) = (input.bytes()?, input.bytes()?);
+    let life = match input.byte()? {
+        0 => None,
+        1 => Some(EntryExpiry::Until(input.number()?)),
+        2 => {
+            let (peer, rest) = input.0.split_first_chunk::<32>().ok_or(Malformed)?;
+            input.0 = rest;
+            let peer = PeerId::from_bytes(peer).map_err(|_| Malformed)?;
+            Some(EntryExpiry::Of(Owner { peer, life: input.number()? }))
+        }
+        _ => return Err(Malformed),
+    };
+    let decode = || Some((schema::decode(key).ok()?, schema::decode(value).ok()?));
+    keep(decode().ok_or(Malformed)?, (key, value), life)
+}

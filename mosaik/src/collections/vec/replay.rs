@@ -1,0 +1,80 @@
+//! Replays writes on a vector: a removal takes the element that it took first, wherever that is now.
+
+use bytes::BytesMut;
+
+use super::{
+    state::{VecEvent, VecState},
+    step::op,
+};
+use crate::collections::{
+    element::tell,
+    slot::hash,
+    store::{CommandContext, ElementSearch},
+    value::Value,
+    wire::{CommandReader, Malformed, put_bytes},
+};
+
+impl<T: Value> VecState<T> {
+    /// Returns the index that a command removes, if it is a removal.
+    fn target(&self, mut command: CommandReader<'_>) -> Option<u64> {
+        match command.byte().ok()? & !op::ANSWER {
+            op::REMOVE => command.number().ok(),
+            op::POP_FRONT => Some(0),
+            op::POP_BACK => Some((self.len() as u64).saturating_sub(1)),
+            _ => None,
+        }
+    }
+
+    pub(super) fn note(&self, command: CommandReader<'_>, note: &mut BytesMut) {
+        if let Some(element) = self.target(command).and_then(|index| self.at(index)) {
+            put_bytes(note, element.encoded());
+        }
+    }
+
+    pub(super) fn replay(
+        &mut self,
+        mut step: CommandContext<'_, VecEvent<T>>,
+        note: &[u8],
+        search: &mut ElementSearch,
+    ) -> Result<(), Malformed> {
+        let Some(target) = self.target(step.input) else {
+            let CommandContext { input, at, answer, events } = step;
+            let events = &mut |event| {
+                if let (VecEvent::<T>::Inserted(_, element), Some(present)) =
+                    (&event, &mut search.present)
+                {
+                    present.insert(hash(element.encoded()));
+                }
+                events(event);
+            };
+            return self.step(CommandContext { input, at, answer, events });
+        };
+        let found = self.locate(CommandReader(note).bytes()?, target, search);
+        let removed = found.and_then(|index| self.remove(index, step.events));
+        if step.input.byte()? & op::ANSWER != 0 {
+            tell(step.answer, removed.as_ref());
+        }
+        Ok(())
+    }
+
+    /// Returns the index of an element with this encoding; `expected` if it is there.
+    fn locate(&self, encoded: &[u8], expected: u64, search: &mut ElementSearch) -> Option<u64> {
+        let is_at = |index: &u64| self.at(*index).is_some_and(|it| it.encoded() == encoded);
+        let last = search.last as u64;
+        let near = [expected, last, last.saturating_sub(1)].into_iter().find(is_at);
+        let may_be_present =
+            || search.present.as_ref().is_none_or(|it| it.contains(&hash(encoded)));
+        let scan = || self.elements.iter().position(|it| it.encoded() == encoded);
+        match near.map(|index| index as usize).or_else(|| may_be_present().then(scan)?) {
+            Some(index) => {
+                search.last = index;
+                Some(index as u64)
+            }
+            None => {
+                let all = || self.elements.iter().map(|it| hash(it.encoded())).collect();
+                search.present.get_or_insert_with(all).remove(&hash(encoded));
+                None
+            }
+        }
+    }
+}

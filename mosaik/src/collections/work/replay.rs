@@ -1,0 +1,140 @@
+//! Replays writes on a work queue.
+//!
+//! Both halves give the same ids to different jobs, and a replayed job gets a new id. So a note holds the
+//! job's id and the hash of its value, and jobs with equal values count as interchangeable.
+
+use bytes::{BufMut, BytesMut};
+
+use super::{
+    change::WorkEvent,
+    entry::{JobEntry, JobPhase},
+    state::WorkState,
+    step::{op, said},
+};
+use crate::collections::{
+    slot::hash,
+    store::{CommandContext, CommandOrigin, ElementSearch},
+    value::Value,
+    wire::{CommandReader, Malformed, put_number},
+};
+
+/// An id that no job has.
+const NO_JOB: u64 = u64::MAX;
+
+impl<T: Value> WorkState<T> {
+    /// Returns the job that a command is about to change.
+    fn target(
+        &self,
+        mut command: CommandReader<'_>,
+        at: &CommandOrigin,
+    ) -> Option<(u64, &JobEntry<T>)> {
+        let op = command.byte().ok()?;
+        let id = command.number().ok()?;
+        match op {
+            op::TAKE => self.next_waiting(),
+            op::DONE | op::PROLONG => {
+                self.of_turn(id, at.caller, command.number().ok()?).map(|(id, job, _)| (id, job))
+            }
+            op::REMOVE => Some((id, self.jobs.get(&id)?)),
+            op::PUSH_AGAIN => {
+                Some((id, self.jobs.get(&id).filter(|job| job.phase == JobPhase::Dead)?))
+            }
+            _ => None,
+        }
+    }
+
+    pub(super) fn note(&self, command: CommandReader<'_>, at: &CommandOrigin, note: &mut BytesMut) {
+        if let Some((id, job)) = self.target(command, at) {
+            put_number(note, id);
+            put_number(note, hash(job.value.encoded()));
+        }
+    }
+
+    pub(super) fn replay(
+        &mut self,
+        step: CommandContext<'_, WorkEvent<T>>,
+        note: &[u8],
+        search: &mut ElementSearch,
+    ) -> Result<(), Malformed> {
+        let CommandContext { input, at, answer, events } = step;
+        let (mut rest, mut note) = (input, CommandReader(note));
+        match rest.byte()? {
+            op::TAKE => {
+                let first = (note.number()?, note.number()?);
+                let found = self.locate(first, search, |phase| phase == JobPhase::Waiting);
+                // The worker's handle keeps the first id, and finds its job by the assignment.
+                self.assign(
+                    found.map(|id| (id, first.0)),
+                    CommandContext { input: rest, at, answer, events },
+                )
+            }
+            // The work is done, even if this half has given the job to another worker.
+            op::DONE if self.target(input, at).is_none() => {
+                let found = self.locate((note.number()?, note.number()?), search, |_| true);
+                answer.put_u8(if found.is_some() { said::DONE } else { said::UNKNOWN });
+                if let Some(id) = found {
+                    self.set(id, None);
+                    events(WorkEvent::Done(id));
+                }
+                Ok(())
+            }
+            op @ (op::REMOVE | op::PUSH_AGAIN) => {
+                let fits = |phase| op == op::REMOVE || phase == JobPhase::Dead;
+                let found = self.locate((note.number()?, note.number()?), search, fits);
+                let mut command = BytesMut::from(&[op][..]);
+                put_number(&mut command, found.unwrap_or(NO_JOB));
+                self.step(CommandContext { input: CommandReader(&command), at, answer, events })
+            }
+            _ => {
+                let events = &mut |event| {
+                    if let (WorkEvent::<T>::Pushed(id, value), Some(jobs)) =
+                        (&event, &mut search.jobs)
+                    {
+                        jobs.insert((hash(value.encoded()), *id));
+                    }
+                    events(event);
+                };
+                self.step(CommandContext { input, at, answer, events })
+            }
+        }
+    }
+
+    /// Returns the id of a job with this hash whose phase fits; `id` if that job does.
+    fn locate(
+        &self,
+        (id, sum): (u64, u64),
+        search: &mut ElementSearch,
+        fits: impl Fn(JobPhase) -> bool,
+    ) -> Option<u64> {
+        if self.jobs.get(&id).is_some_and(|job| hash(job.value.encoded()) == sum && fits(job.phase))
+        {
+            return Some(id);
+        }
+        let all = || self.jobs.iter().map(|(id, job)| (hash(job.value.encoded()), *id)).collect();
+        let (index, mut from) = (search.jobs.get_or_insert_with(all), 0);
+        while let Some(&(_, id)) = index.range((sum, from)..=(sum, NO_JOB)).next() {
+            match self.jobs.get(&id) {
+                Some(job) if fits(job.phase) => return Some(id),
+                Some(_) => {}
+                None => drop(index.remove(&(sum, id))),
+            }
+            from = id.checked_add(1)?;
+        }
+        None
+    }
+
+    /// Adds the jobs of another state, under new ids.
+    pub(super) fn adopt(
+        &mut self,
+        mut step: CommandContext<'_, WorkEvent<T>>,
+    ) -> Result<(), Malformed> {
+        for job in
+            step.input.take_all(|input| input.number().and_then(|_| JobEntry::take(input)))?
+        {
+            (step.events)(WorkEvent::Pushed(self.next, job.value.clone()));
+            self.set(self.next, Some(job));
+            self.next += 1;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,104 @@
+//! The interface between a replica and a state machine of any type.
+
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+
+use super::ApplyContext;
+use crate::{
+    groups::{
+        index::Index,
+        state::{CallsReader, MachineResponse},
+    },
+    id::{Digest, PeerId},
+    schema::{DecodeError, EncodeError},
+};
+
+/// Receives the first index and the response of a call, and the note that a replay of it will get.
+pub(crate) type ResponseSink<'a> = &'a mut dyn FnMut(Index, MachineResponse, &[u8]);
+
+/// A panic of the state machine. The state may be half-changed and must be rebuilt.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct MachinePanic {
+    /// The index of the command that panicked (the first of a batch).
+    pub(crate) index: Index,
+    /// The panic message.
+    pub(crate) message: String,
+}
+
+/// A type-erased state machine.
+pub(crate) trait ErasedMachine: Send + Sync {
+    /// Applies calls in order, and passes the first index and the response of each to `answered`.
+    /// `ctx` starts at the first command and is advanced past the last.
+    ///
+    /// After a panic the state must be restored or reset. Readers see neither the half-changed
+    /// state nor an older one: the next state that they see is that of the next `publish`.
+    fn apply(
+        &mut self,
+        calls: CallsReader<'_>,
+        ctx: &mut ApplyContext,
+        answered: ResponseSink<'_>,
+    ) -> Result<(), MachinePanic>;
+
+    /// Marks the state as current up to `index`, including skipped commands, and wakes the readers
+    /// that wait for a rebuild.
+    fn publish(&mut self, index: Index);
+
+    /// Returns a cheap copy-on-write snapshot of the current state.
+    fn freeze(&self) -> Box<dyn FrozenMachine>;
+
+    /// Replaces the state with a snapshot taken after the command at `index`. On an error the state
+    /// is unchanged.
+    fn restore(&mut self, bytes: &[u8], index: Index) -> Result<(), DecodeError>;
+
+    /// Resets the machine to its initial state.
+    fn reset(&mut self);
+
+    /// Shows the published state to the group's handles. Until then they keep that of an earlier machine,
+    /// so that their reads do not go back while this one catches up.
+    fn reveal(&mut self);
+
+    /// Returns the name of a command in the report of a replay.
+    fn method_name(&self, command: &[u8]) -> String;
+
+    /// Returns the part of a response that the caller's method returned.
+    fn return_value<'a>(&self, response: &'a [u8]) -> &'a [u8] {
+        response
+    }
+
+    /// Returns true if two responses with different encodings are equal.
+    fn is_same_response(&self, _: &[u8], _: &[u8]) -> bool {
+        false
+    }
+
+    /// Returns the initial state, or `None` if it is always the same on all members.
+    fn start(&self) -> Option<Arc<dyn FrozenMachine>> {
+        None
+    }
+}
+
+/// An immutable state. Its methods run user code and are slow for large states, so they are called
+/// on a thread that may block.
+pub(crate) trait FrozenMachine: Send + Sync {
+    fn encode(&self) -> Result<Bytes, EncodeError>;
+
+    /// Encodes the state with `head` as a prefix. Implementations can override this to avoid a
+    /// copy.
+    fn encode_behind(&self, head: &[u8]) -> Result<Bytes, EncodeError> {
+        let state = self.encode()?;
+        let mut out = BytesMut::with_capacity(head.len() + state.len());
+        out.extend_from_slice(head);
+        out.extend_from_slice(&state);
+        Ok(out.freeze())
+    }
+
+    fn digest(&self) -> Result<Digest, EncodeError>;
+
+    /// Returns the encoded commands of [`StateMachine::rebuild`](super::StateMachine::rebuild).
+    fn rebuild(&self) -> Option<Vec<Bytes>>;
+
+    /// Returns the commands that restore what another half has removed because `owner` was absent.
+    fn reclaim(&self, _owner: PeerId) -> Vec<Bytes> {
+        Vec::new()
+    }
+}

@@ -1,0 +1,177 @@
+//! Plans what a member sends to an incarnation before it joins.
+
+use bytes::Bytes;
+
+use super::{
+    batch::{BatchBuilder, CallGap, ReplayBatch},
+    journal::{RecordedCall, RecordedResponse},
+    summary::HistorySummary,
+};
+use crate::{
+    groups::{
+        index::Index,
+        member::IncarnationId,
+        state::{FrozenReplica, SessionId, encode_call},
+    },
+    id::PeerId,
+};
+
+/// The circumstances of a handover.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct HandoverTerms {
+    pub(crate) from: IncarnationId,
+    pub(crate) to: IncarnationId,
+    pub(crate) sender: PeerId,
+    /// The sender's client session, if it continues in the next incarnation.
+    pub(crate) session: Option<SessionId>,
+    /// False under keep-winner, and in a strict group.
+    pub(crate) replays: bool,
+    /// True if it is settled that `to` stays, even if calls are dropped for it.
+    pub(crate) has_lost: bool,
+    pub(crate) is_observer: bool,
+    /// The version of the machine that `to` runs.
+    pub(crate) version: u32,
+}
+
+/// The plan for a retained state.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Handover {
+    /// The member joins once these batches are committed, and reports `discarded` commands itself.
+    Send { batches: Vec<ReplayBatch>, discarded: u64 },
+    /// Calls would be dropped, so a contest must decide which state stays.
+    Refuse,
+}
+
+impl Handover {
+    /// Plans the handover of `state`. It may run the machine's `rebuild`, and so may block.
+    pub(crate) fn plan(
+        state: &FrozenReplica,
+        theirs: &HistorySummary,
+        terms: HandoverTerms,
+    ) -> Self {
+        let ours = state.history().summary(state.applied().index());
+        let is_related = ours.shares_a_session_with(theirs)
+            || ours.lineage.root().unwrap_or(terms.from)
+                == theirs.lineage.root().unwrap_or(terms.to);
+        let planner = HandoverPlanner { state, ours, theirs, terms };
+        let mut batches = planner.replay();
+        // A reader's old copy must not overwrite a group that its writers have begun anew.
+        let is_welcome = !batches.has_gaps() && (is_related || !terms.is_observer);
+        if !(is_welcome || terms.has_lost && terms.replays) {
+            return if terms.has_lost || terms.is_observer {
+                planner.discard()
+            } else {
+                Self::Refuse
+            };
+        }
+        if planner.is_replayable() {
+            if batches.has_gaps() && !is_related {
+                batches = planner.rebuild().unwrap_or(batches);
+            }
+            if terms.has_lost {
+                let owned = state.machine().reclaim(terms.sender);
+                planner.restate(&mut batches, Some(terms.sender), owned);
+            }
+        }
+        Self::Send { batches: batches.finish(), discarded: 0 }
+    }
+}
+
+struct HandoverPlanner<'a> {
+    state: &'a FrozenReplica,
+    ours: HistorySummary,
+    theirs: &'a HistorySummary,
+    terms: HandoverTerms,
+}
+
+impl HandoverPlanner<'_> {
+    fn is_replayable(&self) -> bool {
+        self.terms.replays && self.state.version() == self.terms.version
+    }
+
+    fn builder(&self, floor: Index) -> BatchBuilder {
+        BatchBuilder::new(floor, self.terms.session.map(|session| (session, self.terms.sender)))
+    }
+
+    fn caller(&self, session: SessionId) -> PeerId {
+        self.state.history().caller(session).unwrap_or(self.terms.sender)
+    }
+
+    /// Returns the missing calls from the journal, with a gap for those that it lacks.
+    fn replay(&self) -> BatchBuilder {
+        let (mut batches, mut missing) =
+            (self.builder(self.ours.index), self.ours.missing_in(self.theirs));
+        for call in self.state.history().journal.calls().take_while(|_| self.is_replayable()) {
+            let RecordedCall { session, sequence, .. } = call;
+            let due = missing.get_mut(&session).filter(|due| due.sequences.contains(&sequence));
+            let is_wanted = match self.theirs.marks.get(&session) {
+                Some(mark) => sequence >= mark.unconfirmed_from.min(mark.next),
+                None => due.is_some() && !self.theirs.forgotten.may_include(call.time_us),
+            };
+            let Some(encoded) = is_wanted.then(|| BatchBuilder::encode(&call)).flatten() else {
+                continue;
+            };
+            if let Some(due) = due {
+                let sequences = std::mem::replace(&mut due.sequences.start, sequence + 1)..sequence;
+                batches.push_gap(
+                    self.caller(session),
+                    CallGap { session, sequences, is_rebuilt: false },
+                );
+            }
+            batches.push(session, self.caller(session), &encoded);
+            if sequence < self.theirs.next(session) {
+                batches.only_compare(session, sequence);
+            }
+        }
+        for (session, due) in missing {
+            let gap = CallGap { session, sequences: due.sequences, is_rebuilt: false };
+            batches.push_gap(self.caller(session), gap);
+        }
+        batches
+    }
+
+    /// Returns the commands of the machine's `rebuild`, followed by a gap for all missing calls.
+    fn rebuild(&self) -> Option<BatchBuilder> {
+        let mut batches = self.builder(self.ours.index);
+        self.restate(&mut batches, None, self.state.machine().rebuild()?)?;
+        for (session, due) in self.ours.missing_in(self.theirs) {
+            let gap = CallGap { session, sequences: due.sequences, is_rebuilt: true };
+            batches.push_gap(self.caller(session), gap);
+        }
+        Some(batches)
+    }
+
+    /// Adds commands that the state has produced; `None` if one is too large. Their session derives from
+    /// the state, so they apply once however many members send them.
+    fn restate(
+        &self,
+        batches: &mut BatchBuilder,
+        owner: Option<PeerId>,
+        commands: Vec<Bytes>,
+    ) -> Option<()> {
+        let vector: Vec<_> = self.ours.marks.iter().map(|(id, mark)| (id, mark.next)).collect();
+        let session = SessionId::derive(&(self.terms.from, vector, owner));
+        for (sequence, command) in
+            (1..).zip(commands).filter(|(at, _)| *at >= self.theirs.next(session))
+        {
+            let encoded = BatchBuilder::encode(&RecordedCall {
+                session,
+                sequence,
+                index: Index::zero(),
+                time_us: self.state.time_us(),
+                commands: &encode_call(&command),
+                note: &[],
+                first: RecordedResponse::Unasked,
+                revised: None,
+            })?;
+            batches.push(session, self.terms.sender, &encoded);
+        }
+        Some(())
+    }
+
+    fn discard(&self) -> Handover {
+        let missing = self.ours.missing_in(self.theirs);
+        let discarded = missing.values().map(|calls| calls.commands).fold(0, u64::saturating_add);
+        Handover::Send { batches: self.builder(Index::zero()).finish(), discarded }
+    }
+}

@@ -1,0 +1,41 @@
+//! The log that a member keeps between two incarnations.
+
+use bytes::Bytes;
+
+use crate::groups::{
+    index::Term,
+    member::IncarnationId,
+    state::{FrozenReplica, LogPayload, Replica, RestoreError, Step},
+};
+
+/// The last snapshot and the later entries of a stopped Raft node.
+#[derive(Clone, Debug)]
+pub(crate) struct RetainedLog {
+    pub(crate) incarnation: IncarnationId,
+    /// The term of the last entry.
+    pub(crate) term: Term,
+    pub(crate) snapshot: Option<Bytes>,
+    pub(crate) entries: Vec<(Term, LogPayload)>,
+}
+
+impl RetainedLog {
+    /// Applies the whole log to a new replica. It runs the user's code, and may block.
+    pub(crate) fn apply_to(&self, mut replica: Replica) -> Result<FrozenReplica, RestoreError> {
+        let (snapshot, mut outcomes) = (self.snapshot.as_deref(), Vec::new());
+        if let Some(snapshot) = snapshot {
+            replica.restore(snapshot, &mut outcomes)?;
+        }
+        for (at, (term, entry)) in self.entries.iter().enumerate() {
+            outcomes.clear();
+            match replica.apply(*term, entry, &mut outcomes) {
+                Step::Done => {}
+                Step::Begin | Step::Replace => drop(replica.begin()?),
+                Step::Rebuild(panicked) => {
+                    replica.rebuild(panicked, snapshot, &self.entries[..=at], &mut outcomes)?;
+                }
+            }
+        }
+        replica.publish();
+        Ok(replica.freeze())
+    }
+}

@@ -1,0 +1,87 @@
+//! Halves that no longer have all their calls.
+
+use super::{super::history::MAX_SESSION_MARKS, *};
+
+/// Holds about 100 calls after a reforming, and 3 otherwise.
+const TIGHT: usize = 3000;
+
+#[test]
+fn calls_beyond_the_limit_are_counted_and_the_rest_is_replayed() {
+    let mut winner = Half::founded(1, TIGHT);
+    winner.push(1, [REBUILDS]);
+    let mut loser = winner.reformed(2);
+    loser.push(2, 0..300);
+    let loss = loser.replica.summary().loss_against(&winner.replica.summary()).unwrap();
+    assert!((150..250).contains(&loss), "{loss}");
+    assert_eq!(winner.plan(&loser, |terms| terms.has_lost = false), Handover::Refuse);
+
+    // Halves with a common past are never rebuilt.
+    let dropped = DroppedCalls { caller: peer(2), calls: loss, reason: DropReason::NotKept };
+    assert_eq!(winner.absorb(&loser).dropped, [dropped]);
+    assert_eq!(winner.numbers()[1..], Vec::from_iter(loss..300));
+    assert!(winner.absorb(&loser).is_empty());
+}
+
+#[test]
+fn a_half_that_was_founded_apart_is_rebuilt_once() {
+    let (mut winner, mut loser) = (Half::founded(1, TIGHT), Half::founded(2, TIGHT));
+    loser.push(2, [REBUILDS].into_iter().chain(0..50));
+    winner.commit(&winner.batches(&loser)[0]);
+    assert!((1..50).contains(&winner.numbers().len()));
+    let dropped = DroppedCalls { caller: peer(2), calls: 51, reason: DropReason::Rebuilt };
+    assert_eq!(winner.absorb(&loser).dropped, [dropped]);
+    assert!(winner.absorb(&loser).is_empty());
+    assert_eq!(winner.numbers(), Vec::from_iter(0..50));
+}
+
+#[test]
+fn keep_winner_counts_the_commands_behind_the_fork() {
+    let mut winner = Half::founded(1, 0);
+    winner.push(1, 0..9);
+    let mut loser = winner.reformed(2);
+    loser.call(1, &[Edit::Pop; 3]);
+    let plan = winner.plan(&loser, |terms| terms.replays = false);
+    assert_eq!(plan, Handover::Send { batches: vec![ReplayBatch::default()], discarded: 3 });
+}
+
+#[test]
+fn an_observer_hands_over_only_to_a_relative() {
+    let mut old = Half::founded(1, ROOMY);
+    let lagging = old.reformed(2);
+    old.push(1, 0..2);
+    let observe = |terms: &mut HandoverTerms| (terms.is_observer, terms.has_lost) = (true, false);
+    assert!(matches!(lagging.plan(&old, observe), Handover::Send { discarded: 0, .. }));
+    assert!(matches!(
+        Half::founded(3, ROOMY).plan(&old, observe),
+        Handover::Send { discarded: 2, .. }
+    ));
+}
+
+#[test]
+fn calls_of_forgotten_sessions_are_never_applied_again() {
+    let most = MAX_SESSION_MARKS as u64;
+    let mut winner = Half::founded(1, ROOMY);
+    (0..most + 5).for_each(|session| winner.push(session, [session]));
+    assert!(schema::encode(&winner.replica.summary()).unwrap().len() < 16 << 10);
+    let (mut soon, late) = (winner.reformed(2), winner.reformed(3));
+    (5000..5009).for_each(|session| winner.push(session, [session]));
+    soon.push(6000, [6000]);
+    let report = winner.absorb(&soon);
+    assert_eq!((report.same, report.dropped), (1, Vec::new()));
+
+    // Nothing proves any more that the winner has these calls.
+    (7000..7000 + most).for_each(|session| winner.push(session, [session]));
+    let before = winner.numbers();
+    assert_eq!(winner.absorb(&late).dropped.iter().map(|it| it.calls).sum::<u64>(), most + 5);
+    assert_eq!(winner.numbers(), before);
+}
+
+#[test]
+fn a_full_journal_shrinks_an_hour_after_the_reforming() {
+    let mut half = Half::founded(1, TIGHT).reformed(2);
+    half.push(1, 0..300);
+    assert!((TIGHT - 50..=TIGHT).contains(&half.replica.history().journal.bytes()));
+    half.log(LogPayload::control(3_700_000_000, &Control::Open));
+    half.push(1, 0..5);
+    assert!(half.replica.history().journal.bytes() <= TIGHT / 32);
+}

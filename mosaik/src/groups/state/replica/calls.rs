@@ -1,0 +1,141 @@
+//! Applies callers' runs, each call once.
+
+use super::Replica;
+use crate::groups::{
+    index::Index,
+    machine::MachinePanic,
+    replay::RecordedCall,
+    state::{
+        ApplyOutcome, ApplyOutcomeKind, CallsReader, MachineResponse, Run, Runs, SessionId,
+        snapshot::ReplicaStatus,
+    },
+};
+
+impl Replica {
+    pub(super) fn apply_runs(
+        &mut self,
+        runs: Runs<'_>,
+        out: &mut Vec<ApplyOutcome>,
+    ) -> Result<(), MachinePanic> {
+        for run in runs {
+            if self.is_closed() {
+                self.close(run, out);
+            } else {
+                self.apply_run(run, out)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Applies a run. Its sequence numbers are consecutive, so any duplicates precede the new
+    /// calls.
+    fn apply_run(&mut self, run: Run<'_>, out: &mut Vec<ApplyOutcome>) -> Result<(), MachinePanic> {
+        let heard = self.is_heard(run.session);
+        let Self { status: ReplicaStatus { sessions, history, time_us, .. }, ctx, .. } = self;
+        let Run { session: id, first, lowest_unanswered, mut calls } = run;
+        let Some(session) = sessions.open.get_mut(&id) else {
+            if heard {
+                out.push(ApplyOutcome::new(
+                    id,
+                    first,
+                    Index::zero(),
+                    ApplyOutcomeKind::UnknownSession,
+                ));
+            }
+            ctx.skip(calls.count_commands());
+            return Ok(());
+        };
+        session.used = ctx.log_position().index();
+        session.release(lowest_unanswered);
+        let due = session.next();
+        if first > due {
+            if heard {
+                let gap = ApplyOutcomeKind::Gap { expected: due };
+                out.push(ApplyOutcome::new(id, first, Index::zero(), gap));
+            }
+            ctx.skip(calls.count_commands());
+            return Ok(());
+        }
+        for sequence in first..due {
+            let Some(call) = calls.next() else { break };
+            if heard {
+                let (index, kind) = session.repeat(sequence);
+                out.push(ApplyOutcome::new(id, sequence, index, kind));
+            }
+            ctx.skip(call.count_left());
+        }
+
+        let (count, commands) = calls.fold((0, 0), |(count, commands), call| {
+            (count + 1, commands + u64::from(call.count_left()))
+        });
+        if count > 0 {
+            history.make_room(id);
+            history.include((id, session.peer), due..due + count, commands, *time_us);
+        }
+        history.confirm(id, session.lowest);
+        self.apply_calls(id, calls, out)
+    }
+
+    /// Applies the next calls of an open session.
+    fn apply_calls(
+        &mut self,
+        id: SessionId,
+        mut calls: CallsReader<'_>,
+        out: &mut Vec<ApplyOutcome>,
+    ) -> Result<(), MachinePanic> {
+        let (heard, mut recorded) = (self.is_heard(id), (self.replay_limit > 0).then_some(calls));
+        let Self { machine, status, panics, ctx, refused, .. } = self;
+        let ReplicaStatus { sessions, history, time_us, .. } = status;
+        let Some(session) = sessions.open.get_mut(&id) else { return Ok(()) };
+        ctx.set_caller(session.peer);
+        let mut keep = |index, answer: MachineResponse, note: &[u8]| {
+            if let Some(commands) = recorded.as_mut().and_then(CallsReader::next_encoded) {
+                history.record(&RecordedCall {
+                    session: id,
+                    sequence: session.next(),
+                    index,
+                    time_us: *time_us,
+                    commands,
+                    note,
+                    first: (&answer).into(),
+                    revised: None,
+                });
+            }
+            if matches!(answer, MachineResponse::Undecodable | MachineResponse::Panicked(_)) {
+                *refused = index;
+            }
+            if heard {
+                let kind = ApplyOutcomeKind::Answered(answer.clone());
+                out.push(ApplyOutcome::new(id, session.next(), index, kind));
+            }
+            session.keep(index, answer);
+        };
+        if panics.range(ctx.index()..).next().is_none() {
+            return machine.apply(calls, ctx, &mut keep);
+        }
+        while let Some(call) = calls.split_first() {
+            let commands = call.count_commands();
+            if let Some((_, message)) = panics.range(ctx.index()..ctx.index() + commands).next() {
+                keep(ctx.index(), MachineResponse::Panicked(message.clone()), &[]);
+                ctx.skip(commands);
+            } else {
+                machine.apply(call, ctx, &mut keep)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses the calls of a run, because the incarnation has yielded or dissolved.
+    fn close(&mut self, run: Run<'_>, out: &mut Vec<ApplyOutcome>) {
+        if self.is_heard(run.session) {
+            for (sequence, _) in (run.first..).zip(run.calls) {
+                out.push(ApplyOutcome::new(
+                    run.session,
+                    sequence,
+                    Index::zero(),
+                    ApplyOutcomeKind::Closed,
+                ));
+            }
+        }
+    }
+}

@@ -1,0 +1,44 @@
+//! Emits the reports of replays, each once on a member.
+
+use std::sync::PoisonError;
+
+use crate::groups::{
+    ChangedCommand, DroppedCalls, GroupEvent,
+    group::MemberState,
+    replay::{CallHistory, REPORT_LIFE_US, ReplayReport},
+};
+
+/// Emits the history's new reports as one event.
+pub(super) fn emit(core: &MemberState, history: &CallHistory) {
+    let ReplayReport { same, mut changed, dropped, .. } = match take_new(core, history) {
+        report if report.is_empty() => return,
+        report => report,
+    };
+    let (group, name) = (core.config().group_id().fmt_short(), &core.config().title.name);
+    tracing::info!(%group, same, changed = changed.len(), "{name}: the commands of another half were replayed");
+    for ChangedCommand { caller, index, method, zone, .. } in &mut changed {
+        *zone = core.config().zone;
+        let caller = caller.fmt_short();
+        tracing::warn!(%group, %caller, %index, %method, "{name}: a replayed command has another response now");
+    }
+    for DroppedCalls { caller, calls, reason } in &dropped {
+        let caller = caller.fmt_short();
+        tracing::warn!(%group, %caller, calls, %reason, "{name}: calls could not be replayed");
+    }
+    core.tell(GroupEvent::Replayed { same, changed, dropped });
+}
+
+fn take_new(core: &MemberState, history: &CallHistory) -> ReplayReport {
+    // An idle group never drops its reports, since its time stands still.
+    let now_us = u64::try_from(core.discovery().date().timestamp_micros()).unwrap_or(0);
+    let oldest_us = now_us.saturating_sub(REPORT_LIFE_US);
+    let mut reported = core.reported.lock().unwrap_or_else(PoisonError::into_inner);
+    reported.retain(|id| id.time_us >= oldest_us);
+    let mut sum = ReplayReport::default();
+    for report in
+        history.reports().filter(|it| it.id.time_us >= oldest_us && reported.insert(it.id))
+    {
+        sum.add(report);
+    }
+    sum
+}
