@@ -6,7 +6,8 @@
 //!
 //! It starts three nodes as processes of their own, lets them find each other, exchange data, share a
 //! struct, work for each other and agree, kills one and then another, restarts a group from its
-//! disks, and checks that all it says is so. A claim that fails ends it with exit code 1.
+//! disks, cuts a network in two, and checks that all it says is so.
+//! A claim that fails ends it with exit code 1.
 //!
 //! What a node does stands in `node.rs`, `fair.rs`, `work.rs` and `counting.rs`; those are the parts to read and
 //! to copy.
@@ -26,6 +27,7 @@ mod node;
 mod report;
 mod restart;
 mod sharing;
+mod split;
 mod story;
 mod streaming;
 mod work;
@@ -102,5 +104,6 @@ async fn tell(story: &mut Story) -> anyhow::Result<()> {
     admission::tell(story, &mut cast).await?;
     agreement::tell(story, &mut cast).await?;
     farewell::tell(story, &mut cast).await?;
-    restart::tell(story, cast.network()).await
+    restart::tell(story, cast.network()).await?;
+    split::tell(story)
 }

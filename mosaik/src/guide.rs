@@ -38,6 +38,11 @@ pub mod groups {}
 pub mod collections {}
 
 #[doc = include_str!("../docs/links.md")]
+#[doc = include_str!("../docs/quorums.md")]
+#[cfg_attr(not(feature = "macros"), allow(rustdoc::broken_intra_doc_links))]
+pub mod quorums {}
+
+#[doc = include_str!("../docs/links.md")]
 #[doc = include_str!("../docs/storage.md")]
 pub mod storage {}
 

@@ -7,6 +7,7 @@
 mod attested;
 mod collections;
 mod discovery;
+mod elastic;
 mod examples;
 mod functions;
 mod groups;

@@ -2,9 +2,10 @@
 
 use std::{fmt, ops::RangeInclusive, sync::Arc, time::Duration};
 
-use crate::groups::OnRivals;
 use crate::{
-    groups::{ConsensusConfig, DEFAULT_MAX_VOTERS, DEFAULT_SNAPSHOT_EVERY, Quorum, Storage},
+    groups::{
+        ConsensusConfig, DEFAULT_MAX_VOTERS, DEFAULT_SNAPSHOT_EVERY, OnRivals, Quorum, Storage,
+    },
     tickets::{self, TicketValidator, ZoneRef},
 };
 

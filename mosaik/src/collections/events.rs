@@ -7,9 +7,8 @@ use tokio::sync::broadcast::{
     error::{RecvError, TryRecvError},
 };
 
-use crate::groups::{ChangedCommand, DroppedCalls};
 use crate::{
-    groups::{GroupEvent, LeaveReason, StorageError},
+    groups::{ChangedCommand, DroppedCalls, GroupEvent, LeaveReason, StorageError},
     id::PeerId,
 };
 

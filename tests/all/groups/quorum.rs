@@ -111,14 +111,6 @@ async fn a_strict_group_without_its_majority_stops_and_says_when_that_is_for_goo
     loses_its_quorum(nodes, |node| join_strict(node, 3)).await;
 }
 
-/// Until elastic groups can reform, which is an issue of its own.
-#[mosaik::network_test(sim, seed = 1)]
-async fn an_elastic_group_without_its_majority_stops_and_says_when_that_is_for_good(
-    nodes: [Network; 3],
-) {
-    loses_its_quorum(nodes, join).await;
-}
-
 #[mosaik::network_test(sim, seed = 1)]
 async fn an_elastic_member_that_is_cut_off_stops_and_comes_back(nodes: [Network; 3]) {
     let groups = nodes.each_ref().map(join);

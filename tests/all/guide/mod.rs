@@ -13,6 +13,7 @@ mod functions;
 mod groups;
 mod metrics;
 mod networks;
+mod quorums;
 mod readme;
 mod storage;
 mod streams;

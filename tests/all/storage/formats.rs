@@ -8,8 +8,10 @@ use std::{
 
 use mosaik::{
     Network,
-    collections::{Vec as List, WorkQueue},
+    collections::{CollectionConfig, Vec as List, WorkQueue},
+    groups::Storage,
     iroh::SecretKey,
+    testing::Faults,
 };
 use mosaik_tests::{secs, within};
 use tokio::time::sleep;
@@ -67,6 +69,7 @@ fn write_the_current_format() {
             kinds.jobs().push(number).await.unwrap();
             notes.note(number.to_string()).await.unwrap();
         }
+        let node = split_and_heal(disks, node).await;
         let [mut of_kinds, mut of_notes] = [Vec::new(), Vec::new()];
         kinds.map().backup(&mut of_kinds).await.unwrap();
         notes.backup(&mut of_notes).await.unwrap();
@@ -76,6 +79,38 @@ fn write_the_current_format() {
         fs::write(stored().join("new/kinds.backup"), of_kinds).unwrap();
         fs::write(stored().join("new/notes.backup"), of_notes).unwrap();
     });
+}
+
+fn replayed_list(node: &Network) -> List<u8> {
+    List::writer_with_config(
+        node,
+        "tests.replayed",
+        CollectionConfig::default().with_storage(Storage::Disk),
+    )
+}
+
+/// Leaves a reformed snapshot and a replay in the node's log.
+async fn split_and_heal(disks: &DiskNodes, node: Network) -> Network {
+    let nodes =
+        [node, disks.simulation.builder().data_dir(disks.data_dir(1)).build().await.unwrap()];
+    nodes[1].discovery().dial(nodes[0].local().addr()).await;
+    let lists = nodes.each_ref().map(replayed_list);
+    sleep(secs(10)).await;
+    lists[0].extend([1, 2]).await.unwrap();
+    // The second snapshot holds the report of the first replay.
+    for number in [3, 4] {
+        nodes.partition(&[&[0], &[1]]);
+        sleep(secs(20)).await;
+        for list in &lists {
+            list.pop_front_and_get().await.unwrap();
+            list.push_back(number).await.unwrap();
+        }
+        nodes.heal();
+        sleep(secs(60)).await;
+    }
+    lists[1].leave().await.unwrap();
+    let [node, _] = nodes;
+    node
 }
 
 fn assert_whole(kinds: &EveryKindWriter, notes: &StoredNotesHandle) {
@@ -98,8 +133,13 @@ fn the_directories_and_backups_of_every_format_open_whole() {
     for version in files(&stored()) {
         on_disks(0, async |disks| {
             copy(&version.join("groups"), &disks.store(0));
-            let (_node, kinds, notes) = open(disks).await;
+            let (node, kinds, notes) = open(disks).await;
             assert_whole(&kinds, &notes);
+            if !version.ends_with("1") {
+                let list = replayed_list(&node);
+                within(secs(10), "the list", list.when().online()).await;
+                assert_eq!(Vec::from_iter(list.iter()), [3, 3, 4, 4]);
+            }
         });
         on_disks(0, async |disks| {
             let (_node, kinds, notes) = open(disks).await;

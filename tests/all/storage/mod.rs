@@ -19,6 +19,7 @@ mod failing;
 mod formats;
 mod migrations;
 mod processes;
+mod reforming;
 mod restarts;
 mod rollbacks;
 mod voters;

@@ -7,16 +7,13 @@ use bytes::BytesMut;
 use crate::{
     collections::{
         changes::ChangeSource,
-        store::{CollectionKind, CommandContext, ExpiryIndex, ExpiryTrigger},
-        table::{EntryTable, TableEvent},
+        store::{CollectionKind, CommandContext, EntrySink, ExpiryIndex, ExpiryTrigger},
+        table::{EntryTable, TableEvent, op},
         value::{Key, Value},
         wire::Malformed,
     },
-    schema::{DecodeError, Schema, checked_schema_of},
-};
-use crate::{
-    collections::{store::EntrySink, table::op},
     id::PeerId,
+    schema::{DecodeError, Schema, checked_schema_of},
 };
 
 /// The contents of a map at one version: a plain value that is cheap to clone.

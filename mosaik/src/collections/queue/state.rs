@@ -4,13 +4,11 @@ use std::{any::TypeId, borrow::Cow, fmt, sync::Arc};
 
 use bytes::BytesMut;
 
-use super::step::op;
-use super::{entries::Entries, entry::QueueEvent};
-use crate::collections::store::ElementSearch;
+use super::{entries::Entries, entry::QueueEvent, step::op};
 use crate::{
     collections::{
         changes::ChangeSource,
-        store::{CollectionKind, CommandContext},
+        store::{CollectionKind, CommandContext, ElementSearch},
         value::{Key, OrderedKey, Value},
         wire::Malformed,
     },

@@ -10,16 +10,18 @@ use std::{
 
 use bytes::BytesMut;
 
-use super::replay::ElementSearch;
 use super::{
     change_buffer::ChangeBuffer,
     kind::{CollectionKind, CommandContext, CommandOrigin, ExpiryTrigger},
     refusal::WriteRefusal,
+    replay::ElementSearch,
     root::{FieldState, TypedFieldState, is_much_more},
 };
-use crate::collections::{command::ANSWER, wire::Malformed};
 use crate::{
-    collections::wire::CommandReader,
+    collections::{
+        command::ANSWER,
+        wire::{CommandReader, Malformed},
+    },
     groups::Index,
     schema::{DecodeError, Schema},
     tasks::panic_text,
@@ -212,8 +214,6 @@ impl<K: CollectionKind> DoubleBufferedField<K> {
         answer: &mut BytesMut,
         change: &mut StateChange<'_, K>,
     ) -> Result<(), WriteRefusal> {
-        // Only a replay keeps it up to date.
-        self.search = None;
         let (state, changes) = self.work();
         let before = K::is_fragile().then(|| state.clone());
         let (told, answered) = (changes.len(), answer.len());
@@ -221,7 +221,10 @@ impl<K: CollectionKind> DoubleBufferedField<K> {
             let mut events = keep::<K>(changes, at);
             change(state, CommandContext { input, at, answer, events: &mut events })
         });
-        catch_unwind(step).map_or_else(
+        let done = catch_unwind(step);
+        // Only a replay keeps it up to date.
+        self.search.take_if(|_| self.changes.len() > told);
+        done.map_or_else(
             |panic| {
                 if let Some(before) = before {
                     self.state = Some(before);

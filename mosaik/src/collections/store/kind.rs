@@ -4,8 +4,11 @@ use std::{borrow::Cow, sync::Arc};
 
 use bytes::BytesMut;
 
-use super::replay::{ElementSearch, EntrySink};
-use super::{expiry::ExpiryIndex, jobs::WorkCounts};
+use super::{
+    expiry::ExpiryIndex,
+    jobs::WorkCounts,
+    replay::{ElementSearch, EntrySink},
+};
 use crate::{
     collections::wire::{CommandReader, Malformed},
     id::PeerId,

@@ -12,20 +12,19 @@ use std::{
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use super::replay::Execution;
 use super::{
     field::{FieldKind, WorkingField},
     kind::{CommandOrigin, ExpiryTrigger, Owner},
     refusal::WriteRefusal,
+    replay::Execution,
     root::{PublishedStore, Root, is_much_more},
     transaction,
 };
-use crate::groups::ResponseSink;
 use crate::{
     collections::wire::{CommandReader, Malformed, put_bytes, put_number},
     groups::{
         ApplyContext, CallsReader, ErasedMachine, FrozenMachine, Index, MAX_COMMAND_BYTES,
-        MachinePanic, MachineResponse, Reply,
+        MachinePanic, MachineResponse, Reply, ResponseSink,
     },
     id::{Digest, PeerId},
     schema::{DecodeError, EncodeError},

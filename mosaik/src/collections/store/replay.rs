@@ -9,14 +9,12 @@ use std::collections::{BTreeSet, HashSet};
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::{
-    field::WorkingField,
-    kind::CommandOrigin,
-    machine::ADOPT,
-    refusal::WriteRefusal,
-    root::Root,
+    field::WorkingField, kind::CommandOrigin, machine::ADOPT, refusal::WriteRefusal, root::Root,
 };
-use crate::collections::wire::{CommandReader, put_number};
-use crate::id::PeerId;
+use crate::{
+    collections::wire::{CommandReader, put_number},
+    id::PeerId,
+};
 
 /// The size from which restated entries are split into several commands.
 const RESTATED_BYTES: usize = 64 * 1024;

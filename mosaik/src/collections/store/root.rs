@@ -9,16 +9,15 @@ use arc_swap::{ArcSwap, Guard};
 use bytes::BytesMut;
 use tokio::sync::{Notify, watch};
 
-use super::replay::EntrySink;
 use super::{
     change_buffer::ChangeBuffer,
     expiry::ExpiryIndex,
     field::{self, WorkingField},
     jobs::WorkCounts,
     kind::CollectionKind,
+    replay::EntrySink,
 };
-use crate::groups::Index;
-use crate::id::PeerId;
+use crate::{groups::Index, id::PeerId};
 
 /// A field's state, of whatever kind.
 pub(super) trait FieldState: Send + Sync {

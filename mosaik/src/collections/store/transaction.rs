@@ -10,8 +10,10 @@ use std::collections::BTreeSet;
 
 use bytes::{BufMut, BytesMut};
 
-use super::{field::WorkingField, replay::Execution};
-use super::{kind::CommandOrigin, machine::WorkingFields, refusal::WriteRefusal};
+use super::{
+    field::WorkingField, kind::CommandOrigin, machine::WorkingFields, refusal::WriteRefusal,
+    replay::Execution,
+};
 use crate::collections::wire::{CommandReader, Malformed, put_bytes, put_number};
 
 /// The number of blake3 digest bytes by which responses are compared.

@@ -6,12 +6,11 @@ use bytes::BytesMut;
 use imbl::Vector;
 
 use super::step::op;
-use crate::collections::store::ElementSearch;
 use crate::{
     collections::{
         changes::ChangeSource,
         element::Element,
-        store::{CollectionKind, CommandContext},
+        store::{CollectionKind, CommandContext, ElementSearch},
         value::Value,
         wire::{CommandReader, Malformed, put_bytes},
     },

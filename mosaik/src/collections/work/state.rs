@@ -5,15 +5,17 @@ use std::{borrow::Cow, cmp::Reverse, fmt, sync::Arc};
 use bytes::BytesMut;
 use imbl::{OrdMap, OrdSet};
 
-use super::step::op;
 use super::{
     change::WorkEvent,
     entry::{JobAssignment, JobEntry, JobPhase},
+    step::op,
 };
-use crate::collections::store::{ElementSearch, EntrySink};
 use crate::{
     collections::{
-        store::{CollectionKind, CommandContext, ExpiryIndex, ExpiryTrigger, WorkCounts},
+        store::{
+            CollectionKind, CommandContext, ElementSearch, EntrySink, ExpiryIndex, ExpiryTrigger,
+            WorkCounts,
+        },
         value::Value,
         wire::{CommandReader, Malformed, number_len, put_bytes, put_number},
     },

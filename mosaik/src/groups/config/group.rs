@@ -7,8 +7,7 @@ use crate::{
     discovery::{PeerEntry, SignedPeerEntry},
     groups::{
         key::GroupKey,
-        machine::EarlierVersion,
-        machine::LeadershipPreference,
+        machine::{EarlierVersion, LeadershipPreference},
         outage::Title,
         storage::{MachineFormat, StorageError},
     },

@@ -7,19 +7,19 @@ use tokio::time::Instant;
 
 use super::{
     config::Config,
-    effect::{DiscardReason, Effect, FormationEvent},
+    effect::{DiscardReason, Effect, FormationEvent, LogRetention},
     input::{FormationView, Input},
     message::{IncarnationEnd, Message},
     peers::{EndedIncarnations, Peers},
     phase::{MemberPhase, PartingPhase, Phase},
+    retention::Retention,
     status::{FormationStatus, Stage},
 };
-use super::{effect::LogRetention, retention::Retention};
-use crate::groups::replay::HistorySummary;
 use crate::{
     groups::{
         member::{IncarnationId, MemberId},
         raft::Timing,
+        replay::HistorySummary,
     },
     id::PeerId,
 };

@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 
 use super::{message::Message, status::FormationStatus};
-use crate::groups::replay::Lineage;
 use crate::{
-    groups::member::{IncarnationId, MemberId},
+    groups::{
+        member::{IncarnationId, MemberId},
+        replay::Lineage,
+    },
     id::PeerId,
 };
 

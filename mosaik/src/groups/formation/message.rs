@@ -2,8 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::groups::member::{IncarnationId, MemberId};
-use crate::groups::replay::HistorySummary;
+use crate::groups::{
+    member::{IncarnationId, MemberId},
+    replay::HistorySummary,
+};
 
 /// The way in which an incarnation ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::time::Instant;
 
-use super::effect::FormationProposal;
-use super::reforming::QuorumLoss;
+use super::{effect::FormationProposal, reforming::QuorumLoss};
 use crate::groups::member::{IncarnationId, MemberId};
 
 /// The phase of a formation. Each variant names the files that hold its rules.

@@ -111,9 +111,8 @@ impl Formation {
         if let Some(successor) =
             self.successor(ours).filter(|_| is_minority && self.has_opened(view))
         {
-            let has_lost = self.config.strict.is_some();
             let is_due = self.is_due(loss.since + self.config.gather_for);
-            let next = NextStep::Join { target: successor, has_lost };
+            let next = NextStep::Join { target: successor, has_lost: false };
             return is_due.then(|| self.retain(view, DiscardReason::Reforming, next));
         }
         // The quorum was lost a lease before this member could notice.

@@ -29,6 +29,8 @@ pub(super) enum NextStep {
 #[derive(Debug)]
 pub(super) struct Retention {
     incarnation: IncarnationId,
+    /// Its ancestor that was founded.
+    root: IncarnationId,
     /// The last application index in the log.
     index: u64,
     next: NextStep,
@@ -66,9 +68,11 @@ impl Formation {
         mut next: NextStep,
     ) -> PartingPhase {
         let incarnation = view.incarnation;
+        // One request must not yield two incarnations.
+        self.recovers_until = None;
         if let Some(earlier) = &mut self.retention {
             if let NextStep::Join { has_lost, .. } = &mut next {
-                *has_lost = self.config.strict.is_some();
+                *has_lost = false;
             }
             earlier.next = next;
         }
@@ -77,6 +81,7 @@ impl Formation {
         }
         self.retention = Some(Retention {
             incarnation,
+            root: view.lineage.root().unwrap_or(incarnation),
             index: view.logged,
             next,
             alone_since: None,
@@ -147,7 +152,12 @@ impl Formation {
         }
         if self.is_due(retention.retry_at) {
             retention.is_handing_over = true;
-            let has_lost = has_lost && incarnation == target;
+            // A strict member cannot bring about a contest. On disk it may hold the last copy.
+            let root =
+                self.peers.get(&leader).and_then(|it| it.lineage.root()).unwrap_or(incarnation);
+            let must_follow =
+                self.config.strict.is_some() && (root == retention.root || !self.config.is_on_disk);
+            let has_lost = has_lost && incarnation == target || must_follow;
             self.emit(Effect::HandOver { leader, incarnation, has_lost });
         }
         None

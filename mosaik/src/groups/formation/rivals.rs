@@ -4,16 +4,18 @@ use std::collections::BTreeSet;
 
 use rand::RngExt;
 
-use super::retention::NextStep;
 use super::{
     core::Formation,
     effect::{DiscardReason, FormationEvent, FormationProposal},
     input::FormationView,
     message::{ContestScore, IncarnationEnd, Message},
     phase::{Challenge, MemberPhase, PartingPhase},
+    retention::NextStep,
 };
-use crate::groups::replay::HistorySummary;
-use crate::{groups::member::IncarnationId, id::PeerId};
+use crate::{
+    groups::{member::IncarnationId, replay::HistorySummary},
+    id::PeerId,
+};
 
 /// The most rivals reported with `RivalMet` per incarnation. Further ones are not reported.
 const MAX_TOLD: usize = 64;

@@ -2,10 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::groups::replay::Lineage;
 use crate::groups::{
     member::{IncarnationId, MemberId},
     raft::Timing,
+    replay::Lineage,
 };
 
 /// A node's progress in entering an incarnation, as its peers see it.

@@ -11,7 +11,6 @@ use std::{
 use arc_swap::{ArcSwap, ArcSwapOption};
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 
-use crate::groups::replay::ReportId;
 use crate::{
     discovery::Discovery,
     groups::{
@@ -28,6 +27,7 @@ use crate::{
         member::MemberId,
         meter::MemberCounters,
         raft::RaftNode,
+        replay::ReportId,
         state::{SessionId, StateOrigin},
         when::When,
     },

@@ -10,8 +10,6 @@ use serde::{Serialize, de::DeserializeOwned};
 use crate::{
     groups::index::{Cursor, Index, Term},
     id::{GroupId, NetworkId, PeerId},
-};
-use crate::{
     schema,
     sealed::{self, ZoneLabel},
 };

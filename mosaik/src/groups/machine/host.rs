@@ -9,8 +9,10 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use serde::Serialize;
 
-use super::{ApplyContext, Reply, StateMachine, round_trip};
-use super::{ErasedMachine, FrozenMachine, MachinePanic, ResponseSink, digest_state};
+use super::{
+    ApplyContext, ErasedMachine, FrozenMachine, MachinePanic, Reply, ResponseSink, StateMachine,
+    digest_state, round_trip,
+};
 use crate::{
     groups::{
         index::Index,

@@ -18,15 +18,16 @@ use super::{
     messages::Address,
     network::RaftSender,
     reads::ReadIndexRounds,
+    reform::InitialSnapshot,
     replicated::ReplicatedState,
     runtime::Runtime,
     shutdown::{LogSilencer, RaftShutdown},
+    snapshot::LatestSnapshot,
     supervise::Supervisor,
     type_config::Types,
     view::{AppliedPosition, MemberProgress, RaftView},
     wire::Wire,
 };
-use super::{reform::InitialSnapshot, snapshot::LatestSnapshot};
 use crate::{
     groups::{
         index::Cursor,

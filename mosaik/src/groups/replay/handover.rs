@@ -105,7 +105,11 @@ impl HandoverPlanner<'_> {
             let RecordedCall { session, sequence, .. } = call;
             let due = missing.get_mut(&session).filter(|due| due.sequences.contains(&sequence));
             let is_wanted = match self.theirs.marks.get(&session) {
-                Some(mark) => sequence >= mark.unconfirmed_from.min(mark.next),
+                Some(mark) => {
+                    due.is_some()
+                        || (mark.unconfirmed_from..mark.next.min(self.ours.next(session)))
+                            .contains(&sequence)
+                }
                 None => due.is_some() && !self.theirs.forgotten.may_include(call.time_us),
             };
             let Some(encoded) = is_wanted.then(|| BatchBuilder::encode(&call)).flatten() else {
@@ -150,7 +154,7 @@ impl HandoverPlanner<'_> {
         commands: Vec<Bytes>,
     ) -> Option<()> {
         let vector: Vec<_> = self.ours.marks.iter().map(|(id, mark)| (id, mark.next)).collect();
-        let session = SessionId::derive(&(self.terms.from, vector, owner));
+        let session = SessionId::derive(&(vector, owner.map(|owner| (owner, self.terms.from))));
         for (sequence, command) in
             (1..).zip(commands).filter(|(at, _)| *at >= self.theirs.next(session))
         {
@@ -172,6 +176,7 @@ impl HandoverPlanner<'_> {
     fn discard(&self) -> Handover {
         let missing = self.ours.missing_in(self.theirs);
         let discarded = missing.values().map(|calls| calls.commands).fold(0, u64::saturating_add);
-        Handover::Send { batches: self.builder(Index::zero()).finish(), discarded }
+        let floor = if self.terms.replays { self.ours.index } else { Index::zero() };
+        Handover::Send { batches: self.builder(floor).finish(), discarded }
     }
 }

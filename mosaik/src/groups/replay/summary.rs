@@ -65,8 +65,15 @@ impl HistorySummary {
 
     /// Returns the calls of this state that `other` lacks, or may lack.
     pub(super) fn missing_in(&self, other: &Self) -> BTreeMap<SessionId, MissingCalls> {
-        let is_forgotten_common = self.forgotten == other.forgotten
-            || self.marks.iter().any(|(session, mark)| other.next(*session) == mark.next);
+        // The time tells a common past from a session that was replayed since.
+        let is_identical = |(session, mark): (&SessionId, &SessionMark)| {
+            other
+                .marks
+                .get(session)
+                .is_some_and(|it| (it.next, it.used_us) == (mark.next, mark.used_us))
+        };
+        let is_forgotten_common =
+            self.forgotten == other.forgotten || self.marks.iter().any(is_identical);
         let mut missing = BTreeMap::new();
         for (session, mark) in &self.marks {
             let theirs = other.marks.get(session);

@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 use super::{
     ApplyOutcome, Control, EncodedRun, LogPayload, Replica, RunBuilder, SessionId, StartState, Step,
 };
-use crate::groups::replay::{Handover, HandoverTerms, HistorySummary, ReplayBatch};
 use crate::{
     decoder::Decoder,
     groups::{
@@ -18,6 +17,7 @@ use crate::{
             encode_state,
         },
         member::IncarnationId,
+        replay::{Handover, HandoverTerms, HistorySummary, ReplayBatch},
     },
     id::{Digest, GroupId, NetworkId, PeerId, UniqueId},
     schema::{self, DecodeError, EncodeError},

@@ -10,8 +10,10 @@ use super::{
     run::{EncodedRun, Runs},
     start::{MAX_INDICES, StartPart},
 };
-use crate::groups::{index::Index, replay::ReplayBatch};
-use crate::schema;
+use crate::{
+    groups::{index::Index, replay::ReplayBatch},
+    schema,
+};
 
 const COMMANDS: u8 = 0;
 const CONTROL: u8 = 1;
@@ -79,9 +81,10 @@ impl LogPayload {
     pub(crate) fn replay(time_us: u64, batch: &ReplayBatch, index: Index) -> Option<Self> {
         let mut out = BytesMut::new();
         head(&mut out, REPLAY, batch.count_commands()?, time_us);
-        out.put_u64_le(batch.floor.0.saturating_sub(index.0));
+        let skipped = batch.floor.0.saturating_sub(index.0);
+        out.put_u64_le(skipped);
         out.extend_from_slice(&batch.encode());
-        (batch.floor.0 <= MAX_INDICES).then(|| Self(out.freeze()))
+        (skipped <= MAX_INDICES).then(|| Self(out.freeze()))
     }
 
     /// Returns the number of indices that the entry skips before its first command.

@@ -17,7 +17,6 @@ use super::{
     start::StartStateAssembler,
     versions::VersionedMachine,
 };
-use crate::sealed::ZoneLabel;
 use crate::{
     groups::{
         index::{Cursor, Index, Term},
@@ -25,6 +24,7 @@ use crate::{
         member::IncarnationId,
     },
     id::{GroupId, NetworkId, PeerId},
+    sealed::ZoneLabel,
 };
 
 /// A state machine together with the client sessions and the status of its incarnation.

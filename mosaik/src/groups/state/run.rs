@@ -3,8 +3,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::session::SessionId;
-use crate::groups::config::MAX_COMMANDS;
-use crate::schema::varint;
+use crate::{groups::config::MAX_COMMANDS, schema::varint};
 
 /// The size of a run's header; see [`RunBuilder`] for its fields.
 const HEAD_BYTES: usize = 8 + 8 + 8 + 4;

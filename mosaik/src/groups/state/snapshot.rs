@@ -12,12 +12,12 @@ use serde::{Deserialize, Serialize};
 use super::session::{
     CachedResponse, ClientSessionState, MAX_ANSWERS, MAX_ENDED, MAX_SESSIONS, SessionId, Sessions,
 };
-use crate::groups::replay::CallHistory;
 use crate::{
     groups::{
         index::{Cursor, Index},
         machine::FrozenMachine,
         member::IncarnationId,
+        replay::CallHistory,
     },
     id::{Digest, PeerId},
     schema::{self, DecodeError, EncodeError},

@@ -131,6 +131,8 @@ pub(crate) enum StoredChange {
     /// Another member has reported this mark.
     Witness(MemberId, DiskMark),
     Machine(MachineFormat),
+    /// Stores the member under another id, in place of the one that is there.
+    MoveTo(GroupId),
 }
 
 /// A stored member, and its share of the write-ahead log.
@@ -152,7 +154,7 @@ impl MemberSlot {
     fn apply(&mut self, change: StoredChange) -> Option<StoredSnapshot> {
         let Self { member, entry_bytes, .. } = self;
         match change {
-            StoredChange::Member(_) | StoredChange::Remove => {}
+            StoredChange::Member(_) | StoredChange::Remove | StoredChange::MoveTo(_) => {}
             StoredChange::Start { nonce } => member.history.start(nonce),
             StoredChange::Vote { term, candidate } => {
                 member.history.count_write();
@@ -211,6 +213,10 @@ impl StoredMembers {
                 self.0.insert(group, slot)?.member.snapshot.filter(|old| Some(old) != kept.as_ref())
             }
             StoredChange::Remove => self.0.remove(&group)?.member.snapshot,
+            StoredChange::MoveTo(other) => {
+                let slot = self.0.remove(&group)?;
+                self.0.insert(other, slot)?.member.snapshot
+            }
             // Without a slot, the member's base was purged because a later one follows.
             change => self.0.get_mut(&group)?.apply(change),
         }

@@ -12,6 +12,7 @@ mod history;
 mod member;
 mod parallel;
 mod refusal;
+mod reserve;
 mod snapshots;
 mod store;
 #[cfg(test)]

@@ -5,16 +5,16 @@ use std::{collections::BTreeMap, sync::Arc};
 use bytes::Bytes;
 use tokio::sync::{mpsc, watch};
 
-use crate::groups::{member::MemberId, raft::MembershipConfig, replay::Lineage};
 use crate::{
     groups::{
         calls::{CallNotifications, CallOutcome, CallTable, Waiter},
         event::GroupEvent,
         group::MemberState,
-        index::{Index, Term},
+        index::{Cursor, Index, Term},
         machine::MachinePanic,
-        member::IncarnationId,
-        raft::{ReplicatedState, SnapshotSource, StateError},
+        member::{IncarnationId, MemberId},
+        raft::{MembershipConfig, ReplicatedState, SnapshotSource, StateError},
+        replay::Lineage,
         state::{
             self, ApplyOutcome, ApplyOutcomeKind, LogPayload, MachineResponse, Replica, SessionId,
             Step,
@@ -91,6 +91,11 @@ impl ReplicaApplier {
     pub(super) fn reveal(&mut self) {
         self.is_revealed = true;
         self.replica.reveal();
+        let applied = self.replica.applied();
+        // Reports the earlier state as reverted, without showing a lower index.
+        self.core
+            .applied_watch()
+            .send_if_modified(|known| known.set(Cursor::zero()) | known.set(applied));
         self.tell();
     }
 

@@ -4,10 +4,10 @@ use std::collections::VecDeque;
 
 use tokio::time::Instant;
 
-use super::node::LogStart;
 use super::{
     Worker,
     messages::{WorkerNotice, encode, now_us},
+    node::LogStart,
 };
 use crate::groups::{
     event::{GroupEvent, LeaveReason},
@@ -42,7 +42,7 @@ impl Worker {
                     self.begin_handover(leader, incarnation, has_lost)
                 }
                 Effect::Release => {
-                    self.retained = None;
+                    self.release().await;
                     None
                 }
                 Effect::Discard { reason, retain, .. } => Some(self.part(reason, retain).await),

@@ -112,6 +112,13 @@ impl Worker {
             Some(Arc::new(RetainedState { core, make_replica, log, state: OnceCell::new() }));
     }
 
+    pub(super) async fn release(&mut self) {
+        self.retained = None;
+        if let Some(store) = &self.store {
+            store.drop_reserve(*self.core.config().group_id()).await;
+        }
+    }
+
     pub(super) fn begin_handover(
         &self,
         leader: PeerId,

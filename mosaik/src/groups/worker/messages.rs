@@ -4,13 +4,13 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::dead_peers::DeadPeerStartTimes;
-use crate::groups::replay::ReplayBatch;
 use crate::{
     clock::Clock,
     groups::{
         formation,
         index::{Index, Term},
         member::{IncarnationId, MemberId},
+        replay::ReplayBatch,
         state::SessionId,
         storage::DiskMark,
     },

@@ -145,6 +145,8 @@ struct Worker {
     /// The next incarnation, if the client session was carried over to it.
     session_continues_in: Option<IncarnationId>,
     retained: Option<Arc<handover::RetainedState>>,
+    /// True while the event `Left` waits for the handover, because `Merged` comes first.
+    owes_left: bool,
     /// The incarnations that this node has left with unanswered calls.
     left_waiting: BTreeSet<IncarnationId>,
     candidates: BTreeSet<PeerId>,

@@ -14,14 +14,14 @@ use super::{
     spec,
 };
 use crate::groups::{
+    LeaveReason,
     event::GroupEvent,
-    formation::{DiscardReason, Input, Stage},
+    formation::{DiscardReason, Input, LogRetention, Stage},
     member::{IncarnationId, MemberId},
-    raft::{NodeParts, RaftNode, Timing},
+    raft::{InitialSnapshot, NodeParts, RaftNode, Timing},
     state::SessionId,
     storage::{StorageError, StoredLog},
 };
-use crate::groups::{formation::LogRetention, raft::InitialSnapshot};
 
 /// The most incarnations remembered as left with unanswered calls. Beyond it the oldest is
 /// forgotten, and calls that were sent in it may be applied there again.
@@ -66,6 +66,9 @@ impl Worker {
     ) -> Option<Input> {
         let (is_founder, is_reformed) =
             (matches!(start, LogStart::Founded), matches!(start, LogStart::Reformed(_)));
+        if std::mem::take(&mut self.owes_left) {
+            self.core.tell(GroupEvent::Left { reason: LeaveReason::Yielded });
+        }
         let started = async {
             let stored = self.create_log(incarnation, timing, &mut start).await?;
             self.start_node(incarnation, timing, stored, start).await
@@ -232,7 +235,9 @@ impl Worker {
             self.retain(node.retain(retain == LogRetention::All));
         }
         self.close_log(reason != DiscardReason::RolledBack && self.retained.is_none()).await;
-        if entered {
+        let is_merging = matches!(reason, DiscardReason::Yielded { .. }) && self.retained.is_some();
+        self.owes_left = entered && is_merging && !self.core.config().replays();
+        if entered && !self.owes_left {
             self.core.tell(GroupEvent::Left { reason: reason.into() });
         }
         let session = u64::from_le_bytes(self.random.bytes());

@@ -5,11 +5,10 @@ use std::collections::BTreeMap;
 use tokio::{sync::oneshot, time::sleep};
 
 use super::{Worker, messages::encode};
-use crate::groups::formation::RECOVERY;
 use crate::groups::{
     autopilot::VotingPreference,
     error::Error,
-    formation::Input,
+    formation::{Input, RECOVERY},
     group::{Operation, OperationRequest},
     member::MemberId,
     raft::{ChangeError, RaftNode, Role},
@@ -96,6 +95,9 @@ impl Worker {
 
     /// Returns true if the other voters that are bonded could not go on without this member's log.
     fn is_needed_on_disk(&self) -> bool {
+        if self.store.is_some() && self.retained.is_some() && !self.core.is_observer() {
+            return true;
+        }
         let (Some(node), Some(_)) = (self.core.node(), &self.disk) else { return false };
         let voters = node.current_view().members.voters.clone();
         let bonded = voters.iter().filter(|voter| self.bonds.member(voter).is_some()).count();

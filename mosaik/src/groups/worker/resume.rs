@@ -4,8 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::{sync::watch, time::sleep};
 
-use super::node::LogStart;
-use super::{AGAIN, Worker, spec, views};
+use super::{AGAIN, Worker, node::LogStart, spec, views};
 use crate::{
     groups::{
         GroupEvent, MemberState,
@@ -48,7 +47,16 @@ impl Worker {
         if let Some(initial) = start.take_snapshot() {
             initial.store(store, &mut member).await?;
         }
-        store.start(*config.group_id(), Some(member)).await.map(Some)
+        let group = *config.group_id();
+        let is_retaining = matches!(start, LogStart::Joined) && self.retained.is_some();
+        if is_retaining {
+            store.reserve(group).await;
+        }
+        let stored = store.start(group, Some(member)).await?;
+        if !is_retaining {
+            store.drop_reserve(group).await;
+        }
+        Ok(Some(stored))
     }
 
     /// Starts the Raft node of the stored member, if the formation has resumed one.
@@ -106,6 +114,9 @@ impl Worker {
         let is_stored =
             self.disk.take().inspect(|disk| disk.close()).is_some() || self.retained.is_some();
         if let Some(store) = self.store.as_ref().filter(|_| is_stored) {
+            if is_removed {
+                store.drop_reserve(*self.core.config().group_id()).await;
+            }
             let changes = Vec::from_iter(is_removed.then_some(StoredChange::Remove));
             store.write(*self.core.config().group_id(), changes).await;
         }

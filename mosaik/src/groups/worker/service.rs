@@ -6,14 +6,12 @@ use bytes::Bytes;
 use futures::FutureExt;
 use tokio::sync::{Semaphore, mpsc, watch};
 
-use super::applier::ReplicaApplier;
 use super::{
     WorkerTaskReport,
-    applier::SessionOwners,
+    applier::{ReplicaApplier, SessionOwners},
     messages::{MemberRequest, decode, encode, now_us},
     proposer::MAX_CALLS,
 };
-use crate::groups::{raft::RaftNode, replay::ReplayBatch};
 use crate::{
     clock::Clock,
     groups::{
@@ -21,6 +19,8 @@ use crate::{
         config::{MAX_COMMAND_BYTES, MAX_COMMANDS},
         group::MemberState,
         member::{IncarnationId, MemberId},
+        raft::RaftNode,
+        replay::ReplayBatch,
         state::{CallReader, Control, EncodedRun, LogPayload},
     },
 };
@@ -97,11 +97,23 @@ impl MemberService {
         Some(encode(&proposal.appended().await.ok()?.index()))
     }
 
+    /// A member vouches for the callers of its half, but cannot take over a session of this one.
+    fn is_admissible(&self, from: MemberId, batch: &ReplayBatch) -> bool {
+        let owners = self.callers.borrow();
+        let is_own = |session| batch.callers.get(&session).is_some_and(|owner| from.is_of(owner));
+        let is_bare = batch.gaps.is_empty() && batch.calls().next().is_none();
+        (is_bare || self.core.config().replays())
+            && batch.resumed.is_none_or(is_own)
+            && batch
+                .callers
+                .iter()
+                .all(|(session, caller)| owners.get(session).is_none_or(|it| it == caller))
+    }
+
     /// Returns once the state includes the batch: true if it had to be logged.
     async fn replay(&self, node: &RaftNode, from: MemberId, batch: ReplayBatch) -> Option<bool> {
-        let is_own = |session| batch.callers.get(&session).is_some_and(|owner| from.is_of(owner));
         let permit = self.replaying.clone().acquire_owned().await.ok()?;
-        if !batch.resumed.is_none_or(is_own) || !self.core.seen().borrow().online {
+        if !self.is_admissible(from, &batch) || !self.core.seen().borrow().online {
             return None;
         }
         let item = LogPayload::replay(now_us(&self.clock), &batch, node.last().index())?;

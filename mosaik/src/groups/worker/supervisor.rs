@@ -178,6 +178,7 @@ async fn new_formation(parts: &WorkerParts) -> Formation {
         Instant::now(),
     );
     let Some(store) = &parts.store else { return formation };
+    store.reinstate(*core.config().group_id()).await;
     // A member with an empty log has promised nothing.
     let stored = store.read(core.config().group_id(), |it| {
         it.last_index().map(|_| (it.id, it.incarnation, resume::timing(core, it)))
@@ -237,6 +238,7 @@ async fn new_worker(parts: &WorkerParts) -> (Worker, GroupWorkerInputs) {
         session_of: None,
         session_continues_in: None,
         retained: None,
+        owes_left: false,
         left_waiting: BTreeSet::new(),
         candidates: BTreeSet::new(),
         callers,

@@ -13,18 +13,13 @@ use std::{
     time::Duration,
 };
 
-use tokio::sync::watch;
-use tokio::time::Instant;
+use tokio::{sync::watch, time::Instant};
 
 use super::{Worker, spec};
-use crate::groups::formation::Input;
 use crate::{
     clock::to_delta,
     discovery::{Catalog, SignedPeerEntry},
-    groups::MemberState,
-};
-use crate::{
-    groups::{event::GroupEvent, member::MemberId, raft::Role},
+    groups::{MemberState, event::GroupEvent, formation::Input, member::MemberId, raft::Role},
     id::PeerId,
     ticket::Verdict,
     transport::CloseReason,

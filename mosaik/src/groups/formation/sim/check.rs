@@ -3,8 +3,10 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use super::world::World;
-use crate::groups::member::IncarnationId;
-use crate::groups::replay::tests::{ROOMY, numbers};
+use crate::groups::{
+    member::IncarnationId,
+    replay::tests::{ROOMY, numbers},
+};
 
 /// Everybody is a member of one incarnation, which is open and has a leader.
 pub(super) fn is_whole(world: &World) -> Result<IncarnationId, String> {

@@ -9,9 +9,7 @@ use super::{
     raft::{self, Raft},
     world::{Event, World},
 };
-use crate::groups::member::MemberId;
-use crate::groups::replay::HistorySummary;
-use crate::groups::state::FrozenReplica;
+use crate::groups::{member::MemberId, replay::HistorySummary, state::FrozenReplica};
 
 impl World {
     /// Whether a restart of this host leaves every open incarnation a quorum.
@@ -80,7 +78,7 @@ impl World {
         let lost = self.copy_of(host);
         let (raft, crashed) = (self.rafts[host].take(), &mut self.hosts[host]);
         crashed.stored =
-            raft.or(crashed.stored.take()).filter(|_| self.plan.is_on_disk && !crashed.is_dead);
+            crashed.stored.take().or(raft).filter(|_| self.plan.is_on_disk && !crashed.is_dead);
         (crashed.retained, crashed.handover, crashed.client) = Default::default();
         let writers = (0..self.hosts.len()).filter(|it| !self.hosts[*it].observer);
         let remaining: Vec<_> = writers.filter_map(|it| self.copy_of(it)).collect();

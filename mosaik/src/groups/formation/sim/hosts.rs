@@ -5,20 +5,20 @@ use std::collections::BTreeSet;
 use rand::RngExt;
 use tokio::time::Instant;
 
-use super::{clients::SimClient, handover::PendingHandover, raft::Raft};
 use super::{
-    raft::Kind,
+    clients::SimClient,
+    handover::PendingHandover,
+    raft::{Kind, Raft},
     world::{Event, World},
-};
-use crate::groups::{
-    formation::{FormationProposal, LogRetention},
-    state::{Control, FrozenReplica, LogPayload},
 };
 use crate::{
     groups::{
         autopilot::{Autopilot, Settings},
-        formation::{Config, Effect, Formation, FormationView, Input},
+        formation::{
+            Config, Effect, Formation, FormationProposal, FormationView, Input, LogRetention,
+        },
         member::{IncarnationId, MemberId},
+        state::{Control, FrozenReplica, LogPayload},
     },
     id::PeerId,
 };
@@ -40,7 +40,7 @@ pub(super) struct Host {
     pub(super) client: SimClient,
     pub(super) retained: Option<(IncarnationId, FrozenReplica)>,
     pub(super) handover: Option<PendingHandover>,
-    /// The log on disk while no Raft runs.
+    /// The log on disk that a restart resumes, if it is not that of the running Raft.
     pub(super) stored: Option<Raft>,
 }
 
@@ -109,7 +109,7 @@ impl World {
                     Some(PendingHandover { leader, to, has_lost, batches: None, waited: 0 });
                 self.strike_soon(&[host, leader]);
             }
-            Effect::Release => self.hosts[host].retained = None,
+            Effect::Release => (self.hosts[host].retained, self.hosts[host].stored) = (None, None),
             Effect::Discard { incarnation, retain, .. } => {
                 self.stop_raft(host, retain);
                 let (at, life) = (self.soon(200), self.hosts[host].life);
@@ -161,10 +161,9 @@ impl World {
         if retain != LogRetention::Nothing {
             let len = if retain == LogRetention::All { raft.log.len() } else { raft.commit };
             self.hosts[host].retained = Some(raft.retain(len, self.plan.replay_limit));
+            self.hosts[host].stored = self.plan.is_on_disk.then_some(raft);
             self.strike_soon(&[host]);
         }
-        self.hosts[host].stored =
-            Some(raft).filter(|_| self.plan.is_on_disk && self.hosts[host].retained.is_some());
     }
 
     pub(super) fn drop_log(

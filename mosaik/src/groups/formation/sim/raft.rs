@@ -11,10 +11,8 @@ use tokio::time::Instant;
 
 use crate::groups::{
     formation::{FormationView, LoggedMembership},
-    member::{IncarnationId, MemberId},
-};
-use crate::groups::{
     index::{Index, Term},
+    member::{IncarnationId, MemberId},
     replay::tests::replica,
     state::{LogPayload, Replica, Step},
 };

@@ -9,10 +9,10 @@ use iroh::SecretKey;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::time::Instant;
 
-use super::oracle::CommandOracle;
 use super::{
     hosts::Host,
     links::Bond,
+    oracle::CommandOracle,
     plan::{FAULTS, HEALING, Plan},
     raft::{self, Kind, Raft},
 };
@@ -184,7 +184,8 @@ impl World {
                 let present =
                     self.hosts[host].formation.as_ref().map(|it| (it.me(), it.incarnation()));
                 if present == Some((member, Some(incarnation))) {
-                    (self.rafts[host], self.hosts[host].stored) = (Some(raft), None);
+                    self.rafts[host] = Some(raft);
+                    self.hosts[host].stored.take_if(|_| is_founder);
                     let client = &mut self.hosts[host].client;
                     if client.pending.is_none() || !self.plan.replays() {
                         client.end_session();

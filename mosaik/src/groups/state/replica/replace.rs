@@ -1,12 +1,12 @@
 //! The log entries that replace the machine's whole state: the start state, a backup, a migration.
 
 use super::Replica;
-use crate::groups::{machine::nobody, state::SessionId};
 use crate::{
     groups::{
         index::Index,
+        machine::nobody,
         state::{
-            RestoreError, Step,
+            RestoreError, SessionId, Step,
             start::{StartPart, StartState},
         },
     },

@@ -1,0 +1,74 @@
+//! Chapter: both sides of a split go on, and the writes of one are replayed on the other.
+
+use std::{thread, time::Duration};
+
+use anyhow::{Context, anyhow};
+use mosaik::{
+    collections::{CollectionEvent, CollectionEvents, Map},
+    groups::ChangedCommand,
+    testing::{Faults, Simulation, simulate},
+};
+use tokio::time::{Instant, timeout};
+
+use crate::story::{Story, human};
+
+type Seats = Map<u8, String>;
+
+pub fn tell(story: &mut Story) -> anyhow::Result<()> {
+    story.chapter("The network is cut in two, and both sides go on");
+    story.text(
+        "Two nodes, ida and jon, share a map of seats. Cutting a real network takes privileges, so \
+         these two run on mosaik's simulated one, where waiting takes no time.",
+    );
+    let limit = Duration::from_secs(300);
+    let run = || simulate(1, async |simulation| timeout(limit, split(story, simulation)).await);
+    // A simulation has a runtime of its own.
+    let told = thread::scope(|scope| scope.spawn(run).join());
+    told.map_err(|_| anyhow!("the simulation panicked"))?.context("the halves did not meet")?
+}
+
+async fn split(story: &mut Story, simulation: Simulation) -> anyhow::Result<()> {
+    let nodes = [simulation.builder().build().await?, simulation.builder().build().await?];
+    nodes[1].discovery().dial(nodes[0].local().addr()).await;
+    let [ida, jon] = nodes.each_ref().map(|node| Seats::writer(node, "tour.seats"));
+    ida.when().online().await;
+    jon.when().reaches(ida.insert(1, "the usher".into()).await?).await;
+
+    nodes.partition(&[&[0], &[1]]);
+    let (cut, events) = (Instant::now(), [ida.events(), jon.events()]);
+    for mut events in events {
+        while events.recv().await? != CollectionEvent::Reformed {}
+    }
+    story.aside(format!("{} after the cut, each goes on alone", human(cut.elapsed())));
+    let mut bookings = Vec::new();
+    for (seats, name, node, own) in [(&ida, "ida", &nodes[0], 2), (&jon, "jon", &nodes[1], 3)] {
+        for seat in [own, 7] {
+            let (version, _) = seats.try_exchange(seat, None, Some(name.to_owned())).await?;
+            story.aside(format!("{name} books seat {seat}"));
+            bookings.push(((node.local().id(), *version), name, seat));
+        }
+    }
+
+    story
+        .text("The network heals. One side stays, and the writes of the other are replayed on it.");
+    nodes.heal();
+    let ((same, changed), _) = tokio::try_join!(replay(ida.events()), replay(jon.events()))?;
+    story.aside(format!("{same} write has the same result as before"));
+    for change in &changed {
+        let booking = bookings.iter().find(|it| it.0 == (change.caller, change.index));
+        let (_, name, seat) = booking.context("an unknown write was replayed")?;
+        let (before, after): (bool, bool) = (change.before()?, change.after()?);
+        story.aside(format!("{name}'s booking of seat {seat} returned {before}, and now {after}"));
+    }
+    story.claim(ida.len() == 4 && ida.iter().eq(jon.iter()), "both have the same four seats")?;
+    story.claim((same, changed.len()) == (1, 1), "the seat that both had booked is reported")
+}
+
+/// Waits for a replay, and returns the number of unchanged writes and the changed ones.
+async fn replay(mut events: CollectionEvents) -> anyhow::Result<(u64, Vec<ChangedCommand>)> {
+    loop {
+        if let CollectionEvent::Replayed { same, changed, .. } = events.recv().await? {
+            return Ok((same, changed));
+        }
+    }
+}

@@ -1,0 +1,36 @@
+//! Keeps a member's previous log on disk while it catches up in another incarnation.
+//!
+//! Each method returns when its change is synced, or the node stops.
+
+use super::{change::StoredChange, store::DiskStore};
+use crate::id::GroupId;
+
+fn reserve_of(group: GroupId) -> GroupId {
+    group.derive("retained")
+}
+
+impl DiskStore {
+    fn has_reserve(&self, group: GroupId) -> bool {
+        self.read(&reserve_of(group), |_| ()).is_some()
+    }
+
+    /// Sets the stored member aside, unless an earlier one is.
+    pub(crate) async fn reserve(&self, group: GroupId) {
+        if !self.has_reserve(group) {
+            self.write(group, vec![StoredChange::MoveTo(reserve_of(group))]).await;
+        }
+    }
+
+    /// Replaces the stored member with the one that was set aside, if there is one.
+    pub(crate) async fn reinstate(&self, group: GroupId) {
+        if self.has_reserve(group) {
+            self.write(reserve_of(group), vec![StoredChange::MoveTo(group)]).await;
+        }
+    }
+
+    pub(crate) async fn drop_reserve(&self, group: GroupId) {
+        if self.has_reserve(group) {
+            self.write(reserve_of(group), vec![StoredChange::Remove]).await;
+        }
+    }
+}

@@ -1,0 +1,224 @@
+//! The replay of each kind of write. Node 0 is the minority, whose writes are replayed.
+
+use mosaik::{
+    collections::{
+        CollectionConfig, CollectionEvent, CollectionEvents, Map, Vec as List, WorkQueue,
+    },
+    groups::ConsensusConfig,
+    testing::Faults,
+};
+
+use super::*;
+
+#[mosaik::replicated("tests.depot")]
+struct Depot {
+    map: Map<u8, u8>,
+    list: List<u32>,
+    set: Set<u8>,
+    cell: Cell<u8>,
+    once: Once<u8>,
+    queue: PriorityQueue<u8, u8, u8>,
+    jobs: WorkQueue<u8>,
+}
+
+async fn open(nodes: &[Network; 3]) -> [DepotWriter; 3] {
+    let depots = nodes.each_ref().map(Depot::writer);
+    within(secs(20), "the struct", join_all(depots.iter().map(|it| it.when().online()))).await;
+    sleep(secs(5)).await;
+    depots
+}
+
+async fn split(nodes: &[Network; 3]) {
+    sleep(secs(1)).await;
+    nodes.partition(&[&[0], &[1, 2]]);
+    sleep(secs(30)).await;
+}
+
+async fn replayed(mut events: CollectionEvents) -> (Vec<ChangedCommand>, Vec<DroppedCalls>) {
+    loop {
+        let event = within(secs(45), "a replay", events.recv()).await.unwrap();
+        if let CollectionEvent::Replayed { changed, dropped, .. } = event {
+            return (changed, dropped);
+        }
+    }
+}
+
+/// Heals the network, and checks the methods whose results have changed.
+async fn heal(
+    nodes: &[Network; 3],
+    minority: &DepotWriter,
+    methods: &[&str],
+) -> Vec<ChangedCommand> {
+    nodes.heal();
+    let (changed, dropped) = replayed(minority.events()).await;
+    assert_eq!(Vec::from_iter(changed.iter().map(|it| &it.method[..])), methods);
+    assert_eq!(dropped, []);
+    changed
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn a_pop_takes_the_element_that_it_took_first(nodes: [Network; 3]) {
+    let [few, many, _third] = open(&nodes).await;
+    few.list().extend(1..=5).await.unwrap();
+    few.queue().extend([(5, 5, 5), (6, 6, 6)]).await.unwrap();
+    split(&nodes).await;
+    many.list().pop_front().await.unwrap();
+    many.list().push_front(9).await.unwrap();
+    many.list().push_back(8).await.unwrap();
+    many.queue().insert(1, 1, 1).await.unwrap();
+    let (version, _) = few.list().pop_front_and_get().await.unwrap();
+    few.list().pop_front().await.unwrap();
+    few.transaction(|tx| Ok(tx.list().pop_back())).await.unwrap();
+    few.queue().pop_min_and_get().await.unwrap();
+
+    let twice = heal(&nodes, &few, &["list.pop_front"]).await.remove(0);
+    assert_eq!(
+        (twice.index, twice.before(), twice.after()),
+        (*version, Ok(Some(1_u32)), Ok(None::<u32>))
+    );
+    assert_eq!(Vec::from_iter(few.list().iter()), [9, 3, 4, 8]);
+    assert_eq!([1, 5, 6].map(|key| few.queue().contains_key(&key)), [true, false, true]);
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn removals_hold_and_writes_that_failed_stay_without_effect(nodes: [Network; 3]) {
+    let [few, many, _third] = open(&nodes).await;
+    few.map().extend([(1, 0), (2, 0), (3, 0)]).await.unwrap();
+    few.set().insert(1).await.unwrap();
+    split(&nodes).await;
+    many.map().remove(&1).await.unwrap();
+    many.map().extend([(3, 1), (4, 0)]).await.unwrap();
+    many.cell().write(1).await.unwrap();
+    many.once().write(1).await.unwrap();
+    many.set().insert(2).await.unwrap();
+    few.map().remove(&2).await.unwrap();
+    few.map().remove(&4).await.unwrap();
+    few.cell().compare_exchange(Some(1), Some(2)).await.unwrap();
+    let copy = few.transaction(|tx| {
+        tx.map().insert(5, tx.map().get(&3).unwrap_or(9));
+        Ok(())
+    });
+    copy.await.unwrap();
+    few.once().write(2).await.unwrap();
+    few.set().clear().await.unwrap();
+
+    let changed = heal(&nodes, &few, &["transaction", "once.write", "set.clear"]).await;
+    assert_eq!(
+        (changed[0].after(), changed[1].after(), changed[2].after()),
+        (Ok(false), Ok(false), Ok(2_u64))
+    );
+    assert_eq!(
+        [1, 2, 3, 4, 5].map(|key| few.map().get(&key)),
+        [None, None, Some(1), Some(0), None]
+    );
+    assert_eq!((few.cell().read(), few.once().read()), (Some(1), Some(1)));
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn a_job_that_is_done_stays_done_and_a_held_one_stays_held(nodes: [Network; 3]) {
+    let [few, many, _third] = open(&nodes).await;
+    few.jobs().push(1).await.unwrap();
+    let early = few.jobs().take().await.unwrap();
+    split(&nodes).await;
+    // These get the ids that the minority gives to its own.
+    many.jobs().extend([7, 8, 9]).await.unwrap();
+    assert!(early.done().await.unwrap());
+    few.jobs().extend([2, 3]).await.unwrap();
+    let unwanted = few.jobs().push(4).await.unwrap();
+    few.jobs().take().await.unwrap().done().await.unwrap();
+    let held = few.jobs().take().await.unwrap();
+    few.jobs().remove(unwanted).await.unwrap();
+
+    heal(&nodes, &few, &["jobs.push"]).await;
+    assert!(held.done().await.unwrap());
+    for expected in [7, 8, 9] {
+        let job = few.jobs().take().await.unwrap();
+        assert_eq!(*job, expected);
+        job.done().await.unwrap();
+    }
+    assert!(few.jobs().is_empty());
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn presence_returns_and_deadlines_stay(nodes: [Network; 3]) {
+    let [few, many, _third] = open(&nodes).await;
+    few.set().insert_while_member(0).await.unwrap();
+    many.set().insert_while_member(1).await.unwrap();
+    split(&nodes).await;
+    assert!(!few.set().contains(&1) && !many.set().contains(&0));
+    few.set().insert_for(2, secs(100)).await.unwrap();
+    let deadline = tokio::time::Instant::now() + secs(100);
+    sleep(secs(20)).await;
+
+    heal(&nodes, &few, &[]).await;
+    assert_eq!(few.set().len(), 3);
+    tokio::time::sleep_until(deadline + secs(1)).await;
+    assert_eq!([0, 1, 2].map(|it| many.set().contains(&it)), [true, true, false]);
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn a_replay_of_several_batches_arrives_whole_and_readers_follow(nodes: [Network; 5]) {
+    let maps = [0, 1, 2, 3].map(|at| Map::<u8, String>::writer(&nodes[at], "large"));
+    let reader = Map::<u8, String>::reader(&nodes[4], "large");
+    sleep(secs(10)).await;
+    nodes.partition(&[&[0, 1, 4], &[2, 3]]);
+    sleep(secs(20)).await;
+    for key in 0..24 {
+        maps[usize::from(key % 4)].insert(key, "x".repeat(300_000)).await.unwrap();
+    }
+    nodes.heal();
+    eventually(secs(45), "all keys", || maps.iter().all(|it| it.len() == 24) && reader.len() == 24)
+        .await;
+}
+
+#[mosaik::replicated("tests.old-depot", consensus = ConsensusConfig::builder().with_replay_limit(0).build().unwrap())]
+struct OldDepot {
+    map: Map<u8, u8>,
+    list: List<u8>,
+    cell: Cell<u8>,
+    once: Once<u8>,
+    queue: PriorityQueue<u8, u8, u8>,
+    jobs: WorkQueue<u8>,
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn without_their_writes_collections_insert_what_is_missing(nodes: [Network; 2]) {
+    nodes.partition(&[&[0], &[1]]);
+    let [loser, winner] = nodes.each_ref().map(OldDepot::writer);
+    for (depot, numbers) in [(&loser, 0..2), (&winner, 1..5)] {
+        let value = numbers.start;
+        for number in numbers {
+            depot.map().insert(number, value).await.unwrap();
+            depot.list().push_back(number).await.unwrap();
+            depot.queue().insert(0, number, value).await.unwrap();
+            depot.jobs().push(number).await.unwrap();
+        }
+    }
+    loser.cell().write(7).await.unwrap();
+    loser.once().write(8).await.unwrap();
+    nodes.heal();
+    assert_eq!(replayed(loser.events()).await.1[0].calls, 10);
+    let values = [0, 1].map(|key| (loser.map().get(&key), loser.queue().get(&key)));
+    assert_eq!(values, [(Some(0), Some(0)), (Some(1), Some(1))]);
+    assert_eq!(Vec::from_iter(loser.list().iter()), [1, 2, 3, 4, 0, 1]);
+    assert_eq!(
+        (loser.cell().read(), loser.once().read(), loser.jobs().len()),
+        (Some(7), Some(8), 6)
+    );
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn a_collection_can_keep_the_winner(nodes: [Network; 2]) {
+    nodes.partition(&[&[0], &[1]]);
+    let config = CollectionConfig::default().on_rivals(OnRivals::KeepWinner);
+    let maps =
+        nodes.each_ref().map(|it| Map::<usize, ()>::writer_with_config(it, "kept", config.clone()));
+    for key in 0..3 {
+        maps[key % 2].insert(key, ()).await.unwrap();
+    }
+    let mut events = maps[1].events();
+    nodes.heal();
+    eventually(secs(45), "the winner's keys", || maps[1].len() == 2).await;
+    let mut events = std::iter::from_fn(|| events.try_recv().ok());
+    assert!(events.any(|it| matches!(it, CollectionEvent::WritesLost { writes: 1, .. })));
+}

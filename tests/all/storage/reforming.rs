@@ -1,0 +1,92 @@
+//! Groups on disk that go on without their majority.
+
+use mosaik::{
+    groups::{Group, OnRivals, OperateError, Quorum},
+    testing::{Faults, LinkQuality},
+};
+use mosaik_tests::{Counter, eventually, secs};
+use tokio::time::sleep;
+
+use super::{DiskNodes, count, on_disks, total};
+
+fn elastic(disks: &DiskNodes, at: usize) -> Group<Counter> {
+    disks.member(at).with_quorum(Quorum::Elastic).on_rivals(OnRivals::Replay).join()
+}
+
+async fn all_elastic(disks: &DiskNodes) -> Vec<Group<Counter>> {
+    let groups = (0..disks.nodes.len()).map(|at| elastic(disks, at)).collect();
+    sleep(secs(10)).await;
+    groups
+}
+
+#[test]
+fn halves_that_have_restarted_are_replayed_from_their_snapshots() {
+    on_disks(2, async |disks| {
+        let groups = all_elastic(disks).await;
+        count(&groups[0], 5).await;
+        disks.nodes.partition(&[&[0], &[1]]);
+        assert_eq!((count(&groups[0], 50).await, count(&groups[1], 50).await), (55, 55));
+        for _ in 0..2 {
+            disks.restart_all().await;
+            disks.nodes.heal();
+            let groups = all_elastic(disks).await;
+            eventually(secs(45), "all commands", || groups.iter().all(|it| total(it) == 105)).await;
+        }
+    });
+}
+
+#[test]
+fn a_member_that_returns_brings_what_the_survivor_lacked() {
+    on_disks(3, async |disks| {
+        let groups = all_elastic(disks).await;
+        disks.nodes.partition(&[&[0], &[1, 2]]);
+        count(&groups[1], 30).await;
+        disks.crash(1).await;
+        disks.crash(2).await;
+        assert_eq!(count(&groups[0], 1).await, 1);
+        disks.nodes.heal();
+        for at in [1, 2] {
+            disks.nodes.restart(at).await;
+            let back = elastic(disks, at);
+            eventually(secs(10), "the replay", || [total(&groups[0]), total(&back)] == [31; 2])
+                .await;
+            back.leave().await.unwrap();
+        }
+    });
+}
+
+#[test]
+fn a_recovered_strict_group_resumes_and_takes_its_old_members_back() {
+    on_disks(3, async |disks| {
+        let groups = disks.online().await;
+        count(&groups[0], 30).await;
+        disks.crash(1).await;
+        disks.crash(2).await;
+        groups[0].when().offline().await;
+        groups[0].recover().await.unwrap();
+        let first = disks.rejoin(0).await;
+        assert_eq!(count(&first, 1).await, 31);
+        assert_eq!(count(&disks.rejoin(1).await, 1).await, 32);
+    });
+}
+
+#[test]
+fn a_loser_keeps_its_log_on_disk_until_it_has_caught_up() {
+    on_disks(3, async |disks| {
+        let groups = all_elastic(disks).await;
+        disks.nodes.partition(&[&[0], &[1, 2]]);
+        count(&groups[0], 30).await;
+        disks.nodes.set_links(LinkQuality::default().with_latency(secs(1) / 20));
+        disks.nodes.heal();
+        let is_replayed = || total(&groups[1]).max(total(&groups[2])) == 30;
+        eventually(secs(60), "the handover", is_replayed).await;
+        // The loser gets the response, and starts an empty log.
+        sleep(secs(1) / 12).await;
+        disks.nodes.partition(&[&[0], &[1, 2]]);
+        assert!(matches!(groups[0].leave().await, Err(OperateError::Unsuitable(..))));
+        disks.crash(1).await;
+        disks.crash(2).await;
+        disks.nodes.restart(0).await;
+        assert_eq!(count(&elastic(disks, 0), 1).await, 31);
+    });
+}
