@@ -25,10 +25,14 @@ pub enum Fault {
     ForgetsGrants,
     /// A member on disk restarts without its term and its vote.
     ForgetsVotes,
+    /// A replay counts the calls of another half as included, without applying them.
+    SkipsReplay,
+    /// `Replayed` lists no changed command.
+    HidesChanges,
 }
 
 impl Fault {
-    /// The faults that affect groups in memory.
+    /// The faults that affect strict groups in memory.
     pub const ALL: [Self; 4] =
         [Self::AcknowledgesEarly, Self::ReadsUnchecked, Self::ForgetsSessions, Self::ForgetsGrants];
 
@@ -41,6 +45,8 @@ impl Fault {
             Self::ForgetsSessions => "forgets-sessions",
             Self::ForgetsGrants => "forgets-grants",
             Self::ForgetsVotes => "forgets-votes",
+            Self::SkipsReplay => "skips-replay",
+            Self::HidesChanges => "hides-changes",
         }
     }
 

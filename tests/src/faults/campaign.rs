@@ -15,16 +15,15 @@ use tempfile::TempDir;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::{
-    cluster::RUN_LIMIT,
     history::RunHistory,
     isolation,
+    model::WorkloadKind,
     namespaces::{self, launch},
-    options::{FaultOptions, InjectedBug, MemberStorage, name},
-    plan::FaultRunPlan,
-    protocol::{FaultRunSpec, HarnessRole},
-    verdict::FaultRunVerdict,
+    options::{FaultOptions, name},
+    protocol::{FaultRunSpec, HarnessRole, RunWorkload},
+    verdict::{FaultRunVerdict, ReplayCounts},
 };
-use crate::{netns, scaled};
+use crate::netns;
 
 const NO_NAMESPACES: u8 = 77;
 const INTERRUPTED: u8 = 130;
@@ -36,11 +35,7 @@ pub async fn execute(options: &FaultOptions) -> Result<ExitCode> {
         println!("verdict: {verdict}");
         return Ok(u8::from(!verdict.has_passed()).into());
     }
-    ensure!(
-        options.inject != Some(InjectedBug::VoteNotPersisted)
-            || options.storage() == MemberStorage::Disk,
-        "`--inject vote-not-persisted` needs `--storage disk`"
-    );
+    options.validate()?;
     if let Some(reason) = namespaces::refusal() {
         let needs = "the fault harness needs user and network namespaces, util-linux and iproute2";
         ensure!(!netns::is_required(), "{needs}: {reason}");
@@ -85,6 +80,7 @@ async fn campaign(options: &FaultOptions) -> Result<ExitCode> {
         print_run(options, first, &verdict);
         verdicts.insert(verdict.seed, verdict);
     }
+    print_recoveries(&verdicts);
     Ok(print_verdict(options, first, &verdicts))
 }
 
@@ -109,8 +105,9 @@ fn earlier_results(
 
 async fn prove_isolation(options: &FaultOptions) -> Result<()> {
     let dir = TempDir::with_prefix_in("isolation-", &options.dir)?;
-    let role = HarnessRole::Proof(FaultRunSpec { inject: None, ..options.spec(0, dir.path()) });
-    let verdict = launch(&role, isolation::NODES, scaled(RUN_LIMIT)).await?;
+    let workload = RunWorkload::Strict(WorkloadKind::Counter);
+    let spec = FaultRunSpec { workload, inject: None, ..options.spec(0, dir.path()) };
+    let verdict = launch(&HarnessRole::Proof(spec.clone()), isolation::NODES, spec.limit()).await?;
     ensure!(verdict.has_passed(), "{}; see {}", verdict.undecided.join("; "), dir.keep().display());
     Ok(())
 }
@@ -118,9 +115,8 @@ async fn prove_isolation(options: &FaultOptions) -> Result<()> {
 async fn run(options: &FaultOptions, seed: u64) -> Result<FaultRunVerdict> {
     let begun = Instant::now();
     let dir = TempDir::with_prefix_in(format!("seed-{seed}-"), &options.dir)?;
-    let nodes = FaultRunPlan::new(seed, options.storage()).nodes;
-    let verdict =
-        launch(&HarnessRole::Run(options.spec(seed, dir.path())), nodes, scaled(RUN_LIMIT)).await;
+    let spec = options.spec(seed, dir.path());
+    let verdict = launch(&HarnessRole::Run(spec.clone()), spec.plan().nodes, spec.limit()).await;
     let verdict = verdict.unwrap_or_else(|error| FaultRunVerdict::undecided(&error));
     let seconds = begun.elapsed().as_secs_f64();
     let kept = (!verdict.has_passed() || options.replay.is_some()).then(|| dir.keep());
@@ -129,12 +125,38 @@ async fn run(options: &FaultOptions, seed: u64) -> Result<FaultRunVerdict> {
 
 fn print_run(options: &FaultOptions, first: u64, verdict: &FaultRunVerdict) {
     let FaultRunVerdict { seed, seconds, .. } = *verdict;
-    let (number, workload) = (seed - first + 1, name(options.workload(seed)));
-    let plan = FaultRunPlan::new(seed, options.storage());
+    let spec = options.spec(seed, &options.dir);
+    let (number, plan) = (seed - first + 1, spec.plan());
+    let workload = match spec.workload {
+        RunWorkload::Strict(workload) => name(workload),
+        RunWorkload::Elastic(elastic) => name(elastic.object),
+    };
     let kept = verdict.kept.as_ref().map_or_else(String::new, |dir| {
         format!(" | kept in {} | again: {}", dir.display(), options.replay_arguments(seed))
     });
     println!("run {number}: seed {seed}, {workload}, {plan} | {seconds:.1} s, {verdict}{kept}");
+}
+
+/// Prints the counts and the times of elastic runs.
+fn print_recoveries(verdicts: &BTreeMap<u64, FaultRunVerdict>) {
+    let sum = |a: ReplayCounts, b: ReplayCounts| ReplayCounts {
+        reformings: a.reformings + b.reformings,
+        changed: a.changed + b.changed,
+    };
+    let Some(replays) = verdicts.values().filter_map(|it| it.replays).reduce(sum) else { return };
+    println!("in all: {replays}");
+    let times = || verdicts.values().map(|it| &it.times);
+    print_times("from a fault to the next write", times().flat_map(|it| &it.served_us));
+    print_times("from healing to one group", times().flat_map(|it| &it.healed_us));
+}
+
+fn print_times<'a>(what: &str, times_us: impl Iterator<Item = &'a u64>) {
+    let mut seconds = Vec::from_iter(times_us.map(|us| *us as f64 / 1e6));
+    seconds.sort_by(f64::total_cmp);
+    if let (Some(least), Some(most)) = (seconds.first(), seconds.last()) {
+        let (count, median) = (seconds.len(), seconds[seconds.len() / 2]);
+        println!("{what}: median {median:.2} s, {least:.2} to {most:.2} s, of {count}");
+    }
 }
 
 fn print_verdict(

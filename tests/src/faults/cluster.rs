@@ -14,15 +14,12 @@ use super::{
     model::WorkloadKind,
     namespaces::member_command,
     protocol::{
-        FaultRunSpec, HarnessRequest, HistoryEvent, HistoryLine, MemberProcessSpec, now_us,
+        FaultRunSpec, HarnessRequest, HistoryEvent, HistoryLine, MemberProcessSpec, RunWorkload,
+        now_us,
     },
 };
-use crate::{Process, scaled, secs};
+use crate::{Process, secs};
 
-/// The longest time that a run takes, with its setup and its checks.
-pub const RUN_LIMIT: Duration = secs(15);
-/// The part of [`RUN_LIMIT`] for which the members may run.
-const MEMBERS_LIMIT: Duration = secs(14);
 /// The interval at which the members' reports are collected. They carry their own times.
 const POLL: Duration = Duration::from_millis(10);
 
@@ -48,8 +45,14 @@ impl ProcessCluster {
             processes: (0..nodes).map(|_| None).collect(),
             started: 0,
             file: File::create(spec.dir.join("history.jsonl"))?,
-            deadline: Instant::now() + scaled(MEMBERS_LIMIT),
+            // The rest of the run's time is for its setup and its checks.
+            deadline: Instant::now() + spec.limit() * 14 / 15,
         })
+    }
+
+    /// Returns the time for which the members may still run.
+    pub fn time_left(&self) -> Duration {
+        self.deadline.saturating_duration_since(Instant::now())
     }
 
     pub fn process(&mut self, node: usize) -> Result<&mut Process> {
@@ -87,7 +90,7 @@ impl ProcessCluster {
         let Some(mut process) = self.processes[node].take() else { return Ok(()) };
         process.kill();
         // The output ends with the process, so the limit is not waited for.
-        while let Some(line) = process.line_within(RUN_LIMIT) {
+        while let Some(line) = process.line_within(secs(15)) {
             self.add(line)?;
         }
         Ok(())
@@ -97,12 +100,18 @@ impl ProcessCluster {
         Ok(self.process(node)?.say(&serde_json::to_string(&request)?)?)
     }
 
+    /// Sends a request to each member that has a process.
+    pub fn request_all(&mut self, request: HarnessRequest) -> Result<()> {
+        let request = serde_json::to_string(&request)?;
+        Ok(self.processes.iter_mut().flatten().try_for_each(|process| process.say(&request))?)
+    }
+
     /// Writes a step of the harness into the history.
     pub fn note(&mut self, step: impl Into<String>) -> Result<()> {
         self.record(None, HistoryEvent::Step(step.into()))
     }
 
-    fn record(&mut self, node: Option<usize>, event: HistoryEvent) -> Result<()> {
+    pub fn record(&mut self, node: Option<usize>, event: HistoryEvent) -> Result<()> {
         self.add(serde_json::to_string(&HistoryLine { at_us: now_us(), node, event })?)
     }
 
@@ -153,7 +162,7 @@ impl ProcessCluster {
         verb: &str,
         holds: impl Fn(&MemberProgressReport) -> bool,
     ) -> Result<()> {
-        if self.wait(scaled(RUN_LIMIT), |history| history.members.values().all(&holds))? {
+        if self.wait(self.time_left(), |history| history.members.values().all(&holds))? {
             return Ok(());
         }
         let late = self.history.members.iter().filter(|(_, member)| !holds(member));
@@ -163,7 +172,8 @@ impl ProcessCluster {
 
     /// Waits until every member has completed a write that begins from now on, in each group.
     pub fn require_service(&mut self) -> Result<()> {
-        let (now, has_map) = (now_us(), self.spec.workload == WorkloadKind::Map);
+        let (now, has_map) =
+            (now_us(), self.spec.workload == RunWorkload::Strict(WorkloadKind::Map));
         self.require("serve", |it| it.group_write_us > now && (!has_map || it.map_write_us > now))
     }
 }

@@ -10,10 +10,13 @@ use anyhow::{Context, Result};
 
 use super::{
     checker::{ClientOperation, Linearizability, OperationResult, SEARCH_LIMIT, check},
+    elastic::TokenHistory,
     model::{GROUP_KEY, ObjectAction, ObjectState},
     protocol::{HistoryEvent, HistoryLine},
-    verdict::FaultRunVerdict,
+    verdict::{FaultRunVerdict, ReplayCounts},
 };
+
+const NO_FINAL_STATE: &str = "not every member reported a final state";
 
 /// The progress that one node has reported. Times are zero before the first event of their kind.
 #[derive(Debug, Default)]
@@ -33,6 +36,8 @@ pub struct MemberProgressReport {
 pub struct RunHistory {
     pub operations: Vec<ClientOperation>,
     pub members: BTreeMap<usize, MemberProgressReport>,
+    pub tokens: TokenHistory,
+    is_elastic: bool,
     /// The index of each client's unfinished operation.
     pending: HashMap<u64, usize>,
     /// The nodes that have led with each fencing token.
@@ -98,6 +103,13 @@ impl RunHistory {
             HistoryEvent::LogFilled => member.log_filled_us = at_us,
             HistoryEvent::ClientsStopped => member.are_clients_stopped = true,
             HistoryEvent::State(state) => member.state = Some(state),
+            HistoryEvent::Token(event) => {
+                self.is_elastic = true;
+                if let Some(invoked_us) = self.tokens.add(node, at_us, event) {
+                    member.group_write_us = invoked_us.max(member.group_write_us);
+                    self.responses += 1;
+                }
+            }
             HistoryEvent::Violation(text) => self.violations.push(format!("node {node}: {text}")),
         }
     }
@@ -107,8 +119,26 @@ impl RunHistory {
         self.leaders.last_key_value()?.1.first().copied()
     }
 
-    /// Checks linearizability, one leader a term, and that all members ended in the same state.
     pub fn judge(&self) -> FaultRunVerdict {
+        if self.is_elastic { self.judge_elastic() } else { self.judge_strict() }
+    }
+
+    fn judge_elastic(&self) -> FaultRunVerdict {
+        let is_complete = self.tokens.states.len() == self.members.len();
+        FaultRunVerdict {
+            operations: self.responses,
+            replays: Some(ReplayCounts {
+                reformings: self.tokens.reformings,
+                changed: self.tokens.changed(),
+            }),
+            violations: [self.violations.clone(), self.tokens.check()].concat(),
+            undecided: Vec::from_iter((!is_complete).then(|| NO_FINAL_STATE.into())),
+            ..FaultRunVerdict::default()
+        }
+    }
+
+    /// Checks linearizability, one leader a term, and that all members ended in the same state.
+    fn judge_strict(&self) -> FaultRunVerdict {
         let (mut violations, mut undecided) = (Vec::new(), Vec::new());
         match check(&self.operations, SEARCH_LIMIT) {
             Linearizability::Holds => {}
@@ -130,7 +160,7 @@ impl RunHistory {
             violations.push(format!("the members differ after healing: {states:?}"));
         }
         if states.is_empty() || states.len() < self.members.len() {
-            undecided.push("not every member reported a final state".into());
+            undecided.push(NO_FINAL_STATE.into());
         }
         let (operations, terms) = (self.responses, self.leaders.len());
         FaultRunVerdict { operations, terms, violations, undecided, ..FaultRunVerdict::default() }

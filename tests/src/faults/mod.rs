@@ -1,13 +1,14 @@
-//! The fault harness: members of a strict group in real processes, under seeded faults.
+//! The fault harness: members of a group in real processes, under seeded faults.
 //!
 //! One program has three roles. The `campaign` starts a process for each `run`, in namespaces of
 //! its own. That process executes the seed's `plan` on a `cluster`, whose packets all pass the
 //! `forwarder`. Each `member` runs clients and reports their operations, which form the `history`
-//! that the `checker` judges.
+//! that the `checker` judges. An `elastic` group has a workload and a checker of its own.
 
 mod campaign;
 mod checker;
 mod cluster;
+mod elastic;
 mod forwarder;
 mod history;
 mod isolation;

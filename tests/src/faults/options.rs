@@ -5,13 +5,19 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use clap::{Parser, ValueEnum};
+use anyhow::{Result, ensure};
+use clap::{Args, Parser, ValueEnum, value_parser};
 use mosaik::private::DeliberateFault;
 use serde::{Deserialize, Serialize};
 
-use super::{model::WorkloadKind, protocol::FaultRunSpec};
+use super::{
+    elastic::{ElasticSpec, MemberTiming, ObjectKind},
+    model::WorkloadKind,
+    plan::FaultScenario,
+    protocol::{FaultRunSpec, RunWorkload},
+};
 
-/// Runs a strict group in real processes under seeded faults, and checks its history.
+/// Runs a group in real processes under seeded faults, and checks its history.
 ///
 /// Exit status: 0 if every run passed, 1 after a violation or an undecided run, 2 if the harness
 /// could not start, 77 if this machine has no network namespaces, 130 after Ctrl-C.
@@ -24,7 +30,10 @@ pub struct FaultOptions {
     /// The seed of the first run; each further run takes the next
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
-    /// The operations of the clients [default: each in turn, by seed]
+    /// The quorum of the group, which decides the checker
+    #[arg(long, default_value = "strict")]
+    pub quorum: QuorumKind,
+    /// The operations on a strict group [default: each in turn, by seed]
     #[arg(long)]
     pub workload: Option<WorkloadKind>,
     /// The storage of the members [default: memory; disk for vote-not-persisted]
@@ -36,7 +45,7 @@ pub struct FaultOptions {
     /// The number of concurrent runs; runs that lack CPU time end undecided
     #[arg(long, default_value = "1")]
     pub jobs: NonZero<usize>,
-    /// Continue the last campaign with the same seed, workload, storage and bug
+    /// Continue the last campaign with the same options
     #[arg(long)]
     pub resume: bool,
     /// Run this seed alone, and keep its files even if it passes
@@ -48,9 +57,67 @@ pub struct FaultOptions {
     /// The directory for results, the members' data and the files of failed runs
     #[arg(long, default_value = "target/faults")]
     pub dir: PathBuf,
+    #[command(flatten)]
+    pub elastic: ElasticOptions,
+}
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "With --quorum elastic")]
+pub struct ElasticOptions {
+    /// The object that the members share [default: each in turn, by seed]
+    #[arg(long)]
+    pub object: Option<ObjectKind>,
+    /// Run only this scenario [default: two, by seed]
+    #[arg(long)]
+    pub scenario: Option<FaultScenario>,
+    /// The number of members [default: 2, 3 or 5, by seed]
+    #[arg(long, value_parser = value_parser!(u8).range(2..=64))]
+    pub nodes: Option<u8>,
+    /// The timing of consensus and connections [default: fast]
+    #[arg(long)]
+    pub timing: Option<MemberTiming>,
+}
+
+impl ElasticOptions {
+    /// Returns the names and values of the options that are given.
+    fn given(&self) -> impl Iterator<Item = (&'static str, String)> {
+        let all = [
+            ("object", self.object.map(name)),
+            ("scenario", self.scenario.map(name)),
+            ("nodes", self.nodes.map(|nodes| nodes.to_string())),
+            ("timing", self.timing.map(name)),
+        ];
+        all.into_iter().filter_map(|(option, value)| Some((option, value?)))
+    }
 }
 
 impl FaultOptions {
+    pub fn validate(&self) -> Result<()> {
+        let is_elastic = self.quorum == QuorumKind::Elastic;
+        if let Some((option, _)) = self.elastic.given().next() {
+            ensure!(is_elastic, "`--{option}` needs `--quorum elastic`");
+        }
+        ensure!(
+            !is_elastic || self.workload.is_none(),
+            "`--quorum elastic` takes `--object` in place of `--workload`"
+        );
+        if let Some(bug) = self.inject {
+            let quorum = bug.quorum();
+            ensure!(
+                self.quorum == quorum,
+                "`--inject {}` needs `--quorum {}`",
+                name(bug),
+                name(quorum)
+            );
+        }
+        ensure!(
+            self.inject != Some(InjectedBug::VoteNotPersisted)
+                || self.storage() == MemberStorage::Disk,
+            "`--inject vote-not-persisted` needs `--storage disk`"
+        );
+        Ok(())
+    }
+
     pub fn storage(&self) -> MemberStorage {
         self.storage.unwrap_or(match self.inject {
             Some(InjectedBug::VoteNotPersisted) => MemberStorage::Disk,
@@ -58,34 +125,60 @@ impl FaultOptions {
         })
     }
 
-    pub fn workload(&self, seed: u64) -> WorkloadKind {
-        let all = WorkloadKind::value_variants();
-        self.workload.unwrap_or(all[(seed % all.len() as u64) as usize])
+    pub fn spec(&self, seed: u64, dir: &Path) -> FaultRunSpec {
+        let ElasticOptions { object, scenario, nodes, timing } = self.elastic;
+        let workload = match self.quorum {
+            QuorumKind::Strict => RunWorkload::Strict(self.workload.unwrap_or(in_turn(seed))),
+            QuorumKind::Elastic => RunWorkload::Elastic(ElasticSpec {
+                object: object.unwrap_or(in_turn(seed)),
+                timing: timing.unwrap_or(MemberTiming::Fast),
+            }),
+        };
+        let (storage, inject, dir) = (self.storage(), self.inject, dir.to_owned());
+        FaultRunSpec { seed, workload, storage, scenario, nodes, inject, dir }
     }
 
-    pub fn spec(&self, seed: u64, dir: &Path) -> FaultRunSpec {
-        let (workload, storage) = (self.workload(seed), self.storage());
-        FaultRunSpec { seed, workload, storage, inject: self.inject, dir: dir.to_owned() }
+    /// Returns the names and values of the options that decide, with its seed, what a run does.
+    fn deciding(&self) -> impl Iterator<Item = (&'static str, String)> {
+        let all = [
+            ("quorum", Some(self.quorum).filter(|it| *it != QuorumKind::Strict).map(name)),
+            ("storage", Some(name(self.storage()))),
+            ("workload", self.workload.map(name)),
+            ("inject", self.inject.map(name)),
+        ];
+        let given = all.into_iter().filter_map(|(option, value)| Some((option, value?)));
+        given.chain(self.elastic.given())
     }
 
     /// Returns the file with the results of this campaign's finished runs.
     pub fn results_path(&self) -> PathBuf {
-        let parts = [Some(name(self.storage())), self.workload.map(name), self.inject.map(name)];
-        let parts: Vec<_> = parts.into_iter().flatten().collect();
+        let parts = Vec::from_iter(self.deciding().map(|(_, value)| value));
         self.dir.join(format!("{}-from-{}.jsonl", parts.join("-"), self.seed))
     }
 
     /// Returns the arguments that repeat one run.
     pub fn replay_arguments(&self, seed: u64) -> String {
-        let (workload, storage) = (name(self.workload(seed)), name(self.storage()));
-        let inject = self.inject.map(|bug| format!(" --inject {}", name(bug))).unwrap_or_default();
-        format!("--replay {seed} --workload {workload} --storage {storage}{inject}")
+        let options = self.deciding().map(|(option, value)| format!(" --{option} {value}"));
+        format!("--replay {seed}{}", String::from_iter(options))
     }
+}
+
+fn in_turn<T: ValueEnum>(seed: u64) -> T {
+    let all = T::value_variants();
+    all[(seed % all.len() as u64) as usize].clone()
 }
 
 /// Returns a value's name on the command line.
 pub fn name(value: impl ValueEnum) -> String {
     value.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum QuorumKind {
+    /// The history must be linearizable
+    Strict,
+    /// Each acknowledged write must be present at the end, or reported
+    Elastic,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
@@ -101,9 +194,19 @@ pub enum InjectedBug {
     ReadWithoutLeadership,
     SessionsNotInSnapshot,
     PromiseForgotten,
+    CallNotReplayed,
+    ChangeNotReported,
 }
 
 impl InjectedBug {
+    /// Returns the quorum whose checker finds the bug.
+    const fn quorum(self) -> QuorumKind {
+        match self {
+            Self::CallNotReplayed | Self::ChangeNotReported => QuorumKind::Elastic,
+            _ => QuorumKind::Strict,
+        }
+    }
+
     pub const fn fault(self) -> DeliberateFault {
         match self {
             Self::AckBeforeQuorum => DeliberateFault::AcknowledgesEarly,
@@ -111,6 +214,8 @@ impl InjectedBug {
             Self::ReadWithoutLeadership => DeliberateFault::ReadsUnchecked,
             Self::SessionsNotInSnapshot => DeliberateFault::ForgetsSessions,
             Self::PromiseForgotten => DeliberateFault::ForgetsGrants,
+            Self::CallNotReplayed => DeliberateFault::SkipsReplay,
+            Self::ChangeNotReported => DeliberateFault::HidesChanges,
         }
     }
 }

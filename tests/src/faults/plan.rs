@@ -1,8 +1,10 @@
-//! The faults of a run, as plain values. They depend on the seed and the storage alone.
+//! The faults of a run, as plain values. They depend on the command line alone.
 
 use std::fmt;
 
+use clap::ValueEnum;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
+use serde::{Deserialize, Serialize};
 
 use super::{forwarder::PacketNoise, options::MemberStorage};
 
@@ -24,19 +26,32 @@ pub enum FaultStep {
     WaitMs(u64),
     /// Waits a limited time until one of these members has completed a new write.
     AwaitWrite(Vec<usize>),
+    /// Waits until each of these members has completed a new write.
+    RequireWrite(Vec<usize>),
     /// Has the leader log more than a group keeps after a snapshot.
     FillLog,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+impl FaultStep {
+    /// Returns true if the step can take members away from each other.
+    pub const fn is_fault(&self) -> bool {
+        matches!(self, Self::Partition(_) | Self::Cut(_) | Self::Pause(_) | Self::Kill(_))
+    }
+}
+
+/// A sequence of faults. Those that elastic runs use can be named on the command line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 pub enum FaultScenario {
     /// The leader is in a minority, with its clients, while the others elect a new one.
+    #[value(skip)]
     IsolatedLeader,
     /// The leader is paused and replaced, and continues without learning of it.
     PausedLeader,
     /// Voters of a new term restart where they reach only the leader of the previous term.
+    #[value(skip)]
     StaleLeader,
     /// A follower misses the responses to its calls, and so much log that it needs a snapshot.
+    #[value(skip)]
     LaggingMember,
     /// All connections time out; then the members meet again without the leader.
     Blackout,
@@ -47,7 +62,18 @@ pub enum FaultScenario {
     Flapping,
     HeavyNoise,
     /// The network is partitioned while the group is founded.
+    #[value(skip)]
     SplitFounding,
+    /// The network is cut in two until both sides have written.
+    Halves,
+    /// Each member goes on alone; then they meet in two sides.
+    Fragments,
+    /// So many members are killed that the rest has no quorum, and must go on.
+    MajorityKilled,
+    /// Two sides start without having met, and both write.
+    FoundedApart,
+    /// While two halves are joined, the network is cut again or one half is killed.
+    InterruptedHeal,
 }
 
 /// The scenarios for an open group. Their number is odd, so that each meets every workload.
@@ -63,6 +89,15 @@ const ROTATION: [FaultScenario; 9] = [
     FaultScenario::Flapping,
 ];
 
+/// The scenarios in which an elastic group goes on without its quorum.
+const ELASTIC_ROTATION: [FaultScenario; 5] = [
+    FaultScenario::FoundedApart,
+    FaultScenario::Halves,
+    FaultScenario::MajorityKilled,
+    FaultScenario::Fragments,
+    FaultScenario::InterruptedHeal,
+];
+
 #[derive(Debug, PartialEq, Eq)]
 pub struct FaultRunPlan {
     pub nodes: usize,
@@ -72,7 +107,7 @@ pub struct FaultRunPlan {
 
 impl FaultRunPlan {
     /// Plans two scenarios: one by rotation, so that few seeds cover all, and a random one.
-    pub fn new(seed: u64, storage: MemberStorage) -> Self {
+    pub fn strict(seed: u64, storage: MemberStorage) -> Self {
         let mut rng = StdRng::seed_from_u64(seed);
         let main = ROTATION[(seed % ROTATION.len() as u64) as usize];
         // Filling the log is expensive: it is done at most once, with three members.
@@ -87,6 +122,31 @@ impl FaultRunPlan {
         };
         let mut planner = ScenarioPlanner { rng, nodes, storage };
         Self { nodes, scenarios: scenarios.map(|it| (it, planner.steps(it))).into() }
+    }
+
+    /// Like [`Self::strict`], for an elastic group. A plan for `only` one scenario has no noise, so
+    /// that its times can be compared.
+    pub fn elastic(
+        seed: u64,
+        storage: MemberStorage,
+        only: Option<FaultScenario>,
+        nodes: Option<u8>,
+    ) -> Self {
+        let mut rng = StdRng::seed_from_u64(seed);
+        let nodes = nodes.map_or([2, 3, 3, 5][rng.random_range(0..4)], usize::from);
+        let all = FaultScenario::value_variants();
+        let second = match all[rng.random_range(0..all.len())] {
+            FaultScenario::FoundedApart => FaultScenario::InterruptedHeal,
+            other => other,
+        };
+        let first = ELASTIC_ROTATION[(seed % ELASTIC_ROTATION.len() as u64) as usize];
+        let mut planner = ScenarioPlanner { rng, nodes, storage };
+        let scenarios = only.map_or(vec![first, second], |only| vec![only]).into_iter();
+        let mut scenarios = Vec::from_iter(scenarios.map(|it| (it, planner.steps(it))));
+        if only.is_some_and(|only| only != FaultScenario::HeavyNoise) {
+            scenarios[0].1.retain(|step| !matches!(step, FaultStep::Noise(_)));
+        }
+        Self { nodes, scenarios }
     }
 }
 
@@ -168,8 +228,57 @@ impl ScenarioPlanner {
             FaultScenario::SplitFounding => {
                 (0..2).flat_map(|_| [Partition(self.ranks(half)), self.wait(300, 1_000)]).collect()
             }
+            FaultScenario::Halves => self.halves().1,
+            FaultScenario::Fragments => self.fragments(),
+            FaultScenario::MajorityKilled => {
+                let killed = self.ranks(nodes - half);
+                self.kill_and_go_on(killed)
+            }
+            FaultScenario::FoundedApart => {
+                let mut steps = self.halves().1;
+                steps.insert(1, Revive);
+                steps
+            }
+            FaultScenario::InterruptedHeal => self.interrupted_heal(),
         });
         steps
+    }
+
+    /// Returns the smaller side of a split, and the steps after which both sides have written.
+    fn halves(&mut self) -> (Vec<usize>, Vec<FaultStep>) {
+        let (side, all) = (self.ranks(self.nodes / 2), (0..self.nodes).collect());
+        let split = FaultStep::Partition(side.clone());
+        (side, vec![split, FaultStep::RequireWrite(all), self.wait(200, 1_000)])
+    }
+
+    fn fragments(&mut self) -> Vec<FaultStep> {
+        vec![
+            self.cuts(1.0),
+            FaultStep::RequireWrite((0..self.nodes).collect()),
+            self.wait(100, 500),
+            FaultStep::Partition(self.ranks(self.nodes / 2)),
+            self.wait(0, 2_000),
+        ]
+    }
+
+    fn kill_and_go_on(&mut self, killed: Vec<usize>) -> Vec<FaultStep> {
+        let survivors = self.others(&killed);
+        vec![FaultStep::Kill(killed), FaultStep::RequireWrite(survivors), self.wait(0, 500)]
+    }
+
+    fn interrupted_heal(&mut self) -> Vec<FaultStep> {
+        let (side, mut steps) = self.halves();
+        steps.extend([FaultStep::Cut(Vec::new()), self.wait(0, 1_500)]);
+        steps.extend(match self.rng.random_range(0..3) {
+            0 => self.halves().1,
+            1 => self.kill_and_go_on(self.others(&side)),
+            _ => self.kill_and_go_on(side),
+        });
+        steps
+    }
+
+    fn others(&self, ranks: &[usize]) -> Vec<usize> {
+        (0..self.nodes).filter(|rank| !ranks.contains(rank)).collect()
     }
 
     fn wait(&mut self, least_ms: u64, most_ms: u64) -> FaultStep {
@@ -208,14 +317,15 @@ mod tests {
 
     #[test]
     fn a_seed_has_one_plan() {
-        let plan = |seed| FaultRunPlan::new(seed, MemberStorage::Disk);
+        let plan = |seed| FaultRunPlan::strict(seed, MemberStorage::Disk);
         assert!(plan(1) == plan(1) && plan(1) != plan(10));
     }
 
     #[test]
     fn several_members_are_killed_at_once_only_on_disk() {
         let most_killed = |storage| {
-            let scenarios = (1..=200).flat_map(|seed| FaultRunPlan::new(seed, storage).scenarios);
+            let scenarios =
+                (1..=200).flat_map(|seed| FaultRunPlan::strict(seed, storage).scenarios);
             let steps = scenarios.flat_map(|(_, steps)| steps);
             steps.map(|step| if let FaultStep::Kill(ranks) = step { ranks.len() } else { 0 }).max()
         };

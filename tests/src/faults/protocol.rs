@@ -1,15 +1,18 @@
 //! The messages between the harness's processes: JSON, in the environment or in lines on pipes.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, time::Duration};
 
 use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 
 use super::{
     checker::OperationResult,
+    elastic::{ElasticSpec, MemberTiming, TokenEvent},
     model::{ObjectAction, ObjectState, WorkloadKind},
     options::{InjectedBug, MemberStorage},
+    plan::{FaultRunPlan, FaultScenario},
 };
+use crate::{scaled, secs};
 
 /// The environment variable with a child process's [`HarnessRole`].
 pub const ROLE: &str = "FAULTS_ROLE";
@@ -24,11 +27,42 @@ pub enum HarnessRole {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct FaultRunSpec {
     pub seed: u64,
-    pub workload: WorkloadKind,
+    pub workload: RunWorkload,
     pub storage: MemberStorage,
+    /// The only scenario of an elastic run, if the seed does not choose them.
+    pub scenario: Option<FaultScenario>,
+    /// The number of members of an elastic run, if the seed does not choose it.
+    pub nodes: Option<u8>,
     pub inject: Option<InjectedBug>,
     /// The directory for the run's history, logs and data.
     pub dir: PathBuf,
+}
+
+impl FaultRunSpec {
+    pub fn plan(&self) -> FaultRunPlan {
+        match self.workload {
+            RunWorkload::Strict(_) => FaultRunPlan::strict(self.seed, self.storage),
+            RunWorkload::Elastic(_) => {
+                FaultRunPlan::elastic(self.seed, self.storage, self.scenario, self.nodes)
+            }
+        }
+    }
+
+    /// Returns the longest time that the run takes, with its setup and its checks.
+    pub fn limit(&self) -> Duration {
+        scaled(secs(match self.workload {
+            RunWorkload::Strict(_) => 15,
+            RunWorkload::Elastic(ElasticSpec { timing: MemberTiming::Fast, .. }) => 45,
+            RunWorkload::Elastic(ElasticSpec { timing: MemberTiming::Default, .. }) => 240,
+        }))
+    }
+}
+
+/// The quorum of a run's group, and what its clients do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RunWorkload {
+    Strict(WorkloadKind),
+    Elastic(ElasticSpec),
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -45,6 +79,8 @@ pub struct MemberProcessSpec {
 pub enum HarnessRequest {
     /// Log enough bytes that a member which misses them needs a snapshot.
     FillLog,
+    /// Start the clients of an elastic run, unless they are running.
+    StartClients,
     /// Let the clients finish their operations, and begin no more.
     StopClients,
     /// Read every object, then report the local replica.
@@ -80,7 +116,9 @@ pub enum HistoryEvent {
     ClientsStopped,
     /// The member is online, and its replica has these objects.
     State(Vec<ObjectState>),
-    /// A panic, an exit, or an event or error that a strict group must not produce.
+    /// An event of an elastic run.
+    Token(TokenEvent),
+    /// A panic, an exit, or an event or error that the group must not produce.
     Violation(String),
 }
 

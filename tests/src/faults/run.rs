@@ -1,17 +1,20 @@
 //! One run: executes a plan, lets the group heal, and judges the history.
 
+mod elastic;
+
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 
+use self::elastic::ElasticExecutor;
 use super::{
-    cluster::{ProcessCluster, RUN_LIMIT},
+    cluster::ProcessCluster,
     forwarder::{ForwardingRules, UdpForwarder},
     model::WorkloadKind,
     options::MemberStorage,
     plan::{FaultRunPlan, FaultScenario, FaultStep, links},
-    protocol::{FaultRunSpec, HarnessRequest, now_us},
-    verdict::FaultRunVerdict,
+    protocol::{FaultRunSpec, HarnessRequest, RunWorkload, now_us},
+    verdict::{FaultRunVerdict, RecoveryTimes},
 };
 use crate::{scaled, secs};
 
@@ -21,7 +24,7 @@ const MIN_OPERATIONS: usize = 1_000;
 const STEP_LIMIT: Duration = secs(2);
 
 pub fn run(spec: &FaultRunSpec) -> Result<FaultRunVerdict> {
-    let plan = FaultRunPlan::new(spec.seed, spec.storage);
+    let plan = spec.plan();
     let mut executor = FaultPlanExecutor {
         spec,
         nodes: plan.nodes,
@@ -29,10 +32,16 @@ pub fn run(spec: &FaultRunSpec) -> Result<FaultRunVerdict> {
         cluster: ProcessCluster::new(spec, plan.nodes)?,
         last_kill: None,
     };
-    let ended = executor.execute(&plan).and_then(|()| executor.finish());
+    let mut times = RecoveryTimes::default();
+    let ended = match spec.workload {
+        RunWorkload::Strict(_) => executor.execute(&plan).and_then(|()| executor.finish()),
+        RunWorkload::Elastic(spec) => {
+            ElasticExecutor { base: &mut executor, spec, times: &mut times }.execute(&plan)
+        }
+    };
     // The history is complete only once no member can add to it.
     executor.cluster.kill(&Vec::from_iter(0..plan.nodes))?;
-    let mut verdict = executor.cluster.history.judge();
+    let mut verdict = FaultRunVerdict { times, ..executor.cluster.history.judge() };
     if let Err(error) = ended {
         verdict.undecided.insert(0, format!("{error:#}"));
     }
@@ -57,27 +66,36 @@ impl FaultPlanExecutor<'_> {
             }
             let kills = steps.iter().any(|step| matches!(step, FaultStep::Kill(_)));
             let may_kill = kills && self.await_replacement()?;
-            let leader = self.cluster.history.leader().unwrap_or(0);
-            let ranks: Vec<_> = (0..self.nodes).map(|rank| (leader + rank) % self.nodes).collect();
-            self.cluster.note(format!("{scenario:?}, nodes by rank: {ranks:?}"))?;
+            let ranks = self.begin(*scenario, self.cluster.history.leader().unwrap_or(0))?;
             for step in steps {
                 match step {
                     FaultStep::Kill(it) if !may_kill => self.step(&FaultStep::Pause(it[0]), &ranks),
                     step => self.step(step, &ranks),
                 }?;
             }
-            self.cluster.note("all faults lift")?;
-            self.forwarder.change(|rules| *rules = ForwardingRules::default());
-            self.cluster.revive()?;
+            self.lift_faults()?;
         }
         self.cluster.require_service()
+    }
+
+    /// Notes the start of a scenario, and returns the nodes by rank.
+    fn begin(&mut self, scenario: FaultScenario, leader: usize) -> Result<Vec<usize>> {
+        let ranks: Vec<_> = (0..self.nodes).map(|rank| (leader + rank) % self.nodes).collect();
+        self.cluster.note(format!("{scenario:?}, nodes by rank: {ranks:?}"))?;
+        Ok(ranks)
+    }
+
+    fn lift_faults(&mut self) -> Result<()> {
+        self.cluster.note("all faults lift")?;
+        self.forwarder.change(|rules| *rules = ForwardingRules::default());
+        self.cluster.revive()
     }
 
     /// Returns true once no voter is without its log, so that the group survives another kill.
     fn await_replacement(&mut self) -> Result<bool> {
         let Some((node, killed_us)) = self.last_kill else { return Ok(true) };
         // A collection does not report its membership changes.
-        Ok(self.spec.workload != WorkloadKind::Map
+        Ok(self.spec.workload != RunWorkload::Strict(WorkloadKind::Map)
             && self.cluster.wait(STEP_LIMIT, |it| it.members[&node].replaced_us > killed_us)?)
     }
 
@@ -110,6 +128,12 @@ impl FaultPlanExecutor<'_> {
                     writers.iter().any(|rank| history.members[&ranks[*rank]].group_write_us > now)
                 })?;
             }
+            FaultStep::RequireWrite(writers) => {
+                let has_served = self.cluster.wait(self.cluster.time_left(), |history| {
+                    writers.iter().all(|rank| history.members[&ranks[*rank]].group_write_us > now)
+                })?;
+                ensure!(has_served, "a side did not go on within the run's time limit");
+            }
             FaultStep::FillLog => {
                 self.cluster.request(ranks[0], HarnessRequest::FillLog)?;
                 self.cluster.wait(limit * 2, |it| it.members[&ranks[0]].log_filled_us > now)?;
@@ -118,15 +142,19 @@ impl FaultPlanExecutor<'_> {
         Ok(())
     }
 
-    /// Ends the workload, and collects the state of each member.
-    fn finish(&mut self) -> Result<()> {
+    fn stop_clients(&mut self) -> Result<()> {
         let cluster = &mut self.cluster;
         cluster.note("all members serve")?;
-        let has_enough = cluster.wait(scaled(RUN_LIMIT), |it| it.responses >= MIN_OPERATIONS)?;
+        let has_enough = cluster.wait(cluster.time_left(), |it| it.responses >= MIN_OPERATIONS)?;
         ensure!(has_enough, "fewer than {MIN_OPERATIONS} operations within the run's time limit");
-        (0..self.nodes).try_for_each(|node| cluster.request(node, HarnessRequest::StopClients))?;
-        cluster.require("complete their calls", |member| member.are_clients_stopped)?;
-        (0..self.nodes).try_for_each(|node| cluster.request(node, HarnessRequest::ReportState))?;
-        cluster.require("serve the final reads", |member| member.state.is_some())
+        cluster.request_all(HarnessRequest::StopClients)?;
+        cluster.require("complete their calls", |member| member.are_clients_stopped)
+    }
+
+    /// Ends the workload, and collects the state of each member.
+    fn finish(&mut self) -> Result<()> {
+        self.stop_clients()?;
+        self.cluster.request_all(HarnessRequest::ReportState)?;
+        self.cluster.require("serve the final reads", |member| member.state.is_some())
     }
 }

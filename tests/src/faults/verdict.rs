@@ -11,12 +11,39 @@ pub struct FaultRunVerdict {
     pub operations: usize,
     /// The number of terms that had a leader.
     pub terms: usize,
+    /// `None` for a strict group.
+    #[serde(default)]
+    pub replays: Option<ReplayCounts>,
+    #[serde(default)]
+    pub times: RecoveryTimes,
     pub seconds: f64,
     pub violations: Vec<String>,
     /// The reasons why the run shows neither a violation nor the absence of one.
     pub undecided: Vec<String>,
     /// The directory with the run's files, if they are kept.
     pub kept: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub struct ReplayCounts {
+    pub reformings: usize,
+    /// The number of writes that replays have listed.
+    pub changed: usize,
+}
+
+impl fmt::Display for ReplayCounts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} reformings, {} changed by replays", self.reformings, self.changed)
+    }
+}
+
+/// The times that an elastic group has taken to recover.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct RecoveryTimes {
+    /// From a split or a crash until each running member has completed a new write.
+    pub served_us: Vec<u64>,
+    /// From the end of a scenario's faults until all members are online under one leader.
+    pub healed_us: Vec<u64>,
 }
 
 impl FaultRunVerdict {
@@ -35,7 +62,10 @@ impl FaultRunVerdict {
 
 impl fmt::Display for FaultRunVerdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} operations, {} terms | ", self.operations, self.terms)?;
+        match self.replays {
+            Some(replays) => write!(f, "{} operations, {replays} | ", self.operations),
+            None => write!(f, "{} operations, {} terms | ", self.operations, self.terms),
+        }?;
         match &self.violations[..] {
             [] if self.has_passed() => f.write_str("ok"),
             [] => write!(f, "UNDECIDED: {}", self.undecided.join("; ")),

@@ -14,6 +14,10 @@ pub(super) fn emit(core: &MemberState, history: &CallHistory) {
         report if report.is_empty() => return,
         report => report,
     };
+    #[cfg(any(test, feature = "faults"))]
+    if crate::faults::is_present(crate::faults::Fault::HidesChanges) {
+        changed.clear();
+    }
     let (group, name) = (core.config().group_id().fmt_short(), &core.config().title.name);
     tracing::info!(%group, same, changed = changed.len(), "{name}: the commands of another half were replayed");
     for ChangedCommand { caller, index, method, zone, .. } in &mut changed {

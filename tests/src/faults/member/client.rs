@@ -15,18 +15,19 @@ use super::{
 };
 use crate::faults::{
     checker::OperationResult,
-    model::{GROUP_KEY, ObjectAction, ObjectState},
+    model::{GROUP_KEY, ObjectAction, ObjectState, WorkloadKind},
     protocol::{HistoryEvent, MemberProcessSpec},
 };
 
 /// The longest pause between two operations of a client, for each node of the run.
-const PAUSE_PER_NODE_MS: u64 = 10;
+pub const PAUSE_PER_NODE_MS: u64 = 10;
 
 /// Performs one operation at a time, and reports its invocation and its result.
 #[derive(Clone)]
 pub struct WorkloadClient {
     pub id: u64,
     pub spec: MemberProcessSpec,
+    pub workload: WorkloadKind,
     pub group: Group<ObjectMachine>,
     pub map: Option<Map<u8, i64>>,
 }
@@ -35,7 +36,7 @@ impl WorkloadClient {
     /// Only writes or only reads, so that reads continue while writes wait for a quorum.
     pub async fn run(self, writes: bool, stop: watch::Receiver<bool>) {
         let mut rng = StdRng::seed_from_u64(self.spec.run.seed.rotate_left(16) ^ self.id);
-        let (workload, mut latest) = (self.spec.run.workload, ObjectState::default());
+        let (workload, mut latest) = (self.workload, ObjectState::default());
         while !*stop.borrow() {
             let key =
                 if rng.random_bool(0.3) { GROUP_KEY } else { rng.random_range(0..workload.keys()) };
@@ -52,7 +53,7 @@ impl WorkloadClient {
     /// Reads every object from this member's replica, once that is online and up to date.
     pub async fn read_all(&self) -> Vec<ObjectState> {
         let mut states = Vec::new();
-        for key in 0..self.spec.run.workload.keys() {
+        for key in 0..self.workload.keys() {
             states.push(loop {
                 self.group.when().online().await;
                 if let OperationResult::Found(state) = self.perform(key, ObjectAction::Read).await {

@@ -2,6 +2,7 @@
 //! requests on its standard input, and logs to its standard error.
 
 mod client;
+mod elastic;
 mod machine;
 
 use std::{
@@ -14,7 +15,7 @@ use std::{
 use anyhow::Result;
 use iroh::EndpointAddr;
 use mosaik::{
-    Bytes, Network, SecretKey,
+    Bytes, Network, PeerId, SecretKey,
     collections::{CollectionConfig, Map},
     discovery,
     groups::{
@@ -35,10 +36,11 @@ use self::{
     machine::{ObjectCommand, ObjectMachine},
 };
 use super::{
+    elastic::{ElasticSpec, MemberTiming},
     model::WorkloadKind,
     namespaces::{private_address, public_address},
     options::MemberStorage,
-    protocol::{HarnessRequest, HistoryEvent, HistoryLine, MemberProcessSpec, now_us},
+    protocol::{HarnessRequest, HistoryEvent, HistoryLine, MemberProcessSpec, RunWorkload, now_us},
 };
 use crate::secs;
 
@@ -55,7 +57,21 @@ pub async fn serve(spec: &MemberProcessSpec) -> Result<()> {
         bug.fault().begin_in_process();
     }
     let network = start_node(spec).await?;
-    let client = join(&network, spec)?;
+    match spec.run.workload {
+        RunWorkload::Strict(workload) => serve_strict(&network, spec, workload).await,
+        RunWorkload::Elastic(elastic) => {
+            let served = elastic::serve(&network, spec, elastic).await;
+            served.inspect_err(|error| report(node, HistoryEvent::Violation(format!("{error:#}"))))
+        }
+    }
+}
+
+async fn serve_strict(
+    network: &Network,
+    spec: &MemberProcessSpec,
+    workload: WorkloadKind,
+) -> Result<()> {
+    let (node, client) = (spec.node, join(network, spec, workload)?);
     report(node, HistoryEvent::Started);
     tokio::spawn(report_events(client.group.clone(), spec.clone()));
     tokio::spawn(report_leadership(client.group.clone(), node));
@@ -72,6 +88,7 @@ pub async fn serve(spec: &MemberProcessSpec) -> Result<()> {
                 clients.spawn(fill_log(client.clone(), stop.subscribe()));
                 continue;
             }
+            HarnessRequest::StartClients => continue,
             HarnessRequest::StopClients => {
                 stop.send_replace(true);
                 while clients.join_next().await.is_some() {}
@@ -98,6 +115,10 @@ fn secret_key(spec: &MemberProcessSpec, node: usize) -> SecretKey {
     SecretKey::from_bytes(blake3::hash(format!("{}/{node}", spec.run.seed).as_bytes()).as_bytes())
 }
 
+fn node_of(spec: &MemberProcessSpec, peer: PeerId) -> Option<usize> {
+    (0..spec.nodes).find(|node| secret_key(spec, *node).public() == peer)
+}
+
 async fn start_node(spec: &MemberProcessSpec) -> Result<Network> {
     let mut discovery =
         discovery::Config::builder().with_local(false).with_mdns(false).with_dht(false);
@@ -105,11 +126,16 @@ async fn start_node(spec: &MemberProcessSpec) -> Result<Network> {
         let address = EndpointAddr::new(secret_key(spec, peer).public());
         discovery = discovery.with_bootstrap(address.with_ip_addr(public_address(peer)));
     }
-    // Faults last about a second, so some connections survive them and some time out.
-    let transport = TransportConfig::default()
-        .with_idle_timeout(secs(1))
-        .with_keep_alive(Duration::from_millis(250))
-        .with_dial_timeout(secs(1));
+    let transport = match spec.run.workload {
+        RunWorkload::Elastic(ElasticSpec { timing: MemberTiming::Default, .. }) => {
+            TransportConfig::default()
+        }
+        // Faults last about a second, so some connections survive them and some time out.
+        _ => TransportConfig::default()
+            .with_idle_timeout(secs(1))
+            .with_keep_alive(Duration::from_millis(250))
+            .with_dial_timeout(secs(1)),
+    };
     let mut builder = Network::builder("faults")
         .offline()
         .with_secret_key(secret_key(spec, spec.node))
@@ -125,7 +151,11 @@ async fn start_node(spec: &MemberProcessSpec) -> Result<Network> {
 }
 
 /// Joins the group and the workload's map, and returns the first client of this process.
-fn join(network: &Network, spec: &MemberProcessSpec) -> Result<WorkloadClient> {
+fn join(
+    network: &Network,
+    spec: &MemberProcessSpec,
+    workload: WorkloadKind,
+) -> Result<WorkloadClient> {
     let group = network
         .groups()
         .with_key(GroupKey::from_secret("faults"))
@@ -134,7 +164,7 @@ fn join(network: &Network, spec: &MemberProcessSpec) -> Result<WorkloadClient> {
         .with_consensus_config(ConsensusConfig::fast())
         .snapshot_every(SNAPSHOT_EVERY)
         .try_join()?;
-    let map = (spec.run.workload == WorkloadKind::Map).then(|| {
+    let map = (workload == WorkloadKind::Map).then(|| {
         // A collection's write cannot be resumed after a timeout, so it waits out the faults.
         let mut consensus = ConsensusConfig::fast();
         consensus.forward_timeout = secs(60);
@@ -146,7 +176,13 @@ fn join(network: &Network, spec: &MemberProcessSpec) -> Result<WorkloadClient> {
             config.snapshot_every(SNAPSHOT_EVERY),
         )
     });
-    Ok(WorkloadClient { id: spec.process * (CLIENTS + 1), spec: spec.clone(), group, map })
+    Ok(WorkloadClient {
+        id: spec.process * (CLIENTS + 1),
+        spec: spec.clone(),
+        workload,
+        group,
+        map,
+    })
 }
 
 /// Reports an event in one write, so that a kill cannot leave half a line.
@@ -194,9 +230,7 @@ async fn report_events(group: Group<ObjectMachine>, spec: MemberProcessSpec) {
         tracing::info!(?event);
         match event {
             GroupEvent::MemberRemoved(peer, MembershipReason::Restarted) => {
-                if let Some(node) =
-                    (0..spec.nodes).find(|it| secret_key(&spec, *it).public() == peer)
-                {
+                if let Some(node) = node_of(&spec, peer) {
                     report(spec.node, HistoryEvent::Replaced(node));
                 }
             }

@@ -73,6 +73,11 @@ impl Replica {
         }
         for (call, caller) in batch.calls().filter_map(|it| Some((it, caller(it.session)?))) {
             let Some(commands) = CallsReader::one(call.commands) else { continue };
+            #[cfg(any(test, feature = "faults"))]
+            if crate::faults::is_present(crate::faults::Fault::SkipsReplay) {
+                let (session, sequences) = (call.session, call.sequence..call.sequence + 1);
+                self.skip_gap(&CallGap { session, sequences, is_rebuilt: false }, caller);
+            }
             if self.lacks(batch, &call) {
                 let response = self.replay_call(&call, commands, caller)?;
                 report.same += self.compare(&call, caller, &response, &mut report);
@@ -126,7 +131,8 @@ impl Replica {
             session.continue_at(call.sequence);
             session.keep(index, response.clone());
         }
-        let (history, now_us) = (&mut self.status.history, self.status.time_us.max(call.time_us));
+        let (history, now_us) =
+            (&mut self.status.history, self.status.time_us.max(call.time_us.saturating_add(1)));
         history.include(
             (call.session, caller),
             call.sequence..call.sequence + 1,
