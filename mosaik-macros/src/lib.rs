@@ -122,7 +122,7 @@ pub fn stream(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `quorum = 3` | three members found the group, and ever after a majority must agree; must be odd. Below it, the group stops |
 /// | `quorum = elastic` | one member is enough, and the group goes on 15 s after it has lost its majority; when two halves meet, the commands of one are replayed on the other, and `GroupEvent::Replayed` lists those whose results differ |
 /// | `on_rivals = "keep-winner"` | no replay: the half with the longer log is kept, and `GroupEvent::Merged` counts what the other lost; default `"replay"` |
-/// | `rebuild = restate` | a `fn(&Self) -> Vec<LedgerCommand>` that restates the state, for halves that were founded apart and no longer have their commands |
+/// | `rebuild = restate` | a `fn(&Self) -> Vec<LedgerCommand>` that restates the state, for halves that were founded apart and no longer have their commands; equal states must give the same order, so sort what a `HashMap` yields |
 /// | `storage = "disk"` | `"disk"` survives a restart of all members, `"memory"` does not; default: the node's `--storage` |
 /// | `max_voters = 5` | how many vote; further members learn |
 /// | `snapshot_every = 20_000` | commands after which the state is saved and the log cut |

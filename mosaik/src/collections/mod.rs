@@ -1,8 +1,8 @@
 //! Replicated collections: a map, a vector, a set, a cell, a write-once value and a priority queue,
 //! each shared by all nodes that open it under the same id, and structs of these whose fields
 //! change together (`#[mosaik::replicated]`). Unless it is [on disk](crate::guide::storage), a
-//! collection lives in the memory of its writers. If one of two writers is killed, the other can no
-//! longer write and reports a [`CollectionEvent`].
+//! collection lives in the memory of its writers. If one of two writers is killed, the other
+//! reports a [`CollectionEvent`], and [writes again](crate::guide::quorums) after 15 s.
 //!
 //! Each collection has its own consensus group: the writers agree on the order of all writes, and
 //! readers observe it. Reads return this node's replica at once. A write's future resolves when the

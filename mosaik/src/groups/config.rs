@@ -29,8 +29,8 @@ pub(crate) const MAX_COMMAND_BYTES: usize = 8 * 1024 * 1024;
 ///   on needs a majority of the logged voters. It is linearizable across any partition, and stops
 ///   below a majority. This holds if at most 2n - 1 nodes can ever take part in founding (a node
 ///   that sees more refuses, with an event) and no founder restarts during a partition while the
-///   group is kept in memory. `n` is odd and at most `max_voters`. The group never shrinks below
-///   `n` voters.
+///   group is kept in memory. `n` is odd and at most `max_voters`. The group shrinks below `n`
+///   voters only by [`recover`](super::Group::recover).
 /// - **`Elastic`**: the group works with one member, grows, and goes on when it has had no majority
 ///   for [`reform_after`](ConsensusConfig::reform_after). It is linearizable within one incarnation.
 ///   After a longer split, or if two founders have not met yet, both sides accept commands. When they
@@ -39,7 +39,7 @@ pub(crate) const MAX_COMMAND_BYTES: usize = 8 * 1024 * 1024;
 /// The [guide](crate::guide::quorums) helps to choose.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Quorum {
-    /// The group needs this many voters to open, and never has fewer afterwards.
+    /// The group needs this many voters to open, and keeps as many unless it is recovered by hand.
     Strict(usize),
     /// One voter is enough.
     #[default]

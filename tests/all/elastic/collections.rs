@@ -140,6 +140,67 @@ async fn a_job_that_is_done_stays_done_and_a_held_one_stays_held(nodes: [Network
 }
 
 #[mosaik::network_test(sim, seed = 1)]
+async fn a_job_is_not_mistaken_for_a_later_one_with_the_same_value(nodes: [Network; 3]) {
+    let [few, many, _third] = open(&nodes).await;
+    few.jobs().push(1).await.unwrap();
+    let first = few.jobs().take().await.unwrap();
+    split(&nodes).await;
+    many.jobs().take().await.unwrap().done().await.unwrap();
+    let later = many.jobs().push(1).await.unwrap();
+    assert!(first.done().await.unwrap());
+    few.jobs().push(2).await.unwrap();
+    heal(&nodes, &few, &["jobs.done", "jobs.push"]).await;
+    assert_eq!(few.jobs().len(), 2);
+
+    // The reformed side reads the renumbered job from a snapshot.
+    split(&nodes).await;
+    for (value, is_later) in [(1, true), (2, false)] {
+        let job = few.jobs().take().await.unwrap();
+        assert_eq!((*job, job.id() == later), (value, is_later));
+        job.done().await.unwrap();
+    }
+    heal(&nodes, &few, &[]).await;
+    assert!(many.jobs().is_empty());
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn a_transaction_is_replayed_whole_or_listed(nodes: [Network; 3]) {
+    let [few, many, _third] = open(&nodes).await;
+    split(&nodes).await;
+    many.map().extend([(1, 1), (2, 2)]).await.unwrap();
+    many.list().push_back(7).await.unwrap();
+    let moves = few.transaction(|tx| Ok((tx.map().remove(&1), tx.set().insert(1))));
+    moves.await.unwrap();
+    let clears = few.transaction(|tx| Ok((tx.map().clear(), tx.cell().write(0))));
+    clears.await.unwrap();
+    let pops = few.transaction(|tx| Ok((tx.list().remove(0), tx.once().write(0))));
+    pops.await.unwrap();
+    let changes_nothing = few.transaction(|tx| Ok((tx.map().remove(&2), ())));
+    changes_nothing.await.unwrap();
+
+    heal(&nodes, &few, &["transaction", "transaction"]).await;
+    assert_eq!((Vec::from_iter(few.map().keys()), few.set().contains(&1)), (vec![2], true));
+    assert_eq!((few.cell().read(), few.once().read(), few.list().len()), (None, None, 1));
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn removals_by_index_find_elements_that_have_moved_either_way(nodes: [Network; 3]) {
+    let [few, many, _third] = open(&nodes).await;
+    few.list().extend(0..100).await.unwrap();
+    split(&nodes).await;
+    many.list().pop_front().await.unwrap();
+    for _ in 0..3 {
+        many.list().insert(50, 1000).await.unwrap();
+    }
+    let removed = [99, 70, 51, 20, 1];
+    for element in removed {
+        few.list().remove(element.into()).await.unwrap();
+    }
+    heal(&nodes, &few, &[]).await;
+    assert!(few.list().len() == 97 && !removed.iter().any(|it| few.list().contains(it)));
+}
+
+#[mosaik::network_test(sim, seed = 1)]
 async fn presence_returns_and_deadlines_stay(nodes: [Network; 3]) {
     let [few, many, _third] = open(&nodes).await;
     few.set().insert_while_member(0).await.unwrap();

@@ -89,12 +89,19 @@ fn replayed_list(node: &Network) -> List<u8> {
     )
 }
 
-/// Leaves a reformed snapshot and a replay in the node's log.
+fn replayed_jobs(node: &Network) -> WorkQueue<u8> {
+    let config = CollectionConfig::default().with_storage(Storage::Disk);
+    WorkQueue::writer_with_config(node, "tests.replayed", config)
+}
+
+/// Leaves a reformed snapshot, a renumbered job and a replay in the node's log.
 async fn split_and_heal(disks: &DiskNodes, node: Network) -> Network {
     let nodes =
         [node, disks.simulation.builder().data_dir(disks.data_dir(1)).build().await.unwrap()];
     nodes[1].discovery().dial(nodes[0].local().addr()).await;
     let lists = nodes.each_ref().map(replayed_list);
+    sleep(secs(10)).await;
+    let jobs = nodes.each_ref().map(replayed_jobs);
     sleep(secs(10)).await;
     lists[0].extend([1, 2]).await.unwrap();
     // The second snapshot holds the report of the first replay.
@@ -105,10 +112,14 @@ async fn split_and_heal(disks: &DiskNodes, node: Network) -> Network {
             list.pop_front_and_get().await.unwrap();
             list.push_back(number).await.unwrap();
         }
+        for queue in &jobs {
+            queue.push(number).await.unwrap();
+        }
         nodes.heal();
         sleep(secs(60)).await;
     }
     lists[1].leave().await.unwrap();
+    jobs[1].leave().await.unwrap();
     let [node, _] = nodes;
     node
 }
@@ -139,6 +150,12 @@ fn the_directories_and_backups_of_every_format_open_whole() {
                 let list = replayed_list(&node);
                 within(secs(10), "the list", list.when().online()).await;
                 assert_eq!(Vec::from_iter(list.iter()), [3, 3, 4, 4]);
+                let jobs = replayed_jobs(&node);
+                for expected in [3, 3, 4, 4] {
+                    let job = within(secs(10), "a job", jobs.take()).await.unwrap();
+                    assert_eq!(*job, expected);
+                    job.done().await.unwrap();
+                }
             }
         });
         on_disks(0, async |disks| {

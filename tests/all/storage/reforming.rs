@@ -56,6 +56,26 @@ fn a_member_that_returns_brings_what_the_survivor_lacked() {
 }
 
 #[test]
+fn under_keep_winner_a_crashed_leader_does_not_displace_its_survivor() {
+    on_disks(2, async |disks| {
+        let join = |disks: &DiskNodes, at| disks.member(at).with_quorum(Quorum::Elastic).join();
+        let groups = [0, 1].map(|at| join(disks, at));
+        sleep(secs(10)).await;
+        let leader = groups.iter().position(Group::is_leader).unwrap();
+        count(&groups[leader], 3).await;
+        disks.nodes.partition(&[&[0], &[1]]);
+        groups[leader].feed_many([100; 50]).await.unwrap();
+        sleep(secs(1) / 10).await;
+        disks.crash(leader).await;
+        assert_eq!(count(&groups[1 - leader], 5).await, 8);
+        disks.nodes.heal();
+        disks.nodes.restart(leader).await;
+        let back = join(disks, leader);
+        assert_eq!(count(&back, 1).await, 9);
+    });
+}
+
+#[test]
 fn a_recovered_strict_group_resumes_and_takes_its_old_members_back() {
     on_disks(3, async |disks| {
         let groups = disks.online().await;

@@ -20,7 +20,8 @@ use super::{handle::handle, store::Port, value::Value, version::Version};
 /// of work that several nodes do.
 ///
 /// Reads are local and never wait. The writers agree on each write: the first one committed wins
-/// permanently. Later writes succeed but change nothing; see [`try_write`](Once::try_write).
+/// and later writes succeed but change nothing; see [`try_write`](Once::try_write). Each side of a long
+/// split can have its own winner, of which one stays, unless the [quorum](crate::guide::quorums) is strict.
 ///
 /// ```
 /// use mosaik::{Network, collections::{Once, OnceReader}};

@@ -30,16 +30,21 @@ pub(super) enum Execution<'a> {
     Replay { note: &'a [u8], entry: u64 },
 }
 
+/// Returns true if a note has more than the byte that marks a change.
+pub(super) const fn names_an_element(note: &[u8]) -> bool {
+    note.len() > 1
+}
+
 /// Speeds up the search for elements that have moved. It lasts for one log entry, so that it is equal on
 /// all members, whichever snapshot they started from.
 #[derive(Debug, Default)]
 pub struct ElementSearch {
     pub(super) entry: u64,
-    /// The position of the last element that was found.
-    pub(crate) last: usize,
+    /// The distance from its first position to the last element that was found.
+    pub(crate) shift: isize,
     /// The hashes of all values, and of some that are gone. Built when a search first fails.
     pub(crate) present: Option<HashSet<u64>>,
-    /// The hash and id of each job, and of some that are gone. Built by the first search.
+    /// The identity and id of each job, and of some that are gone. Built by the first search.
     pub(crate) jobs: Option<BTreeSet<(u64, u64)>>,
 }
 

@@ -11,8 +11,11 @@ use std::collections::BTreeSet;
 use bytes::{BufMut, BytesMut};
 
 use super::{
-    field::WorkingField, kind::CommandOrigin, machine::WorkingFields, refusal::WriteRefusal,
-    replay::Execution,
+    field::WorkingField,
+    kind::CommandOrigin,
+    machine::WorkingFields,
+    refusal::WriteRefusal,
+    replay::{Execution, names_an_element},
 };
 use crate::collections::wire::{CommandReader, Malformed, put_bytes, put_number};
 
@@ -62,11 +65,19 @@ pub(super) fn apply(
     let done = run(fields, &mut touched, input, at, &mut execution);
     let keep = keep && done == Ok(true);
     touched.into_iter().for_each(|number| fields[number].settle(keep));
-    if let (false, Execution::First(note)) = (keep, execution) {
-        note.clear();
+    if let Execution::First(notes) = execution
+        && !(keep && has_changes(CommandReader(notes)))
+    {
+        notes.clear();
     }
     answer.put_u8(if done? { DONE } else { CONFLICT });
     Ok(())
+}
+
+/// Returns true if one of the steps with these notes has changed something.
+fn has_changes(mut notes: CommandReader<'_>) -> bool {
+    let mut next = || notes.bytes().and_then(|note| notes.bytes().map(|_removed| note)).ok();
+    std::iter::from_fn(&mut next).any(|note| !note.is_empty())
 }
 
 /// Runs the steps. Returns false at the first response that differs from the recorded one.
@@ -93,8 +104,7 @@ fn run(
             field.begin();
         }
         said.clear();
-        let is_as_before =
-            run_step(&mut **field, (command, seen.is_some()), at, &mut said, execution)?;
+        let is_as_before = run_step(&mut **field, command, at, &mut said, execution)?;
         if !is_as_before || seen.is_some_and(|seen| *seen != digest(&said)) {
             return Ok(false);
         }
@@ -103,10 +113,11 @@ fn run(
 }
 
 /// Runs one step. Its part of the transaction's note is its own note and, for a bulk removal, its response.
-/// Returns false if a replayed bulk removal has another response.
+/// Returns false if a replay removes another number of entries in bulk, or picks an element that the step
+/// did not find the first time.
 fn run_step(
     field: &mut dyn WorkingField,
-    (command, is_read): (CommandReader<'_>, bool),
+    command: CommandReader<'_>,
     at: &CommandOrigin,
     said: &mut BytesMut,
     execution: &mut Execution<'_>,
@@ -124,12 +135,14 @@ fn run_step(
             let mut rest = CommandReader(notes);
             let (note, removed) = (rest.bytes()?, rest.bytes()?);
             *notes = rest.0;
-            if is_read && note.is_empty() {
-                field.step(command, at, said)?;
-            } else {
-                Execution::Replay { note, entry: *entry }.apply(field, command, at, said)?;
-            }
-            Ok(!is_bulk || removed == &said[..])
+            // A step without effect runs too: the other steps may rely on its postcondition.
+            let mut fresh = BytesMut::new();
+            let execution = match note {
+                [] => Execution::First(&mut fresh),
+                note => Execution::Replay { note, entry: *entry },
+            };
+            execution.apply(field, command, at, said)?;
+            Ok(!names_an_element(&fresh) && (!is_bulk || removed == &said[..]))
         }
     }
 }

@@ -57,24 +57,27 @@ impl<T: Value> VecState<T> {
         Ok(())
     }
 
-    /// Returns the index of an element with this encoding; `expected` if it is there.
+    /// Returns the index of an element with this encoding; `expected` if it is there. The search spreads from
+    /// where the last one suggests, so its cost is that of the other half's changes, not of the length.
     fn locate(&self, encoded: &[u8], expected: u64, search: &mut ElementSearch) -> Option<u64> {
-        let is_at = |index: &u64| self.at(*index).is_some_and(|it| it.encoded() == encoded);
-        let last = search.last as u64;
-        let near = [expected, last, last.saturating_sub(1)].into_iter().find(is_at);
-        let may_be_present =
-            || search.present.as_ref().is_none_or(|it| it.contains(&hash(encoded)));
-        let scan = || self.elements.iter().position(|it| it.encoded() == encoded);
-        match near.map(|index| index as usize).or_else(|| may_be_present().then(scan)?) {
-            Some(index) => {
-                search.last = index;
-                Some(index as u64)
-            }
-            None => {
-                let all = || self.elements.iter().map(|it| hash(it.encoded())).collect();
-                search.present.get_or_insert_with(all).remove(&hash(encoded));
-                None
-            }
+        let is_at =
+            |index: &usize| self.elements.get(*index).is_some_and(|it| it.encoded() == encoded);
+        let expected = usize::try_from(expected).unwrap_or(usize::MAX).min(self.len());
+        if is_at(&expected) {
+            return Some(expected as u64);
         }
+        if search.present.as_ref().is_some_and(|present| !present.contains(&hash(encoded))) {
+            return None;
+        }
+        let start = expected.saturating_add_signed(search.shift).min(self.len());
+        let around = |distance| [start.checked_sub(distance), Some(start + distance)];
+        let distances = 0..=start.max(self.len() - start);
+        let Some(index) = distances.flat_map(around).flatten().find(is_at) else {
+            let all = || self.elements.iter().map(|it| hash(it.encoded())).collect();
+            search.present.get_or_insert_with(all).remove(&hash(encoded));
+            return None;
+        };
+        search.shift = index.wrapping_sub(expected).cast_signed();
+        Some(index as u64)
     }
 }

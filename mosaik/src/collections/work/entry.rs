@@ -11,7 +11,12 @@ use crate::collections::{
     wire::{CommandReader, Malformed, put_number},
 };
 
+/// Set in the byte of the phase if the job's first id follows the phase.
+const RENUMBERED: u8 = 0x80;
+
 pub(super) struct JobEntry<T> {
+    /// The id that the job got when it was pushed. A replay of the push gives it another.
+    pub(super) first_id: u64,
     pub(super) value: Arc<Element<T>>,
     pub(super) priority: i32,
     pub(super) max_attempts: u32,
@@ -62,20 +67,24 @@ impl<T> JobEntry<T> {
         put_number(out, u64::from(self.priority.cast_unsigned()));
         put_number(out, u64::from(self.max_attempts));
         put_number(out, u64::from(self.attempts));
+        let flag = if self.first_id == id { 0 } else { RENUMBERED };
         match &self.phase {
-            JobPhase::Waiting => out.put_u8(0),
+            JobPhase::Waiting => out.put_u8(flag),
             JobPhase::Delayed(until) => {
-                out.put_u8(1);
+                out.put_u8(flag | 1);
                 put_number(out, *until);
             }
             JobPhase::Taken(JobAssignment { number, owner, until }) => {
-                out.put_u8(2);
+                out.put_u8(flag | 2);
                 put_number(out, *number);
                 put_owner(out, owner);
                 tell_flag(out, until.is_some());
                 until.iter().for_each(|until| put_number(out, *until));
             }
-            JobPhase::Dead => out.put_u8(3),
+            JobPhase::Dead => out.put_u8(flag | 3),
+        }
+        if flag == RENUMBERED {
+            put_number(out, self.first_id);
         }
     }
 }
@@ -84,8 +93,8 @@ fn take_small(input: &mut CommandReader<'_>) -> Result<u32, Malformed> {
     u32::try_from(input.number()?).map_err(|_| Malformed)
 }
 
-fn take_phase(input: &mut CommandReader<'_>) -> Result<JobPhase, Malformed> {
-    Ok(match input.byte()? {
+fn take_phase(tag: u8, input: &mut CommandReader<'_>) -> Result<JobPhase, Malformed> {
+    Ok(match tag & !RENUMBERED {
         0 => JobPhase::Waiting,
         1 => JobPhase::Delayed(input.number()?),
         2 => {
@@ -100,14 +109,13 @@ fn take_phase(input: &mut CommandReader<'_>) -> Result<JobPhase, Malformed> {
 
 impl<T: Value> JobEntry<T> {
     /// Reads what [`JobEntry::put_head`] has written after the id, and the value.
-    pub(super) fn take(input: &mut CommandReader<'_>) -> Result<Self, Malformed> {
-        Ok(Self {
-            priority: take_small(input)?.cast_signed(),
-            max_attempts: take_small(input)?,
-            attempts: take_small(input)?,
-            phase: take_phase(input)?,
-            value: Element::decode(input.bytes()?)?,
-        })
+    pub(super) fn take(id: u64, input: &mut CommandReader<'_>) -> Result<Self, Malformed> {
+        let priority = take_small(input)?.cast_signed();
+        let (max_attempts, attempts, tag) = (take_small(input)?, take_small(input)?, input.byte()?);
+        let phase = take_phase(tag, input)?;
+        let first_id = if tag & RENUMBERED == 0 { id } else { input.number()? };
+        let value = Element::decode(input.bytes()?)?;
+        Ok(Self { first_id, value, priority, max_attempts, attempts, phase })
     }
 }
 

@@ -1,7 +1,7 @@
 //! Replays writes on a work queue.
 //!
 //! Both halves give the same ids to different jobs, and a replayed job gets a new id. So a note holds the
-//! job's id and the hash of its value, and jobs with equal values count as interchangeable.
+//! job's id and its identity: a hash of its value and of the id that it got first.
 
 use bytes::{BufMut, BytesMut};
 
@@ -20,6 +20,10 @@ use crate::collections::{
 
 /// An id that no job has.
 const NO_JOB: u64 = u64::MAX;
+
+fn identity<T>(job: &JobEntry<T>) -> u64 {
+    hash(&[job.first_id, hash(job.value.encoded())].map(u64::to_le_bytes).concat())
+}
 
 impl<T: Value> WorkState<T> {
     /// Returns the job that a command is about to change.
@@ -44,9 +48,11 @@ impl<T: Value> WorkState<T> {
     }
 
     pub(super) fn note(&self, command: CommandReader<'_>, at: &CommandOrigin, note: &mut BytesMut) {
-        if let Some((id, job)) = self.target(command, at) {
+        if let [op::PUSH | op::EXTEND, ..] = command.0 {
+            put_number(note, self.next);
+        } else if let Some((id, job)) = self.target(command, at) {
             put_number(note, id);
-            put_number(note, hash(job.value.encoded()));
+            put_number(note, identity(job));
         }
     }
 
@@ -85,32 +91,31 @@ impl<T: Value> WorkState<T> {
                 put_number(&mut command, found.unwrap_or(NO_JOB));
                 self.step(CommandContext { input: CommandReader(&command), at, answer, events })
             }
-            _ => {
-                let events = &mut |event| {
-                    if let (WorkEvent::<T>::Pushed(id, value), Some(jobs)) =
-                        (&event, &mut search.jobs)
-                    {
-                        jobs.insert((hash(value.encoded()), *id));
-                    }
-                    events(event);
-                };
-                self.step(CommandContext { input, at, answer, events })
+            op::PUSH | op::EXTEND => {
+                let (first_id, start) = (note.number()?, self.next);
+                self.step(CommandContext { input, at, answer, events })?;
+                for id in start..self.next {
+                    let Some(job) = self.jobs.get_mut(&id) else { continue };
+                    job.first_id = first_id.wrapping_add(id - start);
+                    search.jobs.iter_mut().for_each(|jobs| _ = jobs.insert((identity(job), id)));
+                }
+                Ok(())
             }
+            _ => self.step(CommandContext { input, at, answer, events }),
         }
     }
 
-    /// Returns the id of a job with this hash whose phase fits; `id` if that job does.
+    /// Returns the id of a job with this identity whose phase fits; `id` if that job does.
     fn locate(
         &self,
         (id, sum): (u64, u64),
         search: &mut ElementSearch,
         fits: impl Fn(JobPhase) -> bool,
     ) -> Option<u64> {
-        if self.jobs.get(&id).is_some_and(|job| hash(job.value.encoded()) == sum && fits(job.phase))
-        {
+        if self.jobs.get(&id).is_some_and(|job| identity(job) == sum && fits(job.phase)) {
             return Some(id);
         }
-        let all = || self.jobs.iter().map(|(id, job)| (hash(job.value.encoded()), *id)).collect();
+        let all = || self.jobs.iter().map(|(id, job)| (identity(job), *id)).collect();
         let (index, mut from) = (search.jobs.get_or_insert_with(all), 0);
         while let Some(&(_, id)) = index.range((sum, from)..=(sum, NO_JOB)).next() {
             match self.jobs.get(&id) {
@@ -129,7 +134,7 @@ impl<T: Value> WorkState<T> {
         mut step: CommandContext<'_, WorkEvent<T>>,
     ) -> Result<(), Malformed> {
         for job in
-            step.input.take_all(|input| input.number().and_then(|_| JobEntry::take(input)))?
+            step.input.take_all(|input| input.number().and_then(|id| JobEntry::take(id, input)))?
         {
             (step.events)(WorkEvent::Pushed(self.next, job.value.clone()));
             self.set(self.next, Some(job));

@@ -288,7 +288,7 @@ impl<T: Value> WorkState<T> {
             if id >= next || !is_new {
                 return Err(Malformed);
             }
-            state.set(id, Some(JobEntry::take(&mut input)?));
+            state.set(id, Some(JobEntry::take(id, &mut input)?));
         }
         Ok(state)
     }

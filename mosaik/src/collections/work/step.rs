@@ -56,7 +56,10 @@ impl<T: Value> WorkState<T> {
         let phase = delay.map_or(JobPhase::Waiting, JobPhase::Delayed);
         let JobOptions { priority, max_attempts, .. } = *options;
         events(WorkEvent::Pushed(id, value.clone()));
-        self.set(id, Some(JobEntry { value, priority, max_attempts, attempts: 0, phase }));
+        self.set(
+            id,
+            Some(JobEntry { first_id: id, value, priority, max_attempts, attempts: 0, phase }),
+        );
         id
     }
 

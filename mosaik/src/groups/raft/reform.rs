@@ -83,6 +83,7 @@ impl RaftNode {
             term: self.last().term(),
             snapshot: snapshot.map(|kept| kept.snapshot.bytes),
             entries: entries.collect(),
+            committed: self.log().committed().index(),
         }
     }
 }

@@ -29,6 +29,8 @@ pub(crate) struct HandoverTerms {
     /// True if it is settled that `to` stays, even if calls are dropped for it.
     pub(crate) has_lost: bool,
     pub(crate) is_observer: bool,
+    /// The number of commands at the end of the log that are not known to be committed.
+    pub(crate) uncommitted: u64,
     /// The version of the machine that `to` runs.
     pub(crate) version: u32,
 }
@@ -58,7 +60,7 @@ impl Handover {
         // A reader's old copy must not overwrite a group that its writers have begun anew.
         let is_welcome = !batches.has_gaps() && (is_related || !terms.is_observer);
         if !(is_welcome || terms.has_lost && terms.replays) {
-            return if terms.has_lost || terms.is_observer {
+            return if terms.has_lost || terms.is_observer || planner.is_superseded() {
                 planner.discard()
             } else {
                 Self::Refuse
@@ -173,10 +175,22 @@ impl HandoverPlanner<'_> {
         Some(())
     }
 
-    fn discard(&self) -> Handover {
+    fn missing_commands(&self) -> u64 {
         let missing = self.ours.missing_in(self.theirs);
-        let discarded = missing.values().map(|calls| calls.commands).fold(0, u64::saturating_add);
+        missing.values().map(|calls| calls.commands).fold(0, u64::saturating_add)
+    }
+
+    /// Returns true if only the uncommitted end of this log could win a contest without a replay, at the
+    /// cost of commands that a descendant has acknowledged. A leader that has crashed leaves such a log.
+    fn is_superseded(&self) -> bool {
+        !self.terms.replays
+            && self.theirs.lineage.contains(self.terms.from)
+            && self.missing_commands() <= self.terms.uncommitted
+            && self.theirs.loss_against(&self.ours).is_some()
+    }
+
+    fn discard(&self) -> Handover {
         let floor = if self.terms.replays { self.ours.index } else { Index::zero() };
-        Handover::Send { batches: self.builder(floor).finish(), discarded }
+        Handover::Send { batches: self.builder(floor).finish(), discarded: self.missing_commands() }
     }
 }

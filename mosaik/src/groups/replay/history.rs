@@ -74,9 +74,11 @@ impl CallHistory {
         self.marks.get(&session).map(|(caller, _)| *caller).filter(|caller| *caller != nobody())
     }
 
-    /// Adds a call to the journal. [`Self::include`] must count it too.
-    pub(crate) fn record(&mut self, call: &RecordedCall<'_>) {
+    /// Adds a call that [`Self::include`] has counted to the journal. [`Self::trim`] follows only after the
+    /// log entry, whose responses may be far larger than it.
+    pub(crate) fn record(&mut self, call: &RecordedCall<'_>, replay_limit: usize) {
         self.journal.push(call);
+        self.shrink_journal(replay_limit.saturating_mul(2));
     }
 
     /// Counts the next calls of a session as included.

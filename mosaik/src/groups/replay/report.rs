@@ -12,6 +12,9 @@ use crate::{
     sealed::{self, ZoneLabel},
 };
 
+/// The most bytes of new responses in the report of one batch. Later ones are left out.
+const MAX_RESPONSE_BYTES: usize = if cfg!(test) { 1024 } else { 64 << 20 };
+
 /// Identifies the log entry that a report is about.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct ReportId {
@@ -26,11 +29,22 @@ pub(crate) struct ReplayReport {
     pub(crate) same: u64,
     pub(crate) changed: Vec<ChangedCommand>,
     pub(crate) dropped: Vec<DroppedCalls>,
+    /// The size of the new responses, while the batch is applied.
+    #[serde(skip)]
+    pub(crate) response_bytes: usize,
 }
 
 impl ReplayReport {
     pub(crate) fn is_empty(&self) -> bool {
         self.same == 0 && self.changed.is_empty() && self.dropped.is_empty()
+    }
+
+    pub(crate) fn push_changed(&mut self, mut change: ChangedCommand) {
+        self.response_bytes = self.response_bytes.saturating_add(change.after.len());
+        if self.response_bytes > MAX_RESPONSE_BYTES {
+            change.after = Bytes::new();
+        }
+        self.changed.push(change);
     }
 
     pub(crate) fn add(&mut self, other: &Self) {
@@ -98,7 +112,8 @@ impl ChangedCommand {
     /// Decodes the response that holds now.
     ///
     /// # Errors
-    /// If the bytes are no `R`.
+    /// If the bytes are no `R`, or were left out: 1 MiB of replayed commands keeps at most 64 MiB of new
+    /// responses.
     pub fn after<R: DeserializeOwned>(&self) -> Result<R, DecodeError> {
         self.decode(&self.after)
     }

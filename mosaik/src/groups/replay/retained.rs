@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::groups::{
-    index::Term,
+    index::{Index, Term},
     member::IncarnationId,
     state::{FrozenReplica, LogPayload, Replica, RestoreError, Step},
 };
@@ -16,6 +16,8 @@ pub(crate) struct RetainedLog {
     pub(crate) term: Term,
     pub(crate) snapshot: Option<Bytes>,
     pub(crate) entries: Vec<(Term, LogPayload)>,
+    /// The index of the last command that is known to be committed.
+    pub(crate) committed: Index,
 }
 
 impl RetainedLog {

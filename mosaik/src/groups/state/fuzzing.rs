@@ -201,6 +201,7 @@ fn handover(theirs: &HistorySummary) -> Vec<ReplayBatch> {
         replays: true,
         has_lost: true,
         is_observer: false,
+        uncommitted: 0,
         version: 0,
     };
     let replica = applied();

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use tokio::sync::OnceCell;
 
 use super::{
-    MakeReplica, Worker, WorkerTaskReport,
+    MakeReplica, Worker, WorkerExit, WorkerTaskReport,
     applier::ReplicaApplier,
     messages::{MemberRequest, decode, encode, now_us},
 };
 use crate::{
     groups::{
-        GroupEvent,
+        GroupEvent, StorageError,
         bonds::BondHandle,
         formation::{HandoverOutcome, Input},
         group::MemberState,
@@ -52,7 +52,7 @@ impl RetainedState {
                 .blocking("groups.retained", move || log.apply_to(replica))
                 .await?;
             let group = self.core.config().group_id().fmt_short();
-            let log = |error| tracing::error!(%group, %error, "the member cannot read its own log, and discards it");
+            let log = |error| tracing::error!(%group, %error, "the member cannot read its own log");
             state.map(Arc::new).map_err(log).ok()
         };
         self.state.get_or_init(apply).await.clone()
@@ -75,6 +75,7 @@ impl RetainedState {
         // Without a replay, a state that lacks an answered call also lacks all calls in flight.
         let continues = terms.replays || theirs.next(core.session()) >= core.queue().lowest();
         terms.session = (continues && core.queue().is_under_way()).then(|| core.session());
+        terms.uncommitted = state.applied().index().0.saturating_sub(self.log.committed.0);
         let (kept, terms) = (theirs.index.0, *terms);
         let plan = move || (Handover::plan(&state, &theirs, terms), theirs);
         let (plan, theirs) = core.tasks().blocking("groups.handover", plan).await?;
@@ -143,6 +144,7 @@ impl Worker {
             replays: config.replays(),
             has_lost,
             is_observer: self.core.is_observer(),
+            uncommitted: 0,
             version: config.machine_version,
         };
         self.core.tasks().spawn("groups.handover", async move {
@@ -159,6 +161,17 @@ impl Worker {
         let HandoverResult { to, outcome, keeps_session } = result;
         if outcome == HandoverOutcome::Accepted && keeps_session {
             self.session_continues_in = Some(to);
+        }
+        if outcome == HandoverOutcome::Unreadable && self.store.is_some() {
+            // The files may be the last copy, so the member stops as it would at a restart.
+            let error = StorageError::Machine("the retained log cannot be applied".into());
+            self.exit = Some(WorkerExit::Failed(error));
+            return;
+        }
+        if let Some(retained) =
+            self.retained.as_ref().filter(|_| outcome == HandoverOutcome::Unreadable)
+        {
+            report_merge(&self.core, 0, retained.log.committed.0);
         }
         self.tell(Input::HandedOver(to, outcome)).await;
     }

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::groups::{
     formation::{HandoverOutcome, Input},
-    index::Term,
+    index::{Index, Term},
     member::IncarnationId,
     replay::{Handover, HandoverTerms, ReplayBatch, RetainedLog, tests::replica},
     state::{FrozenReplica, LogPayload},
@@ -31,8 +31,13 @@ impl Raft {
     /// Returns the state after the first `len` entries.
     pub(super) fn retain(&self, len: usize, replay_limit: usize) -> (IncarnationId, FrozenReplica) {
         let incarnation = self.incarnation;
-        let mut log =
-            RetainedLog { incarnation, term: Term(self.term), snapshot: None, entries: Vec::new() };
+        let mut log = RetainedLog {
+            incarnation,
+            term: Term(self.term),
+            snapshot: None,
+            entries: Vec::new(),
+            committed: Index::zero(),
+        };
         for entry in &self.log[..len] {
             match &entry.kind {
                 Kind::Snapshot(bytes, _) => log.snapshot = Some(bytes.clone()),
@@ -85,6 +90,7 @@ impl World {
                 replays: self.plan.replays(),
                 has_lost: handover.has_lost,
                 is_observer: sender.observer,
+                uncommitted: sender.uncommitted,
                 version: 0,
             };
             let Handover::Send { batches, discarded } =

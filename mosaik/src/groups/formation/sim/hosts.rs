@@ -15,7 +15,8 @@ use crate::{
     groups::{
         autopilot::{Autopilot, Settings},
         formation::{
-            Config, Effect, Formation, FormationProposal, FormationView, Input, LogRetention,
+            Config, DiscardReason, Effect, Formation, FormationEvent, FormationProposal,
+            FormationView, Input, LogRetention,
         },
         member::{IncarnationId, MemberId},
         state::{Control, FrozenReplica, LogPayload},
@@ -39,6 +40,10 @@ pub(super) struct Host {
     pub(super) is_dead: bool,
     pub(super) client: SimClient,
     pub(super) retained: Option<(IncarnationId, FrozenReplica)>,
+    /// The commands at the end of the retained log that are not known to be committed.
+    pub(super) uncommitted: u64,
+    /// True if the host retains its log because of a yield.
+    pub(super) has_yielded: bool,
     pub(super) handover: Option<PendingHandover>,
     /// The log on disk that a restart resumes, if it is not that of the running Raft.
     pub(super) stored: Option<Raft>,
@@ -95,6 +100,10 @@ impl World {
                     self.hosts[host].retained.as_ref().expect("a log is retained");
                 let bytes = state.encode_reformed(*parent, self.time_us()).unwrap();
                 let snapshot = Some(Kind::Snapshot(bytes, state.applied().index()));
+                let is_online =
+                    |raft: &Raft| raft.incarnation == *parent && raft.leading && raft.is_online();
+                self.oracle.live_parents += u64::from(self.rafts.iter().flatten().any(is_online));
+                self.oracle.vanished_winners += u64::from(self.hosts[host].has_yielded);
                 self.oracle.reformings += 1;
                 self.strike_soon(&[host]);
                 let (at, member) = (self.soon(60), self.me(host));
@@ -110,7 +119,8 @@ impl World {
                 self.strike_soon(&[host, leader]);
             }
             Effect::Release => (self.hosts[host].retained, self.hosts[host].stored) = (None, None),
-            Effect::Discard { incarnation, retain, .. } => {
+            Effect::Discard { incarnation, retain, reason } => {
+                self.hosts[host].has_yielded = matches!(reason, DiscardReason::Yielded { .. });
                 self.stop_raft(host, retain);
                 let (at, life) = (self.soon(200), self.hosts[host].life);
                 self.push(at, Event::Drop { host, life, incarnation, only_at: None });
@@ -133,6 +143,9 @@ impl World {
             }
             Effect::AddMember(member) => {
                 self.hosts[host].joining.insert(member);
+            }
+            Effect::Event(FormationEvent::YieldWithdrawn { .. }) => {
+                self.oracle.vanished_winners += 1
             }
             Effect::Event(_) => {}
         }
@@ -160,7 +173,10 @@ impl World {
         let Some(raft) = self.rafts[host].take() else { return };
         if retain != LogRetention::Nothing {
             let len = if retain == LogRetention::All { raft.log.len() } else { raft.commit };
-            self.hosts[host].retained = Some(raft.retain(len, self.plan.replay_limit));
+            let (incarnation, state) = raft.retain(len, self.plan.replay_limit);
+            self.hosts[host].uncommitted =
+                state.applied().index().0.saturating_sub(raft.replica.index().0);
+            self.hosts[host].retained = Some((incarnation, state));
             self.hosts[host].stored = self.plan.is_on_disk.then_some(raft);
             self.strike_soon(&[host]);
         }
@@ -212,6 +228,7 @@ impl World {
         if let Some(mut raft) = self.hosts[host].stored.take().filter(|raft| !raft.log.is_empty()) {
             formation.resume(raft.member, raft.incarnation, Default::default());
             (raft.leading, raft.leader) = (false, None);
+            self.oracle.resumptions += 1;
             self.rafts[host] = Some(raft);
         }
         self.hosts[host].formation = Some(formation);

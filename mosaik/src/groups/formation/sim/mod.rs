@@ -39,6 +39,9 @@ fn campaign(name: &str, runs: u64, plan: impl Fn(u64) -> Plan) -> BTreeMap<&'sta
         for (what, count) in [
             ("acknowledged", oracle.acknowledged.len() as u64),
             ("reformings", oracle.reformings),
+            ("reformings beside a live majority", oracle.live_parents),
+            ("vanished winners", oracle.vanished_winners),
+            ("restarts from disk", oracle.resumptions),
             ("replayed", oracle.reports.values().map(|it| it.0).sum()),
             ("reported as dropped", oracle.reports.values().map(|it| it.1).sum()),
             ("last copy crashed", oracle.destroyed.len() as u64),

@@ -21,6 +21,12 @@ pub(super) struct CommandOracle {
     /// The numbers of replayed and dropped commands in each report that a member has emitted.
     pub(super) reports: BTreeMap<ReportId, (u64, u64)>,
     pub(super) reformings: u64,
+    /// The reformings beside a parent that still accepts commands.
+    pub(super) live_parents: u64,
+    /// The losers that went on by themselves, because their winner was gone.
+    pub(super) vanished_winners: u64,
+    /// The restarts with a stored log.
+    pub(super) resumptions: u64,
     /// The most incarnations that accepted commands at once.
     pub(super) halves: usize,
 }

@@ -131,6 +131,8 @@ impl World {
                 is_dead: false,
                 client: Default::default(),
                 retained: None,
+                uncommitted: 0,
+                has_yielded: false,
                 handover: None,
                 stored: None,
             });

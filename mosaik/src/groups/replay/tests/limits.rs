@@ -45,6 +45,41 @@ fn keep_winner_counts_the_commands_behind_the_fork() {
 }
 
 #[test]
+fn keep_winner_gives_up_an_uncommitted_end_for_a_descendant_that_has_written() {
+    let mut crashed = Half::founded(1, 0);
+    crashed.push(1, 0..3);
+    let mut survivor = crashed.reformed(2);
+    crashed.push(1, 3..9);
+    let plan = |survivor: &Half, uncommitted| {
+        survivor.plan(&crashed, |terms| {
+            (terms.replays, terms.has_lost, terms.uncommitted) = (false, false, uncommitted);
+        })
+    };
+    assert_eq!(plan(&survivor, 6), Handover::Refuse);
+    survivor.push(2, [9]);
+    assert!(matches!(plan(&survivor, 6), Handover::Send { discarded: 6, .. }));
+    assert_eq!(plan(&survivor, 5), Handover::Refuse);
+}
+
+#[test]
+fn a_report_lists_every_change_but_keeps_a_limited_size_of_responses() {
+    let mut report = ReplayReport::default();
+    for index in 1..=3_u64 {
+        report.push_changed(ChangedCommand {
+            caller: peer(1),
+            index: index.into(),
+            method: String::new(),
+            command: Bytes::new(),
+            before: Bytes::new(),
+            after: schema::encode(&"x".repeat(500)).unwrap(),
+            zone: None,
+        });
+    }
+    let is_kept = report.changed.iter().map(|it| it.after::<String>().is_ok());
+    assert_eq!(Vec::from_iter(is_kept), [true, true, false]);
+}
+
+#[test]
 fn an_observer_hands_over_only_to_a_relative() {
     let mut old = Half::founded(1, ROOMY);
     let lagging = old.reformed(2);

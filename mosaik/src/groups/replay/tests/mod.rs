@@ -10,7 +10,7 @@ use super::*;
 use crate::{
     groups::{
         ApplyContext, StateMachine, decode_state, encode_state,
-        index::Term,
+        index::{Index, Term},
         machine::MachineHost,
         member::IncarnationId,
         state::{Control, FrozenReplica, LogPayload, Replica, RunBuilder, SessionId, Step},
@@ -102,7 +102,13 @@ struct Half {
 impl Half {
     fn founded(number: u64, limit: usize) -> Self {
         let incarnation = IncarnationId::new(number, [0; 16]);
-        let log = RetainedLog { incarnation, term: Term(1), snapshot: None, entries: Vec::new() };
+        let log = RetainedLog {
+            incarnation,
+            term: Term(1),
+            snapshot: None,
+            entries: Vec::new(),
+            committed: Index::zero(),
+        };
         Self { replica: replica(limit), log, limit }
     }
 
@@ -156,6 +162,7 @@ impl Half {
             replays: true,
             has_lost: true,
             is_observer: false,
+            uncommitted: 0,
             version: 0,
         };
         change(&mut terms);

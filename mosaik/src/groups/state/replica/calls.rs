@@ -84,13 +84,13 @@ impl Replica {
         out: &mut Vec<ApplyOutcome>,
     ) -> Result<(), MachinePanic> {
         let (heard, mut recorded) = (self.is_heard(id), (self.replay_limit > 0).then_some(calls));
-        let Self { machine, status, panics, ctx, refused, .. } = self;
+        let Self { machine, status, panics, ctx, refused, replay_limit, .. } = self;
         let ReplicaStatus { sessions, history, time_us, .. } = status;
         let Some(session) = sessions.open.get_mut(&id) else { return Ok(()) };
         ctx.set_caller(session.peer);
         let mut keep = |index, answer: MachineResponse, note: &[u8]| {
             if let Some(commands) = recorded.as_mut().and_then(CallsReader::next_encoded) {
-                history.record(&RecordedCall {
+                let call = RecordedCall {
                     session: id,
                     sequence: session.next(),
                     index,
@@ -99,7 +99,8 @@ impl Replica {
                     note,
                     first: (&answer).into(),
                     revised: None,
-                });
+                };
+                history.record(&call, *replay_limit);
             }
             if matches!(answer, MachineResponse::Undecodable | MachineResponse::Panicked(_)) {
                 *refused = index;

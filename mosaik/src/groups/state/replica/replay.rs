@@ -140,7 +140,7 @@ impl Replica {
             now_us,
         );
         let revised = Some((&response).into()).filter(|revised| *revised != call.first);
-        history.record(&RecordedCall { revised, ..*call });
+        history.record(&RecordedCall { revised, ..*call }, self.replay_limit);
         Ok(response)
     }
 
@@ -185,7 +185,7 @@ impl Replica {
                 same += 1;
                 continue;
             }
-            report.changed.push(ChangedCommand {
+            report.push_changed(ChangedCommand {
                 caller,
                 index: call.index + at as u64,
                 method: self.machine.method_name(command),
