@@ -22,7 +22,7 @@ use super::{
 /// Exit status: 0 if every run passed, 1 after a violation or an undecided run, 2 if the harness
 /// could not start, 77 if this machine has no network namespaces, 130 after Ctrl-C.
 #[derive(Debug, Parser)]
-#[command(name = "faults")]
+#[command(name = "faults", args_override_self = true)]
 pub struct FaultOptions {
     /// The number of runs
     #[arg(long, default_value = "200")]
