@@ -93,8 +93,8 @@ pub fn restate<M: StateMachine>(
 }
 
 /// Returns the commands of [`restate`].
-pub fn rebuild<M: StateMachine + GroupStateStruct>(state: &M) -> Option<Vec<M::Command>> {
-    M::__rebuild(state)?.downcast().ok().map(|commands| *commands)
+pub fn rebuild<C: 'static>(restated: Option<Box<dyn std::any::Any>>) -> Option<Vec<C>> {
+    restated?.downcast().ok().map(|commands| *commands)
 }
 
 /// Executes a command. `reply` extracts its response from the enum of all responses.

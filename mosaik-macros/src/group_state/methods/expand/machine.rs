@@ -22,7 +22,7 @@ pub(super) fn expand(model: &Model, names: &Names) -> TokenStream {
         calls(model, names, Kind::Query, &asked, &context),
     );
     let methods = model.of_kind(Kind::Command).map(|Method { cfgs, name, .. }| {
-        let name = syn::ext::IdentExt::unraw(name).to_string();
+        let name = name.unraw().to_string();
         quote!(#(#cfgs)* #name)
     });
     let other_half = quote!(<Self as #private::groups::GroupStateStruct>);
@@ -76,7 +76,7 @@ pub(super) fn expand(model: &Model, names: &Names) -> TokenStream {
             fn rebuild(
                 #asked: &Self,
             ) -> #private::core::option::Option<#private::std::vec::Vec<Self::Command>> {
-                #private::groups::rebuild(#asked)
+                #private::groups::rebuild(#other_half::__rebuild(#asked))
             }
 
             fn __methods() -> &'static [&'static #private::str] {
