@@ -18,6 +18,8 @@ use crate::faults::{
 const PROMOTION: Duration = Duration::from_secs(6);
 /// The time between two comparisons of the final states.
 const COMPARE_AGAIN: Duration = Duration::from_millis(100);
+/// The number of comparisons after which members that still differ are a violation.
+const COMPARISONS: usize = 50;
 
 pub(super) struct ElasticExecutor<'a, 'b> {
     pub(super) base: &'a mut FaultPlanExecutor<'b>,
@@ -114,12 +116,16 @@ impl ElasticExecutor<'_, '_> {
         }
     }
 
-    /// Ends the workload, and collects the members' states until they are equal or the time is over.
+    /// Ends the workload, and collects the members' states until they are equal.
     fn finish(&mut self) -> Result<()> {
         self.base.stop_clients()?;
         let cluster = &mut self.base.cluster;
-        loop {
+        for _ in 0..COMPARISONS {
             cluster.history.tokens.states.clear();
+            ensure!(
+                cluster.time_left() > COMPARE_AGAIN * 5,
+                "no time is left to compare the states"
+            );
             cluster.request_all(HarnessRequest::ReportState)?;
             let has_all = |it: &RunHistory| it.tokens.states.len() == it.members.len();
             ensure!(
@@ -128,11 +134,11 @@ impl ElasticExecutor<'_, '_> {
             );
             // The last reports of a replay follow its state.
             cluster.sleep(COMPARE_AGAIN)?;
-            if cluster.history.tokens.are_states_equal() || cluster.time_left() < COMPARE_AGAIN * 10
-            {
-                return Ok(());
+            if cluster.history.tokens.are_states_equal() {
+                break;
             }
         }
+        Ok(())
     }
 }
 

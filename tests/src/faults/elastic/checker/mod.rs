@@ -19,6 +19,8 @@ struct TokenWrite {
     returned_us: u64,
     /// True if its node lost its memory before all members were seen to have the write.
     is_at_risk: bool,
+    /// True if its node was offline or changed its leader meanwhile, so that it may have run in two halves.
+    is_interrupted: bool,
 }
 
 impl TokenWrite {
@@ -64,6 +66,7 @@ impl TokenHistory {
                     invoked_us: at_us,
                     returned_us: u64::MAX,
                     is_at_risk: false,
+                    is_interrupted: !self.leaders.contains_key(&node),
                 });
             }
             TokenEvent::Returned { client, outcome } => {
@@ -78,8 +81,14 @@ impl TokenHistory {
                 self.changed.entry((caller, version)).or_default().extend(popped);
             }
             TokenEvent::Reformed => self.reformings += 1,
-            TokenEvent::Follows(Some(leader)) => _ = self.leaders.insert(node, (leader, at_us)),
-            TokenEvent::Follows(None) => _ = self.leaders.remove(&node),
+            TokenEvent::Follows(leader) => {
+                self.leaders.remove(&node);
+                self.leaders.extend(leader.map(|leader| (node, (leader, at_us))));
+                for position in self.pending.values() {
+                    let write = &mut self.writes[*position];
+                    write.is_interrupted |= write.node == node;
+                }
+            }
             TokenEvent::Holds(tokens) => _ = self.states.insert(node, tokens),
             TokenEvent::Shared { until_us } => self.shared_until_us = until_us,
             TokenEvent::LostMemory => {
@@ -159,7 +168,9 @@ impl TokenHistory {
                 }
                 TokenAction::Remove(token) if firm != Some(None) => _ = taken.insert(token),
                 // If it ran in two halves, the response of the one that stayed may be unknown.
-                TokenAction::Pop if write.response().is_none() || write.is_at_risk => {
+                TokenAction::Pop
+                    if write.response().is_none() || write.is_at_risk && write.is_interrupted =>
+                {
                     unknown_pops += 1;
                 }
                 _ => {}

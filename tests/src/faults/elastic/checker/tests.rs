@@ -8,6 +8,7 @@ fn history(writes: &[(TokenAction, Option<u64>)]) -> TokenHistory {
     let mut history = TokenHistory::default();
     for (version, (action, token)) in (1..).zip(writes.iter().copied()) {
         let (node, client) = (version as usize, version);
+        history.add(node, version, TokenEvent::Follows(Some(0)));
         history.add(node, version, TokenEvent::Invoked { client, action, version: 0 });
         let outcome = TokenOutcome::Acknowledged { token, versions: version..=version };
         history.add(node, version, TokenEvent::Returned { client, outcome });
@@ -73,6 +74,19 @@ fn a_crash_in_memory_excuses_only_the_unshared_writes_of_its_node() {
     history.add(1, 5, TokenEvent::LostMemory);
     history.add(2, 5, TokenEvent::LostMemory);
     assert_eq!(check(history, &[]), "2 tokens vanished, such as [7, 9]");
+}
+
+#[test]
+fn a_pop_of_a_crashed_node_explains_another_token_only_if_it_was_interrupted() {
+    let history = &mut history(&[(Add(7), Some(7)), (Add(8), Some(8)), (Pop, Some(7))]);
+    history.add(3, 4, TokenEvent::LostMemory);
+    assert_eq!(check(history, &[]), "1 tokens vanished, such as [8]");
+    history.add(3, 5, TokenEvent::Invoked { client: 9, action: Pop, version: 0 });
+    history.add(3, 6, TokenEvent::Follows(None));
+    let outcome = TokenOutcome::Acknowledged { token: None, versions: 4..=4 };
+    history.add(3, 7, TokenEvent::Returned { client: 9, outcome });
+    history.add(3, 8, TokenEvent::LostMemory);
+    assert_eq!(check(history, &[]), "");
 }
 
 #[test]

@@ -92,7 +92,7 @@ fn report_events(
         match event {
             StoreEvent::Reformed => report_token(spec, TokenEvent::Reformed),
             StoreEvent::Changed(changed) => {
-                for change in &changed {
+                for change in changed.iter().filter(|change| store.may_excuse(change)) {
                     let caller = node_of(spec, change.caller).context("an unknown caller")?;
                     let (version, popped) = (change.index.0, store.popped(change)?);
                     report_token(spec, TokenEvent::Changed { caller, version, popped });

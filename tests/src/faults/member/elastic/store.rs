@@ -130,6 +130,12 @@ impl TokenStore {
         })
     }
 
+    /// Returns false for a listed push or take of a job. Writes of jobs have only bounds for their versions,
+    /// so it could excuse a concurrent `done`.
+    pub(super) fn may_excuse(&self, change: &ChangedCommand) -> bool {
+        !matches!(self, Self::Jobs(_)) || change.method == "done"
+    }
+
     /// Returns the token that a listed write pops now, if it is a pop.
     pub(super) fn popped(&self, change: &ChangedCommand) -> Result<Option<u64>> {
         Ok(match self {
