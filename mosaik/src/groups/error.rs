@@ -81,8 +81,8 @@ pub enum CommandError<M: StateMachine> {
         index: Index,
     },
     /// The group dropped this node's client session after the command was sent: the node had not
-    /// been a member for ten minutes, or there were too many callers. The command was applied at
-    /// most once, but its outcome can no longer be determined.
+    /// been a member for ten minutes, in a group that does not replay, or there were too many
+    /// callers. The command was applied at most once, but its outcome can no longer be determined.
     #[error("the group has forgotten this node; whether the command was applied is not known")]
     Lost,
     /// The command was applied, but its response is not of the type that this build expects.

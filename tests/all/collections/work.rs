@@ -9,7 +9,7 @@ use mosaik::{
     Network,
     collections::{Abort, CollectionConfig, Error, JobOptions, WorkCounts, WorkQueue},
     futures::{FutureExt as _, future::join_all},
-    groups::Quorum,
+    groups::{ConsensusConfig, OnRivals, Quorum},
 };
 use mosaik_tests::{eventually, secs, within};
 use tokio::time::sleep;
@@ -75,7 +75,12 @@ async fn the_job_of_a_worker_that_crashes_is_handed_out_again(nodes: [Network; 4
 #[mosaik::network_test(sim, seed = 1, timeout = "2000s")]
 async fn who_took_a_job_has_it_even_if_the_answer_is_forgotten(nodes: [Network; 3]) {
     type Large = WorkQueue<Vec<u8>>;
-    let config = || CollectionConfig::default().snapshot_every(1).with_member_timeout(secs(3600));
+    // The worker does not go on alone, and without a replay the group forgets it.
+    let consensus = ConsensusConfig::builder().with_reform_after(secs(3600)).build().unwrap();
+    let config = || {
+        let config = CollectionConfig::default().snapshot_every(1).with_member_timeout(secs(3600));
+        config.on_rivals(OnRivals::KeepWinner).with_consensus_config(consensus.clone())
+    };
     let queues = nodes.each_ref().map(|node| Large::new_with_config(node, "tests.work", config()));
     for queue in &queues {
         online(queue.when()).await;

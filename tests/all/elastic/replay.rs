@@ -90,6 +90,28 @@ async fn a_loser_whose_winner_crashes_goes_on_with_its_commands(nodes: [Network;
     assert_eq!(add(&groups[0], 1).await, 8);
 }
 
+#[mosaik::network_test(sim, seed = 1, timeout = "3000s")]
+async fn a_call_that_both_halves_answered_is_compared_after_a_long_split(nodes: [Network; 3]) {
+    let groups = online(&nodes).await;
+    let leader = groups.iter().position(Group::is_leader).unwrap();
+    let (caller, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    add(&groups[caller], 1).await;
+    // The leader gets the call, and the caller neither its response nor the command before it.
+    [leader, other].into_iter().for_each(|from| nodes.cut(from, caller));
+    add(&groups[leader], 100).await;
+    let split = async {
+        eventually(secs(5), "the call", || groups[leader].read(|it| it.total) == 111).await;
+        nodes.partition(&[&[caller], &[leader, other]]);
+    };
+    assert_eq!(tokio::join!(add(&groups[caller], 10), split).0, 11);
+    sleep(secs(700)).await;
+    let mut events = groups[leader].events();
+    nodes.heal();
+    eventually(secs(900), "one group", || groups[caller].read(|it| it.total) == 111).await;
+    let (_, changed, _) = next_replay(&mut events).await;
+    assert_eq!((changed[0].before(), changed[0].after()), (Ok(11_u64), Ok(111_u64)));
+}
+
 fn forgetful() -> ConsensusConfig {
     ConsensusConfig::builder().with_replay_limit(1000).build().unwrap()
 }

@@ -140,7 +140,10 @@ impl Formation {
         loss.electable_since =
             (!view.membership.is_lost(is_absent)).then(|| loss.electable_since.unwrap_or(now));
         let own = (self.candidacy(view), Reverse(self.peer));
-        let is_ahead = |(peer, status): (&PeerId, &FormationStatus)| matches!(status.quorum, QuorumStatus::Lost(log) if (log, Reverse(*peer)) > own);
+        let is_ahead = |(peer, status): (&PeerId, &FormationStatus)| match status.quorum {
+            QuorumStatus::Lost(log) => (log, Reverse(*peer)) > own,
+            _ => false,
+        };
         let defers = self.fellows(ours).any(is_ahead) || self.peers.any_reforming();
         if std::mem::replace(&mut loss.is_deferring, defers) {
             loss.defers_until = now + self.config.gather_for;

@@ -176,7 +176,10 @@ impl Formation {
             return false;
         }
         let own = (retention.index, Reverse(self.peer));
-        let is_ahead = |(peer, status): &(&PeerId, &FormationStatus)| matches!(status.quorum, QuorumStatus::Retaining { index } if (index, Reverse(**peer)) > own);
+        let is_ahead = |(peer, status): &(&PeerId, &FormationStatus)| match status.quorum {
+            QuorumStatus::Retaining { index } => (index, Reverse(**peer)) > own,
+            _ => false,
+        };
         let rank = u32::try_from(self.peers.bonded().filter(is_ahead).count()).unwrap_or(u32::MAX);
         let mut due = since + self.config.turn * rank;
         if retention.refused.is_empty() {

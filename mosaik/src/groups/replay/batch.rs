@@ -38,6 +38,8 @@ pub(crate) struct ReplayBatch {
     /// The last call of each session that is sent only to be compared. It is not applied even if the
     /// session has been forgotten meanwhile.
     pub(crate) compared: BTreeMap<SessionId, u64>,
+    /// The first call of each session whose caller may have got its response from a third half.
+    pub(crate) unconfirmed: BTreeMap<SessionId, u64>,
     /// The sender's session, which is opened if it is not open, because it has calls in flight.
     pub(crate) resumed: Option<SessionId>,
     pub(crate) gaps: Vec<CallGap>,
@@ -47,6 +49,11 @@ pub(crate) struct ReplayBatch {
 impl ReplayBatch {
     pub(crate) fn calls(&self) -> impl Iterator<Item = RecordedCall<'_>> {
         RecordedCall::all(&self.calls)
+    }
+
+    /// Returns true if the caller is known to have the response that the batch records for a call.
+    pub(crate) fn confirms(&self, call: &RecordedCall<'_>) -> bool {
+        self.unconfirmed.get(&call.session).is_none_or(|first| call.sequence < *first)
     }
 
     /// Validates the batch, and returns the number of its commands.
@@ -100,6 +107,11 @@ impl BatchBuilder {
     /// Marks the call that was pushed last as one that the receiver includes.
     pub(super) fn only_compare(&mut self, session: SessionId, sequence: u64) {
         self.open.compared.insert(session, sequence);
+    }
+
+    /// Marks the call that was pushed last as one whose response the caller has not confirmed.
+    pub(super) fn mark_unconfirmed(&mut self, session: SessionId, sequence: u64) {
+        self.open.unconfirmed.entry(session).or_insert(sequence);
     }
 
     pub(super) fn push_gap(&mut self, caller: PeerId, gap: CallGap) {

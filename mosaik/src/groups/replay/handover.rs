@@ -128,6 +128,9 @@ impl HandoverPlanner<'_> {
             if sequence < self.theirs.next(session) {
                 batches.only_compare(session, sequence);
             }
+            if self.ours.marks.get(&session).is_some_and(|mark| sequence >= mark.unconfirmed_from) {
+                batches.mark_unconfirmed(session, sequence);
+            }
         }
         for (session, due) in missing {
             let gap = CallGap { session, sequences: due.sequences, is_rebuilt: false };

@@ -66,7 +66,11 @@ impl Worker {
         let members = running.view.borrow().members.clone();
         let members = members.voters.iter().chain(&members.learners);
         let members = members.filter_map(|member| member.peer()).collect();
-        let open = running.callers.borrow().values().copied().collect();
+        let mut open: BTreeSet<PeerId> = running.callers.borrow().values().copied().collect();
+        if self.core.config().replays() {
+            // A silent peer may go on in another half, whose responses are compared with these.
+            open.retain(|peer| self.strangers.left.contains(peer));
+        }
         for peer in self.strangers.due(&open, &members, Instant::now()) {
             // If the entry is not logged, the next tick retries.
             self.log(&node, &Control::EndSessions { peer }).await;

@@ -155,6 +155,26 @@ fn a_call_that_both_halves_answered_differently_is_reported_once() {
 }
 
 #[test]
+fn a_third_half_with_a_copy_of_a_call_does_not_hide_that_its_caller_got_another_response() {
+    for is_in_winner in [true, false] {
+        let mut winner = Half::founded(1, ROOMY);
+        winner.push(1, [5, 6]);
+        let mut callers = winner.reformed(2);
+        winner.call(2, &[Edit::Pop]);
+        let mut third = winner.reformed(3);
+        third.call(1, &[Edit::Pop]);
+        third.push(3, [7]);
+        if is_in_winner {
+            winner.call(1, &[Edit::Pop]);
+        }
+        callers.call(1, &[Edit::Pop]);
+        assert_eq!(winner.absorb(&third).changed, []);
+        let [changed] = &winner.absorb(&callers).changed[..] else { panic!() };
+        assert_eq!((changed.before(), changed.after()), (Ok(Some(5_u64)), Ok(Some(6_u64))));
+    }
+}
+
+#[test]
 fn a_panic_in_a_replay_is_reported_and_an_earlier_one_is_not_retried() {
     let (mut winner, mut loser) = (Half::founded(1, ROOMY), Half::founded(2, ROOMY));
     winner.push(1, [1]);

@@ -78,16 +78,21 @@ impl Replica {
                 let (session, sequences) = (call.session, call.sequence..call.sequence + 1);
                 self.skip_gap(&CallGap { session, sequences, is_rebuilt: false }, caller);
             }
-            if self.lacks(batch, &call) {
+            let response = if self.lacks(batch, &call) {
                 let response = self.replay_call(&call, commands, caller)?;
                 report.same += self.compare(&call, caller, &response, &mut report);
+                Some(response)
             } else {
-                if let Some(response) = self.unconfirmed(&call) {
-                    self.compare(&call, caller, &response, &mut report);
-                }
                 self.ctx.skip(commands.count_commands());
+                self.unconfirmed(&call)
+                    .inspect(|ours| _ = self.compare(&call, caller, ours, &mut report))
+            };
+            // A half that only has a copy of the call must not prevent a comparison with the caller's.
+            if batch.confirms(&call)
+                || response.is_some_and(|ours| call.response() != (&ours).into())
+            {
+                self.status.history.confirm(call.session, call.sequence + 1);
             }
-            self.status.history.confirm(call.session, call.sequence + 1);
         }
         if !report.is_empty() {
             self.status.history.add_report(report);
