@@ -339,7 +339,7 @@ impl Formation {
             }
         }
         self.told = Some((status.clone(), self.now));
-        self.out.push(Effect::Broadcast(status));
+        self.out.push(Effect::Broadcast(Box::new(status)));
     }
 
     pub(super) fn send(&mut self, to: PeerId, message: Message) {

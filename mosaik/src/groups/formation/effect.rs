@@ -17,7 +17,7 @@ pub(crate) enum Effect {
         message: Message,
     },
     /// Sends the status to all bonded peers, and to each new bond until the next status.
-    Broadcast(FormationStatus),
+    Broadcast(Box<FormationStatus>),
     /// Starts a Raft node with an empty log. The founder initializes it with itself as the only
     /// voter.
     Start {

@@ -119,6 +119,8 @@ pub(crate) struct FormationView {
     pub(crate) logged: u64,
     /// The last application index applied here.
     pub(crate) applied: u64,
+    /// True once an applied membership has included this member, so that the application reads its state.
+    pub(crate) is_revealed: bool,
     /// `Open` has been applied, and no `Dissolve` before it.
     pub(crate) open: bool,
     /// `Dissolve` has been applied, and no `Open` before it.

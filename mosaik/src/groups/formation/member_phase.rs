@@ -43,15 +43,16 @@ impl Formation {
         if self.forgets(view) {
             return Some(self.discard(incarnation, DiscardReason::NoLeader));
         }
+        // From now on this log may hold responses that the retained one lacks.
+        if view.is_revealed && self.retention.take().is_some() {
+            self.emit(Effect::Release);
+        }
         let named = view.membership.contains(&self.me);
         // A node that is catching up sees memberships from before it joined.
         if state.enrolled && !named && view.membership.committed {
             return Some(self.removed(view));
         }
         state.enrolled |= named;
-        if named && view.membership.committed && self.retention.take().is_some() {
-            self.emit(Effect::Release);
-        }
         if let Some(parting) = self.deserted(state, view) {
             return Some(parting);
         }

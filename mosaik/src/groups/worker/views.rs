@@ -130,6 +130,7 @@ pub(super) fn formation_view(running: &ActiveIncarnation) -> formation::Formatio
         lineage: flags.lineage,
         logged: node.last().index().0,
         applied: node.applied().cursor.index().0,
+        is_revealed: flags.is_revealed,
         open: flags.open,
         dissolved: flags.dissolved,
         yielded_to: flags.yielded_to,

@@ -83,7 +83,7 @@ impl World {
             Effect::Send { to, message } => self.send(host, to, message),
             Effect::Broadcast(status) => {
                 for other in 0..self.hosts.len() {
-                    self.send_status(host, other, status.clone());
+                    self.send_status(host, other, (*status).clone());
                 }
             }
             Effect::Start { incarnation, is_founder, .. } => {

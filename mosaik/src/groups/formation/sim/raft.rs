@@ -171,6 +171,7 @@ impl Raft {
             log_end: self.log.len().checked_sub(1).map(|end| end as u64),
             logged: self.logged().0,
             applied: replica.index().0,
+            is_revealed: self.is_revealed,
             open: replica.is_open(),
             dissolved: replica.is_dissolved(),
             yielded_to: replica.yielded_to(),

@@ -135,3 +135,21 @@ fn a_chain_is_followed_when_those_in_between_have_moved_on() {
     let met = node.bonded(leading(4, winner));
     assert_eq!(discarded(&met), Some(DiscardReason::Yielded { winner }));
 }
+
+#[test]
+fn a_loser_releases_its_log_once_the_application_reads_the_next_one() {
+    let (ours, winner) = (incarnation(1), incarnation(2));
+    let yielded = FormationView { yielded_to: Some(winner), ..following(0, 1, ours) };
+    let mut node = Node::inside(0, elastic(), yielded);
+    node.bonded(leading(3, winner));
+    node.on(Input::Renewed(member(0)));
+    let accepted = Input::HandedOver(winner, crate::groups::formation::HandoverOutcome::Accepted);
+    assert_eq!(started(&node.on(accepted)), Some(false));
+
+    // The last membership in the log adds another learner, and is not committed.
+    let mut view = following(0, 3, winner);
+    view.membership.committed = false;
+    let releases = |effects: Vec<Effect>| effects.iter().any(|it| matches!(it, Effect::Release));
+    assert!(!releases(node.view(view.clone())));
+    assert!(releases(node.view(FormationView { is_revealed: true, ..view })));
+}
