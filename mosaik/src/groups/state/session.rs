@@ -165,6 +165,17 @@ impl Sessions {
         }
     }
 
+    /// Like [`Self::resume`], for a session whose process may be gone. It displaces no other session.
+    pub(super) fn adopt(&mut self, id: SessionId, peer: PeerId, next: u64, now: Index) {
+        if self.open.len() < MAX_SESSIONS
+            && !self.open.contains_key(&id)
+            && !self.ended.contains(&id)
+            && self.open.values().all(|session| session.peer != peer)
+        {
+            self.open.insert(id, ClientSessionState::new(peer, next, now));
+        }
+    }
+
     /// Ends the sessions of a peer, and returns their ids.
     pub(super) fn end_all(&mut self, peer: PeerId) -> Vec<SessionId> {
         let of_peer = |(_, session): &(&SessionId, &ClientSessionState)| session.peer == peer;

@@ -6,6 +6,7 @@ use proptest::{
 };
 
 use super::*;
+use crate::groups::state::ApplyOutcomeKind;
 
 /// Calls of up to three commands; `true` pushes a new number.
 fn script() -> impl Strategy<Value = Vec<Vec<bool>>> {
@@ -172,6 +173,18 @@ fn a_third_half_with_a_copy_of_a_call_does_not_hide_that_its_caller_got_another_
         let [changed] = &winner.absorb(&callers).changed[..] else { panic!() };
         assert_eq!((changed.before(), changed.after()), (Ok(Some(5_u64)), Ok(Some(6_u64))));
     }
+}
+
+#[test]
+fn the_response_to_a_call_in_flight_is_kept_if_another_member_hands_it_over() {
+    let (mut winner, mut loser) = (Half::founded(1, ROOMY), Half::founded(2, ROOMY));
+    loser.push(2, [5, 6]);
+    loser.call(2, &[Edit::Pop]);
+    winner.absorb(&loser);
+    let mut outcomes = Vec::new();
+    winner.replica.recall(SessionId(2), &mut outcomes);
+    let last = outcomes.last().unwrap();
+    assert!(last.sequence == 3 && matches!(last.kind, ApplyOutcomeKind::Repeated(_)), "{last:?}");
 }
 
 #[test]

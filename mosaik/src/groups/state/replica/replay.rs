@@ -79,6 +79,11 @@ impl Replica {
                 self.skip_gap(&CallGap { session, sequences, is_rebuilt: false }, caller);
             }
             let response = if self.lacks(batch, &call) {
+                if !batch.confirms(&call) {
+                    // The caller may still wait for the response, and hand over later.
+                    let now = self.index();
+                    self.status.sessions.adopt(call.session, caller, call.sequence, now);
+                }
                 let response = self.replay_call(&call, commands, caller)?;
                 report.same += self.compare(&call, caller, &response, &mut report);
                 Some(response)
