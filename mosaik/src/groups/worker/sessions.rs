@@ -11,7 +11,8 @@ use super::{Worker, views};
 use crate::{groups::state::Control, id::PeerId};
 
 /// The time for which a former member keeps its client session, since it may return for the results
-/// of its calls. Then the session ends; at once if the member has left gracefully.
+/// of its calls. Then the session ends; at once if the member has left gracefully. In a group that
+/// replays, only a graceful leave ends it.
 const KEPT: Duration = Duration::from_secs(600);
 
 /// The peers that have a client session but are not members, as seen by this node while it leads.
