@@ -1,0 +1,196 @@
+// The side panel: everything that is known of the selected subject.
+
+import { h } from "./dom.js";
+import { feed } from "./feeds.js";
+import { age, bytesRate, clock, counted, integer, latency, nameOf, rate, shortId, sum } from "./format.js";
+import { linkTo, route } from "./route.js";
+import { comparePeers, peerName, rolesOf, store } from "./store.js";
+import { groupState, icon, link, note, peerBadges, peerLink, roleLabel, sparkline, table } from "./widgets.js";
+
+/** @import { Child } from "./dom.js" */
+/** @import { Field } from "./feeds.js" */
+/** @import { Group, Peer, PeerRate, RemoteFunction, Stream } from "./store.js" */
+
+/** The number of rows that a table in the panel shows at first. */
+const ROWS = 12;
+
+/** @type {<T extends {id: string}>(subjects: T[]) => T | undefined} */
+const selectedOf = (subjects) => subjects.find(({ id }) => id === route.id);
+
+/** Returns the URL of the tap or the values that the panel shows, or "" if it shows neither. */
+export function feedUrl() {
+	if (route.kind === "stream" && selectedOf(store.streams)) return `tap?stream=${route.id}`;
+	if (route.kind === "group" && selectedOf(store.groups)?.is_collection) return `values?group=${route.id}`;
+	return "";
+}
+
+/** @returns {Child[]} */
+export function details() {
+	const peer = route.kind === "peer" && selectedOf(store.peers);
+	const stream = route.kind === "stream" && selectedOf(store.streams);
+	const group = route.kind === "group" && selectedOf(store.groups);
+	const remote = route.kind === "function" && selectedOf(store.functions);
+	if (peer) return [heading(peerName(peer.id), peerBadges(peer)), ...peerDetails(peer)];
+	if (stream) return [heading(nameOf(stream)), ...streamDetails(stream)];
+	if (group) return [heading(nameOf(group), [groupState(group)]), ...groupDetails(group)];
+	if (remote) return [heading(nameOf(remote)), ...functionDetails(remote)];
+	return [heading(shortId(route.id)), note(`This ${route.kind} is not in the network now.`)];
+}
+
+/** @type {(name: string, badges?: Child[]) => Child} */
+const heading = (name, badges = []) =>
+	h(
+		"header",
+		{},
+		h("h2", {}, route.kind && icon(route.kind), name, badges),
+		h("a", { class: "close", href: linkTo(), "aria-label": "Close the details", title: "Close (Esc)" }, "×"),
+		h("p", { class: "full-id" }, route.id),
+	);
+
+/** @type {(title: string, ...content: (Child | Child[])[]) => Child} */
+const section = (title, ...content) => h("section", { key: title }, h("h3", {}, title), ...content);
+
+/** @type {(pairs: [string, Child][]) => Child} */
+const facts = (pairs) =>
+	h("dl", {}, pairs.map(([name, value]) => h("div", {}, h("dt", {}, name), h("dd", {}, value))));
+
+/** @type {(title: string, texts: string[]) => Child} */
+const lines = (title, texts) =>
+	texts.length > 0 && section(title, h("ul", { class: "lines" }, texts.map((text) => h("li", {}, text))));
+
+/** @type {(text: string) => Child} */
+const problem = (text) => h("p", { key: "problem", class: "problem" }, text);
+
+/** @type {<T extends {peer: string}>(items: T[]) => T[]} */
+const byPeer = (items) => [...items].sort((a, b) => comparePeers(a.peer, b.peer));
+
+/** @type {(title: string, unit: string, peers: PeerRate[]) => Child} */
+const peerRates = (title, unit, peers) =>
+	peers.length > 0 &&
+	section(title, table(title, byPeer(peers), ({ peer }) => peer, [
+		{ title: "Peer", cell: ({ peer }) => peerLink(peer) },
+		{ title: unit, style: "number", cell: (peer) => rate(peer.rate) },
+	], ROWS));
+
+/** @type {(title: string, peers: string[]) => Child} */
+const peerList = (title, peers) =>
+	peers.length > 0 &&
+	section(title, table(title, [...peers].sort(comparePeers), String, [{ title: "Peer", cell: peerLink }], ROWS));
+
+/** @param {Peer} peer */
+function peerDetails(peer) {
+	const roles = rolesOf(peer.id);
+	return [
+		peer.problem !== null && problem(peer.problem),
+		facts([["Uptime", age(peer.started_ms)], ["Round trip", latency(peer.rtt_ms)]]),
+		roles.length > 0 &&
+			section("Takes part in", table("Roles", roles, ({ kind, id }) => kind + id, [
+				{ title: "Name", cell: ({ kind, id, name }) => link(kind, id, name) },
+				{ title: "Role", style: "state", cell: ({ role }) => roleLabel(role) },
+			], ROWS)),
+		lines("Addresses", peer.addresses),
+		lines("Labels", Object.entries(peer.labels).map(([name, value]) => `${name}=${value}`)),
+		lines("Tags", peer.tags.map(shortId)),
+	];
+}
+
+/** @param {Stream} stream */
+function streamDetails(stream) {
+	const flows = [...stream.flows].sort(
+		(a, b) => comparePeers(a.producer, b.producer) || comparePeers(a.consumer, b.consumer),
+	);
+	const served = new Set(flows.map((flow) => flow.consumer));
+	return [
+		facts([
+			["Datums", rate(stream.rate)],
+			["Traffic", bytesRate(sum(flows.map((flow) => flow.bytes_rate)))],
+			["Recent rate", sparkline(stream.id)],
+		]),
+		tap(stream),
+		flows.length > 0 &&
+			section("Flows", table("Flows", flows, (flow) => flow.producer + flow.consumer, [
+				{ title: "Producer", cell: (flow) => peerLink(flow.producer) },
+				{ title: "Consumer", cell: (flow) => peerLink(flow.consumer) },
+				{ title: "Datums", style: "number", cell: (flow) => rate(flow.rate) },
+				{ title: "Lag", style: "number", cell: (flow) => integer(flow.lag) },
+			], ROWS)),
+		peerRates("Producers", "Datums", stream.producers),
+		peerList("Consumers without a flow", stream.consumers.filter((peer) => !served.has(peer))),
+	];
+}
+
+/** Says why the feed sends nothing, if it was refused or its connection is lost. */
+function feedProblem() {
+	if (feed.refusal !== null) return problem(feed.refusal);
+	return feed.isLost && !feed.isPaused && problem("The connection is lost. Connecting again…");
+}
+
+/** @param {Stream} stream */
+function tap(stream) {
+	const isOpen = feed.refusal === null;
+	const datums = feed.datums.map(({ key, producer, time_ms, text }) =>
+		h("li", { key }, h("small", {}, `${clock(time_ms)} · ${peerName(producer)}`), h("code", {}, text)),
+	);
+	return section(
+		"Live tap",
+		isOpen && h("button", { id: "pause" }, feed.isPaused ? "Resume" : "Pause"),
+		feedProblem(),
+		isOpen && stream.flows.length === 0 &&
+			note("This stream has no flows. A tap is passive, and a producer without consumers sends nothing."),
+		isOpen && stream.flows.length > 0 && datums.length === 0 && !feed.isPaused && note("Waiting for a datum…"),
+		datums.length > 0 && h("ol", { class: "tap", tabindex: 0, "aria-label": "Datums, newest first" }, datums),
+		feed.missed > 0 && h("p", { key: "missed", class: "note" }, `A sample: ${counted(feed.missed, "datum")} left out.`),
+	);
+}
+
+/** @param {Group} group */
+function groupDetails(group) {
+	return [
+		facts([
+			["Kind", group.kind],
+			["Leader", group.leader ? peerLink(group.leader) : "none"],
+			["Term", integer(group.term)],
+			["Committed", integer(group.committed)],
+		]),
+		group.is_collection && values(),
+		section("Members", table("Members", byPeer(group.members), ({ peer }) => peer, [
+			{ title: "Peer", cell: ({ peer }) => peerLink(peer) },
+			{ title: "Role", style: "state", cell: ({ role }) => roleLabel(role) },
+			{ title: "Lag", style: "number", cell: ({ lag }) => integer(lag) },
+		], ROWS)),
+	];
+}
+
+function values() {
+	return section(
+		"Values",
+		feedProblem(),
+		feed.values ? feed.values.fields.map(field) : feed.refusal === null && note("Reading the values…"),
+		feed.values && h("p", { key: "version", class: "note" }, `Version ${feed.values.version}`),
+	);
+}
+
+/** @param {Field} field */
+function field({ name, kind, len, columns, entries }) {
+	const cells = columns.map((title, index) => ({ title, cell: (/** @type {string[]} */ entry) => entry[index] }));
+	const cut = entries.length < len ? `, the first ${entries.length} of them here` : "";
+	return h(
+		"div",
+		{ key: name, class: "values" },
+		h("h4", {}, name && h("b", {}, name), `${kind}, ${counted(len, "entry", "entries")}${cut}`),
+		entries.length > 0 && table(`Values ${name}`.trim(), entries, (entry) => entry[0], cells, 2 * ROWS),
+	);
+}
+
+/** @param {RemoteFunction} remote */
+function functionDetails({ handlers, callers }) {
+	return [
+		facts([
+			["Calls", rate(sum(handlers.map((handler) => handler.rate)))],
+			["Handlers", integer(handlers.length)],
+			["Callers", integer(callers.length)],
+		]),
+		peerRates("Handlers", "Calls", handlers),
+		peerList("Callers", callers),
+	];
+}

@@ -1,0 +1,79 @@
+// Follows the tap of one stream or the values of one collection while it is shown.
+
+/**
+ * @typedef {{producer: string, time_ms: number, text: string}} Datum
+ * @typedef {{name: string, kind: string, len: number, columns: string[], entries: string[][]}} Field
+ */
+
+const DATUM_LIMIT = 50;
+const RECONNECT_MS = 2000;
+
+/** @param {string} url */
+function emptyFeed(url) {
+	return {
+		url,
+		isPaused: false,
+		isLost: false,
+		refusal: /** @type {string | null} */ (null),
+		/** The latest datums, newest first. */
+		datums: /** @type {(Datum & {key: number})[]} */ ([]),
+		received: 0,
+		missed: 0,
+		values: /** @type {{version: number, fields: Field[]} | null} */ (null),
+	};
+}
+
+/** The data that the followed URL has sent. */
+export let feed = emptyFeed("");
+
+/** @type {EventSource | null} */
+let source = null;
+let reconnectTimer = 0;
+
+/**
+ * Follows `url`, or nothing if it is empty. The connection is open only while
+ * the page is visible and the feed is neither paused nor refused.
+ * @param {string} url
+ * @param {() => void} onChange
+ */
+export function follow(url, onChange) {
+	if (url !== feed.url) {
+		close();
+		feed = emptyFeed(url);
+	}
+	if (!url || document.hidden || feed.isPaused || feed.refusal !== null) close();
+	else if (!source) open(onChange);
+}
+
+function close() {
+	clearTimeout(reconnectTimer);
+	source?.close();
+	source = null;
+}
+
+/** @param {() => void} onChange */
+function open(onChange) {
+	const opened = (source = new EventSource(feed.url));
+	/** @type {(name: string, receive: (data: any) => void) => void} */
+	const on = (name, receive) =>
+		opened.addEventListener(name, (event) => {
+			receive(event.data && JSON.parse(event.data));
+			onChange();
+		});
+	on("open", () => (feed.isLost = false));
+	on("values", (values) => (feed.values = values));
+	on("datums", (/** @type {{missed: number, values: Datum[]}} */ { missed, values }) => {
+		const datums = values.map((datum) => ({ ...datum, key: feed.received++ }));
+		feed.datums = [...datums.reverse(), ...feed.datums].slice(0, DATUM_LIMIT);
+		feed.missed += missed;
+	});
+	on("refused", ({ text }) => {
+		feed.refusal = text;
+		close();
+	});
+	on("error", () => {
+		feed.isLost = true;
+		opened.close();
+		reconnectTimer = setTimeout(open, RECONNECT_MS, onChange);
+	});
+}

@@ -1,0 +1,166 @@
+// Holds the state of the network as the node reports it on `events`.
+
+import { compareText, nameOf, shortId } from "./format.js";
+
+/**
+ * @typedef {{id: string, is_local: boolean, addresses: string[], labels: Record<string, string>,
+ *   tags: string[], started_ms: number, rtt_ms: number | null, problem: string | null}} Peer
+ * @typedef {{peer: string, rate: number | null}} PeerRate
+ * @typedef {{producer: string, consumer: string, rate: number | null,
+ *   bytes_rate: number | null, lag: number}} Flow
+ * @typedef {{id: string, name: string | null, producers: PeerRate[], consumers: string[],
+ *   flows: Flow[], rate: number | null}} Stream
+ * @typedef {{peer: string, role: string, lag: number | null}} Member
+ * @typedef {{id: string, name: string | null, kind: string, is_collection: boolean,
+ *   leader: string | null, term: number, committed: number, is_online: boolean,
+ *   members: Member[]}} Group
+ * @typedef {{id: string, name: string | null, handlers: PeerRate[], callers: string[]}} RemoteFunction
+ * @typedef {{seq: number, time_ms: number, kind: string, text: string}} LogEvent
+ * @typedef {{kind: "stream" | "group" | "function", id: string, name: string, role: string}} Role
+ */
+
+const LOG_LIMIT = 500;
+const HISTORY_LIMIT = 60;
+const RECONNECT_MS = 2000;
+
+/** The latest report. Its lists are ordered by name, and the log from old to new. */
+export const store = {
+	connection: /** @type {"connecting" | "live" | "lost"} */ ("connecting"),
+	/** True once every part of the first report has arrived. */
+	isLoaded: false,
+	node: { network: "", id: "" },
+	peers: /** @type {Peer[]} */ ([]),
+	peersById: /** @type {Map<string, Peer>} */ (new Map()),
+	streams: /** @type {Stream[]} */ ([]),
+	groups: /** @type {Group[]} */ ([]),
+	functions: /** @type {RemoteFunction[]} */ ([]),
+	log: /** @type {LogEvent[]} */ ([]),
+	/** The latest rates of each stream, by its id. */
+	history: /** @type {Map<string, number[]>} */ (new Map()),
+};
+
+/** @type {Map<string, Role[]> | null} */
+let rolesByPeer = null;
+
+/** @type {Record<string, (data: any) => void>} */
+const receivers = {
+	node(node) {
+		if (node.id !== store.node.id) store.log = [];
+		store.node = node;
+	},
+	peers(/** @type {Peer[]} */ peers) {
+		store.peersById = new Map(peers.map((peer) => [peer.id, peer]));
+		store.peers = peers.sort((a, b) => Number(b.is_local) - Number(a.is_local) || comparePeers(a.id, b.id));
+	},
+	streams(/** @type {Stream[]} */ streams) {
+		store.streams = sortByName(streams);
+		store.history = new Map(
+			streams.map(({ id, rate }) => {
+				const rates = store.history.get(id) ?? [];
+				return [id, rate === null ? rates : [...rates, rate].slice(-HISTORY_LIMIT)];
+			}),
+		);
+	},
+	groups(groups) {
+		store.groups = sortByName(groups);
+	},
+	functions(functions) {
+		store.functions = sortByName(functions);
+		store.isLoaded = true;
+	},
+	log(/** @type {LogEvent[]} */ events) {
+		// A node that restarts under the same id counts from the start again.
+		const known = new Set(store.log.map(eventKey));
+		store.log = [...store.log, ...events.filter((event) => !known.has(eventKey(event)))].slice(-LOG_LIMIT);
+	},
+};
+
+/**
+ * Follows the node's reports, and connects again whenever the connection ends.
+ * @param {() => void} onChange
+ */
+export function connect(onChange) {
+	const source = new EventSource("events");
+	for (const [name, receive] of Object.entries(receivers)) {
+		source.addEventListener(name, (event) => {
+			receive(JSON.parse(event.data));
+			rolesByPeer = null;
+			store.connection = "live";
+			onChange();
+		});
+	}
+	source.addEventListener("error", () => {
+		// The browser's own retries end at the first response with an error status.
+		source.close();
+		setTimeout(connect, RECONNECT_MS, onChange);
+		store.connection = "lost";
+		onChange();
+	});
+}
+
+/** @param {LogEvent} event */
+export function eventKey(event) {
+	return `${event.seq}@${event.time_ms}`;
+}
+
+/**
+ * Returns a peer's `name` label, or its short id if it has none or is not in the catalog.
+ * @param {string} id
+ */
+export function peerName(id) {
+	return store.peersById.get(id)?.labels.name || shortId(id);
+}
+
+/**
+ * Orders peer ids by name, with the named peers first.
+ * @param {string} a
+ * @param {string} b
+ */
+export function comparePeers(a, b) {
+	const [first, second] = [a, b].map((id) => store.peersById.get(id)?.labels.name ?? "");
+	return Number(!first) - Number(!second) || compareText(first, second) || compareIds(a, b);
+}
+
+/**
+ * Returns the parts that a peer has in groups, streams and functions.
+ * @param {string} peer
+ */
+export function rolesOf(peer) {
+	rolesByPeer ??= indexRoles();
+	return rolesByPeer.get(peer) ?? [];
+}
+
+function indexRoles() {
+	/** @type {Map<string, Role[]>} */
+	const index = new Map();
+	/** @type {(peer: string, kind: Role["kind"], subject: Stream | Group | RemoteFunction, role: string) => void} */
+	const add = (peer, kind, subject, role) => {
+		if (!index.has(peer)) index.set(peer, []);
+		index.get(peer)?.push({ kind, id: subject.id, name: nameOf(subject), role });
+	};
+	for (const group of store.groups) {
+		for (const { peer, role } of group.members) add(peer, "group", group, role);
+	}
+	for (const stream of store.streams) {
+		for (const { peer } of stream.producers) add(peer, "stream", stream, "producer");
+		for (const peer of stream.consumers) add(peer, "stream", stream, "consumer");
+	}
+	for (const remote of store.functions) {
+		for (const { peer } of remote.handlers) add(peer, "function", remote, "handler");
+		for (const peer of remote.callers) add(peer, "function", remote, "caller");
+	}
+	return index;
+}
+
+/** @type {(a: string, b: string) => number} */
+const compareIds = (a, b) => Number(a > b) - Number(a < b);
+
+/**
+ * @template {{id: string, name: string | null}} T
+ * @param {T[]} subjects
+ */
+function sortByName(subjects) {
+	return subjects.sort(
+		(a, b) => Number(!a.name) - Number(!b.name) || compareText(a.name ?? "", b.name ?? "") || compareIds(a.id, b.id),
+	);
+}

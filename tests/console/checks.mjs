@@ -1,0 +1,187 @@
+// The checks of the page, in the order in which they run.
+
+import assert from "node:assert/strict";
+import { DESKTOP, PHONE, VIEWS, openConsole, select, show, until } from "./harness.mjs";
+
+const MARKUP_NAME = "<img src=x onerror=alert(1)>";
+
+const peerLink = (page, scope, id) => page.locator(`${scope} a[href*="/peer/${id}"]`).first();
+const rows = (page) => page.locator("#view tbody tr");
+const peerCount = (page, count) => page.locator('#tabs a[href="#catalog"] small').getByText(String(count), { exact: true });
+const hasFocus = (locator) => locator.evaluate((element) => element === document.activeElement);
+
+async function assertNoMarkup(page) {
+	assert.equal(await page.locator("img, .tap b").count(), 0, "a user's text became an element");
+}
+
+async function assertNoOverflow(page, where) {
+	const width = await page.evaluate(() => document.documentElement.scrollWidth);
+	assert.ok(width <= PHONE.viewport.width, `${where} is ${width} px wide`);
+	const excess = await page.locator("#panel").evaluate((panel) => panel.scrollWidth - panel.clientWidth);
+	assert.ok(excess <= 0, `the panel of ${where} is ${excess} px too wide`);
+}
+
+async function tabTo(page, locator) {
+	await locator.waitFor();
+	for (let presses = 0; !(await hasFocus(locator)); presses++) {
+		assert.ok(presses < 200, `the Tab key does not reach ${locator}`);
+		await page.keyboard.press("Tab");
+	}
+}
+
+/** Waits until the page shows a new report, by the text of the side panel. */
+async function nextUpdate(page) {
+	const before = await page.locator("#panel").textContent();
+	await until(page, "the panel changes", async () => (await page.locator("#panel").textContent()) !== before);
+}
+
+export const checks = {
+	async "the topology shows every node and marks this one"({ page, peers }) {
+		await page.locator("#connection", { hasText: "Live" }).waitFor();
+		const marks = page.locator(".graph .node, .mosaic a");
+		await until(page, `${peers} nodes are drawn`, async () => (await marks.count()) === peers);
+		assert.equal(await marks.and(page.locator(".local")).count(), 1);
+		await page.locator(".flow, .tile.stream", { hasText: /\d\/s/ }).first().waitFor();
+		await page.locator(".tile.group .leader").first().waitFor();
+	},
+
+	async "a node joins and leaves"({ page, fixture, peers }) {
+		const id = await fixture.command("join");
+		await peerLink(page, "#view", id).click();
+		await page.locator("#panel dt", { hasText: "Uptime" }).waitFor();
+		await peerCount(page, peers + 1).waitFor();
+		assert.equal(await fixture.command("leave"), id);
+		await peerLink(page, "#view", id).waitFor({ state: "detached" });
+		await page.locator("#panel", { hasText: "not in the network" }).waitFor();
+		await show(page, "events");
+		await page.locator("#view [data-kind=joined]").first().waitFor();
+		await page.locator("#view [data-kind=left]").first().waitFor();
+	},
+
+	async "the search narrows the catalog and survives a reload"({ page }) {
+		await show(page, "catalog");
+		const id = await rows(page).last().locator("td.id").textContent();
+		await page.locator("#search").fill(id.toUpperCase());
+		await until(page, "one peer is listed", async () => (await rows(page).count()) === 1);
+		await page.reload();
+		await until(page, "one peer is listed again", async () => (await rows(page).count()) === 1);
+		assert.equal(await rows(page).locator("td.id").textContent(), id);
+		await page.locator("#search").fill("no such peer anywhere");
+		await page.getByText("No peers match").waitFor();
+	},
+
+	async "markup in a name stays text"({ page }) {
+		await select(page, "catalog", MARKUP_NAME);
+		await assertNoMarkup(page);
+		for (const view of VIEWS) {
+			await show(page, view);
+			await assertNoMarkup(page);
+		}
+	},
+
+	async "a group shows its lag and a change of its leader"({ page, fixture }) {
+		await select(page, "groups", "bank.ledger");
+		const members = page.locator('table[aria-label="Members"] tbody tr');
+		await members.filter({ hasText: /voter\d/ }).nth(1).waitFor();
+		const leader = await fixture.command("step-down");
+		await peerLink(page, "#panel dl", leader).waitFor();
+		await rows(page).filter({ hasText: "bank.ledger" }).locator(`a[href*="${leader}"]`).waitFor();
+		await members.filter({ hasText: "leader" }).locator(`a[href*="${leader}"]`).waitFor();
+		await show(page, "events");
+		await page.locator("#view [data-kind=leader]", { hasText: "bank.ledger" }).first().waitFor();
+	},
+
+	async "a tap shows datums as text, and is open only while it is shown"({ page, feeds }) {
+		await select(page, "streams", "sensors.temperature");
+		await rows(page).filter({ hasText: /sensors\.temperature.*\d\/s/ }).waitFor();
+		await page.locator(".tap code", { hasText: /"sensor":\s*"<b>roof<\/b>"/ }).first().waitFor();
+		await assertNoMarkup(page);
+		assert.equal(feeds.size, 1);
+		await page.locator("#pause").click();
+		await until(page, "the paused tap is closed", () => feeds.size === 0);
+		await page.locator("#pause").click();
+		await until(page, "the tap is open again", () => feeds.size === 1);
+		await show(page, "streams");
+		await until(page, "the hidden tap is closed", () => feeds.size === 0);
+	},
+
+	async "a collection shows its values and their change"({ page, fixture, feeds }) {
+		await select(page, "collections", "game.scores");
+		await page.locator(".values tr", { hasText: /alice"?3/ }).waitFor();
+		assert.equal(await fixture.command("score"), "ok");
+		await page.locator(".values tr", { hasText: /bob"?7/ }).waitFor();
+		await show(page, "collections");
+		await until(page, "the hidden values are closed", () => feeds.size === 0);
+	},
+
+	async "a function shows its handlers"({ page }) {
+		await select(page, "functions", "math.add");
+		await page.locator('table[aria-label="Handlers"] a').first().waitFor();
+	},
+
+	async "the keyboard is enough, and the focus survives updates"({ page }) {
+		await show(page, "topology");
+		await page.reload();
+		await tabTo(page, page.locator('#tabs a[href="#streams"]'));
+		await page.keyboard.press("Enter");
+		await page.locator("[data-view=streams]").waitFor();
+		await page.keyboard.press("/");
+		await page.keyboard.type("sensors.temperature");
+		const link = rows(page).first().locator("a", { hasText: "sensors.temperature" });
+		await link.waitFor();
+		await page.keyboard.press("ArrowDown");
+		assert.ok(await hasFocus(link), "the arrow key does not lead from the search to the list");
+		await page.keyboard.press("Enter");
+		const producer = page.locator('table[aria-label="Flows"] a').first();
+		await tabTo(page, producer);
+		await nextUpdate(page);
+		assert.ok(await hasFocus(producer), "an update took the focus");
+		await page.keyboard.press("Escape");
+		await page.locator("#panel").waitFor({ state: "hidden" });
+		assert.ok(await hasFocus(link), "the focus did not return to the list");
+	},
+
+	async "the theme follows the system and the toggle"({ page }) {
+		const isDark = () =>
+			page.evaluate(() => Number(getComputedStyle(document.documentElement).backgroundColor.match(/\d+/)[0]) < 128);
+		assert.equal(await isDark(), false);
+		await page.emulateMedia({ colorScheme: "dark" });
+		await until(page, "the page is dark", isDark);
+		await page.locator("#theme").click();
+		assert.equal(await isDark(), false);
+		await page.reload();
+		assert.equal(await isDark(), false, "the chosen theme was forgotten");
+		await page.locator("#theme").click();
+		assert.equal(await isDark(), true);
+	},
+
+	async "every view fits a phone"({ browser, fixture }) {
+		const { page, problems, close } = await openConsole(browser, fixture.url, PHONE);
+		for (const view of VIEWS) {
+			await show(page, view);
+			await assertNoOverflow(page, view);
+		}
+		const selections = [
+			["catalog", MARKUP_NAME, "dl"],
+			["streams", "sensors.temperature", ".tap"],
+			["collections", "game.scores", ".values"],
+		];
+		for (const [view, name, content] of selections) {
+			await select(page, view, name);
+			await page.locator(`#panel ${content}`).waitFor();
+			await assertNoOverflow(page, name);
+			await page.locator("#panel .close").tap();
+		}
+		assert.deepEqual(problems, []);
+		await close();
+	},
+};
+
+/** Ends the fixture, and checks that the page says so. */
+export async function checkLostConnection(browser, fixture) {
+	const { page, problems, close } = await openConsole(browser, fixture.url, DESKTOP);
+	await fixture.stop();
+	await page.locator("#lost", { hasText: "connection to the node is lost" }).waitFor();
+	assert.deepEqual(problems.filter((problem) => !problem.includes("Failed to load resource")), []);
+	await close();
+}
