@@ -5,6 +5,7 @@ mod codec;
 mod datum;
 mod decode;
 mod difference;
+mod dynamic;
 mod encoded;
 mod fingerprint;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -13,6 +14,7 @@ mod identity;
 mod shape;
 mod std_types;
 mod symmetry;
+mod text;
 mod trace;
 pub(crate) mod varint;
 
@@ -25,6 +27,8 @@ pub(crate) use codec::{decode_prefix, take};
 pub use datum::{Datum, Payload};
 pub use decode::DecodeError;
 pub use difference::Difference;
+pub(crate) use dynamic::ValueBudget;
+pub use dynamic::{DynamicValue, ShapeError};
 pub use encoded::Encoded;
 pub use identity::Identity;
 pub use shape::{Fingerprint, Schema};

@@ -1,0 +1,236 @@
+//! Encodes a value by a schema, and refuses one that does not fit.
+
+use std::str::FromStr;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use serde::Serialize;
+
+use super::{DynamicValue, MAX_DEPTH};
+use crate::schema::{
+    Schema, codec,
+    shape::{Content, Field, Leaf, Parts, Shape, Variant, VariantContent},
+    text::ShapeText,
+    varint,
+};
+
+/// A value does not fit a schema. Nothing was encoded.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("`{path}` {problem}")]
+#[non_exhaustive]
+pub struct ShapeError {
+    /// The part that does not fit, such as `value.items.2`.
+    pub path: String,
+    /// The requirement that it fails, such as `must be u32`.
+    pub problem: String,
+}
+
+type Result<T = ()> = std::result::Result<T, ShapeError>;
+
+impl Schema {
+    /// Encodes a value as the type that this schema describes.
+    ///
+    /// It accepts what [`Schema::decode`] yields. Optional fields may be left out, numbers may be
+    /// text (for those beyond 64 bits), and bytes may be a list of numbers.
+    ///
+    /// # Errors
+    /// [`ShapeError`] names the first part that does not fit.
+    pub fn encode(&self, value: &DynamicValue) -> Result<Bytes> {
+        let (path, out) = (vec!["value".to_owned()], BytesMut::new());
+        let mut writer = ValueWriter { parts: self.parts(), path, depth: 0, out };
+        writer.value(&self.parts().root, value)?;
+        Ok(writer.out.freeze())
+    }
+}
+
+struct ValueWriter<'a> {
+    parts: &'a Parts,
+    path: Vec<String>,
+    depth: usize,
+    out: BytesMut,
+}
+
+impl<'a> ValueWriter<'a> {
+    fn refuse<T>(&self, problem: impl Into<String>) -> Result<T> {
+        Err(ShapeError { path: self.path.join("."), problem: problem.into() })
+    }
+
+    fn within(&mut self, name: impl ToString, write: impl FnOnce(&mut Self) -> Result) -> Result {
+        self.path.push(name.to_string());
+        write(self)?;
+        self.path.pop();
+        Ok(())
+    }
+
+    fn value(&mut self, shape: &Shape, value: &DynamicValue) -> Result {
+        if self.depth > MAX_DEPTH {
+            return self.refuse("is nested too deeply");
+        }
+        self.depth += 1;
+        let parts: &'a Parts = self.parts;
+        let misfit = |this: &Self| this.refuse(format!("must be {}", ShapeText(shape, parts)));
+        match (shape, value) {
+            (Shape::Unknown | Shape::Dynamic, _) => {
+                self.refuse("is not described by the schema")?
+            }
+            (Shape::Leaf(leaf), _) => self.leaf(*leaf, value).map_or_else(|| misfit(self), Ok)?,
+            (Shape::Option(_), DynamicValue::Null) => self.out.put_u8(0),
+            (Shape::Option(inner), _) => {
+                self.out.put_u8(1);
+                self.value(inner, value)?;
+            }
+            (Shape::Seq(inner), DynamicValue::List(items)) => {
+                varint::put(&mut self.out, items.len() as u64);
+                self.list(std::iter::repeat_n(&**inner, items.len()), value)?;
+            }
+            (Shape::Map(keys, values), DynamicValue::Object(fields)) => {
+                varint::put(&mut self.out, fields.len() as u64);
+                for (key, value) in fields {
+                    self.within(key, |this| {
+                        this.value(keys, &DynamicValue::Text(key.clone()))?;
+                        this.value(values, value)
+                    })?;
+                }
+            }
+            (Shape::Map(keys, values), DynamicValue::List(pairs)) => {
+                varint::put(&mut self.out, pairs.len() as u64);
+                for (at, pair) in pairs.iter().enumerate() {
+                    self.within(at, |this| this.list([&**keys, &**values].into_iter(), pair))?;
+                }
+            }
+            (Shape::Tuple(shapes), _) => self.list(shapes.iter(), value)?,
+            (Shape::Array(count, inner), DynamicValue::Text(_))
+                if **inner == Shape::Leaf(Leaf::U8) =>
+            {
+                match bytes_of(value).filter(|bytes| bytes.len() == *count as usize) {
+                    Some(bytes) => self.out.extend_from_slice(&bytes),
+                    None => self.refuse(format!("must be {count} bytes in hexadecimal digits"))?,
+                }
+            }
+            (Shape::Array(count, inner), _) => {
+                self.list(std::iter::repeat_n(&**inner, *count as usize), value)?;
+            }
+            (Shape::Named(index), _) => {
+                match parts.types.get(*index as usize).map(|it| &it.content) {
+                    Some(Content::Newtype(inner)) => self.value(inner, value)?,
+                    Some(Content::Tuple(shapes)) => self.list(shapes.iter(), value)?,
+                    Some(Content::Struct(fields)) => self.fields(fields, value)?,
+                    Some(Content::Enum(variants)) => self.variant(variants, value)?,
+                    None => misfit(self)?,
+                }
+            }
+            (Shape::Seq(_) | Shape::Map(..), _) => misfit(self)?,
+        }
+        self.depth -= 1;
+        Ok(())
+    }
+
+    fn put(&mut self, value: Option<impl Serialize>) -> Option<()> {
+        codec::encode_into(&value?, &mut self.out).ok()
+    }
+
+    /// Appends a leaf; `None` if the value is not of its kind or out of its range.
+    fn leaf(&mut self, leaf: Leaf, value: &DynamicValue) -> Option<()> {
+        let text = if let DynamicValue::Text(text) = value { Some(text) } else { None };
+        match leaf {
+            Leaf::Unit => (*value == DynamicValue::Null).then_some(()),
+            Leaf::Bool => self.put(parse::<bool>(value)),
+            Leaf::I8 => self.put(parse::<i8>(value)),
+            Leaf::I16 => self.put(parse::<i16>(value)),
+            Leaf::I32 => self.put(parse::<i32>(value)),
+            Leaf::I64 => self.put(parse::<i64>(value)),
+            Leaf::I128 => self.put(parse::<i128>(value)),
+            Leaf::U8 => self.put(parse::<u8>(value)),
+            Leaf::U16 => self.put(parse::<u16>(value)),
+            Leaf::U32 => self.put(parse::<u32>(value)),
+            Leaf::U64 => self.put(parse::<u64>(value)),
+            Leaf::U128 => self.put(parse::<u128>(value)),
+            // A number that is too large parses as infinite.
+            Leaf::F32 => {
+                self.put(parse::<f32>(value).filter(|it| it.is_finite() || text.is_some()))
+            }
+            Leaf::F64 => self.put(parse::<f64>(value)),
+            Leaf::Char => self.put(text?.parse::<char>().ok()),
+            Leaf::Str => self.put(text),
+            Leaf::Bytes => self.put(bytes_of(value)),
+        }
+    }
+
+    fn list<'s>(
+        &mut self,
+        shapes: impl ExactSizeIterator<Item = &'s Shape>,
+        value: &DynamicValue,
+    ) -> Result {
+        let items = match value {
+            DynamicValue::List(items) if items.len() == shapes.len() => items,
+            _ => return self.refuse(format!("must be a list of {}", shapes.len())),
+        };
+        let mut items = shapes.zip(items).enumerate();
+        items.try_for_each(|(at, (shape, item))| self.within(at, |this| this.value(shape, item)))
+    }
+
+    fn fields(&mut self, fields: &[Field], value: &DynamicValue) -> Result {
+        let names = || fields.iter().map(|it| it.name.as_str()).collect::<Vec<_>>().join(", ");
+        let DynamicValue::Object(given) = value else {
+            return self.refuse(format!("must be an object with the fields {}", names()));
+        };
+        for (at, (name, _)) in given.iter().enumerate() {
+            if fields.iter().all(|field| field.name != *name) {
+                return self.refuse(format!("has no field `{name}`; its fields are {}", names()));
+            }
+            if given[..at].iter().any(|(earlier, _)| earlier == name) {
+                return self.refuse(format!("has the field `{name}` twice"));
+            }
+        }
+        for Field { name, shape } in fields {
+            match (given.iter().find(|(given, _)| given == name), shape) {
+                (Some((_, value)), _) => self.within(name, |this| this.value(shape, value))?,
+                (None, Shape::Option(_)) => self.out.put_u8(0),
+                (None, _) => return self.refuse(format!("lacks the field `{name}`")),
+            }
+        }
+        Ok(())
+    }
+
+    fn variant(&mut self, variants: &[Variant], value: &DynamicValue) -> Result {
+        let (name, content) = match value {
+            DynamicValue::Text(name) => (Some(name), &DynamicValue::Null),
+            DynamicValue::Object(one) if one.len() == 1 => (Some(&one[0].0), &one[0].1),
+            other => (None, other),
+        };
+        let Some(index) = variants.iter().position(|variant| Some(&variant.name) == name) else {
+            let names: Vec<_> = variants.iter().map(|it| it.name.as_str()).collect();
+            return self.refuse(format!("must be one of the variants {}", names.join(", ")));
+        };
+        varint::put(&mut self.out, index as u64);
+        self.within(&variants[index].name, |this| match &variants[index].content {
+            VariantContent::Unknown => this.value(&Shape::Unknown, content),
+            VariantContent::Unit => this.value(&Shape::Leaf(Leaf::Unit), content),
+            VariantContent::Newtype(inner) => this.value(inner, content),
+            VariantContent::Tuple(shapes) => this.list(shapes.iter(), content),
+            VariantContent::Struct(fields) => this.fields(fields, content),
+        })
+    }
+}
+
+/// Reads a number or a `bool`, which may be text: the keys of a JSON object always are.
+fn parse<T: FromStr>(value: &DynamicValue) -> Option<T> {
+    match value {
+        DynamicValue::Text(text) => text.parse().ok(),
+        DynamicValue::List(_) | DynamicValue::Object(_) => None,
+        scalar => scalar.to_string().parse().ok(),
+    }
+}
+
+/// Reads hexadecimal text, or a list of numbers.
+fn bytes_of(value: &DynamicValue) -> Option<Vec<u8>> {
+    match value {
+        DynamicValue::List(items) => items.iter().map(parse).collect(),
+        DynamicValue::Text(text) => {
+            let (pairs, []) = text.as_bytes().as_chunks::<2>() else { return None };
+            let digit = |digit: u8| char::from(digit).to_digit(16);
+            let byte = |[high, low]: &[u8; 2]| u8::try_from(digit(*high)? << 4 | digit(*low)?).ok();
+            pairs.iter().map(byte).collect()
+        }
+        _ => None,
+    }
+}
