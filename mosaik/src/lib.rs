@@ -36,6 +36,8 @@
 //!   structs of them.
 //! - [`tickets`] control access between peers, including by [attestation](guide::attested) and in
 //!   [trust zones](guide::zones).
+//! - [`inspect`] shows what any node does, as the [`mosaik` command and the
+//!   console](guide::operating) do.
 //! - `#[mosaik::main]` runs a program as a node, and `#[mosaik::network_test]` runs a test with
 //!   several; [`testing`] injects faults.
 //!
@@ -43,6 +45,9 @@
 
 mod clock;
 pub mod collections;
+#[cfg(feature = "console")]
+pub mod console;
+mod declaration;
 #[cfg(feature = "macros")]
 pub mod declare;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -60,6 +65,7 @@ pub mod groups;
 #[cfg(all(doc, not(doctest)))]
 pub mod guide;
 mod id;
+pub mod inspect;
 #[cfg(feature = "macros")]
 mod macros;
 mod many;
@@ -81,6 +87,7 @@ mod ticket;
 pub mod tickets;
 mod transport;
 mod watching;
+mod weak_list;
 
 pub use bytes::{Bytes, BytesMut};
 #[cfg(feature = "main")]

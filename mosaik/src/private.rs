@@ -7,6 +7,8 @@ pub use core::primitive::{bool, str, u8, u32, u128};
 #[cfg(feature = "macros")]
 pub use mosaik_macros::{__declare_collection, __declare_function, __declare_stream, __id};
 
+#[cfg(feature = "cli")]
+pub use crate::runtime::command;
 #[cfg(feature = "main")]
 pub use crate::runtime::main;
 

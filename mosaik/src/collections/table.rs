@@ -14,7 +14,7 @@ use super::{
     element,
     scratch::with_encoded,
     slot::{HashedEntry, Keyed, Probe, StoredEncoding},
-    store::{CommandContext, EntryExpiry, ExpiryIndex, ExpiryTrigger, Owner},
+    store::{CommandContext, EntryExpiry, ExpiryIndex, ExpiryTrigger, Owner, RowChange},
     value::{Key, Value},
     wire::{Malformed, put_bytes, put_number},
 };
@@ -120,6 +120,18 @@ pub enum TableEvent<K, V> {
     },
     Removed(SharedTableEntry<K, V>),
     Cleared,
+}
+
+impl<K, V> TableEvent<K, V> {
+    /// Describes the event with the first `columns` of key and value.
+    pub(super) fn row_change(&self, columns: usize) -> RowChange {
+        let (change, SharedTableEntry(entry)) = match self {
+            Self::Inserted { entry, .. } => ("inserted", entry),
+            Self::Removed(entry) => ("removed", entry),
+            Self::Cleared => return RowChange::new("cleared", &[]),
+        };
+        RowChange::new(change, &[entry.key_bytes(), entry.value_bytes()][..columns])
+    }
 }
 
 /// A reference-counted entry.

@@ -70,6 +70,8 @@ pub use refusal::{Refusal, Refusals};
 #[doc(hidden)]
 pub use samples::made_up_entries;
 pub use skew::ClockSkew;
+#[cfg(feature = "cli")]
+pub(crate) use sources::{probe_dht, probe_multicast};
 pub(crate) use ticket_refusals::TicketRefusals;
 pub use version::PeerEntryVersion;
 

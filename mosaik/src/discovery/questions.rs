@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     id::{PeerId, StreamId, UniqueId},
-    transport::DialError,
+    transport::{DialError, Link},
 };
 
 impl Discovery {
@@ -77,6 +77,11 @@ impl Discovery {
     /// is also logged, once an hour for each peer.
     pub fn clock_skew(&self) -> watch::Receiver<Option<ClockSkew>> {
         self.shared().clock_skew()
+    }
+
+    /// Connects to a peer, at these addresses and those that are known besides.
+    pub(crate) async fn connect(&self, peer: EndpointAddr) -> Result<Link, DialError> {
+        self.reach.connect(peer).await
     }
 
     /// The streams that something on this node consumes.

@@ -12,6 +12,7 @@ use super::{
     contract::Contract,
     protocol::{CallResponseKind, Response},
     registry::{FunctionOutput, FunctionRegistry, ServedFunction},
+    report::FunctionProfile,
 };
 use crate::{
     discovery::{self, Discovery, PeerInfo},
@@ -160,6 +161,7 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
             id,
             name,
             types: Res::types(),
+            profile: FunctionProfile::of::<Req, Res, E>(zone, self.max_concurrent),
             serve: Box::new(move |request, context| {
                 let serve = serve.clone();
                 Box::pin(async move {

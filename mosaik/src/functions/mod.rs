@@ -37,11 +37,16 @@ pub mod handler;
 mod meter;
 mod protocol;
 mod registry;
+pub(crate) mod report;
 pub mod status;
 mod trace;
 
 use std::{fmt, sync::Arc};
 
+use self::{
+    caller::CallerState, meter::RejectedCallsMeter, registry::FunctionRegistry,
+    report::HandlerReport,
+};
 pub use self::{
     caller::{Caller, Responses},
     config::{Config, ConfigBuilder, ConfigBuilderError},
@@ -52,7 +57,6 @@ pub use self::{
     protocol::{Response, Streamed},
     trace::TraceContext,
 };
-use self::{meter::RejectedCallsMeter, registry::FunctionRegistry};
 use crate::{
     discovery::Discovery,
     random::Random,
@@ -60,6 +64,7 @@ use crate::{
     telemetry::Meters,
     tickets::Zones,
     transport::{Exchange, StreamKind, Transport},
+    weak_list::WeakList,
 };
 pub use crate::{id::FunctionId, streams::Preference};
 
@@ -91,6 +96,7 @@ struct FunctionsState {
     config: Config,
     telemetry: Meters,
     registry: Arc<FunctionRegistry>,
+    callers: WeakList<CallerState>,
     zones: Zones,
 }
 
@@ -122,6 +128,7 @@ impl Functions {
             config,
             telemetry,
             registry,
+            callers: WeakList::default(),
             zones,
         }))
     }

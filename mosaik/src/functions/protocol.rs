@@ -1,6 +1,6 @@
 //! The wire format of calls and responses.
 
-use std::{marker::PhantomData, time::Duration};
+use std::{marker::PhantomData, sync::Arc, time::Duration};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::trace::TraceContext;
 use crate::{
     id::UniqueId,
-    schema::{EncodeError, Fingerprint, Sent, checked_schema_of, encode_sent_into},
+    schema::{EncodeError, Fingerprint, Schema, Sent, checked_schema_of, encode_sent_into},
 };
 
 /// The largest request or response, in bytes. A larger one is refused.
@@ -93,12 +93,20 @@ pub trait Response<Req, E> {
     /// The fingerprint of the request, response and error types.
     #[doc(hidden)]
     fn types() -> Fingerprint;
+
+    /// The schemas of those types, each with its role.
+    #[doc(hidden)]
+    fn schemas() -> [(&'static str, Arc<Schema>); 3];
 }
 
 #[diagnostic::do_not_recommend]
 impl<Req: Sent, T: Sent, E: Sent> Response<Req, E> for T {
     fn types() -> Fingerprint {
         checked_schema_of::<(Req, T, E)>().fingerprint()
+    }
+
+    fn schemas() -> [(&'static str, Arc<Schema>); 3] {
+        schemas::<Req, T, E>("response")
     }
 }
 
@@ -113,4 +121,16 @@ impl<Req: Sent, T: Sent, E: Sent> Response<Req, E> for Streamed<T> {
     fn types() -> Fingerprint {
         checked_schema_of::<(Req, Items<T>, E)>().fingerprint()
     }
+
+    fn schemas() -> [(&'static str, Arc<Schema>); 3] {
+        schemas::<Req, T, E>("item")
+    }
+}
+
+fn schemas<Req: Sent, T: Sent, E: Sent>(role: &'static str) -> [(&'static str, Arc<Schema>); 3] {
+    [
+        ("request", checked_schema_of::<Req>()),
+        (role, checked_schema_of::<T>()),
+        ("error", checked_schema_of::<E>()),
+    ]
 }

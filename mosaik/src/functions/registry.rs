@@ -33,6 +33,7 @@ use super::{
     contract::Validators,
     meter::RejectedCallsMeter,
     protocol::{ARRIVAL, CallHeader, CallResponseKind, HEAD_BYTES, MAX_BYTES, prefix},
+    report::FunctionProfile,
     trace::TraceContext,
 };
 use crate::{
@@ -83,6 +84,7 @@ pub(super) struct ServedFunction {
     /// The function's name in logs.
     pub(super) name: Arc<str>,
     pub(super) types: Fingerprint,
+    pub(super) profile: FunctionProfile,
     pub(super) serve: Box<Serve>,
     pub(super) require: Vec<Require>,
     pub(super) validators: Validators,
@@ -227,6 +229,10 @@ impl FunctionRegistry {
 
     pub(super) fn served(&self) -> BTreeSet<FunctionId> {
         self.lock().values().map(|service| service.id).collect()
+    }
+
+    pub(super) fn services(&self) -> Vec<Arc<ServedFunction>> {
+        self.lock().values().cloned().collect()
     }
 
     /// Serves a function from now on. False if it is served already.

@@ -12,6 +12,7 @@ use super::{
     key::GroupKey,
     machine::{NoOp, StateMachine},
     outage::Title,
+    report::GroupProfile,
 };
 use crate::{
     id::GroupId,
@@ -256,6 +257,7 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
         Self: 'g,
     {
         let Self { groups, mut key, mut options, machine } = self;
+        let operator_key = key;
         let zone = options.zone.or_else(M::__zone).map(|zone| groups.zones().enter(&zone));
         if let Some(zone) = &zone {
             key = key.in_zone(&zone.digest());
@@ -266,6 +268,17 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
         let id = key.group_id(&signature);
         let config = GroupConfig {
             title: Title { name: format!("group {name}").into(), voters: "voters" },
+            profile: GroupProfile {
+                kind: "group".into(),
+                name: name.into(),
+                operator_key,
+                schemas: || {
+                    let command = ("command", checked_schema_of::<M::Command>());
+                    let response = ("response", checked_schema_of::<M::Response>());
+                    let state = M::__state_schema().map(|schema| ("state", schema));
+                    [command, response].into_iter().chain(state).collect()
+                },
+            },
             id,
             key,
             consensus: options.consensus,

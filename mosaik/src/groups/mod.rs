@@ -17,6 +17,7 @@ mod builder;
 mod calls;
 mod committed;
 mod config;
+pub(crate) mod content;
 mod error;
 mod event;
 mod formation;
@@ -34,6 +35,7 @@ mod outage;
 mod raft;
 mod registry;
 mod replay;
+pub(crate) mod report;
 mod state;
 mod storage;
 #[cfg(test)]
@@ -73,10 +75,14 @@ pub use self::{
 pub(crate) use self::{
     calls::{CallOutcome, EncodedCall, Kind},
     config::{DEFAULT_MAX_VOTERS, DEFAULT_SNAPSHOT_EVERY, MAX_COMMAND_BYTES},
+    content::{
+        ChangeCursor, CollectionContent, EncodedChange, EncodedField, FieldReport, RowFilter,
+    },
     group::{CallAbort, InvalidCall, MemberState, Operation},
     machine::{ErasedMachine, FrozenMachine, MachinePanic, Reply, ResponseSink},
     outage::Title,
     registry::{MakeMachine, NewMemberParts},
+    report::{GroupChange, GroupProfile},
     state::{CallsReader, MachineResponse},
     storage::DiskStore,
 };

@@ -132,6 +132,12 @@ impl Registry {
         groups.iter().filter_map(|(group, joined)| Some((*group, leader(joined)?))).collect()
     }
 
+    /// Returns the members that are not leaving.
+    pub(super) fn members(&self) -> Vec<Arc<MemberState>> {
+        let members: Vec<_> = self.lock().values().map(|joined| joined.core.clone()).collect();
+        members.iter().filter_map(Weak::upgrade).filter(|core| !core.is_leaving()).collect()
+    }
+
     pub(super) async fn depart(&self) {
         self.leaving.cancel();
         self.members.close();

@@ -44,6 +44,12 @@ impl UniqueId {
         self.recent_text().unwrap_or_else(|| Cow::Owned(self.fmt_short().to_string()))
     }
 
+    /// Returns a [name](Self::name) unless it is only the first digits of an id.
+    pub(crate) fn intent_in(name: &str) -> Option<&str> {
+        let is_short_id = name.len() == 10 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
+        (!is_short_id).then_some(name)
+    }
+
     /// Returns the id's source text if it is still in this thread's cache.
     pub(crate) fn recent_text(&self) -> Option<Cow<'static, str>> {
         let texts = RECENT.with(|all| all.clone().map(Cell::into_inner));

@@ -30,6 +30,11 @@ impl NetworkAdmission {
     pub(super) fn new(sections: HelloSections) -> Self {
         Self { sections, closed: Mutex::default() }
     }
+
+    /// Returns the peer that requires a ticket of this node, and has not admitted it since.
+    pub(super) fn refused_by(&self) -> Option<PeerId> {
+        *self.closed.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 impl Admission for NetworkAdmission {

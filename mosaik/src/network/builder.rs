@@ -24,6 +24,7 @@ use crate::{
     functions::{self, Functions, FunctionsParts},
     groups::{self, DiskStore, Groups, GroupsParts, Storage, StorageError},
     id::{NetworkId, PeerId},
+    inspect::{InspectParts, Inspector},
     random::Random,
     streams::{self, Streams, StreamsParts},
     tasks::Tasks,
@@ -212,6 +213,15 @@ impl NetworkBuilder {
         self
     }
 
+    /// Sets whether admitted peers may [inspect](crate::inspect) this node. Default: true.
+    ///
+    /// They then learn the names of its streams, functions, groups and collections. A collection's
+    /// name is all that is needed to open it, unless it requires a ticket.
+    pub fn with_inspection(mut self, is_allowed: bool) -> Self {
+        self.config.inspection = is_allowed;
+        self
+    }
+
     /// Serves metrics for Prometheus at this address, by HTTP: `/metrics`, and beside it `/healthz`
     /// and `/readyz`. Default: nowhere.
     ///
@@ -344,7 +354,8 @@ impl NetworkBuilder {
                 return Err(error.into());
             }
         };
-        transport.set_admission(Arc::new(NetworkAdmission::new(discovery.hello())));
+        let admission = Arc::new(NetworkAdmission::new(discovery.hello()));
+        transport.set_admission(admission.clone());
         let upper_tasks = tasks.child();
         let zones = Zones::default();
         let streams = Streams::start(StreamsParts {
@@ -380,6 +391,15 @@ impl NetworkBuilder {
             network_id,
             telemetry,
             zones: zones.clone(),
+        });
+        let inspector = Inspector::start(InspectParts {
+            transport: transport.clone(),
+            discovery: discovery.clone(),
+            streams: streams.clone(),
+            functions: functions.clone(),
+            groups: groups.clone(),
+            tasks: upper_tasks.clone(),
+            is_open: config.inspection,
         });
         if !config.ticket_validators.is_empty() {
             watch_gate(&tasks, &discovery, &transport);
@@ -425,6 +445,8 @@ impl NetworkBuilder {
             streams,
             functions,
             groups,
+            inspector,
+            admission,
             tasks,
             leaving,
             sim,

@@ -47,6 +47,8 @@ pub struct NetworkConfig {
     pub streams: streams::ConfigBuilder,
     /// The configuration of groups.
     pub groups: groups::ConfigBuilder,
+    /// True if admitted peers may [inspect](crate::inspect) this node. Default true.
+    pub inspection: bool,
     /// The address of the Prometheus exporter. Default: no exporter.
     #[cfg(feature = "prometheus")]
     pub prometheus_addr: Option<SocketAddr>,
@@ -72,6 +74,7 @@ impl Default for NetworkConfig {
             functions: functions::ConfigBuilder::default(),
             streams: streams::ConfigBuilder::default(),
             groups: groups::ConfigBuilder::default(),
+            inspection: true,
             #[cfg(feature = "prometheus")]
             prometheus_addr: None,
             transport: transport::Config::default(),

@@ -39,8 +39,8 @@ pub use crate::{
 pub use iroh::RelayMode;
 
 use crate::{
-    discovery::Discovery, functions::Functions, groups::Groups, streams::Streams, tasks::Tasks,
-    tickets::Zones,
+    discovery::Discovery, functions::Functions, groups::Groups, inspect::Inspector,
+    streams::Streams, tasks::Tasks, tickets::Zones,
 };
 
 /// A node's membership in one network.
@@ -73,6 +73,8 @@ pub struct Network {
     streams: Streams,
     functions: Functions,
     groups: Groups,
+    inspector: Inspector,
+    admission: Arc<admission::NetworkAdmission>,
     zones: Zones,
     /// All of the node's tasks. The shutdown task cancels them when it finishes.
     tasks: Tasks,
@@ -148,6 +150,12 @@ impl Network {
         &self.groups
     }
 
+    /// Introspection: what this node and its peers declare and do.
+    #[must_use]
+    pub fn inspector(&self) -> &Inspector {
+        &self.inspector
+    }
+
     /// The trust zones that this node knows by their names.
     ///
     /// ```
@@ -209,6 +217,19 @@ impl Network {
             leaving.cancel();
             tasks.ended().await;
         }
+    }
+
+    /// Returns a peer that has refused this node for lack of a valid ticket, and has not admitted it
+    /// since.
+    #[must_use]
+    pub fn refused_by(&self) -> Option<PeerId> {
+        self.admission.refused_by()
+    }
+
+    /// Returns the tasks that end with the node.
+    #[cfg(feature = "console")]
+    pub(crate) fn tasks(&self) -> &Tasks {
+        &self.tasks
     }
 
     /// Cancels all tasks at once, without notifying peers.

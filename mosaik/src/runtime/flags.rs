@@ -139,9 +139,25 @@ pub(crate) struct MosaikFlags {
     #[arg(long, id = "mosaik-prometheus-addr", value_name = "ADDR")]
     pub(crate) prometheus_addr: Option<SocketAddr>,
 
+    /// Let admitted peers see what this node declares and does; `--inspection=false` refuses that
+    /// [env: MOSAIK_INSPECTION=false]
+    #[arg(
+        long,
+        id = "mosaik-inspection",
+        value_name = "BOOL",
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true"
+    )]
+    pub(crate) inspection: Option<bool>,
+
     /// Log more: -v debug, -vv trace [env: MOSAIK_LOG=filter]
     #[arg(short = 'v', long, id = "mosaik-verbose", action = ArgAction::Count)]
     pub(crate) verbose: u8,
+
+    #[cfg(feature = "console")]
+    #[command(flatten)]
+    pub(crate) console: super::console::ConsoleFlags,
 }
 
 /// Reads the program's arguments and ours from one command line.
@@ -165,7 +181,7 @@ fn arguments(command: &Command) -> Vec<&clap::Arg> {
     command.get_arguments().chain(command.get_subcommands().flat_map(arguments)).collect()
 }
 
-fn merge(program: Command, networks: NetworkCount) -> Command {
+pub(super) fn merge(program: Command, networks: NetworkCount) -> Command {
     let own = arguments(&program);
     let longs = own
         .iter()

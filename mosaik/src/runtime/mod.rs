@@ -6,6 +6,10 @@
 
 #[cfg(feature = "main")]
 mod blocked;
+#[cfg(feature = "cli")]
+pub mod command;
+#[cfg(all(feature = "main", feature = "console"))]
+mod console;
 #[cfg(feature = "main")]
 mod current;
 #[cfg(feature = "main")]

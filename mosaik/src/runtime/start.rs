@@ -44,6 +44,10 @@ enum StartError {
     #[error(transparent)]
     Nodes(#[from] nodes::NodeStartError),
 
+    #[cfg(feature = "console")]
+    #[error("the console is not served; see --console in --help")]
+    Console(#[from] crate::console::ConsoleError),
+
     #[error("the node has stopped")]
     Stopped(#[source] NetworkError),
 }
@@ -123,11 +127,21 @@ async fn serve<N: MainNetwork, Fut: Future>(
     body: impl FnOnce(N) -> Fut,
 ) -> Result<Outcome<Fut::Output>, StartError> {
     let mut signals = Signals::listen().map_err(StartError::Signals)?;
+    #[cfg(feature = "console")]
+    let console = settings.console.clone();
     let networks = select! {
         networks = nodes::start(settings) => networks?,
         () = signals.next() => return Ok(Outcome::stopped(ExitCode::SUCCESS)),
     };
     let (left, closed) = (nodes::leave(&networks), nodes::closed(&networks));
+    #[cfg(feature = "console")]
+    let _consoles = match super::console::serve(console.as_ref(), &networks) {
+        Ok(consoles) => consoles,
+        Err(error) => {
+            left.await;
+            return Err(error.into());
+        }
+    };
     let heard = CancellationToken::new();
     let _heard_at_last = heard.clone().drop_guard();
     blocked::watch(nodes::leave(&networks), heard.clone()).map_err(StartError::Signals)?;

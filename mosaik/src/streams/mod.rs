@@ -73,10 +73,12 @@ pub use backon as backoff;
 
 use self::{
     codec::Codec,
-    consumer::ConsumerConfig,
-    producer::{ProducerConfig, UndeliveredSink},
+    consumer::{
+        ConsumerConfig,
+        report::{ConsumerList, ConsumerReport},
+    },
+    producer::{ProducerConfig, ProducerTap, UndeliveredSink, report::ProducerReport},
     registry::ProducerRegistry,
-    status::ConsumerChannels,
 };
 pub use self::{
     codec::CodecError,
@@ -92,6 +94,7 @@ pub use self::{
     status::{ChannelConditions, ChannelInfo, State, Stats, When},
 };
 use crate::{
+    declaration::Declarations,
     discovery::Discovery,
     id::{NetworkId, PeerId},
     random::Random,
@@ -135,7 +138,7 @@ struct StreamsState {
     config: Config,
     network_id: NetworkId,
     registry: Arc<ProducerRegistry>,
-    consumed: ConsumerChannels,
+    consumed: ConsumerList,
     telemetry: Meters,
     zones: Zones,
 }
@@ -161,7 +164,7 @@ impl Streams {
             config,
             network_id,
             registry,
-            consumed: ConsumerChannels::default(),
+            consumed: ConsumerList::default(),
             telemetry,
             zones,
         }))
@@ -222,8 +225,21 @@ impl Streams {
 
     /// Lists the producers of every stream that this node consumes.
     pub(crate) fn producers_of_all(&self) -> Vec<(StreamId, PeerId)> {
-        let channels = self.0.consumed.channels().into_iter();
+        let channels = self.0.consumed.channels();
         channels.map(|channel| (*channel.stream_id(), *channel.producer_id())).collect()
+    }
+
+    pub(crate) fn producer_reports(&self, declarations: &mut Declarations) -> Vec<ProducerReport> {
+        self.0.registry.handles().map(|handle| handle.core().report(declarations)).collect()
+    }
+
+    pub(crate) fn consumer_reports(&self, declarations: &mut Declarations) -> Vec<ConsumerReport> {
+        self.0.consumed.reports(declarations)
+    }
+
+    /// Returns a tap for up to `capacity` datums, if this node produces the stream.
+    pub(crate) fn tap(&self, stream: &StreamId, capacity: usize) -> Option<ProducerTap> {
+        Some(ProducerTap::new(self.0.registry.get(stream)?, capacity))
     }
 
     fn network_id(&self) -> NetworkId {
@@ -268,7 +284,7 @@ impl Streams {
             &inner.tasks,
             &inner.telemetry,
         );
-        inner.consumed.add(consumer.channels());
+        inner.consumed.add(&consumer);
         consumer
     }
 }

@@ -160,7 +160,7 @@ impl ProducerRegistry {
     }
 
     /// The producers that are open.
-    fn handles(&self) -> impl Iterator<Item = Arc<ProducerOwner>> + use<> {
+    pub(super) fn handles(&self) -> impl Iterator<Item = Arc<ProducerOwner>> + use<> {
         // Handles are dropped without the lock: each may be the last one meanwhile.
         let handles: Vec<_> = self.lock().0.values().map(|it| it.handle.clone()).collect();
         handles.into_iter().filter_map(|handle| handle.upgrade())

@@ -4,7 +4,7 @@ use std::{
     fmt,
     future::Future,
     sync::{
-        Arc, Mutex, OnceLock, PoisonError, Weak,
+        Arc, OnceLock,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -210,25 +210,6 @@ impl fmt::Debug for ChannelInfo {
 /// The current channels of one producer or consumer, readable without a lock.
 #[derive(Debug, Default)]
 pub(super) struct Channels(arc_swap::ArcSwap<Vec<ChannelInfo>>);
-
-/// The channels of all consumers of a node.
-#[derive(Debug, Default)]
-pub(super) struct ConsumerChannels(Mutex<Vec<Weak<Channels>>>);
-
-impl ConsumerChannels {
-    pub(super) fn add(&self, consumer: Weak<Channels>) {
-        let mut consumers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        consumers.retain(|known| known.strong_count() > 0);
-        consumers.push(consumer);
-    }
-
-    /// The channels that have not terminated.
-    pub(super) fn channels(&self) -> Vec<ChannelInfo> {
-        let consumers = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let consumers = consumers.iter().filter_map(Weak::upgrade);
-        consumers.flat_map(|channels| channels.iter()).collect()
-    }
-}
 
 impl Channels {
     pub(super) fn set(&self, channels: Vec<ChannelInfo>) {

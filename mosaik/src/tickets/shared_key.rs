@@ -63,6 +63,15 @@ impl SharedKey {
         Ticket::new(CLASS, data.into())
     }
 
+    /// Returns the expiration that a ticket of a shared key states, without verifying it; `None` if
+    /// the ticket is malformed.
+    #[must_use]
+    pub fn expiration(ticket: &Ticket) -> Option<Expiration> {
+        let (content, _) =
+            ticket.data.split_last_chunk::<32>().filter(|_| ticket.class == CLASS)?;
+        expiration_in(content)
+    }
+
     fn seal(&self, peer: &PeerId, content: &[u8]) -> blake3::Hash {
         let mut hasher = blake3::Hasher::new_keyed(&self.0);
         hasher.update(peer.as_bytes()).update(content);
@@ -86,14 +95,14 @@ impl TicketValidator for SharedKey {
         if self.seal(peer.id(), content) != blake3::Hash::from_bytes(*seal) {
             return Err(InvalidTicket);
         }
-        let Some((&FORM, until)) = content.split_first() else { return Err(InvalidTicket) };
-        match until.try_into().map(i64::from_le_bytes) {
-            Ok(NEVER) => Ok(Expiration::Never),
-            Ok(micros) => {
-                DateTime::from_timestamp_micros(micros).map(Expiration::At).ok_or(InvalidTicket)
-            }
-            Err(_) => Err(InvalidTicket),
-        }
+        expiration_in(content).ok_or(InvalidTicket)
+    }
+}
+
+fn expiration_in(content: &[u8]) -> Option<Expiration> {
+    match i64::from_le_bytes(content.strip_prefix(&[FORM])?.try_into().ok()?) {
+        NEVER => Some(Expiration::Never),
+        micros => DateTime::from_timestamp_micros(micros).map(Expiration::At),
     }
 }
 

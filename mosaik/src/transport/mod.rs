@@ -122,10 +122,12 @@ pub(crate) enum StreamKind {
     Call = 7,
     /// A request of one member of a group to another.
     Group = 8,
+    /// An operator's request.
+    Inspect = 9,
 }
 
 impl StreamKind {
-    pub(crate) const ALL: [Self; 8] = [
+    pub(crate) const ALL: [Self; 9] = [
         Self::Gossip,
         Self::Sync,
         Self::Subscribe,
@@ -134,6 +136,7 @@ impl StreamKind {
         Self::Heartbeat,
         Self::Call,
         Self::Group,
+        Self::Inspect,
     ];
 
     fn from_byte(byte: u8) -> Option<Self> {
@@ -146,6 +149,7 @@ impl StreamKind {
         match self {
             Self::Gossip | Self::Sync => 8,
             Self::Ask => 16,
+            Self::Inspect => 32,
             Self::Subscribe => 4096,
             Self::Call | Self::Group => 1024,
             // One per group, and a second during a simultaneous open or a reopen.

@@ -9,7 +9,7 @@ use crate::{
         changes::ChangeSource,
         element::{Element, tell_flag},
         single::OptionalElement,
-        store::{CollectionKind, CommandContext},
+        store::{CollectionKind, Columns, CommandContext, RowChange, RowSink},
         value::Value,
         wire::Malformed,
     },
@@ -72,6 +72,21 @@ impl<T: Value> CollectionKind for CellKind<T> {
 
     fn schemas() -> Vec<Arc<Schema>> {
         vec![checked_schema_of::<T>()]
+    }
+
+    fn columns() -> Columns {
+        vec![("value", checked_schema_of::<T>())]
+    }
+
+    fn rows(state: &Self::State, row: RowSink<'_>) {
+        state.0.encoded().into_iter().all(|value| row(&[value]));
+    }
+
+    fn row_change(event: &Self::Event) -> RowChange {
+        match event {
+            CellEvent::Written { element, .. } => RowChange::new("written", &[element.encoded()]),
+            CellEvent::Cleared(_) => RowChange::new("cleared", &[]),
+        }
     }
 
     fn step(

@@ -7,7 +7,11 @@ use bytes::BytesMut;
 use crate::{
     collections::{
         changes::ChangeSource,
-        store::{CollectionKind, CommandContext, EntrySink, ExpiryIndex, ExpiryTrigger},
+        slot::Keyed,
+        store::{
+            CollectionKind, Columns, CommandContext, EntrySink, ExpiryIndex, ExpiryTrigger,
+            RowChange, RowSink,
+        },
         table::{EntryTable, TableEvent, op},
         value::{Key, Value},
         wire::Malformed,
@@ -63,6 +67,18 @@ impl<K: Key, V: Value> CollectionKind for MapKind<K, V> {
 
     fn schemas() -> Vec<Arc<Schema>> {
         vec![checked_schema_of::<K>(), checked_schema_of::<V>()]
+    }
+
+    fn columns() -> Columns {
+        vec![("key", checked_schema_of::<K>()), ("value", checked_schema_of::<V>())]
+    }
+
+    fn rows(state: &Self::State, row: RowSink<'_>) {
+        state.0.iter().all(|entry| row(&[entry.key_bytes(), entry.value_bytes()]));
+    }
+
+    fn row_change(event: &Self::Event) -> RowChange {
+        event.row_change(2)
     }
 
     fn step(

@@ -9,7 +9,7 @@ use crate::{
         changes::ChangeSource,
         element::{Element, tell_flag},
         single::OptionalElement,
-        store::{CollectionKind, CommandContext},
+        store::{CollectionKind, Columns, CommandContext, RowChange, RowSink},
         value::Value,
         wire::Malformed,
     },
@@ -60,6 +60,18 @@ impl<T: Value> CollectionKind for OnceKind<T> {
 
     fn schemas() -> Vec<Arc<Schema>> {
         vec![checked_schema_of::<T>()]
+    }
+
+    fn columns() -> Columns {
+        vec![("value", checked_schema_of::<T>())]
+    }
+
+    fn rows(state: &Self::State, row: RowSink<'_>) {
+        state.0.encoded().into_iter().all(|value| row(&[value]));
+    }
+
+    fn row_change(event: &Self::Event) -> RowChange {
+        RowChange::new("written", &[event.0.encoded()])
     }
 
     fn step(

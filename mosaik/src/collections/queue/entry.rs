@@ -35,6 +35,12 @@ impl<P, K, V> QueueEntry<P, K, V> {
         std::array::from_fn(|_| input.bytes().unwrap_or_default())
     }
 
+    /// The encodings of key, priority and value, as operators see an entry.
+    pub(super) fn cells(&self) -> [&[u8]; 3] {
+        let [priority, key, value] = self.parts();
+        [key, priority, value]
+    }
+
     pub(super) fn value_bytes(&self) -> &[u8] {
         self.parts()[2]
     }

@@ -8,7 +8,7 @@ use super::{entries::Entries, entry::QueueEvent, step::op};
 use crate::{
     collections::{
         changes::ChangeSource,
-        store::{CollectionKind, CommandContext, ElementSearch},
+        store::{CollectionKind, Columns, CommandContext, ElementSearch, RowChange, RowSink},
         value::{Key, OrderedKey, Value},
         wire::Malformed,
     },
@@ -85,6 +85,27 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> CollectionKind for QueueKi
 
     fn schemas() -> Vec<Arc<Schema>> {
         vec![checked_schema_of::<P>(), checked_schema_of::<K>(), checked_schema_of::<V>()]
+    }
+
+    fn columns() -> Columns {
+        vec![
+            ("key", checked_schema_of::<K>()),
+            ("priority", checked_schema_of::<P>()),
+            ("value", checked_schema_of::<V>()),
+        ]
+    }
+
+    fn rows(state: &Self::State, row: RowSink<'_>) {
+        state.0.iter().all(|entry| row(&entry.cells()));
+    }
+
+    fn row_change(event: &Self::Event) -> RowChange {
+        match event {
+            QueueEvent::Inserted { entry, .. } => RowChange::new("inserted", &entry.0.cells()),
+            QueueEvent::Removed(entry) => RowChange::new("removed", &entry.0.cells()),
+            QueueEvent::Evicted(entry) => RowChange::new("evicted", &entry.0.cells()),
+            QueueEvent::Cleared => RowChange::new("cleared", &[]),
+        }
     }
 
     /// The priority's `Ord` runs while the indexes are being changed.

@@ -7,7 +7,11 @@ use bytes::BytesMut;
 use crate::{
     collections::{
         changes::ChangeSource,
-        store::{CollectionKind, CommandContext, EntrySink, ExpiryIndex, ExpiryTrigger},
+        slot::Keyed,
+        store::{
+            CollectionKind, Columns, CommandContext, EntrySink, ExpiryIndex, ExpiryTrigger,
+            RowChange, RowSink,
+        },
         table::{EntryTable, TableEvent, op},
         value::Key,
         wire::Malformed,
@@ -51,6 +55,18 @@ impl<T: Key> CollectionKind for SetKind<T> {
 
     fn schemas() -> Vec<Arc<Schema>> {
         vec![checked_schema_of::<T>()]
+    }
+
+    fn columns() -> Columns {
+        vec![("value", checked_schema_of::<T>())]
+    }
+
+    fn rows(state: &Self::State, row: RowSink<'_>) {
+        state.0.iter().all(|entry| row(&[entry.key_bytes()]));
+    }
+
+    fn row_change(event: &Self::Event) -> RowChange {
+        event.row_change(1)
     }
 
     fn step(

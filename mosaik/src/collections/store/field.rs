@@ -16,13 +16,14 @@ use super::{
     refusal::WriteRefusal,
     replay::ElementSearch,
     root::{FieldState, TypedFieldState, is_much_more},
+    rows::{Columns, changes_of},
 };
 use crate::{
     collections::{
         command::ANSWER,
         wire::{CommandReader, Malformed},
     },
-    groups::Index,
+    groups::{ChangeCursor, Index},
     schema::{DecodeError, Schema},
     tasks::panic_text,
 };
@@ -33,6 +34,8 @@ pub(crate) struct FieldKind {
     pub(super) name: fn() -> Cow<'static, str>,
     pub(super) kind: fn() -> TypeId,
     pub(super) schemas: fn() -> Vec<Arc<Schema>>,
+    pub(super) columns: fn() -> Columns,
+    pub(super) changes: fn(Arc<dyn Any + Send + Sync>, u32, Index) -> ChangeCursor,
     make: fn() -> (Arc<dyn FieldState>, Arc<dyn Any + Send + Sync>),
     work: fn(Arc<dyn Any + Send + Sync>) -> Box<dyn WorkingField>,
 }
@@ -43,6 +46,8 @@ impl FieldKind {
             name: K::name,
             kind: TypeId::of::<K>,
             schemas: K::schemas,
+            columns: K::columns,
+            changes: changes_of::<K>,
             make: || {
                 let outlet = Arc::new(ChangeBuffer::<K::Event>::default());
                 (Arc::new(TypedFieldState::<K>(K::State::default())), outlet)

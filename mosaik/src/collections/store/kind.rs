@@ -8,6 +8,7 @@ use super::{
     expiry::ExpiryIndex,
     jobs::WorkCounts,
     replay::{ElementSearch, EntrySink},
+    rows::{Columns, RowChange, RowSink},
 };
 use crate::{
     collections::wire::{CommandReader, Malformed},
@@ -39,6 +40,15 @@ pub trait CollectionKind: Sized + 'static {
 
     /// Returns the wire schemas of the element types.
     fn schemas() -> Vec<Arc<Schema>>;
+
+    /// Returns the parts of an entry, as operators see it. The first identifies the entry.
+    fn columns() -> Columns;
+
+    /// Passes the cells of each entry to `row`, until that returns false.
+    fn rows(state: &Self::State, row: RowSink<'_>);
+
+    /// Describes an event by the cells that it concerns.
+    fn row_change(event: &Self::Event) -> RowChange;
 
     /// Returns true if a panic in user code can leave the state half changed. A backup is then kept
     /// while a command is applied. Other kinds run user code before they change anything.

@@ -19,6 +19,7 @@ mod port;
 mod refusal;
 mod replay;
 mod root;
+mod rows;
 mod transacting;
 mod transaction;
 mod tx;
@@ -38,6 +39,7 @@ pub use self::{
     jobs::WorkCounts,
     kind::{CollectionKind, CommandContext, ExpiryTrigger, Owner},
     port::Port,
+    rows::RowChange,
     transacting::Transaction,
     tx::{Abort, TxCore, TxError},
 };
@@ -51,6 +53,7 @@ pub(crate) use self::{
     port::{EncodedWrite, Listener},
     replay::{ElementSearch, EntrySink},
     root::{PublishedStore, Root},
+    rows::{Columns, RowSink, cell},
     tx::FieldTx,
 };
 use super::{events::CollectionEvents, when::When};

@@ -9,13 +9,13 @@ use std::{
 
 use super::{
     Store, expiry_task::ExpiryTask, field::FieldKind, jobs::JobMetrics, kind::Owner,
-    machine::StoreMachine, root::PublishedStore,
+    machine::StoreMachine, root::PublishedStore, rows::StoreRows,
 };
 use crate::{
     Network,
     collections::{config::CollectionConfig, when::When},
     groups::{
-        GroupConfig, GroupKey, Groups, JoinError, LeadershipPreference, MakeMachine,
+        GroupConfig, GroupKey, GroupProfile, Groups, JoinError, LeadershipPreference, MakeMachine,
         NewMemberParts, Title,
     },
     id::{Digest, UniqueId},
@@ -75,12 +75,6 @@ impl StoreSpec<'_> {
         self.fields.iter().map(|field| (field.kind.kind)()).collect()
     }
 
-    /// Returns the name used in logs, such as `map game.scores`.
-    fn title(&self, config: &CollectionConfig) -> String {
-        let name = config.name.as_deref().map_or_else(|| self.id.name(), Cow::Borrowed);
-        format!("{} {name}", self.kind)
-    }
-
     fn config(&self, config: &CollectionConfig, groups: &Groups, observer: bool) -> GroupConfig {
         let signature = UniqueId::hash_str("mosaik collection").derive(self.kind);
         let (mut key, mut validators) = (self.key(), config.validators.clone());
@@ -93,6 +87,7 @@ impl StoreSpec<'_> {
             true => LeadershipPreference::Observer,
             false => LeadershipPreference::Normal,
         };
+        let name = config.name.as_deref().map_or_else(|| self.id.name(), Cow::Borrowed);
         GroupConfig {
             id: key.group_id(&signature),
             key,
@@ -109,7 +104,13 @@ impl StoreSpec<'_> {
             schema: self.schema(),
             state_schema: None,
             earlier: Vec::new(),
-            title: Title { name: self.title(config).into(), voters: "writers" },
+            title: Title { name: format!("{} {name}", self.kind).into(), voters: "writers" },
+            profile: GroupProfile {
+                kind: if self.kind == "replicated" { "struct" } else { self.kind }.into(),
+                name: name.into(),
+                operator_key: GroupKey::new(self.id),
+                schemas: Vec::new,
+            },
         }
     }
 }
@@ -195,6 +196,10 @@ impl Store {
         core.tasks().spawn("collections.keeper", keeper.run());
         core.measure(Arc::new(JobMetrics {
             group: *core.config().group_id(),
+            published: published.clone(),
+        }));
+        core.show(Arc::new(StoreRows {
+            fields: spec.fields.to_vec(),
             published: published.clone(),
         }));
         let fields = spec.fields.len() as u64;

@@ -16,6 +16,7 @@ use super::{
     jobs::WorkCounts,
     kind::CollectionKind,
     replay::EntrySink,
+    rows::RowSink,
 };
 use crate::{groups::Index, id::PeerId};
 
@@ -30,6 +31,7 @@ pub(super) trait FieldState: Send + Sync {
     /// Appends all entries, or those of one owner, for [`CollectionKind::adopt`].
     fn restate(&self, owner: Option<PeerId>, out: &mut BytesMut, part: EntrySink<'_>);
 
+    fn rows(&self, row: RowSink<'_>);
     fn lives(&self) -> Option<&ExpiryIndex>;
     fn jobs(&self) -> Option<WorkCounts>;
     /// Returns a copy to try commands on. Its changes reach no listener.
@@ -64,6 +66,10 @@ impl<K: CollectionKind> FieldState for TypedFieldState<K> {
             Some(owner) => K::restate_owned(&self.0, owner, out, part),
             None => K::restate(&self.0, out, part),
         }
+    }
+
+    fn rows(&self, row: RowSink<'_>) {
+        K::rows(&self.0, row);
     }
 
     fn lives(&self) -> Option<&ExpiryIndex> {

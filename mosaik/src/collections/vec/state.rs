@@ -10,7 +10,7 @@ use crate::{
     collections::{
         changes::ChangeSource,
         element::Element,
-        store::{CollectionKind, CommandContext, ElementSearch},
+        store::{CollectionKind, Columns, CommandContext, ElementSearch, RowChange, RowSink, cell},
         value::Value,
         wire::{CommandReader, Malformed, put_bytes},
     },
@@ -97,6 +97,26 @@ impl<T: Value> CollectionKind for VecKind<T> {
 
     fn schemas() -> std::vec::Vec<Arc<Schema>> {
         vec![checked_schema_of::<T>()]
+    }
+
+    fn columns() -> Columns {
+        vec![("index", checked_schema_of::<u64>()), ("value", checked_schema_of::<T>())]
+    }
+
+    fn rows(state: &Self::State, row: RowSink<'_>) {
+        (0_u64..).zip(&state.elements).all(|(at, element)| row(&[&cell(&at), element.encoded()]));
+    }
+
+    fn row_change(event: &Self::Event) -> RowChange {
+        match event {
+            VecEvent::Inserted(at, it) => RowChange::new("inserted", &[&cell(at), it.encoded()]),
+            VecEvent::Removed(at, it) => RowChange::new("removed", &[&cell(at), it.encoded()]),
+            VecEvent::Swapped(one, other) => {
+                RowChange::new(format!("swapped with {other}"), &[&cell(one)])
+            }
+            VecEvent::Truncated(len) => RowChange::new(format!("truncated to {len}"), &[]),
+            VecEvent::Cleared => RowChange::new("cleared", &[]),
+        }
     }
 
     fn step(

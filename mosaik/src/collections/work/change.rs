@@ -4,7 +4,12 @@ use std::sync::Arc;
 
 use super::WorkKind;
 use crate::{
-    collections::{changes::ChangeSource, element::Element, value::Value},
+    collections::{
+        changes::ChangeSource,
+        element::Element,
+        store::{RowChange, cell},
+        value::Value,
+    },
     id::PeerId,
 };
 
@@ -61,6 +66,22 @@ pub enum WorkEvent<T> {
     GivenUp(u64),
     Removed(u64),
     Cleared,
+}
+
+impl<T> WorkEvent<T> {
+    pub(super) fn row_change(&self) -> RowChange {
+        match self {
+            Self::Pushed(id, job) => RowChange::new("pushed", &[&cell(id)]).with(3, job.encoded()),
+            Self::Taken(id, by) => {
+                RowChange::new(format!("taken by {}", by.fmt_short()), &[&cell(id)])
+            }
+            Self::GivenBack(id) => RowChange::new("given back", &[&cell(id)]),
+            Self::Done(id) => RowChange::new("done", &[&cell(id)]),
+            Self::GivenUp(id) => RowChange::new("given up", &[&cell(id)]),
+            Self::Removed(id) => RowChange::new("removed", &[&cell(id)]),
+            Self::Cleared => RowChange::new("cleared", &[]),
+        }
+    }
 }
 
 impl<T> Clone for WorkEvent<T> {

@@ -43,6 +43,15 @@ pub(super) struct JobAssignment {
 }
 
 impl JobPhase {
+    pub(super) const fn name(&self) -> &'static str {
+        match self {
+            Self::Waiting => "waiting",
+            Self::Delayed(_) => "delayed",
+            Self::Taken(_) => "taken",
+            Self::Dead => "dead",
+        }
+    }
+
     /// Returns the conditions on which this phase expires.
     pub(super) fn lives(&self) -> impl Iterator<Item = EntryExpiry> {
         let (until, owner) = match self {

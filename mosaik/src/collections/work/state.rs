@@ -13,8 +13,8 @@ use super::{
 use crate::{
     collections::{
         store::{
-            CollectionKind, CommandContext, ElementSearch, EntrySink, ExpiryIndex, ExpiryTrigger,
-            WorkCounts,
+            CollectionKind, Columns, CommandContext, ElementSearch, EntrySink, ExpiryIndex,
+            ExpiryTrigger, RowChange, RowSink, WorkCounts, cell,
         },
         value::Value,
         wire::{CommandReader, Malformed, number_len, put_bytes, put_number},
@@ -64,6 +64,25 @@ impl<T: Value> CollectionKind for WorkKind<T> {
 
     fn schemas() -> Vec<Arc<Schema>> {
         vec![checked_schema_of::<T>()]
+    }
+
+    fn columns() -> Columns {
+        vec![
+            ("id", checked_schema_of::<u64>()),
+            ("state", checked_schema_of::<String>()),
+            ("attempts", checked_schema_of::<u32>()),
+            ("value", checked_schema_of::<T>()),
+        ]
+    }
+
+    fn rows(state: &Self::State, row: RowSink<'_>) {
+        state.jobs.iter().all(|(id, job)| {
+            row(&[&cell(id), &cell(job.phase.name()), &cell(&job.attempts), job.value.encoded()])
+        });
+    }
+
+    fn row_change(event: &Self::Event) -> RowChange {
+        event.row_change()
     }
 
     fn step(

@@ -29,6 +29,8 @@ pub(super) use mdns::MdnsSource;
 #[cfg(all(feature = "mdns", any(test, feature = "fuzzing")))]
 pub(super) use mdns::fuzzing as mdns_packets;
 
+#[cfg(feature = "cli")]
+pub(crate) use self::{dht::probe_dht, mdns::probe_multicast};
 use super::reach::PeerConnector;
 
 /// One way of finding peers, and of being found.

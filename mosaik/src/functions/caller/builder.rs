@@ -16,9 +16,11 @@ use crate::{
         contract::Contract,
         meter::CallerMeter,
         protocol::Response,
+        report::FunctionProfile,
         status::{HandlerConditions, When},
     },
     id::FunctionId,
+    schema::Fingerprint,
     streams::{self, Preference, preference::Preferences, when::Roster},
     tickets::{self, TicketValidator, ZoneRef},
 };
@@ -123,7 +125,18 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
 
     /// Builds the caller, which starts to discover handlers.
     #[must_use]
-    pub fn build(mut self) -> Caller<Req, Res, E>
+    pub fn build(self) -> Caller<Req, Res, E>
+    where
+        Res: Response<Req, E>,
+    {
+        let functions = self.functions;
+        let caller = self.build_with(Res::types());
+        functions.0.callers.add(&caller.core);
+        caller
+    }
+
+    /// Builds a caller that presents this fingerprint of its types.
+    pub(super) fn build_with(mut self, types: Fingerprint) -> Caller<Req, Res, E>
     where
         Res: Response<Req, E>,
     {
@@ -137,7 +150,7 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
         let (candidates, known) = watch::channel(Vec::new());
         let follower = HandlerTracker {
             conditions: HandlerRequirements {
-                name,
+                name: name.clone(),
                 require,
                 validators: of_handlers.clone(),
                 preferences: self.preferences,
@@ -153,7 +166,9 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
         inner.telemetry.add(meter.clone());
         let core = CallerState {
             id,
-            types: Res::types(),
+            name,
+            profile: FunctionProfile::of::<Req, Res, E>(zone, None),
+            types,
             functions: self.functions.clone(),
             candidates: known,
             call_timeout: self.call_timeout,

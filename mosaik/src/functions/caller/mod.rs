@@ -2,6 +2,7 @@
 
 mod builder;
 mod candidates;
+mod encoded;
 mod responses;
 mod search;
 
@@ -10,7 +11,7 @@ use std::{fmt, marker::PhantomData, sync::Arc, time::Duration};
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use self::search::CallerState;
+pub(super) use self::search::CallerState;
 pub use self::{builder::Builder, responses::Responses};
 use super::{
     CallError, Streamed,
@@ -93,6 +94,10 @@ impl<Req: Sent, T: Sent, E: Sent> Caller<Req, Streamed<T>, E> {
 }
 
 impl CallerState {
+    pub(super) fn handlers(&self) -> Vec<PeerId> {
+        self.candidates.borrow().iter().map(|it| *it.entry.id()).collect()
+    }
+
     fn encode<Req: Sent, E>(&self, request: &Req) -> Result<Bytes, CallError<E>> {
         let request = sealed::within(self.zone, || protocol::request(request));
         let request = request.map_err(CallError::Encode)?;
@@ -133,7 +138,7 @@ impl<Req, Res, E> Caller<Req, Res, E> {
     /// The peers that serve the function and satisfy the caller's conditions.
     #[must_use]
     pub fn candidates(&self) -> Vec<PeerId> {
-        self.core.candidates.borrow().iter().map(|it| *it.entry.id()).collect()
+        self.core.handlers()
     }
 }
 

@@ -55,6 +55,10 @@ impl<T, E> Responses<T, E> {
         });
         Ok(Self { messages: messages.boxed(), zone, types: PhantomData })
     }
+
+    pub(super) fn into_messages(self) -> BoxStream<'static, Result<Bytes, RequestError>> {
+        self.messages
+    }
 }
 
 impl<T: Sent, E> Stream for Responses<T, E> {

@@ -17,6 +17,7 @@ use crate::{
         error::Failure,
         meter::CallerMeter,
         protocol::{CallHeader, MAX_BYTES, prefix},
+        report::FunctionProfile,
         trace::TraceContext,
     },
     id::{FunctionId, PeerId},
@@ -36,17 +37,20 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const LONGEST_CALL: Duration = Duration::from_secs(100 * 365 * 86_400);
 
 /// The state shared by all clones of a caller.
-pub(super) struct CallerState {
-    pub(super) id: FunctionId,
+pub(in crate::functions) struct CallerState {
+    pub(in crate::functions) id: FunctionId,
+    /// The function's name in logs.
+    pub(in crate::functions) name: Arc<str>,
+    pub(in crate::functions) profile: FunctionProfile,
     /// The fingerprint of the request, response and error types.
-    pub(super) types: Fingerprint,
+    pub(in crate::functions) types: Fingerprint,
     pub(super) functions: Functions,
     pub(super) candidates: watch::Receiver<Vec<HandlerCandidate>>,
-    pub(super) call_timeout: Duration,
-    pub(super) is_idempotent: bool,
-    pub(super) validators: Validators,
+    pub(in crate::functions) call_timeout: Duration,
+    pub(in crate::functions) is_idempotent: bool,
+    pub(in crate::functions) validators: Validators,
     /// The trust zone in which the function is.
-    pub(super) zone: Option<&'static ZoneLabel>,
+    pub(in crate::functions) zone: Option<&'static ZoneLabel>,
     pub(super) meter: Arc<CallerMeter>,
 }
 

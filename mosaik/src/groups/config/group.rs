@@ -9,6 +9,7 @@ use crate::{
         key::GroupKey,
         machine::{EarlierVersion, LeadershipPreference},
         outage::Title,
+        report::GroupProfile,
         storage::{MachineFormat, StorageError},
     },
     id::{GroupId, UniqueId},
@@ -38,6 +39,7 @@ pub struct GroupConfig {
     /// The versions that the machine migrates from, oldest first.
     pub(crate) earlier: Vec<EarlierVersion>,
     pub(crate) title: Title,
+    pub(crate) profile: GroupProfile,
     /// The trust zone of all members.
     pub(crate) zone: Option<&'static ZoneLabel>,
 }

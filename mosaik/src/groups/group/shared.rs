@@ -19,6 +19,7 @@ use crate::{
         bonds::BondHandle,
         calls::Queue,
         config::GroupConfig,
+        content::CollectionContent,
         error::Error,
         event::GroupEvent,
         index::{Cursor, Term},
@@ -96,6 +97,8 @@ pub(crate) struct MemberState {
     counts: MemberCounters,
     /// The source of metrics about the replicated state.
     content: OnceLock<Arc<dyn Metered>>,
+    /// The entries, if the group is a collection.
+    collection: OnceLock<Arc<dyn CollectionContent>>,
     operations: mpsc::Sender<OperationRequest>,
     /// True once the member was requested to leave.
     leaving: AtomicBool,
@@ -127,6 +130,7 @@ impl MemberState {
             events: broadcast::Sender::new(EVENTS),
             counts: MemberCounters::default(),
             content: OnceLock::new(),
+            collection: OnceLock::new(),
             operations,
             leaving: AtomicBool::new(false),
             observer: AtomicBool::new(observer),
@@ -248,6 +252,15 @@ impl MemberState {
 
     pub(crate) fn content(&self) -> Option<&Arc<dyn Metered>> {
         self.content.get()
+    }
+
+    /// Makes a collection's entries readable for operators. Called once, like `measure`.
+    pub(crate) fn show(&self, collection: Arc<dyn CollectionContent>) {
+        let _ = self.collection.set(collection);
+    }
+
+    pub(crate) fn collection(&self) -> Option<&Arc<dyn CollectionContent>> {
+        self.collection.get()
     }
 
     pub(crate) fn counts(&self) -> &MemberCounters {

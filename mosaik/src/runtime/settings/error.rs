@@ -16,6 +16,10 @@ pub(crate) enum SettingsError {
     #[error("cannot read the network's secret from {}", path.display())]
     ReadSecret { path: PathBuf, source: io::Error },
 
+    #[cfg(feature = "console")]
+    #[error("cannot read the console's token from {}", path.display())]
+    ReadToken { path: PathBuf, source: io::Error },
+
     #[error("{} holds no secret", path.display())]
     NoSecret { path: PathBuf },
 

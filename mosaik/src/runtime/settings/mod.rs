@@ -1,5 +1,7 @@
 //! Resolves a program's settings. Flags override the environment, and both override the attribute.
 
+#[cfg(feature = "console")]
+mod console;
 mod env;
 mod error;
 mod folders;
@@ -47,6 +49,9 @@ pub(crate) struct ProgramSettings {
     pub(crate) dht_nodes: Vec<String>,
     #[cfg(feature = "prometheus")]
     pub(crate) prometheus_addr: Option<SocketAddr>,
+    inspection: bool,
+    #[cfg(feature = "console")]
+    pub(crate) console: Option<crate::console::Config>,
     /// The log filter, in the syntax of tracing's `EnvFilter`.
     pub(crate) log: String,
 }
@@ -106,6 +111,12 @@ impl ProgramSettings {
                 Some(address) => Some(address),
                 None => env.value("MOSAIK_PROMETHEUS_ADDR", "socket address")?,
             },
+            inspection: match flags.inspection {
+                Some(inspection) => inspection,
+                None => env.flag("MOSAIK_INSPECTION")?.unwrap_or(true),
+            },
+            #[cfg(feature = "console")]
+            console: console::resolve(flags.console, &env)?,
             log: match (flags.verbose, env.text("MOSAIK_LOG")?.or(env.text("RUST_LOG")?)) {
                 (0, Some(filter)) => logging::written(filter),
                 (0, None) => program.log.map_or_else(
@@ -131,6 +142,7 @@ impl ProgramSettings {
             .named(&network.name)
             .with_discovery(discovery)
             .with_storage(self.storage)
+            .with_inspection(self.inspection)
             .with_relay_mode(self.relays.clone())
             .with_address_services(self.address_services);
         for server in &self.address_servers {

@@ -106,6 +106,7 @@ impl<D> Builder<'_, D, Named<D>> {
         let BySerde { streams, mut config, .. } = self.options;
         let zone = config.zone.take();
         let zone = streams.enter(zone, &mut config.stream_id, &mut config.ticket_validators);
+        config.entered_zone = zone;
         streams.open_consumer(config, self.state.codec().in_zone(zone))
     }
 }

@@ -5,6 +5,7 @@ use std::{fmt, sync::Arc};
 use crate::{
     discovery::{Discovery, PeerInfo},
     id::{StreamId, UniqueId},
+    sealed::ZoneLabel,
     streams::{
         Criteria,
         config::BackoffFactory,
@@ -38,6 +39,8 @@ pub struct ConsumerConfig {
     pub backoff: Option<BackoffFactory>,
     /// The trust zone to enter; `None` once it has been applied.
     pub(in crate::streams) zone: Option<ZoneRef>,
+    /// The trust zone, once it has been applied.
+    pub(in crate::streams) entered_zone: Option<&'static ZoneLabel>,
     /// The condition for being online.
     pub online_when: OnlineWhen,
 }
@@ -51,6 +54,7 @@ impl ConsumerConfig {
             require: Vec::new(),
             ticket_validators: Vec::new(),
             zone: None,
+            entered_zone: None,
             preferences: None,
             group: None,
             backoff,

@@ -8,6 +8,7 @@ mod events;
 mod inflow;
 pub(super) mod position;
 mod reader;
+pub(crate) mod report;
 mod source;
 mod subscription;
 mod worker;
@@ -16,7 +17,7 @@ use std::{
     fmt,
     future::poll_fn,
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     task::{Context, Poll, Waker},
 };
 
@@ -82,7 +83,7 @@ struct ConsumerState {
     meter: Arc<ConsumerMeter>,
     roster: Roster,
     when: When,
-    channels: Arc<Channels>,
+    channels: Channels,
     refusals: Mutex<ProducerRefusals>,
 }
 
@@ -102,7 +103,7 @@ impl ConsumerState {
             meter,
             roster,
             when,
-            channels: Arc::default(),
+            channels: Channels::default(),
             refusals: Mutex::default(),
         }
     }
@@ -175,11 +176,6 @@ impl<D> Consumer<D> {
     #[must_use]
     pub fn stream_id(&self) -> &StreamId {
         &self.core.config.stream_id
-    }
-
-    /// A view of the channels that does not keep the consumer alive.
-    pub(super) fn channels(&self) -> Weak<Channels> {
-        Arc::downgrade(&self.core.channels)
     }
 
     /// The consumer's awaitable conditions.

@@ -138,6 +138,7 @@ impl<D> Builder<'_, D, Named<D>> {
         let BySerde { streams, mut config, undelivered } = self.options;
         let zone = config.zone.take();
         let zone = streams.enter(zone, &mut config.stream_id, &mut config.ticket_validators);
+        config.entered_zone = zone;
         let codec = self.state.codec().in_zone(zone);
         let undelivered = undelivered.map(|sink| UndeliveredSink::new(sink, codec));
         streams.open_producer(config, codec, undelivered)

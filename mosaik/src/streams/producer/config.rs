@@ -6,6 +6,7 @@ use super::ring::{RingConfig, Window};
 use crate::{
     discovery::{Discovery, PeerInfo},
     id::{NetworkId, StreamId, UniqueId},
+    sealed::ZoneLabel,
     streams::{
         eligible::{Require, admits, want_tickets},
         when::Conditions,
@@ -69,6 +70,8 @@ pub struct ProducerConfig {
     pub ticket_validators: Vec<Arc<dyn TicketValidator>>,
     /// The trust zone to enter; `None` once it has been applied.
     pub(in crate::streams) zone: Option<ZoneRef>,
+    /// The trust zone, once it has been applied.
+    pub(in crate::streams) entered_zone: Option<&'static ZoneLabel>,
     /// The condition for being online.
     pub online_when: OnlineWhen,
 }
@@ -89,6 +92,7 @@ impl ProducerConfig {
             require: Vec::new(),
             ticket_validators: Vec::new(),
             zone: None,
+            entered_zone: None,
             online_when: Arc::new(|condition| condition),
         }
     }

@@ -22,6 +22,7 @@ use super::{
     outlet::{SubscriberOutlet, SubscriberOutlets},
     permit::SubscriberRequest,
     ring::{CursorId, CursorStart, FrameBatchSize, RingPosition, SubscriberProgress},
+    tap::TapBuffers,
     undelivered::UndeliveredSink,
 };
 use crate::{
@@ -31,7 +32,7 @@ use crate::{
         frames::MAX_PREFIX,
         leaving::StreamsDeparture,
         meter::ProducerMeter,
-        status::Channels,
+        status::{Channel, Channels},
         waiters::{Waiters, WakerBatch},
         when::{Roster, When},
     },
@@ -108,6 +109,7 @@ struct SendState {
     gate_open: bool,
     unflushed_bytes: usize,
     outlets: SubscriberOutlets,
+    taps: TapBuffers,
     /// Senders that wait for capacity, or for the producer to go online.
     waiting: Waiters,
     /// Flushes that wait for frames to be written.
@@ -164,6 +166,7 @@ impl ProducerState {
             gate_open: true,
             unflushed_bytes: 0,
             outlets: SubscriberOutlets::default(),
+            taps: TapBuffers::default(),
             waiting: Waiters::default(),
             draining: Waiters::default(),
         };
@@ -237,6 +240,7 @@ impl ProducerState {
             self.meter.dropped(state.sending.ring.dropped());
         }
         state.unflushed_bytes += frame.len();
+        state.taps.offer(&frame[MAX_PREFIX..]);
         if frame.len() < OWN_SEGMENT_BYTES {
             state.sending.ring.push(&frame[MAX_PREFIX..]);
         } else {
@@ -402,6 +406,16 @@ impl ProducerState {
 
     pub(super) fn progress(&self, cursor: CursorId) -> Option<SubscriberProgress> {
         self.lock().sending.progress(cursor)
+    }
+
+    /// Returns each subscriber's channel, and the number of frames that it has yet to acknowledge.
+    pub(super) fn lags(&self) -> Vec<(Arc<Channel>, u64)> {
+        let SendState { sending, outlets, .. } = &mut *self.lock();
+        outlets.iter().map(|it| (it.channel().clone(), sending.lag(it.cursor()))).collect()
+    }
+
+    pub(super) fn with_taps(&self, change: impl FnOnce(&mut TapBuffers)) {
+        change(&mut self.lock().taps);
     }
 
     /// The number of frames sent so far.

@@ -179,6 +179,14 @@ impl FrameDispatcher {
         }
     }
 
+    /// Returns the number of frames that the subscriber has yet to acknowledge; in a group, of
+    /// those that were written to it.
+    pub(super) fn lag(&mut self, id: CursorId) -> u64 {
+        let Some(progress) = self.progress(id) else { return 0 };
+        let end = if self.group(id).is_some() { progress.written } else { self.ring.head().frames };
+        end.saturating_sub(progress.acknowledged)
+    }
+
     /// Returns true if all frames before number `frames` are handed to the transport, or held back,
     /// for every subscriber that the producer waits for.
     pub(super) fn is_written(&self, frames: u64) -> bool {

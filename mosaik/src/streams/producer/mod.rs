@@ -9,11 +9,13 @@ mod groups;
 mod member;
 mod outlet;
 mod permit;
+pub(crate) mod report;
 mod ring;
 mod sink;
 mod slow;
 mod stall;
 mod subscriber;
+mod tap;
 mod undelivered;
 mod worker;
 
@@ -32,6 +34,7 @@ use futures::{channel::mpsc::unbounded as channel, future::poll_fn};
 use tokio::time::{Instant, timeout_at};
 
 use self::core::{CapacityCheck, FramePushError, PushMode};
+pub(crate) use self::tap::ProducerTap;
 pub use self::{
     builder::{Builder, BySerde, Named, Unnamed},
     config::{OnLag, ProducerConfig},

@@ -224,6 +224,10 @@ impl SubscriberOutlet {
         self.lock().stream.reset(reason);
     }
 
+    pub(super) fn channel(&self) -> &Arc<Channel> {
+        &self.channel
+    }
+
     pub(super) fn cursor(&self) -> CursorId {
         self.cursor
     }
@@ -273,6 +277,10 @@ impl OutletWriter {
 pub(super) struct SubscriberOutlets(Arc<Vec<Arc<SubscriberOutlet>>>);
 
 impl SubscriberOutlets {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Arc<SubscriberOutlet>> {
+        self.0.iter()
+    }
+
     pub(super) fn add(&mut self, outlet: Arc<SubscriberOutlet>) {
         Arc::make_mut(&mut self.0).push(outlet);
     }

@@ -27,6 +27,16 @@ use self::{
 use super::{PeerConnector, PeerSource};
 use crate::{discovery::catalog::Catalog, random::Random, tasks::panic_text};
 
+/// Looks up a random key through these nodes, or the public ones. The error says why none answered.
+#[cfg(feature = "cli")]
+pub(crate) async fn probe_dht(nodes: Vec<String>) -> Result<(), String> {
+    let (mut client, seeds) = (MainlineClient::new(nodes), [Random::from_system().bytes()]);
+    match AssertUnwindSafe(client.read(&seeds)).catch_unwind().await {
+        Ok(read) => read.map(drop).map_err(|error| error.to_string()),
+        Err(panic) => Err(panic_text(&*panic).to_owned()),
+    }
+}
+
 const NAME: &str = "discovery.dht";
 /// The delay before the first lookup. Peers on this machine and the LAN are found sooner.
 const FIRST: Duration = Duration::from_millis(500);

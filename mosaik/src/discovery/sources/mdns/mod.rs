@@ -28,6 +28,19 @@ const NAME: &str = "discovery.mdns";
 /// The interval between retries on interfaces where multicast was unavailable.
 const RETRY: Duration = Duration::from_secs(15);
 
+/// Sends a query without questions from these addresses, and waits until it comes back.
+#[cfg(feature = "cli")]
+pub(crate) async fn probe_multicast(lan: &BTreeSet<IpAddr>) -> io::Result<()> {
+    let [high, low] = Random::from_system().bytes();
+    let query = [high, low, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
+    let sockets = Sockets::open()?;
+    sockets.join(lan);
+    sockets.send(&query, lan).await;
+    let mut packet = vec![0; 9000];
+    while sockets.receive(&mut packet).await? != query.len() || !packet.starts_with(&query) {}
+    Ok(())
+}
+
 /// Advertises this node on the LAN and finds peers there.
 ///
 /// A node that listens on loopback only sends nothing.

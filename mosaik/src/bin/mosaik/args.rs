@@ -1,0 +1,179 @@
+//! The command line.
+
+use std::{path::PathBuf, time::Duration};
+
+use crate::{
+    commands::topology::TopologyFormat,
+    ticket::{TicketCommand, TicketRequirement},
+};
+
+/// Shows and operates a running mosaik network
+///
+/// The command joins the network as an observer, and leaves when it is done. It ignores the
+/// variables that describe one node (key, data directory, addresses, tags, labels, storage, metrics
+/// and console), since that node may be running; its own key is in --secret-key-file or
+/// MOSAIK_OPERATOR_KEY_FILE. `bootstrap` is a node of its own, and reads all variables.
+#[derive(Debug, clap::Parser)]
+#[command(name = "mosaik", version)]
+pub struct Args {
+    /// Print JSON: one value, or one on each line for commands that go on
+    #[arg(long, global = true, help_heading = "Output")]
+    pub json: bool,
+
+    #[command(flatten)]
+    pub access: AccessArgs,
+
+    #[command(subcommand)]
+    pub command: Subcommand,
+}
+
+// The credentials and the patience of the observer.
+#[derive(Debug, clap::Args)]
+#[command(next_help_heading = "Access")]
+pub struct AccessArgs {
+    /// File with a ticket to show, as `mosaik ticket issue` prints it; may be repeated
+    #[arg(long, global = true, env = "MOSAIK_TICKET_FILE", value_name = "FILE")]
+    pub ticket: Vec<PathBuf>,
+
+    /// File with the secret of a SharedKey, by which this node issues itself a ticket
+    #[arg(long, global = true, env = "MOSAIK_SHARED_KEY_FILE", value_name = "FILE")]
+    pub shared_key_file: Option<PathBuf>,
+
+    /// Time to wait for the first peer, and for the response to a call
+    #[arg(long, global = true, default_value = "10s", value_parser = span, value_name = "TIME")]
+    pub wait: Duration,
+
+    /// Time that each peer has for its report
+    #[arg(long, global = true, default_value = "3s", value_parser = span, value_name = "TIME")]
+    pub timeout: Duration,
+}
+
+#[derive(Debug, clap::Subcommand)]
+pub enum Subcommand {
+    /// List the nodes of the network
+    Peers,
+    /// Show what a node declares: streams, functions and groups, with options and schemas
+    Describe {
+        /// The first digits of its id, or its label `name`
+        peer: String,
+    },
+    /// Draw the nodes, the streams between them, and their groups and functions
+    Topology {
+        #[arg(long, value_enum, default_value = "text")]
+        format: TopologyFormat,
+    },
+    /// Measure the round-trip time and the clock offset of one node, or of all
+    Ping {
+        /// The first digits of its id, or its label `name`
+        peer: Option<String>,
+        /// Number of pings to each
+        #[arg(long, short, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
+        count: u32,
+    },
+    /// List who produces and consumes each stream, with rate and lag
+    Streams,
+    /// Print the datums of a stream, without slowing its producers
+    Tap {
+        /// Its name, or the first digits of its id
+        stream: String,
+        /// Tap this producer only
+        #[arg(long, value_name = "PEER")]
+        from: Option<String>,
+        /// End after this many datums
+        #[arg(long, short = 'n', value_parser = clap::value_parser!(u64).range(1..))]
+        count: Option<u64>,
+        /// Subscribe as a consumer: no datum is left out, and a producer without others goes online
+        #[arg(long)]
+        subscribe: bool,
+    },
+    /// List groups and collections with leader, members and lag; or change one
+    Groups {
+        #[command(subcommand)]
+        change: Option<GroupCommand>,
+    },
+    /// Print the entries of a collection
+    Get(EntryArgs),
+    /// Print the entries of a collection, and then its changes
+    Watch(EntryArgs),
+    /// Call a function
+    Call {
+        /// Its name, or the first digits of its id
+        function: String,
+        /// Its arguments as JSON; a string needs no quotes
+        #[arg(allow_negative_numbers = true)]
+        arguments: Vec<String>,
+    },
+    /// Issue, show and verify tickets
+    #[command(subcommand)]
+    Ticket(TicketCommand),
+    /// Run an entry node that keeps its id
+    Bootstrap(TicketRequirement),
+    /// Measure this machine, or the link to a node
+    Bench {
+        /// The node at the other end: the first digits of its id, or its label `name`
+        peer: Option<String>,
+        /// Duration of each measurement
+        #[arg(long, default_value = "2s", value_parser = span, value_name = "TIME")]
+        span: Duration,
+        /// Directory on the disk to measure [default: the current one]
+        #[arg(long, value_name = "DIR", conflicts_with = "peer")]
+        disk: Option<PathBuf>,
+    },
+    /// Check this machine and the network, and say what to do about each problem
+    Doctor,
+    /// Print the completion script of a shell
+    Completions { shell: clap_complete::Shell },
+}
+
+#[derive(Debug, clap::Subcommand)]
+pub enum GroupCommand {
+    /// Have the leader hand over to another voter
+    StepDown(GroupArgs),
+    /// Remove a member; a node that still runs joins again
+    Evict {
+        #[command(flatten)]
+        group: GroupArgs,
+        /// The member: the first digits of its id, or its label `name`
+        peer: String,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+pub struct GroupArgs {
+    /// Its name, or the first digits of its id
+    pub group: String,
+    /// File with the group's key: the text given to GroupKey::from_secret, or 64 hexadecimal digits.
+    /// A collection needs none, unless its id is not that of its name [env: the key itself in
+    /// MOSAIK_GROUP_KEY]
+    #[arg(long, value_name = "FILE")]
+    pub key_file: Option<PathBuf>,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct EntryArgs {
+    #[command(flatten)]
+    pub collection: GroupArgs,
+    /// One entry, by its key, index or job id as JSON; a string needs no quotes
+    #[arg(allow_negative_numbers = true)]
+    pub key: Option<String>,
+    /// One field of a replicated struct
+    #[arg(long)]
+    pub field: Option<String>,
+    /// Most entries of each field
+    #[arg(long, default_value_t = 1000)]
+    pub limit: u32,
+}
+
+/// Reads a duration such as `500ms`, `1.5s`, `10m`, `8h` or `30d`; seconds without a unit.
+pub fn span(text: &str) -> Result<Duration, String> {
+    const UNITS: [(&str, f64); 6] =
+        [("ms", 0.001), ("s", 1.0), ("m", 60.0), ("h", 3600.0), ("d", 86_400.0), ("", 1.0)];
+    const CENTURY: Duration = Duration::from_secs(100 * 365 * 86_400);
+    let text = text.trim().to_ascii_lowercase();
+    let read = |(unit, seconds): &(&str, f64)| {
+        let number: f64 = text.strip_suffix(unit)?.trim().parse().ok()?;
+        Duration::try_from_secs_f64(number * seconds).ok()
+    };
+    let span = UNITS.iter().find_map(read).filter(|span| !span.is_zero() && *span <= CENTURY);
+    span.ok_or_else(|| "expected a time such as 500ms, 10s, 5m, 8h or 30d".to_owned())
+}

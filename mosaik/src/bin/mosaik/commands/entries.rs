@@ -1,0 +1,108 @@
+//! `get` and `watch`.
+
+use std::{io, time::Duration};
+
+use anyhow::{Context, ensure};
+use mosaik::{
+    futures::{StreamExt, TryFutureExt},
+    inspect::{
+        CollectionUpdate, CollectionView, EntryChange, EntryQuery, InspectError, VersionedEntries,
+    },
+};
+use tokio::time::sleep;
+
+use crate::{
+    args::EntryArgs,
+    observer::Observer,
+    output::{Output, Styled, Tone},
+    select,
+};
+
+/// The pause before a watch that has ended goes to another member.
+const AGAIN: Duration = Duration::from_secs(1);
+
+/// Opens the copy of the leader, or else of the most advanced member.
+async fn open(
+    observer: &Observer,
+    args: &EntryArgs,
+    out: &Output,
+) -> anyhow::Result<CollectionView> {
+    let overview = observer.overview_with_notes(&observer.survey().await, out);
+    let group = select::collection(&overview, &args.collection.group)?;
+    let member = group.reported_by.context("no member has responded")?;
+    if !group.is_online {
+        out.note(format_args!("it is offline; this is the copy of {}", observer.title(&member)));
+    }
+    let mut query = EntryQuery::default();
+    query.store_id = select::group_key(&args.collection)?;
+    query.key = args.key.as_deref().map(select::value).transpose()?;
+    (query.field, query.limit) = (args.field.clone(), args.limit);
+    let view = observer.inspector().collection(member, group.id, &query).await;
+    view.map_err(|error| match error {
+        InspectError::Field(_) => anyhow::anyhow!("{error} with --field"),
+        other => other.into(),
+    })
+}
+
+pub async fn get(observer: &Observer, args: &EntryArgs, out: &Output) -> anyhow::Result<()> {
+    let entries = open(observer, args, out).await?.read().await?;
+    if let Some(key) = &args.key {
+        ensure!(
+            entries.fields.iter().any(|it| !it.entries.is_empty()),
+            "there is no entry `{key}`"
+        );
+    }
+    Ok(print(&entries, args, out)?)
+}
+
+pub async fn watch(observer: &Observer, args: &EntryArgs, out: &Output) -> anyhow::Result<()> {
+    loop {
+        let view = open(observer, args, out).await?;
+        let mut updates = view.watch().try_flatten_stream().boxed();
+        while let Some(update) = updates.next().await {
+            match update {
+                Ok(CollectionUpdate::Entries(entries)) => print(&entries, args, out)?,
+                Ok(CollectionUpdate::Changes(changes)) => {
+                    changes.iter().try_for_each(|change| print_change(change, out))?;
+                }
+                Err(error) if error.is_lasting() => return Err(error.into()),
+                Err(error) => out.note(format_args!("looking for another member: {error}")),
+            }
+        }
+        sleep(AGAIN).await;
+    }
+}
+
+fn print(entries: &VersionedEntries, args: &EntryArgs, out: &Output) -> io::Result<()> {
+    out.either(entries, || {
+        entries.fields.iter().try_for_each(|field| {
+            let (kind, len, version) = (&field.kind, field.len, entries.version);
+            let name = if field.name.is_empty() { &args.collection.group } else { &field.name };
+            let about = Tone::Dim.of(format_args!(": {kind} of {len} at version {version}"));
+            out.parts([Tone::Bold.of(name), about])?;
+            let heading: Vec<&str> = field.columns.iter().map(String::as_str).collect();
+            let rows = field.entries.iter().map(|row| row.iter().map(Styled::from).collect());
+            if field.entries.is_empty() { Ok(()) } else { out.table(&heading, rows.collect()) }
+        })
+    })?;
+    let is_cut = entries.fields.iter().any(|it| (it.entries.len() as u64) < it.len);
+    if is_cut && args.key.is_none() {
+        out.note("entries beyond --limit or beyond 4 MiB are left out");
+    }
+    Ok(())
+}
+
+fn print_change(change: &EntryChange, out: &Output) -> io::Result<()> {
+    out.either(change, || {
+        let field =
+            if change.field.is_empty() { String::new() } else { format!("{}: ", change.field) };
+        let version = Tone::Dim.of(format_args!("{}  ", change.version));
+        let entry = Some(format!(" {}", change.entry)).filter(|text| text != " {}");
+        out.parts([
+            version,
+            field.into(),
+            Tone::Bold.of(&change.change),
+            entry.unwrap_or_default().into(),
+        ])
+    })
+}

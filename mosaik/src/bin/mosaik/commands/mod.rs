@@ -1,0 +1,67 @@
+//! The commands that ask a running network.
+
+pub mod bench;
+pub mod bootstrap;
+mod call;
+mod describe;
+mod entries;
+mod groups;
+mod peers;
+mod streams;
+mod tap;
+pub mod topology;
+
+use std::io::{self, Write};
+
+use clap_complete::Shell;
+use mosaik::private::command::{self, NodeSettings};
+
+pub use self::peers::pongs_of_all;
+use crate::{
+    args::{Args, Subcommand},
+    observer::Observer,
+    output::Output,
+};
+
+pub async fn run(
+    command: Subcommand,
+    observer: &Observer,
+    settings: &NodeSettings,
+    out: &Output,
+) -> anyhow::Result<()> {
+    let _consoles = settings.console(&observer.network)?;
+    observer.join().await?;
+    match command {
+        Subcommand::Peers => peers::list_all(observer, out).await,
+        Subcommand::Describe { peer } => describe::run(observer, &peer, out).await,
+        Subcommand::Topology { format } => topology::run(observer, format, out).await,
+        Subcommand::Ping { peer, count } => peers::ping(observer, peer, count, out).await,
+        Subcommand::Streams => streams::run(observer, out).await,
+        Subcommand::Tap { stream, from, count, subscribe } => {
+            tap::run(observer, &stream, tap::TapOptions { from, count, subscribe }, out).await
+        }
+        Subcommand::Groups { change: None } => groups::list_all(observer, out).await,
+        Subcommand::Groups { change: Some(change) } => groups::change(observer, change, out).await,
+        Subcommand::Get(args) => entries::get(observer, &args, out).await,
+        Subcommand::Watch(args) => entries::watch(observer, &args, out).await,
+        Subcommand::Call { function, arguments } => {
+            call::run(observer, &function, &arguments, out).await
+        }
+        Subcommand::Bench { peer: Some(peer), span, .. } => {
+            bench::link(observer, &peer, span, out).await
+        }
+        Subcommand::Bench { peer: None, .. }
+        | Subcommand::Ticket(_)
+        | Subcommand::Bootstrap(_)
+        | Subcommand::Doctor
+        | Subcommand::Completions { .. } => unreachable!("these commands have no observer"),
+    }
+}
+
+pub fn completions(shell: Shell, out: &Output) -> io::Result<()> {
+    // Through a buffer, since the generator panics if it cannot write.
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut command::definition::<Args>(), "mosaik", &mut script);
+    let json = serde_json::json!({ "script": String::from_utf8_lossy(&script) });
+    out.either(&json, || io::stdout().write_all(&script))
+}

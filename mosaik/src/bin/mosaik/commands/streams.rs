@@ -1,0 +1,46 @@
+//! `streams`.
+
+use std::collections::BTreeSet;
+
+use mosaik::{PeerId, inspect::StreamOverview};
+
+use crate::{
+    observer::Observer,
+    output::{Output, Styled, Tone, rate},
+    select,
+};
+
+pub async fn run(observer: &Observer, out: &Output) -> anyhow::Result<()> {
+    let streams = observer.overview_with_notes(&observer.survey_rates().await, out).streams;
+    let heading = ["stream", "producer", "consumer", "datums", "bytes", "lag"];
+    let rows = streams.iter().flat_map(|stream| rows(observer, stream));
+    Ok(out.either(&streams, || out.table(&heading, rows.collect()))?)
+}
+
+/// Returns a row for each flow, and for each end that has none.
+fn rows(observer: &Observer, stream: &StreamOverview) -> Vec<Vec<Styled>> {
+    let name = Tone::Bold.of(select::name(&stream.id, &stream.name));
+    let title = |peer: &PeerId| Styled::from(observer.title(peer));
+    let flows = stream.flows.iter().map(|flow| {
+        let (datums, bytes) = (rate(flow.rate, "/s").into(), rate(flow.bytes_rate, "B/s").into());
+        vec![
+            name.clone(),
+            title(&flow.producer),
+            title(&flow.consumer),
+            datums,
+            bytes,
+            flow.lag.into(),
+        ]
+    });
+    let ends: (BTreeSet<_>, BTreeSet<_>) =
+        stream.flows.iter().map(|it| (it.producer, it.consumer)).unzip();
+    let nobody = || Tone::Warning.of("none");
+    let producers = stream.producers.iter().filter(|it| !ends.0.contains(&it.peer));
+    let producers = producers
+        .map(|it| vec![name.clone(), title(&it.peer), nobody(), rate(it.rate, "/s").into()]);
+    let consumers = stream.consumers.difference(&ends.1);
+    flows
+        .chain(producers)
+        .chain(consumers.map(|it| vec![name.clone(), nobody(), title(it)]))
+        .collect()
+}

@@ -1,0 +1,185 @@
+//! `tap`.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
+    convert::Infallible,
+    time::Duration,
+};
+
+use anyhow::{Context, ensure};
+use mosaik::{
+    Bytes, Datum, PeerId, StreamId,
+    futures::{StreamExt, TryFutureExt, stream::SelectAll},
+    inspect::{DynamicValue, InspectRefusal, Schema, TapMode},
+};
+use serde::Serialize;
+use tokio::time::interval;
+
+use crate::{
+    observer::Observer,
+    output::{Output, Tone},
+    select,
+};
+
+/// The time between two searches for new producers.
+const SEARCH: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub struct TapOptions {
+    pub from: Option<String>,
+    pub count: Option<u64>,
+    pub subscribe: bool,
+}
+
+/// A line of `--json`.
+#[derive(Serialize)]
+struct TappedDatum<'a> {
+    producer: PeerId,
+    value: &'a DynamicValue,
+}
+
+struct StreamTap<'a> {
+    observer: &'a Observer,
+    out: &'a Output,
+    stream: StreamId,
+    from: Option<PeerId>,
+    /// The number of datums still to print.
+    left: u64,
+}
+
+pub async fn run(
+    observer: &Observer,
+    stream: &str,
+    options: TapOptions,
+    out: &Output,
+) -> anyhow::Result<()> {
+    let survey = observer.survey().await;
+    let streams = observer.overview_with_notes(&survey, out).streams;
+    let stream = select::one("stream", stream, streams, |it| (it.id.to_string(), it.name.clone()))?;
+    let mut declared = survey.reports().flat_map(|(_, report)| report.streams());
+    ensure!(
+        !declared.any(|it| it.id == stream.id && it.zone.is_some()),
+        InspectRefusal::InTrustZone
+    );
+    let producers = stream.producers.iter().map(|it| it.peer);
+    let from = options.from.map(|it| select::peer_among(observer, "producer", &it, producers));
+    let left = options.count.unwrap_or(u64::MAX);
+    let mut tap = StreamTap { observer, out, stream: stream.id, from: from.transpose()?, left };
+    if stream.producers.is_empty() {
+        out.note("the stream has no producer; waiting for one");
+    } else if stream.flows.is_empty() && !options.subscribe {
+        out.note("the stream has no consumer, so it may send nothing; --subscribe makes this one");
+    }
+    if options.subscribe { tap.subscribe().await } else { tap.copy().await }
+}
+
+impl StreamTap<'_> {
+    fn print(&mut self, producer: PeerId, value: &DynamicValue) -> anyhow::Result<()> {
+        self.left -= 1;
+        let title = || Tone::Dim.of(format_args!("{}  ", self.observer.title(&producer)));
+        let text = || self.out.parts([title(), value.into()]);
+        Ok(self.out.either(&TappedDatum { producer, value }, text)?)
+    }
+
+    fn producers(&self) -> Vec<PeerId> {
+        let catalog = self.observer.network.discovery().catalog();
+        let all = catalog.peers().filter(|it| it.streams().contains(&self.stream));
+        all.map(|it| *it.id()).filter(|it| self.from.is_none_or(|from| from == *it)).collect()
+    }
+
+    /// Taps every producer, also those that come later. It fails when all of them refuse.
+    async fn copy(&mut self) -> anyhow::Result<()> {
+        let (mut taps, mut search) = (SelectAll::new(), interval(SEARCH));
+        let (mut tapped, mut refused, mut noted) =
+            (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+        while self.left > 0 {
+            let (producer, batch) = tokio::select! {
+                Some(next) = taps.next() => next,
+                _ = search.tick() => {
+                    for peer in self.producers().into_iter().filter(|peer| tapped.insert(*peer)) {
+                        let tap = self.observer.inspector().tap(peer, self.stream, TapMode::All);
+                        let tap = tap.try_flatten_stream();
+                        taps.push(tap.map(move |batch| (peer, batch)).boxed_local());
+                    }
+                    continue;
+                }
+            };
+            let title = self.observer.title(&producer);
+            match batch {
+                Ok(batch) => {
+                    noted.remove(&producer);
+                    let wanted = usize::try_from(self.left).unwrap_or(usize::MAX);
+                    batch.values.iter().take(wanted).try_for_each(|it| self.print(producer, it))?;
+                    if batch.missed > 0 && self.left > 0 {
+                        self.out
+                            .note(format_args!("{} datums of {title} were left out", batch.missed));
+                    }
+                }
+                Err(error) if error.is_lasting() => {
+                    refused.insert(producer);
+                    let have_all = self.producers().iter().all(|peer| refused.contains(peer));
+                    ensure!(!have_all, "{title} is not tapped: {error}");
+                    self.out.note(format_args!("{title} is not tapped: {error}"));
+                }
+                Err(error) => {
+                    tapped.remove(&producer);
+                    if noted.insert(producer) {
+                        self.out.note(format_args!("the tap of {title} has ended: {error}"));
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn subscribe(&mut self) -> anyhow::Result<()> {
+        let from = self.from;
+        let consumer = self.observer.network.streams().consumer::<OpaqueDatum>();
+        let consumer = consumer.require(move |peer| from.is_none_or(|from| from == *peer.id()));
+        let mut consumer = consumer.with_stream_id(self.stream).build();
+        let (mut schemas, mut search, mut noted) =
+            (BTreeMap::new(), interval(SEARCH), BTreeSet::new());
+        while self.left > 0 {
+            let delivery = tokio::select! {
+                delivery = consumer.recv_delivery() => delivery.context("the node has stopped")?,
+                _ = search.tick() => {
+                    for (peer, error) in consumer.refusals().filter(|(peer, _)| noted.insert(*peer)) {
+                        let title = self.observer.title(&peer);
+                        self.out.note(format_args!("not subscribed to {title}: {error}"));
+                    }
+                    continue;
+                }
+            };
+            let schema = match schemas.entry(delivery.producer) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(new) => new.insert(self.schema(delivery.producer).await),
+            };
+            self.print(
+                delivery.producer,
+                &DynamicValue::shown(schema.as_ref(), &delivery.datum.0),
+            )?;
+        }
+        Ok(())
+    }
+
+    async fn schema(&self, producer: PeerId) -> Option<Schema> {
+        let described = self.observer.network.discovery().describe(producer, self.stream).await;
+        described.ok()??.schema().cloned()
+    }
+}
+
+/// A datum of any type, as it is encoded.
+struct OpaqueDatum(Bytes);
+
+impl Datum for OpaqueDatum {
+    type EncodeError = Infallible;
+    type DecodeError = Infallible;
+
+    fn encode(&self) -> Result<Bytes, Infallible> {
+        Ok(self.0.clone())
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, Infallible> {
+        Ok(Self(Bytes::copy_from_slice(bytes)))
+    }
+}

@@ -1,0 +1,109 @@
+//! `doctor`: checks this machine and the network.
+
+mod machine;
+mod peers;
+mod settings;
+
+use std::{collections::BTreeSet, fmt::Display, process::ExitCode};
+
+use mosaik::{
+    network::NetworkError,
+    private::command::{NodeSettings, interrupted},
+};
+use serde::Serialize;
+
+use crate::{
+    args::AccessArgs,
+    observer::Observer,
+    output::{Output, Tone, list},
+};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+enum Severity {
+    Ok,
+    Skipped,
+    /// The network works, with a restriction.
+    Warning,
+    Problem,
+}
+
+/// The result of one check.
+#[derive(Debug, Serialize)]
+struct Finding {
+    check: &'static str,
+    status: Severity,
+    text: String,
+    /// The remedy for a warning or a problem.
+    advice: Option<String>,
+}
+
+impl Finding {
+    fn ok(check: &'static str, text: impl Display) -> Self {
+        Self { check, status: Severity::Ok, text: text.to_string(), advice: None }
+    }
+
+    fn skipped(check: &'static str, text: impl Display) -> Self {
+        Self { status: Severity::Skipped, ..Self::ok(check, text) }
+    }
+
+    fn warning(check: &'static str, text: impl Display, advice: impl Display) -> Self {
+        Self {
+            status: Severity::Warning,
+            advice: Some(advice.to_string()),
+            ..Self::ok(check, text)
+        }
+    }
+
+    fn problem(check: &'static str, text: impl Display, advice: impl Display) -> Self {
+        Self { status: Severity::Problem, ..Self::warning(check, text, advice) }
+    }
+}
+
+/// Prints all findings, and fails if one is a problem.
+pub async fn run(
+    settings: NodeSettings,
+    access: &AccessArgs,
+    out: &Output,
+) -> anyhow::Result<ExitCode> {
+    let (mut findings, config) = (Vec::new(), settings.builder().config().clone());
+    let observer = match Observer::start(settings.builder(), access).await {
+        Ok(observer) => {
+            let address = observer.network.local().addr();
+            findings.push(Finding::ok(
+                "bind",
+                format_args!("listening at {}", list(address.ip_addrs())),
+            ));
+            observer
+        }
+        Err(error) if matches!(error.downcast_ref(), Some(NetworkError::Bind(_))) => {
+            let advice = "stop the program that has the port, or choose another address of this machine with --bind";
+            findings.push(Finding::problem("bind", format_args!("{error:#}"), advice));
+            Observer::start(settings.builder().with_addresses(BTreeSet::new()), access).await?
+        }
+        Err(error) => return Err(error),
+    };
+    let checks =
+        async { tokio::join!(machine::check(&observer, &config), peers::check(&observer)) };
+    let checked = tokio::select! {
+        checked = checks => Some(checked),
+        () = interrupted() => None,
+    };
+    observer.network.shutdown().await;
+    let Some((machine, peers)) = checked else { return Ok(crate::INTERRUPTED.into()) };
+    findings.extend(machine.into_iter().chain(peers));
+    out.either(&findings, || findings.iter().try_for_each(|finding| print(finding, out)))?;
+    let is_healthy = findings.iter().all(|finding| finding.status != Severity::Problem);
+    Ok(if is_healthy { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+fn print(finding: &Finding, out: &Output) -> std::io::Result<()> {
+    let status = match finding.status {
+        Severity::Ok => Tone::Good.of("ok       "),
+        Severity::Skipped => Tone::Dim.of("skipped  "),
+        Severity::Warning => Tone::Warning.of("warning  "),
+        Severity::Problem => Tone::Bad.of("problem  "),
+    };
+    out.parts([status, Tone::Bold.of(format!("{:<11}", finding.check)), (&finding.text).into()])?;
+    finding.advice.iter().try_for_each(|advice| out.line(format_args!("{:20}-> {advice}", "")))
+}

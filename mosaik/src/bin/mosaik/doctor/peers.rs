@@ -1,0 +1,128 @@
+//! Checks that peers are found, respond, and agree on the time.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use mosaik::{
+    PeerId,
+    inspect::{InspectError, InspectRefusal, Survey},
+    network::CloseReason,
+    primitives::ShortFmtExt,
+};
+
+use super::{Finding, settings};
+use crate::{
+    commands::pongs_of_all,
+    observer::Observer,
+    output::{list, time},
+};
+
+/// The clock offset from which tokens that were just issued are refused.
+const TOKEN_LEEWAY: Duration = Duration::from_secs(5);
+
+pub async fn check(observer: &Observer) -> Vec<Finding> {
+    let (bootstrap, has_met) = tokio::join!(observer.ping_bootstrap(), observer.meet());
+    let mut findings: Vec<_> = bootstrap.into_iter().map(bootstrap_node).collect();
+    let skew = *observer.network.discovery().clock_skew().borrow();
+    if !has_met {
+        let (name, wait) = (observer.network.name(), observer.wait);
+        let text = format!("no node of \"{name}\" was found in {wait:?}");
+        findings.push(match skew {
+            Some(_) => Finding::problem("peers", text, "correct the clock first"),
+            None => Finding::problem("peers", text, observer.why_alone().await),
+        });
+        findings.extend(skew.map(|skew| Finding::problem("clock", skew, SET_THE_CLOCK)));
+        return findings;
+    }
+    let survey = observer.survey().await;
+    findings.extend(responses(observer, &survey));
+    findings.extend(clocks(observer, &survey).await);
+    // The record of such a peer is refused, so it is not in the catalog.
+    let unlisted = skew.filter(|skew| survey.response(&skew.peer).is_none());
+    if let Some(skew) = unlisted {
+        findings.retain(|it| it.check != "clock" || it.advice.is_some());
+        findings.push(Finding::problem("clock", skew, SET_THE_CLOCK));
+    }
+    findings.extend(settings::check(observer, &survey));
+    findings
+}
+
+const SET_THE_CLOCK: &str = "set the wrong clock, and keep it right with NTP";
+
+fn bootstrap_node((peer, outcome): (PeerId, anyhow::Result<Duration>)) -> Finding {
+    let peer = peer.short();
+    let error = match outcome {
+        Ok(rtt) => {
+            return Finding::ok("bootstrap", format_args!("{peer} responds in {}", time(rtt)));
+        }
+        Err(error) => error,
+    };
+    let advice = match error.downcast_ref() {
+        Some(InspectError::Unsupported) => {
+            return Finding::ok("bootstrap", format_args!("{peer} is reached"));
+        }
+        Some(InspectError::NotAdmitted(CloseReason::DifferentNetwork)) => {
+            "use the same --network and --network-secret-file as that node"
+        }
+        Some(InspectError::NotAdmitted(_)) => "show a ticket with --ticket or --shared-key-file",
+        _ => "check that the node runs with this id at this address, and that UDP gets through",
+    };
+    Finding::problem("bootstrap", format_args!("{peer}: {error:#}"), advice)
+}
+
+fn responses(observer: &Observer, survey: &Survey) -> Vec<Finding> {
+    let failures = observer.peers().into_iter().filter_map(|peer| {
+        let error = survey.response(&peer)?.err()?;
+        let advice = match error {
+            InspectError::Unsupported | InspectError::Refused(InspectRefusal::Disabled) => {
+                "its streams, functions and groups are not checked"
+            }
+            InspectError::NotAdmitted(_) => "show a ticket with --ticket or --shared-key-file",
+            _ => "if it runs, check that UDP gets through; a dead node leaves the catalog after 5 min",
+        };
+        Some(Finding::warning("peers", format_args!("{}: {error}", observer.title(&peer)), advice))
+    });
+    let mut findings: Vec<_> = failures.collect();
+    let (found, responded) = (observer.peers().len(), survey.reports().count());
+    let text = format!("{found} found, {responded} responded");
+    findings.insert(
+        0,
+        match responded {
+            0 => Finding::problem("peers", text, "see the reasons below"),
+            _ => Finding::ok("peers", text),
+        },
+    );
+    let versions: BTreeSet<_> = survey.reports().map(|(_, report)| &report.version).collect();
+    if versions.len() > 1 {
+        let text = format!("the nodes run the versions {}", list(versions));
+        findings.push(Finding::warning(
+            "peers",
+            text,
+            "finish the upgrade: releases may not share groups",
+        ));
+    }
+    findings
+}
+
+async fn clocks(observer: &Observer, survey: &Survey) -> Vec<Finding> {
+    let peers = survey.reports().map(|(peer, _)| peer).collect();
+    let (mut findings, mut largest) = (Vec::new(), None);
+    for (peer, pongs) in pongs_of_all(observer, peers, 3).await {
+        let Some(pong) = pongs.ok().and_then(|pongs| pongs.first().copied()) else { continue };
+        let offset = Duration::from_millis(pong.clock_offset_ms.unsigned_abs());
+        largest = largest.max(Some(offset));
+        let side = if pong.clock_offset_ms > 0 { "ahead of" } else { "behind" };
+        let text = format!("{} is {} {side} this machine", observer.title(&peer), time(offset));
+        if offset > observer.discovery.max_time_drift {
+            let text = format!("{text}, so one refuses the other's record");
+            findings.push(Finding::problem("clock", text, SET_THE_CLOCK));
+        } else if offset > TOKEN_LEEWAY + pong.rtt / 2 {
+            let text = format!("{text}, so new tokens may be refused");
+            findings.push(Finding::warning("clock", text, SET_THE_CLOCK));
+        }
+    }
+    if let Some(largest) = largest.filter(|_| findings.is_empty()) {
+        let text = format!("all peers are within {} ms of this machine", largest.as_millis() + 1);
+        findings.push(Finding::ok("clock", text));
+    }
+    findings
+}

@@ -1,0 +1,226 @@
+//! Compares what the nodes declare, and finds what keeps them from working together.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use mosaik::{
+    PeerId, UniqueId,
+    inspect::{Declaration, MemberReport, Overview, Survey},
+    primitives::ShortFmtExt,
+};
+
+use super::Finding;
+use crate::{observer::Observer, output::list, select};
+
+/// The most peers that a finding names for one value.
+const MAX_NAMED: usize = 3;
+
+pub fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
+    let checks = SettingsCheck { observer, survey, overview: observer.overview(survey) };
+    let Overview { streams, functions, groups, .. } = &checks.overview;
+    let all = [
+        ("streams", streams.len(), checks.streams()),
+        ("functions", functions.len(), checks.functions()),
+        ("groups", groups.len(), checks.groups()),
+    ];
+    let all = all.into_iter().flat_map(|(check, count, findings)| match count {
+        0 => vec![Finding::skipped(check, "there are none")],
+        _ if findings.is_empty() => vec![Finding::ok(check, format_args!("{count} checked"))],
+        _ => findings,
+    });
+    all.collect()
+}
+
+/// The peers that have each value of one setting.
+type Holders = BTreeMap<String, BTreeSet<PeerId>>;
+
+struct SettingsCheck<'a> {
+    observer: &'a Observer,
+    survey: &'a Survey,
+    overview: Overview,
+}
+
+/// Groups peers by a subject and their value of it, and keeps the subjects with several values.
+fn disagreements<K: Ord>(all: impl Iterator<Item = (K, String, PeerId)>) -> BTreeMap<K, Holders> {
+    let mut subjects = BTreeMap::<K, Holders>::new();
+    for (subject, value, peer) in all {
+        subjects.entry(subject).or_default().entry(value).or_default().insert(peer);
+    }
+    subjects.retain(|_, holders| holders.len() > 1);
+    subjects
+}
+
+impl SettingsCheck<'_> {
+    fn peers<'p>(&self, peers: impl IntoIterator<Item = &'p PeerId>) -> String {
+        let peers: Vec<_> = peers.into_iter().collect();
+        let named = list(peers.iter().take(MAX_NAMED).map(|peer| self.observer.title(peer)));
+        match peers.len().saturating_sub(MAX_NAMED) {
+            0 => named,
+            more => format!("{named} and {more} more"),
+        }
+    }
+
+    fn holders(&self, holders: &Holders) -> String {
+        let each =
+            holders.iter().map(|(value, peers)| format!("`{value}` on {}", self.peers(peers)));
+        each.collect::<Vec<_>>().join("; ")
+    }
+
+    /// Reports ids whose types differ, and names that stand for several ids.
+    fn compare<'d>(
+        &self,
+        check: &'static str,
+        all: Vec<(PeerId, &'d Declaration)>,
+        id_follows_from: &str,
+    ) -> Vec<Finding> {
+        let names: BTreeMap<UniqueId, String> =
+            all.iter().map(|(_, it)| (it.id, it.name())).collect();
+        let typed = all.iter().filter(|(_, it)| check != "groups" && !it.types.is_empty());
+        let types = disagreements(typed.map(|(peer, it)| {
+            let types = it.types.iter().map(|it| format!("{} {}", it.role, it.fingerprint.short()));
+            (it.id, list(types), *peer)
+        }));
+        let types = types.into_iter().map(|(id, holders)| {
+            let text = format!("{} has different types: {}", names[&id], self.holders(&holders));
+            Finding::problem(
+                check,
+                text,
+                "run the same version on all; `mosaik describe` shows the types",
+            )
+        });
+        // One program may use a name twice on purpose; then some node has both ids.
+        let named = all
+            .iter()
+            .filter_map(|(peer, it)| Some((it.intent.as_ref()?, it.id.short().to_string(), *peer)));
+        let ids = disagreements(named).into_iter().filter(|(_, holders)| {
+            let peers: BTreeSet<_> = holders.values().flatten().collect();
+            peers.len() == holders.values().map(BTreeSet::len).sum::<usize>()
+        });
+        let ids = ids.map(|(name, holders)| {
+            let text = format!("{name} has different ids: {}", self.holders(&holders));
+            Finding::warning(
+                check,
+                text,
+                format_args!("if they should be one, give them the same {id_follows_from}"),
+            )
+        });
+        types.chain(ids).collect()
+    }
+
+    fn streams(&self) -> Vec<Finding> {
+        const CHECK: &str = "streams";
+        let declared =
+            self.survey.reports().flat_map(|(peer, it)| it.streams().map(move |it| (peer, it)));
+        let mut findings = self.compare(CHECK, declared.collect(), "trust zone");
+        for stream in self.overview.streams.iter().filter(|it| it.producers.is_empty()) {
+            let (name, peers) =
+                (select::name(&stream.id, &stream.name), self.peers(&stream.consumers));
+            let text = format!("{name} has no producer, and is consumed by {peers}");
+            findings.push(Finding::warning(
+                CHECK,
+                text,
+                "start a producer, or check the stream's name",
+            ));
+        }
+        for (peer, report) in self.survey.reports() {
+            for it in &report.consumers {
+                findings.extend(it.refusals.iter().take(1).map(|(producer, reason)| {
+                    let [peer, producer] = [&peer, producer].map(|peer| self.observer.title(peer));
+                    let text = format!(
+                        "{peer} does not get {} from {producer}: {reason}",
+                        it.declaration.name()
+                    );
+                    Finding::warning(
+                        CHECK,
+                        text,
+                        "compare their types, tickets and conditions with `mosaik describe`",
+                    )
+                }));
+            }
+        }
+        findings
+    }
+
+    fn functions(&self) -> Vec<Finding> {
+        const CHECK: &str = "functions";
+        let declared =
+            self.survey.reports().flat_map(|(peer, it)| it.functions().map(move |it| (peer, it)));
+        let mut findings =
+            self.compare(CHECK, declared.collect(), "ticket requirements and trust zone");
+        for function in self.overview.functions.iter().filter(|it| it.handlers.is_empty()) {
+            let (name, peers) =
+                (select::name(&function.id, &function.name), self.peers(&function.callers));
+            let text = format!("{name} has no handler, and is called by {peers}");
+            findings.push(Finding::warning(
+                CHECK,
+                text,
+                "start a handler, or check the function's name",
+            ));
+        }
+        findings
+    }
+
+    fn groups(&self) -> Vec<Finding> {
+        const CHECK: &str = "groups";
+        let members = || {
+            self.survey.reports().flat_map(|(peer, it)| it.members.iter().map(move |it| (peer, it)))
+        };
+        let declared = members().map(|(peer, it)| (peer, &it.declaration));
+        let mut findings = self.compare(CHECK, declared.collect(), "key, kind and trust zone");
+        let names: BTreeMap<_, _> =
+            self.overview.groups.iter().map(|it| (it.id, select::name(&it.id, &it.name))).collect();
+        let name = |id: &UniqueId| names.get(id).cloned().unwrap_or_else(|| id.short().to_string());
+        let options = disagreements(members().flat_map(|(peer, it)| {
+            let value = |option| it.declaration.options.get(option).map_or("none", String::as_str);
+            MemberReport::AGREED_OPTIONS
+                .map(|option| ((it.declaration.id, option), value(option).to_owned(), peer))
+        }));
+        for ((id, option), holders) in options {
+            let text = format!(
+                "the members of {} differ in {option}: {}",
+                name(&id),
+                self.holders(&holders)
+            );
+            findings.push(Finding::problem(
+                CHECK,
+                text,
+                "they do not connect; start all with the same setting",
+            ));
+        }
+        let leaders = members().filter(|(peer, it)| it.is_online && it.leader == Some(*peer));
+        let leaders = leaders.map(|(peer, it)| (it.declaration.id, peer.to_string(), peer));
+        for (id, holders) in disagreements(leaders) {
+            let text = format!(
+                "{} has several leaders: {}",
+                name(&id),
+                self.peers(holders.values().flatten())
+            );
+            findings.push(Finding::problem(
+                CHECK,
+                text,
+                "the group is split; check that they reach each other",
+            ));
+        }
+        for group in
+            self.overview.groups.iter().filter(|it| it.reported_by.is_some() && !it.is_online)
+        {
+            let peers = self.peers(group.members.iter().map(|member| &member.peer));
+            let text = format!("{} accepts no commands; its nodes are {peers}", name(&group.id));
+            findings.push(Finding::problem(
+                CHECK,
+                text,
+                "start enough members for a quorum; their logs say what is missing",
+            ));
+        }
+        for (peer, it) in members() {
+            findings.extend(it.storage_error.iter().map(|error| {
+                let text = format!(
+                    "{} cannot store {}: {error}",
+                    self.observer.title(&peer),
+                    it.declaration.name()
+                );
+                Finding::problem(CHECK, text, "check that node's data directory and its free space")
+            }));
+        }
+        findings
+    }
+}

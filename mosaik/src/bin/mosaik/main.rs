@@ -1,0 +1,71 @@
+//! The `mosaik` command: shows and operates a running network.
+
+mod args;
+mod commands;
+mod doctor;
+mod files;
+mod observer;
+mod output;
+mod select;
+mod ticket;
+
+use std::{io, process::ExitCode, time::Duration};
+
+use anyhow::anyhow;
+use mosaik::private::command::{self, NetworkFlags, interrupted};
+
+use self::{
+    args::{Args, Subcommand},
+    observer::Observer,
+    output::Output,
+};
+
+/// The exit code after Ctrl-C has cut a command short.
+const INTERRUPTED: u8 = 130;
+
+fn main() -> ExitCode {
+    let (args, flags) = command::parse::<Args>().unwrap_or_else(|error| error.exit());
+    let out = Output::new(args.json);
+    let outcome = tokio::runtime::Runtime::new().map_err(Into::into).and_then(|runtime| {
+        let outcome = runtime.block_on(run(args, flags, &out));
+        runtime.shutdown_timeout(Duration::from_millis(100));
+        outcome
+    });
+    let is_cut_off = |error: &io::Error| error.kind() == io::ErrorKind::BrokenPipe;
+    match outcome {
+        Ok(code) => code,
+        // The reader has had enough, as in `mosaik tap prices | head`.
+        Err(error) if error.downcast_ref().is_some_and(is_cut_off) => ExitCode::SUCCESS,
+        Err(error) => {
+            out.error(&error);
+            ExitCode::FAILURE
+        }
+    }
+}
+
+async fn run(args: Args, flags: NetworkFlags, out: &Output) -> anyhow::Result<ExitCode> {
+    let settings = |is_observer| flags.resolve(is_observer).map_err(|error| anyhow!(error));
+    match args.command {
+        Subcommand::Ticket(command) => ticket::run(command, out)?,
+        Subcommand::Completions { shell } => commands::completions(shell, out)?,
+        Subcommand::Bench { peer: None, span, disk } => {
+            commands::bench::machine(span, disk, out).await?;
+        }
+        Subcommand::Bootstrap(gate) => {
+            commands::bootstrap::run(settings(false)?, &args.access, &gate, out).await?;
+        }
+        Subcommand::Doctor => return doctor::run(settings(true)?, &args.access, out).await,
+        command => {
+            let settings = settings(true)?;
+            let observer = Observer::start(settings.builder(), &args.access).await?;
+            let outcome = tokio::select! {
+                outcome = commands::run(command, &observer, &settings, out) => outcome.map(|()| 0),
+                () = interrupted() => Ok(INTERRUPTED),
+            };
+            // Without a goodbye, the observer would stay in every catalog for five minutes.
+            observer.network.shutdown().await;
+            return outcome.map(ExitCode::from);
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}

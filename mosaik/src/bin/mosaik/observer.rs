@@ -1,0 +1,171 @@
+//! The command's own node.
+
+use std::time::Duration;
+
+use anyhow::{Context, anyhow};
+use mosaik::{
+    Network, PeerId, SecretKey, UniqueId,
+    discovery::{self, BootstrapHost},
+    futures::future::join_all,
+    inspect::{InspectError, Inspector, Overview, Survey},
+    iroh::EndpointAddr,
+    network::{CloseReason, NetworkBuilder},
+    primitives::ShortFmtExt,
+    tickets::{Expiration, SharedKey},
+};
+use tokio::{
+    net::lookup_host,
+    time::{sleep, timeout},
+};
+
+use crate::{args::AccessArgs, files, output::Output, ticket};
+
+/// The time between the two surveys from which rates follow.
+const RATE_SPAN: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub struct Observer {
+    pub network: Network,
+    pub discovery: discovery::Config,
+    pub wait: Duration,
+    pub timeout: Duration,
+}
+
+impl Observer {
+    /// Starts the node with the tickets of the command line.
+    pub async fn start(mut builder: NetworkBuilder, access: &AccessArgs) -> anyhow::Result<Self> {
+        let tickets = access.ticket.iter().map(|path| ticket::read(path));
+        let mut tickets = tickets.collect::<anyhow::Result<Vec<_>>>()?;
+        let shared = access.shared_key_file.as_deref().map(files::read).transpose()?;
+        let shared = shared.map(SharedKey::new);
+        // Only the key in a data directory is not known before the start.
+        if builder.config().secret_key.is_none() && builder.config().data_dir.is_none() {
+            builder = builder.with_secret_key(SecretKey::from_bytes(UniqueId::random().as_bytes()));
+        }
+        let issue = |id| shared.as_ref().map(|key| key.issue(&id, Expiration::Never));
+        tickets.extend(builder.config().secret_key.as_ref().and_then(|key| issue(key.public())));
+        let discovery = builder.config().discovery.clone().with_tickets(tickets);
+        let network = builder.with_discovery(discovery.clone()).build().await?;
+        if let Some(ticket) = issue(network.local().id()) {
+            network.discovery().add_ticket(ticket)?;
+        }
+        Ok(Self {
+            network,
+            discovery: discovery.build()?,
+            wait: access.wait,
+            timeout: access.timeout,
+        })
+    }
+
+    pub fn inspector(&self) -> &Inspector {
+        self.network.inspector()
+    }
+
+    /// Returns the other nodes in the catalog.
+    pub fn peers(&self) -> Vec<PeerId> {
+        self.network.discovery().catalog().peers().map(|peer| *peer.id()).collect()
+    }
+
+    /// Returns a peer's short id, with its label `name` if it has one.
+    pub fn title(&self, peer: &PeerId) -> String {
+        let catalog = self.network.discovery().catalog();
+        match catalog.get(peer).and_then(|entry| entry.label("name")) {
+            Some(name) => format!("{} ({name})", peer.short()),
+            None => peer.short().to_string(),
+        }
+    }
+
+    /// Waits for a first peer, and takes its catalog. Returns false if none is found in time.
+    pub async fn meet(&self) -> bool {
+        let discovery = self.network.discovery();
+        let mut catalog = discovery.catalog_watch();
+        let found = timeout(self.wait, catalog.wait_for(|it| it.peers_count() > 0)).await.is_ok();
+        // Several, since one may be dead or may have only just started.
+        let sync = |peer| timeout(self.timeout, discovery.sync_with(peer));
+        let syncs = self.peers().into_iter().take(3).map(sync);
+        join_all(syncs).await;
+        found
+    }
+
+    /// Like [`Observer::meet`], with an error that says why nobody was found.
+    pub async fn join(&self) -> anyhow::Result<()> {
+        if self.meet().await {
+            return Ok(());
+        }
+        let name = self.network.name();
+        let reason = self.why_alone().await;
+        Err(anyhow!("no node of the network \"{name}\" was found: {reason}"))
+    }
+
+    /// Returns the most specific known reason for an empty catalog.
+    pub async fn why_alone(&self) -> String {
+        let skew = *self.network.discovery().clock_skew().borrow();
+        if let Some(skew) = skew {
+            return format!("{skew}; correct the wrong clock");
+        }
+        let known = self.network.refused_by();
+        let bootstrap = self.ping_bootstrap().await.into_iter();
+        let mut failures = bootstrap.filter_map(|(peer, outcome)| Some((peer, outcome.err()?)));
+        let refused =
+            known.map(|peer| (peer, InspectError::NotAdmitted(CloseReason::NoTicket).into()));
+        match failures.next().or(refused) {
+            Some((peer, error)) => format!("{}: {error:#}", peer.short()),
+            None => {
+                "check --network and the network's secret, or name a node with --bootstrap".into()
+            }
+        }
+    }
+
+    /// Pings each bootstrap node.
+    pub async fn ping_bootstrap(&self) -> Vec<(PeerId, anyhow::Result<Duration>)> {
+        let ping = async |address: anyhow::Result<EndpointAddr>| {
+            Ok(self.inspector().ping(address?).await?.rtt)
+        };
+        let direct = self.discovery.bootstrap_peers.iter();
+        let direct = direct.map(async |it| (it.id, ping(Ok(it.clone())).await));
+        let named = self.discovery.bootstrap_hosts.iter();
+        let named = named.map(async |it| (it.id, ping(resolve(it).await).await));
+        let (direct, named) = tokio::join!(join_all(direct), join_all(named));
+        direct.into_iter().chain(named).collect()
+    }
+
+    /// Asks all peers for their reports.
+    pub async fn survey(&self) -> Survey {
+        let mut survey = Survey::default();
+        survey.refresh(self.inspector(), self.peers(), self.timeout).await;
+        survey
+    }
+
+    /// Like [`Observer::survey`], twice, so that rates are known.
+    pub async fn survey_rates(&self) -> Survey {
+        let mut survey = self.survey().await;
+        sleep(RATE_SPAN).await;
+        let responsive = survey.reports().map(|(peer, _)| peer).collect();
+        survey.refresh(self.inspector(), responsive, self.timeout).await;
+        survey
+    }
+
+    /// Returns the overview without this node.
+    pub fn overview(&self, survey: &Survey) -> Overview {
+        let mut overview = self.inspector().overview(survey);
+        overview.peers.retain(|peer| !peer.is_local);
+        overview
+    }
+
+    /// Like [`Observer::overview`], with a note on each peer that gave no report.
+    pub fn overview_with_notes(&self, survey: &Survey, out: &Output) -> Overview {
+        let overview = self.overview(survey);
+        for peer in &overview.peers {
+            if let Some(problem) = &peer.problem {
+                out.note(format_args!("no report from {}: {problem}", self.title(&peer.id)));
+            }
+        }
+        overview
+    }
+}
+
+async fn resolve(node: &BootstrapHost) -> anyhow::Result<EndpointAddr> {
+    let found = lookup_host((node.host.as_str(), node.port)).await;
+    let found = found.with_context(|| format!("the host {} is not found", node.host))?;
+    Ok(found.fold(EndpointAddr::new(node.id), EndpointAddr::with_ip_addr))
+}

@@ -1,0 +1,87 @@
+//! Turns the names and values of the command line into ids and values.
+
+use std::env;
+
+use anyhow::{Context, bail};
+use mosaik::{
+    PeerId, UniqueId,
+    inspect::{DynamicValue, GroupOverview, Overview},
+    primitives::ShortFmtExt,
+};
+
+use crate::{args::GroupArgs, files, observer::Observer, output::list};
+
+/// The most names that an error lists.
+const MAX_LISTED: usize = 20;
+
+/// Returns an intent, or else the first digits of the id.
+pub fn name(id: &UniqueId, name: &Option<String>) -> String {
+    name.clone().unwrap_or_else(|| id.short().to_string())
+}
+
+/// Returns the one item that has this name, or else an id that begins with it.
+pub fn one<T>(
+    kind: &str,
+    wanted: &str,
+    all: impl IntoIterator<Item = T>,
+    id_and_name: impl Fn(&T) -> (String, Option<String>),
+) -> anyhow::Result<T> {
+    let all: Vec<_> = all.into_iter().map(|item| (id_and_name(&item), item)).collect();
+    let is_name = all.iter().any(|((_, name), _)| name.as_deref() == Some(wanted));
+    // A node that was given only the id reports no name.
+    let (digits, hashed) = (wanted.to_ascii_lowercase(), UniqueId::from(wanted).to_string());
+    let (mut found, others): (Vec<_>, Vec<_>) =
+        all.into_iter().partition(|((id, name), _)| match is_name {
+            true => name.as_deref() == Some(wanted),
+            false => *id == hashed || (!digits.is_empty() && id.starts_with(&digits)),
+        });
+    let short = |id: &str| id.chars().take(10).collect::<String>();
+    match found.len() {
+        1 => Ok(found.remove(0).1),
+        0 if others.is_empty() => bail!("there is no {kind} `{wanted}`; the network has none"),
+        0 => {
+            let names = others.iter().map(|((id, name), _)| name.clone().unwrap_or(short(id)));
+            bail!("there is no {kind} `{wanted}`; there are: {}", list(names.take(MAX_LISTED)))
+        }
+        _ => {
+            let ids = list(found.iter().map(|((id, _), _)| short(id)).take(MAX_LISTED));
+            bail!("`{wanted}` fits more than one {kind}; choose one of the ids {ids}")
+        }
+    }
+}
+
+/// Finds a peer among these, by its id or its label `name`.
+pub fn peer_among(
+    observer: &Observer,
+    kind: &str,
+    wanted: &str,
+    peers: impl IntoIterator<Item = PeerId>,
+) -> anyhow::Result<PeerId> {
+    let catalog = observer.network.discovery().catalog();
+    let label = |peer: &PeerId| Some(catalog.get(peer)?.label("name")?.to_owned());
+    one(kind, wanted, peers, |peer| (peer.to_string(), label(peer)))
+}
+
+pub fn peer(observer: &Observer, wanted: &str) -> anyhow::Result<PeerId> {
+    peer_among(observer, "peer", wanted, observer.peers())
+}
+
+pub fn collection<'a>(overview: &'a Overview, wanted: &str) -> anyhow::Result<&'a GroupOverview> {
+    let collections = overview.groups.iter().filter(|group| group.is_collection);
+    one("collection", wanted, collections, |it| (it.id.to_string(), it.name.clone()))
+}
+
+/// Returns the key in `--key-file` or `MOSAIK_GROUP_KEY`.
+pub fn group_key(args: &GroupArgs) -> anyhow::Result<Option<UniqueId>> {
+    let from_file = args.key_file.as_deref().map(files::read).transpose()?;
+    let key = from_file.or_else(|| env::var("MOSAIK_GROUP_KEY").ok().filter(|key| !key.is_empty()));
+    Ok(key.map(UniqueId::from))
+}
+
+/// Reads JSON. Any other word is text, which also fits a number or a `bool`.
+pub fn value(text: &str) -> anyhow::Result<DynamicValue> {
+    if text == "null" || text.trim_start().starts_with(['{', '[', '"']) {
+        return serde_json::from_str(text).with_context(|| format!("`{text}` is not JSON"));
+    }
+    Ok(DynamicValue::Text(text.to_owned()))
+}

@@ -1,0 +1,128 @@
+//! The keys that issue and verify tickets.
+
+use std::{path::PathBuf, sync::Arc};
+
+use anyhow::{Context, ensure};
+use mosaik::{
+    PeerId,
+    tickets::{
+        EdDsa, EdDsaSigningKey, Hs256, Hs384, Hs512, JwkSet, Jwt, JwtAlgorithm, SharedKey,
+        SigningKey, TicketValidator, VerifyingKey,
+    },
+};
+
+use crate::files::{self, from_hex};
+
+/// The algorithms of keys in PEM form. Without `--algorithm`, the first that fits is taken.
+const IN_PEM: [JwtAlgorithm; 9] = {
+    use JwtAlgorithm::{EdDsa, Es256, Es384, Ps256, Ps384, Ps512, Rs256, Rs384, Rs512};
+    [EdDsa, Es256, Es384, Rs256, Rs384, Rs512, Ps256, Ps384, Ps512]
+};
+
+#[derive(Debug, clap::Args)]
+pub struct TicketKeyArgs {
+    /// File with the key: PEM, hexadecimal digits (HS256, HS384, HS512 or EdDSA), a JWK set to verify
+    /// with, or the secret of a SharedKey
+    #[arg(long, value_name = "FILE")]
+    key: Option<PathBuf>,
+    /// A JWT algorithm such as EdDSA or RS256, or `shared` for a SharedKey [default: by the key]
+    #[arg(long, value_name = "NAME", requires = "key")]
+    algorithm: Option<String>,
+}
+
+#[derive(Debug, clap::Args)]
+#[command(next_help_heading = "Required ticket")]
+pub struct TicketRequirement {
+    #[command(flatten)]
+    key: TicketKeyArgs,
+    /// An accepted issuer; may be repeated
+    #[arg(long, requires = "key")]
+    issuer: Vec<String>,
+    /// An accepted audience; may be repeated
+    #[arg(long, requires = "key")]
+    audience: Vec<String>,
+}
+
+pub enum IssuerKey {
+    Jwt(SigningKey),
+    Shared(SharedKey),
+}
+
+impl TicketKeyArgs {
+    fn is(&self, algorithm: &str) -> bool {
+        self.algorithm.as_ref().is_some_and(|given| given.eq_ignore_ascii_case(algorithm))
+    }
+
+    fn allows(&self, algorithm: JwtAlgorithm) -> bool {
+        self.algorithm.is_none() || self.is(algorithm.name())
+    }
+
+    fn unusable(&self, purpose: &str) -> String {
+        let algorithm = self.algorithm.as_deref().unwrap_or("a known algorithm");
+        format!(
+            "the file of --key holds no key that {purpose} by {algorithm}; for a SharedKey, add --algorithm shared"
+        )
+    }
+
+    /// Reads an HMAC secret, whose length tells its algorithm.
+    fn secret<K: From<Hs256> + From<Hs384> + From<Hs512>>(&self, bytes: &[u8]) -> Option<K> {
+        let fits = |algorithm| self.allows(algorithm).then_some(bytes);
+        let hs256 = || Some(Hs256::new(fits(JwtAlgorithm::Hs256)?.try_into().ok()?).into());
+        let hs384 = || Some(Hs384::new(fits(JwtAlgorithm::Hs384)?.try_into().ok()?).into());
+        let hs512 = || Some(Hs512::new(fits(JwtAlgorithm::Hs512)?.try_into().ok()?).into());
+        hs256().or_else(hs384).or_else(hs512)
+    }
+
+    pub fn issuer(&self) -> anyhow::Result<IssuerKey> {
+        let text = files::read(self.key.as_deref().context("name the key with --key")?)?;
+        if self.is("shared") {
+            return Ok(IssuerKey::Shared(SharedKey::new(text)));
+        }
+        let key = match from_hex(text.trim()) {
+            Some(bytes) if self.is("EdDSA") => {
+                bytes.try_into().ok().map(|seed| EdDsaSigningKey::from_bytes(seed).into())
+            }
+            Some(bytes) => self.secret(&bytes),
+            None => {
+                let mut algorithms = IN_PEM.into_iter().filter(|it| self.allows(*it));
+                algorithms.find_map(|algorithm| SigningKey::from_pem(algorithm, &text).ok())
+            }
+        };
+        key.map(IssuerKey::Jwt).with_context(|| self.unusable("signs"))
+    }
+
+    fn jwt(&self, text: &str) -> anyhow::Result<Jwt> {
+        let key: Option<VerifyingKey> = match from_hex(text.trim()) {
+            _ if text.trim_start().starts_with('{') => {
+                return Ok(Jwt::with_key_set(JwkSet::from_json(text)?));
+            }
+            // Checked as a node's id, which is such a key, since the conversion panics otherwise.
+            Some(bytes) if self.is("EdDSA") => {
+                let key =
+                    <[u8; 32]>::try_from(bytes).ok().filter(|it| PeerId::from_bytes(it).is_ok());
+                key.map(|key| EdDsa::new(key).into())
+            }
+            Some(bytes) => self.secret(&bytes),
+            None => {
+                let mut algorithms = IN_PEM.into_iter().filter(|it| self.allows(*it));
+                algorithms.find_map(|it| VerifyingKey::from_pem(it, text).ok())
+            }
+        };
+        key.map(Jwt::with_key).with_context(|| self.unusable("verifies"))
+    }
+}
+
+impl TicketRequirement {
+    /// Returns `None` if no key is named.
+    pub fn validator(&self) -> anyhow::Result<Option<Arc<dyn TicketValidator>>> {
+        let Some(path) = &self.key.key else { return Ok(None) };
+        let text = files::read(path)?;
+        if self.key.is("shared") {
+            let has_claims = self.issuer.len() + self.audience.len() > 0;
+            ensure!(!has_claims, "the ticket of a shared key has no issuer or audience");
+            return Ok(Some(Arc::new(SharedKey::new(text))));
+        }
+        let jwt = self.issuer.iter().fold(self.key.jwt(&text)?, Jwt::allow_issuer);
+        Ok(Some(Arc::new(self.audience.iter().fold(jwt, Jwt::allow_audience))))
+    }
+}

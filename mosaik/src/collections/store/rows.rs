@@ -1,0 +1,143 @@
+//! Shows a store to operators, as rows of encoded cells.
+
+use std::{any::Any, borrow::Cow, sync::Arc};
+
+use bytes::{Bytes, BytesMut};
+use serde::Serialize;
+use tokio::sync::watch;
+
+use super::{
+    change_buffer::{ChangeBuffer, ChangeLookup},
+    kind::CollectionKind,
+    open::FieldSpec,
+    root::PublishedStore,
+};
+use crate::{
+    collections::wire::put_bytes,
+    declaration::Declarations,
+    groups::{
+        ChangeCursor, CollectionContent, EncodedChange, EncodedField, FieldReport, Index, RowFilter,
+    },
+    id::GroupId,
+    schema::{self, Schema},
+};
+
+/// The names and types of an entry's parts.
+pub(crate) type Columns = Vec<(&'static str, Arc<Schema>)>;
+
+/// Receives the cells of one entry, and returns false if it wants no more.
+pub(crate) type RowSink<'a> = &'a mut dyn FnMut(&[&[u8]]) -> bool;
+
+/// An event as a word, and the cells that it concerns.
+#[derive(Debug)]
+pub struct RowChange {
+    change: Cow<'static, str>,
+    cells: Vec<(u8, Bytes)>,
+}
+
+impl RowChange {
+    /// `cells` are those of the first columns.
+    pub(crate) fn new(change: impl Into<Cow<'static, str>>, cells: &[&[u8]]) -> Self {
+        let cells = (0..).zip(cells).map(|(column, cell)| (column, Bytes::copy_from_slice(cell)));
+        Self { change: change.into(), cells: cells.collect() }
+    }
+
+    /// Adds the cell of a later column.
+    pub(crate) fn with(mut self, column: u8, cell: &[u8]) -> Self {
+        self.cells.push((column, Bytes::copy_from_slice(cell)));
+        self
+    }
+}
+
+/// Encodes a number or a text as a cell.
+pub(crate) fn cell(value: &(impl Serialize + ?Sized)) -> Bytes {
+    schema::encode(value).unwrap_or_default()
+}
+
+/// Returns a cursor over the changes of one field after a version.
+pub(super) fn changes_of<K: CollectionKind>(
+    outlet: Arc<dyn Any + Send + Sync>,
+    field: u32,
+    after: Index,
+) -> ChangeCursor {
+    let outlet = outlet.downcast::<ChangeBuffer<K::Event>>().ok();
+    let mut place = outlet.as_ref().and_then(|outlet| outlet.place_after(after));
+    Box::new(move || {
+        let (outlet, place) = (outlet.as_ref()?, place.as_mut()?);
+        let mut changes = Vec::new();
+        // Bounded, since a writer may add changes as fast as they are read.
+        for _ in 0..=outlet.len() {
+            match outlet.next(place) {
+                ChangeLookup::Event(version, _) if version <= after => {}
+                ChangeLookup::Event(Index(version), event) => {
+                    let RowChange { change, cells } = K::row_change(&event);
+                    changes.push(EncodedChange { version, field, change: change.into(), cells });
+                }
+                ChangeLookup::Lagged => return None,
+                ChangeLookup::Nothing => break,
+            }
+        }
+        Some(changes)
+    })
+}
+
+/// The published state of a store, with the names and kinds of its fields.
+pub(super) struct StoreRows {
+    pub(super) fields: Vec<FieldSpec>,
+    pub(super) published: Arc<PublishedStore>,
+}
+
+impl CollectionContent for StoreRows {
+    fn fields(&self, group: GroupId, declarations: &mut Declarations) -> Vec<FieldReport> {
+        let root = self.published.root();
+        let fields = self.fields.iter().zip(&root.fields).map(|(field, state)| {
+            let columns = (field.kind.columns)().into_iter();
+            FieldReport {
+                name: field.name.to_owned(),
+                kind: (field.kind.name)().into(),
+                len: state.weight() as u64,
+                columns: columns.map(|(it, ty)| declarations.type_report(group, it, &ty)).collect(),
+            }
+        });
+        fields.collect()
+    }
+
+    fn read(&self, filter: &RowFilter, mut bytes: usize) -> (Index, Vec<EncodedField>) {
+        let root = self.published.root();
+        let selected = (0..).zip(&root.fields).filter(|(field, _)| filter.selects_field(*field));
+        let fields = selected.map(|(field, state)| {
+            let (mut cells, mut count) = (BytesMut::new(), 0);
+            state.rows(&mut |row| {
+                if !row.first().is_some_and(|key| filter.selects_key(key)) {
+                    return true;
+                }
+                // Each cell's length takes at most four bytes.
+                let size = row.iter().map(|cell| cell.len() + 4).sum();
+                let left = bytes.checked_sub(size).filter(|_| count < filter.limit);
+                let Some(left) = left else { return false };
+                (bytes, count) = (left, count + 1);
+                row.iter().for_each(|cell| put_bytes(&mut cells, cell));
+                filter.key.is_none()
+            });
+            EncodedField { field, len: state.weight() as u64, cells: cells.freeze() }
+        });
+        (root.version(), fields.collect())
+    }
+
+    fn changes_after(&self, version: Index) -> ChangeCursor {
+        let fields = (0..).zip(self.fields.iter().zip(self.published.outlets()));
+        let cursors =
+            fields.map(|(at, (it, outlet))| (it.kind.changes)(outlet.clone(), at, version));
+        let mut cursors: Vec<ChangeCursor> = cursors.collect();
+        Box::new(move || {
+            let changes: Vec<_> = cursors.iter_mut().map(|next| next()).collect::<Option<_>>()?;
+            let mut changes = changes.concat();
+            changes.sort_by_key(|change| change.version);
+            Some(changes)
+        })
+    }
+
+    fn versions(&self) -> watch::Receiver<Index> {
+        self.published.watch()
+    }
+}

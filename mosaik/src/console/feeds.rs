@@ -1,0 +1,257 @@
+//! The server-sent events of the console: the network, a tap, and a collection's values.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::{self, Write},
+    sync::Arc,
+    time::Duration,
+};
+
+use bytes::Bytes;
+use futures::{
+    SinkExt, StreamExt,
+    channel::mpsc::{self, Sender},
+    stream::{self, BoxStream, SelectAll},
+};
+use serde::Serialize;
+use serde_json::{Value, json};
+use tokio::{
+    sync::Semaphore,
+    time::{MissedTickBehavior, interval, sleep, timeout},
+};
+
+use super::worker::{NetworkView, NetworkViews, UPDATE_INTERVAL};
+use crate::{
+    id::{GroupId, PeerId, StreamId},
+    inspect::{
+        DynamicValue, EntryQuery, InspectError, Inspector, TapMode, TappedDatums, VersionedEntries,
+    },
+};
+
+/// The most taps and collections that all pages show at once. Further ones are refused.
+pub(super) const MAX_VALUE_FEEDS: usize = 16;
+/// The most producers that one tap follows.
+const MAX_PRODUCERS: usize = 8;
+/// The most entries of a field that are shown.
+const MAX_ENTRIES: u32 = 200;
+/// The most bytes of a value that are shown.
+const MAX_TEXT_BYTES: usize = 2048;
+/// The silence after which a comment is sent, which finds clients that are gone.
+const KEEP_ALIVE: Duration = Duration::from_secs(15);
+
+/// Encodes a server-sent event.
+pub(super) fn event(name: &str, data: &impl Serialize) -> Bytes {
+    format!("event: {name}\ndata: {}\n\n", serde_json::to_string(data).unwrap_or_default()).into()
+}
+
+/// The reason why a feed ends.
+enum FeedEnd {
+    /// The page is closed.
+    Closed,
+    /// The page shows this text.
+    Refused(String),
+}
+
+impl From<mpsc::SendError> for FeedEnd {
+    fn from(_: mpsc::SendError) -> Self {
+        Self::Closed
+    }
+}
+
+impl From<InspectError> for FeedEnd {
+    fn from(error: InspectError) -> Self {
+        Self::Refused(error.to_string())
+    }
+}
+
+#[derive(Clone)]
+pub(super) struct ConsoleFeeds {
+    /// The data of the event `node`.
+    pub(super) node: Value,
+    pub(super) inspector: Inspector,
+    pub(super) views: NetworkViews,
+    pub(super) permits: Arc<Semaphore>,
+}
+
+impl ConsoleFeeds {
+    pub(super) fn network(&self) -> BoxStream<'static, Bytes> {
+        let (node, mut views) = (event("node", &self.node), self.views.subscribe());
+        feed(move |mut page| async move {
+            page.send(node).await?;
+            let (mut shown, mut logged) = (<[Bytes; 4]>::default(), None);
+            loop {
+                let view = views.borrow_and_update().clone();
+                for view in view.iter() {
+                    for (shown, section) in shown.iter_mut().zip(&view.sections) {
+                        if shown != section {
+                            shown.clone_from(section);
+                            page.send(section.clone()).await?;
+                        }
+                    }
+                    let log = view.log.after(logged.unwrap_or(0));
+                    if logged.is_none() || !log.is_empty() {
+                        logged = Some(log.last().map_or(0, |last| last.seq));
+                        page.send(event("log", &log)).await?;
+                    }
+                }
+                views.changed().await.map_err(|_| FeedEnd::Closed)?;
+            }
+        })
+    }
+
+    pub(super) fn tap(&self, stream: StreamId) -> BoxStream<'static, Bytes> {
+        let this = self.clone();
+        feed(move |mut page| async move {
+            let _permit = this.permit()?;
+            let (mut taps, mut tapped) = (SelectAll::new(), BTreeSet::new());
+            let (mut values, mut missed) = (Vec::new(), 0_u64);
+            let mut updates = interval(UPDATE_INTERVAL);
+            updates.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            loop {
+                tokio::select! {
+                    _ = updates.tick() => {}
+                    Some((producer, batch)) = taps.next() => {
+                        match batch {
+                            Ok(TappedDatums { values: new, missed: more }) => {
+                                missed = missed.saturating_add(more);
+                                let room = (10 * MAX_PRODUCERS).saturating_sub(values.len());
+                                values.extend(new.iter().take(room).map(|it| datum(producer, it)));
+                            }
+                            Err(_) => _ = tapped.remove(&producer),
+                        }
+                        continue;
+                    }
+                }
+                if !values.is_empty() || missed > 0 {
+                    page.send(event("datums", &json!({ "missed": missed, "values": values })))
+                        .await?;
+                    (values, missed) = (Vec::new(), 0);
+                }
+                let view = this.view().await?;
+                let streams = view.overview.streams.iter().filter(|it| it.id == stream);
+                let producers = streams.flat_map(|it| &it.producers).map(|it| it.peer);
+                let new = producers.filter(|peer| !tapped.contains(peer) && responds(&view, peer));
+                let new: Vec<_> = new.take(MAX_PRODUCERS - tapped.len()).collect();
+                let mut refusal = None;
+                for producer in new {
+                    match this.inspector.tap(producer, stream, TapMode::Sample).await {
+                        Ok(tap) => {
+                            tapped.insert(producer);
+                            taps.push(tap.map(move |batch| (producer, batch)).boxed());
+                        }
+                        Err(error) if error.is_lasting() => refusal = Some(error),
+                        Err(_) => {}
+                    }
+                }
+                if let Some(refusal) = refusal.filter(|_| tapped.is_empty()) {
+                    return Err(refusal.into());
+                }
+            }
+        })
+    }
+
+    pub(super) fn values(&self, group: GroupId) -> BoxStream<'static, Bytes> {
+        let this = self.clone();
+        feed(move |mut page| async move {
+            let _permit = this.permit()?;
+            let query = EntryQuery { limit: MAX_ENTRIES, ..EntryQuery::default() };
+            let (mut open, mut shown) = (BTreeMap::new(), None);
+            loop {
+                let view = this.view().await?;
+                let known = view.overview.groups.iter().find(|it| it.id == group);
+                let known = known.ok_or(FeedEnd::Refused("No node has this collection.".into()))?;
+                if let Some(member) = known.reported_by {
+                    let read = async {
+                        if !open.contains_key(&member) {
+                            let collection =
+                                this.inspector.collection(member, group, &query).await?;
+                            open = BTreeMap::from([(member, collection)]);
+                        }
+                        open[&member].read().await
+                    };
+                    match read.await.map(|entries| event("values", &texts(&entries))) {
+                        Ok(values) if shown.as_ref() == Some(&values) => {}
+                        Ok(values) => page.send(shown.insert(values).clone()).await?,
+                        Err(error) if error.is_lasting() => return Err(error.into()),
+                        Err(_) => {}
+                    }
+                }
+                sleep(UPDATE_INTERVAL).await;
+            }
+        })
+    }
+
+    fn permit(&self) -> Result<impl Sized + '_, FeedEnd> {
+        let busy = "Too many pages show values; close one of them.";
+        self.permits.try_acquire().map_err(|_| FeedEnd::Refused(busy.into()))
+    }
+
+    async fn view(&self) -> Result<Arc<NetworkView>, FeedEnd> {
+        let mut views = self.views.subscribe();
+        let view = views.wait_for(Option::is_some).await.ok().and_then(|view| view.clone());
+        view.ok_or(FeedEnd::Closed)
+    }
+}
+
+/// Runs `work` for as long as its client reads. It waits while the client is slow.
+fn feed<F>(work: impl FnOnce(Sender<Bytes>) -> F) -> BoxStream<'static, Bytes>
+where
+    F: Future<Output = Result<(), FeedEnd>> + Send + 'static,
+{
+    let (page, events) = mpsc::channel(0);
+    let (mut last, work) = (page.clone(), work(page));
+    let working = stream::once(async move {
+        if let Err(FeedEnd::Refused(text)) = work.await {
+            let _ = last.send(event("refused", &json!({ "text": text }))).await;
+        }
+        None
+    });
+    let events = stream::select(events.map(Some), working).filter_map(std::future::ready).boxed();
+    let kept_alive = stream::unfold(events, |mut events| async move {
+        let comment = Some(Bytes::from_static(b":\n\n"));
+        Some((timeout(KEEP_ALIVE, events.next()).await.unwrap_or(comment)?, events))
+    });
+    kept_alive.boxed()
+}
+
+fn responds(view: &NetworkView, peer: &PeerId) -> bool {
+    let peers = &view.overview.peers;
+    let problem = peers.binary_search_by_key(peer, |it| it.id).map(|at| &peers[at].problem);
+    problem == Ok(&None)
+}
+
+fn datum(producer: PeerId, value: &DynamicValue) -> Value {
+    let time_ms = crate::clock::now().timestamp_millis();
+    json!({ "producer": producer, "time_ms": time_ms, "text": text(value) })
+}
+
+/// Values are sent as text, since JavaScript would round large numbers.
+fn texts(entries: &VersionedEntries) -> Value {
+    let fields = entries.fields.iter().map(|field| {
+        let rows = field.entries.iter().map(|row| row.iter().map(text).collect::<Value>());
+        json!({
+            "name": field.name,
+            "kind": field.kind,
+            "len": field.len,
+            "columns": field.columns,
+            "entries": rows.collect::<Value>(),
+        })
+    });
+    json!({ "version": entries.version, "fields": fields.collect::<Value>() })
+}
+
+/// Returns the start of a value's JSON text.
+fn text(value: &DynamicValue) -> String {
+    struct Cut(String);
+    impl Write for Cut {
+        fn write_str(&mut self, more: &str) -> fmt::Result {
+            self.0.push_str(more);
+            if self.0.len() < MAX_TEXT_BYTES { Ok(()) } else { Err(fmt::Error) }
+        }
+    }
+    let mut text = Cut(String::new());
+    if write!(text, "{value}").is_err() {
+        text.0.push('…');
+    }
+    text.0
+}

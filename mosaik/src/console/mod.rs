@@ -1,0 +1,82 @@
+//! The console: a web page that shows the network, served by a node.
+//!
+//! A program with `#[mosaik::main]` serves it with `--console`. The [guide](crate::guide::console)
+//! describes the page and who may see it.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> anyhow::Result<()> {
+//! # let network = mosaik::Network::builder("console-docs").offline().build().await?;
+//! use mosaik::console::{Config, Console};
+//!
+//! let console = Console::serve(&network, Config::default())?;
+//! println!("open {}", console.url());
+//! # Ok(())
+//! # }
+//! ```
+
+mod assets;
+mod config;
+mod feeds;
+mod guard;
+mod log;
+mod server;
+mod worker;
+
+use std::{
+    net::{Ipv4Addr, SocketAddr},
+    sync::Arc,
+};
+
+use tokio::sync::Semaphore;
+use tokio_util::sync::DropGuard;
+
+pub use self::config::{Config, ConsoleError};
+use self::{feeds::ConsoleFeeds, guard::RequestGuard, server::ConsoleSite, worker::Worker};
+use crate::Network;
+
+/// A running console. It stops when its last clone is dropped, or with the network.
+#[derive(Clone, Debug)]
+#[must_use = "the console is served as long as this is held"]
+pub struct Console {
+    address: SocketAddr,
+    _stop: Arc<DropGuard>,
+}
+
+impl Console {
+    /// Starts to serve the page. Call it within a tokio runtime.
+    ///
+    /// # Errors
+    /// See [`ConsoleError`].
+    pub fn serve(network: &Network, config: Config) -> Result<Self, ConsoleError> {
+        let (listener, address) = config.bind()?;
+        let tasks = network.tasks().child();
+        let (worker, views) = Worker::new(network);
+        let feeds = ConsoleFeeds {
+            node: serde_json::json!({ "network": network.name(), "id": network.local().id() }),
+            inspector: network.inspector().clone(),
+            views,
+            permits: Arc::new(Semaphore::new(feeds::MAX_VALUE_FEEDS)),
+        };
+        let site = ConsoleSite { guard: RequestGuard::new(config, address), feeds };
+        tasks.spawn("console.worker", worker.run());
+        tasks.spawn("console.server", server::run(listener, Arc::new(site), tasks.clone()));
+        Ok(Self { address, _stop: Arc::new(tasks.cancel_on_drop()) })
+    }
+
+    /// Returns the address that was bound.
+    #[must_use]
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Returns the page's URL on this machine. If there is a token, append `?token=` and the token.
+    #[must_use]
+    pub fn url(&self) -> String {
+        let mut address = self.address;
+        if address.ip().is_unspecified() {
+            address.set_ip(Ipv4Addr::LOCALHOST.into());
+        }
+        format!("http://{address}/")
+    }
+}

@@ -1,0 +1,149 @@
+//! Serves the page and its feeds over HTTP/1.1.
+
+use std::{convert::Infallible, future::ready, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures::{StreamExt, stream::BoxStream};
+use http_body_util::{BodyExt, Full, StreamBody, combinators::UnsyncBoxBody};
+use hyper::{
+    Request, Response, StatusCode,
+    body::{Frame, Incoming},
+    header::{self, HeaderName, HeaderValue},
+    server::conn::http1,
+    service::service_fn,
+};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::{
+    net::{TcpListener, TcpStream},
+    sync::Semaphore,
+    time::sleep,
+};
+
+use super::{
+    assets,
+    feeds::ConsoleFeeds,
+    guard::{RequestGuard, RequestVerdict, parameter},
+};
+use crate::{id::UniqueId, tasks::Tasks};
+
+/// The most concurrent connections; a page has two for as long as it is open. Further ones are
+/// closed.
+const MAX_CLIENTS: usize = 128;
+/// The timeout for sending the request head. A slower client is disconnected.
+const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
+/// The largest request head, and the most bytes that wait for a client.
+const MAX_BUFFER_BYTES: usize = 64 * 1024;
+/// The pause after a failed accept, for example with too many open files.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// The page may load nothing from elsewhere, run no inline script, and be framed by no other page.
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
+    img-src 'self' data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
+
+type ConsoleResponse = Response<UnsyncBoxBody<Bytes, Infallible>>;
+
+pub(super) struct ConsoleSite {
+    pub(super) guard: RequestGuard,
+    pub(super) feeds: ConsoleFeeds,
+}
+
+/// Answers clients, each in a task of its own, for ever.
+pub(super) async fn run(listener: TcpListener, site: Arc<ConsoleSite>, tasks: Tasks) {
+    let slots = Arc::new(Semaphore::new(MAX_CLIENTS));
+    loop {
+        match listener.accept().await {
+            Ok((stream, _)) => {
+                let Ok(slot) = slots.clone().try_acquire_owned() else { continue };
+                let site = site.clone();
+                tasks.spawn("console.client", async move {
+                    answer(stream, &site).await;
+                    drop(slot);
+                });
+            }
+            Err(error) => {
+                tracing::debug!(%error, "cannot accept a client of the console");
+                sleep(ACCEPT_PAUSE).await;
+            }
+        }
+    }
+}
+
+async fn answer(stream: TcpStream, site: &ConsoleSite) {
+    let service = service_fn(|request| ready(Ok::<_, Infallible>(site.respond(&request))));
+    let served = http1::Builder::new()
+        .timer(TokioTimer::new())
+        .header_read_timeout(HEAD_TIMEOUT)
+        .max_buf_size(MAX_BUFFER_BYTES)
+        .keep_alive(false)
+        .serve_connection(TokioIo::new(stream), service)
+        .await;
+    if let Err(error) = served {
+        tracing::debug!(%error, "a client of the console has gone");
+    }
+}
+
+impl ConsoleSite {
+    fn respond(&self, request: &Request<Incoming>) -> ConsoleResponse {
+        let response = match self.guard.check(request) {
+            RequestVerdict::Allowed => self.route(request),
+            RequestVerdict::SignedIn(cookie) => {
+                let redirect = with(text(StatusCode::SEE_OTHER, ""), header::LOCATION, "./");
+                with(redirect, header::SET_COOKIE, &cookie)
+            }
+            RequestVerdict::UnknownHost => text(
+                StatusCode::FORBIDDEN,
+                "This host name is not known. Use the address, or allow it with --console-host.\n",
+            ),
+            RequestVerdict::CrossSite => {
+                text(StatusCode::FORBIDDEN, "Other sites may not use the console.\n")
+            }
+            RequestVerdict::NoToken => {
+                let advice = "Append ?token= and the console's token to the URL.\n";
+                with(text(StatusCode::UNAUTHORIZED, advice), header::WWW_AUTHENTICATE, "Bearer")
+            }
+            RequestVerdict::NotRead => {
+                let refusal =
+                    text(StatusCode::METHOD_NOT_ALLOWED, "The console changes nothing.\n");
+                with(refusal, header::ALLOW, "GET, HEAD")
+            }
+        };
+        let headers = [
+            (header::CONTENT_SECURITY_POLICY, POLICY),
+            (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+            (header::REFERRER_POLICY, "no-referrer"),
+            (header::CACHE_CONTROL, "no-store"),
+        ];
+        headers.into_iter().fold(response, |response, (name, value)| with(response, name, value))
+    }
+
+    fn route(&self, request: &Request<Incoming>) -> ConsoleResponse {
+        let id = |name| parameter(request, name).map(UniqueId::from);
+        match (request.uri().path(), id("stream"), id("group")) {
+            ("/events", ..) => events(self.feeds.network()),
+            ("/tap", Some(stream), _) => events(self.feeds.tap(stream)),
+            ("/values", _, Some(group)) => events(self.feeds.values(group)),
+            (path, ..) => match assets::find(path) {
+                Some((kind, file)) => with(text(StatusCode::OK, file), header::CONTENT_TYPE, kind),
+                None => text(StatusCode::NOT_FOUND, "There is no such page.\n"),
+            },
+        }
+    }
+}
+
+fn with(mut response: ConsoleResponse, name: HeaderName, value: &str) -> ConsoleResponse {
+    if let Ok(value) = HeaderValue::from_str(value) {
+        response.headers_mut().insert(name, value);
+    }
+    response
+}
+
+fn text(status: StatusCode, body: &'static str) -> ConsoleResponse {
+    let mut response = Response::new(Full::from(body).boxed_unsync());
+    *response.status_mut() = status;
+    with(response, header::CONTENT_TYPE, "text/plain; charset=utf-8")
+}
+
+fn events(feed: BoxStream<'static, Bytes>) -> ConsoleResponse {
+    let body = StreamBody::new(feed.map(|event| Ok(Frame::data(event))));
+    with(Response::new(body.boxed_unsync()), header::CONTENT_TYPE, "text/event-stream")
+}

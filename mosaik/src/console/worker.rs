@@ -1,0 +1,179 @@
+//! The task that keeps the console's view of the network.
+//!
+//! It asks peers for their reports only while a page is open.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
+use tokio::{
+    sync::{Notify, broadcast::error::RecvError, watch},
+    time::{Instant, MissedTickBehavior, interval},
+};
+
+use super::{feeds::event, log::EventLog};
+use crate::{
+    Network,
+    discovery::{Catalog, Discovery, PeerEntry, PeerEntryVersion},
+    id::PeerId,
+    inspect::{InspectError, Inspector, NodeReport, Overview, Survey},
+};
+
+/// The time between two updates of the page.
+pub(super) const UPDATE_INTERVAL: Duration = Duration::from_millis(500);
+/// The most reports that are requested for one update. In a larger network each peer is asked less
+/// often.
+const REQUESTS_PER_UPDATE: usize = 25;
+/// The most requests in flight.
+const MAX_REQUESTS: usize = 64;
+/// The time after which a peer that gave no report is asked again.
+const AFTER_FAILURE: Duration = Duration::from_secs(5);
+/// The same for a peer that announces nothing, in a network of more than [`REQUESTS_PER_UPDATE`].
+const IDLE_PEER: Duration = Duration::from_secs(60);
+
+/// The network at one update.
+#[derive(Debug)]
+pub(super) struct NetworkView {
+    pub(super) overview: Overview,
+    /// Its peers, streams, groups and functions, each as a server-sent event.
+    pub(super) sections: [Bytes; 4],
+    pub(super) log: EventLog,
+}
+
+/// Hands out receivers of the views. The worker makes views only while there are some.
+#[derive(Clone, Debug, Default)]
+pub(super) struct NetworkViews {
+    latest: watch::Sender<Option<Arc<NetworkView>>>,
+    opened: Arc<Notify>,
+}
+
+impl NetworkViews {
+    pub(super) fn subscribe(&self) -> watch::Receiver<Option<Arc<NetworkView>>> {
+        let receiver = self.latest.subscribe();
+        self.opened.notify_one();
+        receiver
+    }
+}
+
+/// The schedule of one peer's reports.
+struct PeerSchedule {
+    /// `None` while a request is in flight.
+    due: Option<Instant>,
+    /// The version of its record at the last request.
+    version: PeerEntryVersion,
+}
+
+pub(super) struct Worker {
+    discovery: Discovery,
+    inspector: Inspector,
+    views: NetworkViews,
+    survey: Survey,
+    log: EventLog,
+    schedules: BTreeMap<PeerId, PeerSchedule>,
+    requests: FuturesUnordered<BoxFuture<'static, (PeerId, Result<NodeReport, InspectError>)>>,
+}
+
+impl Worker {
+    pub(super) fn new(network: &Network) -> (Self, NetworkViews) {
+        let views = NetworkViews::default();
+        let worker = Self {
+            discovery: network.discovery().clone(),
+            inspector: network.inspector().clone(),
+            views: views.clone(),
+            survey: Survey::default(),
+            log: EventLog::default(),
+            schedules: BTreeMap::new(),
+            requests: FuturesUnordered::new(),
+        };
+        (worker, views)
+    }
+
+    pub(super) async fn run(mut self) {
+        let (mut peers, opened) = (self.discovery.events(), self.views.opened.clone());
+        let mut updates = interval(UPDATE_INTERVAL);
+        updates.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            let is_shown = self.views.latest.borrow().is_some();
+            tokio::select! {
+                () = opened.notified(), if !is_shown => {
+                    updates.reset();
+                    self.update();
+                }
+                _ = updates.tick(), if is_shown => self.update(),
+                Some((peer, response)) = self.requests.next() => self.take(peer, response),
+                change = peers.recv() => match change {
+                    Ok(change) => self.log.peer_changed(&change, self.discovery.date()),
+                    Err(RecvError::Lagged(_)) => {}
+                    Err(RecvError::Closed) => return,
+                },
+            }
+        }
+    }
+
+    fn update(&mut self) {
+        if self.views.latest.is_closed() {
+            (self.survey, self.schedules) = Default::default();
+            self.requests.clear();
+            self.views.latest.send_replace(None);
+            return;
+        }
+        let catalog = self.discovery.catalog();
+        self.survey.retain(|peer| catalog.get(peer).is_some());
+        self.schedules.retain(|peer, _| catalog.get(peer).is_some());
+        self.request_reports(&catalog);
+        let overview = self.inspector.overview(&self.survey);
+        if let Some(before) = self.views.latest.borrow().as_ref() {
+            self.log.compare(&before.overview, &overview, self.discovery.date());
+        }
+        let sections = [
+            event("peers", &overview.peers),
+            event("streams", &overview.streams),
+            event("groups", &overview.groups),
+            event("functions", &overview.functions),
+        ];
+        let view = NetworkView { overview, sections, log: self.log.clone() };
+        self.views.latest.send_replace(Some(Arc::new(view)));
+    }
+
+    /// Asks the peers whose records have changed, and then those that have waited longest. Of the
+    /// former, those that announce most come first, so that names are known soon.
+    fn request_reports(&mut self, catalog: &Catalog) {
+        let now = Instant::now();
+        let turn = |entry: &PeerEntry| match self.schedules.get(entry.id()) {
+            Some(PeerSchedule { due: None, .. }) => None,
+            Some(PeerSchedule { due, version }) if *version == entry.update_version() => {
+                due.filter(|due| *due <= now).map(Some)
+            }
+            _ => Some(None),
+        };
+        let mut due: Vec<_> = catalog.iter().filter_map(|it| Some((turn(it)?, it))).collect();
+        due.sort_by_key(|(turn, entry)| (*turn, std::cmp::Reverse(announced(entry))));
+        let free = MAX_REQUESTS.saturating_sub(self.requests.len()).min(REQUESTS_PER_UPDATE);
+        for (_, entry) in due.into_iter().take(free) {
+            let (peer, inspector) = (*entry.id(), self.inspector.clone());
+            self.schedules
+                .insert(peer, PeerSchedule { due: None, version: entry.update_version() });
+            self.requests.push(async move { (peer, inspector.status(peer).await) }.boxed());
+        }
+    }
+
+    fn take(&mut self, peer: PeerId, response: Result<NodeReport, InspectError>) {
+        let catalog = self.discovery.catalog();
+        let (Some(entry), Some(schedule)) = (catalog.get(&peer), self.schedules.get_mut(&peer))
+        else {
+            return;
+        };
+        let is_idle = announced(entry) == 0 && catalog.peers_count() > REQUESTS_PER_UPDATE;
+        let pause = match response {
+            _ if is_idle => IDLE_PEER,
+            Err(_) => AFTER_FAILURE,
+            Ok(_) => Duration::ZERO,
+        };
+        schedule.due = Some(Instant::now() + pause);
+        self.survey.insert(peer, response);
+    }
+}
+
+fn announced(entry: &PeerEntry) -> usize {
+    entry.streams().len() + entry.functions().len() + entry.groups().len()
+}

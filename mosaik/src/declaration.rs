@@ -1,0 +1,119 @@
+//! The part of a report that streams, functions and groups have in common.
+
+use std::{collections::BTreeMap, fmt::Display, sync::Arc};
+
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    id::UniqueId,
+    schema::{Fingerprint, Schema},
+    sealed::ZoneLabel,
+};
+
+/// The most bytes of schemas in one report. Further types are reported by their fingerprints alone.
+const MAX_SCHEMA_BYTES: usize = 2 * 1024 * 1024;
+
+/// A stream, function or group, as a node has declared it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Declaration {
+    /// The id by which peers find it.
+    pub id: UniqueId,
+    /// The name that the program gave it; `None` if the node knows only an id.
+    pub intent: Option<String>,
+    /// The name of its trust zone.
+    pub zone: Option<String>,
+    /// Its settings as text, by name.
+    pub options: BTreeMap<String, String>,
+    /// The types that it carries. An opaque encoding has none.
+    pub types: Vec<TypeReport>,
+}
+
+/// One type of a [`Declaration`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct TypeReport {
+    /// Its purpose, such as `datum`, `request` or `key`.
+    pub role: String,
+    /// The digest that both ends compare.
+    pub fingerprint: Fingerprint,
+    /// Its schema, if that was requested and is not too large.
+    pub schema: Option<Schema>,
+}
+
+/// The declarations whose schemas a report includes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum SchemaChoice {
+    None,
+    All,
+    Of(UniqueId),
+}
+
+/// Builds the declarations of one report, within its limit for schemas.
+#[derive(Debug)]
+pub(crate) struct Declarations {
+    choice: SchemaChoice,
+    bytes_left: usize,
+}
+
+impl Declarations {
+    pub(crate) fn new(choice: SchemaChoice) -> Self {
+        Self { choice, bytes_left: MAX_SCHEMA_BYTES }
+    }
+
+    /// `name` is the name in logs, which is the first digits of an id if no other is known.
+    pub(crate) fn declare<R: Into<String>>(
+        &mut self,
+        (id, name): (UniqueId, &str),
+        zone: Option<&ZoneLabel>,
+        types: impl IntoIterator<Item = (R, Arc<Schema>)>,
+    ) -> Declaration {
+        let types = types.into_iter().map(|(role, schema)| self.type_report(id, role, &schema));
+        Declaration {
+            id,
+            intent: UniqueId::intent_in(name).map(str::to_owned),
+            zone: zone.map(|zone| zone.name.clone()),
+            options: BTreeMap::new(),
+            types: types.collect(),
+        }
+    }
+
+    pub(crate) fn type_report(
+        &mut self,
+        id: UniqueId,
+        role: impl Into<String>,
+        schema: &Schema,
+    ) -> TypeReport {
+        let is_wanted = [SchemaChoice::All, SchemaChoice::Of(id)].contains(&self.choice);
+        let size = is_wanted.then(|| schema.to_send()).flatten().map(|bytes| bytes.len());
+        let left = size.and_then(|size| self.bytes_left.checked_sub(size));
+        self.bytes_left = left.unwrap_or(self.bytes_left);
+        let (fingerprint, schema) = (schema.fingerprint(), left.map(|_| schema.clone()));
+        TypeReport { role: role.into(), fingerprint, schema }
+    }
+}
+
+impl Declaration {
+    /// Returns the intent, or else the first digits of the id.
+    #[must_use]
+    pub fn name(&self) -> String {
+        self.intent.clone().unwrap_or_else(|| self.id.fmt_short().to_string())
+    }
+
+    /// Returns the schema of the type with this role, if it was reported.
+    #[must_use]
+    pub fn schema(&self, role: &str) -> Option<&Schema> {
+        self.types.iter().find(|it| it.role == role)?.schema.as_ref()
+    }
+
+    pub(crate) fn option(mut self, name: &str, value: impl Display) -> Self {
+        self.options.insert(name.to_owned(), value.to_string());
+        self
+    }
+
+    /// Adds an option that has these values, unless there are none.
+    pub(crate) fn options<T: Display>(self, name: &str, all: impl IntoIterator<Item = T>) -> Self {
+        let all: Vec<String> = all.into_iter().map(|value| value.to_string()).collect();
+        if all.is_empty() { self } else { self.option(name, all.join(", ")) }
+    }
+}

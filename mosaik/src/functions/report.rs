@@ -1,0 +1,98 @@
+//! The reports of handlers and callers to operators.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Functions, protocol::Response, registry::ServedFunction};
+use crate::{
+    declaration::{Declaration, Declarations},
+    id::PeerId,
+    schema::{Fingerprint, Schema},
+    sealed::ZoneLabel,
+};
+
+/// The declaration and the state of a handler.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct HandlerReport {
+    /// The function. Its types have the roles `request`, `response` (`item` if it responds with a
+    /// stream) and `error`.
+    pub declaration: Declaration,
+    /// The digest of all three types, which a caller must share.
+    pub fingerprint: Fingerprint,
+    /// The number of calls that got a response.
+    pub served: u64,
+    /// The number of admitted calls that got none.
+    pub failed: u64,
+    /// The number of calls in progress.
+    pub inflight: u64,
+}
+
+/// The declaration and the state of a caller.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct CallerReport {
+    /// The function, with the types of [`HandlerReport::declaration`].
+    pub declaration: Declaration,
+    /// The digest of all three types, which a handler must share.
+    pub fingerprint: Fingerprint,
+    /// The handlers that it may call.
+    pub handlers: Vec<PeerId>,
+}
+
+/// The parts of a function's declaration that only reports need.
+#[derive(Clone, Debug)]
+pub(super) struct FunctionProfile {
+    schemas: fn() -> [(&'static str, Arc<Schema>); 3],
+    zone: Option<&'static ZoneLabel>,
+    max_concurrent: Option<usize>,
+}
+
+impl FunctionProfile {
+    pub(super) fn of<Req, Res: Response<Req, E>, E>(
+        zone: Option<&'static ZoneLabel>,
+        max_concurrent: Option<usize>,
+    ) -> Self {
+        Self { schemas: Res::schemas, zone, max_concurrent }
+    }
+}
+
+impl Functions {
+    pub(crate) fn handler_reports(&self, declarations: &mut Declarations) -> Vec<HandlerReport> {
+        let report = |service: Arc<ServedFunction>| {
+            let ServedFunction { id, name, profile, stats, .. } = &*service;
+            let declaration = declarations
+                .declare((*id, name), profile.zone, (profile.schemas)())
+                .options("max_concurrent", profile.max_concurrent)
+                .options("conditions", Some(service.require.len()).filter(|count| *count > 0))
+                .options("tickets", service.validators.iter().map(|it| it.name()));
+            HandlerReport {
+                declaration,
+                fingerprint: service.types,
+                served: stats.served() as u64,
+                failed: stats.failed() as u64,
+                inflight: stats.inflight() as u64,
+            }
+        };
+        self.0.registry.services().into_iter().map(report).collect()
+    }
+
+    /// Reports one caller for each function and type, since programs often build one for each call.
+    pub(crate) fn caller_reports(&self, declarations: &mut Declarations) -> Vec<CallerReport> {
+        let mut callers = self.0.callers.open();
+        callers.sort_by_key(|caller| (caller.id, caller.types));
+        callers.dedup_by_key(|caller| (caller.id, caller.types));
+        let mut reports = Vec::new();
+        for caller in callers {
+            let declaration = declarations
+                .declare((caller.id, &caller.name), caller.zone, (caller.profile.schemas)())
+                .option("timeout", format_args!("{:?}", caller.call_timeout))
+                .options("idempotent", caller.is_idempotent.then_some(true))
+                .options("tickets", caller.validators.iter().map(|it| it.name()));
+            let handlers = caller.handlers();
+            reports.push(CallerReport { declaration, fingerprint: caller.types, handlers });
+        }
+        reports
+    }
+}

@@ -1,0 +1,85 @@
+//! The entries of a collection as rows of encoded cells, for readers that lack its types.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+
+use super::Index;
+use crate::{
+    declaration::{Declarations, TypeReport},
+    id::GroupId,
+};
+
+/// A collection, or one field of a replicated struct.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct FieldReport {
+    /// The name of the field; empty for a stand-alone collection.
+    pub name: String,
+    /// Its kind, such as `map`.
+    pub kind: String,
+    /// The number of its entries.
+    pub len: u64,
+    /// The parts of an entry, such as `key` and `value`. The first one identifies it.
+    pub columns: Vec<TypeReport>,
+}
+
+/// Selects entries of a collection.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RowFilter {
+    /// The number of the field; `None` for all.
+    pub(crate) field: Option<u32>,
+    /// The encoding of the first column.
+    pub(crate) key: Option<Bytes>,
+    /// The most entries of one field.
+    pub(crate) limit: u32,
+}
+
+impl RowFilter {
+    pub(crate) fn selects_field(&self, field: u32) -> bool {
+        self.field.is_none_or(|wanted| wanted == field)
+    }
+
+    pub(crate) fn selects_key(&self, key: &[u8]) -> bool {
+        self.key.as_ref().is_none_or(|wanted| wanted == key)
+    }
+}
+
+/// The selected entries of one field.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct EncodedField {
+    pub(crate) field: u32,
+    /// The number of all its entries.
+    pub(crate) len: u64,
+    /// The cells of the selected entries, row after row, each with its length in front.
+    pub(crate) cells: Bytes,
+}
+
+/// One change of a field.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct EncodedChange {
+    pub(crate) version: u64,
+    pub(crate) field: u32,
+    /// The event, such as `inserted`.
+    pub(crate) change: String,
+    /// The cells that it concerns, by the numbers of their columns.
+    pub(crate) cells: Vec<(u8, Bytes)>,
+}
+
+/// Returns the changes since its last call, or `None` if some of them are no longer known.
+pub(crate) type ChangeCursor = Box<dyn FnMut() -> Option<Vec<EncodedChange>> + Send>;
+
+/// A member's copy of a collection.
+pub(crate) trait CollectionContent: Send + Sync {
+    fn fields(&self, group: GroupId, declarations: &mut Declarations) -> Vec<FieldReport>;
+
+    /// Returns the current version and its selected entries, up to `bytes` in all. It may visit
+    /// every entry, so it is called on a thread that may block.
+    fn read(&self, filter: &RowFilter, bytes: usize) -> (Index, Vec<EncodedField>);
+
+    /// Returns a cursor over the changes after a version.
+    fn changes_after(&self, version: Index) -> ChangeCursor;
+
+    /// Watches the version, which is sent after its changes.
+    fn versions(&self) -> watch::Receiver<Index>;
+}

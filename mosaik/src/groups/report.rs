@@ -1,0 +1,141 @@
+//! A member's report to operators, and their access to the member.
+
+use std::{fmt, sync::Arc};
+
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Groups, OperateError,
+    content::{CollectionContent, FieldReport},
+    group::{MemberState, Operation},
+    key::GroupKey,
+    member::MemberId,
+    worker::agreement,
+};
+use crate::{
+    declaration::{Declaration, Declarations},
+    id::{GroupId, PeerId},
+    schema::Schema,
+};
+
+/// The declaration and the state of a member of a group or collection.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct MemberReport {
+    /// The group. The types of a state machine have the roles `command`, `response` and, for a
+    /// `#[group_state]`, `state`.
+    pub declaration: Declaration,
+    /// `group`, `struct` for a replicated struct, or the kind of a collection, such as `map`.
+    pub kind: String,
+    /// The fields of a replicated struct, or the one of a collection. A group has none.
+    pub fields: Vec<FieldReport>,
+    /// True if this member only reads.
+    pub is_observer: bool,
+    /// True if the group accepts this member's commands.
+    pub is_online: bool,
+    /// The leader that this member knows.
+    pub leader: Option<PeerId>,
+    /// The term of that leader.
+    pub term: u64,
+    /// The index of the last command that is applied here.
+    pub committed: u64,
+    /// The members that vote.
+    pub voters: Vec<PeerId>,
+    /// The other members.
+    pub learners: Vec<PeerId>,
+    /// On the leader: the number of log entries that each other member lacks.
+    pub lags: Vec<(PeerId, u64)>,
+    /// The reason why this member cannot use its disk.
+    pub storage_error: Option<String>,
+}
+
+impl MemberReport {
+    /// The options that must be equal on all members. Members that differ in one do not connect.
+    pub const AGREED_OPTIONS: [&str; 5] = ["quorum", "storage", "tickets", "version", "schema"];
+}
+
+/// The parts of a group's declaration that only operators need.
+#[derive(Clone)]
+pub(crate) struct GroupProfile {
+    pub(crate) kind: Arc<str>,
+    /// The name in logs, without the kind.
+    pub(crate) name: Arc<str>,
+    /// The secret that an operator proves: the key as the program gave it, or a collection's id.
+    pub(crate) operator_key: GroupKey,
+    pub(crate) schemas: fn() -> Vec<(&'static str, Arc<Schema>)>,
+}
+
+/// An operator's request that changes a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum GroupChange {
+    StepDown,
+    Evict(PeerId),
+}
+
+impl fmt::Display for GroupChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::StepDown => f.write_str("that the leader steps down"),
+            Self::Evict(peer) => write!(f, "the eviction of {}", peer.fmt_short()),
+        }
+    }
+}
+
+impl Groups {
+    pub(crate) fn member_reports(&self, declarations: &mut Declarations) -> Vec<MemberReport> {
+        let mut members = self.0.members();
+        members.sort_by_key(|member| member.config().id);
+        members.iter().map(|member| member.report(declarations)).collect()
+    }
+
+    /// Returns this node's member of a group, without keeping it in the group.
+    pub(crate) fn member(&self, group: &GroupId) -> Option<Arc<MemberState>> {
+        self.0.members().into_iter().find(|member| member.config().id == *group)
+    }
+}
+
+impl MemberState {
+    pub(crate) async fn change(&self, change: GroupChange) -> Result<(), OperateError> {
+        let operation = match change {
+            GroupChange::StepDown => Operation::StepDown,
+            GroupChange::Evict(peer) => Operation::Evict(peer),
+        };
+        self.operate(operation).await
+    }
+
+    fn report(&self, declarations: &mut Declarations) -> MemberReport {
+        let (config, seen) = (self.config(), *self.seen().borrow());
+        let (profile, agreed) = (&config.profile, agreement(config));
+        let declaration = declarations
+            .declare((config.id, &profile.name), config.zone, (profile.schemas)())
+            .option("quorum", agreed.quorum)
+            .option("storage", agreed.storage)
+            .options("tickets", config.validators.iter().map(|it| it.name()))
+            .option("version", agreed.machine_version)
+            .option("schema", agreed.schema.fmt_short())
+            .option("max_voters", config.max_voters)
+            .option("snapshot_every", config.snapshot_every);
+        let node = self.node();
+        let members = node.as_ref().map(|node| node.current_view().members.clone());
+        let members = members.unwrap_or_default();
+        let peers = |members: &mut dyn Iterator<Item = &MemberId>| {
+            members.filter_map(|member| self.peer_of(member)).collect()
+        };
+        let progress = node.iter().flat_map(|node| node.progress());
+        let fields = |content: &Arc<dyn CollectionContent>| content.fields(config.id, declarations);
+        MemberReport {
+            declaration,
+            kind: profile.kind.to_string(),
+            fields: self.collection().map(fields).unwrap_or_default(),
+            is_observer: self.is_observer(),
+            is_online: seen.online,
+            leader: seen.leader,
+            term: seen.term.0,
+            committed: self.applied().index().0,
+            voters: peers(&mut members.voters.iter()),
+            learners: peers(&mut members.learners.iter()),
+            lags: progress.filter_map(|it| Some((self.peer_of(&it.member)?, it.behind))).collect(),
+            storage_error: self.storage_error().map(|error| error.to_string()),
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! The requests of an [`Inspector`].
+
+mod collection;
+mod link;
+mod values;
+
+use std::time::Duration;
+
+use futures::{StreamExt, stream, stream::BoxStream};
+use iroh::EndpointAddr;
+use tokio::time::{Instant, sleep, timeout};
+
+pub use self::{
+    collection::{
+        CollectionUpdate, CollectionView, EntryChange, EntryQuery, FieldEntries, VersionedEntries,
+    },
+    link::{LinkSpeed, Pong},
+    values::{TapMode, TappedDatums},
+};
+use super::{
+    InspectError, InspectRefusal, Inspector, NodeReport,
+    protocol::{InspectRequest, InspectResponse, KeyProof, RESPONSE_BYTES, SINCE, TIMEOUT},
+};
+use crate::{
+    declaration::SchemaChoice,
+    groups::{GroupChange, GroupKey},
+    id::{GroupId, PeerId, UniqueId},
+    schema,
+    transport::{Exchange, Link, StreamKind},
+};
+
+/// The time for which a request is repeated while the peer waits for this node's tickets, and the
+/// pause between attempts.
+const TICKETS_AWAITED: Duration = Duration::from_secs(3);
+const TICKETS_PAUSE: Duration = Duration::from_millis(100);
+
+type Result<T> = std::result::Result<T, InspectError>;
+
+/// The responses after the first. An error is the last item.
+type LaterResponses = BoxStream<'static, Result<InspectResponse>>;
+
+impl Inspector {
+    /// Returns what a node declares, with intents, options and schemas, and the state of each part.
+    ///
+    /// # Errors
+    /// See [`InspectError`].
+    pub async fn describe(&self, peer: impl Into<EndpointAddr>) -> Result<NodeReport> {
+        self.report(peer.into(), SchemaChoice::All).await
+    }
+
+    /// Like [`Inspector::describe`], without the schemas: cheap enough to repeat.
+    ///
+    /// # Errors
+    /// See [`InspectError`].
+    pub async fn status(&self, peer: impl Into<EndpointAddr>) -> Result<NodeReport> {
+        self.report(peer.into(), SchemaChoice::None).await
+    }
+
+    /// Like [`Inspector::describe`], with the schemas of one stream, function or group only.
+    ///
+    /// # Errors
+    /// See [`InspectError`].
+    pub async fn describe_one(&self, peer: PeerId, id: UniqueId) -> Result<NodeReport> {
+        self.report(peer.into(), SchemaChoice::Of(id)).await
+    }
+
+    /// Has the leader of a group call [`step_down`](crate::Group::step_down). The key of a
+    /// collection is its id.
+    ///
+    /// # Errors
+    /// [`InspectRefusal::WrongKey`] or [`InspectRefusal::NotAllowed`] if this node could not join the
+    /// group, and [`InspectRefusal::Failed`] with the leader's own error.
+    pub async fn step_down(&self, leader: PeerId, group: GroupId, key: &GroupKey) -> Result<()> {
+        self.change(leader, group, key, GroupChange::StepDown).await
+    }
+
+    /// Has the leader of a group [`evict`](crate::Group::evict) a member.
+    ///
+    /// # Errors
+    /// As [`Inspector::step_down`].
+    pub async fn evict(
+        &self,
+        leader: PeerId,
+        group: GroupId,
+        key: &GroupKey,
+        member: PeerId,
+    ) -> Result<()> {
+        self.change(leader, group, key, GroupChange::Evict(member)).await
+    }
+
+    async fn report(&self, peer: EndpointAddr, schemas: SchemaChoice) -> Result<NodeReport> {
+        match self.request(peer, InspectRequest::Describe(schemas)).await? {
+            (InspectResponse::Report(report), _) => Ok(*report),
+            _ => Err(InspectError::malformed()),
+        }
+    }
+
+    async fn change(
+        &self,
+        leader: PeerId,
+        group: GroupId,
+        key: &GroupKey,
+        change: GroupChange,
+    ) -> Result<()> {
+        let proof = KeyProof::new(key, &self.0.local(), &leader);
+        match self.request(leader.into(), InspectRequest::Change { group, proof, change }).await? {
+            (InspectResponse::Done, _) => Ok(()),
+            _ => Err(InspectError::malformed()),
+        }
+    }
+
+    /// Sends a request, and returns its first response and the later ones.
+    async fn request(
+        &self,
+        peer: EndpointAddr,
+        request: InspectRequest,
+    ) -> Result<(InspectResponse, LaterResponses)> {
+        if peer.id == self.0.local() {
+            let (first, feed) = self.0.respond(peer.id, request).await?;
+            return Ok((first, stream::iter(feed).flatten().map(accepted).boxed()));
+        }
+        let begun = Instant::now();
+        loop {
+            let attempt = async { request_at(&self.connect(peer.clone()).await?, &request).await };
+            match bounded(attempt).await {
+                Err(InspectError::Refused(InspectRefusal::Pending))
+                    if begun.elapsed() < TICKETS_AWAITED =>
+                {
+                    sleep(TICKETS_PAUSE).await;
+                }
+                outcome => return outcome,
+            }
+        }
+    }
+
+    async fn connect(&self, peer: EndpointAddr) -> Result<Link> {
+        let link = self.0.parts.discovery.connect(peer).await?;
+        if link.version() < SINCE { Err(InspectError::Unsupported) } else { Ok(link) }
+    }
+}
+
+async fn bounded<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
+    timeout(TIMEOUT, work).await.unwrap_or(Err(InspectError::Timeout))
+}
+
+fn accepted(response: InspectResponse) -> Result<InspectResponse> {
+    match response {
+        InspectResponse::Refused(refusal) => Err(refusal.into()),
+        other => Ok(other),
+    }
+}
+
+fn decode(bytes: &[u8]) -> Result<InspectResponse> {
+    accepted(schema::decode(bytes).map_err(|_| InspectError::malformed())?)
+}
+
+async fn receive(exchange: &mut Exchange) -> Result<InspectResponse> {
+    let response = exchange.receive(RESPONSE_BYTES).await.map_err(InspectError::of_request)?;
+    decode(&response.ok_or_else(InspectError::malformed)?)
+}
+
+async fn send(link: &Link, request: &InspectRequest) -> Result<(InspectResponse, Exchange)> {
+    let sending = link.send_request(StreamKind::Inspect, None, request.to_bytes());
+    let mut exchange = sending.await.map_err(InspectError::of_request)?;
+    Ok((receive(&mut exchange).await?, exchange))
+}
+
+async fn request_at(
+    link: &Link,
+    request: &InspectRequest,
+) -> Result<(InspectResponse, LaterResponses)> {
+    use InspectRequest::{Download, Read, Tap};
+    let (first, mut exchange) = send(link, request).await?;
+    if !matches!(request, Tap { .. } | Read { follows: true, .. } | Download(_)) {
+        exchange.conclude();
+        return Ok((first, stream::empty().boxed()));
+    }
+    let messages = exchange.receive_stream(RESPONSE_BYTES).await;
+    let state = (exchange, messages.map_err(InspectError::of_request)?);
+    let later = stream::try_unfold(state, |(exchange, mut messages)| async move {
+        match messages.next_bytes().await.map_err(InspectError::of_request)? {
+            Some(message) => Ok(Some((decode(&message)?, (exchange, messages)))),
+            None => Ok(None),
+        }
+    });
+    Ok((first, later.boxed()))
+}

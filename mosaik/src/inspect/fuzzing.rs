@@ -1,0 +1,78 @@
+//! The decoders of an operator's requests and their responses.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use bytes::Bytes;
+use iroh::SecretKey;
+
+use super::{
+    CallerReport, InspectRefusal, NodeReport, Schema,
+    protocol::{InspectRequest, InspectResponse, KeyProof},
+};
+use crate::{
+    declaration::{Declarations, SchemaChoice},
+    decoder::Decoder,
+    groups::{EncodedChange, EncodedField, GroupChange, GroupKey, RowFilter},
+    id::UniqueId,
+    schema::{self, schema_of},
+};
+
+type Sample = (Option<u8>, BTreeMap<String, Result<i64, [u8; 16]>>, Vec<f32>);
+
+pub(crate) fn decoders() -> Vec<Decoder> {
+    let (id, peer) = (UniqueId::from("prices"), SecretKey::from_bytes(&[1; 32]).public());
+    let (proof, cell) = (KeyProof::new(&GroupKey::new(id), &peer, &peer), Bytes::from("cell"));
+    let filter = RowFilter { field: Some(1), key: Some(cell.clone()), limit: 10 };
+    let requests = [
+        InspectRequest::Describe(SchemaChoice::Of(id)),
+        InspectRequest::Tap { stream: id, is_sample: true },
+        InspectRequest::Read { group: id, proof, filter, follows: true },
+        InspectRequest::Change { group: id, proof, change: GroupChange::Evict(peer) },
+        InspectRequest::Download(Duration::MAX),
+    ];
+    let types = [("request", schema_of::<Sample>())];
+    let declaration = Declarations::new(SchemaChoice::All).declare((id, "prices"), None, types);
+    let report = NodeReport {
+        version: "0.1.0".into(),
+        uptime: Duration::from_secs(1),
+        producers: Vec::new(),
+        consumers: Vec::new(),
+        handlers: Vec::new(),
+        callers: vec![CallerReport { declaration, fingerprint: id, handlers: vec![peer] }],
+        members: Vec::new(),
+    };
+    let cells = vec![(0, cell.clone())];
+    let responses = [
+        InspectResponse::Refused(InspectRefusal::Failed("no".into())),
+        InspectResponse::Report(report.into()),
+        InspectResponse::Datums { datums: vec![cell.clone()], missed: 3 },
+        InspectResponse::Entries {
+            version: 7,
+            fields: vec![EncodedField { field: 0, len: 1, cells: cell }],
+        },
+        InspectResponse::Changes(vec![EncodedChange {
+            version: 8,
+            field: 0,
+            change: "inserted".into(),
+            cells,
+        }]),
+    ];
+    let request = Decoder::new("inspect/request", |it| InspectRequest::from_bytes(it).is_ok());
+    let response =
+        Decoder::new("inspect/response", |it| schema::decode::<InspectResponse>(it).is_ok());
+    // A schema, and then a value that is read, shown and written again by it.
+    let value = Decoder::new("inspect/value", |bytes| {
+        let Ok((schema, value)) = schema::take::<Schema>(bytes) else { return false };
+        let Ok(value) = schema.decode(value) else { return false };
+        let _ = (schema.encode(&value), format!("{schema:#} {value}"));
+        true
+    });
+    let sample: Sample =
+        (Some(1), [("a".into(), Ok(-5)), ("b".into(), Err([7; 16]))].into(), vec![0.5]);
+    let sample = schema::encode(&(&*schema_of::<Sample>(), sample)).unwrap_or_default();
+    vec![
+        requests.iter().fold(request, |decoder, it| decoder.sample(it.to_bytes())),
+        responses.iter().fold(response, |decoder, it| decoder.sample(it.to_bytes())),
+        value.sample(sample),
+    ]
+}

@@ -1,0 +1,76 @@
+//! Introspection: what any node of the network declares and does, without its types.
+//!
+//! The [`mosaik` command and the console](crate::guide::operating) are built on it.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> anyhow::Result<()> {
+//! # let here = mosaik::Network::builder("inspect-docs").offline().build().await?;
+//! # let there = mosaik::Network::builder("inspect-docs").offline().build().await?;
+//! let _prices = there.streams().producer::<(String, u32)>().with_stream_id("prices").build()?;
+//!
+//! let report = here.inspector().describe(there.local().addr()).await?;
+//! let stream = &report.producers[0].declaration;
+//! assert_eq!(stream.intent.as_deref(), Some("prices"));
+//! assert_eq!(stream.schema("datum").unwrap().to_string(), "(String, u32)");
+//! # Ok(())
+//! # }
+//! ```
+
+mod client;
+mod error;
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) mod fuzzing;
+mod overview;
+mod protocol;
+mod report;
+mod server;
+mod survey;
+
+use std::{fmt, sync::Arc};
+
+pub(crate) use self::server::InspectParts;
+use self::server::InspectServer;
+pub use self::{
+    client::{
+        CollectionUpdate, CollectionView, EntryChange, EntryQuery, FieldEntries, LinkSpeed, Pong,
+        TapMode, TappedDatums, VersionedEntries,
+    },
+    error::{InspectError, InspectRefusal},
+    overview::{
+        FlowOverview, FunctionOverview, GroupOverview, MemberOverview, MemberRole, Overview,
+        PeerOverview, PeerRate, StreamOverview,
+    },
+    report::NodeReport,
+    survey::Survey,
+};
+pub use crate::{
+    declaration::{Declaration, TypeReport},
+    functions::report::{CallerReport, HandlerReport},
+    groups::{content::FieldReport, report::MemberReport},
+    schema::{DynamicValue, Schema, ShapeError},
+    streams::{
+        consumer::report::ConsumerReport,
+        producer::report::{ProducerReport, SubscriptionReport},
+    },
+};
+
+/// Sends an operator's requests to any node of the network, this one included. Cheap to clone.
+///
+/// A peer is named by its id or its address, and is dialled if need be. A request times out after
+/// 15 s. All futures are cancel safe, except that a change that was sent may still take effect.
+#[derive(Clone)]
+pub struct Inspector(Arc<InspectServer>);
+
+impl Inspector {
+    /// Starts to serve the requests of peers.
+    pub(crate) fn start(parts: InspectParts) -> Self {
+        Self(InspectServer::start(parts))
+    }
+}
+
+impl fmt::Debug for Inspector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Inspector").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,101 @@
+//! The whole network at one moment, from the catalog and the reports of its nodes.
+
+mod groups;
+mod traffic;
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+
+pub use self::{
+    groups::{GroupOverview, MemberOverview, MemberRole},
+    traffic::{FlowOverview, FunctionOverview, PeerRate, StreamOverview},
+};
+use super::{Inspector, Survey};
+use crate::{
+    discovery::PeerEntry,
+    id::{PeerId, Tag, UniqueId},
+};
+
+/// The nodes of a network, and its streams, functions and groups in the order of their names.
+///
+/// A node that has not reported contributes only what its record announces.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[non_exhaustive]
+pub struct Overview {
+    /// The nodes in the catalog, this one included.
+    pub peers: Vec<PeerOverview>,
+    /// The streams.
+    pub streams: Vec<StreamOverview>,
+    /// The groups and collections.
+    pub groups: Vec<GroupOverview>,
+    /// The functions.
+    pub functions: Vec<FunctionOverview>,
+}
+
+/// One node.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[non_exhaustive]
+pub struct PeerOverview {
+    /// Its id.
+    pub id: PeerId,
+    /// True for the node that made the overview.
+    pub is_local: bool,
+    /// Its socket addresses and relays.
+    pub addresses: Vec<String>,
+    /// Its labels.
+    pub labels: BTreeMap<String, String>,
+    /// Its tags, other than those of its labels.
+    pub tags: Vec<Tag>,
+    /// Its start by its own clock, in milliseconds since 1970.
+    pub started_ms: i64,
+    /// The round-trip time to it, in milliseconds.
+    pub rtt_ms: Option<f64>,
+    /// The reason why it gave no report.
+    pub problem: Option<String>,
+}
+
+impl Inspector {
+    /// Combines this node's catalog with the reports of a survey.
+    #[must_use]
+    pub fn overview(&self, survey: &Survey) -> Overview {
+        let discovery = &self.0.parts.discovery;
+        let catalog = discovery.catalog();
+        let peer = |entry: &PeerEntry| {
+            let (id, address) = (*entry.id(), entry.address());
+            let of_label = |(name, value)| Tag::hash(format!("{name}={value}").as_bytes());
+            let of_labels: Vec<Tag> = entry.labels().iter().map(of_label).collect();
+            let relays = address.relay_urls().map(ToString::to_string);
+            PeerOverview {
+                id,
+                is_local: id == catalog.local_id(),
+                addresses: address.ip_addrs().map(ToString::to_string).chain(relays).collect(),
+                labels: entry.labels().clone(),
+                tags: entry.tags().iter().filter(|tag| !of_labels.contains(tag)).copied().collect(),
+                started_ms: entry.started_at().timestamp_millis(),
+                rtt_ms: discovery.rtt(&id).map(|rtt| tenths(rtt.as_secs_f64() * 1000.0)),
+                problem: survey.response(&id).and_then(Result::err).map(ToString::to_string),
+            }
+        };
+        let mut peers: Vec<_> = catalog.iter().map(peer).collect();
+        peers.sort_by_key(|peer| peer.id);
+        Overview {
+            peers,
+            streams: traffic::streams(&catalog, survey),
+            groups: groups::groups(&catalog, survey),
+            functions: traffic::functions(&catalog, survey),
+        }
+    }
+}
+
+/// Rounds to one decimal.
+fn tenths(value: f64) -> f64 {
+    (value * 10.0).round() / 10.0
+}
+
+/// Sorts by name, with the nameless last.
+fn by_name<T>(all: BTreeMap<UniqueId, T>, name: impl Fn(&T) -> &Option<String>) -> Vec<T> {
+    let mut all: Vec<T> = all.into_values().collect();
+    all.sort_by(|a, b| (name(a).is_none(), name(a)).cmp(&(name(b).is_none(), name(b))));
+    all
+}

@@ -1,0 +1,127 @@
+//! The messages of introspection.
+//!
+//! A request has a stream of its own, and gets one response. Further responses of a tap, a watch or
+//! a transfer follow on the bulk lane.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::{InspectRefusal, NodeReport};
+use crate::{
+    declaration::SchemaChoice,
+    groups::{EncodedChange, EncodedField, GroupChange, GroupKey, RowFilter},
+    id::{GroupId, PeerId, StreamId},
+    schema::{self, Schema},
+    transport::{self, CloseReason, decode_opening},
+};
+
+/// The protocol version.
+const VERSION: u16 = 3;
+const _: () = assert!(VERSION as u32 <= transport::VERSION);
+/// The first version of the wire protocol that has introspection.
+pub(super) const SINCE: u32 = 3;
+/// The largest request, in bytes. A larger one is refused.
+pub(super) const REQUEST_BYTES: usize = 64 * 1024;
+/// The largest response, in bytes. A larger one fails the request.
+pub(super) const RESPONSE_BYTES: usize = 8 * 1024 * 1024;
+/// The most bytes of entries in one response. Further entries are left out.
+pub(super) const MAX_ENTRY_BYTES: usize = 4 * 1024 * 1024;
+/// The most datums in one response of a tap. Further ones are counted as missed.
+pub(super) const MAX_TAP_DATUMS: usize = 4096;
+/// The time for a request and its response, and for each later response to be taken.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(15);
+/// The longest transfer that measures a link. A longer one is cut to this.
+pub(super) const LONGEST_TRANSFER: Duration = Duration::from_secs(10);
+/// The message that fills a transfer.
+pub(super) static FILLER: [u8; 64 * 1024] = [0; 64 * 1024];
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum InspectRequest {
+    Ping,
+    Describe(SchemaChoice),
+    Tap {
+        stream: StreamId,
+        is_sample: bool,
+    },
+    Read {
+        group: GroupId,
+        proof: KeyProof,
+        filter: RowFilter,
+        follows: bool,
+    },
+    Change {
+        group: GroupId,
+        proof: KeyProof,
+        change: GroupChange,
+    },
+    /// Requests filler for this long.
+    Download(Duration),
+    /// Announces filler, which follows on the bulk lane.
+    Upload,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum InspectResponse {
+    /// Ends a request, also after earlier responses.
+    Refused(InspectRefusal),
+    Done,
+    /// The date, in milliseconds since 1970.
+    Pong(i64),
+    Report(Box<NodeReport>),
+    /// Begins a tap; without a schema the datums are opaque.
+    Tapped(Option<Box<Schema>>),
+    Datums {
+        datums: Vec<Bytes>,
+        missed: u64,
+    },
+    /// Also replaces all earlier responses of a watch that has lost changes.
+    Entries {
+        version: u64,
+        fields: Vec<EncodedField>,
+    },
+    Changes(Vec<EncodedChange>),
+    Filler(Bytes),
+}
+
+impl InspectRequest {
+    pub(super) fn to_bytes(&self) -> Bytes {
+        // It is plain data, and all of it can be encoded.
+        schema::encode(&(VERSION, self)).unwrap_or_default()
+    }
+
+    /// The error is the reason to reset the stream with.
+    pub(super) fn from_bytes(bytes: &[u8]) -> Result<Self, CloseReason> {
+        decode_opening(bytes, "inspection", VERSION).map(|(_, request): (u16, Self)| request)
+    }
+}
+
+impl InspectResponse {
+    /// Encodes the response, or a refusal if it is too large.
+    pub(super) fn to_bytes(&self) -> Bytes {
+        let bytes = schema::encode(self).ok().filter(|bytes| bytes.len() <= RESPONSE_BYTES);
+        bytes.unwrap_or_else(|| {
+            let refusal = InspectRefusal::Failed("the response is larger than 8 MiB".into());
+            schema::encode(&Self::Refused(refusal)).unwrap_or_default()
+        })
+    }
+}
+
+/// Shows that an operator knows a group's key. It names both ends of the connection, whose ids are
+/// proven, so its receiver cannot present it elsewhere.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct KeyProof([u8; 32]);
+
+impl KeyProof {
+    pub(super) fn new(key: &GroupKey, operator: &PeerId, member: &PeerId) -> Self {
+        let mut hasher = blake3::Hasher::new_derive_key("mosaik 2026-12 operator");
+        hasher.update(key.secret().as_bytes());
+        Self(hasher.update(operator.as_bytes()).update(member.as_bytes()).finalize().into())
+    }
+
+    /// Compares in constant time.
+    pub(super) fn equals(&self, other: &Self) -> bool {
+        blake3::Hash::from(self.0) == blake3::Hash::from(other.0)
+    }
+}

@@ -1,0 +1,153 @@
+//! The responses to a tap of a stream, and to a read or a watch of a collection.
+
+use std::{sync::Arc, time::Duration};
+
+use futures::{StreamExt, stream};
+use tokio::time::sleep;
+
+use super::{Feed, InspectServer, access::OperatorAccess};
+use crate::{
+    groups::{ChangeCursor, CollectionContent, EncodedChange, Index, MemberState, RowFilter},
+    id::{PeerId, StreamId},
+    inspect::{
+        InspectRefusal,
+        protocol::{InspectResponse, MAX_ENTRY_BYTES, MAX_TAP_DATUMS},
+    },
+};
+
+/// The most datums in one response of a sample, and the pause after it.
+const SAMPLE_DATUMS: usize = 10;
+const SAMPLE_PAUSE: Duration = Duration::from_millis(500);
+/// The pause after any other response of a tap or a watch, in which the next batch gathers.
+const PAUSE: Duration = Duration::from_millis(10);
+/// The pause before the entries are sent again to a watch that has lost changes.
+const RESEND_PAUSE: Duration = Duration::from_millis(500);
+
+/// The last response of a feed whose stream or collection has ended.
+fn gone() -> Feed {
+    stream::iter([InspectResponse::Refused(InspectRefusal::NotFound)]).boxed()
+}
+
+impl InspectServer {
+    pub(super) fn tap(
+        &self,
+        operator: PeerId,
+        stream: StreamId,
+        is_sample: bool,
+    ) -> Result<(InspectResponse, Feed), InspectRefusal> {
+        let (capacity, pause) =
+            if is_sample { (SAMPLE_DATUMS, SAMPLE_PAUSE) } else { (MAX_TAP_DATUMS, PAUSE) };
+        let tap = self.parts.streams.tap(&stream, capacity).ok_or(InspectRefusal::NotFound)?;
+        if tap.is_in_zone() {
+            return Err(InspectRefusal::InTrustZone);
+        }
+        let tap = Arc::new(tap);
+        let judged = tap.clone();
+        let access =
+            self.admit(operator, Box::new(move |it, held, of| judged.admits(it, held, of)))?;
+        tap.start();
+        let schema = tap.schema().filter(|schema| schema.to_send().is_some());
+        let first = InspectResponse::Tapped(schema.cloned().map(Box::new));
+        let batches = stream::unfold((tap, Duration::ZERO), move |(tap, wait)| async move {
+            sleep(wait).await;
+            let batch = tap.next().await?;
+            let response = InspectResponse::Datums { datums: batch.datums, missed: batch.missed };
+            Some((response, (tap, pause)))
+        });
+        Ok((first, access.guard(batches.chain(gone()).boxed())))
+    }
+
+    pub(super) async fn read(
+        self: &Arc<Self>,
+        member: Arc<MemberState>,
+        access: OperatorAccess,
+        filter: RowFilter,
+        follows: bool,
+    ) -> Result<(InspectResponse, Option<Feed>), InspectRefusal> {
+        if member.config().zone.is_some() {
+            return Err(InspectRefusal::InTrustZone);
+        }
+        let content = member.collection().ok_or(InspectRefusal::NotFound)?.clone();
+        let (version, entries) = self.scan(&content, &filter).await?;
+        if !follows {
+            return Ok((entries, None));
+        }
+        let cursor = content.changes_after(version);
+        let watch = CollectionWatch { server: self.clone(), content, filter, cursor };
+        let responses = stream::unfold(watch, |mut watch| async move {
+            Some((stream::iter(watch.next().await?), watch))
+        });
+        let ended = member.tasks().token().clone().cancelled_owned();
+        let feed = responses.flatten().take_until(ended).chain(gone());
+        Ok((entries, Some(access.guard(feed.boxed()))))
+    }
+
+    async fn scan(
+        &self,
+        content: &Arc<dyn CollectionContent>,
+        filter: &RowFilter,
+    ) -> Result<(Index, InspectResponse), InspectRefusal> {
+        // The thread holds the lock, since it goes on when the request is cancelled.
+        let alone = self.scan.clone().lock_owned().await;
+        let (content, filter) = (content.clone(), filter.clone());
+        let read = move || {
+            let _alone = alone;
+            content.read(&filter, MAX_ENTRY_BYTES)
+        };
+        let read = self.parts.tasks.blocking("inspect.scan", read).await;
+        let (version, fields) = read.ok_or(InspectRefusal::NotFound)?;
+        Ok((version, InspectResponse::Entries { version: version.0, fields }))
+    }
+}
+
+struct CollectionWatch {
+    server: Arc<InspectServer>,
+    content: Arc<dyn CollectionContent>,
+    filter: RowFilter,
+    cursor: ChangeCursor,
+}
+
+impl CollectionWatch {
+    /// Waits for the next selected changes, or for new entries if changes were lost.
+    async fn next(&mut self) -> Option<Vec<InspectResponse>> {
+        loop {
+            sleep(PAUSE).await;
+            let mut versions = self.content.versions();
+            let Some(mut changes) = (self.cursor)() else {
+                sleep(RESEND_PAUSE).await;
+                let (version, entries) =
+                    self.server.scan(&self.content, &self.filter).await.ok()?;
+                self.cursor = self.content.changes_after(version);
+                return Some(vec![entries]);
+            };
+            changes.retain(|change| {
+                let key = change.cells.first();
+                self.filter.selects_field(change.field)
+                    && key.is_none_or(|(_, key)| self.filter.selects_key(key))
+            });
+            if !changes.is_empty() {
+                return Some(in_responses(changes));
+            }
+            versions.changed().await.ok()?;
+        }
+    }
+}
+
+/// Splits changes into responses of about a megabyte.
+fn in_responses(changes: Vec<EncodedChange>) -> Vec<InspectResponse> {
+    let (mut batches, mut bytes) = (Vec::<Vec<EncodedChange>>::new(), usize::MAX);
+    for change in changes {
+        let size = 64 + change.cells.iter().map(|(_, cell)| cell.len()).sum::<usize>();
+        match batches.last_mut().filter(|_| bytes.saturating_add(size) <= MAX_ENTRY_BYTES / 4) {
+            Some(batch) => {
+                bytes += size;
+                batch.push(change);
+            }
+            None => {
+                bytes = size;
+                batches.push(vec![change]);
+            }
+        }
+    }
+    batches.into_iter().map(InspectResponse::Changes).collect()
+}

@@ -1,0 +1,209 @@
+//! Serves the requests of operators.
+
+mod access;
+mod feeds;
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures::{StreamExt, stream::BoxStream};
+use tokio::{
+    sync::{Mutex, Semaphore},
+    time::{Instant, timeout},
+};
+
+use super::{
+    InspectRefusal, NodeReport,
+    protocol::{FILLER, InspectRequest, InspectResponse, LONGEST_TRANSFER, REQUEST_BYTES, TIMEOUT},
+};
+use crate::{
+    declaration::{Declarations, SchemaChoice},
+    discovery::Discovery,
+    functions::Functions,
+    groups::Groups,
+    id::PeerId,
+    streams::Streams,
+    tasks::Tasks,
+    transport::{CloseReason, Exchange, ReceiveLimits, RequestError, StreamKind, Transport},
+};
+
+/// The most requests of peers in progress, taps and watches included. Further ones are refused as
+/// [`InspectRefusal::Busy`].
+const MAX_REQUESTS: usize = 64;
+/// The time for a request to arrive.
+const ARRIVAL: Duration = Duration::from_secs(5);
+
+/// The responses that follow the first one.
+pub(super) type Feed = BoxStream<'static, InspectResponse>;
+
+/// The dependencies of an [`Inspector`](super::Inspector).
+#[derive(Debug)]
+pub(crate) struct InspectParts {
+    /// Not yet listening: the handler of requests is set here.
+    pub(crate) transport: Transport,
+    pub(crate) discovery: Discovery,
+    pub(crate) streams: Streams,
+    pub(crate) functions: Functions,
+    pub(crate) groups: Groups,
+    pub(crate) tasks: Tasks,
+    /// False if peers may only ping.
+    pub(crate) is_open: bool,
+}
+
+pub(super) struct InspectServer {
+    pub(super) parts: InspectParts,
+    started: Instant,
+    requests: Semaphore,
+    /// Held while a collection is scanned, so that operators take one thread at most.
+    scan: Arc<Mutex<()>>,
+}
+
+impl InspectServer {
+    pub(super) fn start(parts: InspectParts) -> Arc<Self> {
+        let (started, requests) = (Instant::now(), Semaphore::new(MAX_REQUESTS));
+        let server = Arc::new(Self { parts, started, requests, scan: Arc::default() });
+        // The transport never drops its handlers: a strong reference would form a cycle.
+        let known = Arc::downgrade(&server);
+        server.parts.transport.serve(StreamKind::Inspect, move |link, send, recv| {
+            let known = known.clone();
+            async move {
+                let (peer, Some(server)) = (link.peer(), known.upgrade()) else { return };
+                let exchange = Exchange::new(StreamKind::Inspect, link, (send, recv));
+                if let Err(error) = server.serve(peer, exchange).await {
+                    tracing::debug!(peer = %peer.fmt_short(), %error, "an inspection has ended");
+                }
+            }
+        });
+        server
+    }
+
+    pub(super) fn local(&self) -> PeerId {
+        self.parts.transport.id()
+    }
+
+    async fn serve(
+        self: Arc<Self>,
+        peer: PeerId,
+        mut exchange: Exchange,
+    ) -> Result<(), RequestError> {
+        let Ok(_permit) = self.requests.try_acquire() else {
+            exchange.refuse(CloseReason::NoCapacity);
+            return Ok(());
+        };
+        let limits = ReceiveLimits { bytes: REQUEST_BYTES, time: ARRIVAL };
+        let request = exchange.receive_within(limits).await?.ok_or(RequestError::NoResponse)?;
+        let request = match InspectRequest::from_bytes(&request) {
+            Ok(request) => request,
+            Err(reason) => return exchange.respond(Err(reason), Instant::now()).await,
+        };
+        let is_upload = request == InspectRequest::Upload;
+        let (first, feed) = match exchange.attended(self.respond(peer, request)).await? {
+            Ok(responses) => responses,
+            Err(refusal) => {
+                let refusal = InspectResponse::Refused(refusal).to_bytes();
+                return exchange.respond(Ok(refusal), Instant::now() + TIMEOUT).await;
+            }
+        };
+        match feed {
+            Some(feed) => send_feed(exchange, first, feed).await,
+            None if is_upload => discard_upload(exchange, first).await,
+            None => exchange.respond(Ok(first.to_bytes()), Instant::now() + TIMEOUT).await,
+        }
+    }
+
+    /// Handles the request of a peer, or of this node itself.
+    pub(super) async fn respond(
+        self: &Arc<Self>,
+        operator: PeerId,
+        request: InspectRequest,
+    ) -> Result<(InspectResponse, Option<Feed>), InspectRefusal> {
+        let response = match request {
+            InspectRequest::Ping => {
+                InspectResponse::Pong(self.parts.discovery.date().timestamp_millis())
+            }
+            _ if !self.parts.is_open && operator != self.local() => {
+                return Err(InspectRefusal::Disabled);
+            }
+            InspectRequest::Describe(schemas) => {
+                InspectResponse::Report(self.report(schemas).into())
+            }
+            InspectRequest::Tap { stream, is_sample } => {
+                return self.tap(operator, stream, is_sample).map(|(it, feed)| (it, Some(feed)));
+            }
+            InspectRequest::Read { group, proof, filter, follows } => {
+                let (member, access) = self.open_member(operator, &group, &proof)?;
+                return self.read(member, access, filter, follows).await;
+            }
+            InspectRequest::Change { group, proof, change } => {
+                let (member, _) = self.open_member(operator, &group, &proof)?;
+                let (name, by) = (&member.config().title.name, operator.fmt_short());
+                tracing::info!("{name}: the operator {by} requests {change}");
+                let changed = member.change(change).await;
+                changed.map_err(|error| InspectRefusal::Failed(error.to_string()))?;
+                InspectResponse::Done
+            }
+            InspectRequest::Download(span) => {
+                let end = Instant::now() + span.min(LONGEST_TRANSFER);
+                let filler = move || InspectResponse::Filler(Bytes::from_static(&FILLER));
+                let fillers = std::iter::from_fn(move || (Instant::now() < end).then(filler));
+                return Ok((InspectResponse::Done, Some(futures::stream::iter(fillers).boxed())));
+            }
+            InspectRequest::Upload => InspectResponse::Done,
+        };
+        Ok((response, None))
+    }
+
+    fn report(&self, schemas: SchemaChoice) -> NodeReport {
+        let InspectParts { streams, functions, groups, .. } = &self.parts;
+        let declarations = &mut Declarations::new(schemas);
+        NodeReport {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            uptime: self.started.elapsed(),
+            producers: streams.producer_reports(declarations),
+            consumers: streams.consumer_reports(declarations),
+            handlers: functions.handler_reports(declarations),
+            callers: functions.caller_reports(declarations),
+            members: groups.member_reports(declarations),
+        }
+    }
+}
+
+/// Bounds one step of an exchange.
+async fn step<T>(work: impl Future<Output = Result<T, RequestError>>) -> Result<T, RequestError> {
+    timeout(TIMEOUT, work).await.unwrap_or(Err(RequestError::TimedOut))
+}
+
+/// Sends responses until they end, the operator leaves, or it takes none for [`TIMEOUT`].
+async fn send_feed(
+    mut exchange: Exchange,
+    first: InspectResponse,
+    mut feed: Feed,
+) -> Result<(), RequestError> {
+    step(exchange.push(first.to_bytes())).await?;
+    let mut sender = step(exchange.send_stream()).await?;
+    while let Some(response) = exchange.attended(feed.next()).await? {
+        step(sender.push(response.to_bytes())).await?;
+        step(sender.flush()).await?;
+        tokio::task::coop::consume_budget().await;
+    }
+    sender.finish();
+    exchange.finish();
+    Ok(())
+}
+
+/// Reads filler to its end, and then responds a second time.
+async fn discard_upload(
+    mut exchange: Exchange,
+    first: InspectResponse,
+) -> Result<(), RequestError> {
+    let discarding = async {
+        exchange.push(first.to_bytes()).await?;
+        let mut fillers = exchange.receive_stream(FILLER.len()).await?;
+        while fillers.next_bytes().await?.is_some() {
+            tokio::task::coop::consume_budget().await;
+        }
+        Ok(())
+    };
+    timeout(LONGEST_TRANSFER + TIMEOUT, discarding).await.unwrap_or(Err(RequestError::TimedOut))?;
+    exchange.respond(Ok(InspectResponse::Done.to_bytes()), Instant::now() + TIMEOUT).await
+}

@@ -1,0 +1,67 @@
+//! Collects the reports of many nodes.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use futures::{StreamExt, stream};
+use tokio::time::timeout;
+
+use super::{InspectError, Inspector, NodeReport};
+use crate::id::PeerId;
+
+/// The most requests of a survey in flight.
+const CONCURRENT_REQUESTS: usize = 32;
+
+/// The last two reports of each node that was asked. Rates follow from their difference.
+#[derive(Clone, Debug, Default)]
+pub struct Survey(BTreeMap<PeerId, SurveyedNode>);
+
+#[derive(Clone, Debug)]
+struct SurveyedNode {
+    latest: Result<NodeReport, InspectError>,
+    previous: Option<NodeReport>,
+}
+
+impl Survey {
+    /// Requests the [status](Inspector::status) of these nodes, and waits up to `patience` for each.
+    pub async fn refresh(&mut self, inspector: &Inspector, peers: Vec<PeerId>, patience: Duration) {
+        let request = |peer| async move {
+            let response = timeout(patience, inspector.status(peer)).await;
+            (peer, response.unwrap_or(Err(InspectError::Timeout)))
+        };
+        let mut responses = stream::iter(peers).map(request).buffer_unordered(CONCURRENT_REQUESTS);
+        while let Some((peer, response)) = responses.next().await {
+            self.insert(peer, response);
+        }
+    }
+
+    /// Adds a node's latest response.
+    pub fn insert(&mut self, peer: PeerId, latest: Result<NodeReport, InspectError>) {
+        let previous = self.0.remove(&peer).and_then(|node| node.latest.ok());
+        self.0.insert(peer, SurveyedNode { latest, previous });
+    }
+
+    /// Forgets the nodes for which `keep` is false.
+    pub fn retain(&mut self, keep: impl Fn(&PeerId) -> bool) {
+        self.0.retain(|peer, _| keep(peer));
+    }
+
+    /// Returns the latest report of each node that has responded.
+    pub fn reports(&self) -> impl Iterator<Item = (PeerId, &NodeReport)> {
+        self.0.iter().filter_map(|(peer, node)| Some((*peer, node.latest.as_ref().ok()?)))
+    }
+
+    /// Returns a node's latest response, if it was asked.
+    #[must_use]
+    pub fn response(&self, peer: &PeerId) -> Option<Result<&NodeReport, &InspectError>> {
+        self.0.get(peer).map(|node| node.latest.as_ref())
+    }
+
+    /// Returns the report before a node's latest one, and the seconds between them; `None` if the
+    /// node has restarted.
+    pub(super) fn previous(&self, peer: &PeerId) -> Option<(&NodeReport, f64)> {
+        let node = self.0.get(peer)?;
+        let (latest, previous) = (node.latest.as_ref().ok()?, node.previous.as_ref()?);
+        let span = latest.uptime.checked_sub(previous.uptime).filter(|span| !span.is_zero())?;
+        Some((previous, span.as_secs_f64()))
+    }
+}

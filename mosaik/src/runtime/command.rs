@@ -1,0 +1,133 @@
+//! Support for the `mosaik` command, which has the flags of `#[mosaik::main]` and builds its node
+//! itself.
+
+use std::{env, error::Error, ffi::OsString, net::IpAddr, path::Path};
+
+use clap::Command;
+use iroh::SecretKey;
+
+use super::{
+    console,
+    flags::{self, MosaikFlags},
+    logging,
+    parameters::{MainArgs, NetworkCount},
+    program::Program,
+    settings::ProgramSettings,
+    signals::Signals,
+};
+use crate::{
+    Network,
+    console::{Console, ConsoleError},
+    discovery,
+    network::{self, NetworkBuilder, NetworkError},
+};
+
+/// Variables that describe one particular node. An observer ignores them: with a service's key it
+/// would take that service's place in the network.
+const OF_ONE_NODE: [&str; 9] = [
+    "MOSAIK_SECRET_KEY_FILE",
+    "MOSAIK_DATA_DIR",
+    "MOSAIK_STORAGE",
+    "MOSAIK_BIND",
+    "MOSAIK_ADVERTISE",
+    "MOSAIK_TAG",
+    "MOSAIK_LABEL",
+    "MOSAIK_PROMETHEUS_ADDR",
+    "MOSAIK_CONSOLE",
+];
+
+/// Returns the definition of a program's arguments together with the flags of the network.
+#[must_use]
+pub fn definition<A: MainArgs>() -> Command {
+    flags::merge(A::command(), NetworkCount::One)
+}
+
+/// Parses the command line.
+///
+/// # Errors
+/// The error to print, which may be the help.
+pub fn parse<A: MainArgs>() -> Result<(A, NetworkFlags), clap::Error> {
+    let (flags, matches) = flags::parse(A::command(), NetworkCount::One, env::args_os())?;
+    Ok((A::from_matches(&matches)?, NetworkFlags(flags)))
+}
+
+/// The flags of the network, as they were given.
+#[derive(Debug)]
+pub struct NetworkFlags(MosaikFlags);
+
+/// The settings of the command's node.
+#[derive(Debug)]
+pub struct NodeSettings(ProgramSettings);
+
+impl NetworkFlags {
+    /// Reads the environment and the files that the flags name, and starts logging.
+    ///
+    /// # Errors
+    /// If a setting is invalid, or no network is named.
+    pub fn resolve(self, is_observer: bool) -> Result<NodeSettings, Box<dyn Error + Send + Sync>> {
+        let variable = |name: &str| -> Option<OsString> {
+            match name {
+                "MOSAIK_SECRET_KEY_FILE" if is_observer => env::var_os("MOSAIK_OPERATOR_KEY_FILE"),
+                _ if is_observer && OF_ONE_NODE.contains(&name) => None,
+                _ => env::var_os(name),
+            }
+        };
+        let program = match is_observer {
+            true => Program::new("").label(("role", "observer")).log("off"),
+            false => Program::new("").label(("role", "bootstrap")).tag("bootstrap"),
+        };
+        let settings = ProgramSettings::resolve(&program, self.0, NetworkCount::One, variable)?;
+        if settings.networks.iter().any(|network| network.name.is_empty()) {
+            return Err("name the network with --network or MOSAIK_NETWORK".into());
+        }
+        logging::start(&settings.log);
+        Ok(NodeSettings(settings))
+    }
+}
+
+impl NodeSettings {
+    /// Returns the builder of the node.
+    pub fn builder(&self) -> NetworkBuilder {
+        self.0.builder(&self.0.networks[0])
+    }
+
+    /// Serves the console, if the flags ask for one.
+    ///
+    /// # Errors
+    /// See [`ConsoleError`].
+    pub fn console(&self, network: &Network) -> Result<Vec<Console>, ConsoleError> {
+        console::serve(self.0.console.as_ref(), std::slice::from_ref(network))
+    }
+}
+
+/// Reads a node's key as `--secret-key-file` does.
+///
+/// # Errors
+/// If the file holds no key, or others can read it.
+pub fn read_key_file(path: &Path) -> Result<SecretKey, NetworkError> {
+    network::read_key_file(path)
+}
+
+/// Waits for Ctrl-C or SIGTERM; for ever if signals cannot be received.
+pub async fn interrupted() {
+    match Signals::listen() {
+        Ok(mut signals) => signals.next().await,
+        Err(_) => std::future::pending().await,
+    }
+}
+
+/// Sends a multicast DNS packet from these addresses, and waits until it comes back.
+///
+/// # Errors
+/// If the sockets cannot be opened or read.
+pub async fn probe_multicast(from: impl IntoIterator<Item = IpAddr>) -> std::io::Result<()> {
+    discovery::probe_multicast(&from.into_iter().collect()).await
+}
+
+/// Looks up a key in the DHT of these nodes, or in the public one.
+///
+/// # Errors
+/// The reason why there was no answer.
+pub async fn probe_dht(nodes: Vec<String>) -> Result<(), String> {
+    discovery::probe_dht(nodes).await
+}

@@ -1,0 +1,38 @@
+//! The settings of the console.
+
+use std::{ffi::OsString, fs};
+
+use super::{
+    env::{Env, or_else},
+    error::SettingsError,
+};
+use crate::{
+    console::Config,
+    runtime::console::{ConsoleAddress, ConsoleFlags},
+};
+
+/// Returns `None` if no console is wanted.
+pub(super) fn resolve<F: Fn(&str) -> Option<OsString>>(
+    flags: ConsoleFlags,
+    env: &Env<F>,
+) -> Result<Option<Config>, SettingsError> {
+    let address = match flags.console {
+        Some(address) => Some(address),
+        None => env.value("MOSAIK_CONSOLE", "socket address, `true` or `false`")?,
+    };
+    let address = match address {
+        None | Some(ConsoleAddress::Off) => return Ok(None),
+        Some(ConsoleAddress::Default) => None,
+        Some(ConsoleAddress::At(address)) => Some(address),
+    };
+    let token = match flags.console_token_file.or(env.path("MOSAIK_CONSOLE_TOKEN_FILE")) {
+        Some(path) => {
+            let read = fs::read_to_string(&path);
+            let text = read.map_err(|source| SettingsError::ReadToken { path, source })?;
+            Some(text.trim_start_matches('\u{feff}').trim().to_owned())
+        }
+        None => env.text("MOSAIK_CONSOLE_TOKEN")?,
+    };
+    let hosts = or_else(flags.console_host, || env.list("MOSAIK_CONSOLE_HOST", "host name"))?;
+    Ok(Some(Config { address, token, hosts }))
+}

@@ -1,0 +1,67 @@
+//! The consumers of a node, and their reports to operators.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Consumer, ConsumerState};
+use crate::{
+    declaration::{Declaration, Declarations},
+    id::PeerId,
+    streams::ChannelInfo,
+    weak_list::WeakList,
+};
+
+/// The declaration and the state of a consumer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ConsumerReport {
+    /// The stream. Its type has the role `datum`.
+    pub declaration: Declaration,
+    /// The number of datums that the application has taken.
+    pub received: u64,
+    /// The number of datums that are known to be missing.
+    pub missed: u64,
+    /// The producers that it is subscribed to.
+    pub producers: Vec<PeerId>,
+    /// The eligible producers that it is not subscribed to, each with the reason.
+    pub refusals: Vec<(PeerId, String)>,
+}
+
+/// All consumers of a node. The list keeps none of them alive.
+#[derive(Debug, Default)]
+pub(in crate::streams) struct ConsumerList(WeakList<ConsumerState>);
+
+impl ConsumerList {
+    pub(in crate::streams) fn add<D>(&self, consumer: &Consumer<D>) {
+        self.0.add(&consumer.core);
+    }
+
+    /// The channels that have not terminated.
+    pub(in crate::streams) fn channels(&self) -> impl Iterator<Item = ChannelInfo> + use<> {
+        self.0.open().into_iter().flat_map(|consumer| consumer.channels.iter())
+    }
+
+    pub(in crate::streams) fn reports(&self, all: &mut Declarations) -> Vec<ConsumerReport> {
+        self.0.open().iter().map(|consumer| consumer.report(all)).collect()
+    }
+}
+
+impl ConsumerState {
+    fn report(&self, declarations: &mut Declarations) -> ConsumerReport {
+        let config = &self.config;
+        let types = self.schema.clone().map(|schema| ("datum", schema));
+        let declaration = declarations
+            .declare((config.stream_id, &config.name), config.entered_zone, types)
+            .options("share_group", config.group.as_ref().map(|group| group.fmt_short()))
+            .options("follows", config.preferences.as_ref().map(|_| "the preferred producer"))
+            .options("conditions", Some(config.require.len()).filter(|count| *count > 0))
+            .options("tickets", config.ticket_validators.iter().map(|it| it.name()));
+        let refusals = self.refusals().iter().map(|(peer, it)| (*peer, it.to_string())).collect();
+        ConsumerReport {
+            declaration,
+            received: self.meter.received.datums() as u64,
+            missed: self.events.missed(),
+            producers: self.channels.iter().map(|channel| *channel.producer_id()).collect(),
+            refusals,
+        }
+    }
+}

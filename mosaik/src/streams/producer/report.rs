@@ -1,0 +1,64 @@
+//! A producer's report to operators.
+
+use serde::{Deserialize, Serialize};
+
+use super::core::ProducerState;
+use crate::{
+    declaration::{Declaration, Declarations},
+    id::PeerId,
+};
+
+/// The declaration and the state of a producer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ProducerReport {
+    /// The stream. Its type has the role `datum`.
+    pub declaration: Declaration,
+    /// True if the producer accepts datums.
+    pub is_online: bool,
+    /// The number of datums that it has accepted.
+    pub sent: u64,
+    /// Its subscriptions.
+    pub subscriptions: Vec<SubscriptionReport>,
+}
+
+/// One subscription, as its producer sees it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SubscriptionReport {
+    /// The consumer's node.
+    pub consumer: PeerId,
+    /// The number of datums that were sent to it.
+    pub datums: u64,
+    /// Their encoded size, in bytes.
+    pub bytes: u64,
+    /// The number of datums for it that its application has not taken yet.
+    pub lag: u64,
+}
+
+impl ProducerState {
+    pub(in crate::streams) fn report(&self, declarations: &mut Declarations) -> ProducerReport {
+        let config = &self.config;
+        let types = self.schema.clone().map(|schema| ("datum", schema));
+        let declaration = declarations
+            .declare((config.stream_id, &config.name), config.entered_zone, types)
+            .option("buffer_size", config.buffer_size)
+            .option("on_lag", format_args!("{:?}", config.on_lag))
+            .options("retain", Some(config.retain).filter(|count| *count > 0))
+            .options("max_consumers", Some(config.max_consumers).filter(|it| *it < usize::MAX))
+            .options("conditions", Some(config.require.len()).filter(|count| *count > 0))
+            .options("tickets", config.ticket_validators.iter().map(|it| it.name()));
+        let subscriptions = self.lags().into_iter().map(|(channel, lag)| SubscriptionReport {
+            consumer: channel.consumer,
+            datums: channel.stats.datums() as u64,
+            bytes: channel.stats.bytes() as u64,
+            lag,
+        });
+        ProducerReport {
+            declaration,
+            is_online: self.when.is_online(),
+            sent: self.sent().saturating_sub(config.series.map_or(0, |(_, first)| first)),
+            subscriptions: subscriptions.collect(),
+        }
+    }
+}

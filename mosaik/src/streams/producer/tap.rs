@@ -1,0 +1,127 @@
+//! Taps: copies of what a producer sends, for operators. The producer never waits for a tap, and
+//! does not count it as a consumer.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use bytes::Bytes;
+use tokio::sync::Notify;
+
+use super::core::ProducerState;
+use crate::{
+    discovery::{Discovery, PeerInfo},
+    schema::Schema,
+    ticket::{Denial, Expiration},
+};
+
+/// The most bytes that wait in one tap. Further datums, and longer ones, are counted as missed.
+const MAX_TAP_BYTES: usize = 4 * 1024 * 1024;
+
+/// The datums that a tap has collected.
+#[derive(Debug, Default)]
+pub(crate) struct TapBatch {
+    pub(crate) datums: Vec<Bytes>,
+    /// The number of datums for which there was no capacity.
+    pub(crate) missed: u64,
+    bytes: usize,
+}
+
+#[derive(Debug)]
+struct TapBuffer {
+    /// The most datums that wait.
+    capacity: usize,
+    batch: Mutex<TapBatch>,
+    filled: Notify,
+}
+
+impl TapBuffer {
+    fn lock(&self) -> MutexGuard<'_, TapBatch> {
+        self.batch.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The taps of one producer.
+#[derive(Debug, Default)]
+pub(super) struct TapBuffers(Vec<Weak<TapBuffer>>);
+
+impl TapBuffers {
+    #[inline]
+    pub(super) fn offer(&mut self, datum: &[u8]) {
+        if !self.0.is_empty() {
+            self.copy(datum);
+        }
+    }
+
+    #[cold]
+    fn copy(&mut self, datum: &[u8]) {
+        self.0.retain(|tap| {
+            let Some(tap) = tap.upgrade() else { return false };
+            let mut batch = tap.lock();
+            if batch.datums.is_empty() && batch.missed == 0 {
+                tap.filled.notify_one();
+            }
+            if batch.datums.len() < tap.capacity && batch.bytes + datum.len() <= MAX_TAP_BYTES {
+                batch.bytes += datum.len();
+                batch.datums.push(Bytes::copy_from_slice(datum));
+            } else {
+                batch.missed += 1;
+            }
+            true
+        });
+    }
+}
+
+/// One tap, at the producer's node. It ends when it is dropped.
+#[derive(Debug)]
+pub(crate) struct ProducerTap {
+    core: Arc<ProducerState>,
+    buffer: Arc<TapBuffer>,
+}
+
+impl ProducerTap {
+    /// Creates a tap that holds up to `capacity` datums, and collects none before [`Self::start`].
+    pub(in crate::streams) fn new(core: Arc<ProducerState>, capacity: usize) -> Self {
+        let buffer = TapBuffer { capacity, batch: Mutex::default(), filled: Notify::new() };
+        Self { core, buffer: Arc::new(buffer) }
+    }
+
+    pub(crate) fn start(&self) {
+        self.core.with_taps(|taps| {
+            taps.0.retain(|tap| tap.strong_count() > 0);
+            taps.0.push(Arc::downgrade(&self.buffer));
+        });
+    }
+
+    pub(crate) fn schema(&self) -> Option<&Schema> {
+        self.core.schema.as_deref()
+    }
+
+    pub(crate) fn is_in_zone(&self) -> bool {
+        self.core.config.entered_zone.is_some()
+    }
+
+    /// Judges a peer as the producer judges a consumer.
+    pub(crate) fn admits(
+        &self,
+        peer: &PeerInfo,
+        held: Option<Expiration>,
+        discovery: &Discovery,
+    ) -> Result<Expiration, Denial> {
+        self.core.config.want_tickets(peer, discovery);
+        self.core.config.admits(peer, held, discovery)
+    }
+
+    /// Waits for datums; `None` after the producer's last. Cancel safe.
+    pub(crate) async fn next(&self) -> Option<TapBatch> {
+        loop {
+            let has_ended = self.core.closing.is_cancelled();
+            let batch = std::mem::take(&mut *self.buffer.lock());
+            if !batch.datums.is_empty() || batch.missed > 0 {
+                return Some(batch);
+            }
+            if has_ended {
+                return None;
+            }
+            self.core.closing.run_until_cancelled(self.buffer.filled.notified()).await;
+        }
+    }
+}
