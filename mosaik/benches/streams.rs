@@ -5,6 +5,8 @@
 
 mod figures;
 mod idle;
+#[cfg(all(unix, feature = "prometheus"))]
+mod metered;
 mod raw;
 
 use std::{
@@ -19,6 +21,7 @@ use figures::{Figures, Goal, Meter, Unit, median, quantile_of};
 use mosaik::{
     Bytes, Network, UniqueId, discovery,
     futures::{SinkExt, StreamExt},
+    network::NetworkBuilder,
     streams::{Consumer, Producer},
 };
 use serde::{Serialize, de::DeserializeOwned};
@@ -51,11 +54,14 @@ struct Pair<D> {
     _nodes: [Network; 2],
 }
 
-async fn node(name: UniqueId) -> Network {
+fn builder(name: UniqueId) -> NetworkBuilder {
     let config = discovery::Config::builder().with_local(false);
     let loopback = "127.0.0.1:0".parse().expect("an address");
-    let builder = Network::builder(name).offline().bind(loopback).with_discovery(config);
-    builder.build().await.expect("a node")
+    Network::builder(name).offline().bind(loopback).with_discovery(config)
+}
+
+async fn node(name: UniqueId) -> Network {
+    builder(name).build().await.expect("a node")
 }
 
 async fn nodes() -> [Network; 2] {
@@ -66,7 +72,10 @@ async fn nodes() -> [Network; 2] {
 }
 
 async fn pair<D: Serialize + DeserializeOwned + Send + 'static>() -> Pair<D> {
-    let nodes = nodes().await;
+    pair_of(nodes().await).await
+}
+
+async fn pair_of<D: Serialize + DeserializeOwned + Send + 'static>(nodes: [Network; 2]) -> Pair<D> {
     let producer = nodes[0].streams().producer::<D>().with_stream_id("bench").build();
     let producer = producer.expect("a producer");
     let consumer = nodes[1].streams().consumer::<D>().with_stream_id("bench").build();
@@ -88,7 +97,16 @@ async fn rate<D>(span: Duration, style: Style, make: fn(u64) -> D, sequence: fn(
 where
     D: Serialize + DeserializeOwned + Send + 'static,
 {
-    let Pair { mut producer, mut consumer, _nodes } = pair::<D>().await;
+    rate_of_pair(pair().await, span, style, make, sequence).await
+}
+
+async fn rate_of_pair<D: Send + 'static>(
+    Pair { mut producer, mut consumer, _nodes }: Pair<D>,
+    span: Duration,
+    style: Style,
+    make: fn(u64) -> D,
+    sequence: fn(&D) -> u64,
+) -> f64 {
     let begun = Instant::now();
     let sending = tokio::spawn(async move {
         let mut sent = 0;
@@ -323,5 +341,8 @@ async fn main() {
             |_| idle::measure(0),
         )
         .await;
+    // Last, because an exporter leaves its recorder in the process.
+    #[cfg(all(unix, feature = "prometheus"))]
+    metered::compare(&mut figures).await;
     figures.finish();
 }

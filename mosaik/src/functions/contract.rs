@@ -62,6 +62,11 @@ impl Contract {
     pub(super) fn name(&self, id: FunctionId) -> Arc<str> {
         self.function_id.unwrap_or(id).name().into()
     }
+
+    /// The text that the function's id was made from, if it is known.
+    pub(super) fn intent(&self) -> Option<Arc<str>> {
+        self.function_id?.recent_text().map(Arc::from)
+    }
 }
 
 impl fmt::Debug for Contract {

@@ -160,6 +160,7 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
         let service = Arc::new(ServedFunction {
             id,
             name,
+            intent: self.contract.intent(),
             types: Res::types(),
             profile: FunctionProfile::of::<Req, Res, E>(zone, self.max_concurrent),
             serve: Box::new(move |request, context| {

@@ -1,6 +1,9 @@
 //! Metrics of functions.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
+};
 
 use crate::{
     id::FunctionId,
@@ -29,13 +32,14 @@ impl Metered for RejectedCallsMeter {
 #[derive(Debug)]
 pub(super) struct CallerMeter {
     function: FunctionId,
+    intent: Option<Arc<str>>,
     attempts: AtomicU64,
     answered: AtomicU64,
 }
 
 impl CallerMeter {
-    pub(super) fn new(function: FunctionId) -> Self {
-        Self { function, attempts: AtomicU64::new(0), answered: AtomicU64::new(0) }
+    pub(super) fn new(function: FunctionId, intent: Option<Arc<str>>) -> Self {
+        Self { function, intent, attempts: AtomicU64::new(0), answered: AtomicU64::new(0) }
     }
 
     /// Counts an attempt to call a handler.
@@ -50,8 +54,12 @@ impl CallerMeter {
 }
 
 impl Metered for CallerMeter {
+    fn intent(&self) -> Option<&Arc<str>> {
+        self.intent.as_ref()
+    }
+
     fn sample(&self, sample: &mut Sample) {
-        let Self { function, attempts, answered } = self;
+        let Self { function, attempts, answered, .. } = self;
         sample.of(*function, &telemetry::CALL_ATTEMPTS, attempts.load(Ordering::Relaxed));
         sample.of(*function, &telemetry::CALLS_ANSWERED, answered.load(Ordering::Relaxed));
     }

@@ -83,6 +83,8 @@ pub(super) struct ServedFunction {
     pub(super) id: FunctionId,
     /// The function's name in logs.
     pub(super) name: Arc<str>,
+    /// The name, unless it is only the first digits of the id.
+    pub(super) intent: Option<Arc<str>>,
     pub(super) types: Fingerprint,
     pub(super) profile: FunctionProfile,
     pub(super) serve: Box<Serve>,
@@ -98,6 +100,7 @@ pub(super) struct ServedFunction {
 /// The call counters of a handler.
 #[derive(Debug, Default)]
 pub struct Stats {
+    accepted: AtomicUsize,
     served: AtomicUsize,
     failed: AtomicUsize,
     inflight: AtomicUsize,
@@ -125,11 +128,16 @@ impl Stats {
 }
 
 impl Metered for ServedFunction {
+    fn intent(&self) -> Option<&Arc<str>> {
+        self.intent.as_ref()
+    }
+
     fn sample(&self, sample: &mut Sample) {
-        let Stats { served, failed, inflight } = &self.stats;
-        let [served, failed, inflight] =
-            [served, failed, inflight].map(|count| count.load(Ordering::Relaxed) as u64);
+        let Stats { accepted, served, failed, inflight } = &self.stats;
+        let [accepted, served, failed, inflight] =
+            [accepted, served, failed, inflight].map(|count| count.load(Ordering::Relaxed) as u64);
         sample.add(&telemetry::FUNCTION_HANDLERS, 1);
+        sample.of(self.id, &telemetry::CALLS_ACCEPTED, accepted);
         sample.of(self.id, &telemetry::CALLS_COMPLETED, served);
         sample.of(self.id, &telemetry::CALLS_FAILED, failed);
         sample.of(self.id, &telemetry::CALLS_INFLIGHT, inflight);
@@ -144,6 +152,7 @@ struct CallStatsGuard<'a> {
 
 impl<'a> CallStatsGuard<'a> {
     fn begin(stats: &'a Stats) -> Self {
+        stats.accepted.fetch_add(1, Ordering::Relaxed);
         stats.inflight.fetch_add(1, Ordering::Relaxed);
         Self { stats, is_served: false }
     }

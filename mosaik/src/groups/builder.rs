@@ -267,10 +267,13 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
         let name = M::__name().map_or_else(|| signature.name(), Cow::Borrowed);
         let id = key.group_id(&signature);
         let config = GroupConfig {
-            title: Title { name: format!("group {name}").into(), voters: "voters" },
+            title: Title {
+                name: format!("group {name}").into(),
+                intent: signature.intent_in(&name),
+                voters: "voters",
+            },
             profile: GroupProfile {
                 kind: "group".into(),
-                name: name.into(),
                 operator_key,
                 schemas: || {
                     let command = ("command", checked_schema_of::<M::Command>());

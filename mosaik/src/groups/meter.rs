@@ -18,11 +18,12 @@ use crate::{
     telemetry::{self, Metered, Reasons, Sample},
 };
 
-/// Counts elections, leader changes and membership changes since the group was joined.
+/// Counts elections, leader changes, membership changes and snapshots since the group was joined.
 #[derive(Debug, Default)]
 pub(crate) struct MemberCounters {
     elections: AtomicU64,
     leader_changes: AtomicU64,
+    snapshots: AtomicU64,
     /// The membership changes that this member made as the leader, by reason.
     memberships: Reasons,
     /// The last known leader.
@@ -33,6 +34,11 @@ impl MemberCounters {
     /// Counts a membership change that this member made as the leader.
     pub(crate) fn member_changed(&self, reason: MembershipReason) {
         self.memberships.count(reason.label());
+    }
+
+    /// Counts a snapshot that this member begins to install.
+    pub(crate) fn snapshot_begun(&self) {
+        self.snapshots.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Counts the elections and the leader change between two observations.
@@ -56,6 +62,10 @@ pub(crate) struct Meter {
 }
 
 impl Metered for Meter {
+    fn intent(&self) -> Option<&Arc<str>> {
+        self.core.config().title.intent.as_ref()
+    }
+
     fn sample(&self, sample: &mut Sample) {
         let Self { core, traffic } = self;
         let group = *core.config().group_id();
@@ -65,7 +75,8 @@ impl Metered for Meter {
             let members = &view.borrow().members;
             (members.voters.len() as u64, members.learners.len() as u64)
         });
-        let counts = core.counts();
+        let lag = core.node().and_then(|node| node.progress().iter().map(|it| it.behind).max());
+        let (counts, seen) = (core.counts(), *core.seen().borrow());
         for (metric, value) in [
             (&telemetry::GROUP_BONDS, core.bonds().borrow().len() as u64),
             (&telemetry::GROUP_BYTES_SENT, traffic.sent.bytes()),
@@ -74,6 +85,9 @@ impl Metered for Meter {
             (&telemetry::GROUP_MESSAGES_RECEIVED, traffic.received.messages()),
             (&telemetry::GROUP_ELECTIONS, counts.elections.load(Ordering::Relaxed)),
             (&telemetry::GROUP_LEADER_CHANGES, counts.leader_changes.load(Ordering::Relaxed)),
+            (&telemetry::GROUP_TERM, seen.term.0),
+            (&telemetry::GROUP_LEADER, u64::from(seen.leader == Some(core.local()))),
+            (&telemetry::GROUP_LAG, lag.unwrap_or(0)),
             (&telemetry::GROUP_COMMITTED, core.applied().index().0),
             (&telemetry::GROUP_VOTERS, voters),
             (&telemetry::GROUP_NON_VOTERS, learners),
@@ -81,8 +95,11 @@ impl Metered for Meter {
         ] {
             sample.of(group, metric, value);
         }
+        // Only collections have content.
         if let Some(content) = core.content() {
             content.sample(sample);
+            let snapshots = counts.snapshots.load(Ordering::Relaxed);
+            sample.of(group, &telemetry::COLLECTION_SYNCS, snapshots);
         }
         counts.memberships.sample(sample, &telemetry::GROUP_MEMBERSHIP_CHANGES, Some(group));
     }

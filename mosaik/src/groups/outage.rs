@@ -21,6 +21,8 @@ const DESERTED: Duration = Duration::from_secs(30);
 pub(crate) struct Title {
     /// Its kind and name: `map game.scores`.
     pub(crate) name: Arc<str>,
+    /// Its name alone, unless that is only the first digits of an id: `game.scores`.
+    pub(crate) intent: Option<Arc<str>>,
     /// The word for its voters: `writers`.
     pub(crate) voters: &'static str,
 }
@@ -49,7 +51,7 @@ impl Outage {
 
     /// Returns the log text that describes the outage and its remedy.
     pub(crate) fn explain(&self, title: &Title, strict: bool, is_on_disk: bool) -> String {
-        let Title { name, voters: who } = title;
+        let Title { name, voters: who, .. } = title;
         let remedy = match strict {
             true => "If they are gone for good, call `recover()` on a remaining member",
             false => "Otherwise it goes on without them after `reform_after`",

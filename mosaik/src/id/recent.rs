@@ -1,6 +1,6 @@
 //! A per-thread cache of the texts most recently hashed into ids, so that logs can show names.
 
-use std::{borrow::Cow, cell::Cell};
+use std::{borrow::Cow, cell::Cell, sync::Arc};
 
 use super::UniqueId;
 
@@ -44,10 +44,9 @@ impl UniqueId {
         self.recent_text().unwrap_or_else(|| Cow::Owned(self.fmt_short().to_string()))
     }
 
-    /// Returns a [name](Self::name) unless it is only the first digits of an id.
-    pub(crate) fn intent_in(name: &str) -> Option<&str> {
-        let is_short_id = name.len() == 10 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
-        (!is_short_id).then_some(name)
+    /// Returns `name`, unless it is the digits that [`UniqueId::name`] falls back to.
+    pub(crate) fn intent_in(&self, name: &str) -> Option<Arc<str>> {
+        (name != self.fmt_short().to_string()).then(|| name.into())
     }
 
     /// Returns the id's source text if it is still in this thread's cache.

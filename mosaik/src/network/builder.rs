@@ -45,6 +45,7 @@ pub struct NetworkBuilder {
     name: Option<Arc<str>>,
     secret: Option<Vec<u8>>,
     sim: Option<SimulatedNode>,
+    is_unsampled: bool,
 }
 
 impl NetworkBuilder {
@@ -248,6 +249,13 @@ impl NetworkBuilder {
         &self.config
     }
 
+    /// Not for applications: runs no metrics sampler, so that benches can measure its cost.
+    #[doc(hidden)]
+    pub fn without_sampler(mut self) -> Self {
+        self.is_unsampled = true;
+        self
+    }
+
     /// Puts the node on a simulated network.
     pub(crate) fn simulated(self, net: &SimNet, date: Clock) -> Self {
         self.at(SimulatedNode::new(net, date))
@@ -274,7 +282,7 @@ impl NetworkBuilder {
     /// See [`Error`]: nothing was started then.
     pub async fn build(self) -> Result<Network, Error> {
         let again = self.sim.is_some().then(|| Self { sim: None, ..self.clone() });
-        let Self { config, name: network_name, secret, sim } = self;
+        let Self { config, name: network_name, secret, sim, is_unsampled } = self;
         let network_name = network_name.unwrap_or_default();
         let is_secret = secret.is_some();
         let sim = sim.map(SimulatedNode::taken);
@@ -412,7 +420,7 @@ impl NetworkBuilder {
             streams: streams.clone(),
         };
         say_goodbye(&tasks, &leaving, upper, discovery.clone(), transport.clone(), data_dir);
-        if sim.is_none() {
+        if sim.is_none() && !is_unsampled {
             sampler.add(transport.meter());
             sampler.add(discovery.meter());
             sampler.add(zones.meter());

@@ -22,6 +22,11 @@ struct LocalNodeState {
 }
 
 impl LocalNode {
+    #[cfg(test)]
+    pub(crate) fn link(&self, peer: &PeerId) -> Option<crate::transport::Link> {
+        self.0.transport.link(peer)
+    }
+
     pub(super) fn new(network_id: NetworkId, secret_key: SecretKey, transport: Transport) -> Self {
         Self(Arc::new(LocalNodeState { network_id, secret_key, transport }))
     }

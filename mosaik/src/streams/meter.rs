@@ -34,6 +34,7 @@ impl Metered for UnservedMeter {
 #[derive(Debug)]
 pub(super) struct ProducerMeter {
     stream: StreamId,
+    intent: Option<Arc<str>>,
     /// Datums taken from the ring for subscribers. Counted under the lock of the ring.
     pub(super) sent: Stats,
     dropped: AtomicU64,
@@ -45,9 +46,10 @@ pub(super) struct ProducerMeter {
 }
 
 impl ProducerMeter {
-    pub(super) fn new(stream: StreamId) -> Self {
+    pub(super) fn new(stream: StreamId, intent: Option<Arc<str>>) -> Self {
         Self {
             stream,
+            intent,
             sent: Stats::new(),
             dropped: AtomicU64::new(0),
             unknown: AtomicU64::new(0),
@@ -77,6 +79,10 @@ impl ProducerMeter {
 }
 
 impl Metered for ProducerMeter {
+    fn intent(&self) -> Option<&Arc<str>> {
+        self.intent.as_ref()
+    }
+
     fn sample(&self, sample: &mut Sample) {
         let accepted = self.accepted.load(Ordering::Relaxed);
         let consumers = self.consumers.load(Ordering::Relaxed) as u64;
@@ -103,6 +109,7 @@ impl Metered for ProducerMeter {
 #[derive(Debug)]
 pub(super) struct ConsumerMeter {
     stream: StreamId,
+    intent: Option<Arc<str>>,
     /// Subscriptions that ended because of what the producer sent.
     faults: Reasons,
     undecodable: AtomicU64,
@@ -114,9 +121,10 @@ pub(super) struct ConsumerMeter {
 }
 
 impl ConsumerMeter {
-    pub(super) fn new(stream: StreamId) -> Arc<Self> {
+    pub(super) fn new(stream: StreamId, intent: Option<Arc<str>>) -> Arc<Self> {
         Arc::new(Self {
             stream,
+            intent,
             faults: Reasons::default(),
             undecodable: AtomicU64::new(0),
             unknown: AtomicU64::new(0),
@@ -143,6 +151,10 @@ impl ConsumerMeter {
 }
 
 impl Metered for ConsumerMeter {
+    fn intent(&self) -> Option<&Arc<str>> {
+        self.intent.as_ref()
+    }
+
     fn sample(&self, sample: &mut Sample) {
         let stream = self.stream;
         let producers = self.producers.load(Ordering::Relaxed) as u64;

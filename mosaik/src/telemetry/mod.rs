@@ -39,7 +39,8 @@ pub(crate) enum MetricType {
     Gauge,
 }
 
-/// The labels of a metric. Every set includes `network`.
+/// The labels of a metric. Every set includes `network`. A series of a stream, function or group
+/// also has `intent`, if its source [knows it](Metered::intent).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Labels {
     Network,
@@ -190,6 +191,8 @@ metrics! {
 
     FUNCTION_HANDLERS: Gauge "mosaik.functions.handlers.active" Count Network
         "Functions that this node serves";
+    CALLS_ACCEPTED: Counter "mosaik.functions.calls.accepted" Count Function
+        "Calls that this node began to work on; each is then in flight, completed or failed";
     CALLS_INFLIGHT: Gauge "mosaik.functions.calls.inflight" Count Function
         "Calls that this node works on";
     CALLS_COMPLETED: Counter "mosaik.functions.calls.completed" Count Function
@@ -219,6 +222,12 @@ metrics! {
         "Terms that this member has seen begin; each begins with an election";
     GROUP_LEADER_CHANGES: Counter "mosaik.groups.raft.leader.changes" Count Group
         "Leaders that this member has seen come, other than the one before";
+    GROUP_TERM: Gauge "mosaik.groups.raft.term" Count Group
+        "The current term, as far as this member knows";
+    GROUP_LEADER: Gauge "mosaik.groups.raft.leader" Count Group
+        "1 if this member leads and is in contact with a quorum, else 0";
+    GROUP_LAG: Gauge "mosaik.groups.raft.lag" Count Group
+        "On the leader, the log entries that its slowest member lacks; 0 on other members";
     GROUP_COMMITTED: Gauge "mosaik.groups.raft.committed" Count Group
         "The index of the last command that is committed and applied here";
     GROUP_VOTERS: Gauge "mosaik.groups.raft.committee.voters" Count Group
@@ -230,6 +239,20 @@ metrics! {
     GROUP_MEMBERSHIP_CHANGES: Counter "mosaik.groups.raft.committee.changes" Count GroupAndReason
         "Members that this one, while it led, has taken in, made voters or learners, or taken out; by `MembershipReason`";
 
+    MAP_SIZE: Gauge "mosaik.collections.map.size" Count Group
+        "Entries of a map";
+    VEC_SIZE: Gauge "mosaik.collections.vec.size" Count Group
+        "Elements of a vector";
+    SET_SIZE: Gauge "mosaik.collections.set.size" Count Group
+        "Values of a set";
+    CELL_SIZE: Gauge "mosaik.collections.cell.size" Count Group
+        "1 if a cell holds a value, else 0";
+    ONCE_SIZE: Gauge "mosaik.collections.once.size" Count Group
+        "1 if a `Once` was written, else 0";
+    PRIORITY_QUEUE_SIZE: Gauge "mosaik.collections.depq.size" Count Group
+        "Entries of a priority queue";
+    COLLECTION_SYNCS: Counter "mosaik.collections.syncs.started" Count Group
+        "Snapshots that a collection's member began to install, from its leader or from its own disk";
     JOBS_WAITING: Gauge "mosaik.collections.jobs.waiting" Count Group
         "Jobs of work queues that can be taken, or will be later";
     JOBS_TAKEN: Gauge "mosaik.collections.jobs.taken" Count Group

@@ -4,7 +4,7 @@ use std::{
     borrow::Cow,
     collections::BTreeMap,
     fmt,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
 use super::Metric;
@@ -14,6 +14,12 @@ use crate::id::{StreamId, UniqueId};
 pub(crate) trait Metered: Send + Sync {
     /// Adds all current values to `sample`.
     fn sample(&self, sample: &mut Sample);
+
+    /// Returns the name of the stream, function or group that the source measures, if more than
+    /// its id is known. It must not change.
+    fn intent(&self) -> Option<&Arc<str>> {
+        None
+    }
 }
 
 /// Identifies a time series: a metric and its labels, except the network.

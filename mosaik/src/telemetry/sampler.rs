@@ -156,6 +156,7 @@ impl SampledSource {
     fn publish(&mut self, labels: &[Label], round: u64, whole: bool) {
         let mut sample = Sample::default();
         self.source.sample(&mut sample);
+        let intent = self.source.intent();
         let more = sample.values.len().saturating_sub(self.published.len());
         self.published.reserve_exact(more);
         for (at, (series, value)) in sample.values.into_iter().enumerate() {
@@ -172,7 +173,7 @@ impl SampledSource {
             let published = &mut self.published[at];
             published.round = round;
             if whole || is_new || published.value != value {
-                published.publish(labels, value, is_new);
+                published.publish(&key(labels, &published.series, intent), value, is_new);
             }
         }
         self.retire(labels, |published| published.round != round);
@@ -182,26 +183,25 @@ impl SampledSource {
     fn retire(&mut self, labels: &[Label], is_gone: impl Fn(&PublishedSeries) -> bool) {
         for gone in self.published.extract_if(.., |published| is_gone(published)) {
             if gone.series.metric.kind == MetricType::Gauge {
-                take_from_total(&key(labels, &gone.series), gone.value);
+                take_from_total(&key(labels, &gone.series, self.source.intent()), gone.value);
             }
         }
     }
 }
 
 impl PublishedSeries {
-    fn publish(&mut self, labels: &[Label], value: u64, is_new: bool) {
-        let key = key(labels, &self.series);
+    fn publish(&mut self, key: &Key, value: u64, is_new: bool) {
         match self.series.metric.kind {
             MetricType::Counter => {
                 let more = value.saturating_sub(self.value);
-                to_recorders(&|to| to.register_counter(&key, &METADATA).increment(more));
+                to_recorders(&|to| to.register_counter(key, &METADATA).increment(more));
             }
             MetricType::Gauge => {
                 let mut gauges = GAUGES.lock().unwrap_or_else(PoisonError::into_inner);
                 let total = gauges.entry(key.clone()).or_default();
                 total.sources += usize::from(is_new);
                 total.value = total.value.saturating_sub(self.value) + value;
-                set_gauge(&key, total.value);
+                set_gauge(key, total.value);
             }
         }
         self.value = value;
@@ -236,7 +236,7 @@ pub(super) fn network_label(network: &NetworkId) -> String {
     network.short().to_string()
 }
 
-fn key(labels: &[Label], series: &Series) -> Key {
+fn key(labels: &[Label], series: &Series, intent: Option<&Arc<str>>) -> Key {
     let mut labels = labels.to_vec();
     let metric = series.metric;
     let names = metric.labels.names();
@@ -247,6 +247,9 @@ fn key(labels: &[Label], series: &Series) -> Key {
         labels.push(Label::new("reason", snake_case(reason)));
     }
     debug_assert!(labels.iter().map(Label::key).eq(names.iter().copied()), "{metric:?}");
+    if let Some(intent) = intent.filter(|_| series.subject.is_some()) {
+        labels.insert(2, Label::new("intent", SharedString::from_shared(intent.clone())));
+    }
     Key::from_parts(metric.name, labels)
 }
 

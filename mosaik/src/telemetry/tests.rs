@@ -1,3 +1,6 @@
+mod emitted;
+mod guide;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
@@ -84,6 +87,7 @@ impl Recorder for Kept {
 #[derive(Default)]
 struct End {
     stream: Option<StreamId>,
+    intent: Option<Arc<str>>,
     sent: AtomicU64,
     reasons: Reasons,
 }
@@ -97,6 +101,10 @@ impl End {
 }
 
 impl Metered for End {
+    fn intent(&self) -> Option<&Arc<str>> {
+        self.intent.as_ref()
+    }
+
     fn sample(&self, sample: &mut Sample) {
         let stream = self.stream.unwrap();
         sample.of(stream, &PRODUCER_ITEMS_SENT, self.sent.load(Ordering::Relaxed));
@@ -200,6 +208,25 @@ fn reasons_are_labels_in_snake_case() {
 }
 
 #[test]
+fn a_known_intent_labels_the_series_of_its_subject() {
+    let (kept, network) = (Kept::default(), NetworkId::random());
+    with_local_recorder(&kept, || {
+        let (mut sampler, meters) = Sampler::new(&network);
+        let end =
+            Arc::new(End { stream: Some(id()), intent: Some("a.b".into()), ..End::default() });
+        end.reasons.count("NotAllowed");
+        meters.add(end.clone());
+        sampler.round();
+        let named = |metric| format!("{} intent=a.b", series(metric, &network));
+        assert_eq!(kept.at(&format!("{} reason=not_allowed", named(&PRODUCER_REJECTED))), Some(1));
+        assert_eq!(kept.at(&named(&PRODUCER_CONSUMERS)), Some(1));
+        drop(end);
+        sampler.round();
+        assert_eq!(kept.at(&named(&PRODUCER_CONSUMERS)), Some(0));
+    });
+}
+
+#[test]
 fn every_name_stands_once_in_the_table() {
     let names: BTreeSet<_> = ALL.iter().map(|metric| metric.name).collect();
     assert_eq!(names.len(), ALL.len());
@@ -209,24 +236,6 @@ fn every_name_stands_once_in_the_table() {
         let in_bytes = metric.name.contains("bytes");
         assert_eq!(metric.unit, if in_bytes { Unit::Bytes } else { Unit::Count });
     }
-}
-
-/// The row of a metric in the guide.
-fn row(metric: &Metric) -> String {
-    let Metric { name, kind, labels, description, .. } = metric;
-    let kind = match kind {
-        MetricType::Counter => "counter",
-        MetricType::Gauge => "gauge",
-    };
-    format!("| `{name}` | {kind} | {} | {description} |", labels.names().join(", "))
-}
-
-#[test]
-fn the_guide_s_table_is_the_one_in_the_code() {
-    let guide = include_str!("../../docs/metrics.md");
-    let rows: Vec<_> = guide.lines().filter(|line| line.starts_with("| `mosaik.")).collect();
-    let expected: Vec<_> = ALL.iter().map(|metric| row(metric)).collect();
-    assert_eq!(rows.join("\n"), expected.join("\n"));
 }
 
 /// The facade looks for a recorder of the thread before that of the process, and takes either: so

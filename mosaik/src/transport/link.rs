@@ -146,6 +146,14 @@ impl Link {
         Ok((send, recv))
     }
 
+    /// Opens a stream of a kind that no version has.
+    #[cfg(test)]
+    pub(crate) async fn open_unknown(&self) -> (SendStream, RecvStream) {
+        let (mut send, recv) = self.open_unsaid(StreamKind::Ask).await.unwrap();
+        send.write_all_chunks(&mut [Bytes::from_static(&[u8::MAX])]).await.unwrap();
+        (send, recv)
+    }
+
     /// As [`Link::open`], but the caller writes the kind byte together with its first data.
     pub(super) async fn open_unsaid(
         &self,

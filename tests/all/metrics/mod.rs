@@ -1,5 +1,6 @@
 //! What a node publishes, and how it is scraped.
 
+mod collections;
 mod exporter;
 mod values;
 

@@ -2,6 +2,7 @@
 
 use mosaik::{
     StreamId,
+    functions::Caller,
     futures::StreamExt,
     groups::{ConsensusConfig, GroupKey},
     primitives::ShortFmtExt,
@@ -29,7 +30,7 @@ async fn both_ends_of_a_stream_are_counted_where_they_are() {
         producer.send(number).await.unwrap();
         assert_eq!(within(secs(5), "a datum", consumer.next()).await, Some(number));
     }
-    let labels = [("stream", stream.as_str())];
+    let labels = [("stream", stream.as_str()), ("intent", STREAM)];
     let scrape = scrape_until(address(&a), "all received", |scrape| {
         scrape.value(&a, "mosaik_streams_datums_total", &labels) == Some(200)
     })
@@ -107,7 +108,7 @@ async fn refusals_are_counted_by_reason() {
     within(secs(5), "a sync across networks", sync).await.unwrap();
     let reason = ("reason", "no_capacity");
     scrape_until(address(a), "refused", |scrape| {
-        let of_stream = [("stream", stream.as_str()), reason];
+        let of_stream = [("stream", stream.as_str()), ("intent", STREAM), reason];
         scrape.value(a, "mosaik_streams_producer_consumers_rejected", &of_stream) >= Some(1)
             && scrape.value(a, "mosaik_streams_connections_rejected", &[reason]) >= Some(1)
             && scrape.value(a, "mosaik_network_connections_refused", &foreign) >= Some(1)
@@ -146,7 +147,7 @@ async fn a_group_is_counted_by_each_of_its_members() {
         within(secs(5), "a command", group.add(1)).await.unwrap();
     }
     let group = groups[0].id().short().to_string();
-    let labels = [("group", group.as_str())];
+    let labels = [("group", group.as_str()), ("intent", "metrics.counter")];
     // The nodes are of one network, so what the exporter shows is the sum of all.
     let scrape = scrape_until(address(&nodes[0]), "all applied", |scrape| {
         scrape.value(&nodes[0], "mosaik_groups_raft_committed", &labels) == Some(9)
@@ -154,6 +155,7 @@ async fn a_group_is_counted_by_each_of_its_members() {
     .await;
     for (name, value) in [
         ("mosaik_groups_bonds_active", 6),
+        ("mosaik_groups_raft_leader", 1),
         ("mosaik_groups_raft_committee_voters", 9),
         ("mosaik_groups_raft_committee_non_voters", 0),
         ("mosaik_groups_raft_committee_size", 9),
@@ -165,6 +167,7 @@ async fn a_group_is_counted_by_each_of_its_members() {
     scrape_until(address(&nodes[0]), "all counts", |scrape| {
         let counts = [
             ("mosaik_groups_raft_elections", 3),
+            ("mosaik_groups_raft_term", 3),
             ("mosaik_groups_raft_leader_changes", 3),
             ("mosaik_groups_bonds_messages_sent", 6),
             ("mosaik_groups_bonds_messages_received", 6),
@@ -177,7 +180,7 @@ async fn a_group_is_counted_by_each_of_its_members() {
     // Another one joins: it is a learner, since four voters are not better than three.
     let joined = Counter::join(&nodes[3], key);
     within(secs(20), "the group", joined.when().online()).await;
-    let of_reason = [labels[0], ("reason", "joined")];
+    let of_reason = [labels[0], labels[1], ("reason", "joined")];
     scrape_until(address(&nodes[0]), "the change", |scrape| {
         let changes = "mosaik_groups_raft_committee_changes";
         scrape.value(&nodes[0], changes, &of_reason) == Some(1)
@@ -213,6 +216,31 @@ async fn declassified_values_are_counted() {
     }
     scrape_until(address(&node), "counted", |scrape| {
         scrape.value(&node, "mosaik_zones_declassified", &[]) == Some(3)
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn calls_are_counted_under_their_intent_and_a_bare_id_has_none() {
+    let name = unique_name();
+    let nodes = [exporting(lone(&name)).build().await.unwrap(), lone(&name).build().await.unwrap()];
+    discover_all(&nodes).await;
+    let [a, b] = &nodes;
+    let handler = a.functions().handler().with_function_id("metrics.echo");
+    let _handler = handler.serve(|number: u8, _| async move { Ok::<_, ()>(number) }).unwrap();
+    let caller: Caller<u8, u8> = b.functions().caller().with_function_id("metrics.echo").build();
+    for number in 0..3 {
+        within(secs(10), "a response", caller.call(number)).await.unwrap();
+    }
+    let id = StreamId::random();
+    let _producer = a.streams().producer::<u8>().with_stream_id(id).build().unwrap();
+    let (function, stream) = (caller.function_id().short().to_string(), id.short().to_string());
+    let labels = [("function", function.as_str()), ("intent", "metrics.echo")];
+    scrape_until(address(a), "counted", |scrape| {
+        scrape.value(a, "mosaik_functions_calls_accepted_total", &labels) == Some(3)
+            && scrape.value(a, "mosaik_functions_calls_answered_total", &labels) == Some(3)
+            && scrape.value(a, "mosaik_streams_producer_consumers", &[("stream", &stream)])
+                == Some(0)
     })
     .await;
 }

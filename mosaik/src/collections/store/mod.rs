@@ -13,6 +13,7 @@ pub(super) mod fuzzing;
 mod jobs;
 mod kind;
 mod machine;
+mod meter;
 mod open;
 mod pending;
 mod port;

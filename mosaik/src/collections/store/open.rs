@@ -8,8 +8,8 @@ use std::{
 };
 
 use super::{
-    Store, expiry_task::ExpiryTask, field::FieldKind, jobs::JobMetrics, kind::Owner,
-    machine::StoreMachine, root::PublishedStore, rows::StoreRows,
+    Store, expiry_task::ExpiryTask, field::FieldKind, kind::Owner, machine::StoreMachine,
+    meter::StoreMeter, root::PublishedStore, rows::StoreRows,
 };
 use crate::{
     Network,
@@ -75,6 +75,13 @@ impl StoreSpec<'_> {
         self.fields.iter().map(|field| (field.kind.kind)()).collect()
     }
 
+    /// Returns the names used in logs and metrics, such as `map game.scores`.
+    fn title(&self, config: &CollectionConfig) -> Title {
+        let name = config.name.as_deref().map_or_else(|| self.id.name(), Cow::Borrowed);
+        let intent = self.id.intent_in(&name);
+        Title { name: format!("{} {name}", self.kind).into(), intent, voters: "writers" }
+    }
+
     fn config(&self, config: &CollectionConfig, groups: &Groups, observer: bool) -> GroupConfig {
         let signature = UniqueId::hash_str("mosaik collection").derive(self.kind);
         let (mut key, mut validators) = (self.key(), config.validators.clone());
@@ -87,7 +94,6 @@ impl StoreSpec<'_> {
             true => LeadershipPreference::Observer,
             false => LeadershipPreference::Normal,
         };
-        let name = config.name.as_deref().map_or_else(|| self.id.name(), Cow::Borrowed);
         GroupConfig {
             id: key.group_id(&signature),
             key,
@@ -104,10 +110,9 @@ impl StoreSpec<'_> {
             schema: self.schema(),
             state_schema: None,
             earlier: Vec::new(),
-            title: Title { name: format!("{} {name}", self.kind).into(), voters: "writers" },
+            title: self.title(config),
             profile: GroupProfile {
                 kind: if self.kind == "replicated" { "struct" } else { self.kind }.into(),
-                name: name.into(),
                 operator_key: GroupKey::new(self.id),
                 schemas: Vec::new,
             },
@@ -194,14 +199,9 @@ impl Store {
             member_timeout,
         };
         core.tasks().spawn("collections.keeper", keeper.run());
-        core.measure(Arc::new(JobMetrics {
-            group: *core.config().group_id(),
-            published: published.clone(),
-        }));
-        core.show(Arc::new(StoreRows {
-            fields: spec.fields.to_vec(),
-            published: published.clone(),
-        }));
+        let group = *core.config().group_id();
+        core.measure(Arc::new(StoreMeter::new(group, published.clone(), spec.fields)));
+        core.show(Arc::new(StoreRows { fields: spec.fields.to_vec(), published: published.clone() }));
         let fields = spec.fields.len() as u64;
         // Start from the current time, so that numbers exceed those of an earlier handle on this
         // node.

@@ -141,7 +141,7 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
         Res: Response<Req, E>,
     {
         let (id, zone) = self.contract.enter::<Req, Res>(&self.functions.0.zones);
-        let name = self.contract.name(id);
+        let (name, intent) = (self.contract.name(id), self.contract.intent());
         let Contract { require, of_handlers, .. } = self.contract;
         let inner = &self.functions.0;
         let roster = Roster::new(name.clone());
@@ -162,7 +162,7 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
             candidates,
         };
         inner.tasks.spawn("functions.caller", follower.run());
-        let meter = Arc::new(CallerMeter::new(id));
+        let meter = Arc::new(CallerMeter::new(id, intent));
         inner.telemetry.add(meter.clone());
         let core = CallerState {
             id,

@@ -237,6 +237,7 @@ impl ReplicatedState for ReplicaApplier {
     }
 
     fn restore(&mut self, bytes: &[u8]) -> Result<(), StateError> {
+        self.core.counts().snapshot_begun();
         let knew_start = self.replica.began().is_some();
         let restored = self.replica.restore(bytes, &mut self.out);
         restored.map_err(|error| StateError(error.to_string()))?;

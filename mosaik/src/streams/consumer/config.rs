@@ -25,6 +25,8 @@ pub struct ConsumerConfig {
     pub stream_id: StreamId,
     /// The stream's name in logs.
     pub(in crate::streams) name: Arc<str>,
+    /// The name, unless it is only the first digits of the id.
+    pub(in crate::streams) intent: Option<Arc<str>>,
     /// The consumer's filter on datums.
     pub criteria: Criteria,
     /// Predicates that a producer must all satisfy.
@@ -50,6 +52,7 @@ impl ConsumerConfig {
         Self {
             stream_id,
             name: stream_id.name().into(),
+            intent: None,
             criteria: Criteria::default(),
             require: Vec::new(),
             ticket_validators: Vec::new(),
@@ -64,7 +67,7 @@ impl ConsumerConfig {
 
     /// Returns this configuration for another stream.
     pub(super) fn with_stream(self, stream_id: StreamId, name: Arc<str>) -> Self {
-        Self { stream_id, name, ..self }
+        Self { stream_id, intent: stream_id.intent_in(&name), name, ..self }
     }
 
     /// Requests the peer's missing tickets if they are needed to judge it.

@@ -93,7 +93,7 @@ impl ConsumerState {
         let online = (config.online_when)(roster.conditions());
         let when = When::new(roster.clone(), online);
         let events = Arc::new(ConsumerEvents::default());
-        let meter = ConsumerMeter::new(config.stream_id);
+        let meter = ConsumerMeter::new(config.stream_id, config.intent.clone());
         Self {
             config,
             schema,

@@ -45,6 +45,8 @@ pub struct ProducerConfig {
     pub stream_id: StreamId,
     /// The stream's name in logs.
     pub(in crate::streams) name: Arc<str>,
+    /// The name, unless it is only the first digits of the id.
+    pub(in crate::streams) intent: Option<Arc<str>>,
     /// The network it is in.
     pub network_id: NetworkId,
     /// The number of datums that a consumer may lag. Beyond it `on_lag` applies: the producer
@@ -81,6 +83,7 @@ impl ProducerConfig {
         Self {
             stream_id,
             name: stream_id.name().into(),
+            intent: None,
             network_id,
             buffer_size: 1024,
             on_lag: OnLag::Block,
@@ -99,7 +102,7 @@ impl ProducerConfig {
 
     /// Returns this configuration for another stream.
     pub(super) fn with_stream(self, stream_id: StreamId, name: Arc<str>) -> Self {
-        Self { stream_id, name, ..self }
+        Self { stream_id, intent: stream_id.intent_in(&name), name, ..self }
     }
 
     pub(super) fn window(&self) -> Window {

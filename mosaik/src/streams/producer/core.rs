@@ -158,7 +158,7 @@ impl ProducerState {
         let roster = Roster::new(config.name.clone());
         let online = (config.online_when)(roster.conditions());
         let when = When::new(roster.clone(), online);
-        let meter = Arc::new(ProducerMeter::new(config.stream_id));
+        let meter = Arc::new(ProducerMeter::new(config.stream_id, config.intent.clone()));
         let sending = FrameDispatcher::new(config.ring(undelivered.is_some()));
         let state = SendState {
             sending,
