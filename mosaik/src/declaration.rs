@@ -61,17 +61,16 @@ impl Declarations {
         Self { choice, bytes_left: MAX_SCHEMA_BYTES }
     }
 
-    /// `name` is the name in logs, which is the first digits of an id if no other is known.
     pub(crate) fn declare<R: Into<String>>(
         &mut self,
-        (id, name): (UniqueId, &str),
+        (id, intent): (UniqueId, Option<&str>),
         zone: Option<&ZoneLabel>,
         types: impl IntoIterator<Item = (R, Arc<Schema>)>,
     ) -> Declaration {
         let types = types.into_iter().map(|(role, schema)| self.type_report(id, role, &schema));
         Declaration {
             id,
-            intent: UniqueId::intent_in(name).map(str::to_owned),
+            intent: intent.map(str::to_owned),
             zone: zone.map(|zone| zone.name.clone()),
             options: BTreeMap::new(),
             types: types.collect(),

@@ -76,6 +76,10 @@ pub mod testing {}
 pub mod metrics {}
 
 #[doc = include_str!("../docs/links.md")]
+#[doc = include_str!("../docs/tracing.md")]
+pub mod tracing {}
+
+#[doc = include_str!("../docs/links.md")]
 #[doc = include_str!("../docs/limits.md")]
 pub mod limits {}
 

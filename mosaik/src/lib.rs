@@ -38,6 +38,7 @@
 //!   [trust zones](guide::zones).
 //! - [`inspect`] shows what any node does, as the [`mosaik` command and the
 //!   console](guide::operating) do.
+//! - [`trace`] carries the context of a distributed trace with calls, commands and stream items.
 //! - `#[mosaik::main]` runs a program as a node, and `#[mosaik::network_test]` runs a test with
 //!   several; [`testing`] injects faults.
 //!
@@ -85,6 +86,7 @@ mod telemetry;
 pub mod testing;
 mod ticket;
 pub mod tickets;
+pub mod trace;
 mod transport;
 mod watching;
 mod weak_list;

@@ -20,7 +20,10 @@ use tokio_util::{
 };
 use tracing::Instrument;
 
-use crate::telemetry::spans;
+use crate::{
+    id::{GroupId, NetworkId, PeerId, StreamId},
+    telemetry::spans::{self, SpanIds},
+};
 
 /// The tasks of one owner: they end when it is cancelled, and can be waited for.
 ///
@@ -35,22 +38,49 @@ pub(crate) struct Tasks {
     tracker: TaskTracker,
     /// `None` if created outside a runtime; each task then runs on the runtime that spawns it.
     runtime: Option<Handle>,
+    /// The fields of the tasks' spans.
+    ids: SpanIds,
 }
 
 impl Tasks {
     /// Tasks of the runtime in which this is called.
     pub(crate) fn new() -> Self {
         let (token, tracker) = (CancellationToken::new(), TaskTracker::new());
-        Self { token, tracker, runtime: Handle::try_current().ok() }
+        Self { token, tracker, runtime: Handle::try_current().ok(), ids: SpanIds::default() }
+    }
+
+    /// Like [`Tasks::new`], for tasks whose spans name their node.
+    pub(crate) fn of_node(network: &NetworkId, node: &PeerId) -> Self {
+        Self { ids: SpanIds::of_node(network, node), ..Self::new() }
+    }
+
+    /// Returns the same set; the spans of tasks that are spawned through it name the peer.
+    pub(crate) fn for_peer(&self, peer: &PeerId) -> Self {
+        Self { ids: self.ids.with_peer(peer), ..self.clone() }
+    }
+
+    /// Like [`Tasks::for_peer`], for a stream.
+    pub(crate) fn for_stream(&self, stream: &StreamId) -> Self {
+        Self { ids: self.ids.with_stream(stream), ..self.clone() }
+    }
+
+    /// Like [`Tasks::for_peer`], for a group.
+    pub(crate) fn for_group(&self, group: &GroupId) -> Self {
+        Self { ids: self.ids.with_group(group), ..self.clone() }
+    }
+
+    pub(crate) fn ids(&self) -> &SpanIds {
+        &self.ids
     }
 
     /// Returns a child set, which is cancelled with this one or on its own.
     pub(crate) fn child(&self) -> Self {
         let (tracker, runtime) = (self.tracker.clone(), self.runtime.clone());
-        Self { token: self.token.child_token(), tracker, runtime }
+        Self { token: self.token.child_token(), tracker, runtime, ids: self.ids }
     }
 
-    /// Runs `future` until it ends or the owner is cancelled, whichever comes first.
+    /// Runs `future` until it ends or the owner is cancelled, whichever comes first. `name` is
+    /// `subsystem.task`; see [`spans::task`].
     pub(crate) fn spawn<F>(&self, name: &'static str, future: F)
     where
         F: Future<Output = ()> + Send + 'static,
@@ -83,7 +113,7 @@ impl Tasks {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let span = tracing::debug_span!(spans::TASK, name);
+        let span = spans::task(name, &self.ids);
         let future = Box::pin(future);
         let task = async move {
             report(name, AssertUnwindSafe(future).catch_unwind().await);

@@ -21,4 +21,5 @@ mod sim;
 mod storage;
 mod streams;
 mod tickets;
+mod traces;
 mod zones;

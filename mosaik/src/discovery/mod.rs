@@ -246,7 +246,7 @@ impl Discovery {
     ) -> impl Future<Output = Result<(), Error>> + Send + Sync + 'static {
         let (done, outcome) = oneshot::channel();
         let (reach, peer) = (self.reach.clone(), peer.into());
-        self.tasks.spawn("discovery.sync", async move {
+        self.tasks.for_peer(&peer.id).spawn("discovery.sync", async move {
             let _ = done.send(reach.sync_with(peer).await);
         });
         async move { outcome.await.unwrap_or(Err(Error::Cancelled)) }

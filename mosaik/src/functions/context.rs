@@ -2,8 +2,7 @@
 
 use tokio::time::Instant;
 
-use super::trace::TraceContext;
-use crate::discovery::PeerEntry;
+use crate::{discovery::PeerEntry, trace::TraceContext};
 
 /// The caller, deadline and trace of a call.
 #[derive(Clone, Debug)]

@@ -1,10 +1,9 @@
 //! Fuzz targets for the messages of callers and handlers.
 
-use super::{
-    protocol::{CallHeader, CallResponseKind},
-    trace::TraceContext,
+use super::protocol::{CallHeader, CallResponseKind};
+use crate::{
+    decoder::Decoder, schema::fuzzing::encoded, trace::TraceContext, transport::decode_message,
 };
-use crate::{decoder::Decoder, schema::fuzzing::encoded, transport::decode_message};
 
 const PARENT: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
 

@@ -39,7 +39,6 @@ mod protocol;
 mod registry;
 pub(crate) mod report;
 pub mod status;
-mod trace;
 
 use std::{fmt, sync::Arc};
 
@@ -55,7 +54,6 @@ pub use self::{
     error::{CallError, ErrorText},
     handler::Handler,
     protocol::{Response, Streamed},
-    trace::TraceContext,
 };
 use crate::{
     discovery::Discovery,
@@ -66,7 +64,7 @@ use crate::{
     transport::{Exchange, StreamKind, Transport},
     weak_list::WeakList,
 };
-pub use crate::{id::FunctionId, streams::Preference};
+pub use crate::{id::FunctionId, streams::Preference, trace::TraceContext};
 
 /// The dependencies of [`Functions`].
 #[derive(Debug)]
@@ -107,7 +105,7 @@ impl Functions {
             parts;
         let rejected = Arc::new(RejectedCallsMeter::default());
         telemetry.add(rejected.clone());
-        let registry = Arc::new(FunctionRegistry::new(discovery.clone(), rejected));
+        let registry = Arc::new(FunctionRegistry::new(discovery.clone(), rejected, *tasks.ids()));
         // The transport never drops its handlers: a strong reference would form a cycle.
         let known = Arc::downgrade(&registry);
         transport.serve(StreamKind::Call, move |link, send, recv| {

@@ -5,10 +5,10 @@ use std::{marker::PhantomData, sync::Arc, time::Duration};
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
-use super::trace::TraceContext;
 use crate::{
     id::UniqueId,
     schema::{EncodeError, Fingerprint, Schema, Sent, checked_schema_of, encode_sent_into},
+    trace::TraceContext,
 };
 
 /// The largest request or response, in bytes. A larger one is refused.

@@ -25,7 +25,6 @@ use tokio::{
     time::Instant,
 };
 use tokio_util::sync::CancellationToken;
-use tracing::Instrument;
 
 use super::{
     CallContext,
@@ -34,7 +33,6 @@ use super::{
     meter::RejectedCallsMeter,
     protocol::{ARRIVAL, CallHeader, CallResponseKind, HEAD_BYTES, MAX_BYTES, prefix},
     report::FunctionProfile,
-    trace::TraceContext,
 };
 use crate::{
     discovery::{Discovery, PeerEntry, PeerInfo},
@@ -42,8 +40,12 @@ use crate::{
     schema::Fingerprint,
     streams::eligible::{self, Require},
     tasks::{panic_text, timeout, timeout_at},
-    telemetry::{self, Metered, Sample, spans},
+    telemetry::{
+        self, Metered, Sample,
+        spans::{self, SpanIds},
+    },
     ticket::{Denial, Expiration},
+    trace::{self, TraceContext},
     transport::{
         CloseReason, Exchange, MessageSender, ReceiveLimits, RequestError, decode_message,
     },
@@ -175,6 +177,7 @@ pub(super) struct FunctionRegistry {
     /// The KiB reserved by the long requests of each peer.
     long: LongRequests,
     rejected: Arc<RejectedCallsMeter>,
+    ids: SpanIds,
 }
 
 type LongRequests = Mutex<BTreeMap<PeerId, u32>>;
@@ -210,9 +213,13 @@ struct AdmittedCall {
 }
 
 impl FunctionRegistry {
-    pub(super) fn new(discovery: Discovery, rejected: Arc<RejectedCallsMeter>) -> Self {
+    pub(super) fn new(
+        discovery: Discovery,
+        rejected: Arc<RejectedCallsMeter>,
+        ids: SpanIds,
+    ) -> Self {
         let (services, long, room) = (Mutex::default(), Mutex::default(), Semaphore::new(ROOM));
-        Self { discovery, services, room, long, rejected }
+        Self { discovery, services, room, long, rejected, ids }
     }
 
     /// Reserves memory for a request of `length` bytes; `None` at the node's or the peer's limit.
@@ -296,13 +303,14 @@ impl FunctionRegistry {
             request = Box::pin(exchange.receive_within(limits)).await?;
         }
         let Some(request) = request else { return refuse(exchange, CloseReason::Timeout) };
-        let Some(trace) = context.trace.clone() else {
+        let span = spans::serve(&service.name, &self.ids.with_peer(caller), context.trace.as_ref());
+        if span.is_disabled() && context.trace.is_none() {
             return self.respond(caller, exchange, (&service, until, room), request, context).await;
-        };
-        let span = tracing::debug_span!(spans::CALL, function = %service.name, %trace);
+        }
+        let parent = context.trace.clone();
         let response = self.respond(caller, exchange, (&service, until, room), request, context);
         // Boxed, like the streaming path, to keep the future small: most calls need neither.
-        Box::pin(trace.scope(response)).instrument(span).await
+        Box::pin(trace::continue_in(span, parent, response)).await
     }
 
     /// Runs the function, and sends what it returns.

@@ -61,9 +61,9 @@ impl FunctionProfile {
 impl Functions {
     pub(crate) fn handler_reports(&self, declarations: &mut Declarations) -> Vec<HandlerReport> {
         let report = |service: Arc<ServedFunction>| {
-            let ServedFunction { id, name, profile, stats, .. } = &*service;
+            let ServedFunction { id, intent, profile, stats, .. } = &*service;
             let declaration = declarations
-                .declare((*id, name), profile.zone, (profile.schemas)())
+                .declare((*id, intent.as_deref()), profile.zone, (profile.schemas)())
                 .options("max_concurrent", profile.max_concurrent)
                 .options("conditions", Some(service.require.len()).filter(|count| *count > 0))
                 .options("tickets", service.validators.iter().map(|it| it.name()));
@@ -86,7 +86,7 @@ impl Functions {
         let mut reports = Vec::new();
         for caller in callers {
             let declaration = declarations
-                .declare((caller.id, &caller.name), caller.zone, (caller.profile.schemas)())
+                .declare((caller.id, caller.intent()), caller.zone, (caller.profile.schemas)())
                 .option("timeout", format_args!("{:?}", caller.call_timeout))
                 .options("idempotent", caller.is_idempotent.then_some(true))
                 .options("tickets", caller.validators.iter().map(|it| it.name()));

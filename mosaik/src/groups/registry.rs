@@ -236,12 +236,12 @@ impl Registry {
         turn: WorkerSuccession,
     ) -> Arc<H> {
         let leave = self.leaving.child_token();
-        let network_id = self.network_id;
+        let (network_id, tasks) = (self.network_id, self.tasks.for_group(&config.id));
         let (core, asked) = MemberState::new(MemberStateParts {
             config: config.clone(),
             local: self.local,
             discovery: self.discovery.clone(),
-            tasks: self.tasks.child(),
+            tasks: tasks.child(),
         });
         let core = Arc::new(core);
         let begun = NewMemberParts { core: core.clone(), leave: leave.clone().drop_guard() };
@@ -266,10 +266,11 @@ impl Registry {
             leave,
             turn,
         });
-        // The span adds the group's name to every log line of the worker.
-        let span = tracing::error_span!(spans::GROUP, name = %config.title.name);
-        let worker = self.members.track_future(worker.instrument(span));
-        self.tasks.spawn_uncancelled("groups.worker", worker);
+        // The span is made inside the task, so that it is no child of the caller's.
+        let (name, worker) = (config.title.name, Box::pin(worker));
+        let worker = async move { worker.instrument(spans::group(&name)).await };
+        let worker = self.members.track_future(worker);
+        tasks.spawn_uncancelled("groups.worker", worker);
         Arc::new(handle)
     }
 

@@ -58,8 +58,6 @@ impl MemberReport {
 #[derive(Clone)]
 pub(crate) struct GroupProfile {
     pub(crate) kind: Arc<str>,
-    /// The name in logs, without the kind.
-    pub(crate) name: Arc<str>,
     /// The secret that an operator proves: the key as the program gave it, or a collection's id.
     pub(crate) operator_key: GroupKey,
     pub(crate) schemas: fn() -> Vec<(&'static str, Arc<Schema>)>,
@@ -107,7 +105,7 @@ impl MemberState {
         let (config, seen) = (self.config(), *self.seen().borrow());
         let (profile, agreed) = (&config.profile, agreement(config));
         let declaration = declarations
-            .declare((config.id, &profile.name), config.zone, (profile.schemas)())
+            .declare((config.id, config.title.intent.as_deref()), config.zone, (profile.schemas)())
             .option("quorum", agreed.quorum)
             .option("storage", agreed.storage)
             .options("tickets", config.validators.iter().map(|it| it.name()))

@@ -31,7 +31,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         InspectRequest::Download(Duration::MAX),
     ];
     let types = [("request", schema_of::<Sample>())];
-    let declaration = Declarations::new(SchemaChoice::All).declare((id, "prices"), None, types);
+    let declaration = Declarations::new(SchemaChoice::All).declare((id, Some("prices")), None, types);
     let report = NodeReport {
         version: "0.1.0".into(),
         uptime: Duration::from_secs(1),

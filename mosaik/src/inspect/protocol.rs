@@ -18,10 +18,10 @@ use crate::{
 };
 
 /// The protocol version.
-const VERSION: u16 = 3;
+const VERSION: u16 = 4;
 const _: () = assert!(VERSION as u32 <= transport::VERSION);
 /// The first version of the wire protocol that has introspection.
-pub(super) const SINCE: u32 = 3;
+pub(super) const SINCE: u32 = 4;
 /// The largest request, in bytes. A larger one is refused.
 pub(super) const REQUEST_BYTES: usize = 64 * 1024;
 /// The largest response, in bytes. A larger one fails the request.

@@ -314,7 +314,7 @@ impl NetworkBuilder {
             None => keys,
         };
         let clock = sim.as_ref().map_or_else(Clock::system, SimulatedNode::clock);
-        let (tasks, leaving) = (Tasks::new(), Tasks::new());
+        let (tasks, leaving) = (Tasks::of_node(&network_id, &secret_key.public()), Tasks::new());
         let store = data_dir.as_ref().map(|data_dir| {
             DiskStore::open(
                 data_dir.path(),

@@ -234,7 +234,7 @@ impl ProducerRegistry {
         }
         self.telemetry.add(handle.core().meter.clone());
         let running = self.leaving.producer();
-        self.tasks.spawn("streams.producer", async move {
+        self.tasks.for_stream(&stream).spawn("streams.producer", async move {
             let _running = running;
             worker.run().await;
         });

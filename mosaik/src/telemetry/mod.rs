@@ -7,6 +7,7 @@
 mod prometheus;
 mod sample;
 mod sampler;
+pub(crate) mod spans;
 #[cfg(test)]
 mod tests;
 
@@ -20,16 +21,6 @@ pub(crate) use self::{
     sample::{Metered, Reasons, Sample},
     sampler::{Meters, Sampler},
 };
-
-/// The names of tracing spans.
-pub(crate) mod spans {
-    /// Around every task of a node; its field `name` says which task it is.
-    pub(crate) const TASK: &str = "task";
-    /// Around the work of a group member; its field `name` identifies the group or collection.
-    pub(crate) const GROUP: &str = "group";
-    /// Around a call that belongs to a trace, where it is served; its fields are `function` and `trace`.
-    pub(crate) const CALL: &str = "call";
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MetricType {

@@ -74,7 +74,7 @@ impl Transport {
         let (outcome, dialling) = watch::channel(None);
         dials.insert(to.id, dialling.clone());
         let transport = self.clone();
-        self.0.tasks.spawn("transport.dial", async move {
+        self.0.tasks.for_peer(&to.id).spawn("transport.dial", async move {
             let peer = to.id;
             let result = transport.dial(to).await;
             lock(&transport.0.dials).remove(&peer);
@@ -133,7 +133,7 @@ impl Transport {
         match self.greet(&connection, HelloRole::Dialler, begun, Some(to)).await {
             Ok(session) => {
                 let link = session.link().clone();
-                self.0.tasks.spawn("transport.session", session.run());
+                self.0.tasks.for_peer(&link.peer()).spawn("transport.session", session.run());
                 Ok(link)
             }
             Err(reason) => {

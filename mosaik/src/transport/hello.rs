@@ -29,7 +29,7 @@ use crate::id::{NetworkId, PeerId};
 /// The version of the wire protocol as a whole. It tells each end what the other supports; a
 /// mismatch does not refuse the peer. When a higher protocol changes, both its version and this one
 /// take the next number.
-pub(crate) const VERSION: u32 = 3;
+pub(crate) const VERSION: u32 = 4;
 /// No optional part of the protocol exists yet.
 const CAPABILITIES: u64 = 0;
 /// Maximum size of an unauthenticated peer's opening, normally about 100 bytes. A larger one closes

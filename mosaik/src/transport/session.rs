@@ -200,8 +200,9 @@ impl ControlSession {
         let unused_after = transport.0.config.unused_after;
         // A separate task, so that a request does not wait while the futures below are polled.
         let accepting = accept_streams(transport.clone(), link.clone());
-        transport.0.tasks.spawn("transport.streams", accepting);
-        let batching = transport.0.tasks.child();
+        let tasks = transport.0.tasks.for_peer(&link.peer());
+        tasks.spawn("transport.streams", accepting);
+        let batching = tasks.child();
         let _ends_with_session = batching.cancel_on_drop();
         let batched = link.clone();
         batching.spawn("transport.batcher", async move { batched.0.batcher.run().await });
@@ -223,10 +224,10 @@ impl ControlSession {
 /// Serves the streams that the peer opens, until the connection ends.
 async fn accept_streams(transport: Transport, link: Link) {
     let shares = StreamQuotas::new();
+    let tasks = transport.0.tasks.for_peer(&link.peer());
     let mut begun = 0;
     while let Ok((send, recv)) = link.0.connection.accept_bi().await {
-        let (tasks, transport) = (&transport.0.tasks, transport.clone());
-        let (link, shares) = (link.clone(), shares.clone());
+        let (transport, link, shares) = (transport.clone(), link.clone(), shares.clone());
         // Short requests finish inline: spawning a task costs several times as much as they do.
         tasks.begin("transport.stream", async move {
             serve_stream(&transport, link, send, recv, &shares).await;

@@ -11,3 +11,4 @@ mod ledger;
 mod members_only;
 mod orderbook;
 mod rate_limiter;
+mod traced;

@@ -19,6 +19,7 @@ mod storage;
 mod streams;
 mod testing;
 mod tickets;
+mod tracing;
 mod zones;
 
 use std::{
@@ -68,8 +69,11 @@ fn each_example_is_a_part_of_a_test() {
             continue;
         }
         let mut tests = read(&root().join("tests/all/guide").join(&name).with_extension("rs"));
-        if name == "readme" {
-            tests.insert_str(0, &read(&root().join("examples/hello.rs")));
+        for (page, example) in [("readme", "examples/hello.rs"), ("tracing", "examples/traced.rs")]
+        {
+            if name == page {
+                tests.insert_str(0, &read(&root().join(example)));
+            }
         }
         let tests = plain(&tests);
         for block in blocks {

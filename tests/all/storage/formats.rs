@@ -12,6 +12,7 @@ use mosaik::{
     groups::Storage,
     iroh::SecretKey,
     testing::Faults,
+    trace::TraceContext,
 };
 use mosaik_tests::{secs, within};
 use tokio::time::sleep;
@@ -67,7 +68,7 @@ fn write_the_current_format() {
             kinds.cell().write(number).await.unwrap();
             kinds.queue().insert(number, number, number).await.unwrap();
             kinds.jobs().push(number).await.unwrap();
-            notes.note(number.to_string()).await.unwrap();
+            traced().scope(async { notes.note(number.to_string()).await }).await.unwrap();
         }
         let node = split_and_heal(disks, node).await;
         let [mut of_kinds, mut of_notes] = [Vec::new(), Vec::new()];
@@ -79,6 +80,12 @@ fn write_the_current_format() {
         fs::write(stored().join("new/kinds.backup"), of_kinds).unwrap();
         fs::write(stored().join("new/notes.backup"), of_notes).unwrap();
     });
+}
+
+/// A context that the log stores with a command.
+fn traced() -> TraceContext {
+    let parent = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
+    TraceContext::from_headers([(&"traceparent", &parent)]).unwrap()
 }
 
 fn replayed_list(node: &Network) -> List<u8> {

@@ -36,7 +36,7 @@ impl Worker {
         }
         self.fetches.0.insert(peer);
         let reach = self.reach.clone();
-        self.tasks.spawn("discovery.fetch", async move {
+        self.tasks.for_peer(&peer).spawn("discovery.fetch", async move {
             let fetched = fetch(&reach, peer, from).await;
             // When the worker is gone, the node is shutting down.
             let _ = reach.commands.send(Command::Fetched { peer, from, fetched }).await;

@@ -74,7 +74,7 @@ impl Worker {
         }
         for peer in peers {
             let (gossip, reach) = (self.gossip.clone(), self.reach.clone());
-            self.tasks.spawn("discovery.gossip", async move {
+            self.tasks.for_peer(&peer).spawn("discovery.gossip", async move {
                 if let Err(error) = gossip.choose(&reach, peer).await {
                     tracing::debug!(peer = %peer.fmt_short(), %error, "peer did not become a neighbour");
                     // When the worker is gone, the node is shutting down.

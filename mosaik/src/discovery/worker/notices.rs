@@ -62,7 +62,7 @@ impl Worker {
     /// the hello of the new one shows it to both sides.
     fn answer_skew(&self, skew: ClockSkew) {
         let reach = self.reach.clone();
-        self.tasks.spawn("discovery.skew", async move {
+        self.tasks.for_peer(&skew.peer).spawn("discovery.skew", async move {
             let ClockSkew { peer, ours, theirs } = skew;
             let told = async {
                 let link =

@@ -90,7 +90,7 @@ impl Worker {
     pub(super) fn start_syncs(&mut self, now: Instant) {
         for peer in self.syncs.begin(now) {
             let reach = self.reach.clone();
-            self.tasks.spawn("discovery.sync", async move {
+            self.tasks.for_peer(&peer).spawn("discovery.sync", async move {
                 if let Err(error) = reach.sync_with(EndpointAddr::new(peer)).await {
                     tracing::debug!(peer = %peer.fmt_short(), %error, "a sync failed");
                 }

@@ -166,7 +166,7 @@ impl Worker {
     pub(super) fn start_ticket_fetches(&mut self, now: Instant) {
         for (peer, wanted) in self.tickets.begin(now) {
             let reach = self.reach.clone();
-            self.tasks.spawn("discovery.tickets", async move {
+            self.tasks.for_peer(&peer).spawn("discovery.tickets", async move {
                 // The hello of a new connection delivers the record and all tickets.
                 match reach.connect(EndpointAddr::new(peer)).await {
                     Ok(link) => {
@@ -209,7 +209,7 @@ impl Worker {
     fn tell(&self, link: Link) {
         let shared = self.shared.clone();
         let version = shared.read(|state| state.local().update_version());
-        self.tasks.spawn("discovery.tell_tickets", async move {
+        self.tasks.for_peer(&link.peer()).spawn("discovery.tell_tickets", async move {
             let request = DiscoveryRequest::TicketsChanged(version);
             if let Err(error) = ask(&shared, &link, &request).await {
                 tracing::debug!(peer = %link.peer().fmt_short(), %error, "failed to report changed tickets");

@@ -49,7 +49,7 @@ impl Worker {
             return;
         }
         let reach = self.reach.clone();
-        self.tasks.spawn("discovery.contact", async move {
+        self.tasks.for_peer(&peer).spawn("discovery.contact", async move {
             if let Err(error) = reach.contact(address).await {
                 tracing::debug!(peer = %peer.fmt_short(), %error, "a peer that was found was not reached");
                 let _ = reach.commands.send(Command::Unreachable(peer)).await;

@@ -23,6 +23,7 @@ use crate::{
     id::{FunctionId, PeerId},
     schema::{self, DecodeError, Sent},
     sealed,
+    telemetry::Metered,
     transport::{MessageError, RequestError},
 };
 
@@ -94,6 +95,10 @@ impl<Req: Sent, T: Sent, E: Sent> Caller<Req, Streamed<T>, E> {
 }
 
 impl CallerState {
+    pub(super) fn intent(&self) -> Option<&str> {
+        self.meter.intent().map(|intent| &**intent)
+    }
+
     pub(super) fn handlers(&self) -> Vec<PeerId> {
         self.candidates.borrow().iter().map(|it| *it.entry.id()).collect()
     }

@@ -7,6 +7,7 @@ use tokio::{
     sync::watch,
     time::{Instant, sleep, timeout, timeout_at},
 };
+use tracing::Instrument;
 
 use super::candidates::{HandlerCandidate, choose};
 use crate::{
@@ -18,11 +19,12 @@ use crate::{
         meter::CallerMeter,
         protocol::{CallHeader, MAX_BYTES, prefix},
         report::FunctionProfile,
-        trace::TraceContext,
     },
     id::{FunctionId, PeerId},
     schema::Fingerprint,
     sealed::ZoneLabel,
+    telemetry::spans,
+    trace::{self, TraceContext},
     transport::{CloseReason, DialError, Exchange, LEAST_UNUSED, RequestError, StreamKind},
 };
 
@@ -39,8 +41,8 @@ const LONGEST_CALL: Duration = Duration::from_secs(100 * 365 * 86_400);
 /// The state shared by all clones of a caller.
 pub(in crate::functions) struct CallerState {
     pub(in crate::functions) id: FunctionId,
-    /// The function's name in logs.
-    pub(in crate::functions) name: Arc<str>,
+    /// The function's name in spans.
+    pub(super) name: Arc<str>,
     pub(in crate::functions) profile: FunctionProfile,
     /// The fingerprint of the request, response and error types.
     pub(in crate::functions) types: Fingerprint,
@@ -67,6 +69,10 @@ struct Search {
     lost: Option<RequestError>,
     /// True while an attempt is in flight.
     is_asking: bool,
+    /// The peer of the latest attempt.
+    peer: Option<PeerId>,
+    /// The context that each attempt sends.
+    trace: Option<TraceContext>,
 }
 
 /// The failure of an attempt at one peer.
@@ -101,8 +107,15 @@ impl CallerState {
         time: Duration,
     ) -> Result<(Exchange, Bytes, HandlerAccess), Failure> {
         let deadline = Instant::now() + time.min(LONGEST_CALL);
-        let mut search = Search::default();
-        let outcome = match timeout_at(deadline, self.find(&mut search, &request, deadline)).await {
+        let span = spans::call(&self.name, self.functions.0.tasks.ids());
+        let mut search = Search { trace: trace::context_for(&span), ..Search::default() };
+        let found = timeout_at(deadline, self.find(&mut search, &request, deadline))
+            .instrument(span.clone())
+            .await;
+        if let Some(peer) = &search.peer {
+            spans::record_peer(&span, peer);
+        }
+        let outcome = match found {
             Ok(outcome) => outcome,
             Err(_) if search.is_asking => Err(Failure::Timeout),
             Err(_) => Err(search.missed.map_or(Failure::Unavailable, Failure::from)),
@@ -150,7 +163,7 @@ impl CallerState {
                 search.mismatched = 0;
                 continue;
             };
-            search.is_asking = true;
+            (search.is_asking, search.peer) = (true, Some(*candidate.entry.id()));
             let mut access = HandlerAccess::watch(
                 *candidate.entry.id(),
                 &self.validators,
@@ -159,7 +172,8 @@ impl CallerState {
             let outcome = tokio::select! {
                 biased;
                 error = access.ended() => Err(CallAttemptError::Lost(error)),
-                outcome = self.ask(&candidate, request, deadline, is_last) => outcome,
+                outcome = self.ask(&candidate, request, search.trace.as_ref(), deadline, is_last)
+                    => outcome,
             };
             let vain = match outcome {
                 Ok((exchange, response)) => {
@@ -197,6 +211,7 @@ impl CallerState {
         &self,
         candidate: &HandlerCandidate,
         request: &Bytes,
+        trace: Option<&TraceContext>,
         deadline: Instant,
         is_last: bool,
     ) -> Result<(Exchange, Bytes), CallAttemptError> {
@@ -225,7 +240,8 @@ impl CallerState {
         let mut is_first = true;
         loop {
             let sent = Instant::now();
-            let head = self.head(request, deadline.saturating_duration_since(sent)).to_bytes();
+            let head =
+                self.head(request, trace, deadline.saturating_duration_since(sent)).to_bytes();
             let exchange = async {
                 let sending = link.send_request(StreamKind::Call, Some(&head), request.clone());
                 let mut exchange = sending.await?;
@@ -267,13 +283,13 @@ impl CallerState {
         }
     }
 
-    fn head(&self, request: &Bytes, left: Duration) -> CallHeader {
+    fn head(&self, request: &Bytes, trace: Option<&TraceContext>, left: Duration) -> CallHeader {
         CallHeader {
             function: prefix(&self.id),
             types: prefix(&self.types),
             wait_ms: u64::try_from(left.as_millis()).unwrap_or(u64::MAX).saturating_add(1),
             length: request.len() as u64,
-            trace: TraceContext::current(),
+            trace: trace.cloned(),
         }
     }
 }

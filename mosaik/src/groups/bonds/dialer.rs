@@ -40,7 +40,7 @@ impl BondDialerHandle {
 pub(super) fn begin(group: Arc<BondGroup>, peer: PeerId) -> BondDialerHandle {
     let (nudge, stop) = (Arc::new(Notify::new()), group.tasks.token().child_token());
     let seeker = BondDialer { peer, nudge: nudge.clone(), stop: stop.clone(), pause: PAUSE };
-    let tasks = group.tasks.clone();
+    let tasks = group.tasks.for_peer(&peer);
     // The task handles cancellation itself, to close the bond gracefully.
     tasks.spawn_uncancelled("groups.seek", async move { seeker.run(group).await });
     BondDialerHandle { nudge, _stop: stop.drop_guard() }

@@ -113,9 +113,9 @@ pub(super) async fn run(shared: Arc<BondRegistryState>, interval: Duration) {
             };
             (rounds, quiet) = (current.into_iter().map(keep).collect(), state);
         }
-        for round in rounds.values() {
+        for (peer, round) in &rounds {
             let (round, registry, is_quiet) = (round.clone(), shared.clone(), quiet.is_some());
-            shared.tasks.spawn("groups.heartbeat", async move {
+            shared.tasks.for_peer(peer).spawn("groups.heartbeat", async move {
                 // A failed heartbeat counts as unacknowledged.
                 let _ = timeout(
                     LIMITS.time.max(interval * 4),

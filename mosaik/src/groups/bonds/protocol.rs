@@ -8,7 +8,7 @@ use crate::{schema, transport};
 /// The name of this protocol in log lines.
 pub(super) const PROTOCOL: &str = "groups";
 /// The version of the handshake and of all that follows it.
-pub(super) const VERSION: u16 = 3;
+pub(super) const VERSION: u16 = 4;
 const _: () = assert!(VERSION as u32 <= transport::VERSION);
 /// The largest message on the stream of a bond; a larger one ends the bond with
 /// `ProtocolViolation`.

@@ -119,7 +119,7 @@ impl BondRegistry {
             return Err(AlreadyJoined);
         }
         let (events, heard) = mpsc::channel(EVENTS);
-        let tasks = self.0.tasks.child();
+        let tasks = self.0.tasks.for_group(&spec.id).child();
         let group = Arc::new(BondGroup::new(spec, self.0.clone(), tasks, events));
         groups.insert(group.id, Arc::downgrade(&group));
         Ok((GroupBonds::new(group), heard))

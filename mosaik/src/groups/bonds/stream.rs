@@ -35,7 +35,7 @@ impl BondStream {
     pub(super) async fn run(self) -> CloseReason {
         let Self { group, bond, mut reader, mut writer, mut frames, log_slot } = self;
         let (line, from) = (bond.line().clone(), bond.member());
-        let tasks = group.tasks.child();
+        let tasks = group.tasks.for_peer(&bond.peer()).child();
         let _ending = tasks.cancel_on_drop();
         let reason = tokio::select! {
             reason = read(&group, bond, &mut reader) => Some(reason),

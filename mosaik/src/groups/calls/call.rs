@@ -3,9 +3,10 @@
 use bytes::Bytes;
 
 use crate::groups::{
+    config::MAX_COMMAND_BYTES,
     index::Index,
     machine::Reply,
-    state::{EncodedRun, SessionId, call_bytes},
+    state::{EncodedRun, RunBuilder, SessionId, call_bytes, trace_bytes},
 };
 
 /// The commands of one call, each encoded: applied together, or not at all.
@@ -13,23 +14,47 @@ use crate::groups::{
 pub(crate) enum EncodedCall {
     One(Bytes),
     Many(Vec<Bytes>),
+    /// A call and its encoded trace context. Boxed, so that other calls are no larger for it.
+    Traced(Box<(Self, Bytes)>),
 }
 
 impl EncodedCall {
+    /// Adds an encoded trace context, unless the call would exceed its size limit with it.
+    pub(crate) fn with_trace(self, trace: Bytes) -> Self {
+        match self.bytes() + trace_bytes(&trace) <= MAX_COMMAND_BYTES {
+            true => Self::Traced(Box::new((self, trace))),
+            false => self,
+        }
+    }
+
+    pub(super) fn add_to(&self, run: &mut RunBuilder) {
+        match self {
+            Self::One(command) => run.push(command),
+            Self::Many(commands) => run.push_many(commands),
+            Self::Traced(traced) => {
+                traced.0.add_to(run);
+                run.trace_last(&traced.1);
+            }
+        }
+    }
+
     /// Returns the number of commands, each of which takes one index.
     pub(crate) fn count(&self) -> u64 {
         match self {
             Self::One(_) => 1,
             Self::Many(commands) => commands.len() as u64,
+            Self::Traced(traced) => traced.0.count(),
         }
     }
 
-    /// Returns the size of the call on the wire and in the log, including length prefixes.
+    /// Returns the size of the call on the wire and in the log, including length prefixes and its
+    /// trace context.
     pub(crate) fn bytes(&self) -> usize {
         let count = u32::try_from(self.count()).unwrap_or(u32::MAX);
         match self {
             Self::One(command) => call_bytes(count, [command.len()].into_iter()),
             Self::Many(commands) => call_bytes(count, commands.iter().map(Bytes::len)),
+            Self::Traced(traced) => traced.0.bytes() + trace_bytes(&traced.1),
         }
     }
 }

@@ -218,10 +218,7 @@ impl<W> CallTable<W> {
             if bytes > max_bytes && calls > 0 {
                 break;
             }
-            match call {
-                EncodedCall::One(command) => run.push(command),
-                EncodedCall::Many(commands) => run.push_many(commands),
-            }
+            call.add_to(&mut run);
             calls += 1;
             self.given += 1;
         }

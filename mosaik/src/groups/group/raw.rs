@@ -9,6 +9,7 @@ use crate::{
         config::{MAX_COMMAND_BYTES, MAX_COMMANDS},
     },
     schema::EncodeError,
+    trace::TraceContext,
 };
 
 /// A valid call that is queued or waits for capacity in the queue.
@@ -35,7 +36,7 @@ pub(crate) enum CallAbort {
 
 impl MemberState {
     /// Checks a call against the limits and, if there is capacity, queues it at once, in call
-    /// order.
+    /// order. The call takes the current trace context along.
     pub(crate) fn make(&self, call: EncodedCall, kind: Kind) -> Result<StartedCall, InvalidCall> {
         if call.count() == 0 {
             return Err(InvalidCall::Empty);
@@ -46,6 +47,10 @@ impl MemberState {
         if call.bytes() > MAX_COMMAND_BYTES {
             return Err(InvalidCall::TooLarge(call.bytes()));
         }
+        let call = match TraceContext::current().and_then(|trace| trace.encode()) {
+            Some(trace) => call.with_trace(trace),
+            None => call,
+        };
         Ok(match self.queue().submit(call, kind, self.limit()) {
             Ok(submitted) => StartedCall::Queued(submitted),
             Err(call) => StartedCall::Waiting(call),

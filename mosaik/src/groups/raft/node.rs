@@ -141,7 +141,7 @@ impl RaftNode {
             ending: ending.clone(),
         };
         supervisor.publish();
-        tasks.spawn_uncancelled("raft", supervisor.run(drafts));
+        tasks.spawn_uncancelled("groups.raft", supervisor.run(drafts));
         let address = Address { incarnation, to: me };
         let rounds = ReadIndexRounds::default();
         Ok(Self(Arc::new(RaftNodeState {

@@ -21,6 +21,7 @@ use crate::{
     },
     id::{Digest, GroupId, NetworkId, PeerId, UniqueId},
     schema::{self, DecodeError, EncodeError},
+    trace::TraceContext,
 };
 
 /// A state machine that records its commands.
@@ -105,10 +106,25 @@ pub(super) fn line(line: Line) -> Bytes {
 
 /// Encodes a run of [`SESSION`] with one call for each slice of lines.
 pub(super) fn run(first: u64, calls: &[&[Line]]) -> EncodedRun {
+    traced_run(first, calls, &[])
+}
+
+/// Returns an encoded trace context.
+pub(super) fn trace() -> Bytes {
+    let parent = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
+    let trace = TraceContext::from_headers([(&"traceparent", &parent), (&"tracestate", &"a=b")]);
+    trace.and_then(|trace| trace.encode()).unwrap_or_default()
+}
+
+/// Like [`run`], with the encoded trace contexts of the first calls; an empty one stands for none.
+pub(super) fn traced_run(first: u64, calls: &[&[Line]], traces: &[&[u8]]) -> EncodedRun {
     let mut builder = RunBuilder::new(SESSION, first, 1);
-    for call in calls {
+    for (at, call) in calls.iter().enumerate() {
         let lines: Vec<Bytes> = call.iter().map(|command| line(*command)).collect();
         builder.push_many(&lines);
+        if let Some(trace) = traces.get(at).filter(|trace| !trace.is_empty()) {
+            builder.trace_last(trace);
+        }
     }
     builder.finish()
 }
@@ -162,9 +178,16 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     summaries.samples.extend(schema::encode(&applied().summary()).map(Vec::from));
     items_decoder.samples =
         items().iter().chain(&starts).chain(&replays).map(|item| item.0.to_vec()).collect();
+    let traced = traced_run(1, &[&[Line::Write(1)], &[Line::Write(2)]], &[&[], &trace()]);
+    let mixed = [traced.clone(), run(3, &[&[Line::Write(3)]])];
+    items_decoder.samples.push(LogPayload::of_runs(3, &mixed).0.to_vec());
     let runs = Decoder::new("groups/run", |bytes| {
-        EncodedRun::parse(Bytes::copy_from_slice(bytes)).is_some()
+        let run = EncodedRun::parse(Bytes::copy_from_slice(bytes));
+        let traces = run.as_ref().and_then(EncodedRun::view).map(|run| run.traces);
+        traces.into_iter().flatten().for_each(|trace| drop(TraceContext::decode(trace)));
+        run.is_some()
     })
+    .sample(traced.bytes().to_vec())
     .sample(run(1, &[&[Line::Write(1)], &[Line::Write(2), Line::Panic]]).bytes().to_vec())
     .sample(run(u64::MAX - 9, &[&[Line::Write(u32::MAX)]]).bytes().to_vec());
     let mut snapshots = Decoder::new("groups/snapshot", |bytes| {

@@ -10,6 +10,7 @@ mod run;
 mod session;
 mod snapshot;
 mod start;
+mod traces;
 mod versions;
 
 #[cfg(test)]
@@ -29,3 +30,4 @@ pub(crate) use run::{
 pub(crate) use session::SessionId;
 pub(crate) use snapshot::{FrozenReplica, RestoreError, StateOrigin, machine_state};
 pub(crate) use start::StartState;
+pub(crate) use traces::{TracesReader, trace_bytes};

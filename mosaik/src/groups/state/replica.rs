@@ -25,6 +25,8 @@ use crate::{
     },
     id::{GroupId, NetworkId, PeerId},
     sealed::ZoneLabel,
+    telemetry::spans::SpanIds,
+    trace,
 };
 
 /// A state machine together with the client sessions and the status of its incarnation.
@@ -53,6 +55,8 @@ pub(crate) struct Replica {
     replay_limit: usize,
     zone: Option<&'static ZoneLabel>,
     has_new_report: bool,
+    /// The ids for the spans of traced calls; `None` if they get no spans.
+    span_ids: Option<SpanIds>,
 }
 
 /// The progress of a client session.
@@ -81,6 +85,7 @@ impl Replica {
             replay_limit: 0,
             zone: None,
             has_new_report: false,
+            span_ids: None,
         }
     }
 
@@ -122,6 +127,11 @@ impl Replica {
         self.listening = Some(session);
     }
 
+    /// Makes the replica apply each call that has a trace context in a span with these ids.
+    pub(crate) fn trace_as(&mut self, ids: SpanIds) {
+        self.span_ids = Some(ids);
+    }
+
     /// Applies the next log entry, and adds the outcomes of its calls to `out`. Readers see it
     /// after the next [`Replica::publish`], which may cover many entries.
     pub(crate) fn apply(
@@ -143,7 +153,7 @@ impl Replica {
             Some(DecodedPayload::Commands(runs)) => {
                 self.begin_commands();
                 let earlier = out.len();
-                if let Err(panicked) = self.apply_runs(runs, out) {
+                if let Err(panicked) = trace::hide_current(|| self.apply_runs(runs, out)) {
                     out.truncate(earlier);
                     return Step::Rebuild(panicked);
                 }
@@ -152,10 +162,12 @@ impl Replica {
             Some(DecodedPayload::Control(control)) => self.control(control, out),
             Some(DecodedPayload::Start(part)) => self.take_start(part),
             Some(DecodedPayload::Backup(part)) => self.take_backup(part),
-            Some(DecodedPayload::Replay(batch)) => match self.apply_replay(&batch) {
-                Ok(()) => Step::Done,
-                Err(panicked) => return Step::Rebuild(panicked),
-            },
+            Some(DecodedPayload::Replay(batch)) => {
+                match trace::hide_current(|| self.apply_replay(&batch)) {
+                    Ok(()) => Step::Done,
+                    Err(panicked) => return Step::Rebuild(panicked),
+                }
+            }
             None => Step::Done,
         };
         self.status.history.trim(self.replay_limit, self.status.time_us);

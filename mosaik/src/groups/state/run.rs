@@ -2,22 +2,29 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::session::SessionId;
+use super::{
+    session::SessionId,
+    traces::{TracesBuilder, TracesReader},
+};
 use crate::{groups::config::MAX_COMMANDS, schema::varint};
 
 /// The size of a run's header; see [`RunBuilder`] for its fields.
 const HEAD_BYTES: usize = 8 + 8 + 8 + 4;
+/// The bit in a run's number of calls which says that trace contexts follow the calls.
+const HAS_TRACES: u32 = 1 << 31;
 
 /// Encodes calls of one session that have consecutive sequence numbers.
 ///
 /// Encoded as: the session, the sequence number of the first call, the lowest number that has not
 /// been answered (8 bytes each, little-endian), the number of calls (4 bytes, little-endian), and
-/// for each call the number of its commands, then length and content of each (varints).
+/// for each call the number of its commands, then length and content of each (varints). With
+/// [`HAS_TRACES`], the calls' [trace contexts](super::traces) follow.
 #[derive(Debug)]
 pub(crate) struct RunBuilder {
     out: BytesMut,
     calls: u32,
     commands: u32,
+    traces: TracesBuilder,
 }
 
 impl RunBuilder {
@@ -29,7 +36,7 @@ impl RunBuilder {
         out.put_u64_le(first);
         out.put_u64_le(lowest_unanswered);
         out.put_u32_le(0);
-        Self { out, calls: 0, commands: 0 }
+        Self { out, calls: 0, commands: 0, traces: TracesBuilder::default() }
     }
 
     /// Adds a call of one command.
@@ -47,6 +54,13 @@ impl RunBuilder {
         }
     }
 
+    /// Gives the last call its encoded trace context.
+    pub(crate) fn trace_last(&mut self, trace: &[u8]) {
+        if let Some(last) = self.calls.checked_sub(1) {
+            self.traces.set(last, trace);
+        }
+    }
+
     fn call(&mut self, commands: u32) {
         self.calls += 1;
         self.commands += commands;
@@ -60,8 +74,12 @@ impl RunBuilder {
     }
 
     pub(crate) fn finish(mut self) -> EncodedRun {
-        let calls = self.calls.to_le_bytes();
-        self.out[HEAD_BYTES - 4..HEAD_BYTES].copy_from_slice(&calls);
+        let mut calls = self.calls;
+        if let Some(traces) = self.traces.finish(calls) {
+            self.out.extend_from_slice(&traces);
+            calls |= HAS_TRACES;
+        }
+        self.out[HEAD_BYTES - 4..HEAD_BYTES].copy_from_slice(&calls.to_le_bytes());
         EncodedRun { commands: self.commands, bytes: self.out.freeze() }
     }
 }
@@ -111,6 +129,7 @@ pub(crate) struct Run<'a> {
     pub(crate) first: u64,
     pub(crate) lowest_unanswered: u64,
     pub(crate) calls: CallsReader<'a>,
+    pub(crate) traces: TracesReader<'a>,
 }
 
 /// An iterator over the calls of a run.
@@ -143,7 +162,7 @@ impl<'a> Runs<'a> {
     pub(super) fn count_commands(mut self) -> Option<u32> {
         let mut commands = 0_u32;
         while !self.rest.is_empty() {
-            let run = self.head()?;
+            let (run, traced) = self.head()?;
             let mut calls = run.calls;
             if calls.left == 0 {
                 return None;
@@ -154,22 +173,27 @@ impl<'a> Runs<'a> {
                 let call = calls.next().filter(|call| call.left > 0)?;
                 commands = commands.checked_add(call.left)?;
             }
-            self.rest = calls.rest;
+            (_, self.rest) = TracesReader::split(calls.rest, traced)?;
         }
         Some(commands)
     }
 
-    fn head(&self) -> Option<Run<'a>> {
+    /// Returns the next run without its trace contexts, and the number of those.
+    fn head(&self) -> Option<(Run<'a>, u32)> {
         let (session, rest) = self.rest.split_first_chunk()?;
         let (first, rest) = rest.split_first_chunk()?;
         let (lowest, rest) = rest.split_first_chunk()?;
         let (calls, rest) = rest.split_first_chunk()?;
-        Some(Run {
+        let calls = u32::from_le_bytes(*calls);
+        let left = calls & !HAS_TRACES;
+        let run = Run {
             session: SessionId(u64::from_le_bytes(*session)),
             first: u64::from_le_bytes(*first),
             lowest_unanswered: u64::from_le_bytes(*lowest),
-            calls: CallsReader { rest, left: u32::from_le_bytes(*calls) },
-        })
+            calls: CallsReader { rest, left },
+            traces: TracesReader::default(),
+        };
+        Some((run, if calls == left { 0 } else { left }))
     }
 }
 
@@ -177,10 +201,10 @@ impl<'a> Iterator for Runs<'a> {
     type Item = Run<'a>;
 
     fn next(&mut self) -> Option<Run<'a>> {
-        let run = self.head()?;
+        let (mut run, traced) = self.head()?;
         let mut calls = run.calls;
         calls.by_ref().for_each(drop);
-        self.rest = calls.rest;
+        (run.traces, self.rest) = TracesReader::split(calls.rest, traced)?;
         Some(run)
     }
 }

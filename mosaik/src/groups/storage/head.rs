@@ -8,7 +8,7 @@ use super::StorageError;
 use crate::id::PeerId;
 
 /// The version of the disk format: of all files, and of the entries and snapshots in them.
-const VERSION: u32 = 2;
+const VERSION: u32 = 3;
 const MAGIC: &[u8; 8] = b"mosaikWL";
 pub(super) const CHECKSUM_BYTES: usize = 16;
 
@@ -51,7 +51,7 @@ impl WalHead {
         let mut body =
             checked.and_then(|(body, _)| body.strip_prefix(MAGIC)).ok_or_else(damaged)?;
         match body.try_get_u32_le().map_err(|_| damaged())? {
-            // Each entry and snapshot names its own kind, so version 1 needs no conversion.
+            // Each entry and snapshot names its own kind, so earlier versions need no conversion.
             1..=VERSION => Self::decode_fields(body).ok_or_else(damaged),
             stored => Err(StorageError::FormatVersion {
                 path: path.to_owned(),

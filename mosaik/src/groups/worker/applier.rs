@@ -80,6 +80,7 @@ impl ReplicaApplier {
     ) -> Self {
         let session = core.session();
         replica.listen_to(session);
+        replica.trace_as(*core.tasks().ids());
         Self { replica, me, is_revealed: false, core, random, session, outlets, out: Vec::new() }
     }
 

@@ -21,7 +21,7 @@ use crate::{
         member::{IncarnationId, MemberId},
         raft::RaftNode,
         replay::ReplayBatch,
-        state::{CallReader, Control, EncodedRun, LogPayload},
+        state::{CallReader, Control, EncodedRun, LogPayload, trace_bytes},
     },
 };
 
@@ -132,10 +132,11 @@ impl MemberService {
 /// Returns true if the number and the sizes of the calls are within the limits, which a correct
 /// sender never exceeds.
 fn fits(run: &EncodedRun) -> bool {
-    let is_call = |call: CallReader<'_>| {
-        call.count_left() as usize <= MAX_COMMANDS && call.bytes() <= MAX_COMMAND_BYTES
-    };
     let Some(mut run) = run.view() else { return false };
+    let is_call = |call: CallReader<'_>| {
+        let bytes = call.bytes().saturating_add(run.traces.next().map_or(0, trace_bytes));
+        call.count_left() as usize <= MAX_COMMANDS && bytes <= MAX_COMMAND_BYTES
+    };
     run.calls.by_ref().take(MAX_CALLS as usize).all(is_call) && run.calls.next().is_none()
 }
 
@@ -218,6 +219,21 @@ mod tests {
         assert!(!fits(&run(&[half, half])) && !fits(&run(&[MAX_COMMAND_BYTES + 1])));
         // Empty commands count too: each takes memory and needs a reply.
         assert!(!fits(&run(&[0; MAX_COMMANDS + 1])));
+    }
+
+    #[test]
+    fn a_trace_context_counts_towards_the_size_of_its_own_call() {
+        let run = |is_large_traced| {
+            let mut run = RunBuilder::new(SessionId(1), 1, 1);
+            run.push(&[1]);
+            run.trace_last(&[7; 26]);
+            run.push(&vec![0; MAX_COMMAND_BYTES - LENGTHS]);
+            if is_large_traced {
+                run.trace_last(&[7; 26]);
+            }
+            run.finish()
+        };
+        assert!(fits(&run(false)) && !fits(&run(true)));
     }
 
     #[test]

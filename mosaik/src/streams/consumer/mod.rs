@@ -149,7 +149,7 @@ impl<D> Consumer<D> {
         tasks: &Tasks,
         telemetry: &Meters,
     ) -> Self {
-        let tasks = tasks.child();
+        let tasks = tasks.for_stream(&config.stream_id).child();
         let schema = codec.schema();
         if let Some(fault) = schema.as_ref().and_then(|schema| schema.fault()) {
             // It can be read if the producers have another type.

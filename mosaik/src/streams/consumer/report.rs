@@ -50,7 +50,7 @@ impl ConsumerState {
         let config = &self.config;
         let types = self.schema.clone().map(|schema| ("datum", schema));
         let declaration = declarations
-            .declare((config.stream_id, &config.name), config.entered_zone, types)
+            .declare((config.stream_id, config.intent.as_deref()), config.entered_zone, types)
             .options("share_group", config.group.as_ref().map(|group| group.fmt_short()))
             .options("follows", config.preferences.as_ref().map(|_| "the preferred producer"))
             .options("conditions", Some(config.require.len()).filter(|count| *count > 0))

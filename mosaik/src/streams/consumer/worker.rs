@@ -304,7 +304,7 @@ impl Worker {
         let address = entry.address().clone();
         if self.measured.insert(peer, (entry, tried)).is_none() {
             let (discovery, reports) = (discovery.clone(), self.means.reports.clone());
-            self.tasks.spawn("streams.consumer.measure", async move {
+            self.tasks.for_peer(&peer).spawn("streams.consumer.measure", async move {
                 discovery.probe(address).await;
                 let _ = reports.unbounded_send(Report::Measured(peer));
             });
@@ -428,7 +428,7 @@ impl Worker {
         let (task, claim) = (self.tasks.child(), ProducerDialRace::default());
         let (core, means) = (self.core.clone(), self.means.clone());
         let subscription = Subscription::new(number, core, means, receiver, claim.clone());
-        task.spawn("streams.subscription", subscription.run());
+        task.for_peer(&peer).spawn("streams.subscription", subscription.run());
         let subscribed =
             SubscriptionHandle { number, entry, peer: sender, until, claim, tried, task };
         self.subscriptions.insert(peer, subscribed);

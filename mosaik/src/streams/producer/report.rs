@@ -41,7 +41,7 @@ impl ProducerState {
         let config = &self.config;
         let types = self.schema.clone().map(|schema| ("datum", schema));
         let declaration = declarations
-            .declare((config.stream_id, &config.name), config.entered_zone, types)
+            .declare((config.stream_id, config.intent.as_deref()), config.entered_zone, types)
             .option("buffer_size", config.buffer_size)
             .option("on_lag", format_args!("{:?}", config.on_lag))
             .options("retain", Some(config.retain).filter(|count| *count > 0))

@@ -1,14 +1,20 @@
 //! Applies callers' runs, each call once.
 
+use tracing::span::EnteredSpan;
+
 use super::Replica;
-use crate::groups::{
-    index::Index,
-    machine::MachinePanic,
-    replay::RecordedCall,
-    state::{
-        ApplyOutcome, ApplyOutcomeKind, CallsReader, MachineResponse, Run, Runs, SessionId,
-        snapshot::ReplicaStatus,
+use crate::{
+    groups::{
+        index::Index,
+        machine::MachinePanic,
+        replay::RecordedCall,
+        state::{
+            ApplyOutcome, ApplyOutcomeKind, CallsReader, MachineResponse, Run, Runs, SessionId,
+            TracesReader, snapshot::ReplicaStatus,
+        },
     },
+    telemetry::spans::{self, SpanIds},
+    trace::{self, TraceContext},
 };
 
 impl Replica {
@@ -32,7 +38,7 @@ impl Replica {
     fn apply_run(&mut self, run: Run<'_>, out: &mut Vec<ApplyOutcome>) -> Result<(), MachinePanic> {
         let heard = self.is_heard(run.session);
         let Self { status: ReplicaStatus { sessions, history, time_us, .. }, ctx, .. } = self;
-        let Run { session: id, first, lowest_unanswered, mut calls } = run;
+        let Run { session: id, first, lowest_unanswered, mut calls, mut traces } = run;
         let Some(session) = sessions.open.get_mut(&id) else {
             if heard {
                 out.push(ApplyOutcome::new(
@@ -58,6 +64,7 @@ impl Replica {
         }
         for sequence in first..due {
             let Some(call) = calls.next() else { break };
+            traces.next();
             if heard {
                 let (index, kind) = session.repeat(sequence);
                 out.push(ApplyOutcome::new(id, sequence, index, kind));
@@ -73,7 +80,7 @@ impl Replica {
             history.include((id, session.peer), due..due + count, commands, *time_us);
         }
         history.confirm(id, session.lowest);
-        self.apply_calls(id, calls, out)
+        self.apply_calls(id, calls, traces, out)
     }
 
     /// Applies the next calls of an open session.
@@ -81,13 +88,16 @@ impl Replica {
         &mut self,
         id: SessionId,
         mut calls: CallsReader<'_>,
+        mut traces: TracesReader<'_>,
         out: &mut Vec<ApplyOutcome>,
     ) -> Result<(), MachinePanic> {
         let (heard, mut recorded) = (self.is_heard(id), (self.replay_limit > 0).then_some(calls));
-        let Self { machine, status, panics, ctx, refused, replay_limit, .. } = self;
+        let Self { machine, status, panics, ctx, refused, replay_limit, span_ids, .. } = self;
         let ReplicaStatus { sessions, history, time_us, .. } = status;
         let Some(session) = sessions.open.get_mut(&id) else { return Ok(()) };
         ctx.set_caller(session.peer);
+        let is_traced = !traces.is_empty() && spans::may_be_enabled();
+        let span_ids = span_ids.filter(|_| is_traced).map(|ids| ids.with_peer(&session.peer));
         let mut keep = |index, answer: MachineResponse, note: &[u8]| {
             if let Some(commands) = recorded.as_mut().and_then(CallsReader::next_encoded) {
                 let call = RecordedCall {
@@ -111,10 +121,11 @@ impl Replica {
             }
             session.keep(index, answer);
         };
-        if panics.range(ctx.index()..).next().is_none() {
+        if span_ids.is_none() && panics.range(ctx.index()..).next().is_none() {
             return machine.apply(calls, ctx, &mut keep);
         }
         while let Some(call) = calls.split_first() {
+            let _span = span_ids.and_then(|ids| enter_span(&ids, ctx.index(), traces.next()?));
             let commands = call.count_commands();
             if let Some((_, message)) = panics.range(ctx.index()..ctx.index() + commands).next() {
                 keep(ctx.index(), MachineResponse::Panicked(message.clone()), &[]);
@@ -139,4 +150,12 @@ impl Replica {
             }
         }
     }
+}
+
+/// Enters the span of the call at `index`, if its encoded trace context is valid.
+fn enter_span(ids: &SpanIds, index: Index, trace: &[u8]) -> Option<EnteredSpan> {
+    let parent = TraceContext::decode(trace)?;
+    let span = spans::apply(ids, index.0, &parent);
+    trace::set_parent(&span, &parent);
+    Some(span.entered())
 }

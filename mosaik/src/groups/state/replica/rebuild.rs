@@ -31,7 +31,10 @@ impl Replica {
                 return Err(RestoreError::PanicsAgain(panicked.index));
             }
             skipped.push(panicked);
+            // The earlier items have had their spans.
+            let span_ids = self.span_ids.take();
             self.reapply(snapshot, earlier)?;
+            self.span_ids = span_ids;
             match self.apply(*term, last, out) {
                 Step::Rebuild(next) => panicked = next,
                 Step::Done | Step::Begin | Step::Replace => return Ok(skipped),

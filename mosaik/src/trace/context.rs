@@ -1,30 +1,31 @@
-//! W3C Trace Context propagation for calls.
+//! The W3C trace context and its encodings.
 
-use std::{collections::HashMap, fmt, future::Future};
+use std::{collections::HashMap, fmt};
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+
+use crate::schema;
 
 /// The longest `tracestate` that travels, in bytes; a longer one is left out, as the standard
 /// allows.
 const MAX_STATE_BYTES: usize = 512;
-
-tokio::task_local! {
-    static CURRENT: TraceContext;
-}
+/// The size of the longest encoded context: both ids, the flags, and the state with its length.
+pub(crate) const MAX_ENCODED_BYTES: usize = 16 + 8 + 1 + 2 + MAX_STATE_BYTES;
 
 /// The position of a call in a distributed trace.
 ///
-/// It propagates to calls made within [`scope`](TraceContext::scope), and to the calls that their
-/// handlers make. It follows the W3C recommendation [Trace
-/// Context](https://www.w3.org/TR/trace-context/) and is passed on unchanged; code that records
-/// spans inserts its own id.
+/// The [current](TraceContext::current) context travels with calls, commands and
+/// [`Traced`](super::Traced) items. It follows the W3C recommendation [Trace
+/// Context](https://www.w3.org/TR/trace-context/). Without a [`Propagator`](super::Propagator) it
+/// is passed on unchanged.
 ///
 /// With `opentelemetry` a `HashMap` of headers is the carrier on both sides:
 ///
 /// ```
 /// use std::collections::HashMap;
 ///
-/// use mosaik::functions::TraceContext;
+/// use mosaik::trace::TraceContext;
 ///
 /// // propagator.inject_context(&context, &mut headers);
 /// let traceparent = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
@@ -56,7 +57,7 @@ impl TraceContext {
             let (name, value) = (name.as_ref(), value.as_ref().trim());
             if name.eq_ignore_ascii_case("traceparent") {
                 parent = Some(value);
-            } else if name.eq_ignore_ascii_case("tracestate") && value.len() <= MAX_STATE_BYTES {
+            } else if name.eq_ignore_ascii_case("tracestate") && is_valid_state(value) {
                 state = value;
             }
         }
@@ -93,25 +94,34 @@ impl TraceContext {
         format!("00-{}-{}-{flags:02x}", Hex(trace_id), Hex(parent_id))
     }
 
-    /// The context in which this is called, if there is one: that of the call that a handler works
-    /// on, or of the innermost [`scope`](Self::scope).
-    #[must_use]
-    pub fn current() -> Option<Self> {
-        CURRENT.try_with(Clone::clone).ok()
-    }
-
-    /// Runs `work` in this context: the calls that it makes take it along.
-    pub async fn scope<F: Future>(self, work: F) -> F::Output {
-        CURRENT.scope(self, work).await
-    }
-
     /// Validates a context received from a peer; `None` if it is invalid.
-    pub(super) fn checked(self) -> Option<Self> {
-        let is_valid = self.trace_id != [0; 16]
-            && self.parent_id != [0; 8]
-            && self.state.len() <= MAX_STATE_BYTES;
-        is_valid.then_some(self)
+    pub(crate) fn checked(self) -> Option<Self> {
+        self.is_valid().then_some(self)
     }
+
+    pub(super) fn is_valid(&self) -> bool {
+        self.trace_id != [0; 16] && self.parent_id != [0; 8] && is_valid_state(&self.state)
+    }
+
+    pub(super) fn is_same_trace(&self, other: &Self) -> bool {
+        self.trace_id == other.trace_id
+    }
+
+    /// Encodes the context for a log entry; `None` if it is invalid.
+    pub(crate) fn encode(&self) -> Option<Bytes> {
+        schema::encode(self).ok().filter(|_| self.is_valid())
+    }
+
+    /// Decodes and validates the context of a log entry.
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
+        schema::decode(bytes).ok().and_then(Self::checked)
+    }
+}
+
+/// Returns true if `state` is short enough, and safe to write into a header.
+fn is_valid_state(state: &str) -> bool {
+    let is_printable = |byte| matches!(byte, b'\t' | b' '..=b'~');
+    state.len() <= MAX_STATE_BYTES && state.bytes().all(is_printable)
 }
 
 impl fmt::Display for TraceContext {
@@ -172,6 +182,24 @@ mod tests {
         let long = "x".repeat(MAX_STATE_BYTES + 1);
         let trace = read(&[("traceparent", PARENT), ("tracestate", &long)]).unwrap();
         assert_eq!(trace.to_headers().len(), 1);
+    }
+
+    #[test]
+    fn only_a_valid_context_is_decoded() {
+        let longest = "x".repeat(MAX_STATE_BYTES);
+        let trace = read(&[("traceparent", PARENT), ("tracestate", &longest)]).unwrap();
+        let bytes = trace.encode().unwrap();
+        assert_eq!(bytes.len(), MAX_ENCODED_BYTES);
+        assert_eq!(TraceContext::decode(&bytes).as_ref(), Some(&trace));
+        for invalid in [
+            TraceContext { trace_id: [0; 16], ..trace.clone() },
+            TraceContext { parent_id: [0; 8], ..trace.clone() },
+            TraceContext { state: longest + "x", ..trace.clone() },
+            TraceContext { state: "a=b\r\nHost: c".into(), ..trace },
+        ] {
+            assert_eq!(invalid.encode(), None);
+            assert_eq!(TraceContext::decode(&schema::encode(&invalid).unwrap()), None);
+        }
     }
 
     #[test]

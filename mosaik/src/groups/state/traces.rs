@@ -1,0 +1,140 @@
+//! The trace contexts at the end of a run.
+//!
+//! Encoded as: for each call of the run the length of its context (a varint, 0 for none) and the
+//! context. Only the lengths decide whether a run is valid, so that members agree on the log
+//! whatever they make of a context.
+
+use bytes::BufMut;
+
+use crate::{schema::varint, trace::MAX_ENCODED_BYTES};
+
+/// Collects the contexts of a run. It allocates nothing until it gets one.
+#[derive(Debug, Default)]
+pub(super) struct TracesBuilder {
+    out: Vec<u8>,
+    calls: u32,
+}
+
+impl TracesBuilder {
+    /// Sets the context of the call at `position`, which is after those of earlier contexts.
+    pub(super) fn set(&mut self, position: u32, trace: &[u8]) {
+        self.pad_to(position);
+        varint::put(&mut self.out, trace.len() as u64);
+        self.out.extend_from_slice(trace);
+        self.calls += 1;
+    }
+
+    fn pad_to(&mut self, calls: u32) {
+        self.out.put_bytes(0, calls.saturating_sub(self.calls) as usize);
+        self.calls = calls;
+    }
+
+    /// Returns the contexts of a run of `calls` calls; `None` if no call has one.
+    pub(super) fn finish(mut self, calls: u32) -> Option<Vec<u8>> {
+        (!self.out.is_empty()).then(|| {
+            self.pad_to(calls);
+            self.out
+        })
+    }
+}
+
+/// An iterator over the encoded context of each call, which is empty for a call without one. It
+/// yields nothing for a run without contexts.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct TracesReader<'a>(&'a [u8]);
+
+impl<'a> TracesReader<'a> {
+    /// Splits the contexts of `calls` calls off `bytes`; `None` if one is missing or too long.
+    pub(super) fn split(bytes: &'a [u8], calls: u32) -> Option<(Self, &'a [u8])> {
+        let mut end = Self(bytes);
+        for _ in 0..calls {
+            end.next().filter(|trace| trace.len() <= MAX_ENCODED_BYTES)?;
+        }
+        Some((Self(&bytes[..bytes.len() - end.0.len()]), end.0))
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+impl<'a> Iterator for TracesReader<'a> {
+    type Item = &'a [u8];
+
+    fn next(&mut self) -> Option<&'a [u8]> {
+        let (length, rest) = varint::take_u32(self.0).ok()?;
+        let (trace, rest) = rest.split_at_checked(length as usize)?;
+        self.0 = rest;
+        Some(trace)
+    }
+}
+
+/// Returns the bytes that a context adds to the size of its call. An empty one adds none: its byte
+/// is there for the sake of other calls.
+pub(crate) fn trace_bytes(trace: &[u8]) -> usize {
+    if trace.is_empty() { 0 } else { varint::len(trace.len() as u64) + trace.len() }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::groups::{
+        calls::EncodedCall,
+        config::MAX_COMMAND_BYTES,
+        state::{
+            EncodedRun, LogPayload,
+            fuzzing::{Line, run, trace, traced_run},
+            tests::{WRITE, apply, opened},
+        },
+    };
+
+    const CALLS: [&[Line]; 3] =
+        [&[Line::Write(1)], &[Line::Write(2), Line::Write(3)], &[Line::Write(4)]];
+
+    #[test]
+    fn contexts_follow_the_unchanged_calls() {
+        let (plain, traced) = (run(1, &CALLS), traced_run(1, &CALLS, &[b"", b"abc", b""]));
+        let mut expected = [plain.bytes(), &b"\0\x03abc\0"[..]].concat();
+        expected[27] = 0x80;
+        assert_eq!(traced.bytes()[..], expected);
+        assert_eq!(EncodedRun::parse(traced.bytes().clone()).as_ref(), Some(&traced));
+        let traces: Vec<_> = traced.view().unwrap().traces.collect();
+        assert_eq!(traces, [&b""[..], b"abc", b""]);
+        assert_eq!(plain.view().unwrap().traces.count(), 0);
+    }
+
+    #[test]
+    fn a_run_with_a_missing_or_long_context_is_refused() {
+        let with = |length| traced_run(1, &CALLS, &[&vec![7; length]]).bytes().clone();
+        let longest = with(MAX_ENCODED_BYTES);
+        assert!(EncodedRun::parse(longest.clone()).is_some());
+        assert!(EncodedRun::parse(longest.slice(..longest.len() - 1)).is_none());
+        assert!(EncodedRun::parse([&longest[..], &[0]].concat().into()).is_none());
+        assert!(EncodedRun::parse(with(MAX_ENCODED_BYTES + 1)).is_none());
+    }
+
+    #[test]
+    fn contexts_change_neither_outcomes_nor_the_state_nor_the_journal() {
+        let applied = |first| {
+            let mut replica = opened();
+            let item = LogPayload::of_runs(5, &[first, run(4, &[&[WRITE(5)]])]);
+            let (outcomes, frozen) = (apply(&mut replica, &item), replica.freeze());
+            // The state at the snapshot's end has a hash map, so it is compared by its digest.
+            let mut snapshot = replica.freeze().encode().unwrap();
+            snapshot.truncate(snapshot.len() - frozen.machine.encode().unwrap().len());
+            (outcomes, snapshot, frozen.machine.digest().unwrap())
+        };
+        let traced = traced_run(1, &CALLS, &[&trace(), b"", b"malformed"]);
+        assert_eq!(applied(traced), applied(run(1, &CALLS)));
+    }
+
+    #[test]
+    fn a_context_counts_towards_the_limit_and_never_makes_a_call_too_large() {
+        let call = |length| EncodedCall::One(Bytes::from(vec![0; length]));
+        assert_eq!(call(9).with_trace(trace()).bytes(), call(9).bytes() + 1 + trace().len());
+        let large = call(MAX_COMMAND_BYTES - 10);
+        assert!(large.clone().with_trace(trace()) == large);
+    }
+}
