@@ -71,6 +71,15 @@ pub mod zones {}
 pub mod testing {}
 
 #[doc = include_str!("../docs/links.md")]
+#[doc = include_str!("../docs/operating.md")]
+pub mod operating {}
+
+#[doc = include_str!("../docs/links.md")]
+#[doc = include_str!("../docs/console.md")]
+#[cfg_attr(not(feature = "console"), allow(rustdoc::broken_intra_doc_links))]
+pub mod console {}
+
+#[doc = include_str!("../docs/links.md")]
 #[doc = include_str!("../docs/metrics.md")]
 #[cfg(feature = "prometheus")]
 pub mod metrics {}

@@ -16,7 +16,7 @@ use futures::{
 use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::{
-    sync::Semaphore,
+    sync::{Semaphore, watch},
     time::{MissedTickBehavior, interval, sleep, timeout},
 };
 
@@ -24,7 +24,8 @@ use super::worker::{NetworkView, NetworkViews, UPDATE_INTERVAL};
 use crate::{
     id::{GroupId, PeerId, StreamId},
     inspect::{
-        DynamicValue, EntryQuery, InspectError, Inspector, TapMode, TappedDatums, VersionedEntries,
+        DynamicValue, EntryQuery, GroupOverview, InspectError, Inspector, MemberOverview,
+        MemberRole, TapMode, TappedDatums, VersionedEntries,
     },
 };
 
@@ -36,8 +37,9 @@ const MAX_PRODUCERS: usize = 8;
 const MAX_ENTRIES: u32 = 200;
 /// The most bytes of a value that are shown.
 const MAX_TEXT_BYTES: usize = 2048;
-/// The silence after which a comment is sent, which finds clients that are gone.
-const KEEP_ALIVE: Duration = Duration::from_secs(15);
+/// The silence after which the event `alive` is sent. By it, each side notices that the other is
+/// gone.
+pub(super) const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
 /// Encodes a server-sent event.
 pub(super) fn event(name: &str, data: &impl Serialize) -> Bytes {
@@ -61,6 +63,24 @@ impl From<mpsc::SendError> for FeedEnd {
 impl From<InspectError> for FeedEnd {
     fn from(error: InspectError) -> Self {
         Self::Refused(error.to_string())
+    }
+}
+
+/// The reason that the page shows for a feed that sends nothing at present, and tries again.
+#[derive(Default)]
+struct FeedProblem(Option<String>);
+
+impl FeedProblem {
+    async fn show(
+        &mut self,
+        text: Option<String>,
+        page: &mut Sender<Bytes>,
+    ) -> Result<(), FeedEnd> {
+        if self.0 != text {
+            self.0 = text;
+            page.send(event("problem", &self.0)).await?;
+        }
+        Ok(())
     }
 }
 
@@ -102,9 +122,9 @@ impl ConsoleFeeds {
     pub(super) fn tap(&self, stream: StreamId) -> BoxStream<'static, Bytes> {
         let this = self.clone();
         feed(move |mut page| async move {
-            let _permit = this.permit()?;
+            let (_permit, mut views) = (this.permit()?, this.views.subscribe());
             let (mut taps, mut tapped) = (SelectAll::new(), BTreeSet::new());
-            let (mut values, mut missed) = (Vec::new(), 0_u64);
+            let (mut values, mut missed, mut problem) = (Vec::new(), 0_u64, FeedProblem::default());
             let mut updates = interval(UPDATE_INTERVAL);
             updates.set_missed_tick_behavior(MissedTickBehavior::Delay);
             loop {
@@ -127,25 +147,31 @@ impl ConsoleFeeds {
                         .await?;
                     (values, missed) = (Vec::new(), 0);
                 }
-                let view = this.view().await?;
+                let view = latest(&mut views).await?;
                 let streams = view.overview.streams.iter().filter(|it| it.id == stream);
                 let producers = streams.flat_map(|it| &it.producers).map(|it| it.peer);
-                let new = producers.filter(|peer| !tapped.contains(peer) && responds(&view, peer));
+                let mut failure =
+                    producers.clone().find_map(|peer| problem_of(&view, &peer).cloned());
+                let new =
+                    producers.filter(|it| !tapped.contains(it) && problem_of(&view, it).is_none());
                 let new: Vec<_> = new.take(MAX_PRODUCERS - tapped.len()).collect();
                 let mut refusal = None;
                 for producer in new {
                     match this.inspector.tap(producer, stream, TapMode::Sample).await {
                         Ok(tap) => {
                             tapped.insert(producer);
+                            // An error marks its end, after which it is opened again.
+                            let tap = tap.chain(stream::iter([Err(InspectError::Timeout)]));
                             taps.push(tap.map(move |batch| (producer, batch)).boxed());
                         }
                         Err(error) if error.is_lasting() => refusal = Some(error),
-                        Err(_) => {}
+                        Err(error) => failure = Some(error.to_string()),
                     }
                 }
                 if let Some(refusal) = refusal.filter(|_| tapped.is_empty()) {
                     return Err(refusal.into());
                 }
+                problem.show(failure.filter(|_| tapped.is_empty()), &mut page).await?;
             }
         })
     }
@@ -153,14 +179,16 @@ impl ConsoleFeeds {
     pub(super) fn values(&self, group: GroupId) -> BoxStream<'static, Bytes> {
         let this = self.clone();
         feed(move |mut page| async move {
-            let _permit = this.permit()?;
+            let (_permit, mut views) = (this.permit()?, this.views.subscribe());
             let query = EntryQuery { limit: MAX_ENTRIES, ..EntryQuery::default() };
-            let (mut open, mut shown) = (BTreeMap::new(), None);
+            let (mut open, mut shown, mut problem) =
+                (BTreeMap::new(), None, FeedProblem::default());
             loop {
-                let view = this.view().await?;
+                let view = latest(&mut views).await?;
                 let known = view.overview.groups.iter().find(|it| it.id == group);
                 let known = known.ok_or(FeedEnd::Refused("No node has this collection.".into()))?;
-                if let Some(member) = known.reported_by {
+                let mut failure = Some("no member has responded".to_owned());
+                if let Some(member) = own_member(&view, known).or(known.reported_by) {
                     let read = async {
                         if !open.contains_key(&member) {
                             let collection =
@@ -169,13 +197,15 @@ impl ConsoleFeeds {
                         }
                         open[&member].read().await
                     };
+                    failure = None;
                     match read.await.map(|entries| event("values", &texts(&entries))) {
                         Ok(values) if shown.as_ref() == Some(&values) => {}
                         Ok(values) => page.send(shown.insert(values).clone()).await?,
                         Err(error) if error.is_lasting() => return Err(error.into()),
-                        Err(_) => {}
+                        Err(error) => failure = Some(error.to_string()),
                     }
                 }
+                problem.show(failure, &mut page).await?;
                 sleep(UPDATE_INTERVAL).await;
             }
         })
@@ -185,12 +215,13 @@ impl ConsoleFeeds {
         let busy = "Too many pages show values; close one of them.";
         self.permits.try_acquire().map_err(|_| FeedEnd::Refused(busy.into()))
     }
+}
 
-    async fn view(&self) -> Result<Arc<NetworkView>, FeedEnd> {
-        let mut views = self.views.subscribe();
-        let view = views.wait_for(Option::is_some).await.ok().and_then(|view| view.clone());
-        view.ok_or(FeedEnd::Closed)
-    }
+async fn latest(
+    views: &mut watch::Receiver<Option<Arc<NetworkView>>>,
+) -> Result<Arc<NetworkView>, FeedEnd> {
+    let view = views.wait_for(Option::is_some).await.ok().and_then(|view| view.clone());
+    view.ok_or(FeedEnd::Closed)
 }
 
 /// Runs `work` for as long as its client reads. It waits while the client is slow.
@@ -208,16 +239,22 @@ where
     });
     let events = stream::select(events.map(Some), working).filter_map(std::future::ready).boxed();
     let kept_alive = stream::unfold(events, |mut events| async move {
-        let comment = Some(Bytes::from_static(b":\n\n"));
-        Some((timeout(KEEP_ALIVE, events.next()).await.unwrap_or(comment)?, events))
+        let alive = Some(event("alive", &()));
+        Some((timeout(KEEP_ALIVE, events.next()).await.unwrap_or(alive)?, events))
     });
     kept_alive.boxed()
 }
 
-fn responds(view: &NetworkView, peer: &PeerId) -> bool {
+fn problem_of<'a>(view: &'a NetworkView, peer: &PeerId) -> Option<&'a String> {
     let peers = &view.overview.peers;
-    let problem = peers.binary_search_by_key(peer, |it| it.id).map(|at| &peers[at].problem);
-    problem == Ok(&None)
+    peers[peers.binary_search_by_key(peer, |it| it.id).ok()?].problem.as_ref()
+}
+
+/// Returns this node if it has a copy of the collection, which it reads without key or ticket.
+fn own_member(view: &NetworkView, group: &GroupOverview) -> Option<PeerId> {
+    let local = view.overview.peers.iter().find(|peer| peer.is_local)?.id;
+    let has_copy = |it: &MemberOverview| it.peer == local && it.role != MemberRole::Joining;
+    group.members.iter().any(has_copy).then_some(local)
 }
 
 fn datum(producer: PeerId, value: &DynamicValue) -> Value {

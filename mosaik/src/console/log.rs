@@ -7,7 +7,7 @@ use imbl::Vector;
 use serde::Serialize;
 
 use crate::{
-    discovery::Event,
+    discovery::{Catalog, Event},
     id::{PeerId, UniqueId},
     inspect::{Overview, PeerOverview},
 };
@@ -43,14 +43,16 @@ impl EventLog {
         }
     }
 
-    pub(super) fn peer_changed(&mut self, change: &Event, date: DateTime<Utc>) {
+    /// Logs a peer that joins or leaves. Only an `earlier` catalog has the name of the latter.
+    pub(super) fn peer_changed(&mut self, change: &Event, earlier: &Catalog, date: DateTime<Utc>) {
         match change {
             Event::PeerDiscovered(peer) => {
                 let name = peer_name(peer.id(), peer.label("name"));
                 self.add(date, "joined", format!("{name} joined the network"));
             }
             Event::PeerDeparted(peer) => {
-                self.add(date, "left", format!("{} left the network", peer.fmt_short()));
+                let name = peer_name(peer, earlier.get(peer).and_then(|it| it.label("name")));
+                self.add(date, "left", format!("{name} left the network"));
             }
             Event::PeerUpdated(_) => {}
         }

@@ -15,13 +15,13 @@ use hyper::{
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::{
     net::{TcpListener, TcpStream},
-    sync::Semaphore,
-    time::sleep,
+    sync::{Notify, Semaphore},
+    time::{sleep, timeout},
 };
 
 use super::{
     assets,
-    feeds::ConsoleFeeds,
+    feeds::{ConsoleFeeds, KEEP_ALIVE},
     guard::{RequestGuard, RequestVerdict, parameter},
 };
 use crate::{id::UniqueId, tasks::Tasks};
@@ -69,16 +69,28 @@ pub(super) async fn run(listener: TcpListener, site: Arc<ConsoleSite>, tasks: Ta
 }
 
 async fn answer(stream: TcpStream, site: &ConsoleSite) {
-    let service = service_fn(|request| ready(Ok::<_, Infallible>(site.respond(&request))));
-    let served = http1::Builder::new()
+    let progress = Arc::new(Notify::new());
+    let service = service_fn(|request| {
+        let progress = progress.clone();
+        let note = move |frame| {
+            progress.notify_one();
+            frame
+        };
+        ready(Ok::<_, Infallible>(site.respond(&request).map(|body| body.map_frame(note))))
+    });
+    // A feed has a frame at least every `KEEP_ALIVE`, but is polled only while its client reads.
+    let stalled = async { while timeout(3 * KEEP_ALIVE, progress.notified()).await.is_ok() {} };
+    let serving = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(HEAD_TIMEOUT)
         .max_buf_size(MAX_BUFFER_BYTES)
         .keep_alive(false)
-        .serve_connection(TokioIo::new(stream), service)
-        .await;
-    if let Err(error) = served {
-        tracing::debug!(%error, "a client of the console has gone");
+        .serve_connection(TokioIo::new(stream), service);
+    tokio::select! {
+        served = serving => if let Err(error) = served {
+            tracing::debug!(%error, "a client of the console has gone");
+        },
+        () = stalled => tracing::debug!("a client of the console has stopped reading"),
     }
 }
 

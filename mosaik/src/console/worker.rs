@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use tokio::{
     sync::{Notify, broadcast::error::RecvError, watch},
-    time::{Instant, MissedTickBehavior, interval},
+    time::{Instant, MissedTickBehavior, interval, timeout},
 };
 
 use super::{feeds::event, log::EventLog};
@@ -24,6 +24,8 @@ pub(super) const UPDATE_INTERVAL: Duration = Duration::from_millis(500);
 /// The most reports that are requested for one update. In a larger network each peer is asked less
 /// often.
 const REQUESTS_PER_UPDATE: usize = 25;
+/// The longest that the first view waits for the first reports, without which it has no names.
+const FIRST_REPORTS: Duration = Duration::from_millis(200);
 /// The most requests in flight.
 const MAX_REQUESTS: usize = 64;
 /// The time after which a peer that gave no report is asked again.
@@ -90,6 +92,7 @@ impl Worker {
 
     pub(super) async fn run(mut self) {
         let (mut peers, opened) = (self.discovery.events(), self.views.opened.clone());
+        let mut earlier = self.discovery.catalog();
         let mut updates = interval(UPDATE_INTERVAL);
         updates.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -97,17 +100,34 @@ impl Worker {
             tokio::select! {
                 () = opened.notified(), if !is_shown => {
                     updates.reset();
-                    self.update();
+                    self.open().await;
                 }
                 _ = updates.tick(), if is_shown => self.update(),
                 Some((peer, response)) = self.requests.next() => self.take(peer, response),
                 change = peers.recv() => match change {
-                    Ok(change) => self.log.peer_changed(&change, self.discovery.date()),
+                    Ok(change) => {
+                        self.log.peer_changed(&change, &earlier, self.discovery.date());
+                        if peers.is_empty() {
+                            earlier = self.discovery.catalog();
+                        }
+                    }
                     Err(RecvError::Lagged(_)) => {}
                     Err(RecvError::Closed) => return,
                 },
             }
         }
+    }
+
+    async fn open(&mut self) {
+        self.request_reports(&self.discovery.catalog());
+        let responses = async {
+            while let Some((peer, response)) = self.requests.next().await {
+                self.take(peer, response);
+            }
+        };
+        // Later responses are in the next update.
+        let _ = timeout(FIRST_REPORTS, responses).await;
+        self.publish();
     }
 
     fn update(&mut self) {
@@ -121,6 +141,10 @@ impl Worker {
         self.survey.retain(|peer| catalog.get(peer).is_some());
         self.schedules.retain(|peer, _| catalog.get(peer).is_some());
         self.request_reports(&catalog);
+        self.publish();
+    }
+
+    fn publish(&mut self) {
         let overview = self.inspector.overview(&self.survey);
         if let Some(before) = self.views.latest.borrow().as_ref() {
             self.log.compare(&before.overview, &overview, self.discovery.date());

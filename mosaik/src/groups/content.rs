@@ -31,6 +31,8 @@ pub(crate) struct RowFilter {
     pub(crate) field: Option<u32>,
     /// The encoding of the first column.
     pub(crate) key: Option<Bytes>,
+    /// True if a change at another key may move an entry to this one, as in a vector.
+    pub(crate) is_key_a_position: bool,
     /// The most entries of one field.
     pub(crate) limit: u32,
 }
@@ -66,8 +68,8 @@ pub(crate) struct EncodedChange {
     pub(crate) cells: Vec<(u8, Bytes)>,
 }
 
-/// Returns the changes since its last call, or `None` if some of them are no longer known.
-pub(crate) type ChangeCursor = Box<dyn FnMut() -> Option<Vec<EncodedChange>> + Send>;
+/// Returns the changes since its last call up to a version, or `None` if some of them are no longer known.
+pub(crate) type ChangeCursor = Box<dyn FnMut(Index) -> Option<Vec<EncodedChange>> + Send>;
 
 /// A member's copy of a collection.
 pub(crate) trait CollectionContent: Send + Sync {

@@ -45,8 +45,8 @@ pub struct MemberReport {
     pub learners: Vec<PeerId>,
     /// On the leader: the number of log entries that each other member lacks.
     pub lags: Vec<(PeerId, u64)>,
-    /// The reason why this member cannot use its disk.
-    pub storage_error: Option<String>,
+    /// True if this member cannot use its disk. Its log says why.
+    pub has_storage_failed: bool,
 }
 
 impl MemberReport {
@@ -133,7 +133,7 @@ impl MemberState {
             voters: peers(&mut members.voters.iter()),
             learners: peers(&mut members.learners.iter()),
             lags: progress.filter_map(|it| Some((self.peer_of(&it.member)?, it.behind))).collect(),
-            storage_error: self.storage_error().map(|error| error.to_string()),
+            has_storage_failed: self.storage_error().is_some(),
         }
     }
 }

@@ -22,7 +22,8 @@ type Sample = (Option<u8>, BTreeMap<String, Result<i64, [u8; 16]>>, Vec<f32>);
 pub(crate) fn decoders() -> Vec<Decoder> {
     let (id, peer) = (UniqueId::from("prices"), SecretKey::from_bytes(&[1; 32]).public());
     let (proof, cell) = (KeyProof::new(&GroupKey::new(id), &peer, &peer), Bytes::from("cell"));
-    let filter = RowFilter { field: Some(1), key: Some(cell.clone()), limit: 10 };
+    let filter =
+        RowFilter { field: Some(1), key: Some(cell.clone()), is_key_a_position: false, limit: 10 };
     let requests = [
         InspectRequest::Describe(SchemaChoice::Of(id)),
         InspectRequest::Tap { stream: id, is_sample: true },
@@ -31,7 +32,8 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         InspectRequest::Download(Duration::MAX),
     ];
     let types = [("request", schema_of::<Sample>())];
-    let declaration = Declarations::new(SchemaChoice::All).declare((id, Some("prices")), None, types);
+    let declaration =
+        Declarations::new(SchemaChoice::All).declare((id, Some("prices")), None, types);
     let report = NodeReport {
         version: "0.1.0".into(),
         uptime: Duration::from_secs(1),

@@ -26,6 +26,11 @@ pub(super) const SINCE: u32 = 4;
 pub(super) const REQUEST_BYTES: usize = 64 * 1024;
 /// The largest response, in bytes. A larger one fails the request.
 pub(super) const RESPONSE_BYTES: usize = 8 * 1024 * 1024;
+/// The same for a report without schemas, which the console requests of every peer.
+const STATUS_BYTES: usize = 2 * 1024 * 1024;
+/// The most datums in one response of a sample, and the pause after it.
+pub(super) const SAMPLE_DATUMS: usize = 10;
+pub(super) const SAMPLE_PAUSE: Duration = Duration::from_millis(500);
 /// The most bytes of entries in one response. Further entries are left out.
 pub(super) const MAX_ENTRY_BYTES: usize = 4 * 1024 * 1024;
 /// The most datums in one response of a tap. Further ones are counted as missed.
@@ -86,6 +91,15 @@ pub(super) enum InspectResponse {
 }
 
 impl InspectRequest {
+    /// Returns the size of the largest response to it, in bytes.
+    pub(super) fn response_limit(&self) -> usize {
+        match self {
+            Self::Describe(SchemaChoice::None) => STATUS_BYTES,
+            Self::Describe(_) | Self::Tap { .. } | Self::Read { .. } => RESPONSE_BYTES,
+            Self::Ping | Self::Change { .. } | Self::Download(_) | Self::Upload => 2 * FILLER.len(),
+        }
+    }
+
     pub(super) fn to_bytes(&self) -> Bytes {
         // It is plain data, and all of it can be encoded.
         schema::encode(&(VERSION, self)).unwrap_or_default()

@@ -1,12 +1,14 @@
 //! A node's report about itself.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
 use super::{
     CallerReport, ConsumerReport, Declaration, HandlerReport, MemberReport, ProducerReport,
+    SubscriptionReport, TypeReport,
 };
+use crate::schema;
 
 /// All that a node declares, and the state of each part at one moment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +35,37 @@ impl NodeReport {
     pub fn streams(&self) -> impl Iterator<Item = &Declaration> {
         let consumed = self.consumers.iter().map(|it| &it.declaration);
         self.producers.iter().map(|it| &it.declaration).chain(consumed)
+    }
+
+    /// Returns false if an id is produced, served or joined twice, which no node reports.
+    pub(super) fn is_sound(&self) -> bool {
+        fn are_distinct<'a>(mut all: impl Iterator<Item = &'a Declaration>) -> bool {
+            let mut seen = BTreeSet::new();
+            all.all(|declaration| seen.insert(declaration.id))
+        }
+        are_distinct(self.producers.iter().map(|it| &it.declaration))
+            && are_distinct(self.handlers.iter().map(|it| &it.declaration))
+            && are_distinct(self.members.iter().map(|it| &it.declaration))
+    }
+
+    fn declarations(&self) -> impl Iterator<Item = &Declaration> {
+        self.streams().chain(self.functions()).chain(self.members.iter().map(|it| &it.declaration))
+    }
+
+    pub(super) fn types(&self) -> impl Iterator<Item = &TypeReport> {
+        let columns = self.members.iter().flat_map(|it| &it.fields).flat_map(|it| &it.columns);
+        self.declarations().flat_map(|it| &it.types).chain(columns)
+    }
+
+    /// Estimates the memory of a report without schemas, in bytes.
+    pub(super) fn footprint(&self) -> usize {
+        let fields: usize = self.members.iter().map(|it| it.fields.len()).sum();
+        let options: usize = self.declarations().map(|it| it.options.len()).sum();
+        let subscriptions: usize = self.producers.iter().map(|it| it.subscriptions.len()).sum();
+        schema::encode(self).map_or(0, |bytes| 2 * bytes.len())
+            + self.declarations().count() * size_of::<MemberReport>()
+            + (self.types().count() + fields + options) * size_of::<TypeReport>()
+            + subscriptions * size_of::<SubscriptionReport>()
     }
 
     /// Returns the declarations of handlers and callers.

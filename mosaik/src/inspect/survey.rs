@@ -11,14 +11,23 @@ use crate::id::PeerId;
 /// The most requests of a survey in flight.
 const CONCURRENT_REQUESTS: usize = 32;
 
+/// The most memory for the latest reports, in bytes. A further report counts as a failure.
+const MAX_BYTES: usize = 256 * 1024 * 1024;
+
 /// The last two reports of each node that was asked. Rates follow from their difference.
 #[derive(Clone, Debug, Default)]
-pub struct Survey(BTreeMap<PeerId, SurveyedNode>);
+pub struct Survey {
+    nodes: BTreeMap<PeerId, SurveyedNode>,
+    /// The sum of the nodes' `bytes`.
+    bytes: usize,
+}
 
 #[derive(Clone, Debug)]
 struct SurveyedNode {
     latest: Result<NodeReport, InspectError>,
     previous: Option<NodeReport>,
+    /// The memory of the latest report.
+    bytes: usize,
 }
 
 impl Survey {
@@ -35,31 +44,40 @@ impl Survey {
     }
 
     /// Adds a node's latest response.
-    pub fn insert(&mut self, peer: PeerId, latest: Result<NodeReport, InspectError>) {
-        let previous = self.0.remove(&peer).and_then(|node| node.latest.ok());
-        self.0.insert(peer, SurveyedNode { latest, previous });
+    pub fn insert(&mut self, peer: PeerId, mut latest: Result<NodeReport, InspectError>) {
+        let earlier = self.nodes.remove(&peer);
+        self.bytes -= earlier.as_ref().map_or(0, |node| node.bytes);
+        let mut bytes = latest.as_ref().map_or(0, NodeReport::footprint);
+        if self.bytes + bytes > MAX_BYTES {
+            let reason = "the reports of all peers take more than 256 MiB";
+            (latest, bytes) = (Err(InspectError::Interrupted(reason.into())), 0);
+        }
+        self.bytes += bytes;
+        let previous = earlier.and_then(|node| node.latest.ok()).filter(|_| latest.is_ok());
+        self.nodes.insert(peer, SurveyedNode { latest, previous, bytes });
     }
 
     /// Forgets the nodes for which `keep` is false.
     pub fn retain(&mut self, keep: impl Fn(&PeerId) -> bool) {
-        self.0.retain(|peer, _| keep(peer));
+        self.nodes.retain(|peer, _| keep(peer));
+        self.bytes = self.nodes.values().map(|node| node.bytes).sum();
     }
 
     /// Returns the latest report of each node that has responded.
     pub fn reports(&self) -> impl Iterator<Item = (PeerId, &NodeReport)> {
-        self.0.iter().filter_map(|(peer, node)| Some((*peer, node.latest.as_ref().ok()?)))
+        self.nodes.iter().filter_map(|(peer, node)| Some((*peer, node.latest.as_ref().ok()?)))
     }
 
     /// Returns a node's latest response, if it was asked.
     #[must_use]
     pub fn response(&self, peer: &PeerId) -> Option<Result<&NodeReport, &InspectError>> {
-        self.0.get(peer).map(|node| node.latest.as_ref())
+        self.nodes.get(peer).map(|node| node.latest.as_ref())
     }
 
     /// Returns the report before a node's latest one, and the seconds between them; `None` if the
     /// node has restarted.
     pub(super) fn previous(&self, peer: &PeerId) -> Option<(&NodeReport, f64)> {
-        let node = self.0.get(peer)?;
+        let node = self.nodes.get(peer)?;
         let (latest, previous) = (node.latest.as_ref().ok()?, node.previous.as_ref()?);
         let span = latest.uptime.checked_sub(previous.uptime).filter(|span| !span.is_zero())?;
         Some((previous, span.as_secs_f64()))

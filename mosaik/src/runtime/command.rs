@@ -1,7 +1,13 @@
 //! Support for the `mosaik` command, which has the flags of `#[mosaik::main]` and builds its node
 //! itself.
 
-use std::{env, error::Error, ffi::OsString, net::IpAddr, path::Path};
+use std::{
+    env,
+    error::Error,
+    ffi::OsString,
+    net::{IpAddr, SocketAddr},
+    path::Path,
+};
 
 use clap::Command;
 use iroh::SecretKey;
@@ -89,6 +95,11 @@ impl NodeSettings {
     /// Returns the builder of the node.
     pub fn builder(&self) -> NetworkBuilder {
         self.0.builder(&self.0.networks[0])
+    }
+
+    /// Takes the address for metrics, so that the node does not listen there.
+    pub const fn take_prometheus_addr(&mut self) -> Option<SocketAddr> {
+        self.0.prometheus_addr.take()
     }
 
     /// Serves the console, if the flags ask for one.

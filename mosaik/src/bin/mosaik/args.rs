@@ -3,7 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use crate::{
-    commands::topology::TopologyFormat,
+    span::span,
     ticket::{TicketCommand, TicketRequirement},
 };
 
@@ -82,7 +82,7 @@ pub enum Subcommand {
         /// End after this many datums
         #[arg(long, short = 'n', value_parser = clap::value_parser!(u64).range(1..))]
         count: Option<u64>,
-        /// Subscribe as a consumer: no datum is left out, and a producer without others goes online
+        /// Subscribe as a consumer: the producer treats it like any other, and goes online for it
         #[arg(long)]
         subscribe: bool,
     },
@@ -143,8 +143,8 @@ pub struct GroupArgs {
     /// Its name, or the first digits of its id
     pub group: String,
     /// File with the group's key: the text given to GroupKey::from_secret, or 64 hexadecimal digits.
-    /// A collection needs none, unless its id is not that of its name [env: the key itself in
-    /// MOSAIK_GROUP_KEY]
+    /// A collection needs none, unless its id is not that of its name [env, not for
+    /// collections: the key itself in MOSAIK_GROUP_KEY]
     #[arg(long, value_name = "FILE")]
     pub key_file: Option<PathBuf>,
 }
@@ -164,16 +164,11 @@ pub struct EntryArgs {
     pub limit: u32,
 }
 
-/// Reads a duration such as `500ms`, `1.5s`, `10m`, `8h` or `30d`; seconds without a unit.
-pub fn span(text: &str) -> Result<Duration, String> {
-    const UNITS: [(&str, f64); 6] =
-        [("ms", 0.001), ("s", 1.0), ("m", 60.0), ("h", 3600.0), ("d", 86_400.0), ("", 1.0)];
-    const CENTURY: Duration = Duration::from_secs(100 * 365 * 86_400);
-    let text = text.trim().to_ascii_lowercase();
-    let read = |(unit, seconds): &(&str, f64)| {
-        let number: f64 = text.strip_suffix(unit)?.trim().parse().ok()?;
-        Duration::try_from_secs_f64(number * seconds).ok()
-    };
-    let span = UNITS.iter().find_map(read).filter(|span| !span.is_zero() && *span <= CENTURY);
-    span.ok_or_else(|| "expected a time such as 500ms, 10s, 5m, 8h or 30d".to_owned())
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum TopologyFormat {
+    Text,
+    /// The language of Graphviz
+    #[value(alias = "graphviz")]
+    Dot,
+    Mermaid,
 }

@@ -7,6 +7,7 @@ mod files;
 mod observer;
 mod output;
 mod select;
+mod span;
 mod ticket;
 
 use std::{io, process::ExitCode, time::Duration};

@@ -6,7 +6,8 @@ use anyhow::{Context, anyhow};
 use mosaik::{
     Network, PeerId, SecretKey, UniqueId,
     discovery::{self, BootstrapHost},
-    futures::future::join_all,
+    futures::{StreamExt, future::join_all, stream::FuturesUnordered},
+    groups::Storage,
     inspect::{InspectError, Inspector, Overview, Survey},
     iroh::EndpointAddr,
     network::{CloseReason, NetworkBuilder},
@@ -23,6 +24,10 @@ use crate::{args::AccessArgs, files, output::Output, ticket};
 /// The time between the two surveys from which rates follow.
 const RATE_SPAN: Duration = Duration::from_secs(1);
 
+/// The most peers that are asked whether they admit this node, and the pause between two rounds.
+const MAX_ASKED: usize = 16;
+const ASKED_AGAIN: Duration = Duration::from_millis(250);
+
 #[derive(Debug)]
 pub struct Observer {
     pub network: Network,
@@ -34,18 +39,21 @@ pub struct Observer {
 impl Observer {
     /// Starts the node with the tickets of the command line.
     pub async fn start(mut builder: NetworkBuilder, access: &AccessArgs) -> anyhow::Result<Self> {
-        let tickets = access.ticket.iter().map(|path| ticket::read(path));
-        let mut tickets = tickets.collect::<anyhow::Result<Vec<_>>>()?;
         let shared = access.shared_key_file.as_deref().map(files::read).transpose()?;
         let shared = shared.map(SharedKey::new);
         // Only the key in a data directory is not known before the start.
         if builder.config().secret_key.is_none() && builder.config().data_dir.is_none() {
             builder = builder.with_secret_key(SecretKey::from_bytes(UniqueId::random().as_bytes()));
         }
+        let id = builder.config().secret_key.as_ref().map(SecretKey::public);
+        let tickets = access.ticket.iter().map(|path| ticket::read_own(path, id));
+        let mut tickets = tickets.collect::<anyhow::Result<Vec<_>>>()?;
         let issue = |id| shared.as_ref().map(|key| key.issue(&id, Expiration::Never));
-        tickets.extend(builder.config().secret_key.as_ref().and_then(|key| issue(key.public())));
+        tickets.extend(id.and_then(issue));
         let discovery = builder.config().discovery.clone().with_tickets(tickets);
-        let network = builder.with_discovery(discovery.clone()).build().await?;
+        // It joins no group, so it stores none.
+        let builder = builder.with_discovery(discovery.clone()).with_storage(Storage::Memory);
+        let network = builder.build().await?;
         if let Some(ticket) = issue(network.local().id()) {
             network.discovery().add_ticket(ticket)?;
         }
@@ -75,7 +83,8 @@ impl Observer {
         }
     }
 
-    /// Waits for a first peer, and takes its catalog. Returns false if none is found in time.
+    /// Waits for a first peer, and takes its catalog. Returns false if none is found in time, or
+    /// if those that are found refuse this node.
     pub async fn meet(&self) -> bool {
         let discovery = self.network.discovery();
         let mut catalog = discovery.catalog_watch();
@@ -83,36 +92,61 @@ impl Observer {
         // Several, since one may be dead or may have only just started.
         let sync = |peer| timeout(self.timeout, discovery.sync_with(peer));
         let syncs = self.peers().into_iter().take(3).map(sync);
-        join_all(syncs).await;
-        found
+        let is_admitted = join_all(syncs).await.iter().any(|it| matches!(it, Ok(Ok(()))));
+        found && (is_admitted || timeout(self.wait, self.is_refused()).await != Ok(true))
     }
 
-    /// Like [`Observer::meet`], with an error that says why nobody was found.
+    /// Waits until a peer admits this node or refuses it. A peer that requires tickets waits some
+    /// seconds for them first.
+    async fn is_refused(&self) -> bool {
+        let admits = async |peer| {
+            while self.inspector().ping(peer).await.is_err() {
+                sleep(ASKED_AGAIN).await;
+            }
+        };
+        let refusal = async {
+            while self.network.refused_by().is_none() {
+                sleep(ASKED_AGAIN).await;
+            }
+        };
+        let mut admissions: FuturesUnordered<_> =
+            self.peers().into_iter().take(MAX_ASKED).map(admits).collect();
+        tokio::select! {
+            Some(()) = admissions.next() => false,
+            () = refusal => true,
+        }
+    }
+
+    /// Like [`Observer::meet`], with an error that says why it has failed.
     pub async fn join(&self) -> anyhow::Result<()> {
         if self.meet().await {
             return Ok(());
         }
         let name = self.network.name();
         let reason = self.why_alone().await;
-        Err(anyhow!("no node of the network \"{name}\" was found: {reason}"))
+        Err(anyhow!("the network \"{name}\" cannot be joined: {reason}"))
     }
 
-    /// Returns the most specific known reason for an empty catalog.
+    /// Returns the most specific known reason why [`Observer::meet`] has failed.
     pub async fn why_alone(&self) -> String {
         let skew = *self.network.discovery().clock_skew().borrow();
         if let Some(skew) = skew {
             return format!("{skew}; correct the wrong clock");
         }
-        let known = self.network.refused_by();
-        let bootstrap = self.ping_bootstrap().await.into_iter();
-        let mut failures = bootstrap.filter_map(|(peer, outcome)| Some((peer, outcome.err()?)));
-        let refused =
-            known.map(|peer| (peer, InspectError::NotAdmitted(CloseReason::NoTicket).into()));
-        match failures.next().or(refused) {
-            Some((peer, error)) => format!("{}: {error:#}", peer.short()),
-            None => {
-                "check --network and the network's secret, or name a node with --bootstrap".into()
+        let mut failure = None;
+        if self.network.refused_by().is_none() {
+            let mut outcomes = self.ping_bootstrap().await.into_iter();
+            failure = outcomes.find_map(|(peer, outcome)| Some((peer, outcome.err()?)));
+        }
+        match (self.network.refused_by(), failure) {
+            (Some(peer), _) => {
+                let error = InspectError::NotAdmitted(CloseReason::NoTicket);
+                format!("{}: {error}; use --ticket or --shared-key-file", peer.short())
             }
+            (None, Some((peer, error))) => format!("{}: {error:#}", peer.short()),
+            (None, None) => "no node was found; check --network and the network's secret, or name \
+                a node with --bootstrap"
+                .into(),
         }
     }
 

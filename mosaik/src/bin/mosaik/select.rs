@@ -14,6 +14,9 @@ use crate::{args::GroupArgs, files, observer::Observer, output::list};
 /// The most names that an error lists.
 const MAX_LISTED: usize = 20;
 
+/// The fewest digits that select by id. A short word is more likely a name that is gone.
+const MIN_DIGITS: usize = 4;
+
 /// Returns an intent, or else the first digits of the id.
 pub fn name(id: &UniqueId, name: &Option<String>) -> String {
     name.clone().unwrap_or_else(|| id.short().to_string())
@@ -33,7 +36,7 @@ pub fn one<T>(
     let (mut found, others): (Vec<_>, Vec<_>) =
         all.into_iter().partition(|((id, name), _)| match is_name {
             true => name.as_deref() == Some(wanted),
-            false => *id == hashed || (!digits.is_empty() && id.starts_with(&digits)),
+            false => *id == hashed || (digits.len() >= MIN_DIGITS && id.starts_with(&digits)),
         });
     let short = |id: &str| id.chars().take(10).collect::<String>();
     match found.len() {
@@ -71,11 +74,12 @@ pub fn collection<'a>(overview: &'a Overview, wanted: &str) -> anyhow::Result<&'
     one("collection", wanted, collections, |it| (it.id.to_string(), it.name.clone()))
 }
 
-/// Returns the key in `--key-file` or `MOSAIK_GROUP_KEY`.
-pub fn group_key(args: &GroupArgs) -> anyhow::Result<Option<UniqueId>> {
+/// Returns the key in `--key-file`, or else `MOSAIK_GROUP_KEY` unless the group is a collection.
+pub fn group_key(args: &GroupArgs, group: &GroupOverview) -> anyhow::Result<Option<UniqueId>> {
     let from_file = args.key_file.as_deref().map(files::read).transpose()?;
-    let key = from_file.or_else(|| env::var("MOSAIK_GROUP_KEY").ok().filter(|key| !key.is_empty()));
-    Ok(key.map(UniqueId::from))
+    let variable = env::var("MOSAIK_GROUP_KEY").ok();
+    let variable = variable.filter(|key| !key.is_empty() && !group.is_collection);
+    Ok(from_file.or(variable).map(UniqueId::from))
 }
 
 /// Reads JSON. Any other word is text, which also fits a number or a `bool`.

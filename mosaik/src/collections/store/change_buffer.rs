@@ -77,11 +77,6 @@ impl<E: Clone> ChangeBuffer<E> {
         drop(dropped);
     }
 
-    /// Returns the number of buffered changes.
-    pub(crate) fn len(&self) -> usize {
-        self.lock().events.len()
-    }
-
     /// Returns the position of the first change after `version`, or `None` if some were dropped.
     pub(crate) fn place_after(&self, version: Index) -> Option<u64> {
         let ring = self.lock();

@@ -201,7 +201,10 @@ impl Store {
         core.tasks().spawn("collections.keeper", keeper.run());
         let group = *core.config().group_id();
         core.measure(Arc::new(StoreMeter::new(group, published.clone(), spec.fields)));
-        core.show(Arc::new(StoreRows { fields: spec.fields.to_vec(), published: published.clone() }));
+        core.show(Arc::new(StoreRows {
+            fields: spec.fields.to_vec(),
+            published: published.clone(),
+        }));
         let fields = spec.fields.len() as u64;
         // Start from the current time, so that numbers exceed those of an earlier handle on this
         // node.

@@ -22,6 +22,9 @@ use crate::{
     schema::{self, Schema},
 };
 
+/// The size from which an entry that does not fit is passed over, in bytes.
+const LARGE_ENTRY: usize = 1024 * 1024;
+
 /// The names and types of an entry's parts.
 pub(crate) type Columns = Vec<(&'static str, Arc<Schema>)>;
 
@@ -62,13 +65,17 @@ pub(super) fn changes_of<K: CollectionKind>(
 ) -> ChangeCursor {
     let outlet = outlet.downcast::<ChangeBuffer<K::Event>>().ok();
     let mut place = outlet.as_ref().and_then(|outlet| outlet.place_after(after));
-    Box::new(move || {
+    Box::new(move |until| {
         let (outlet, place) = (outlet.as_ref()?, place.as_mut()?);
         let mut changes = Vec::new();
-        // Bounded, since a writer may add changes as fast as they are read.
-        for _ in 0..=outlet.len() {
+        loop {
             match outlet.next(place) {
                 ChangeLookup::Event(version, _) if version <= after => {}
+                // Other fields may not have the changes of that version yet.
+                ChangeLookup::Event(version, _) if version > until => {
+                    *place -= 1;
+                    break;
+                }
                 ChangeLookup::Event(Index(version), event) => {
                     let RowChange { change, cells } = K::row_change(&event);
                     changes.push(EncodedChange { version, field, change: change.into(), cells });
@@ -114,7 +121,8 @@ impl CollectionContent for StoreRows {
                 // Each cell's length takes at most four bytes.
                 let size = row.iter().map(|cell| cell.len() + 4).sum();
                 let left = bytes.checked_sub(size).filter(|_| count < filter.limit);
-                let Some(left) = left else { return false };
+                // A large entry does not hide the small ones after it.
+                let Some(left) = left else { return count < filter.limit && size > LARGE_ENTRY };
                 (bytes, count) = (left, count + 1);
                 row.iter().for_each(|cell| put_bytes(&mut cells, cell));
                 filter.key.is_none()
@@ -129,8 +137,9 @@ impl CollectionContent for StoreRows {
         let cursors =
             fields.map(|(at, (it, outlet))| (it.kind.changes)(outlet.clone(), at, version));
         let mut cursors: Vec<ChangeCursor> = cursors.collect();
-        Box::new(move || {
-            let changes: Vec<_> = cursors.iter_mut().map(|next| next()).collect::<Option<_>>()?;
+        Box::new(move |until| {
+            let changes: Vec<_> =
+                cursors.iter_mut().map(|next| next(until)).collect::<Option<_>>()?;
             let mut changes = changes.concat();
             changes.sort_by_key(|change| change.version);
             Some(changes)

@@ -5,7 +5,7 @@ import { feed } from "./feeds.js";
 import { age, bytesRate, clock, counted, integer, latency, nameOf, rate, shortId, sum } from "./format.js";
 import { linkTo, route } from "./route.js";
 import { comparePeers, peerName, rolesOf, store } from "./store.js";
-import { groupState, icon, link, note, peerBadges, peerLink, roleLabel, sparkline, table } from "./widgets.js";
+import { groupLeader, groupState, icon, link, note, peerBadges, peerLink, roleLabel, sparkline, table } from "./widgets.js";
 
 /** @import { Child } from "./dom.js" */
 /** @import { Field } from "./feeds.js" */
@@ -119,15 +119,18 @@ function streamDetails(stream) {
 	];
 }
 
-/** Says why the feed sends nothing, if it was refused or its connection is lost. */
+/** Says why the feed sends nothing. */
 function feedProblem() {
 	if (feed.refusal !== null) return problem(feed.refusal);
-	return feed.isLost && !feed.isPaused && problem("The connection is lost. Connecting again…");
+	if (feed.isPaused) return false;
+	if (feed.isLost) return problem("The connection is lost. Connecting again…");
+	return feed.problem !== null && problem(`Trying again: ${feed.problem}`);
 }
 
 /** @param {Stream} stream */
 function tap(stream) {
 	const isOpen = feed.refusal === null;
+	const isWorking = isOpen && feed.problem === null;
 	const datums = feed.datums.map(({ key, producer, time_ms, text }) =>
 		h("li", { key }, h("small", {}, `${clock(time_ms)} · ${peerName(producer)}`), h("code", {}, text)),
 	);
@@ -135,9 +138,9 @@ function tap(stream) {
 		"Live tap",
 		isOpen && h("button", { id: "pause" }, feed.isPaused ? "Resume" : "Pause"),
 		feedProblem(),
-		isOpen && stream.flows.length === 0 &&
+		isWorking && stream.flows.length === 0 &&
 			note("This stream has no flows. A tap is passive, and a producer without consumers sends nothing."),
-		isOpen && stream.flows.length > 0 && datums.length === 0 && !feed.isPaused && note("Waiting for a datum…"),
+		isWorking && stream.flows.length > 0 && datums.length === 0 && !feed.isPaused && note("Waiting for a datum…"),
 		datums.length > 0 && h("ol", { class: "tap", tabindex: 0, "aria-label": "Datums, newest first" }, datums),
 		feed.missed > 0 && h("p", { key: "missed", class: "note" }, `A sample: ${counted(feed.missed, "datum")} left out.`),
 	);
@@ -148,7 +151,7 @@ function groupDetails(group) {
 	return [
 		facts([
 			["Kind", group.kind],
-			["Leader", group.leader ? peerLink(group.leader) : "none"],
+			["Leader", groupLeader(group)],
 			["Term", integer(group.term)],
 			["Committed", integer(group.committed)],
 		]),
@@ -165,7 +168,7 @@ function values() {
 	return section(
 		"Values",
 		feedProblem(),
-		feed.values ? feed.values.fields.map(field) : feed.refusal === null && note("Reading the values…"),
+		feed.values ? feed.values.fields.map(field) : feed.refusal === null && feed.problem === null && note("Reading the values…"),
 		feed.values && h("p", { key: "version", class: "note" }, `Version ${feed.values.version}`),
 	);
 }

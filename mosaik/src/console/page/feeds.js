@@ -15,6 +15,8 @@ function emptyFeed(url) {
 		isPaused: false,
 		isLost: false,
 		refusal: /** @type {string | null} */ (null),
+		/** The reason why the node has nothing to send at present. */
+		problem: /** @type {string | null} */ (null),
 		/** The latest datums, newest first. */
 		datums: /** @type {(Datum & {key: number})[]} */ ([]),
 		received: 0,
@@ -60,7 +62,8 @@ function open(onChange) {
 			receive(event.data && JSON.parse(event.data));
 			onChange();
 		});
-	on("open", () => (feed.isLost = false));
+	on("open", () => Object.assign(feed, { isLost: false, problem: null }));
+	on("problem", (text) => (feed.problem = text));
 	on("values", (values) => (feed.values = values));
 	on("datums", (/** @type {{missed: number, values: Datum[]}} */ { missed, values }) => {
 		const datums = values.map((datum) => ({ ...datum, key: feed.received++ }));

@@ -4,7 +4,7 @@ import { h } from "./dom.js";
 import { UNKNOWN, age, bytesRate, integer, largest, latency, nameOf, rate, shortId, sum } from "./format.js";
 import { search } from "./route.js";
 import { peerName, rolesOf, store } from "./store.js";
-import { eventList, groupState, link, nothing, paged, peerBadges, peerLink, sparkline, table } from "./widgets.js";
+import { eventList, groupLeader, groupState, link, nothing, paged, peerBadges, sparkline, stateOf, table } from "./widgets.js";
 
 /** @import { Column } from "./widgets.js" */
 /** @import { Group, Peer } from "./store.js" */
@@ -71,12 +71,12 @@ export function streamsView() {
  * @param {Group[]} all
  */
 function groupList(subjects, title, all) {
-	const groups = search(all, (group) => [group.id, nameOf(group), group.kind, group.is_online ? "online" : "offline"]);
+	const groups = search(all, (group) => [group.id, nameOf(group), group.kind, stateOf(group)]);
 	return list(subjects, groups, [
 		{ title, style: "wide", cell: (group) => link("group", group.id, nameOf(group)) },
 		{ title: "Kind", style: "minor muted", cell: (group) => group.kind },
 		{ title: "State", style: "state", cell: groupState },
-		{ title: "Leader", cell: (group) => (group.leader ? peerLink(group.leader) : "none") },
+		{ title: "Leader", cell: groupLeader },
 		{ title: "Members", style: "minor number", cell: (group) => integer(group.members.length) },
 		{ title: "Term", style: "extra number", cell: (group) => integer(group.term) },
 		{ title: "Committed", style: "minor number", cell: (group) => integer(group.committed) },

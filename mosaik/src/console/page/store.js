@@ -4,7 +4,8 @@ import { compareText, nameOf, shortId } from "./format.js";
 
 /**
  * @typedef {{id: string, is_local: boolean, addresses: string[], labels: Record<string, string>,
- *   tags: string[], started_ms: number, rtt_ms: number | null, problem: string | null}} Peer
+ *   tags: string[], started_ms: number, rtt_ms: number | null, has_reported: boolean,
+ *   problem: string | null}} Peer
  * @typedef {{peer: string, rate: number | null}} PeerRate
  * @typedef {{producer: string, consumer: string, rate: number | null,
  *   bytes_rate: number | null, lag: number}} Flow
@@ -13,7 +14,7 @@ import { compareText, nameOf, shortId } from "./format.js";
  * @typedef {{peer: string, role: string, lag: number | null}} Member
  * @typedef {{id: string, name: string | null, kind: string, is_collection: boolean,
  *   leader: string | null, term: number, committed: number, is_online: boolean,
- *   members: Member[]}} Group
+ *   members: Member[], reported_by: string | null}} Group
  * @typedef {{id: string, name: string | null, handlers: PeerRate[], callers: string[]}} RemoteFunction
  * @typedef {{seq: number, time_ms: number, kind: string, text: string}} LogEvent
  * @typedef {{kind: "stream" | "group" | "function", id: string, name: string, role: string}} Role
@@ -22,6 +23,8 @@ import { compareText, nameOf, shortId } from "./format.js";
 const LOG_LIMIT = 500;
 const HISTORY_LIMIT = 60;
 const RECONNECT_MS = 2000;
+/** The node sends an event at least every 15 s. */
+const SILENCE_MS = 35_000;
 
 /** The latest report. Its lists are ordered by name, and the log from old to new. */
 export const store = {
@@ -44,6 +47,7 @@ let rolesByPeer = null;
 
 /** @type {Record<string, (data: any) => void>} */
 const receivers = {
+	alive() {},
 	node(node) {
 		if (node.id !== store.node.id) store.log = [];
 		store.node = node;
@@ -81,21 +85,26 @@ const receivers = {
  */
 export function connect(onChange) {
 	const source = new EventSource("events");
+	const lose = () => {
+		clearTimeout(watchdog);
+		// The browser's own retries end at the first response with an error status.
+		source.close();
+		setTimeout(connect, RECONNECT_MS, onChange);
+		store.connection = "lost";
+		onChange();
+	};
+	let watchdog = setTimeout(lose, SILENCE_MS);
 	for (const [name, receive] of Object.entries(receivers)) {
 		source.addEventListener(name, (event) => {
+			clearTimeout(watchdog);
+			watchdog = setTimeout(lose, SILENCE_MS);
 			receive(JSON.parse(event.data));
 			rolesByPeer = null;
 			store.connection = "live";
 			onChange();
 		});
 	}
-	source.addEventListener("error", () => {
-		// The browser's own retries end at the first response with an error status.
-		source.close();
-		setTimeout(connect, RECONNECT_MS, onChange);
-		store.connection = "lost";
-		onChange();
-	});
+	source.addEventListener("error", lose);
 }
 
 /** @param {LogEvent} event */

@@ -5,7 +5,7 @@ import { h } from "./dom.js";
 import { counted, integer, largest, nameOf, rate, sum } from "./format.js";
 import { isSelected, route } from "./route.js";
 import { comparePeers, peerName, rolesOf, store } from "./store.js";
-import { badge, link, selects } from "./widgets.js";
+import { groupState, link, selects } from "./widgets.js";
 
 /** @import { Child } from "./dom.js" */
 /** @import { Kind } from "./route.js" */
@@ -108,12 +108,12 @@ export function streamTile(stream) {
 export function groupTile(group) {
 	const lag = largest(group.members.map((member) => member.lag));
 	return tile("group", group, {
-		figure: group.is_online ? group.kind : badge("offline", "bad"),
+		figure: group.is_online ? group.kind : groupState(group),
 		from: group.leader ? [group.leader] : [],
 		fromStyle: "leader",
 		to: group.members.map(({ peer }) => peer).filter((peer) => peer !== group.leader),
 		captions: [
-			`${group.leader ? "leader" : "no leader"}, term ${integer(group.term)}`,
+			group.reported_by ? `${group.leader ? "leader" : "no leader"}, term ${integer(group.term)}` : "no report",
 			`${counted(group.members.length, "member")}, lag ${integer(lag)}`,
 		],
 	});

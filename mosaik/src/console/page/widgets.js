@@ -98,9 +98,22 @@ export function peerBadges(peer) {
 	];
 }
 
+/**
+ * Returns the state of a group, which is unknown until one of its members has reported.
+ * @param {Group} group
+ */
+export function stateOf(group) {
+	return group.is_online ? "online" : group.reported_by ? "offline" : "unknown";
+}
+
 /** @param {Group} group */
 export function groupState(group) {
-	return group.is_online ? badge("online", "good") : badge("offline", "bad");
+	return badge(stateOf(group), group.is_online ? "good" : group.reported_by ? "bad" : "");
+}
+
+/** @param {Group} group */
+export function groupLeader(group) {
+	return group.leader ? peerLink(group.leader) : group.reported_by ? "none" : "unknown";
 }
 
 /** @param {string} text */

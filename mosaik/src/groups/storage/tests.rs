@@ -159,11 +159,11 @@ fn a_later_format_is_refused_with_both_versions() {
     let path = folder.path().join("head");
     let mut head = fs::read(&path).unwrap();
     head.truncate(head.len() - CHECKSUM_BYTES);
-    head[8] = 3;
+    head[8] = 4;
     head.extend(checksum(0, &head));
     fs::write(&path, head).unwrap();
     let refusal = DiskWriter::open(folder.path(), owner()).unwrap_err();
-    assert_eq!(refusal, StorageError::FormatVersion { path, stored: 3, supported: 2 });
+    assert_eq!(refusal, StorageError::FormatVersion { path, stored: 4, supported: 3 });
 }
 
 #[test]

@@ -28,7 +28,8 @@ pub struct EntryQuery {
     pub store_id: Option<UniqueId>,
     /// One field of a replicated struct.
     pub field: Option<String>,
-    /// The value of the first column: the key, the index of a vector, or the id of a job.
+    /// The value of the first column: the key, the index of a vector, or the id of a job. A watch
+    /// of an index reports all changes of the vector, since any may move the element.
     pub key: Option<DynamicValue>,
     /// The most entries of each field. Entries beyond 4 MiB in all are left out too.
     pub limit: u32,
@@ -129,7 +130,9 @@ impl Inspector {
             Ok::<_, InspectError>(schema.ok_or(InspectError::NoSchema)?.encode(key)?)
         };
         let key = query.key.as_ref().map(encode).transpose()?;
-        let filter = RowFilter { field: field.map(|at| at as u32), key, limit: query.limit };
+        let is_key_a_position = field.is_some_and(|at| fields[at].kind == "vec");
+        let field = field.map(|at| at as u32);
+        let filter = RowFilter { field, key, is_key_a_position, limit: query.limit };
         let store_id = query.store_id.unwrap_or_else(|| report.declaration.name().into());
         let proof = KeyProof::new(&GroupKey::new(store_id), &self.0.local(), &member);
         let inspector = self.clone();

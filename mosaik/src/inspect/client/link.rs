@@ -97,7 +97,7 @@ impl Inspector {
             Ok::<_, RequestError>((begun, bytes))
         };
         let (begun, bytes) = sending.await.map_err(InspectError::of_request)?;
-        receive(&mut exchange).await?;
+        receive(&mut exchange, &InspectRequest::Upload).await?;
         exchange.conclude();
         Ok(bytes as f64 / begun.elapsed().as_secs_f64())
     }

@@ -19,7 +19,7 @@ pub use self::{
 };
 use super::{
     InspectError, InspectRefusal, Inspector, NodeReport,
-    protocol::{InspectRequest, InspectResponse, KeyProof, RESPONSE_BYTES, SINCE, TIMEOUT},
+    protocol::{InspectRequest, InspectResponse, KeyProof, SINCE, TIMEOUT},
 };
 use crate::{
     declaration::SchemaChoice,
@@ -89,8 +89,11 @@ impl Inspector {
     }
 
     async fn report(&self, peer: EndpointAddr, schemas: SchemaChoice) -> Result<NodeReport> {
+        let is_as_asked = |report: &NodeReport| {
+            schemas != SchemaChoice::None || report.types().all(|it| it.schema.is_none())
+        };
         match self.request(peer, InspectRequest::Describe(schemas)).await? {
-            (InspectResponse::Report(report), _) => Ok(*report),
+            (InspectResponse::Report(it), _) if it.is_sound() && is_as_asked(&it) => Ok(*it),
             _ => Err(InspectError::malformed()),
         }
     }
@@ -154,15 +157,16 @@ fn decode(bytes: &[u8]) -> Result<InspectResponse> {
     accepted(schema::decode(bytes).map_err(|_| InspectError::malformed())?)
 }
 
-async fn receive(exchange: &mut Exchange) -> Result<InspectResponse> {
-    let response = exchange.receive(RESPONSE_BYTES).await.map_err(InspectError::of_request)?;
+async fn receive(exchange: &mut Exchange, request: &InspectRequest) -> Result<InspectResponse> {
+    let response =
+        exchange.receive(request.response_limit()).await.map_err(InspectError::of_request)?;
     decode(&response.ok_or_else(InspectError::malformed)?)
 }
 
 async fn send(link: &Link, request: &InspectRequest) -> Result<(InspectResponse, Exchange)> {
     let sending = link.send_request(StreamKind::Inspect, None, request.to_bytes());
     let mut exchange = sending.await.map_err(InspectError::of_request)?;
-    Ok((receive(&mut exchange).await?, exchange))
+    Ok((receive(&mut exchange, request).await?, exchange))
 }
 
 async fn request_at(
@@ -175,7 +179,7 @@ async fn request_at(
         exchange.conclude();
         return Ok((first, stream::empty().boxed()));
     }
-    let messages = exchange.receive_stream(RESPONSE_BYTES).await;
+    let messages = exchange.receive_stream(request.response_limit()).await;
     let state = (exchange, messages.map_err(InspectError::of_request)?);
     let later = stream::try_unfold(state, |(exchange, mut messages)| async move {
         match messages.next_bytes().await.map_err(InspectError::of_request)? {

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::{StreamExt, stream::BoxStream};
+use futures::{StreamExt, stream, stream::BoxStream};
+use tokio::time::sleep;
 
 use super::Result;
 use crate::{
@@ -11,7 +12,7 @@ use crate::{
     id::{FunctionId, PeerId, StreamId},
     inspect::{
         InspectError, InspectRefusal, Inspector,
-        protocol::{InspectRequest, InspectResponse, MAX_TAP_DATUMS},
+        protocol::{InspectRequest, InspectResponse, MAX_TAP_DATUMS, SAMPLE_DATUMS, SAMPLE_PAUSE},
     },
     schema::{DynamicValue, Schema, ValueBudget},
     transport::CloseReason,
@@ -57,8 +58,14 @@ impl Inspector {
         else {
             return Err(InspectError::malformed());
         };
+        // The reader keeps to the pace of a sample even if the peer does not.
+        let (most, pause) = match mode {
+            TapMode::All => (MAX_TAP_DATUMS, Duration::ZERO),
+            TapMode::Sample => (SAMPLE_DATUMS, SAMPLE_PAUSE / 2),
+        };
+        let later = later.zip(stream::repeat(()).then(move |()| sleep(pause))).map(|(it, ())| it);
         let decode = move |response| match response? {
-            InspectResponse::Datums { datums, missed } if datums.len() <= MAX_TAP_DATUMS => {
+            InspectResponse::Datums { datums, missed } if datums.len() <= most => {
                 let mut budget = ValueBudget::default();
                 let values = datums.iter().map(|datum| budget.show(schema.as_deref(), datum));
                 Ok(TappedDatums { values: values.collect(), missed })

@@ -33,7 +33,8 @@ pub struct GroupOverview {
     pub is_online: bool,
     /// Its members and the nodes that want to join, the leader first.
     pub members: Vec<MemberOverview>,
-    /// The member whose report this is: the one to read a collection from.
+    /// The member whose report this is: the one to read a collection from. If it is `None`, only
+    /// the id and the announcing nodes are known.
     pub reported_by: Option<PeerId>,
 }
 

@@ -51,7 +51,9 @@ pub struct PeerOverview {
     pub started_ms: i64,
     /// The round-trip time to it, in milliseconds.
     pub rtt_ms: Option<f64>,
-    /// The reason why it gave no report.
+    /// True if the survey has its report.
+    pub has_reported: bool,
+    /// The reason why it gave no report, if it was asked.
     pub problem: Option<String>,
 }
 
@@ -74,6 +76,7 @@ impl Inspector {
                 tags: entry.tags().iter().filter(|tag| !of_labels.contains(tag)).copied().collect(),
                 started_ms: entry.started_at().timestamp_millis(),
                 rtt_ms: discovery.rtt(&id).map(|rtt| tenths(rtt.as_secs_f64() * 1000.0)),
+                has_reported: survey.response(&id).is_some_and(|it| it.is_ok()),
                 problem: survey.response(&id).and_then(Result::err).map(ToString::to_string),
             }
         };

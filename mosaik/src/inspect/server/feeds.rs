@@ -11,14 +11,14 @@ use crate::{
     id::{PeerId, StreamId},
     inspect::{
         InspectRefusal,
-        protocol::{InspectResponse, MAX_ENTRY_BYTES, MAX_TAP_DATUMS},
+        protocol::{
+            InspectResponse, MAX_ENTRY_BYTES, MAX_TAP_DATUMS, RESPONSE_BYTES, SAMPLE_DATUMS,
+            SAMPLE_PAUSE,
+        },
     },
 };
 
-/// The most datums in one response of a sample, and the pause after it.
-const SAMPLE_DATUMS: usize = 10;
-const SAMPLE_PAUSE: Duration = Duration::from_millis(500);
-/// The pause after any other response of a tap or a watch, in which the next batch gathers.
+/// The pause after a response of a full tap or a watch, in which the next batch gathers.
 const PAUSE: Duration = Duration::from_millis(10);
 /// The pause before the entries are sent again to a watch that has lost changes.
 const RESEND_PAUSE: Duration = Duration::from_millis(500);
@@ -45,7 +45,9 @@ impl InspectServer {
         let judged = tap.clone();
         let access =
             self.admit(operator, Box::new(move |it, held, of| judged.admits(it, held, of)))?;
-        tap.start();
+        if !tap.start() {
+            return Err(InspectRefusal::Busy);
+        }
         let schema = tap.schema().filter(|schema| schema.to_send().is_some());
         let first = InspectResponse::Tapped(schema.cloned().map(Box::new));
         let batches = stream::unfold((tap, Duration::ZERO), move |(tap, wait)| async move {
@@ -92,7 +94,9 @@ impl InspectServer {
         let (content, filter) = (content.clone(), filter.clone());
         let read = move || {
             let _alone = alone;
-            content.read(&filter, MAX_ENTRY_BYTES)
+            // An entry that is asked for by its key is sent, or refused as too large.
+            let bytes = if filter.key.is_some() { 2 * RESPONSE_BYTES } else { MAX_ENTRY_BYTES };
+            content.read(&filter, bytes)
         };
         let read = self.parts.tasks.blocking("inspect.scan", read).await;
         let (version, fields) = read.ok_or(InspectRefusal::NotFound)?;
@@ -113,7 +117,8 @@ impl CollectionWatch {
         loop {
             sleep(PAUSE).await;
             let mut versions = self.content.versions();
-            let Some(mut changes) = (self.cursor)() else {
+            let until = *versions.borrow_and_update();
+            let Some(mut changes) = (self.cursor)(until) else {
                 sleep(RESEND_PAUSE).await;
                 let (version, entries) =
                     self.server.scan(&self.content, &self.filter).await.ok()?;
@@ -121,7 +126,7 @@ impl CollectionWatch {
                 return Some(vec![entries]);
             };
             changes.retain(|change| {
-                let key = change.cells.first();
+                let key = change.cells.first().filter(|_| !self.filter.is_key_a_position);
                 self.filter.selects_field(change.field)
                     && key.is_none_or(|(_, key)| self.filter.selects_key(key))
             });

@@ -30,6 +30,9 @@ use crate::{
 /// The most requests of peers in progress, taps and watches included. Further ones are refused as
 /// [`InspectRefusal::Busy`].
 const MAX_REQUESTS: usize = 64;
+/// The most of them that are taps or watches, which may last for ever, and that measure the link.
+const MAX_FEEDS: usize = 48;
+const MAX_TRANSFERS: usize = 2;
 /// The time for a request to arrive.
 const ARRIVAL: Duration = Duration::from_secs(5);
 
@@ -54,14 +57,18 @@ pub(super) struct InspectServer {
     pub(super) parts: InspectParts,
     started: Instant,
     requests: Semaphore,
+    feeds: Semaphore,
+    transfers: Semaphore,
     /// Held while a collection is scanned, so that operators take one thread at most.
     scan: Arc<Mutex<()>>,
 }
 
 impl InspectServer {
     pub(super) fn start(parts: InspectParts) -> Arc<Self> {
-        let (started, requests) = (Instant::now(), Semaphore::new(MAX_REQUESTS));
-        let server = Arc::new(Self { parts, started, requests, scan: Arc::default() });
+        let [requests, feeds, transfers] =
+            [MAX_REQUESTS, MAX_FEEDS, MAX_TRANSFERS].map(Semaphore::new);
+        let (started, scan) = (Instant::now(), Arc::default());
+        let server = Arc::new(Self { parts, started, requests, feeds, transfers, scan });
         // The transport never drops its handlers: a strong reference would form a cycle.
         let known = Arc::downgrade(&server);
         server.parts.transport.serve(StreamKind::Inspect, move |link, send, recv| {
@@ -95,6 +102,16 @@ impl InspectServer {
         let request = match InspectRequest::from_bytes(&request) {
             Ok(request) => request,
             Err(reason) => return exchange.respond(Err(reason), Instant::now()).await,
+        };
+        let share = match request {
+            InspectRequest::Tap { .. } | InspectRequest::Read { follows: true, .. } => {
+                Some(&self.feeds)
+            }
+            InspectRequest::Download(_) | InspectRequest::Upload => Some(&self.transfers),
+            _ => None,
+        };
+        let Ok(_share) = share.map(Semaphore::try_acquire).transpose() else {
+            return exchange.respond(Err(CloseReason::NoCapacity), Instant::now()).await;
         };
         let is_upload = request == InspectRequest::Upload;
         let (first, feed) = match exchange.attended(self.respond(peer, request)).await? {

@@ -11,7 +11,7 @@ use crate::schema::{
 /// The memory that a value may take for each of its bytes, and beyond that, in bytes. A crafted schema
 /// could make any amount from a few bytes, with long names or with elements that take no bytes.
 const BUDGET_PER_BYTE: usize = 512;
-const BUDGET_BASE: usize = 256 * 1024;
+const BUDGET_BASE: usize = 16 * 1024;
 /// The most memory of the values in one message, in bytes. Further ones fail with [`DecodeError::TooLong`].
 const MAX_BUDGET: usize = 256 * 1024 * 1024;
 /// The length from which an array of bytes is shown as hexadecimal text.

@@ -6,7 +6,7 @@ use super::{Consumer, ConsumerState};
 use crate::{
     declaration::{Declaration, Declarations},
     id::PeerId,
-    streams::ChannelInfo,
+    streams::{ChannelInfo, SubscribeError},
     weak_list::WeakList,
 };
 
@@ -55,7 +55,7 @@ impl ConsumerState {
             .options("follows", config.preferences.as_ref().map(|_| "the preferred producer"))
             .options("conditions", Some(config.require.len()).filter(|count| *count > 0))
             .options("tickets", config.ticket_validators.iter().map(|it| it.name()));
-        let refusals = self.refusals().iter().map(|(peer, it)| (*peer, it.to_string())).collect();
+        let refusals = self.refusals().iter().map(|(peer, it)| (*peer, shown(it))).collect();
         ConsumerReport {
             declaration,
             received: self.meter.received.datums() as u64,
@@ -63,5 +63,15 @@ impl ConsumerState {
             producers: self.channels.iter().map(|channel| *channel.producer_id()).collect(),
             refusals,
         }
+    }
+}
+
+/// Leaves out a type's own error, which may quote a datum that the operator must not see.
+fn shown(error: &SubscribeError) -> String {
+    match error {
+        SubscribeError::Undecodable(_) => {
+            "its datums cannot be decoded; see this node's log".into()
+        }
+        other => other.to_string(),
     }
 }

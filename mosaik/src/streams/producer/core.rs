@@ -414,8 +414,8 @@ impl ProducerState {
         outlets.iter().map(|it| (it.channel().clone(), sending.lag(it.cursor()))).collect()
     }
 
-    pub(super) fn with_taps(&self, change: impl FnOnce(&mut TapBuffers)) {
-        change(&mut self.lock().taps);
+    pub(super) fn with_taps<R>(&self, change: impl FnOnce(&mut TapBuffers) -> R) -> R {
+        change(&mut self.lock().taps)
     }
 
     /// The number of frames sent so far.

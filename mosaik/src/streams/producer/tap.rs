@@ -16,6 +16,9 @@ use crate::{
 /// The most bytes that wait in one tap. Further datums, and longer ones, are counted as missed.
 const MAX_TAP_BYTES: usize = 4 * 1024 * 1024;
 
+/// The most taps of one producer, since each send visits all. Further ones are refused.
+const MAX_TAPS: usize = 16;
+
 /// The datums that a tap has collected.
 #[derive(Debug, Default)]
 pub(crate) struct TapBatch {
@@ -53,6 +56,7 @@ impl TapBuffers {
 
     #[cold]
     fn copy(&mut self, datum: &[u8]) {
+        let mut copy = None;
         self.0.retain(|tap| {
             let Some(tap) = tap.upgrade() else { return false };
             let mut batch = tap.lock();
@@ -61,7 +65,9 @@ impl TapBuffers {
             }
             if batch.datums.len() < tap.capacity && batch.bytes + datum.len() <= MAX_TAP_BYTES {
                 batch.bytes += datum.len();
-                batch.datums.push(Bytes::copy_from_slice(datum));
+                batch
+                    .datums
+                    .push(copy.get_or_insert_with(|| Bytes::copy_from_slice(datum)).clone());
             } else {
                 batch.missed += 1;
             }
@@ -84,11 +90,14 @@ impl ProducerTap {
         Self { core, buffer: Arc::new(buffer) }
     }
 
-    pub(crate) fn start(&self) {
+    /// Returns false if the producer has [`MAX_TAPS`] already.
+    pub(crate) fn start(&self) -> bool {
         self.core.with_taps(|taps| {
             taps.0.retain(|tap| tap.strong_count() > 0);
-            taps.0.push(Arc::downgrade(&self.buffer));
-        });
+            let has_capacity = taps.0.len() < MAX_TAPS;
+            taps.0.extend(has_capacity.then(|| Arc::downgrade(&self.buffer)));
+            has_capacity
+        })
     }
 
     pub(crate) fn schema(&self) -> Option<&Schema> {

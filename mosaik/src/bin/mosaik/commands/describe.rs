@@ -67,7 +67,11 @@ fn parts(observer: &Observer, report: &NodeReport, out: &Output) -> io::Result<(
             detail(role, &format!("{} of {} ({columns})", field.kind, field.len), out)?;
         }
         definitions(it.fields.iter().flat_map(|field| &field.columns), out)?;
-        detail("disk", it.storage_error.as_deref().unwrap_or_default(), out)?;
+        detail(
+            "disk",
+            if it.has_storage_failed { "has failed; see the node's log" } else { "" },
+            out,
+        )?;
     }
     Ok(())
 }

@@ -6,7 +6,8 @@ use anyhow::{Context, ensure};
 use mosaik::{
     futures::{StreamExt, TryFutureExt},
     inspect::{
-        CollectionUpdate, CollectionView, EntryChange, EntryQuery, InspectError, VersionedEntries,
+        CollectionUpdate, CollectionView, EntryChange, EntryQuery, InspectError, Overview,
+        VersionedEntries,
     },
 };
 use tokio::time::sleep;
@@ -24,17 +25,17 @@ const AGAIN: Duration = Duration::from_secs(1);
 /// Opens the copy of the leader, or else of the most advanced member.
 async fn open(
     observer: &Observer,
+    overview: &Overview,
     args: &EntryArgs,
     out: &Output,
 ) -> anyhow::Result<CollectionView> {
-    let overview = observer.overview_with_notes(&observer.survey().await, out);
-    let group = select::collection(&overview, &args.collection.group)?;
+    let group = select::collection(overview, &args.collection.group)?;
     let member = group.reported_by.context("no member has responded")?;
     if !group.is_online {
         out.note(format_args!("it is offline; this is the copy of {}", observer.title(&member)));
     }
     let mut query = EntryQuery::default();
-    query.store_id = select::group_key(&args.collection)?;
+    query.store_id = select::group_key(&args.collection, group)?;
     query.key = args.key.as_deref().map(select::value).transpose()?;
     (query.field, query.limit) = (args.field.clone(), args.limit);
     let view = observer.inspector().collection(member, group.id, &query).await;
@@ -45,7 +46,8 @@ async fn open(
 }
 
 pub async fn get(observer: &Observer, args: &EntryArgs, out: &Output) -> anyhow::Result<()> {
-    let entries = open(observer, args, out).await?.read().await?;
+    let overview = observer.overview_with_notes(&observer.survey().await, out);
+    let entries = open(observer, &overview, args, out).await?.read().await?;
     if let Some(key) = &args.key {
         ensure!(
             entries.fields.iter().any(|it| !it.entries.is_empty()),
@@ -56,8 +58,9 @@ pub async fn get(observer: &Observer, args: &EntryArgs, out: &Output) -> anyhow:
 }
 
 pub async fn watch(observer: &Observer, args: &EntryArgs, out: &Output) -> anyhow::Result<()> {
+    let overview = observer.overview_with_notes(&observer.survey().await, out);
+    let mut view = open(observer, &overview, args, out).await?;
     loop {
-        let view = open(observer, args, out).await?;
         let mut updates = view.watch().try_flatten_stream().boxed();
         while let Some(update) = updates.next().await {
             match update {
@@ -69,7 +72,18 @@ pub async fn watch(observer: &Observer, args: &EntryArgs, out: &Output) -> anyho
                 Err(error) => out.note(format_args!("looking for another member: {error}")),
             }
         }
-        sleep(AGAIN).await;
+        drop(updates);
+        view = loop {
+            sleep(AGAIN).await;
+            let overview = observer.overview(&observer.survey().await);
+            match open(observer, &overview, args, out).await {
+                Ok(view) => break view,
+                Err(error) if error.downcast_ref().is_some_and(InspectError::is_lasting) => {
+                    return Err(error);
+                }
+                Err(_) => {}
+            }
+        };
     }
 }
 

@@ -1,12 +1,15 @@
 //! `groups`, `groups step-down` and `groups evict`.
 
+use std::time::Duration;
+
 use anyhow::Context;
 use mosaik::{
-    GroupKey,
-    inspect::{GroupOverview, MemberRole},
+    GroupId, GroupKey, PeerId,
+    inspect::{GroupOverview, Inspector, MemberRole},
     primitives::ShortFmtExt,
 };
 use serde_json::json;
+use tokio::time::{sleep, timeout};
 
 use crate::{
     args::GroupCommand,
@@ -52,7 +55,8 @@ pub async fn change(observer: &Observer, change: GroupCommand, out: &Output) -> 
     let group =
         select::one("group", &args.group, groups, |it| (it.id.to_string(), it.name.clone()))?;
     let name = select::name(&group.id, &group.name);
-    let key = select::group_key(args)?.or(group.is_collection.then(|| name.as_str().into()));
+    let key =
+        select::group_key(args, &group)?.or(group.is_collection.then(|| name.as_str().into()));
     let key =
         key.with_context(|| format!("{name} needs its key: use --key-file or MOSAIK_GROUP_KEY"))?;
     let (key, inspector) = (GroupKey::new(key), observer.inspector());
@@ -61,9 +65,7 @@ pub async fn change(observer: &Observer, change: GroupCommand, out: &Output) -> 
         GroupCommand::StepDown(_) => {
             let done = inspector.step_down(leader, group.id, &key).await;
             done.with_context(|| format!("the leader of {name} has not stepped down"))?;
-            let members = inspector.status(leader).await.map(|it| it.members).unwrap_or_default();
-            let next =
-                members.iter().find(|it| it.declaration.id == group.id).and_then(|it| it.leader);
+            let next = timeout(observer.timeout, successor(inspector, leader, group.id)).await.ok();
             let title = next.map_or("another voter".to_owned(), |next| observer.title(&next));
             let text =
                 format!("{} has stepped down; {title} leads {name}", observer.title(&leader));
@@ -81,4 +83,16 @@ pub async fn change(observer: &Observer, change: GroupCommand, out: &Output) -> 
         }
     }
     Ok(())
+}
+
+/// Waits until a leader that has stepped down knows the result of the election.
+async fn successor(inspector: &Inspector, previous: PeerId, group: GroupId) -> PeerId {
+    loop {
+        let members = inspector.status(previous).await.map(|it| it.members).unwrap_or_default();
+        let member = members.iter().find(|it| it.declaration.id == group);
+        if let Some(leader) = member.and_then(|it| it.leader).filter(|it| *it != previous) {
+            return leader;
+        }
+        sleep(Duration::from_millis(50)).await;
+    }
 }

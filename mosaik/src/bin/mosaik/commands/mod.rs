@@ -9,7 +9,7 @@ mod groups;
 mod peers;
 mod streams;
 mod tap;
-pub mod topology;
+mod topology;
 
 use std::io::{self, Write};
 

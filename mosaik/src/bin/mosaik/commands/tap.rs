@@ -11,6 +11,7 @@ use mosaik::{
     Bytes, Datum, PeerId, StreamId,
     futures::{StreamExt, TryFutureExt, stream::SelectAll},
     inspect::{DynamicValue, InspectRefusal, Schema, TapMode},
+    streams::SubscribeError,
 };
 use serde::Serialize;
 use tokio::time::interval;
@@ -139,17 +140,19 @@ impl StreamTap<'_> {
         let mut consumer = consumer.with_stream_id(self.stream).build();
         let (mut schemas, mut search, mut noted) =
             (BTreeMap::new(), interval(SEARCH), BTreeSet::new());
+        let mut missed = 0;
         while self.left > 0 {
             let delivery = tokio::select! {
                 delivery = consumer.recv_delivery() => delivery.context("the node has stopped")?,
                 _ = search.tick() => {
-                    for (peer, error) in consumer.refusals().filter(|(peer, _)| noted.insert(*peer)) {
-                        let title = self.observer.title(&peer);
-                        self.out.note(format_args!("not subscribed to {title}: {error}"));
-                    }
+                    self.note_refusals(&consumer.refusals().collect(), &mut noted)?;
                     continue;
                 }
             };
+            let earlier = std::mem::replace(&mut missed, consumer.missed());
+            if missed > earlier {
+                self.out.note(format_args!("{} datums were left out", missed - earlier));
+            }
             let schema = match schemas.entry(delivery.producer) {
                 Entry::Occupied(known) => known.into_mut(),
                 Entry::Vacant(new) => new.insert(self.schema(delivery.producer).await),
@@ -158,6 +161,23 @@ impl StreamTap<'_> {
                 delivery.producer,
                 &DynamicValue::shown(schema.as_ref(), &delivery.datum.0),
             )?;
+        }
+        Ok(())
+    }
+
+    /// Notes each producer's first refusal, and fails if none admits this node.
+    fn note_refusals(
+        &self,
+        refusals: &BTreeMap<PeerId, SubscribeError>,
+        noted: &mut BTreeSet<PeerId>,
+    ) -> anyhow::Result<()> {
+        let is_final = |peer| matches!(refusals.get(&peer), Some(SubscribeError::NotAllowed));
+        let producers = self.producers();
+        let have_all = !producers.is_empty() && producers.into_iter().all(is_final);
+        ensure!(!have_all, InspectRefusal::NotAllowed);
+        for (peer, error) in refusals.iter().filter(|(peer, _)| noted.insert(**peer)) {
+            let title = self.observer.title(peer);
+            self.out.note(format_args!("not subscribed to {title}: {error}"));
         }
         Ok(())
     }

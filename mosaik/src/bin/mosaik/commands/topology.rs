@@ -8,19 +8,11 @@ use mosaik::{
 };
 
 use crate::{
+    args::TopologyFormat,
     observer::Observer,
     output::{Output, Tone, printable, rate},
     select,
 };
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum TopologyFormat {
-    Text,
-    /// The language of Graphviz
-    #[value(alias = "graphviz")]
-    Dot,
-    Mermaid,
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum VertexKind {

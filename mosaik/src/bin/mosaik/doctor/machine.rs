@@ -1,6 +1,10 @@
 //! Checks the ways by which this machine finds peers and is reached.
 
-use std::{net::IpAddr, time::Duration};
+use std::{
+    fmt::Display,
+    net::{IpAddr, SocketAddr, TcpListener},
+    time::Duration,
+};
 
 use mosaik::{
     network::{NetworkConfig, RelayMode},
@@ -16,6 +20,24 @@ const LOOPED_BACK: Duration = Duration::from_secs(1);
 
 pub async fn check(observer: &Observer, config: &NetworkConfig) -> [Finding; 3] {
     tokio::join!(multicast(observer), relay(observer, config), dht(observer, config)).into()
+}
+
+pub fn metrics_port(address: SocketAddr) -> Finding {
+    match TcpListener::bind(address) {
+        Ok(_) => Finding::ok("bind", format_args!("metrics can be served at {address}")),
+        Err(error) => taken(
+            format_args!("metrics cannot be served at {address}: {error}"),
+            "--prometheus-addr",
+        ),
+    }
+}
+
+/// Reports that the address of this flag cannot be bound.
+pub fn taken(text: impl Display, flag: &str) -> Finding {
+    let advice = format!(
+        "stop the program that has the port, unless it is the node itself; or give {flag} another address of this machine"
+    );
+    Finding::problem("bind", text, advice)
 }
 
 async fn multicast(observer: &Observer) -> Finding {

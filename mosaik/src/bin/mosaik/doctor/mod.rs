@@ -62,11 +62,12 @@ impl Finding {
 
 /// Prints all findings, and fails if one is a problem.
 pub async fn run(
-    settings: NodeSettings,
+    mut settings: NodeSettings,
     access: &AccessArgs,
     out: &Output,
 ) -> anyhow::Result<ExitCode> {
     let (mut findings, config) = (Vec::new(), settings.builder().config().clone());
+    let metrics = settings.take_prometheus_addr().map(machine::metrics_port);
     let observer = match Observer::start(settings.builder(), access).await {
         Ok(observer) => {
             let address = observer.network.local().addr();
@@ -77,8 +78,7 @@ pub async fn run(
             observer
         }
         Err(error) if matches!(error.downcast_ref(), Some(NetworkError::Bind(_))) => {
-            let advice = "stop the program that has the port, or choose another address of this machine with --bind";
-            findings.push(Finding::problem("bind", format_args!("{error:#}"), advice));
+            findings.push(machine::taken(format_args!("{error:#}"), "--bind"));
             Observer::start(settings.builder().with_addresses(BTreeSet::new()), access).await?
         }
         Err(error) => return Err(error),
@@ -91,7 +91,7 @@ pub async fn run(
     };
     observer.network.shutdown().await;
     let Some((machine, peers)) = checked else { return Ok(crate::INTERRUPTED.into()) };
-    findings.extend(machine.into_iter().chain(peers));
+    findings.extend(metrics.into_iter().chain(machine).chain(peers));
     out.either(&findings, || findings.iter().try_for_each(|finding| print(finding, out)))?;
     let is_healthy = findings.iter().all(|finding| finding.status != Severity::Problem);
     Ok(if is_healthy { ExitCode::SUCCESS } else { ExitCode::FAILURE })

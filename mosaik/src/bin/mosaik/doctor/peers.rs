@@ -25,7 +25,7 @@ pub async fn check(observer: &Observer) -> Vec<Finding> {
     let skew = *observer.network.discovery().clock_skew().borrow();
     if !has_met {
         let (name, wait) = (observer.network.name(), observer.wait);
-        let text = format!("no node of \"{name}\" was found in {wait:?}");
+        let text = format!("no node of \"{name}\" was reached in {wait:?}");
         findings.push(match skew {
             Some(_) => Finding::problem("peers", text, "correct the clock first"),
             None => Finding::problem("peers", text, observer.why_alone().await),
@@ -35,7 +35,7 @@ pub async fn check(observer: &Observer) -> Vec<Finding> {
     }
     let survey = observer.survey().await;
     findings.extend(responses(observer, &survey));
-    findings.extend(clocks(observer, &survey).await);
+    findings.extend(clocks(observer, responsive(observer, &survey)).await);
     // The record of such a peer is refused, so it is not in the catalog.
     let unlisted = skew.filter(|skew| survey.response(&skew.peer).is_none());
     if let Some(skew) = unlisted {
@@ -69,6 +69,15 @@ fn bootstrap_node((peer, outcome): (PeerId, anyhow::Result<Duration>)) -> Findin
     Finding::problem("bootstrap", format_args!("{peer}: {error:#}"), advice)
 }
 
+/// Returns the peers that have responded, if only to say that they give no report.
+fn responsive(observer: &Observer, survey: &Survey) -> Vec<PeerId> {
+    use InspectError::{Refused, Unsupported};
+    let has_responded = |peer: &PeerId| {
+        matches!(survey.response(peer), Some(Ok(_) | Err(Refused(_) | Unsupported)))
+    };
+    observer.peers().into_iter().filter(has_responded).collect()
+}
+
 fn responses(observer: &Observer, survey: &Survey) -> Vec<Finding> {
     let failures = observer.peers().into_iter().filter_map(|peer| {
         let error = survey.response(&peer)?.err()?;
@@ -82,7 +91,7 @@ fn responses(observer: &Observer, survey: &Survey) -> Vec<Finding> {
         Some(Finding::warning("peers", format_args!("{}: {error}", observer.title(&peer)), advice))
     });
     let mut findings: Vec<_> = failures.collect();
-    let (found, responded) = (observer.peers().len(), survey.reports().count());
+    let (found, responded) = (observer.peers().len(), responsive(observer, survey).len());
     let text = format!("{found} found, {responded} responded");
     findings.insert(
         0,
@@ -103,8 +112,7 @@ fn responses(observer: &Observer, survey: &Survey) -> Vec<Finding> {
     findings
 }
 
-async fn clocks(observer: &Observer, survey: &Survey) -> Vec<Finding> {
-    let peers = survey.reports().map(|(peer, _)| peer).collect();
+async fn clocks(observer: &Observer, peers: Vec<PeerId>) -> Vec<Finding> {
     let (mut findings, mut largest) = (Vec::new(), None);
     for (peer, pongs) in pongs_of_all(observer, peers, 3).await {
         let Some(pong) = pongs.ok().and_then(|pongs| pongs.first().copied()) else { continue };

@@ -23,6 +23,9 @@ pub fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
         ("groups", groups.len(), checks.groups()),
     ];
     let all = all.into_iter().flat_map(|(check, count, findings)| match count {
+        _ if survey.reports().next().is_none() => {
+            vec![Finding::skipped(check, "no peer has reported")]
+        }
         0 => vec![Finding::skipped(check, "there are none")],
         _ if findings.is_empty() => vec![Finding::ok(check, format_args!("{count} checked"))],
         _ => findings,
@@ -211,15 +214,14 @@ impl SettingsCheck<'_> {
                 "start enough members for a quorum; their logs say what is missing",
             ));
         }
-        for (peer, it) in members() {
-            findings.extend(it.storage_error.iter().map(|error| {
-                let text = format!(
-                    "{} cannot store {}: {error}",
-                    self.observer.title(&peer),
-                    it.declaration.name()
-                );
-                Finding::problem(CHECK, text, "check that node's data directory and its free space")
-            }));
+        for (peer, it) in members().filter(|(_, it)| it.has_storage_failed) {
+            let (peer, name) = (self.observer.title(&peer), it.declaration.name());
+            let advice = "see that node's log, and check its data directory and free space";
+            findings.push(Finding::problem(
+                CHECK,
+                format_args!("{peer} cannot store {name}"),
+                advice,
+            ));
         }
         findings
     }

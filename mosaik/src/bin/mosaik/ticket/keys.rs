@@ -57,11 +57,14 @@ impl TicketKeyArgs {
         self.algorithm.is_none() || self.is(algorithm.name())
     }
 
-    fn unusable(&self, purpose: &str) -> String {
+    /// Explains why `text` is no key for this purpose, which needs this kind of PEM file.
+    fn unusable(&self, text: &str, purpose: &str, pem: &str) -> String {
+        let advice = match text.contains("-----BEGIN") {
+            true => format!("it must be {pem}"),
+            false => "for a SharedKey, add --algorithm shared".to_owned(),
+        };
         let algorithm = self.algorithm.as_deref().unwrap_or("a known algorithm");
-        format!(
-            "the file of --key holds no key that {purpose} by {algorithm}; for a SharedKey, add --algorithm shared"
-        )
+        format!("the file of --key holds no key that {purpose} by {algorithm}; {advice}")
     }
 
     /// Reads an HMAC secret, whose length tells its algorithm.
@@ -88,7 +91,8 @@ impl TicketKeyArgs {
                 algorithms.find_map(|algorithm| SigningKey::from_pem(algorithm, &text).ok())
             }
         };
-        key.map(IssuerKey::Jwt).with_context(|| self.unusable("signs"))
+        let pem = "a private key in PKCS#8 form, as `openssl pkey -in FILE` prints it";
+        key.map(IssuerKey::Jwt).with_context(|| self.unusable(&text, "signs", pem))
     }
 
     fn jwt(&self, text: &str) -> anyhow::Result<Jwt> {
@@ -108,7 +112,8 @@ impl TicketKeyArgs {
                 algorithms.find_map(|it| VerifyingKey::from_pem(it, text).ok())
             }
         };
-        key.map(Jwt::with_key).with_context(|| self.unusable("verifies"))
+        let pem = "a public key, as `openssl pkey -in FILE -pubout` prints it";
+        key.map(Jwt::with_key).with_context(|| self.unusable(text, "verifies", pem))
     }
 }
 

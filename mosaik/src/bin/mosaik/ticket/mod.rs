@@ -21,11 +21,14 @@ use mosaik::{
 };
 use serde_json::{Value, json};
 
-use self::keys::{IssuerKey, TicketKeyArgs};
-pub use self::{keys::TicketRequirement, text::read};
+pub use self::{keys::TicketRequirement, text::read_own};
+use self::{
+    keys::{IssuerKey, TicketKeyArgs},
+    text::{TicketContent, read},
+};
 use crate::{
-    args::span,
     output::{Output, Styled, Tone},
+    span::span,
 };
 
 #[derive(Debug, clap::Subcommand)]
@@ -79,13 +82,7 @@ fn claim(text: &str) -> Result<(String, Value), &'static str> {
 pub fn run(command: TicketCommand, out: &Output) -> anyhow::Result<()> {
     match command {
         TicketCommand::Issue(args) => issue(args, out),
-        TicketCommand::Show { file } => {
-            let content = text::content(&read(&file)?)?;
-            let rows = content.iter().map(|(name, value)| {
-                vec![Tone::Dim.of(name), value.as_str().map_or_else(|| value.into(), Styled::from)]
-            });
-            Ok(out.either(&content, || out.table(&[], rows.collect()))?)
-        }
+        TicketCommand::Show { file } => show(&TicketContent::of(&read(&file)?)?, out),
         TicketCommand::Verify { file, peer, requirement } => verify(&file, peer, &requirement, out),
         TicketCommand::Key { file } => {
             let id = node_key(&file)?.public();
@@ -116,6 +113,30 @@ fn issue(args: IssueArgs, out: &Output) -> anyhow::Result<()> {
     Ok(out.either(&json!({ "ticket": text }), || out.line(&text))?)
 }
 
+fn show(content: &TicketContent, out: &Output) -> anyhow::Result<()> {
+    let mut rows = vec![vec![Tone::Dim.of("kind"), Styled::from(&content.kind)]];
+    rows.extend(content.expires.iter().map(|date| vec![Tone::Dim.of("expires"), date.into()]));
+    for (part, fields) in [("header", &content.header), ("claim", &content.claims)] {
+        rows.extend(fields.iter().map(|(name, value)| {
+            let value = value.as_str().map_or_else(|| value.into(), Styled::from);
+            vec![Tone::Dim.of(format_args!("{part} {name}")), value]
+        }));
+    }
+    Ok(out.either(content, || out.table(&[], rows))?)
+}
+
+/// Explains a validator's [reason](TicketValidator::reason).
+fn explain(reason: &str) -> String {
+    match reason {
+        "algorithm" => "it is signed by another algorithm than that of the key".into(),
+        "signature" => "it is not signed by this key".into(),
+        "invalid" => "it is issued with another key, or for another node".into(),
+        "unknown_key" => "the key set lacks its key".into(),
+        "issuer" | "audience" => format!("its {reason} is not accepted; see --{reason}"),
+        other => other.replace('_', " "),
+    }
+}
+
 fn verify(
     file: &Path,
     peer: Option<PeerId>,
@@ -128,17 +149,16 @@ fn verify(
         ticket.class == validator.class(),
         "the ticket is not valid: it is of another kind than the key"
     );
-    let subject = || text::content(&ticket).ok()?.get("sub")?.as_str()?.parse().ok();
+    let subject = || TicketContent::of(&ticket).ok()?.subject();
     let peer = peer.or_else(subject).context("the ticket names no node; name one with --peer")?;
     let entry = PeerEntry::new(UniqueId::zero(), peer);
     let until = match validator.validate(&ticket.data, &entry) {
         Ok(until) if until.is_expired() => bail!("the ticket is not valid: expired"),
         Ok(Expiration::At(date)) => Some(date.to_rfc3339()),
         Ok(Expiration::Never) => None,
-        Err(_) => bail!(
-            "the ticket is not valid: {}",
-            validator.reason(&ticket.data, &entry).replace('_', " ")
-        ),
+        Err(_) => {
+            bail!("the ticket is not valid: {}", explain(validator.reason(&ticket.data, &entry)))
+        }
     };
     let text = format!("valid for {peer} until {}", until.as_deref().unwrap_or("the key changes"));
     Ok(out.either(&json!({ "peer": peer, "expires": until }), || out.line(Tone::Good.of(text)))?)

@@ -2,13 +2,15 @@
 
 use std::path::Path;
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use chrono::DateTime;
 use mosaik::{
-    UniqueId,
+    PeerId, UniqueId,
+    primitives::ShortFmtExt,
     tickets::{Expiration, Jwt, SharedKey, Ticket, TicketValidator},
 };
+use serde::Serialize;
 use serde_json::{Map, Value};
 
 use crate::files::{self, from_hex, hex};
@@ -25,8 +27,10 @@ pub fn read(path: &Path) -> anyhow::Result<Ticket> {
     // A mail or a terminal may have broken the line.
     let text: String = files::read(path)?.split_whitespace().collect();
     let ticket = match text.split_once(':') {
-        None if text.contains('.') => Some(Ticket::new(Jwt::CLASS, text.into())),
-        None => None,
+        // Any other text may be a secret, which must not be shown to peers.
+        None => {
+            TicketContent::of_token(text.as_bytes()).map(|_| Ticket::new(Jwt::CLASS, text.into()))
+        }
         Some((class, data)) => from_hex(class).zip(from_hex(data)).and_then(|(class, data)| {
             Some(Ticket::new(UniqueId::from_bytes(class.try_into().ok()?), data.into()))
         }),
@@ -36,26 +40,59 @@ pub fn read(path: &Path) -> anyhow::Result<Ticket> {
     })
 }
 
-/// Returns what a ticket says, by name.
-pub fn content(ticket: &Ticket) -> anyhow::Result<Map<String, Value>> {
-    let mut content = Map::new();
-    let (kind, until) = if ticket.class == Jwt::CLASS {
-        let parts = ticket.data.split(|byte| *byte == b'.').take(2).map(|part| {
-            serde_json::from_slice::<Map<String, Value>>(&URL_SAFE_NO_PAD.decode(part).ok()?).ok()
-        });
-        let parts: Vec<_> = parts.collect::<Option<_>>().context("the token is malformed")?;
-        content.extend(parts.into_iter().flatten());
-        let expires = content.get("exp").and_then(Value::as_f64);
-        ("JSON Web Token".into(), expires.and_then(|it| DateTime::from_timestamp(it as i64, 0)))
-    } else if ticket.class == SharedKey::new("").class() {
-        match SharedKey::expiration(ticket).context("the ticket is malformed")? {
-            Expiration::At(date) => ("shared key".into(), Some(date)),
-            Expiration::Never => ("shared key".into(), None),
+/// Like [`read`], for a ticket that the node with this id is to show.
+pub fn read_own(path: &Path, id: Option<PeerId>) -> anyhow::Result<Ticket> {
+    let ticket = read(path)?;
+    let subject = TicketContent::of(&ticket).ok().and_then(|content| content.subject());
+    if let Some((subject, id)) = subject.zip(id) {
+        ensure!(
+            subject == id,
+            "{} is the ticket of the node {}; give that node's key with --secret-key-file",
+            path.display(),
+            subject.short()
+        );
+    }
+    Ok(ticket)
+}
+
+/// What a ticket says. Only a JSON Web Token has a header and claims.
+#[derive(Debug, Default, Serialize)]
+pub struct TicketContent {
+    pub kind: String,
+    pub expires: Option<String>,
+    pub header: Map<String, Value>,
+    pub claims: Map<String, Value>,
+}
+
+impl TicketContent {
+    pub fn of(ticket: &Ticket) -> anyhow::Result<Self> {
+        if ticket.class == Jwt::CLASS {
+            return Self::of_token(&ticket.data).context("the token is malformed");
         }
-    } else {
-        (format!("class {}, {} bytes", ticket.class, ticket.data.len()), None)
-    };
-    content.insert("kind".into(), Value::String(kind));
-    content.extend(until.map(|date| ("expires".to_owned(), date.to_rfc3339().into())));
-    Ok(content)
+        if ticket.class != SharedKey::new("").class() {
+            let kind = format!("class {}, {} bytes", ticket.class, ticket.data.len());
+            return Ok(Self { kind, ..Self::default() });
+        }
+        let expires = match SharedKey::expiration(ticket).context("the ticket is malformed")? {
+            Expiration::At(date) => Some(date.to_rfc3339()),
+            Expiration::Never => None,
+        };
+        Ok(Self { kind: "shared key".into(), expires, ..Self::default() })
+    }
+
+    fn of_token(token: &[u8]) -> Option<Self> {
+        let parts: Vec<_> = token.split(|byte| *byte == b'.').collect();
+        let [header, claims, _signature] = parts[..] else { return None };
+        let object = |part| serde_json::from_slice(&URL_SAFE_NO_PAD.decode(part).ok()?).ok();
+        let (header, claims): (_, Map<_, _>) = (object(header)?, object(claims)?);
+        let seconds = claims.get("exp").and_then(Value::as_f64);
+        let expires = seconds.and_then(|it| DateTime::from_timestamp(it as i64, 0));
+        let expires = expires.map(|date| date.to_rfc3339());
+        Some(Self { kind: "JSON Web Token".into(), expires, header, claims })
+    }
+
+    /// Returns the node that a token is issued for.
+    pub fn subject(&self) -> Option<PeerId> {
+        self.claims.get("sub")?.as_str()?.parse().ok()
+    }
 }
