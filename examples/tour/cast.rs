@@ -53,7 +53,7 @@ impl Cast {
     /// Starts a process that runs this program as a node.
     pub async fn start(&mut self, name: &'static str) -> anyhow::Result<()> {
         let mut child = Command::new(env::current_exe()?)
-            .args([NODE, &self.network])
+            .args([NODE, &self.network, name])
             .args(self.root.as_ref().map(|root| root.join(name)))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

@@ -9,6 +9,8 @@
 //! disks, cuts a network in two, and checks that all it says is so.
 //! A claim that fails ends it with exit code 1.
 //!
+//! With `-- --console` it tells no story: it keeps three nodes at work, and shows them in a browser.
+//!
 //! What a node does stands in `node.rs`, `fair.rs`, `work.rs` and `counting.rs`; those are the parts to read and
 //! to copy.
 //! The rest tells the story: a file for each chapter, `cast.rs` for the processes, `story.rs` for the printing.
@@ -20,6 +22,7 @@ mod cast;
 mod counting;
 mod fair;
 mod farewell;
+mod live;
 mod loss;
 mod meeting;
 mod newcomer;
@@ -39,7 +42,7 @@ use mosaik::{UniqueId, primitives::ShortFmtExt};
 use cast::Cast;
 use story::Story;
 
-/// With this argument, the name of a network and perhaps a data directory,
+/// With this argument, the name of a network, that of the node and perhaps a data directory,
 /// the program is one of the tour's nodes.
 const NODE: &str = "--node";
 
@@ -47,23 +50,28 @@ const NODE: &str = "--node";
 async fn main() -> anyhow::Result<ExitCode> {
     let arguments: Vec<String> = env::args().skip(1).collect();
     match &arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        [] => tour().await,
-        [NODE, network, data_dir @ ..] => {
-            node::run(network, data_dir.first().copied()).await?;
+        [] => tour(tell).await,
+        ["--console"] => tour(live::show).await,
+        [NODE, network, name, data_dir @ ..] => {
+            node::run(network, name, data_dir.first().copied()).await?;
             Ok(ExitCode::SUCCESS)
         }
         _ => {
-            eprintln!("The tour takes no arguments: cargo run --example tour");
+            eprintln!("Usage: cargo run --example tour [-- --console]");
             Ok(ExitCode::from(2))
         }
     }
 }
 
-/// Tells all chapters. However it ends, no process is left behind: those of the cast die with it.
-async fn tour() -> anyhow::Result<ExitCode> {
+/// Runs the tour. However it ends, no process is left behind: those of the cast die with it.
+async fn tour(
+    tell: impl AsyncFnOnce(&mut Story, &mut Cast) -> anyhow::Result<()>,
+) -> anyhow::Result<ExitCode> {
     let mut story = Story::new();
+    // A name that nobody else uses: whoever knows the name of a network can take part in it.
+    let mut cast = Cast::new(format!("tour-{}", UniqueId::random().short()));
     let told = tokio::select! {
-        told = tell(&mut story) => told,
+        told = tell(&mut story, &mut cast) => told,
         _ = tokio::signal::ctrl_c() => return Ok(ExitCode::from(130)),
         ended = terminated() => return ended.map(|()| ExitCode::from(143)).map_err(Into::into),
     };
@@ -92,18 +100,17 @@ async fn terminated() -> io::Result<()> {
     std::future::pending().await
 }
 
-async fn tell(story: &mut Story) -> anyhow::Result<()> {
-    // A name that nobody else uses: whoever knows the name of a network can take part in it.
-    let mut cast = Cast::new(format!("tour-{}", UniqueId::random().short()));
-    meeting::tell(story, &mut cast).await?;
-    streaming::tell(story, &mut cast).await?;
-    loss::tell(story, &mut cast).await?;
-    newcomer::tell(story, &mut cast).await?;
-    sharing::tell(story, &mut cast).await?;
-    calling::tell(story, &mut cast).await?;
-    admission::tell(story, &mut cast).await?;
-    agreement::tell(story, &mut cast).await?;
-    farewell::tell(story, &mut cast).await?;
+/// Tells all chapters.
+async fn tell(story: &mut Story, cast: &mut Cast) -> anyhow::Result<()> {
+    meeting::tell(story, cast).await?;
+    streaming::tell(story, cast).await?;
+    loss::tell(story, cast).await?;
+    newcomer::tell(story, cast).await?;
+    sharing::tell(story, cast).await?;
+    calling::tell(story, cast).await?;
+    admission::tell(story, cast).await?;
+    agreement::tell(story, cast).await?;
+    farewell::tell(story, cast).await?;
     restart::tell(story, cast.network()).await?;
     split::tell(story)
 }

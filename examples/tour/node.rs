@@ -11,7 +11,7 @@ use std::{
 use anyhow::Context;
 use futures::StreamExt;
 use mosaik::{
-    Network, PeerId,
+    Network, PeerId, discovery,
     groups::Storage,
     streams::{Consumer, Producer},
 };
@@ -49,8 +49,9 @@ struct Reading {
 }
 
 /// Runs until it is told to leave, or nobody is left to tell.
-pub async fn run(network: &str, data_dir: Option<&str>) -> anyhow::Result<()> {
-    let mut builder = Network::builder(network).offline();
+pub async fn run(network: &str, name: &str, data_dir: Option<&str>) -> anyhow::Result<()> {
+    let named = discovery::Config::builder().with_labels(("name", name));
+    let mut builder = Network::builder(network).offline().with_discovery(named);
     if let Some(data_dir) = data_dir {
         builder = builder.data_dir(data_dir).with_storage(Storage::Disk);
     }

@@ -20,7 +20,7 @@ const INSISTS: Duration = Duration::from_secs(1);
 
 /// A number's square, and who has worked it out.
 #[mosaik::function("tour.square")]
-async fn square(number: u64) -> (PeerId, u64);
+pub async fn square(number: u64) -> (PeerId, u64);
 
 /// What is in the safe. Who has no ticket does not get to know.
 #[mosaik::function("tour.safe", require_ticket = Jwt::with_key(key()))]

@@ -6,6 +6,7 @@
 
 mod attested;
 mod collections;
+mod command;
 mod discovery;
 mod elastic;
 mod examples;
@@ -13,6 +14,7 @@ mod functions;
 mod groups;
 mod guide;
 mod hostile;
+mod inspect;
 mod macros;
 mod metrics;
 mod network;

@@ -13,8 +13,11 @@ use mosaik::{
     discovery::NodeTicket,
     futures::StreamExt,
     groups::{ConsensusConfig, Group, GroupEvent, GroupKey, Quorum},
+    inspect::{InspectError, Survey},
 };
-use mosaik_tests::{Counter, NodeProcess, lone, private_dir, secs, unique_name, within};
+use mosaik_tests::{
+    Counter, NodeProcess, eventually, lone, private_dir, secs, unique_name, within,
+};
 
 /// Starts the test node of the other release.
 fn released(arguments: &[&str]) -> NodeProcess {
@@ -95,6 +98,20 @@ async fn streams_flow_both_ways() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs a node of an earlier release: tests/released.sh nodes"]
+async fn its_nodes_are_listed_without_a_report() {
+    let name = unique_name();
+    let (node, producer) = (lone(&name).build().await.unwrap(), released(&[&name, "produce"]));
+    meet(&node, producer.ticket()).await;
+    let (peer, mut survey) = (producer.ticket().address().id, Survey::default());
+    let is_announced = || node.discovery().catalog().peers().any(|it| !it.streams().is_empty());
+    eventually(secs(10), "its stream", is_announced).await;
+    survey.refresh(node.inspector(), vec![peer], secs(10)).await;
+    assert_eq!(survey.response(&peer), Some(Err(&InspectError::Unsupported)));
+    assert_eq!(node.inspector().overview(&survey).streams[0].producers[0].peer, peer);
+}
+
 fn join(node: &Network) -> Group<Counter> {
     let builder = node.groups().with_key(GroupKey::from_secret("tests"));
     let mut consensus = ConsensusConfig::fast();
@@ -118,7 +135,7 @@ async fn its_members_of_groups_are_refused_with_both_versions() {
     let refusal = GroupEvent::ConfigMismatch {
         peer: other.ticket().address().id,
         field: "protocol version",
-        ours: "3".into(),
+        ours: "4".into(),
         theirs: "1".into(),
     };
     assert_eq!(within(secs(10), "the refusal", events.recv()).await, Ok(refusal));

@@ -61,7 +61,7 @@ async function run(chromium, { program, peers, screenshots, figures }) {
 		}
 		await opened.close();
 		if (screenshots) await step(`screenshots in ${screenshots}`, () => takeScreenshots(browser, fixture.url, screenshots));
-		if (figures) await printFigures(browser, fixture.url, peers);
+		if (figures) await printFigures(browser, fixture, peers);
 		await step("a lost connection is shown", () => checkLostConnection(browser, fixture));
 	} finally {
 		fixture.kill();

@@ -45,6 +45,30 @@ export const checks = {
 		await page.locator(".tile.group .leader").first().waitFor();
 	},
 
+	async "a group without a report is not shown as offline"({ browser, fixture }) {
+		const { page, close } = await openConsole(browser, fixture.url, DESKTOP);
+		const group = { id: "ab".repeat(32), name: null, kind: "group", is_collection: false, leader: null };
+		const groups = [{ ...group, term: 0, committed: 0, is_online: false, members: [], reported_by: null }];
+		const sections = { peers: [], streams: [], groups, functions: [], log: [] };
+		const body = Object.entries(sections).map(([name, data]) => `event: ${name}\ndata: ${JSON.stringify(data)}\n\n`);
+		await page.route("**/events", (route) => route.fulfill({ contentType: "text/event-stream", body: body.join("") }));
+		await page.reload();
+		await page.locator(".tile.group .badge", { hasText: "unknown" }).waitFor();
+		assert.equal(await page.locator("#view .badge.bad, #panel dd.bad").count(), 0);
+		await close();
+	},
+
+	async "a connection that stays silent is shown as lost"({ browser, fixture }) {
+		const { page, close } = await openConsole(browser, fixture.url, DESKTOP);
+		await page.clock.install();
+		await page.route("**/events", () => {});
+		await page.reload();
+		await page.locator("#connection", { hasText: "Connecting" }).waitFor();
+		await page.clock.runFor(36_000);
+		await page.locator("#connection", { hasText: "Disconnected" }).waitFor({ timeout: 5000 });
+		await close();
+	},
+
 	async "a node joins and leaves"({ page, fixture, peers }) {
 		const id = await fixture.command("join");
 		await peerLink(page, "#view", id).click();
@@ -55,7 +79,7 @@ export const checks = {
 		await page.locator("#panel", { hasText: "not in the network" }).waitFor();
 		await show(page, "events");
 		await page.locator("#view [data-kind=joined]").first().waitFor();
-		await page.locator("#view [data-kind=left]").first().waitFor();
+		await page.locator("#view [data-kind=left]", { hasText: `node-${peers}` }).first().waitFor();
 	},
 
 	async "the search narrows the catalog and survives a reload"({ page }) {

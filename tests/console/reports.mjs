@@ -1,5 +1,6 @@
 // Takes screenshots of the console and measures what it costs.
 
+import { readFileSync, readdirSync } from "node:fs";
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as elapse } from "node:timers/promises";
@@ -20,6 +21,7 @@ export async function takeScreenshots(browser, url, folder) {
 	const screens = { light: DESKTOP, dark: { ...DESKTOP, colorScheme: "dark" }, phone: PHONE };
 	for (const [screen, options] of Object.entries(screens)) {
 		const { page, close } = await openConsole(browser, url, options);
+		await page.locator(".flow, .tile.stream", { hasText: /\d\/s/ }).first().waitFor();
 		const take = async (name) => {
 			await page.mouse.move(0, 0);
 			await page.screenshot({ path: join(folder, `${name}-${screen}.png`) });
@@ -64,7 +66,20 @@ async function firstPaint(browser, url) {
 	return Math.round(ms);
 }
 
-export async function printFigures(browser, url, peers) {
+/** Returns the processor seconds of the node that serves the console. Linux only. */
+function nodeSeconds({ child }) {
+	const read = (thread, file) => readFileSync(`/proc/${child.pid}/task/${thread}/${file}`, "utf8");
+	const threads = readdirSync(`/proc/${child.pid}/task`).filter((thread) => read(thread, "comm") === "console-node\n");
+	return threads.reduce((total, thread) => total + Number.parseInt(read(thread, "schedstat")) / 1e9, 0);
+}
+
+export async function printFigures(browser, fixture, peers) {
+	const { url } = fixture;
+	const alone = nodeSeconds(fixture);
+	await elapse(MEASURE_MS);
+	const nodeShare = (before, seconds) => `${((100 * (nodeSeconds(fixture) - before)) / seconds).toFixed(1)} %`;
+	console.log(`${peers} peers, no page: the node takes ${nodeShare(alone, MEASURE_MS / 1000)} of a core`);
+
 	const times = [];
 	for (let load = 0; load < LOADS; load++) times.push(await firstPaint(browser, url));
 	times.sort((a, b) => a - b);
@@ -79,7 +94,7 @@ export async function printFigures(browser, url, peers) {
 	for (const view of ["topology", "catalog"]) {
 		await show(page, view);
 		const before = new Map((await processes()).map(({ id, cpuTime }) => [id, cpuTime]));
-		const start = performance.now();
+		const [start, nodeBefore] = [performance.now(), nodeSeconds(fixture)];
 		await elapse(MEASURE_MS);
 		const after = await processes();
 		const seconds = (performance.now() - start) / 1000;
@@ -89,7 +104,8 @@ export async function printFigures(browser, url, peers) {
 		};
 		console.log(
 			`${peers} peers, ${view} for ${MEASURE_MS / 1000} s: the page takes ` +
-				`${share(after.filter(({ type }) => type === "renderer"))} of a core, the whole browser ${share(after)}`,
+				`${share(after.filter(({ type }) => type === "renderer"))} of a core, the whole browser ${share(after)}, ` +
+				`the node ${nodeShare(nodeBefore, seconds)}`,
 		);
 	}
 	await close();

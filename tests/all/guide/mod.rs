@@ -13,6 +13,7 @@ mod functions;
 mod groups;
 mod metrics;
 mod networks;
+mod operating;
 mod quorums;
 mod readme;
 mod storage;
@@ -39,6 +40,7 @@ fn read(path: &Path) -> String {
 fn pages() -> Vec<PathBuf> {
     let chapters = fs::read_dir(root().join("mosaik/docs")).unwrap();
     let chapters = chapters.map(|entry| entry.unwrap().path());
+    let chapters = chapters.filter(|path| path.extension() == Some("md".as_ref()));
     let chapters = chapters.filter(|path| path.file_stem() != Some("links".as_ref()));
     chapters.chain([root().join("README.md")]).collect()
 }

@@ -1,6 +1,7 @@
 //! What a node publishes, and how it is scraped.
 
 mod collections;
+mod dashboard;
 mod exporter;
 mod values;
 

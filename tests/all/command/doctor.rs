@@ -1,0 +1,86 @@
+//! `mosaik doctor`, on a healthy network and on broken ones.
+
+use std::net::{TcpListener, UdpSocket};
+
+use mosaik::{
+    GroupKey,
+    collections::{CollectionConfig, Map},
+    groups::Quorum,
+};
+use mosaik_tests::{discover_all, lone, secs, strangers, unique_name, within};
+
+use super::{assert_has, fails, observing, outcome, succeeds};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_healthy_network_passes_and_a_taken_port_does_not() {
+    let name = unique_name();
+    let node = lone(&name).build().await.unwrap();
+    let map = Map::<u8, u8>::new(&node, "doctor.map");
+    within(secs(30), "the map", map.when().online()).await;
+    let healthy = succeeds(&mut observing(&name, &node, "doctor")).await;
+    let passed =
+        ["ok bind", "skipped relay", "ok bootstrap", "ok peers 1 found", "ok clock", "ok groups"];
+    assert_has(&healthy, &passed);
+
+    let taken = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let words = format!("doctor --bind {}", taken.local_addr().unwrap());
+    let (code, output, _) = outcome(&mut observing(&name, &node, &words)).await;
+    assert_eq!(code, 1);
+    assert_has(&output, &["problem bind", "stop the program that has the port", "ok peers"]);
+
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+    let words = format!("doctor --storage disk --prometheus-addr {}", taken.local_addr().unwrap());
+    let (_, output, _) = outcome(&mut observing(&name, &node, &words)).await;
+    assert_has(&output, &["problem bind metrics cannot be served", "ok peers"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_without_inspection_is_healthy() {
+    let name = unique_name();
+    let node = lone(&name).with_inspection(false).build().await.unwrap();
+    let output = succeeds(&mut observing(&name, &node, "doctor")).await;
+    assert_has(&output, &["1 responded", "ok clock", "skipped streams no peer has reported"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_wrong_secret_is_named() {
+    let name = unique_name();
+    let node = lone(&name).secret("right").build().await.unwrap();
+    let mut doctor = observing(&name, &node, "doctor --wait 1s");
+    let (code, output, _) = outcome(doctor.env("MOSAIK_NETWORK_SECRET", "wrong")).await;
+    assert_eq!(code, 1);
+    assert_has(&output, &["problem bootstrap", "its name or its secret differs", "problem peers"]);
+    fails(&mut observing(&name, &node, "peers --wait 1s"), "its name or its secret differs").await;
+    succeeds(observing(&name, &node, "peers").env("MOSAIK_NETWORK_SECRET", "right")).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn settings_that_do_not_match_are_named_with_their_nodes() {
+    let name = unique_name();
+    let nodes = strangers(&name, 2).await;
+    let [a, b] = [&nodes[0], &nodes[1]];
+    a.discovery().add_labels(("name", "ada")).unwrap();
+    let strict = CollectionConfig::default().with_quorum(Quorum::Strict(3));
+    let _maps =
+        (Map::<u8, u8>::new(a, "scores"), Map::<u8, u8>::new_with_config(b, "scores", strict));
+    let _groups = [a, b].map(|node| super::running::join_total(node, GroupKey::random()));
+    let _producer = a.streams().producer::<u8>().with_stream_id("prices").build().unwrap();
+    let _consumers =
+        ["prices", "prizes"].map(|it| b.streams().consumer::<u16>().with_stream_id(it).build());
+    let _caller = b.functions().caller::<u8, u8, ()>().with_function_id("square").build();
+    discover_all(&nodes).await;
+    let (code, output, _) = outcome(&mut observing(&name, a, "doctor")).await;
+    assert_eq!(code, 1);
+    assert_has(
+        &output,
+        &[
+            "problem streams prices has different types",
+            "warning streams prizes has no producer",
+            "warning functions square has no handler",
+            "problem groups the members of scores differ in quorum: `elastic, Replay` on",
+            "(ada); `strict 3` on",
+            "warning groups command.total has different ids",
+            "problem groups command.total accepts no commands",
+        ],
+    );
+}
