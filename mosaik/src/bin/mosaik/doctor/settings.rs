@@ -69,10 +69,10 @@ impl SettingsCheck<'_> {
     }
 
     /// Reports ids whose types differ, and names that stand for several ids.
-    fn compare<'d>(
+    fn compare(
         &self,
         check: &'static str,
-        all: Vec<(PeerId, &'d Declaration)>,
+        all: Vec<(PeerId, &Declaration)>,
         id_follows_from: &str,
     ) -> Vec<Finding> {
         let names: BTreeMap<UniqueId, String> =
