@@ -13,7 +13,7 @@ pub async fn tell(story: &mut Story, cast: &mut Cast) -> anyhow::Result<()> {
     story.chapter("They work for each other");
     story.text(&format!(
         "All of them serve the same function. Ada needs {CALLS} squares, and calls it by its name, one \
-         after the other: each call goes to one of the two others, whoever is as near and has less to do.",
+         after the other: the calls are spread over the two others.",
     ));
     cast.order(Order::Serve).await?;
     for actor in &cast.actors {

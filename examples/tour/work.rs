@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, time::Duration};
 use anyhow::Context;
 use mosaik::{
     Network, PeerId,
-    functions::{CallError, Handler},
+    functions::{CallError, Handler, Preference},
     tickets::{ChronoDuration, Hs256, Jwt, JwtTicketBuilder},
 };
 use tokio::sync::mpsc;
@@ -19,7 +19,9 @@ pub const CALLS: u64 = 1_000;
 const INSISTS: Duration = Duration::from_secs(1);
 
 /// A number's square, and who has worked it out.
-#[mosaik::function("tour.square")]
+///
+/// Without `Spread`, calls go to the nearest handler: on a busy machine, either may seem nearer.
+#[mosaik::function("tour.square", prefer = Preference::Spread)]
 pub async fn square(number: u64) -> (PeerId, u64);
 
 /// What is in the safe. Who has no ticket does not get to know.
