@@ -107,3 +107,20 @@ async fn a_snapshot_travels_to_who_joins_late(nodes: [Network; 4]) {
     groups.push(late);
     assert_eq!(all_equal(&groups).await.len(), 100_000);
 }
+
+#[mosaik::network_test]
+async fn a_leader_that_has_stepped_down_names_its_successor(nodes: [Network; 3]) {
+    let (groups, ids) = (founded(&nodes).await, ids(&nodes));
+    let mut transfers = 0;
+    // The race between threads that this guards against is lost only now and then.
+    for _ in 0..30 {
+        let leader = one_leader(&groups).await;
+        // On a busy machine a transfer may time out.
+        if within(secs(20), "the transfer", groups[leader].step_down()).await.is_ok() {
+            let next = groups[leader].leader();
+            assert!(next.is_some_and(|next| next != ids[leader]), "{next:?}");
+            transfers += 1;
+        }
+    }
+    assert!(transfers > 0);
+}

@@ -2,14 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use tokio::{sync::oneshot, time::sleep};
+use tokio::{
+    sync::oneshot,
+    time::{sleep, timeout},
+};
 
 use super::{Worker, messages::encode};
 use crate::groups::{
     autopilot::VotingPreference,
     error::Error,
     formation::{Input, RECOVERY},
-    group::{Operation, OperationRequest},
+    group::{LeaderStatus, Operation, OperationRequest},
     member::MemberId,
     raft::{ChangeError, RaftNode, Role},
 };
@@ -87,8 +90,7 @@ impl Worker {
                 })
             };
             let online =
-                tokio::time::timeout(RECOVERY, seen.wait_for(|seen| seen.online && !is_stranded()))
-                    .await;
+                timeout(RECOVERY, seen.wait_for(|seen| seen.online && !is_stranded())).await;
             let _ = done.send(online.map(drop).map_err(|_| Error::Timeout));
         });
     }
@@ -137,12 +139,18 @@ impl Worker {
         let is_willing =
             |voter: &MemberId| self.members.preference(voter) == VotingPreference::Normal;
         let voters: BTreeMap<_, _> = voters.map(|voter| (voter, is_willing(&voter))).collect();
+        let (mut seen, local) = (self.core.seen().subscribe(), self.core.local());
         self.core.tasks().spawn("groups.transfer", async move {
             let handed = match successor(&node, &voters).await {
                 Some(to) => transfer(&node, to, voters.len() == 1).await,
                 None if node.view().borrow().role != Role::Leader => Err(Error::NotLeader),
                 None => Err(unsuitable),
             };
+            if handed.is_ok() {
+                // `Group::leader` follows the Raft node, and must name the successor on return.
+                let is_named = |seen: &LeaderStatus| seen.leader.is_some_and(|it| it != local);
+                let _ = timeout(node.timing().election_max, seen.wait_for(is_named)).await;
+            }
             // The caller may have stopped waiting.
             let _ = done.send(handed);
         });
