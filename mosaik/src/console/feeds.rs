@@ -1,7 +1,7 @@
 //! The server-sent events of the console: the network, a tap, and a collection's values.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     fmt::{self, Write},
     sync::Arc,
     time::Duration,
@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures::{
     SinkExt, StreamExt,
     channel::mpsc::{self, Sender},
-    stream::{self, BoxStream, SelectAll},
+    stream::{self, BoxStream},
 };
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -20,19 +20,20 @@ use tokio::{
     time::{MissedTickBehavior, interval, sleep, timeout},
 };
 
-use super::worker::{NetworkView, NetworkViews, UPDATE_INTERVAL};
+use super::{
+    taps::{MAX_PRODUCERS, ProducerTaps},
+    worker::{NetworkView, NetworkViews, UPDATE_INTERVAL},
+};
 use crate::{
     id::{GroupId, PeerId, StreamId},
     inspect::{
         DynamicValue, EntryQuery, GroupOverview, InspectError, Inspector, MemberOverview,
-        MemberRole, TapMode, TappedDatums, VersionedEntries,
+        MemberRole, TapMode, VersionedEntries,
     },
 };
 
 /// The most taps and collections that all pages show at once. Further ones are refused.
 pub(super) const MAX_VALUE_FEEDS: usize = 16;
-/// The most producers that one tap follows.
-const MAX_PRODUCERS: usize = 8;
 /// The most entries of a field that are shown.
 const MAX_ENTRIES: u32 = 200;
 /// The most bytes of a value that are shown.
@@ -123,22 +124,17 @@ impl ConsoleFeeds {
         let this = self.clone();
         feed(move |mut page| async move {
             let (_permit, mut views) = (this.permit()?, this.views.subscribe());
-            let (mut taps, mut tapped) = (SelectAll::new(), BTreeSet::new());
-            let (mut values, mut missed, mut problem) = (Vec::new(), 0_u64, FeedProblem::default());
+            let (mut taps, mut problem) = (ProducerTaps::default(), FeedProblem::default());
+            let (mut values, mut missed) = (Vec::new(), 0_u64);
             let mut updates = interval(UPDATE_INTERVAL);
             updates.set_missed_tick_behavior(MissedTickBehavior::Delay);
             loop {
                 tokio::select! {
                     _ = updates.tick() => {}
                     Some((producer, batch)) = taps.next() => {
-                        match batch {
-                            Ok(TappedDatums { values: new, missed: more }) => {
-                                missed = missed.saturating_add(more);
-                                let room = (10 * MAX_PRODUCERS).saturating_sub(values.len());
-                                values.extend(new.iter().take(room).map(|it| datum(producer, it)));
-                            }
-                            Err(_) => _ = tapped.remove(&producer),
-                        }
+                        missed = missed.saturating_add(batch.missed);
+                        let room = (10 * MAX_PRODUCERS).saturating_sub(values.len());
+                        values.extend(batch.values.iter().take(room).map(|it| datum(producer, it)));
                         continue;
                     }
                 }
@@ -150,28 +146,24 @@ impl ConsoleFeeds {
                 let view = latest(&mut views).await?;
                 let streams = view.overview.streams.iter().filter(|it| it.id == stream);
                 let producers = streams.flat_map(|it| &it.producers).map(|it| it.peer);
-                let mut failure =
-                    producers.clone().find_map(|peer| problem_of(&view, &peer).cloned());
-                let new =
-                    producers.filter(|it| !tapped.contains(it) && problem_of(&view, it).is_none());
-                let new: Vec<_> = new.take(MAX_PRODUCERS - tapped.len()).collect();
-                let mut refusal = None;
-                for producer in new {
-                    match this.inspector.tap(producer, stream, TapMode::Sample).await {
-                        Ok(tap) => {
-                            tapped.insert(producer);
-                            // An error marks its end, after which it is opened again.
-                            let tap = tap.chain(stream::iter([Err(InspectError::Timeout)]));
-                            taps.push(tap.map(move |batch| (producer, batch)).boxed());
-                        }
-                        Err(error) if error.is_lasting() => refusal = Some(error),
-                        Err(error) => failure = Some(error.to_string()),
+                let failure = taps.take_failure();
+                if taps.is_any_open() {
+                    problem.show(None, &mut page).await?;
+                } else if let Some(failure) = failure {
+                    if failure.is_lasting() && taps.is_empty() {
+                        return Err(failure.into());
                     }
+                    problem.show(Some(failure.to_string()), &mut page).await?;
+                } else if taps.is_empty() {
+                    let known = producers.clone().find_map(|it| problem_of(&view, &it).cloned());
+                    problem.show(known, &mut page).await?;
                 }
-                if let Some(refusal) = refusal.filter(|_| tapped.is_empty()) {
-                    return Err(refusal.into());
+                for producer in producers.filter(|it| problem_of(&view, it).is_none()) {
+                    taps.add(producer, || {
+                        let inspector = this.inspector.clone();
+                        async move { inspector.tap(producer, stream, TapMode::Sample).await }
+                    });
                 }
-                problem.show(failure.filter(|_| tapped.is_empty()), &mut page).await?;
             }
         })
     }

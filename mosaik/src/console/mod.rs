@@ -21,6 +21,7 @@ mod feeds;
 mod guard;
 mod log;
 mod server;
+mod taps;
 mod worker;
 
 use std::{
