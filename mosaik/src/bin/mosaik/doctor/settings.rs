@@ -68,16 +68,11 @@ impl SettingsCheck<'_> {
         each.collect::<Vec<_>>().join("; ")
     }
 
-    /// Reports ids whose types differ, and names that stand for several ids.
-    fn compare(
-        &self,
-        check: &'static str,
-        all: Vec<(PeerId, &Declaration)>,
-        id_follows_from: &str,
-    ) -> Vec<Finding> {
+    /// Reports ids that are declared with different types.
+    fn compare_types(&self, check: &'static str, all: &[(PeerId, &Declaration)]) -> Vec<Finding> {
         let names: BTreeMap<UniqueId, String> =
             all.iter().map(|(_, it)| (it.id, it.name())).collect();
-        let typed = all.iter().filter(|(_, it)| check != "groups" && !it.types.is_empty());
+        let typed = all.iter().filter(|(_, it)| !it.types.is_empty());
         let types = disagreements(typed.map(|(peer, it)| {
             let types = it.types.iter().map(|it| format!("{} {}", it.role, it.fingerprint.short()));
             (it.id, list(types), *peer)
@@ -90,6 +85,16 @@ impl SettingsCheck<'_> {
                 "run the same version on all; `mosaik describe` shows the types",
             )
         });
+        types.collect()
+    }
+
+    /// Reports names that stand for several ids.
+    fn compare_ids(
+        &self,
+        check: &'static str,
+        all: &[(PeerId, &Declaration)],
+        id_follows_from: &str,
+    ) -> Vec<Finding> {
         // One program may use a name twice on purpose; then some node has both ids.
         let named = all
             .iter()
@@ -106,14 +111,16 @@ impl SettingsCheck<'_> {
                 format_args!("if they should be one, give them the same {id_follows_from}"),
             )
         });
-        types.chain(ids).collect()
+        ids.collect()
     }
 
     fn streams(&self) -> Vec<Finding> {
         const CHECK: &str = "streams";
         let declared =
             self.survey.reports().flat_map(|(peer, it)| it.streams().map(move |it| (peer, it)));
-        let mut findings = self.compare(CHECK, declared.collect(), "trust zone");
+        let declared: Vec<_> = declared.collect();
+        let mut findings = self.compare_types(CHECK, &declared);
+        findings.extend(self.compare_ids(CHECK, &declared, "trust zone"));
         for stream in self.overview.streams.iter().filter(|it| it.producers.is_empty()) {
             let (name, peers) =
                 (select::name(&stream.id, &stream.name), self.peers(&stream.consumers));
@@ -147,8 +154,9 @@ impl SettingsCheck<'_> {
         const CHECK: &str = "functions";
         let declared =
             self.survey.reports().flat_map(|(peer, it)| it.functions().map(move |it| (peer, it)));
-        let mut findings =
-            self.compare(CHECK, declared.collect(), "ticket requirements and trust zone");
+        let declared: Vec<_> = declared.collect();
+        let mut findings = self.compare_types(CHECK, &declared);
+        findings.extend(self.compare_ids(CHECK, &declared, "ticket requirements and trust zone"));
         for function in self.overview.functions.iter().filter(|it| it.handlers.is_empty()) {
             let (name, peers) =
                 (select::name(&function.id, &function.name), self.peers(&function.callers));
@@ -167,8 +175,9 @@ impl SettingsCheck<'_> {
         let members = || {
             self.survey.reports().flat_map(|(peer, it)| it.members.iter().map(move |it| (peer, it)))
         };
-        let declared = members().map(|(peer, it)| (peer, &it.declaration));
-        let mut findings = self.compare(CHECK, declared.collect(), "key, kind and trust zone");
+        let declared: Vec<_> = members().map(|(peer, it)| (peer, &it.declaration)).collect();
+        // The types are compared below, as the option `schema`.
+        let mut findings = self.compare_ids(CHECK, &declared, "key, kind and trust zone");
         let names: BTreeMap<_, _> =
             self.overview.groups.iter().map(|it| (it.id, select::name(&it.id, &it.name))).collect();
         let name = |id: &UniqueId| names.get(id).cloned().unwrap_or_else(|| id.short().to_string());
