@@ -78,6 +78,7 @@ mod random;
 mod runtime;
 mod schema;
 mod sealed;
+mod spans;
 pub mod streams;
 mod tasks;
 #[cfg(feature = "tee")]

@@ -11,8 +11,8 @@ use super::{
     },
 };
 use crate::{
-    Network,
     id::{GroupId, UniqueId},
+    network::Network,
     schema::Sent,
     watching::{Watching, changes},
 };

@@ -3,7 +3,7 @@
 use std::{fmt, marker::PhantomData};
 
 use super::{config::CollectionConfig, handle::Handle};
-use crate::{Network, id::UniqueId};
+use crate::{id::UniqueId, network::Network};
 
 /// A collection type that can be opened from a definition. All collections implement it.
 pub trait CollectionFromDef {

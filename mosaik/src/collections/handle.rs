@@ -12,13 +12,13 @@ macro_rules! handle {
             /// node all handles share one replica. It is opened with [the
             /// defaults](crate::collections::CollectionConfig).
             #[must_use]
-            pub fn writer(network: &crate::Network, store_id: impl Into<crate::id::UniqueId>) -> Self {
+            pub fn writer(network: &crate::network::Network, store_id: impl Into<crate::id::UniqueId>) -> Self {
                 Self::writer_with_config(network, store_id, crate::collections::CollectionConfig::default())
             }
 
             /// The same as `writer`.
             #[must_use]
-            pub fn new(network: &crate::Network, store_id: impl Into<crate::id::UniqueId>) -> Self {
+            pub fn new(network: &crate::network::Network, store_id: impl Into<crate::id::UniqueId>) -> Self {
                 Self::writer(network, store_id)
             }
 
@@ -27,7 +27,7 @@ macro_rules! handle {
             /// tickets and quorum.
             #[must_use]
             pub fn writer_with_config(
-                network: &crate::Network,
+                network: &crate::network::Network,
                 store_id: impl Into<crate::id::UniqueId>,
                 config: impl Into<crate::collections::CollectionConfig>,
             ) -> Self {
@@ -37,7 +37,7 @@ macro_rules! handle {
             /// The same as `writer_with_config`.
             #[must_use]
             pub fn new_with_config(
-                network: &crate::Network,
+                network: &crate::network::Network,
                 store_id: impl Into<crate::id::UniqueId>,
                 config: impl Into<crate::collections::CollectionConfig>,
             ) -> Self {
@@ -48,7 +48,7 @@ macro_rules! handle {
             /// while there are writers.
             #[must_use]
             pub fn reader(
-                network: &crate::Network,
+                network: &crate::network::Network,
                 store_id: impl Into<crate::id::UniqueId>,
             ) -> $name<$($args,)* false> {
                 Self::reader_with_config(network, store_id, crate::collections::CollectionConfig::default())
@@ -57,7 +57,7 @@ macro_rules! handle {
             /// Like `reader`, with options. Pass those that the writers use.
             #[must_use]
             pub fn reader_with_config(
-                network: &crate::Network,
+                network: &crate::network::Network,
                 store_id: impl Into<crate::id::UniqueId>,
                 config: impl Into<crate::collections::CollectionConfig>,
             ) -> $name<$($args,)* false> {
@@ -157,7 +157,7 @@ macro_rules! handle {
             type Writer = $name<$($args,)* true>;
 
             fn reader_with_config(
-                network: &crate::Network,
+                network: &crate::network::Network,
                 store_id: crate::id::UniqueId,
                 config: crate::collections::CollectionConfig,
             ) -> Self::Reader {
@@ -165,7 +165,7 @@ macro_rules! handle {
             }
 
             fn writer_with_config(
-                network: &crate::Network,
+                network: &crate::network::Network,
                 store_id: crate::id::UniqueId,
                 config: crate::collections::CollectionConfig,
             ) -> Self::Writer {
@@ -220,7 +220,7 @@ use super::{
     store::{CollectionKind, FieldKind, FieldSpec, Port, Store, StoreSpec},
     when::When,
 };
-use crate::{Network, id::UniqueId};
+use crate::{id::UniqueId, network::Network};
 
 /// Opens a stand-alone collection: a store with one field.
 pub(super) fn open<K: CollectionKind>(

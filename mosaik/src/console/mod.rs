@@ -34,7 +34,7 @@ use tokio_util::sync::DropGuard;
 
 pub use self::config::{Config, ConsoleError};
 use self::{feeds::ConsoleFeeds, guard::RequestGuard, server::ConsoleSite, worker::Worker};
-use crate::Network;
+use crate::network::Network;
 
 /// A running console. It stops when its last clone is dropped, or with the network.
 #[derive(Clone, Debug)]

@@ -38,12 +38,10 @@ use crate::{
     discovery::{Discovery, PeerEntry, PeerInfo},
     id::{FunctionId, PeerId},
     schema::Fingerprint,
+    spans::{self, SpanIds},
     streams::eligible::{self, Require},
     tasks::{panic_text, timeout, timeout_at},
-    telemetry::{
-        self, Metered, Sample,
-        spans::{self, SpanIds},
-    },
+    telemetry::{self, Metered, Sample},
     ticket::{Denial, Expiration},
     trace::{self, TraceContext},
     transport::{

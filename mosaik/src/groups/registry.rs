@@ -27,8 +27,9 @@ use crate::{
     discovery::Discovery,
     id::{GroupId, NetworkId, PeerId},
     random::Random,
+    spans,
     tasks::Tasks,
-    telemetry::{Meters, spans},
+    telemetry::Meters,
     tickets::Zones,
 };
 

@@ -16,7 +16,7 @@ use crate::{
 
 mod sealed {
     pub trait OnlyNetwork {}
-    impl OnlyNetwork for crate::Network {}
+    impl OnlyNetwork for crate::network::Network {}
 }
 
 /// Adds [`tdx`](Self::tdx) to a [`Network`]. New programs use [`Network::tee`], which does not block and

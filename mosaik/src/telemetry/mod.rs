@@ -1,4 +1,4 @@
-//! The names of all metrics and spans, and the export of their values to the `metrics` facade.
+//! The names of all metrics, and the export of their values to the `metrics` facade.
 //!
 //! Hot paths never call the facade. Components count in plain atomics and implement [`Metered`];
 //! each node's [`Sampler`] publishes their values every second.
@@ -7,7 +7,6 @@
 mod prometheus;
 mod sample;
 mod sampler;
-pub(crate) mod spans;
 #[cfg(test)]
 mod tests;
 

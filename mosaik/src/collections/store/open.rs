@@ -12,13 +12,13 @@ use super::{
     meter::StoreMeter, root::PublishedStore, rows::StoreRows,
 };
 use crate::{
-    Network,
     collections::{config::CollectionConfig, when::When},
     groups::{
         GroupConfig, GroupKey, GroupProfile, Groups, JoinError, LeadershipPreference, MakeMachine,
         NewMemberParts, Title,
     },
     id::{Digest, UniqueId},
+    network::Network,
     tasks::Tasks,
 };
 

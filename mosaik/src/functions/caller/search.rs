@@ -23,7 +23,7 @@ use crate::{
     id::{FunctionId, PeerId},
     schema::Fingerprint,
     sealed::ZoneLabel,
-    telemetry::spans,
+    spans,
     trace::{self, TraceContext},
     transport::{CloseReason, DialError, Exchange, LEAST_UNUSED, RequestError, StreamKind},
 };

@@ -25,7 +25,7 @@ use crate::{
     },
     id::{GroupId, NetworkId, PeerId},
     sealed::ZoneLabel,
-    telemetry::spans::SpanIds,
+    spans::SpanIds,
     trace,
 };
 

@@ -13,7 +13,7 @@ use crate::{
             TracesReader, snapshot::ReplicaStatus,
         },
     },
-    telemetry::spans::{self, SpanIds},
+    spans::{self, SpanIds},
     trace::{self, TraceContext},
 };
 
