@@ -24,10 +24,8 @@ pub async fn tell(story: &mut Story, cast: &mut Cast) -> anyhow::Result<()> {
     );
     let begun = Instant::now();
     cast.order(Order::Join).await?;
-    let leader = leader(cast).await?;
+    let (_, name) = leader(cast).await?;
     let took = human(begun.elapsed());
-    let name = cast.actors.iter().find(|actor| actor.id() == leader).map(|actor| actor.name());
-    let name = name.context("a stranger leads")?;
     story.claim(true, format!("they have elected {name}, {took} after they were told to begin"))?;
 
     cast.order(Order::Count).await?;
@@ -35,6 +33,8 @@ pub async fn tell(story: &mut Story, cast: &mut Cast) -> anyhow::Result<()> {
         actor.until("counts", |diary| (diary.counted >= ENOUGH).then_some(())).await?;
         story.says(actor, format!("has counted to {ENOUGH}"));
     }
+    // On a busy machine there may have been another election.
+    let (leader, name) = leader(cast).await?;
     story.text(&format!("In the middle of that {name} is killed, with SIGKILL."));
     let at = cast.actors.iter().position(|actor| actor.id() == leader);
     let lost = cast.actors.remove(at.context("the leader is gone")?);
@@ -83,8 +83,8 @@ pub async fn tell(story: &mut Story, cast: &mut Cast) -> anyhow::Result<()> {
     )
 }
 
-/// Whom all follow.
-async fn leader(cast: &Cast) -> anyhow::Result<PeerId> {
+/// Returns the id and the name of the node that all follow.
+async fn leader(cast: &Cast) -> anyhow::Result<(PeerId, &'static str)> {
     let begun = Instant::now();
     while begun.elapsed() < PATIENCE {
         let mut leaders = Vec::new();
@@ -92,7 +92,8 @@ async fn leader(cast: &Cast) -> anyhow::Result<PeerId> {
             leaders.push(actor.until("knows a leader", |diary| diary.leader).await?.0);
         }
         if leaders.iter().all(|leader| *leader == leaders[0]) {
-            return Ok(leaders[0]);
+            let leader = cast.actors.iter().find(|actor| actor.id() == leaders[0]);
+            return Ok((leaders[0], leader.context("a stranger leads")?.name()));
         }
         // One has not heard yet, or there was another election.
         sleep(std::time::Duration::from_millis(20)).await;

@@ -247,7 +247,10 @@ impl Diary {
             Report::Up(id) => self.id = Some(id),
             Report::Met(id) => drop(self.met.insert(id, now)),
             Report::Departed(id) => drop(self.departed.insert(id, now)),
-            Report::Hears(id) => drop(self.hears.insert(id, now)),
+            Report::Hears(id) => {
+                self.lost.remove(&id);
+                self.hears.insert(id, now);
+            }
             Report::Lost(id) => drop(self.lost.insert(id, now)),
             Report::Heard(id, tally) => drop(self.heard.insert(id, tally)),
             Report::Sent(total) => self.sent.push(total),

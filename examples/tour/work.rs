@@ -50,15 +50,7 @@ pub async fn run(network: &Network, mut orders: mpsc::Receiver<Order>) -> anyhow
                 safe = Some(open_safe::serve_with(network, serve)?);
                 Report::Serves.say();
             }
-            Order::Knock => {
-                let opened = open_safe::caller(network).call_with_timeout((), INSISTS).await;
-                let is_open = match opened {
-                    Ok(_) => true,
-                    Err(CallError::Rejected(_)) => false,
-                    Err(error) => return Err(error).context("nobody has a safe"),
-                };
-                Report::Knocked(is_open).say();
-            }
+            Order::Knock => Report::Knocked(knock(network).await?).say(),
             Order::Admit => {
                 let office = JwtTicketBuilder::new(key()).expires_in(ChronoDuration::minutes(5));
                 network.discovery().replace_ticket(office.build(&me))?;
@@ -85,4 +77,17 @@ async fn call(network: &Network) -> anyhow::Result<BTreeMap<PeerId, u64>> {
         *served.entry(by).or_default() += 1;
     }
     Ok(served)
+}
+
+/// Asks until the safe responds. Returns true if it opens.
+async fn knock(network: &Network) -> anyhow::Result<bool> {
+    let safe = open_safe::caller(network);
+    loop {
+        match safe.call_with_timeout((), INSISTS).await {
+            Ok(_) => return Ok(true),
+            Err(CallError::Rejected(_)) => return Ok(false),
+            Err(CallError::Timeout | CallError::Unavailable) => {}
+            Err(error) => return Err(error).context("the safe cannot be asked"),
+        }
+    }
 }
