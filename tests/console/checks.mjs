@@ -129,6 +129,19 @@ export const checks = {
 		await until(page, "the hidden tap is closed", () => feeds.size === 0);
 	},
 
+	async "a tap whose connection is silent is opened again"({ browser, fixture }) {
+		const { page, problems, feeds, close } = await openConsole(browser, fixture.url, DESKTOP);
+		await page.clock.install();
+		// The first request gets no response.
+		await page.route(/\/tap\?/, () => {}, { times: 1 });
+		await select(page, "streams", "sensors.temperature");
+		await until(page, "the tap is requested", () => feeds.size === 1);
+		await page.clock.fastForward(35_000);
+		await page.locator(".tap code").first().waitFor();
+		assert.deepEqual(problems, []);
+		await close();
+	},
+
 	async "a collection shows its values and their change"({ page, fixture, feeds }) {
 		await select(page, "collections", "game.scores");
 		await page.locator(".values tr", { hasText: /alice"?3/ }).waitFor();

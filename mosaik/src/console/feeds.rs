@@ -1,7 +1,7 @@
 //! The server-sent events of the console: the network, a tap, and a collection's values.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fmt::{self, Write},
     sync::Arc,
     time::Duration,
@@ -145,25 +145,19 @@ impl ConsoleFeeds {
                 }
                 let view = latest(&mut views).await?;
                 let streams = view.overview.streams.iter().filter(|it| it.id == stream);
-                let producers = streams.flat_map(|it| &it.producers).map(|it| it.peer);
-                let failure = taps.take_failure();
-                if taps.is_any_open() {
-                    problem.show(None, &mut page).await?;
-                } else if let Some(failure) = failure {
-                    if failure.is_lasting() && taps.is_empty() {
-                        return Err(failure.into());
-                    }
-                    problem.show(Some(failure.to_string()), &mut page).await?;
-                } else if taps.is_empty() {
-                    let known = producers.clone().find_map(|it| problem_of(&view, &it).cloned());
-                    problem.show(known, &mut page).await?;
+                let mut producers: BTreeSet<_> =
+                    streams.flat_map(|it| &it.producers).map(|it| it.peer).collect();
+                if let Some(refusal) = taps.refusal(&producers) {
+                    return Err(refusal.clone().into());
                 }
-                for producer in producers.filter(|it| problem_of(&view, it).is_none()) {
-                    taps.add(producer, || {
-                        let inspector = this.inspector.clone();
-                        async move { inspector.tap(producer, stream, TapMode::Sample).await }
-                    });
-                }
+                let reported = producers.iter().find_map(|it| problem_of(&view, it).cloned());
+                producers.retain(|it| problem_of(&view, it).is_none());
+                taps.follow(&producers, |producer| {
+                    let inspector = this.inspector.clone();
+                    async move { inspector.tap(producer, stream, TapMode::Sample).await }
+                });
+                let failure = taps.failure().map(ToString::to_string).or(reported);
+                problem.show(failure.filter(|_| !taps.is_any_open()), &mut page).await?;
             }
         })
     }

@@ -1,6 +1,6 @@
 //! The taps that one page has on the producers of a stream.
 
-use std::collections::{BTreeMap, btree_map::Entry};
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures::{
     StreamExt, TryFutureExt,
@@ -19,11 +19,9 @@ type Tap = BoxStream<'static, Result<TappedDatums, InspectError>>;
 
 enum TapEvent {
     Opened,
-    /// The last event of a tap that could not be opened.
-    Failed(InspectError),
     Datums(TappedDatums),
-    /// The last event of a tap that was open.
-    Closed,
+    /// The last event of every tap, also of one that could not be opened.
+    Ended(InspectError),
 }
 
 /// Opens and reads all taps at once, so that a silent producer delays no other.
@@ -32,27 +30,27 @@ pub(super) struct ProducerTaps {
     events: SelectAll<BoxStream<'static, (PeerId, TapEvent)>>,
     /// False for a producer whose tap is still being opened.
     is_open: BTreeMap<PeerId, bool>,
-    failure: Option<InspectError>,
+    /// The number and the cause of each producer's latest failure, until it has a tap again.
+    failures: BTreeMap<PeerId, (u64, InspectError)>,
+    failure_count: u64,
 }
 
 impl ProducerTaps {
-    /// Starts to open a tap, unless the producer has one or the limit is reached.
-    pub(super) fn add<F>(&mut self, producer: PeerId, open: impl FnOnce() -> F)
+    /// Starts to open taps on these producers, up to the limit. Those that failed last come last.
+    pub(super) fn follow<F>(&mut self, producers: &BTreeSet<PeerId>, open: impl Fn(PeerId) -> F)
     where
         F: Future<Output = Result<Tap, InspectError>> + Send + 'static,
     {
-        let is_full = self.is_open.len() >= MAX_PRODUCERS;
-        let (Entry::Vacant(entry), false) = (self.is_open.entry(producer), is_full) else { return };
-        entry.insert(false);
-        let opened = |tap: Tap| {
-            let batches = tap.scan((), |(), it| std::future::ready(it.ok().map(TapEvent::Datums)));
-            stream::iter([TapEvent::Opened]).chain(batches).chain(stream::iter([TapEvent::Closed]))
-        };
-        let events = open().map_ok_or_else(
-            |error| stream::iter([TapEvent::Failed(error)]).boxed(),
-            move |tap| opened(tap).boxed(),
-        );
-        self.events.push(stream::once(events).flatten().map(move |it| (producer, it)).boxed());
+        self.failures.retain(|producer, _| producers.contains(producer));
+        let mut idle: Vec<_> =
+            producers.iter().copied().filter(|it| !self.is_open.contains_key(it)).collect();
+        idle.sort_by_key(|producer| self.failures.get(producer).map(|(number, _)| *number));
+        for producer in idle.into_iter().take(MAX_PRODUCERS - self.is_open.len()) {
+            self.is_open.insert(producer, false);
+            let ended = |error| stream::iter([TapEvent::Ended(error)]).boxed();
+            let events = stream::once(open(producer).map_ok_or_else(ended, events_of)).flatten();
+            self.events.push(events.map(move |event| (producer, event)).boxed());
+        }
     }
 
     /// Returns the next datums of any producer; `None` if no tap is left. Cancel safe.
@@ -60,12 +58,14 @@ impl ProducerTaps {
         loop {
             match self.events.next().await? {
                 (producer, TapEvent::Datums(datums)) => return Some((producer, datums)),
-                (producer, TapEvent::Opened) => _ = self.is_open.insert(producer, true),
-                (producer, TapEvent::Closed) => _ = self.is_open.remove(&producer),
-                (producer, TapEvent::Failed(error)) => {
+                (producer, TapEvent::Opened) => {
+                    self.is_open.insert(producer, true);
+                    self.failures.remove(&producer);
+                }
+                (producer, TapEvent::Ended(error)) => {
                     self.is_open.remove(&producer);
-                    self.failure.take_if(|known| !known.is_lasting());
-                    self.failure.get_or_insert(error);
+                    self.failure_count += 1;
+                    self.failures.insert(producer, (self.failure_count, error));
                 }
             }
         }
@@ -75,15 +75,28 @@ impl ProducerTaps {
         self.is_open.values().any(|is_open| *is_open)
     }
 
-    /// Returns true if no tap is open or being opened.
-    pub(super) fn is_empty(&self) -> bool {
-        self.is_open.is_empty()
+    /// Returns why some producer has no tap.
+    pub(super) fn failure(&self) -> Option<&InspectError> {
+        self.failures.values().next().map(|(_, error)| error)
     }
 
-    /// Returns why a tap could not be opened since the last call; a lasting reason if there was one.
-    pub(super) fn take_failure(&mut self) -> Option<InspectError> {
-        self.failure.take()
+    /// Returns a refusal if each of these producers has given a lasting one.
+    pub(super) fn refusal(&self, producers: &BTreeSet<PeerId>) -> Option<&InspectError> {
+        let lasting = |it| self.failures.get(it).map(|it| &it.1).filter(|it| it.is_lasting());
+        producers.iter().map(lasting).collect::<Option<Vec<_>>>()?.pop()
     }
+}
+
+/// Reads a tap up to its first error.
+fn events_of(tap: Tap) -> BoxStream<'static, TapEvent> {
+    let later = stream::unfold(Some(tap), |tap| async move {
+        let mut tap = tap?;
+        Some(match tap.next().await.unwrap_or(Err(InspectError::Timeout)) {
+            Ok(datums) => (TapEvent::Datums(datums), Some(tap)),
+            Err(error) => (TapEvent::Ended(error), None),
+        })
+    });
+    stream::iter([TapEvent::Opened]).chain(later).boxed()
 }
 
 #[cfg(test)]
@@ -95,56 +108,73 @@ mod tests {
 
     use super::*;
 
-    fn peer(seed: u8) -> PeerId {
-        SecretKey::from_bytes(&[seed; 32]).public()
+    fn peers(count: u8) -> BTreeSet<PeerId> {
+        (0..count).map(|seed| SecretKey::from_bytes(&[seed; 32]).public()).collect()
     }
 
-    fn batch(missed: u64) -> TappedDatums {
-        TappedDatums { values: Vec::new(), missed }
+    fn batch() -> TappedDatums {
+        TappedDatums { values: Vec::new(), missed: 0 }
     }
 
-    /// Adds a tap that yields these items and then stays silent.
-    fn add(taps: &mut ProducerTaps, seed: u8, items: Vec<Result<TappedDatums, InspectError>>) {
-        taps.add(peer(seed), || ready(Ok(stream::iter(items).chain(stream::pending()).boxed())));
+    /// A tap that yields these items and then stays silent.
+    fn tap<const N: usize>(items: [Result<TappedDatums, InspectError>; N]) -> Tap {
+        stream::iter(items).chain(stream::pending()).boxed()
+    }
+
+    /// Returns the producers of the batches that are ready.
+    fn drain(taps: &mut ProducerTaps) -> Vec<PeerId> {
+        std::iter::from_fn(|| Some(taps.next().now_or_never()??.0)).collect()
     }
 
     #[test]
     fn a_producer_that_does_not_respond_delays_no_other() {
-        let mut taps = ProducerTaps::default();
-        taps.add(peer(1), pending);
-        assert!(!taps.is_empty() && !taps.is_any_open());
-        add(&mut taps, 2, vec![Ok(batch(7))]);
-        assert_eq!(taps.next().now_or_never(), Some(Some((peer(2), batch(7)))));
+        let (mut taps, producers) = (ProducerTaps::default(), peers(2));
+        let last = *producers.last().unwrap();
+        taps.follow(&producers, |producer| async move {
+            if producer == last { Ok(tap([Ok(batch())])) } else { pending().await }
+        });
+        assert!(!taps.is_any_open());
+        assert_eq!(drain(&mut taps), [last]);
         assert!(taps.is_any_open());
     }
 
     #[test]
-    fn a_tap_ends_at_its_first_error_and_can_be_opened_again() {
-        let mut taps = ProducerTaps::default();
-        add(&mut taps, 1, vec![Err(InspectError::Timeout), Ok(batch(1))]);
-        add(&mut taps, 1, vec![Ok(batch(2))]);
-        assert_eq!(taps.next().now_or_never(), Some(None));
-        assert!(taps.is_empty());
-        add(&mut taps, 1, vec![Ok(batch(3))]);
-        assert_eq!(taps.next().now_or_never(), Some(Some((peer(1), batch(3)))));
+    fn a_tap_ends_at_its_first_error_and_is_opened_again() {
+        let (mut taps, producers) = (ProducerTaps::default(), peers(1));
+        taps.follow(&producers, |_| ready(Ok(tap([Err(InspectError::Timeout), Ok(batch())]))));
+        assert_eq!(drain(&mut taps), []);
+        assert_eq!((taps.is_any_open(), taps.failure()), (false, Some(&InspectError::Timeout)));
+        taps.follow(&producers, |_| ready(Ok(tap([Ok(batch())]))));
+        taps.follow(&producers, |_| ready(Ok(tap([Ok(batch())]))));
+        assert_eq!(drain(&mut taps).len(), 1);
+        assert_eq!(taps.failure(), None);
     }
 
     #[test]
-    fn a_lasting_failure_outweighs_a_later_one() {
-        let mut taps = ProducerTaps::default();
-        for error in [InspectError::Timeout, InspectError::Unsupported, InspectError::Timeout] {
-            taps.add(peer(1), || ready(Err(error)));
-            assert_eq!(taps.next().now_or_never(), Some(None));
-        }
-        assert_eq!(taps.take_failure(), Some(InspectError::Unsupported));
-        assert_eq!(taps.take_failure(), None);
+    fn a_refusal_counts_only_if_all_producers_refuse() {
+        let (mut taps, producers) = (ProducerTaps::default(), peers(2));
+        let last = *producers.last().unwrap();
+        taps.follow(&producers, |producer| {
+            let broken = (producer == last).then(|| tap([Err(InspectError::Timeout)]));
+            ready(broken.ok_or(InspectError::Unsupported))
+        });
+        drain(&mut taps);
+        assert_eq!(taps.refusal(&producers), None);
+        taps.follow(&producers, |_| ready(Err(InspectError::Unsupported)));
+        drain(&mut taps);
+        assert_eq!(taps.refusal(&producers), Some(&InspectError::Unsupported));
+        assert_eq!(taps.refusal(&peers(0)), None);
     }
 
     #[test]
-    fn producers_beyond_the_limit_are_not_tapped() {
-        let mut taps = ProducerTaps::default();
-        (0..20).for_each(|seed| add(&mut taps, seed, vec![Ok(batch(0))]));
-        let batches = std::iter::from_fn(|| taps.next().now_or_never());
-        assert_eq!(batches.count(), MAX_PRODUCERS);
+    fn producers_beyond_the_limit_are_tapped_only_if_others_fail() {
+        let (mut taps, producers) = (ProducerTaps::default(), peers(20));
+        taps.follow(&producers, |_| ready(Err(InspectError::Unsupported)));
+        drain(&mut taps);
+        assert_eq!(taps.refusal(&producers), None);
+        taps.follow(&producers, |_| ready(Ok(tap([Ok(batch())]))));
+        taps.follow(&producers, |_| ready(Ok(tap([Ok(batch())]))));
+        let next = producers.iter().copied().skip(MAX_PRODUCERS).take(MAX_PRODUCERS);
+        assert_eq!(BTreeSet::from_iter(drain(&mut taps)), next.collect::<BTreeSet<_>>());
     }
 }

@@ -1,12 +1,13 @@
 // Follows the tap of one stream or the values of one collection while it is shown.
 
+import { RECONNECT_MS, SILENCE_MS } from "./store.js";
+
 /**
  * @typedef {{producer: string, time_ms: number, text: string}} Datum
  * @typedef {{name: string, kind: string, len: number, columns: string[], entries: string[][]}} Field
  */
 
 const DATUM_LIMIT = 50;
-const RECONNECT_MS = 2000;
 
 /** @param {string} url */
 function emptyFeed(url) {
@@ -30,7 +31,8 @@ export let feed = emptyFeed("");
 
 /** @type {EventSource | null} */
 let source = null;
-let reconnectTimer = 0;
+/** Reconnects a lost source, or gives up a silent one. */
+let timer = 0;
 
 /**
  * Follows `url`, or nothing if it is empty. The connection is open only while
@@ -48,7 +50,7 @@ export function follow(url, onChange) {
 }
 
 function close() {
-	clearTimeout(reconnectTimer);
+	clearTimeout(timer);
 	source?.close();
 	source = null;
 }
@@ -56,13 +58,25 @@ function close() {
 /** @param {() => void} onChange */
 function open(onChange) {
 	const opened = (source = new EventSource(feed.url));
+	const lose = () => {
+		feed.isLost = true;
+		opened.close();
+		clearTimeout(timer);
+		timer = setTimeout(open, RECONNECT_MS, onChange);
+		onChange();
+	};
+	timer = setTimeout(lose, SILENCE_MS);
+	opened.addEventListener("error", lose);
 	/** @type {(name: string, receive: (data: any) => void) => void} */
 	const on = (name, receive) =>
 		opened.addEventListener(name, (event) => {
+			clearTimeout(timer);
+			timer = setTimeout(lose, SILENCE_MS);
 			receive(event.data && JSON.parse(event.data));
 			onChange();
 		});
 	on("open", () => Object.assign(feed, { isLost: false, problem: null }));
+	on("alive", () => {});
 	on("problem", (text) => (feed.problem = text));
 	on("values", (values) => (feed.values = values));
 	on("datums", (/** @type {{missed: number, values: Datum[]}} */ { missed, values }) => {
@@ -73,10 +87,5 @@ function open(onChange) {
 	on("refused", ({ text }) => {
 		feed.refusal = text;
 		close();
-	});
-	on("error", () => {
-		feed.isLost = true;
-		opened.close();
-		reconnectTimer = setTimeout(open, RECONNECT_MS, onChange);
 	});
 }

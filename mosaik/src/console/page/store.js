@@ -22,9 +22,9 @@ import { compareText, nameOf, shortId } from "./format.js";
 
 const LOG_LIMIT = 500;
 const HISTORY_LIMIT = 60;
-const RECONNECT_MS = 2000;
+export const RECONNECT_MS = 2000;
 /** The node sends an event at least every 15 s. */
-const SILENCE_MS = 35_000;
+export const SILENCE_MS = 35_000;
 
 /** The latest report. Its lists are ordered by name, and the log from old to new. */
 export const store = {
