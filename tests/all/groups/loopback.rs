@@ -111,16 +111,21 @@ async fn a_snapshot_travels_to_who_joins_late(nodes: [Network; 4]) {
 #[mosaik::network_test]
 async fn a_leader_that_has_stepped_down_names_its_successor(nodes: [Network; 3]) {
     let (groups, ids) = (founded(&nodes).await, ids(&nodes));
+    // A race between threads is lost only now and then.
     let mut transfers = 0;
-    // The race between threads that this guards against is lost only now and then.
-    for _ in 0..30 {
+    while transfers < 30 {
         let leader = one_leader(&groups).await;
-        // On a busy machine a transfer may time out.
-        if within(secs(20), "the transfer", groups[leader].step_down()).await.is_ok() {
-            let next = groups[leader].leader();
+        let (group, begun) = (&groups[leader], Instant::now());
+        let outcome = match transfers % 2 {
+            0 => group.step_down().await,
+            _ => group.transfer_to(ids[(leader + 1) % 3]).await,
+        };
+        let next = group.leader();
+        // A machine that stalls for longer may have held another election.
+        let is_prompt = begun.elapsed() < ConsensusConfig::default().election_timeout;
+        if outcome.is_ok() && is_prompt {
             assert!(next.is_some_and(|next| next != ids[leader]), "{next:?}");
             transfers += 1;
         }
     }
-    assert!(transfers > 0);
 }

@@ -82,8 +82,13 @@ fn leader_among(groups: &[Group<Counter>]) -> Option<usize> {
 
 /// Waits until all have the same leader, one of them.
 async fn one_leader(groups: &[Group<Counter>]) -> usize {
-    eventually(secs(20), "one leader", || leader_among(groups).is_some()).await;
-    leader_among(groups).unwrap()
+    let mut leader = None;
+    let is_known = || {
+        leader = leader_among(groups);
+        leader.is_some()
+    };
+    eventually(secs(20), "one leader", is_known).await;
+    leader.unwrap()
 }
 
 /// Waits until all have applied the same, as much as this one.

@@ -119,7 +119,9 @@ async fn run(count: usize, first: &Handle) -> anyhow::Result<()> {
             "step-down" => {
                 let leader = ledgers.iter().find(|it| it.is_leader()).context("nobody leads")?;
                 leader.step_down().await?;
-                println!("{}", leader.leader().context("nobody has taken over")?);
+                let next = || ledgers.iter().position(|it| it.is_leader());
+                eventually(secs(60), "the next leader", || next().is_some()).await;
+                println!("{}", nodes[next().context("nobody has taken over")?].local().id());
             }
             "score" => println!("{}", scores.insert("bob".into(), 7).await.map(|_| "ok")?),
             other => bail!("`{other}` is no command"),

@@ -147,7 +147,7 @@ impl Worker {
                 None => Err(unsuitable),
             };
             if handed.is_ok() {
-                // `Group::leader` follows the Raft node, and must name the successor on return.
+                // `Group::leader` lags behind the Raft node, and callers read it next.
                 let is_named = |seen: &LeaderStatus| seen.leader.is_some_and(|it| it != local);
                 let _ = timeout(node.timing().election_max, seen.wait_for(is_named)).await;
             }

@@ -1,5 +1,7 @@
 //! `groups`, `groups step-down` and `groups evict`.
 
+use std::time::Duration;
+
 use anyhow::Context;
 use mosaik::{
     GroupId, GroupKey, PeerId,
@@ -7,6 +9,7 @@ use mosaik::{
     primitives::ShortFmtExt,
 };
 use serde_json::json;
+use tokio::time::{sleep, timeout};
 
 use crate::{
     args::GroupCommand,
@@ -62,7 +65,7 @@ pub async fn change(observer: &Observer, change: GroupCommand, out: &Output) -> 
         GroupCommand::StepDown(_) => {
             let done = inspector.step_down(leader, group.id, &key).await;
             done.with_context(|| format!("the leader of {name} has not stepped down"))?;
-            let next = successor(inspector, leader, group.id).await;
+            let next = timeout(observer.timeout, successor(inspector, leader, group.id)).await.ok();
             let title = next.map_or("another voter".to_owned(), |next| observer.title(&next));
             let text =
                 format!("{} has stepped down; {title} leads {name}", observer.title(&leader));
@@ -82,8 +85,14 @@ pub async fn change(observer: &Observer, change: GroupCommand, out: &Output) -> 
     Ok(())
 }
 
-/// Asks a leader that has stepped down who leads now.
-async fn successor(inspector: &Inspector, previous: PeerId, group: GroupId) -> Option<PeerId> {
-    let members = inspector.status(previous).await.ok()?.members;
-    members.iter().find(|it| it.declaration.id == group)?.leader
+/// Waits until a leader that has stepped down knows the result of the election.
+async fn successor(inspector: &Inspector, previous: PeerId, group: GroupId) -> PeerId {
+    loop {
+        let members = inspector.status(previous).await.map(|it| it.members).unwrap_or_default();
+        let member = members.iter().find(|it| it.declaration.id == group);
+        if let Some(leader) = member.and_then(|it| it.leader).filter(|it| *it != previous) {
+            return leader;
+        }
+        sleep(Duration::from_millis(50)).await;
+    }
 }
