@@ -36,7 +36,7 @@ pub mod short_lived;
 pub mod transfer;
 
 pub use counter::{Counter, PANIC, surely};
-pub use process::{NodeProcess, Process};
+pub use process::{NodeProcess, Process, http_get};
 
 /// How often [`eventually`] looks.
 const LOOK_AGAIN: Duration = Duration::from_millis(5);

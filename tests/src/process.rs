@@ -1,7 +1,8 @@
 //! Programs in processes of their own.
 
 use std::{
-    io::{self, BufRead, BufReader, Write},
+    io::{self, BufRead, BufReader, Read, Write},
+    net::{SocketAddr, TcpStream},
     process::{Child, ChildStdin, Command, ExitStatus, Stdio},
     sync::mpsc,
     thread,
@@ -128,6 +129,20 @@ impl Drop for Process {
     fn drop(&mut self) {
         self.kill();
     }
+}
+
+/// Requests a path of a node's HTTP port, as a probe does, and returns the status and the body.
+///
+/// # Errors
+/// If nothing listens there, or it does not respond within 10 s.
+pub fn http_get(address: SocketAddr, path: &str) -> io::Result<(u16, String)> {
+    let (mut stream, mut response) = (TcpStream::connect(address)?, String::new());
+    stream.set_read_timeout(Some(scaled(secs(10))))?;
+    stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())?;
+    stream.read_to_string(&mut response)?;
+    let (head, body) = response.split_once("\r\n\r\n").unwrap_or_default();
+    let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
+    Ok((status.ok_or(io::ErrorKind::InvalidData)?, body.to_owned()))
 }
 
 /// A running `test-node`, killed when dropped.

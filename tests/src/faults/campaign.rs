@@ -5,7 +5,7 @@ use std::{
     fs::{self, File},
     io::Write,
     ops::RangeInclusive,
-    process::ExitCode,
+    process::{Command, ExitCode},
     time::Instant,
 };
 
@@ -18,9 +18,10 @@ use super::{
     history::RunHistory,
     isolation,
     model::WorkloadKind,
-    namespaces::{self, launch},
+    namespaces::{self, OWN_PROGRAM, await_verdict, launch},
     options::{FaultOptions, name},
     protocol::{FaultRunSpec, HarnessRole, RunWorkload},
+    rollout::RolloutTimes,
     verdict::{FaultRunVerdict, ReplayCounts},
 };
 use crate::netns;
@@ -36,7 +37,9 @@ pub async fn execute(options: &FaultOptions) -> Result<ExitCode> {
         return Ok(u8::from(!verdict.has_passed()).into());
     }
     options.validate()?;
-    if let Some(reason) = namespaces::refusal() {
+    if !options.is_rollout()
+        && let Some(reason) = namespaces::refusal()
+    {
         let needs = "the fault harness needs user and network namespaces, util-linux and iproute2";
         ensure!(!netns::is_required(), "{needs}: {reason}");
         eprintln!("nothing was run, because {needs}: {reason}");
@@ -61,8 +64,11 @@ async fn campaign(options: &FaultOptions) -> Result<ExitCode> {
     let seeds = options.replay.map_or(options.seed..=last, |seed| seed..=seed);
     let first = *seeds.start();
     let mut verdicts = earlier_results(options, &seeds)?;
-    prove_isolation(options).await.context("cannot prove that all traffic passes the forwarder")?;
-    eprintln!("isolation: stopping the forwarder stops all traffic between members");
+    if !options.is_rollout() {
+        let proof = prove_isolation(options).await;
+        proof.context("cannot prove that all traffic passes the forwarder")?;
+        eprintln!("isolation: stopping the forwarder stops all traffic between members");
+    }
     verdicts.values().for_each(|verdict| print_run(options, first, verdict));
 
     let finished: Vec<u64> = verdicts.keys().copied().collect();
@@ -81,6 +87,7 @@ async fn campaign(options: &FaultOptions) -> Result<ExitCode> {
         verdicts.insert(verdict.seed, verdict);
     }
     print_recoveries(&verdicts);
+    print_rollouts(options, &verdicts);
     Ok(print_verdict(options, first, &verdicts))
 }
 
@@ -115,8 +122,13 @@ async fn prove_isolation(options: &FaultOptions) -> Result<()> {
 async fn run(options: &FaultOptions, seed: u64) -> Result<FaultRunVerdict> {
     let begun = Instant::now();
     let dir = TempDir::with_prefix_in(format!("seed-{seed}-"), &options.dir)?;
-    let spec = options.spec(seed, dir.path());
-    let verdict = launch(&HarnessRole::Run(spec.clone()), spec.plan().nodes, spec.limit()).await;
+    let verdict = if let Some(plan) = options.rollout_plan(seed, dir.path()) {
+        let limit = plan.limit();
+        await_verdict(Command::new(OWN_PROGRAM), &HarnessRole::Rollout(plan), limit).await
+    } else {
+        let spec = options.spec(seed, dir.path());
+        launch(&HarnessRole::Run(spec.clone()), spec.plan().nodes, spec.limit()).await
+    };
     let verdict = verdict.unwrap_or_else(|error| FaultRunVerdict::undecided(&error));
     let seconds = begun.elapsed().as_secs_f64();
     let kept = (!verdict.has_passed() || options.replay.is_some()).then(|| dir.keep());
@@ -126,15 +138,16 @@ async fn run(options: &FaultOptions, seed: u64) -> Result<FaultRunVerdict> {
 fn print_run(options: &FaultOptions, first: u64, verdict: &FaultRunVerdict) {
     let FaultRunVerdict { seed, seconds, .. } = *verdict;
     let spec = options.spec(seed, &options.dir);
-    let (number, plan) = (seed - first + 1, spec.plan());
-    let workload = match spec.workload {
-        RunWorkload::Strict(workload) => name(workload),
-        RunWorkload::Elastic(elastic) => name(elastic.object),
+    let number = seed - first + 1;
+    let plan = match (options.rollout_plan(seed, &options.dir), spec.workload) {
+        (Some(plan), _) => plan.to_string(),
+        (_, RunWorkload::Strict(workload)) => format!("{}, {}", name(workload), spec.plan()),
+        (_, RunWorkload::Elastic(elastic)) => format!("{}, {}", name(elastic.object), spec.plan()),
     };
     let kept = verdict.kept.as_ref().map_or_else(String::new, |dir| {
         format!(" | kept in {} | again: {}", dir.display(), options.replay_arguments(seed))
     });
-    println!("run {number}: seed {seed}, {workload}, {plan} | {seconds:.1} s, {verdict}{kept}");
+    println!("run {number}: seed {seed}, {plan} | {seconds:.1} s, {verdict}{kept}");
 }
 
 /// Prints the counts and the times of elastic runs.
@@ -148,6 +161,19 @@ fn print_recoveries(verdicts: &BTreeMap<u64, FaultRunVerdict>) {
     let times = || verdicts.values().map(|it| &it.times);
     print_times("from a fault to the next write", times().flat_map(|it| &it.served_us));
     print_times("from healing to one group", times().flat_map(|it| &it.healed_us));
+}
+
+/// Prints the longest times of rollouts, with and without busy cores.
+fn print_rollouts(options: &FaultOptions, verdicts: &BTreeMap<u64, FaultRunVerdict>) {
+    for (is_busy, cores) in [(false, "without"), (true, "beside")] {
+        let is_counted =
+            |seed| options.rollout_plan(seed, &options.dir).is_some_and(|it| it.is_busy == is_busy);
+        let runs = verdicts.values().filter(|it| is_counted(it.seed));
+        let times = Vec::from_iter(runs.filter_map(|it| it.rollout));
+        if let Some(longest) = times.iter().copied().reduce(RolloutTimes::max) {
+            println!("{} runs {cores} busy cores: {longest}", times.len());
+        }
+    }
 }
 
 fn print_times<'a>(what: &str, times_us: impl Iterator<Item = &'a u64>) {
@@ -182,7 +208,7 @@ fn print_verdict(
          {violations} with a violation, {} undecided{detail}",
         if failed.is_empty() { "PASS" } else { "FAIL" },
         verdicts.len(),
-        name(options.storage()),
+        if options.is_rollout() { "rollout".into() } else { name(options.storage()) },
         failed.len() - violations,
     );
     u8::from(!failed.is_empty()).into()

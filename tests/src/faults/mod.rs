@@ -3,7 +3,8 @@
 //! One program has three roles. The `campaign` starts a process for each `run`, in namespaces of
 //! its own. That process executes the seed's `plan` on a `cluster`, whose packets all pass the
 //! `forwarder`. Each `member` runs clients and reports their operations, which form the `history`
-//! that the `checker` judges. An `elastic` group has a workload and a checker of its own.
+//! that the `checker` judges. An `elastic` group has a workload and a checker of its own. A
+//! `rollout` restarts ordinary programs in place of faults, and shares only the campaign.
 
 mod campaign;
 mod checker;
@@ -18,6 +19,7 @@ mod namespaces;
 mod options;
 mod plan;
 mod protocol;
+mod rollout;
 mod run;
 mod verdict;
 
@@ -40,6 +42,8 @@ pub fn main() -> Result<ExitCode> {
         HarnessRole::Proof(spec) => namespaces::serve(|| isolation::prove(&spec)),
         HarnessRole::Run(spec) => namespaces::serve(|| run::run(&spec)),
         HarnessRole::Member(spec) => member::serve(&spec),
+        HarnessRole::Rollout(plan) => namespaces::serve(|| rollout::run(&plan)),
+        HarnessRole::RolloutNode => return Ok(rollout::serve()),
     }?;
     Ok(ExitCode::SUCCESS)
 }

@@ -6,7 +6,9 @@
 //! address, a socket of the forwarder.
 
 use std::{
-    env, io,
+    env,
+    ffi::OsStr,
+    io,
     net::SocketAddr,
     process::{self, Command, Stdio},
     thread,
@@ -65,9 +67,19 @@ pub fn refusal() -> Option<String> {
 
 /// Runs a role in new namespaces, which end after `limit` or when the future is dropped.
 pub async fn launch(role: &HarnessRole, nodes: usize, limit: Duration) -> Result<FaultRunVerdict> {
-    let mut child = tokio::process::Command::new("unshare")
-        .args(netns::machine(&format!("{}exec \"$0\"", setup_script(nodes))))
-        .arg(env::args_os().next().context("this program has no name")?)
+    let mut command = Command::new("unshare");
+    command.args(netns::machine(&format!("{}exec \"$0\"", setup_script(nodes))));
+    command.arg(env::args_os().next().context("this program has no name")?);
+    await_verdict(command, role, limit).await
+}
+
+/// Runs a role by this command, which is killed after `limit` or when the future is dropped.
+pub async fn await_verdict(
+    command: Command,
+    role: &HarnessRole,
+    limit: Duration,
+) -> Result<FaultRunVerdict> {
+    let mut child = tokio::process::Command::from(command)
         .env(ROLE, serde_json::to_string(role)?)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -82,7 +94,7 @@ pub async fn launch(role: &HarnessRole, nodes: usize, limit: Duration) -> Result
         .with_context(|| format!("the run ended without a verdict ({})", output.status))
 }
 
-/// The child's side of [`launch`]: prints the verdict, or exits early if the campaign has died.
+/// The child's side of [`await_verdict`]: prints the verdict, or exits early if the campaign has died.
 pub fn serve(run: impl FnOnce() -> Result<FaultRunVerdict>) -> Result<()> {
     thread::spawn(|| {
         let _ = io::copy(&mut io::stdin(), &mut io::sink());
@@ -95,11 +107,20 @@ pub fn serve(run: impl FnOnce() -> Result<FaultRunVerdict>) -> Result<()> {
 
 /// Returns the command that starts a member in its network namespace.
 pub fn member_command(spec: MemberProcessSpec) -> Result<Command> {
-    let mut command = Command::new("nsenter");
+    let mut command = child_command("nsenter");
     // This path names the run's own program even after a build has replaced the file.
     command.arg(format!("--net=/run/netns/node{}", spec.node)).arg("/proc/1/exe");
-    let inherited = ["PATH", "MOSAIK_LOG", "RUST_BACKTRACE"].into_iter();
-    command.env_clear().envs(inherited.filter_map(|name| Some((name, env::var_os(name)?))));
     command.env("TMPDIR", "/run").env(ROLE, serde_json::to_string(&HarnessRole::Member(spec))?);
     Ok(command)
+}
+
+/// The path by which a process starts its own program, even after a build has replaced the file.
+pub const OWN_PROGRAM: &str = "/proc/self/exe";
+
+/// Returns a command that inherits no settings of a node but its log filter.
+pub fn child_command(program: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new(program);
+    let inherited = ["PATH", "MOSAIK_LOG", "RUST_BACKTRACE"].into_iter();
+    command.env_clear().envs(inherited.filter_map(|name| Some((name, env::var_os(name)?))));
+    command
 }

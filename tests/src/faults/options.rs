@@ -5,8 +5,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::{Result, ensure};
-use clap::{Args, Parser, ValueEnum, value_parser};
+use anyhow::{Result, bail, ensure};
+use clap::{
+    Args, Parser, ValueEnum,
+    builder::{PossibleValue, PossibleValuesParser, TypedValueParser},
+    value_parser,
+};
 use mosaik::private::DeliberateFault;
 use serde::{Deserialize, Serialize};
 
@@ -15,6 +19,7 @@ use super::{
     model::WorkloadKind,
     plan::FaultScenario,
     protocol::{FaultRunSpec, RunWorkload},
+    rollout::{RolloutOptions, RolloutPlan},
 };
 
 /// Runs a group in real processes under seeded faults, and checks its history.
@@ -30,13 +35,14 @@ pub struct FaultOptions {
     /// The seed of the first run; each further run takes the next
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
-    /// The quorum of the group, which decides the checker
-    #[arg(long, default_value = "strict")]
-    pub quorum: QuorumKind,
+    /// The quorum of the group, which decides the checker [default: strict; by seed in a rollout]
+    #[arg(long)]
+    pub quorum: Option<QuorumKind>,
     /// The operations on a strict group [default: each in turn, by seed]
     #[arg(long)]
     pub workload: Option<WorkloadKind>,
-    /// The storage of the members [default: memory; disk for vote-not-persisted]
+    /// The storage of the members [default: memory; disk for vote-not-persisted; by seed in a
+    /// rollout]
     #[arg(long)]
     pub storage: Option<MemberStorage>,
     /// Enable a bug in every member, and stop at the first violation
@@ -59,18 +65,20 @@ pub struct FaultOptions {
     pub dir: PathBuf,
     #[command(flatten)]
     pub elastic: ElasticOptions,
+    #[command(flatten)]
+    pub rollout: RolloutOptions,
 }
 
 #[derive(Debug, Args)]
-#[command(next_help_heading = "With --quorum elastic")]
+#[command(next_help_heading = "With --quorum elastic, or --scenario rollout")]
 pub struct ElasticOptions {
     /// The object that the members share [default: each in turn, by seed]
     #[arg(long)]
     pub object: Option<ObjectKind>,
     /// Run only this scenario [default: two, by seed]
-    #[arg(long)]
-    pub scenario: Option<FaultScenario>,
-    /// The number of members [default: 2, 3 or 5, by seed]
+    #[arg(long, value_parser = ScenarioChoice::parser())]
+    pub scenario: Option<ScenarioChoice>,
+    /// The number of members [default: 2, 3 or 5, by seed; 3 or 5 in a rollout]
     #[arg(long, value_parser = value_parser!(u8).range(2..=64))]
     pub nodes: Option<u8>,
     /// The timing of consensus and connections [default: fast]
@@ -78,12 +86,34 @@ pub struct ElasticOptions {
     pub timing: Option<MemberTiming>,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ScenarioChoice {
+    Faults(FaultScenario),
+    Rollout,
+}
+
+impl ScenarioChoice {
+    fn parser() -> impl TypedValueParser<Value = Self> {
+        let help = "Each node of a service under load is stopped and started, by its /readyz";
+        let faults = FaultScenario::value_variants().iter().flat_map(ValueEnum::to_possible_value);
+        PossibleValuesParser::new(faults.chain([PossibleValue::new("rollout").help(help)]))
+            .map(|name| FaultScenario::from_str(&name, false).map_or(Self::Rollout, Self::Faults))
+    }
+
+    const fn faults(self) -> Option<FaultScenario> {
+        match self {
+            Self::Faults(scenario) => Some(scenario),
+            Self::Rollout => None,
+        }
+    }
+}
+
 impl ElasticOptions {
     /// Returns the names and values of the options that are given.
     fn given(&self) -> impl Iterator<Item = (&'static str, String)> {
         let all = [
             ("object", self.object.map(name)),
-            ("scenario", self.scenario.map(name)),
+            ("scenario", self.scenario.map(|it| it.faults().map_or("rollout".into(), name))),
             ("nodes", self.nodes.map(|nodes| nodes.to_string())),
             ("timing", self.timing.map(name)),
         ];
@@ -93,7 +123,13 @@ impl ElasticOptions {
 
 impl FaultOptions {
     pub fn validate(&self) -> Result<()> {
-        let is_elastic = self.quorum == QuorumKind::Elastic;
+        if self.is_rollout() {
+            return self.validate_rollout();
+        }
+        if let Some((option, _)) = self.rollout.given().next() {
+            bail!("`--{option}` needs `--scenario rollout`");
+        }
+        let is_elastic = self.quorum() == QuorumKind::Elastic;
         if let Some((option, _)) = self.elastic.given().next() {
             ensure!(is_elastic, "`--{option}` needs `--quorum elastic`");
         }
@@ -104,7 +140,7 @@ impl FaultOptions {
         if let Some(bug) = self.inject {
             let quorum = bug.quorum();
             ensure!(
-                self.quorum == quorum,
+                self.quorum() == quorum,
                 "`--inject {}` needs `--quorum {}`",
                 name(bug),
                 name(quorum)
@@ -118,6 +154,32 @@ impl FaultOptions {
         Ok(())
     }
 
+    fn validate_rollout(&self) -> Result<()> {
+        let others = ["workload", "inject", "object", "timing"];
+        if let Some((option, _)) = self.deciding().find(|(option, _)| others.contains(option)) {
+            bail!("`--scenario rollout` takes no `--{option}`");
+        }
+        let nodes = self.elastic.nodes.unwrap_or(3);
+        ensure!((3..=5).contains(&nodes), "`--scenario rollout` takes 3 to 5 nodes");
+        if let Some(program) = &self.rollout.from {
+            ensure!(program.is_file(), "`--from`: there is no program {}", program.display());
+        }
+        Ok(())
+    }
+
+    pub fn is_rollout(&self) -> bool {
+        self.elastic.scenario == Some(ScenarioChoice::Rollout)
+    }
+
+    /// Returns the plan of a seed, if the scenario is a rollout.
+    pub fn rollout_plan(&self, seed: u64, dir: &Path) -> Option<RolloutPlan> {
+        self.is_rollout().then(|| RolloutPlan::new(self, seed, dir.to_owned()))
+    }
+
+    fn quorum(&self) -> QuorumKind {
+        self.quorum.unwrap_or(QuorumKind::Strict)
+    }
+
     pub fn storage(&self) -> MemberStorage {
         self.storage.unwrap_or(match self.inject {
             Some(InjectedBug::VoteNotPersisted) => MemberStorage::Disk,
@@ -127,7 +189,7 @@ impl FaultOptions {
 
     pub fn spec(&self, seed: u64, dir: &Path) -> FaultRunSpec {
         let ElasticOptions { object, scenario, nodes, timing } = self.elastic;
-        let workload = match self.quorum {
+        let workload = match self.quorum() {
             QuorumKind::Strict => RunWorkload::Strict(self.workload.unwrap_or(in_turn(seed))),
             QuorumKind::Elastic => RunWorkload::Elastic(ElasticSpec {
                 object: object.unwrap_or(in_turn(seed)),
@@ -135,24 +197,29 @@ impl FaultOptions {
             }),
         };
         let (storage, inject, dir) = (self.storage(), self.inject, dir.to_owned());
+        let scenario = scenario.and_then(ScenarioChoice::faults);
         FaultRunSpec { seed, workload, storage, scenario, nodes, inject, dir }
     }
 
     /// Returns the names and values of the options that decide, with its seed, what a run does.
     fn deciding(&self) -> impl Iterator<Item = (&'static str, String)> {
+        let (quorum, storage) = match self.is_rollout() {
+            true => (self.quorum, self.storage),
+            false => (self.quorum.filter(|it| *it != QuorumKind::Strict), Some(self.storage())),
+        };
         let all = [
-            ("quorum", Some(self.quorum).filter(|it| *it != QuorumKind::Strict).map(name)),
-            ("storage", Some(name(self.storage()))),
+            ("quorum", quorum.map(name)),
+            ("storage", storage.map(name)),
             ("workload", self.workload.map(name)),
             ("inject", self.inject.map(name)),
         ];
         let given = all.into_iter().filter_map(|(option, value)| Some((option, value?)));
-        given.chain(self.elastic.given())
+        given.chain(self.elastic.given()).chain(self.rollout.given())
     }
 
     /// Returns the file with the results of this campaign's finished runs.
     pub fn results_path(&self) -> PathBuf {
-        let parts = Vec::from_iter(self.deciding().map(|(_, value)| value));
+        let parts = Vec::from_iter(self.deciding().map(|(_, value)| value.replace('/', "_")));
         self.dir.join(format!("{}-from-{}.jsonl", parts.join("-"), self.seed))
     }
 
@@ -173,7 +240,7 @@ pub fn name(value: impl ValueEnum) -> String {
     value.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 pub enum QuorumKind {
     /// The history must be linearizable
     Strict,

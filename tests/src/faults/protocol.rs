@@ -11,6 +11,7 @@ use super::{
     model::{ObjectAction, ObjectState, WorkloadKind},
     options::{InjectedBug, MemberStorage},
     plan::{FaultRunPlan, FaultScenario},
+    rollout::RolloutPlan,
 };
 use crate::{scaled, secs};
 
@@ -22,6 +23,8 @@ pub enum HarnessRole {
     Proof(FaultRunSpec),
     Run(FaultRunSpec),
     Member(MemberProcessSpec),
+    Rollout(RolloutPlan),
+    RolloutNode,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

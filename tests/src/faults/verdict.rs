@@ -4,6 +4,8 @@ use std::{fmt, path::PathBuf};
 
 use serde::{Deserialize, Serialize};
 
+use super::rollout::RolloutTimes;
+
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct FaultRunVerdict {
     pub seed: u64,
@@ -16,6 +18,8 @@ pub struct FaultRunVerdict {
     pub replays: Option<ReplayCounts>,
     #[serde(default)]
     pub times: RecoveryTimes,
+    #[serde(default)]
+    pub rollout: Option<RolloutTimes>,
     pub seconds: f64,
     pub violations: Vec<String>,
     /// The reasons why the run shows neither a violation nor the absence of one.
@@ -62,9 +66,11 @@ impl FaultRunVerdict {
 
 impl fmt::Display for FaultRunVerdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.replays {
-            Some(replays) => write!(f, "{} operations, {replays} | ", self.operations),
-            None => write!(f, "{} operations, {} terms | ", self.operations, self.terms),
+        write!(f, "{} operations, ", self.operations)?;
+        match (self.replays, self.rollout) {
+            (Some(replays), _) => write!(f, "{replays} | "),
+            (_, Some(times)) => write!(f, "{times} | "),
+            _ => write!(f, "{} terms | ", self.terms),
         }?;
         match &self.violations[..] {
             [] if self.has_passed() => f.write_str("ok"),

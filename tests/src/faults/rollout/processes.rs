@@ -1,0 +1,178 @@
+//! The processes of a rollout's nodes, as an orchestrator starts, probes and stops them.
+
+use std::{
+    env,
+    fs::{self, File, Permissions},
+    io::{BufWriter, Write},
+    net::SocketAddr,
+    os::unix::fs::PermissionsExt,
+    path::Path,
+    process::{self, Command},
+    time::Duration,
+};
+
+use anyhow::{Context, Result, ensure};
+use mosaik::SecretKey;
+
+use super::{
+    checker::RolloutChecker,
+    node::{NodeEvent, NodeRequest, TypeChange, now},
+    plan::RolloutPlan,
+};
+use crate::{
+    Process,
+    faults::{
+        namespaces::{OWN_PROGRAM, child_command},
+        options::{MemberStorage, QuorumKind, name},
+        protocol::{HarnessRole, ROLE},
+    },
+    http_get, secs,
+};
+
+/// The build of the service that a node runs.
+#[derive(Clone, Copy, Debug)]
+pub enum ServiceBuild<'a> {
+    Today,
+    Released(&'a Path),
+    Changed(TypeChange),
+}
+
+#[derive(Debug)]
+pub struct ServiceProcesses<'a> {
+    pub checker: RolloutChecker,
+    plan: &'a RolloutPlan,
+    /// The number and the process of each node that runs.
+    running: Vec<Option<(u64, Process)>>,
+    started: u64,
+    history: BufWriter<File>,
+}
+
+impl<'a> ServiceProcesses<'a> {
+    pub fn new(plan: &'a RolloutPlan) -> Result<Self> {
+        Ok(Self {
+            checker: RolloutChecker::default(),
+            plan,
+            running: plan.order.iter().map(|_| None).collect(),
+            started: 0,
+            history: BufWriter::new(File::create(plan.dir.join("history.txt"))?),
+        })
+    }
+
+    pub fn start(&mut self, node: usize, build: ServiceBuild<'_>) -> Result<()> {
+        self.started += 1;
+        self.note(&format!("node {node} starts as process {}: {build:?}", self.started))?;
+        let log = self.plan.dir.join(format!("node{node}.log"));
+        let log = File::options().create(true).append(true).open(log)?;
+        let process = Process::start(self.command(node, build)?.stderr(log));
+        let process = process.with_context(|| format!("cannot start {build:?}"))?;
+        self.running[node] = Some((self.started, process));
+        Ok(())
+    }
+
+    fn command(&self, node: usize, build: ServiceBuild<'_>) -> Result<Command> {
+        let plan = self.plan;
+        let mut command = match build {
+            ServiceBuild::Released(program) => child_command(program),
+            _ => child_command(OWN_PROGRAM),
+        };
+        command.env(ROLE, serde_json::to_string(&HarnessRole::RolloutNode)?);
+        command.arg(self.started.to_string());
+        command.arg(format!("--network=rollout-{}", process::id()));
+        command.arg(format!("--bind={}", address(node)));
+        command.arg(format!("--prometheus-addr={}", address(node)));
+        command.args((plan.quorum == QuorumKind::Elastic).then_some("--elastic"));
+        if let ServiceBuild::Changed(change) = build {
+            command.args(["--change", &name(change)]);
+        }
+        let home = env::current_dir()?.join(&plan.dir).join(format!("node{node}"));
+        fs::create_dir_all(&home)?;
+        if plan.storage == MemberStorage::Disk {
+            command.args(["--storage", "disk", "--data-dir"]).arg(home.join("data"));
+        }
+        // The local directory is in `TMPDIR`.
+        command.env("TMPDIR", if plan.has_bootstrap { &home } else { &plan.dir });
+        if plan.has_bootstrap {
+            let key = home.join("key");
+            fs::write(&key, format!("{node:02x}").repeat(32))?;
+            fs::set_permissions(&key, Permissions::from_mode(0o600))?;
+            command.arg("--secret-key-file").arg(key);
+            for peer in 0..plan.order.len() {
+                let id = SecretKey::from_bytes(&[peer as u8; 32]).public();
+                command.arg(format!("--bootstrap={id}@{}", address(peer)));
+            }
+        }
+        Ok(command)
+    }
+
+    /// Returns the number of a node's process, or 0 if it has none.
+    pub fn number(&self, node: usize) -> u64 {
+        self.running[node].as_ref().map_or(0, |(number, _)| *number)
+    }
+
+    pub fn request(&mut self, node: usize, request: NodeRequest) -> Result<()> {
+        let (_, process) = self.running[node].as_mut().context("the node does not run")?;
+        Ok(process.say(&serde_json::to_string(&request)?)?)
+    }
+
+    /// Sends SIGTERM. The node runs until [`Self::poll`] has seen its exit.
+    pub fn terminate(&mut self, node: usize) -> Result<()> {
+        self.poll(None)?;
+        self.note(&format!("node {node} gets SIGTERM"))?;
+        self.checker.stop(self.number(node), now());
+        Ok(self.running[node].iter().try_for_each(|(_, process)| process.terminate())?)
+    }
+
+    /// Collects the nodes' reports. Fails if a node has exited, unless it is `stopping` and succeeds.
+    pub fn poll(&mut self, stopping: Option<usize>) -> Result<()> {
+        for node in 0..self.running.len() {
+            let Some((number, process)) = &mut self.running[node] else { continue };
+            let exit = process.end_within(Duration::ZERO)?;
+            // The output ends with the process, so the limit is not waited for.
+            let limit = exit.map_or(Duration::ZERO, |_| secs(15));
+            while let Some(line) = process.line_within(limit) {
+                let (at, event): (Duration, _) =
+                    serde_json::from_str(&line).with_context(|| format!("in `{line}`"))?;
+                if !matches!(event, NodeEvent::State(_)) {
+                    writeln!(self.history, "{} process {number}: {event:?}", TimeOfDay(at))?;
+                }
+                self.checker.add(*number, at, event);
+            }
+            if let Some(status) = exit {
+                self.running[node] = None;
+                self.note(&format!("node {node} has ended"))?;
+                ensure!(stopping == Some(node) && status.success(), "node {node} ended: {status}");
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes a step of the driver into the history.
+    pub fn note(&mut self, step: &str) -> Result<()> {
+        Ok(writeln!(self.history, "{} driver: {step}", TimeOfDay(now()))?)
+    }
+}
+
+/// Asks a node's `/readyz`, and returns the reason unless it is ready.
+pub fn probe(node: usize) -> Result<(), String> {
+    match http_get(address(node), "/readyz") {
+        Ok((200, _)) => Ok(()),
+        Ok((status, body)) => Err(format!("{status} {}", body.trim().replace('\n', "; "))),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+/// Returns the address of a node's UDP and TCP sockets. It follows from the driver's process id, so
+/// that concurrent runs have different ones; the port is below those that the system hands out.
+fn address(node: usize) -> SocketAddr {
+    let [_, high, middle, low] = process::id().to_be_bytes();
+    ([127, high + 1, middle, low], 24_700 + node as u16).into()
+}
+
+/// A time since 1970, shown as in the nodes' logs.
+pub struct TimeOfDay(pub Duration);
+
+impl std::fmt::Display for TimeOfDay {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        (chrono::DateTime::UNIX_EPOCH + self.0).format("%T%.3f").fmt(f)
+    }
+}
