@@ -2,19 +2,22 @@
 # What a release promises to those who build on it, shown with the releases themselves. From git's
 # history, and into target/released/ (third-party crates are built once for all):
 #
-#   tests/released.sh compile         their examples and tests compile with today's crates
-#   tests/released.sh test [FILTER]   their integration tests pass with today's crates, but for those
+#   tests/released.sh compile         its examples and tests compile with today's crates
+#   tests/released.sh test [FILTER]   its integration tests pass with today's crates, but for those
 #                                     that tests/released/COMMIT lists, each with the reason
-#   tests/released.sh nodes           their nodes and today's work together
+#   tests/released.sh nodes [OPTION]  its nodes and today's work together; the options are those of
+#                                     `faults --scenario rollout`
+#   tests/released.sh --of COMMIT ... the same for an older release than the newest, or for `all`
 set -euo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
 cd "$root"
 
-# Each main that counts as released.
-RELEASED=(97981d3)
+# Each main that counts as released, the newest last.
+RELEASED=(97981d3 6512ee7)
 
 usage() {
-    sed -n 's/^#   tests/tests/p' "$0" >&2
+    sed -n 's/^#   //p' "$0" >&2
+    echo "releases: ${RELEASED[*]}" >&2
     exit 2
 }
 
@@ -25,44 +28,77 @@ has_history() {
     git cat-file -e "$1^{commit}" 2>/dev/null
 }
 
-# unpack FOLDER COMMIT PATH...: a workspace of these members of the release. They lie in a folder of
-# their own: cargo knows packages by their path in the workspace, and would mistake them for today's,
-# which share the target directory.
+# unpack FOLDER COMMIT: the release, below the folder of a new workspace. Cargo knows packages by their
+# path in the workspace, and would otherwise mistake them for today's, which share the target directory.
 unpack() {
-    local folder=$1 commit=$2
-    shift 2
+    folder=$root/target/released/$1
     rm -rf "$folder"
-    mkdir -p "$folder/$commit"
-    git archive "$commit" Cargo.toml Cargo.lock "$@" | tar -x -C "$folder/$commit"
-    mv "$folder/$commit"/Cargo.{toml,lock} "$folder/"
+    mkdir -p "$folder/$2"
+    git archive "$2" | tar -x -C "$folder/$2"
 }
 
-# members COMMIT PATH...: the manifest's lines about members.
-members() {
+# as_members COMMIT PATH...: makes the release's manifest that of the folder, with these members.
+as_members() {
     local commit=$1 list=
     shift
     for path in "$@"; do list+="\"$commit/$path\", "; done
-    printf 'members = [%s]\\\nexclude = ["%s/tests/fuzz"]' "${list%, }" "$commit"
+    mv "$folder/$commit"/Cargo.{toml,lock} "$folder/"
+    sed -i -e "s|^members = .*|members = [${list%, }]|" -e '/^exclude = /d; /^default-members = /d' \
+        -e "s|path = \"|&$commit/|" "$folder/Cargo.toml"
 }
 
-# against_today COMMIT: the release's examples and tests, which depend on today's crate.
+# against_today COMMIT: the release's examples and tests, which depend on today's crate and run today's
+# `mosaik` command.
 against_today() {
-    folder=$root/target/released/$1-today
-    unpack "$folder" "$1" examples tests
+    unpack "$1-today" "$1"
+    as_members "$1" examples examples/orderbook tests
     cp Cargo.lock "$folder/"
-    sed -i -e "s|^members = .*|$(members "$1" examples examples/orderbook tests)|" \
-        -e '/^exclude = \["tests/d; /^default-members = /d; /^mosaik-macros = /d' \
+    # Today's workspace has `pure` from mosaik-macros. Without it, iroh would be compiled again.
+    sed -i -e '/^mosaik-macros = /d' \
+        -e 's|^blake3 = \(".*"\)|blake3 = { version = \1, features = ["pure"] }|' \
         -e "s|^mosaik = .*|mosaik = { path = \"$root/mosaik\", default-features = false }|" \
         "$folder/Cargo.toml"
+    sed -i "s|\"../mosaik/src/bin/|\"$root/mosaik/src/bin/|" "$folder/$1/tests/Cargo.toml"
 }
 
-# whole COMMIT: the release as it was.
-whole() {
-    folder=$root/target/released/$1
-    unpack "$folder" "$1" README.md mosaik mosaik-macros examples tests
-    sed -i -e "s|^members = .*|$(members "$1" mosaik mosaik-macros examples examples/orderbook tests)|" \
-        -e '/^exclude = \["tests/d; /^default-members = /d' \
-        -e "s|path = \"mosaik|path = \"$1/mosaik|" "$folder/Cargo.toml"
+# released_service COMMIT: builds the service of the scenario `rollout` with the release's crate, as
+# target/debug/examples/released-service. Today's packages are in the workspace, under another version
+# and unbuilt, so that third-party crates have the features with which the tests have built them.
+released_service() {
+    unpack "$1" "$1"
+    ln -s "$root"/{mosaik,mosaik-macros,examples,tests,ui-tests} "$folder/"
+    cp Cargo.lock "$folder/"
+    sed -e 's|^members = \[|&"service", |' -e "s|^exclude = \[|&\"$1\", |" \
+        -e '/^version = \|^mosaik/s|\(version = "=\?\)[^"]*|\1999.0.0|' Cargo.toml >"$folder/Cargo.toml"
+    mkdir -p "$folder/service/examples"
+    cat >"$folder/service/Cargo.toml" <<END
+[package]
+name = "released-service"
+edition.workspace = true
+
+[dependencies]
+mosaik = { path = "../$1/mosaik", default-features = false, features = ["main", "prometheus"] }
+$(printf '%s.workspace = true\n' anyhow clap serde serde_json tokio)
+END
+    cat >"$folder/service/examples/released-service.rs" <<END
+#[allow(dead_code)]
+#[path = "$root/tests/src/faults/rollout/node.rs"]
+mod node;
+
+fn main() -> std::process::ExitCode {
+    node::serve()
+}
+END
+    cargo build --manifest-path "$folder/Cargo.toml" --workspace --example released-service
+}
+
+# The nodes of the first release share streams with today's, and refuse their groups.
+first_nodes() {
+    unpack "$1" "$1"
+    as_members "$1" mosaik mosaik-macros examples examples/orderbook tests
+    cargo build --manifest-path "$folder/Cargo.toml" -p mosaik-tests --bin test-node
+    cp target/debug/test-node "$folder/test-node"
+    RELEASED_NODE=$folder/test-node cargo test --locked --test all -- --ignored released::
 }
 
 # What a release's tests and today's would say of a wrong value differently: --skip for each.
@@ -70,32 +106,40 @@ skipped() {
     sed -n 's/^\([a-z0-9_:]\+\) .*/--skip \1/p' "tests/released/$1" 2>/dev/null | tr '\n' ' '
 }
 
+commits=("${RELEASED[-1]}")
+if [ "${1-}" = --of ]; then
+    [[ " all ${RELEASED[*]} " == *" ${2-} "* ]] || usage
+    if [ "$2" = all ]; then commits=("${RELEASED[@]}"); else commits=("$2"); fi
+    shift 2
+fi
 [ $# -ge 1 ] || usage
 what=$1
 shift
 export CARGO_TARGET_DIR=$root/target
-for commit in "${RELEASED[@]}"; do
+for commit in "${commits[@]}"; do
     if ! has_history "$commit"; then
         echo "skipped: this clone does not hold commit $commit, and it cannot be fetched" >&2
         continue
     fi
-    case $what in
-    compile)
+    case $what:$commit in
+    compile:*)
         against_today "$commit"
         cargo check --manifest-path "$folder/Cargo.toml" --workspace --all-targets
         ;;
-    test)
+    test:*)
         against_today "$commit"
         # shellcheck disable=SC2046 # the words of the list are arguments
         cargo test --manifest-path "$folder/Cargo.toml" -p mosaik-tests --test all -- \
             $(skipped "$commit") "$@"
         ;;
-    nodes)
-        whole "$commit"
-        cargo build --manifest-path "$folder/Cargo.toml" -p mosaik-tests --bin test-node
-        cp target/debug/test-node "$folder/test-node"
-        RELEASED_NODE=$folder/test-node \
-            cargo test --locked --test all -- --ignored released:: "$@"
+    nodes:97981d3) first_nodes "$commit" ;;
+    nodes:*)
+        released_service "$commit"
+        # With an example, the features are those of the tests, and nothing is built again.
+        cargo build --locked --bin faults --example hello
+        # Three nodes, with each storage and each quorum.
+        target/debug/faults --scenario rollout --from target/debug/examples/released-service \
+            --seed 8 --runs 4 --jobs 2 --megabytes 1 "$@"
         ;;
     *) usage ;;
     esac

@@ -1,4 +1,5 @@
-//! Today's nodes beside those of an earlier release, which `tests/released.sh nodes` builds.
+//! Today's nodes beside those of the first release, which `tests/released.sh --of 97981d3 nodes` builds.
+//! Later releases are tested by the scenario `rollout` of the fault harness.
 
 use std::{
     env,
@@ -21,7 +22,7 @@ use mosaik_tests::{
 
 /// Starts the test node of the other release.
 fn released(arguments: &[&str]) -> NodeProcess {
-    let program = env::var("RELEASED_NODE").expect("`tests/released.sh nodes` says where it is");
+    let program = env::var("RELEASED_NODE").expect("`tests/released.sh` says where it is");
     NodeProcess::start(&program, arguments)
 }
 
@@ -59,7 +60,7 @@ async fn a_data_directory_of_an_earlier_release_opens() {
 }
 
 #[test]
-#[ignore = "needs a node of an earlier release: tests/released.sh nodes"]
+#[ignore = "needs a node of the first release: tests/released.sh --of 97981d3 nodes"]
 fn they_find_each_other_on_one_machine() {
     let (name, dir) = (unique_name(), private_dir().unwrap());
     let arguments = [&name, "watch", dir.path().to_str().expect("a path of ASCII characters")];
@@ -71,7 +72,7 @@ fn they_find_each_other_on_one_machine() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs a node of an earlier release: tests/released.sh nodes"]
+#[ignore = "needs a node of the first release: tests/released.sh --of 97981d3 nodes"]
 async fn streams_flow_both_ways() {
     let name = unique_name();
     let node = lone(&name).build().await.unwrap();
@@ -99,7 +100,7 @@ async fn streams_flow_both_ways() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs a node of an earlier release: tests/released.sh nodes"]
+#[ignore = "needs a node of the first release: tests/released.sh --of 97981d3 nodes"]
 async fn its_nodes_are_listed_without_a_report() {
     let name = unique_name();
     let (node, producer) = (lone(&name).build().await.unwrap(), released(&[&name, "produce"]));
@@ -124,7 +125,7 @@ fn join(node: &Network) -> Group<Counter> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs a node of an earlier release: tests/released.sh nodes"]
+#[ignore = "needs a node of the first release: tests/released.sh --of 97981d3 nodes"]
 async fn its_members_of_groups_are_refused_with_both_versions() {
     let name = unique_name();
     let node = lone(&name).build().await.unwrap();

@@ -310,11 +310,7 @@ impl ServiceClient {
             ClientTarget::Map => self.map.insert(key, Order { text }).await.is_ok(),
             ClientTarget::Function => {
                 let response = self.caller.call(()).await;
-                report(match &response {
-                    Ok(process) => NodeEvent::Received(Exchange::Response, *process),
-                    Err(error) => NodeEvent::CallFailed(error.to_string()),
-                });
-                response.is_ok()
+                response.inspect_err(|it| report(NodeEvent::CallFailed(it.to_string()))).is_ok()
             }
         }
     }
@@ -347,7 +343,7 @@ async fn produce_ticks(network: &Network, process: u64) -> Result<()> {
     Ok(())
 }
 
-/// Reports each producer whose items arrive in order, and whose report can then be read.
+/// Reports each producer whose items arrive in order, and then calls and inspects its node.
 async fn consume_ticks(network: &Network) -> Result<()> {
     let (mut ticks, mut rows) = (Tick::consumer(network), HashMap::new());
     while let Some(Tick { peer, process, number }) = ticks.next().await {
@@ -355,6 +351,12 @@ async fn consume_ticks(network: &Network) -> Result<()> {
         *row = if row.end == number { row.start } else { number }..number + 1;
         if row.end - row.start == TICKS_IN_A_ROW {
             report(NodeEvent::Received(Exchange::Items, process));
+            let caller =
+                network.functions().caller::<(), u64, ()>().with_function_id("rollout.work");
+            let caller = caller.require(move |handler| *handler.id() == peer).build();
+            if let Ok(handler) = caller.call_with_timeout((), CALL_TIME * 25).await {
+                report(NodeEvent::Received(Exchange::Response, handler));
+            }
             if network.inspector().describe(peer).await.is_ok_and(|it| it.members.len() == 2) {
                 report(NodeEvent::Received(Exchange::Report, process));
             }
