@@ -116,3 +116,25 @@ impl Declaration {
         if all.is_empty() { self } else { self.option(name, all.join(", ")) }
     }
 }
+
+/// Serializes a field in text formats only. The binary form of a report stays that of the first
+/// release that had reports, and later fields travel behind it.
+pub(crate) mod text_only {
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    pub(crate) fn serialize<T: Serialize, S: Serializer>(
+        value: &Option<T>,
+        out: S,
+    ) -> Result<S::Ok, S::Error> {
+        if out.is_human_readable() { value.serialize(out) } else { out.serialize_unit() }
+    }
+
+    pub(crate) fn deserialize<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
+        input: D,
+    ) -> Result<Option<T>, D::Error> {
+        match input.is_human_readable() {
+            true => Option::deserialize(input),
+            false => <()>::deserialize(input).map(|()| None),
+        }
+    }
+}

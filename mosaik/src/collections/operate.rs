@@ -13,7 +13,7 @@ macro_rules! operations {
                 &self,
                 reader: impl tokio::io::AsyncRead + Unpin,
             ) -> Result<(), crate::groups::BackupError> {
-                self.port.store().core().restore(reader).await
+                self.port.store().core().restore(reader, |_, _| {}).await
             }
 
             /// Makes a collection that has lost its quorum go on with the reachable writers. Acknowledged

@@ -28,7 +28,7 @@ use crate::{
     id::{GroupId, PeerId, StreamId},
     inspect::{
         DynamicValue, EntryQuery, GroupOverview, InspectError, Inspector, MemberOverview,
-        MemberRole, TapMode, VersionedEntries,
+        MemberRole, MemberStatus, TapMode, VersionedEntries,
     },
 };
 
@@ -239,7 +239,10 @@ fn problem_of<'a>(view: &'a NetworkView, peer: &PeerId) -> Option<&'a String> {
 /// Returns this node if it has a copy of the collection, which it reads without key or ticket.
 fn own_member(view: &NetworkView, group: &GroupOverview) -> Option<PeerId> {
     let local = view.overview.peers.iter().find(|peer| peer.is_local)?.id;
-    let has_copy = |it: &MemberOverview| it.peer == local && it.role != MemberRole::Joining;
+    let has_copy = |it: &MemberOverview| {
+        let runs = matches!(it.status, MemberStatus::Online | MemberStatus::Offline);
+        it.peer == local && it.role != MemberRole::Joining && runs
+    };
     group.members.iter().any(has_copy).then_some(local)
 }
 

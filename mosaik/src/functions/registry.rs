@@ -102,6 +102,7 @@ pub(super) struct ServedFunction {
 pub struct Stats {
     accepted: AtomicUsize,
     served: AtomicUsize,
+    errors: AtomicUsize,
     failed: AtomicUsize,
     inflight: AtomicUsize,
 }
@@ -111,6 +112,12 @@ impl Stats {
     #[must_use]
     pub fn served(&self) -> usize {
         self.served.load(Ordering::Relaxed)
+    }
+
+    /// The number of served calls whose response was the function's own error.
+    #[must_use]
+    pub fn errors(&self) -> usize {
+        self.errors.load(Ordering::Relaxed)
     }
 
     /// The number of admitted calls that got no response: the function panicked, its response could
@@ -133,7 +140,7 @@ impl Metered for ServedFunction {
     }
 
     fn sample(&self, sample: &mut Sample) {
-        let Stats { accepted, served, failed, inflight } = &self.stats;
+        let Stats { accepted, served, failed, inflight, .. } = &self.stats;
         let [accepted, served, failed, inflight] =
             [accepted, served, failed, inflight].map(|count| count.load(Ordering::Relaxed) as u64);
         sample.add(&telemetry::FUNCTION_HANDLERS, 1);
@@ -337,6 +344,9 @@ impl FunctionRegistry {
         match served {
             Ok(FunctionOutput::Response(response)) => {
                 working.is_served = true;
+                if response.first() == Some(&(CallResponseKind::Failed as u8)) {
+                    service.stats.errors.fetch_add(1, Ordering::Relaxed);
+                }
                 let now = Instant::now();
                 let end = deadline.clamp(now + LEAST, now + LONGEST_TRANSFER);
                 exchange.respond(Ok(response), end).await

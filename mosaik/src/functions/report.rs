@@ -27,6 +27,10 @@ pub struct HandlerReport {
     pub failed: u64,
     /// The number of calls in progress.
     pub inflight: u64,
+    /// The number of served calls whose response was the function's own error; `None` from a node of
+    /// a release that does not report it.
+    #[serde(default, with = "crate::declaration::text_only")]
+    pub errors: Option<u64>,
 }
 
 /// The declaration and the state of a caller.
@@ -73,6 +77,7 @@ impl Functions {
                 served: stats.served() as u64,
                 failed: stats.failed() as u64,
                 inflight: stats.inflight() as u64,
+                errors: Some(stats.errors() as u64),
             }
         };
         self.0.registry.services().into_iter().map(report).collect()

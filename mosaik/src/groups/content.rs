@@ -1,4 +1,4 @@
-//! The entries of a collection as rows of encoded cells, for readers that lack its types.
+//! The entries of a collection as rows of encoded cells, for operators that lack its types.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -8,6 +8,7 @@ use super::Index;
 use crate::{
     declaration::{Declarations, TypeReport},
     id::GroupId,
+    schema,
 };
 
 /// A collection, or one field of a replicated struct.
@@ -68,6 +69,36 @@ pub(crate) struct EncodedChange {
     pub(crate) cells: Vec<(u8, Bytes)>,
 }
 
+/// An operator's write of one entry.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RowWrite {
+    pub(crate) field: u32,
+    /// True if the entry is removed, and false if it is put.
+    pub(crate) is_removal: bool,
+    /// The encoded parts of the entry, or those that identify it.
+    pub(crate) cells: Vec<Bytes>,
+}
+
+impl RowWrite {
+    /// The most cells of a write.
+    const MAX_CELLS: usize = 8;
+
+    /// Returns `None` if the bytes are malformed.
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
+        // Empty cells take a byte each on the wire, and far more in memory.
+        let (_, _, cells): (u32, bool, usize) = schema::decode_prefix(bytes).ok()?;
+        (cells <= Self::MAX_CELLS).then(|| schema::decode(bytes).ok())?
+    }
+}
+
+/// The command that carries out a [`RowWrite`].
+#[derive(Debug)]
+pub struct RowCommand {
+    pub(crate) encoded: Bytes,
+    /// The error if the command responds with `false` or `None`, and so has changed nothing.
+    pub(crate) unchanged: Option<&'static str>,
+}
+
 /// Returns the changes since its last call up to a version, or `None` if some of them are no longer known.
 pub(crate) type ChangeCursor = Box<dyn FnMut(Index) -> Option<Vec<EncodedChange>> + Send>;
 
@@ -78,6 +109,10 @@ pub(crate) trait CollectionContent: Send + Sync {
     /// Returns the current version and its selected entries, up to `bytes` in all. It may visit
     /// every entry, so it is called on a thread that may block.
     fn read(&self, filter: &RowFilter, bytes: usize) -> (Index, Vec<EncodedField>);
+
+    /// Returns the command for a write, or the reason why it does not fit. It runs the user's code, so
+    /// it is called on a thread that may block.
+    fn command(&self, write: &RowWrite) -> Result<RowCommand, String>;
 
     /// Returns a cursor over the changes after a version.
     fn changes_after(&self, version: Index) -> ChangeCursor;

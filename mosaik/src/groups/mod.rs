@@ -10,7 +10,7 @@
 //! promises.
 
 mod autopilot;
-mod backup;
+pub(crate) mod backup;
 mod bonded;
 mod bonds;
 mod builder;

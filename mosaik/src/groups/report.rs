@@ -47,11 +47,34 @@ pub struct MemberReport {
     pub lags: Vec<(PeerId, u64)>,
     /// True if this member cannot use its disk. Its log says why.
     pub has_storage_failed: bool,
+    /// Its health; `None` from a node of a release that does not report it.
+    #[serde(default, with = "crate::declaration::text_only")]
+    pub health: Option<MemberHealth>,
+}
+
+/// The health of a member, and of its group as the member sees it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct MemberHealth {
+    /// The cause, if the group has failed on this node.
+    pub failure: Option<String>,
+    /// The reason why this member is not ready, if it is not.
+    pub unready: Option<String>,
+    /// The number of further voters that may fail before the group loses its quorum.
+    pub tolerated_failures: Option<usize>,
+    /// The voters that were evicted, and count as voters until other nodes replace them.
+    pub evicted: Vec<PeerId>,
 }
 
 impl MemberReport {
     /// The options that must be equal on all members. Members that differ in one do not connect.
     pub const AGREED_OPTIONS: [&str; 5] = ["quorum", "storage", "tickets", "version", "schema"];
+
+    /// Returns the cause if the group has failed on this node.
+    #[must_use]
+    pub fn failure(&self) -> Option<&str> {
+        self.health.as_ref()?.failure.as_deref()
+    }
 }
 
 /// The parts of a group's declaration that only operators need.
@@ -134,6 +157,7 @@ impl MemberState {
             learners: peers(&mut members.learners.iter()),
             lags: progress.filter_map(|it| Some((self.peer_of(&it.member)?, it.behind))).collect(),
             has_storage_failed: self.storage_error().is_some(),
+            health: Some(MemberHealth::default()),
         }
     }
 }

@@ -8,7 +8,8 @@ use crate::{
 };
 
 /// An operator's request has failed. Only after [`Timeout`](Self::Timeout),
-/// [`Interrupted`](Self::Interrupted) and the errors of a call may it have had an effect.
+/// [`Interrupted`](Self::Interrupted), the errors of a call and a failure whose text says so may it
+/// have had an effect.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum InspectError {
@@ -33,6 +34,12 @@ pub enum InspectError {
     /// The struct has no field of this name; or a key was given without one of several fields.
     #[error("name one of the fields {}", .0.join(", "))]
     Field(Vec<String>),
+    /// A write needs a value for each of these columns, and no others.
+    #[error("{}", columns(.0))]
+    Columns(Vec<String>),
+    /// The reader or the writer of a backup has failed.
+    #[error("cannot write or read the backup: {0}")]
+    Io(String),
     /// The peer has reported no schema for a type that is needed to encode a value.
     #[error("the peer has no schema for this type, or one that is too large to send")]
     NoSchema,
@@ -77,6 +84,13 @@ pub enum InspectRefusal {
     Failed(String),
 }
 
+fn columns(names: &[String]) -> String {
+    match names {
+        [] => "it takes no key".into(),
+        names => format!("it takes {}", names.join(" ").to_uppercase()),
+    }
+}
+
 fn admission(reason: CloseReason) -> String {
     match reason {
         CloseReason::DifferentNetwork => {
@@ -107,6 +121,16 @@ impl InspectError {
         let is_refused =
             matches!(self, Self::Refused(Disabled | InTrustZone | NotAllowed | WrongKey));
         is_refused || matches!(self, Self::Unsupported | Self::NotAdmitted(CloseReason::NoTicket))
+    }
+
+    /// Returns true if the peer has sent no response, not even a refusal: it may be dead.
+    #[must_use]
+    pub fn is_silence(&self) -> bool {
+        matches!(self, Self::Unreachable(_) | Self::Timeout | Self::Interrupted(_))
+    }
+
+    pub(super) fn of_io(error: std::io::Error) -> Self {
+        Self::Io(error.to_string())
     }
 
     /// Not a `From`, which would make a private type part of the API.

@@ -6,13 +6,14 @@ use bytes::Bytes;
 use iroh::SecretKey;
 
 use super::{
-    CallerReport, InspectRefusal, NodeReport, Schema,
-    protocol::{InspectRequest, InspectResponse, KeyProof},
+    CallerReport, InspectRefusal, NodeHealth, NodeReport, Schema,
+    protocol::{GroupOperation, InspectRequest, InspectResponse, KeyProof},
+    report::ReportExtension,
 };
 use crate::{
     declaration::{Declarations, SchemaChoice},
     decoder::Decoder,
-    groups::{EncodedChange, EncodedField, GroupChange, GroupKey, RowFilter},
+    groups::{EncodedChange, EncodedField, GroupChange, GroupKey, RowFilter, content::RowWrite},
     id::UniqueId,
     schema::{self, schema_of},
 };
@@ -30,6 +31,12 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         InspectRequest::Read { group: id, proof, filter, follows: true },
         InspectRequest::Change { group: id, proof, change: GroupChange::Evict(peer) },
         InspectRequest::Download(Duration::MAX),
+        InspectRequest::DescribeExtended(SchemaChoice::None),
+        InspectRequest::Operate {
+            group: id,
+            proof,
+            operation: GroupOperation::Backup { is_local: true },
+        },
     ];
     let types = [("request", schema_of::<Sample>())];
     let declaration =
@@ -42,11 +49,20 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         handlers: Vec::new(),
         callers: vec![CallerReport { declaration, fingerprint: id, handlers: vec![peer] }],
         members: Vec::new(),
+        health: Some(NodeHealth { unready: vec!["it leaves".into()], connected: vec![peer] }),
     };
+    let extension = ReportExtension::of(&report);
+    let write = RowWrite { field: 1, is_removal: false, cells: vec![cell.clone(); 2] };
+    let write = Decoder::new("inspect/write", |it| RowWrite::decode(it).is_some())
+        .sample(schema::encode(&write).unwrap_or_default());
     let cells = vec![(0, cell.clone())];
     let responses = [
         InspectResponse::Refused(InspectRefusal::Failed("no".into())),
-        InspectResponse::Report(report.into()),
+        InspectResponse::Report(report.clone().into()),
+        InspectResponse::ExtendedReport(report.into(), extension.into()),
+        InspectResponse::Working(Some((1, 2))),
+        InspectResponse::Backup { index: 7, bytes: 4 },
+        InspectResponse::Chunk(cell.clone()),
         InspectResponse::Datums { datums: vec![cell.clone()], missed: 3 },
         InspectResponse::Entries {
             version: 7,
@@ -61,7 +77,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     ];
     let request = Decoder::new("inspect/request", |it| InspectRequest::from_bytes(it).is_ok());
     let response =
-        Decoder::new("inspect/response", |it| schema::decode::<InspectResponse>(it).is_ok());
+        Decoder::new("inspect/response", |it| schema::decode_prefix::<InspectResponse>(it).is_ok());
     // A schema, and then a value that is read, shown and written again by it.
     let value = Decoder::new("inspect/value", |bytes| {
         let Ok((schema, value)) = schema::take::<Schema>(bytes) else { return false };
@@ -76,5 +92,6 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         requests.iter().fold(request, |decoder, it| decoder.sample(it.to_bytes())),
         responses.iter().fold(response, |decoder, it| decoder.sample(it.to_bytes())),
         value.sample(sample),
+        write,
     ]
 }

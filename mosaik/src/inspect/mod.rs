@@ -33,21 +33,24 @@ pub(crate) use self::server::InspectParts;
 use self::server::InspectServer;
 pub use self::{
     client::{
-        CollectionUpdate, CollectionView, EntryChange, EntryQuery, FieldEntries, LinkSpeed, Pong,
-        TapMode, TappedDatums, VersionedEntries,
+        BackupProgress, BackupStage, CollectionUpdate, CollectionView, EntryChange, EntryQuery,
+        FieldEntries, LinkSpeed, Pong, TapMode, TappedDatums, VersionedEntries,
     },
     error::{InspectError, InspectRefusal},
     overview::{
-        FlowOverview, FunctionOverview, GroupOverview, MemberOverview, MemberRole, Overview,
-        PeerOverview, PeerRate, StreamOverview,
+        FlowOverview, FunctionOverview, GroupOverview, GroupStatus, HandlerErrors, MemberOverview,
+        MemberRole, MemberStatus, Overview, PeerOverview, PeerRate, StreamOverview,
     },
-    report::NodeReport,
+    report::{NodeHealth, NodeReport},
     survey::Survey,
 };
 pub use crate::{
     declaration::{Declaration, TypeReport},
     functions::report::{CallerReport, HandlerReport},
-    groups::{content::FieldReport, report::MemberReport},
+    groups::{
+        content::FieldReport,
+        report::{MemberHealth, MemberReport},
+    },
     schema::{DynamicValue, Schema, ShapeError},
     streams::{
         consumer::report::ConsumerReport,
@@ -58,7 +61,7 @@ pub use crate::{
 /// Sends an operator's requests to any node of the network, this one included. Cheap to clone.
 ///
 /// A peer is named by its id or its address, and is dialled if need be. A request times out after
-/// 15 s. All futures are cancel safe, except that a change that was sent may still take effect.
+/// 15 s without a response. All futures are cancel safe, except that a change that was sent may still take effect.
 #[derive(Clone)]
 pub struct Inspector(Arc<InspectServer>);
 

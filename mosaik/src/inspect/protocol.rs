@@ -1,14 +1,18 @@
 //! The messages of introspection.
 //!
 //! A request has a stream of its own, and gets one response. Further responses of a tap, a watch or
-//! a transfer follow on the bulk lane.
+//! a transfer follow on the bulk lane. An upload goes over that lane too, and the responses to it
+//! stay on the request's stream.
+//!
+//! New requests are appended. A node of an earlier release refuses them as unknown, and a new
+//! response is sent only to a new request.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{InspectRefusal, NodeReport};
+use super::{InspectRefusal, NodeReport, report::ReportExtension};
 use crate::{
     declaration::SchemaChoice,
     groups::{EncodedChange, EncodedField, GroupChange, GroupKey, RowFilter},
@@ -39,6 +43,10 @@ pub(super) const MAX_TAP_DATUMS: usize = 4096;
 pub(super) const TIMEOUT: Duration = Duration::from_secs(15);
 /// The longest transfer that measures a link. A longer one is cut to this.
 pub(super) const LONGEST_TRANSFER: Duration = Duration::from_secs(10);
+/// The most bytes of a backup or an upload in one message.
+pub(super) const CHUNK_BYTES: usize = 64 * 1024;
+/// The time between two [`InspectResponse::Working`].
+pub(super) const WORKING_PAUSE: Duration = Duration::from_millis(250);
 /// The message that fills a transfer.
 pub(super) static FILLER: [u8; 64 * 1024] = [0; 64 * 1024];
 
@@ -65,6 +73,26 @@ pub(super) enum InspectRequest {
     Download(Duration),
     /// Announces filler, which follows on the bulk lane.
     Upload,
+    /// Like `Describe`, with the [`ReportExtension`].
+    DescribeExtended(SchemaChoice),
+    Operate {
+        group: GroupId,
+        proof: KeyProof,
+        operation: GroupOperation,
+    },
+}
+
+/// A request that may take long. Its first response says only that it is admitted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum GroupOperation {
+    /// Ends with `Done`.
+    Recover,
+    /// Gets `Backup`, and then the chunks.
+    Backup { is_local: bool },
+    /// Uploads a backup, and ends with `Done`.
+    Restore,
+    /// Uploads a [`RowWrite`](crate::groups::content::RowWrite), and ends with `Written`.
+    Write,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,16 +116,39 @@ pub(super) enum InspectResponse {
     },
     Changes(Vec<EncodedChange>),
     Filler(Bytes),
+    ExtendedReport(Box<NodeReport>, Box<ReportExtension>),
+    /// The operation goes on. For a restore: the bytes that the group has committed, and their total.
+    Working(Option<(u64, u64)>),
+    Backup {
+        index: u64,
+        bytes: u64,
+    },
+    Chunk(Bytes),
+    Written {
+        version: u64,
+    },
 }
 
 impl InspectRequest {
     /// Returns the size of the largest response to it, in bytes.
     pub(super) fn response_limit(&self) -> usize {
         match self {
-            Self::Describe(SchemaChoice::None) => STATUS_BYTES,
-            Self::Describe(_) | Self::Tap { .. } | Self::Read { .. } => RESPONSE_BYTES,
+            Self::Describe(SchemaChoice::None) | Self::DescribeExtended(SchemaChoice::None) => {
+                STATUS_BYTES
+            }
+            Self::Describe(_)
+            | Self::DescribeExtended(_)
+            | Self::Tap { .. }
+            | Self::Read { .. } => RESPONSE_BYTES,
+            Self::Operate { .. } => 2 * CHUNK_BYTES,
             Self::Ping | Self::Change { .. } | Self::Download(_) | Self::Upload => 2 * FILLER.len(),
         }
+    }
+
+    /// Returns true if the operator sends chunks after the first response.
+    pub(super) fn has_upload(&self) -> bool {
+        use GroupOperation::{Restore, Write};
+        matches!(self, Self::Operate { operation: Restore | Write, .. })
     }
 
     pub(super) fn to_bytes(&self) -> Bytes {

@@ -5,10 +5,10 @@ use std::{collections::BTreeSet, time::Duration};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    CallerReport, ConsumerReport, Declaration, HandlerReport, MemberReport, ProducerReport,
-    SubscriptionReport, TypeReport,
+    CallerReport, ConsumerReport, Declaration, HandlerReport, MemberHealth, MemberReport,
+    ProducerReport, SubscriptionReport, TypeReport,
 };
-use crate::schema;
+use crate::{id::PeerId, schema};
 
 /// All that a node declares, and the state of each part at one moment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,6 +28,45 @@ pub struct NodeReport {
     pub callers: Vec<CallerReport>,
     /// The groups and collections that it takes part in.
     pub members: Vec<MemberReport>,
+    /// Its health; `None` from a node of a release that does not report it. Such a node also serves
+    /// no backup, restore, recovery or write.
+    #[serde(default, with = "crate::declaration::text_only")]
+    pub health: Option<NodeHealth>,
+}
+
+/// The health of a node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct NodeHealth {
+    /// The reasons why it is not ready; empty if it is.
+    pub unready: Vec<String>,
+    /// The peers that it has a connection to, at most 256.
+    pub connected: Vec<PeerId>,
+}
+
+/// The fields that the binary form of a [`NodeReport`] leaves out. It grows at its end.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct ReportExtension {
+    node: Option<NodeHealth>,
+    members: Vec<MemberHealth>,
+    handler_errors: Vec<u64>,
+}
+
+impl ReportExtension {
+    pub(super) fn of(report: &NodeReport) -> Self {
+        Self {
+            node: report.health.clone(),
+            members: report.members.iter().filter_map(|it| it.health.clone()).collect(),
+            handler_errors: report.handlers.iter().filter_map(|it| it.errors).collect(),
+        }
+    }
+
+    pub(super) fn add_to(self, mut report: NodeReport) -> NodeReport {
+        report.members.iter_mut().zip(self.members).for_each(|(it, new)| it.health = Some(new));
+        let handlers = report.handlers.iter_mut().zip(self.handler_errors);
+        handlers.for_each(|(it, errors)| it.errors = Some(errors));
+        NodeReport { health: self.node, ..report }
+    }
 }
 
 impl NodeReport {
@@ -62,9 +101,10 @@ impl NodeReport {
         let fields: usize = self.members.iter().map(|it| it.fields.len()).sum();
         let options: usize = self.declarations().map(|it| it.options.len()).sum();
         let subscriptions: usize = self.producers.iter().map(|it| it.subscriptions.len()).sum();
-        schema::encode(self).map_or(0, |bytes| 2 * bytes.len())
+        schema::encode(&(self, ReportExtension::of(self))).map_or(0, |bytes| 2 * bytes.len())
             + self.declarations().count() * size_of::<MemberReport>()
             + (self.types().count() + fields + options) * size_of::<TypeReport>()
+            + self.health.as_ref().map_or(0, |it| it.unready.len()) * size_of::<String>()
             + subscriptions * size_of::<SubscriptionReport>()
     }
 

@@ -1,9 +1,16 @@
 //! Collects the reports of many nodes.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    future::pending,
+    time::Duration,
+};
 
 use futures::{StreamExt, stream};
-use tokio::time::timeout;
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
 
 use super::{InspectError, Inspector, NodeReport};
 use crate::id::PeerId;
@@ -13,6 +20,43 @@ const CONCURRENT_REQUESTS: usize = 32;
 
 /// The most memory for the latest reports, in bytes. A further report counts as a failure.
 const MAX_BYTES: usize = 256 * 1024 * 1024;
+
+const NOT_CONNECTED: &str = "no other node is connected to it either";
+
+/// Follows the connections of the nodes that respond, to find all peers that run.
+#[derive(Debug)]
+struct PeerSearch {
+    /// The peers whose responses are outstanding.
+    pending: BTreeSet<PeerId>,
+    /// Those of them to which a node is connected that has responded.
+    awaited: BTreeSet<PeerId>,
+    has_response: bool,
+}
+
+impl PeerSearch {
+    fn new(peers: &[PeerId]) -> Self {
+        let pending = peers.iter().copied().collect();
+        Self { pending, awaited: BTreeSet::new(), has_response: false }
+    }
+
+    fn add(&mut self, peer: &PeerId, response: &Result<NodeReport, InspectError>) {
+        self.pending.remove(peer);
+        self.awaited.remove(peer);
+        match response {
+            Err(error) if error.is_silence() => return,
+            Ok(NodeReport { health: Some(health), .. }) => {
+                self.awaited
+                    .extend(health.connected.iter().filter(|it| self.pending.contains(*it)));
+            }
+            _ => self.awaited.clone_from(&self.pending),
+        }
+        self.has_response = true;
+    }
+
+    fn is_complete(&self) -> bool {
+        self.has_response && self.awaited.is_empty()
+    }
+}
 
 /// The last two reports of each node that was asked. Rates follow from their difference.
 #[derive(Clone, Debug, Default)]
@@ -39,6 +83,36 @@ impl Survey {
         };
         let mut responses = stream::iter(peers).map(request).buffer_unordered(CONCURRENT_REQUESTS);
         while let Some((peer, response)) = responses.next().await {
+            self.insert(peer, response);
+        }
+    }
+
+    /// Like [`Survey::refresh`] for all peers in the catalog, without waiting for dead ones.
+    ///
+    /// A running node is connected to other nodes, and their reports say so. A peer to which no node
+    /// that responds is connected therefore gets only a tenth of `patience` to connect, unless one of
+    /// them does not report its connections.
+    pub async fn refresh_all(&mut self, inspector: &Inspector, patience: Duration) {
+        let parts = &inspector.0.parts;
+        let peers: Vec<_> = parts.discovery.catalog().peers().map(|it| *it.id()).collect();
+        let search = watch::Sender::new(PeerSearch::new(&peers));
+        let is_dead = async |peer| {
+            sleep(patience / 10).await;
+            let _ = search.subscribe().wait_for(PeerSearch::is_complete).await;
+            if parts.transport.link(&peer).is_some() {
+                pending().await
+            }
+        };
+        let request = async |peer| {
+            let response = tokio::select! {
+                response = timeout(patience, inspector.status(peer)) => response,
+                () = is_dead(peer) => Ok(Err(InspectError::Unreachable(NOT_CONNECTED.into()))),
+            };
+            (peer, response.unwrap_or(Err(InspectError::Timeout)))
+        };
+        let mut responses = stream::iter(peers).map(request).buffer_unordered(CONCURRENT_REQUESTS);
+        while let Some((peer, response)) = responses.next().await {
+            search.send_modify(|search| search.add(&peer, &response));
             self.insert(peer, response);
         }
     }

@@ -4,15 +4,20 @@ use std::{borrow::Cow, fmt, sync::Arc};
 
 use bytes::BytesMut;
 
+use super::command::CellCommand;
 use crate::{
     collections::{
         changes::ChangeSource,
         element::{Element, tell_flag},
         single::OptionalElement,
-        store::{CollectionKind, Columns, CommandContext, RowChange, RowSink},
+        store::{
+            CollectionKind, Columns, CommandContext, RowChange, RowInput, RowSink, row_command,
+            row_removal,
+        },
         value::Value,
         wire::Malformed,
     },
+    groups::content::RowCommand,
     schema::{DecodeError, Schema, checked_schema_of},
 };
 
@@ -86,6 +91,13 @@ impl<T: Value> CollectionKind for CellKind<T> {
         match event {
             CellEvent::Written { element, .. } => RowChange::new("written", &[element.encoded()]),
             CellEvent::Cleared(_) => RowChange::new("cleared", &[]),
+        }
+    }
+
+    fn command_of_row(row: &mut RowInput<'_>) -> Result<RowCommand, String> {
+        match row.is_removal {
+            false => row_command(&CellCommand::<T>::Write(row.cell()?)),
+            true => row_removal(&CellCommand::<T>::Clear),
         }
     }
 

@@ -4,18 +4,20 @@ use std::{borrow::Cow, fmt, sync::Arc};
 
 use bytes::BytesMut;
 
+use super::command::MapCommand;
 use crate::{
     collections::{
         changes::ChangeSource,
         slot::Keyed,
         store::{
             CollectionKind, Columns, CommandContext, EntrySink, ExpiryIndex, ExpiryTrigger,
-            RowChange, RowSink,
+            RowChange, RowInput, RowSink, row_command, row_removal,
         },
         table::{EntryTable, TableEvent, op},
         value::{Key, Value},
         wire::Malformed,
     },
+    groups::content::RowCommand,
     id::PeerId,
     schema::{DecodeError, Schema, checked_schema_of},
 };
@@ -79,6 +81,13 @@ impl<K: Key, V: Value> CollectionKind for MapKind<K, V> {
 
     fn row_change(event: &Self::Event) -> RowChange {
         event.row_change(2)
+    }
+
+    fn command_of_row(row: &mut RowInput<'_>) -> Result<RowCommand, String> {
+        match row.is_removal {
+            false => row_command(&MapCommand::<K, V>::Insert(row.cell()?, row.cell()?)),
+            true => row_removal(&MapCommand::<K, V>::Remove(row.cell()?)),
+        }
     }
 
     fn step(

@@ -4,15 +4,19 @@ use std::{borrow::Cow, fmt, sync::Arc};
 
 use bytes::BytesMut;
 
+use super::command::OnceCommand;
 use crate::{
     collections::{
         changes::ChangeSource,
         element::{Element, tell_flag},
         single::OptionalElement,
-        store::{CollectionKind, Columns, CommandContext, RowChange, RowSink},
+        store::{
+            CollectionKind, Columns, CommandContext, RowChange, RowInput, RowSink, row_command,
+        },
         value::Value,
         wire::Malformed,
     },
+    groups::content::RowCommand,
     schema::{DecodeError, Schema, checked_schema_of},
 };
 
@@ -72,6 +76,14 @@ impl<T: Value> CollectionKind for OnceKind<T> {
 
     fn row_change(event: &Self::Event) -> RowChange {
         RowChange::new("written", &[event.0.encoded()])
+    }
+
+    fn command_of_row(row: &mut RowInput<'_>) -> Result<RowCommand, String> {
+        if row.is_removal {
+            return Err("the value of a `Once` cannot be removed".into());
+        }
+        let command = row_command(&OnceCommand::<T>::Write(row.cell()?))?;
+        Ok(RowCommand { unchanged: Some("it has its value already"), ..command })
     }
 
     fn step(

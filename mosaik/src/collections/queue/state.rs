@@ -4,14 +4,18 @@ use std::{any::TypeId, borrow::Cow, fmt, sync::Arc};
 
 use bytes::BytesMut;
 
-use super::{entries::Entries, entry::QueueEvent, step::op};
+use super::{command::QueueCommand, entries::Entries, entry::QueueEvent, step::op};
 use crate::{
     collections::{
         changes::ChangeSource,
-        store::{CollectionKind, Columns, CommandContext, ElementSearch, RowChange, RowSink},
+        store::{
+            CollectionKind, Columns, CommandContext, ElementSearch, RowChange, RowInput, RowSink,
+            row_command, row_removal,
+        },
         value::{Key, OrderedKey, Value},
         wire::Malformed,
     },
+    groups::content::RowCommand,
     schema::{DecodeError, Schema, checked_schema_of},
 };
 
@@ -105,6 +109,14 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> CollectionKind for QueueKi
             QueueEvent::Removed(entry) => RowChange::new("removed", &entry.0.cells()),
             QueueEvent::Evicted(entry) => RowChange::new("evicted", &entry.0.cells()),
             QueueEvent::Cleared => RowChange::new("cleared", &[]),
+        }
+    }
+
+    fn command_of_row(row: &mut RowInput<'_>) -> Result<RowCommand, String> {
+        let key = row.cell()?;
+        match row.is_removal {
+            false => row_command(&QueueCommand::<P, K, V>::Insert(row.cell()?, key, row.cell()?)),
+            true => row_removal(&QueueCommand::<P, K, V>::Remove(key)),
         }
     }
 

@@ -4,18 +4,20 @@ use std::{borrow::Cow, fmt, sync::Arc};
 
 use bytes::BytesMut;
 
+use super::command::SetCommand;
 use crate::{
     collections::{
         changes::ChangeSource,
         slot::Keyed,
         store::{
             CollectionKind, Columns, CommandContext, EntrySink, ExpiryIndex, ExpiryTrigger,
-            RowChange, RowSink,
+            RowChange, RowInput, RowSink, row_command, row_removal,
         },
         table::{EntryTable, TableEvent, op},
         value::Key,
         wire::Malformed,
     },
+    groups::content::RowCommand,
     id::PeerId,
     schema::{DecodeError, Schema, checked_schema_of},
 };
@@ -67,6 +69,13 @@ impl<T: Key> CollectionKind for SetKind<T> {
 
     fn row_change(event: &Self::Event) -> RowChange {
         event.row_change(1)
+    }
+
+    fn command_of_row(row: &mut RowInput<'_>) -> Result<RowCommand, String> {
+        match row.is_removal {
+            false => row_command(&SetCommand::<T>::Insert(row.cell()?)),
+            true => row_removal(&SetCommand::<T>::Remove(row.cell()?)),
+        }
     }
 
     fn step(

@@ -16,14 +16,14 @@ use super::{
     refusal::WriteRefusal,
     replay::ElementSearch,
     root::{FieldState, TypedFieldState, is_much_more},
-    rows::{Columns, changes_of},
+    rows::{Columns, RowInput, changes_of},
 };
 use crate::{
     collections::{
         command::ANSWER,
         wire::{CommandReader, Malformed},
     },
-    groups::{ChangeCursor, Index},
+    groups::{ChangeCursor, Index, content::RowCommand},
     schema::{DecodeError, Schema},
     tasks::panic_text,
 };
@@ -36,6 +36,7 @@ pub(crate) struct FieldKind {
     pub(super) schemas: fn() -> Vec<Arc<Schema>>,
     pub(super) columns: fn() -> Columns,
     pub(super) changes: fn(Arc<dyn Any + Send + Sync>, u32, Index) -> ChangeCursor,
+    pub(super) command_of_row: fn(&mut RowInput<'_>) -> Result<RowCommand, String>,
     make: fn() -> (Arc<dyn FieldState>, Arc<dyn Any + Send + Sync>),
     work: fn(Arc<dyn Any + Send + Sync>) -> Box<dyn WorkingField>,
 }
@@ -48,6 +49,7 @@ impl FieldKind {
             schemas: K::schemas,
             columns: K::columns,
             changes: changes_of::<K>,
+            command_of_row: K::command_of_row,
             make: || {
                 let outlet = Arc::new(ChangeBuffer::<K::Event>::default());
                 (Arc::new(TypedFieldState::<K>(K::State::default())), outlet)

@@ -8,10 +8,11 @@ use super::{
     expiry::ExpiryIndex,
     jobs::WorkCounts,
     replay::{ElementSearch, EntrySink},
-    rows::{Columns, RowChange, RowSink},
+    rows::{Columns, RowChange, RowInput, RowSink},
 };
 use crate::{
     collections::wire::{CommandReader, Malformed},
+    groups::content::RowCommand,
     id::PeerId,
     schema::{DecodeError, Schema},
 };
@@ -49,6 +50,9 @@ pub trait CollectionKind: Sized + 'static {
 
     /// Describes an event by the cells that it concerns.
     fn row_change(event: &Self::Event) -> RowChange;
+
+    /// Returns the command that puts or removes an operator's entry.
+    fn command_of_row(row: &mut RowInput<'_>) -> Result<RowCommand, String>;
 
     /// Returns true if a panic in user code can leave the state half changed. A backup is then kept
     /// while a command is applied. Other kinds run user code before they change anything.

@@ -54,7 +54,7 @@ pub(crate) use self::{
     port::{EncodedWrite, Listener},
     replay::{ElementSearch, EntrySink},
     root::{PublishedStore, Root},
-    rows::{Columns, RowSink, cell},
+    rows::{Columns, NO_ENTRY, RowInput, RowSink, cell, row_command, row_removal},
     tx::FieldTx,
 };
 use super::{events::CollectionEvents, when::When};

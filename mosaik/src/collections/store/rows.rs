@@ -1,9 +1,9 @@
-//! Shows a store to operators, as rows of encoded cells.
+//! Lets operators read and write a store, as rows of encoded cells.
 
-use std::{any::Any, borrow::Cow, sync::Arc};
+use std::{any::Any, borrow::Cow, slice, sync::Arc};
 
 use bytes::{Bytes, BytesMut};
-use serde::Serialize;
+use serde::{Serialize, de::DeserializeOwned};
 use tokio::sync::watch;
 
 use super::{
@@ -13,10 +13,15 @@ use super::{
     root::PublishedStore,
 };
 use crate::{
-    collections::wire::put_bytes,
+    collections::{
+        command::{ANSWER, Command},
+        wire::{put_bytes, put_number},
+    },
     declaration::Declarations,
     groups::{
-        ChangeCursor, CollectionContent, EncodedChange, EncodedField, FieldReport, Index, RowFilter,
+        ChangeCursor, CollectionContent, EncodedChange, EncodedField, FieldReport, Index,
+        RowFilter,
+        content::{RowCommand, RowWrite},
     },
     id::GroupId,
     schema::{self, Schema},
@@ -50,6 +55,38 @@ impl RowChange {
         self.cells.push((column, Bytes::copy_from_slice(cell)));
         self
     }
+}
+
+/// The error for the removal of an entry that does not exist.
+pub(crate) const NO_ENTRY: &str = "there is no such entry";
+
+/// The cells of an operator's write, from which a kind builds its command.
+#[derive(Debug)]
+pub struct RowInput<'a> {
+    pub(crate) is_removal: bool,
+    cells: slice::Iter<'a, Bytes>,
+}
+
+impl RowInput<'_> {
+    /// Decodes the next cell. The command encodes it anew, in the form by which keys are compared.
+    pub(crate) fn cell<T: DeserializeOwned>(&mut self) -> Result<T, String> {
+        let cell = self.cells.next().ok_or("a part of the entry is missing")?;
+        schema::decode(cell).map_err(|error| format!("its type refuses the value: {error}"))
+    }
+}
+
+/// Encodes a command whose response is ignored.
+pub(crate) fn row_command(command: &impl Command) -> Result<RowCommand, String> {
+    let mut out = BytesMut::new();
+    command.put(&mut out, 0).map_err(|error| error.to_string())?;
+    Ok(RowCommand { encoded: out.freeze(), unchanged: None })
+}
+
+/// Encodes a removal so that it responds with the removed entry.
+pub(crate) fn row_removal(command: &impl Command) -> Result<RowCommand, String> {
+    let mut out = BytesMut::from(row_command(command)?.encoded);
+    out[0] |= ANSWER;
+    Ok(RowCommand { encoded: out.freeze(), unchanged: Some(NO_ENTRY) })
 }
 
 /// Encodes a number or a text as a cell.
@@ -130,6 +167,19 @@ impl CollectionContent for StoreRows {
             EncodedField { field, len: state.weight() as u64, cells: cells.freeze() }
         });
         (root.version(), fields.collect())
+    }
+
+    fn command(&self, write: &RowWrite) -> Result<RowCommand, String> {
+        let field = self.fields.get(write.field as usize).ok_or("there is no such field")?;
+        let mut input = RowInput { is_removal: write.is_removal, cells: write.cells.iter() };
+        let command = (field.kind.command_of_row)(&mut input)?;
+        if input.cells.next().is_some() {
+            return Err("the entry has too many parts".into());
+        }
+        let mut out = BytesMut::new();
+        put_number(&mut out, u64::from(write.field));
+        out.extend_from_slice(&command.encoded);
+        Ok(RowCommand { encoded: out.freeze(), ..command })
     }
 
     fn changes_after(&self, version: Index) -> ChangeCursor {

@@ -5,15 +5,19 @@ use std::{borrow::Cow, fmt, sync::Arc};
 use bytes::BytesMut;
 use imbl::Vector;
 
-use super::step::op;
+use super::{command::VecCommand, step::op};
 use crate::{
     collections::{
         changes::ChangeSource,
         element::Element,
-        store::{CollectionKind, Columns, CommandContext, ElementSearch, RowChange, RowSink, cell},
+        store::{
+            CollectionKind, Columns, CommandContext, ElementSearch, RowChange, RowInput, RowSink,
+            cell, row_command, row_removal,
+        },
         value::Value,
         wire::{CommandReader, Malformed, put_bytes},
     },
+    groups::content::RowCommand,
     schema::{DecodeError, Schema, checked_schema_of},
 };
 
@@ -116,6 +120,13 @@ impl<T: Value> CollectionKind for VecKind<T> {
             }
             VecEvent::Truncated(len) => RowChange::new(format!("truncated to {len}"), &[]),
             VecEvent::Cleared => RowChange::new("cleared", &[]),
+        }
+    }
+
+    fn command_of_row(row: &mut RowInput<'_>) -> Result<RowCommand, String> {
+        match row.is_removal {
+            false => row_command(&VecCommand::<T>::PushBack(row.cell()?)),
+            true => row_removal(&VecCommand::<T>::Remove(row.cell()?)),
         }
     }
 

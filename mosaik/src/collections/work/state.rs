@@ -7,6 +7,7 @@ use imbl::{OrdMap, OrdSet};
 
 use super::{
     change::WorkEvent,
+    command::WorkCommand,
     entry::{JobAssignment, JobEntry, JobPhase},
     step::op,
 };
@@ -14,11 +15,12 @@ use crate::{
     collections::{
         store::{
             CollectionKind, Columns, CommandContext, ElementSearch, EntrySink, ExpiryIndex,
-            ExpiryTrigger, RowChange, RowSink, WorkCounts, cell,
+            ExpiryTrigger, NO_ENTRY, RowChange, RowInput, RowSink, WorkCounts, cell, row_command,
         },
         value::Value,
         wire::{CommandReader, Malformed, number_len, put_bytes, put_number},
     },
+    groups::content::RowCommand,
     id::PeerId,
     schema::{DecodeError, Schema, checked_schema_of},
 };
@@ -83,6 +85,14 @@ impl<T: Value> CollectionKind for WorkKind<T> {
 
     fn row_change(event: &Self::Event) -> RowChange {
         event.row_change()
+    }
+
+    fn command_of_row(row: &mut RowInput<'_>) -> Result<RowCommand, String> {
+        if !row.is_removal {
+            return row_command(&WorkCommand::<T>::Push(row.cell()?, Default::default()));
+        }
+        let command = row_command(&WorkCommand::<T>::Remove(row.cell()?))?;
+        Ok(RowCommand { unchanged: Some(NO_ENTRY), ..command })
     }
 
     fn step(

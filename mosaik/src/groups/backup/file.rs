@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 
 use bytes::{Buf, BufMut, Bytes};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt};
 
 use super::BackupError;
 use crate::{
@@ -14,6 +14,8 @@ use crate::{
 const MAGIC: &[u8; 8] = b"mosaikBK";
 const VERSION: u32 = 1;
 const HEADER_BYTES: usize = 64;
+/// The size of the largest backup, in bytes.
+pub(crate) const MAX_BACKUP_BYTES: u64 = HEADER_BYTES as u64 + SNAPSHOT_LIMIT + 32;
 /// The bytes that are hashed between two yields to the runtime.
 const HASHED_AT_ONCE: usize = 1 << 20;
 
@@ -27,20 +29,16 @@ pub(super) struct BackupFile {
 }
 
 impl BackupFile {
-    pub(super) async fn write(
-        &self,
-        mut writer: impl AsyncWrite + Unpin,
-    ) -> Result<(), BackupError> {
+    /// Returns the header, the state and the checksum.
+    pub(super) async fn encode(&self) -> [Bytes; 3] {
         let mut header = MAGIC.to_vec();
         header.put_u32_le(VERSION);
         header.put_u32_le(self.machine.version);
         header.put_slice(self.machine.schema.as_bytes());
         header.put_u64_le(self.index.0);
         header.put_u64_le(self.state.len() as u64);
-        writer.write_all(&header).await?;
-        writer.write_all(&self.state).await?;
-        writer.write_all(&checksum(&header, &self.state).await).await?;
-        Ok(writer.flush().await?)
+        let checksum = checksum(&header, &self.state).await;
+        [header.into(), self.state.clone(), checksum.to_vec().into()]
     }
 
     pub(super) async fn read(mut reader: impl AsyncRead + Unpin) -> Result<Self, BackupError> {
@@ -98,8 +96,7 @@ mod tests {
     async fn any_changed_or_missing_byte_is_refused() {
         let machine = MachineFormat { version: 3, schema: "schema".into() };
         let file = BackupFile { machine, index: Index(9), state: "the state".into() };
-        let mut bytes = Vec::new();
-        file.write(&mut bytes).await.unwrap();
+        let bytes = file.encode().await.concat();
         assert_eq!(BackupFile::read(&bytes[..]).await.unwrap(), file);
         for at in 0..bytes.len() {
             assert!(matches!(BackupFile::read(&bytes[..at]).await, Err(BackupError::Damaged(_))));

@@ -7,12 +7,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio::{
-    io::{AsyncRead, AsyncWrite},
+    io::{AsyncRead, AsyncWrite, AsyncWriteExt},
     time::timeout,
 };
 
 pub use self::error::BackupError;
 use self::file::BackupFile;
+pub(crate) use self::file::MAX_BACKUP_BYTES;
 use super::{
     Consistency, Group, Index, MemberState, StateMachine,
     machine::migrate,
@@ -57,16 +58,29 @@ impl<M: StateMachine> Group<M> {
     /// # Errors
     /// [`BackupError::NotNew`] if the group has a state already; for the rest see [`BackupError`].
     pub async fn restore(&self, reader: impl AsyncRead + Unpin) -> Result<(), BackupError> {
-        self.core().restore(reader).await
+        self.core().restore(reader, |_, _| {}).await
     }
 }
 
 impl MemberState {
     pub(crate) async fn backup(
         self: &Arc<Self>,
-        writer: impl AsyncWrite + Unpin,
+        mut writer: impl AsyncWrite + Unpin,
         consistency: Consistency,
     ) -> Result<Index, BackupError> {
+        let (index, parts) = self.encode_backup(consistency).await?;
+        for part in parts {
+            writer.write_all(&part).await?;
+        }
+        writer.flush().await?;
+        Ok(index)
+    }
+
+    /// Returns the index of a new backup, and its bytes in three parts.
+    pub(crate) async fn encode_backup(
+        self: &Arc<Self>,
+        consistency: Consistency,
+    ) -> Result<(Index, [Bytes; 3]), BackupError> {
         let node = self.tasks().entered(self.node_with(consistency)).await?;
         let snapshot =
             self.tasks().entered(node.encode_state()).await.ok_or(BackupError::Offline)?;
@@ -77,13 +91,14 @@ impl MemberState {
         // Without a quorum, the state may still wait for its migration.
         let machine = self.config().formats().find(|format| format.version == version);
         let machine = machine.expect("a replica runs only known versions");
-        BackupFile { machine, index, state: limited(state)? }.write(writer).await?;
-        Ok(index)
+        Ok((index, BackupFile { machine, index, state: limited(state)? }.encode().await))
     }
 
+    /// Restores a backup. `progress` gets the bytes that the group has committed, and their total.
     pub(crate) async fn restore(
         self: &Arc<Self>,
         reader: impl AsyncRead + Unpin,
+        progress: impl Fn(usize, usize),
     ) -> Result<(), BackupError> {
         let BackupFile { machine, index, state } = BackupFile::read(reader).await?;
         self.config().check_format(machine)?;
@@ -94,18 +109,24 @@ impl MemberState {
             limited(state?).map(|state| StartState::of_backup(state, version, index))
         });
         let backup = prepared.await.ok_or(BackupError::GroupTerminated)??;
-        self.tasks().entered(self.replicate(&backup)).await
+        self.tasks().entered(self.replicate(&backup, progress)).await
     }
 
-    async fn replicate(self: &Arc<Self>, backup: &StartState) -> Result<(), BackupError> {
+    async fn replicate(
+        self: &Arc<Self>,
+        backup: &StartState,
+        progress: impl Fn(usize, usize),
+    ) -> Result<(), BackupError> {
         let node = self.node_with(Consistency::Strong).await?;
         if !self.origin().is_new() {
             return Err(BackupError::NotNew);
         }
         let applied = async {
-            let mut last = Index::zero();
+            let (mut last, mut sent) = (Index::zero(), 0);
             for part in backup.parts() {
+                sent += part.len();
                 last = log_backup_part(self, &node, part).await?;
+                progress(sent.min(backup.size()), backup.size());
             }
             self.applied_watch()
                 .subscribe()

@@ -1,19 +1,20 @@
-//! Reads and watches a member's copy of a collection, without joining its group.
+//! Reads, watches and writes a collection through a member, without joining its group.
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use bytes::Bytes;
 use futures::{StreamExt, stream, stream::BoxStream};
 use serde::Serialize;
 
 use super::Result;
 use crate::{
-    groups::{EncodedChange, EncodedField, GroupKey, RowFilter},
+    groups::{EncodedChange, EncodedField, GroupKey, RowFilter, content::RowWrite},
     id::{GroupId, PeerId, UniqueId},
     inspect::{
         FieldReport, InspectError, InspectRefusal, Inspector,
-        protocol::{InspectRequest, InspectResponse, KeyProof},
+        protocol::{GroupOperation, InspectRequest, InspectResponse, KeyProof},
     },
-    schema::{DynamicValue, ValueBudget, varint},
+    schema::{self, DynamicValue, ValueBudget, varint},
 };
 
 /// The most columns of a field; a report with more is malformed.
@@ -163,6 +164,59 @@ impl CollectionView {
         let (first, later) = self.inspector.request(self.member.into(), self.request(true)).await?;
         let view = self.clone();
         Ok(stream::iter([Ok(first)]).chain(later).map(move |it| view.decode(it?)).boxed())
+    }
+
+    /// Writes an entry to the selected field, and returns the new version. `entry` has a value for
+    /// each column; for a vector or a work queue only the element, which is appended.
+    ///
+    /// # Errors
+    /// [`InspectError::Field`], [`InspectError::Columns`] and [`InspectError::Shape`] if the entry
+    /// does not fit, [`InspectRefusal::Failed`] if the write fails or a `Once` has its value,
+    /// [`InspectError::Unsupported`] from a node that is too old, and those of
+    /// [`CollectionView::read`].
+    pub async fn put(&self, entry: &[DynamicValue]) -> Result<u64> {
+        let (field, report) = self.field()?;
+        let is_appended = matches!(&*report.kind, "vec" | "work queue");
+        let columns = &report.columns[if is_appended { report.columns.len() - 1 } else { 0 }..];
+        if columns.len() != entry.len() {
+            return Err(InspectError::Columns(columns.iter().map(|it| it.role.clone()).collect()));
+        }
+        let cells = columns.iter().zip(entry).map(|(column, value)| {
+            Ok(column.schema.as_ref().ok_or(InspectError::NoSchema)?.encode(value)?)
+        });
+        self.write(field, false, cells.collect::<Result<_>>()?).await
+    }
+
+    /// Removes the entry of the query's key, or the value of a cell, and returns the new version.
+    ///
+    /// # Errors
+    /// [`InspectRefusal::Failed`] if there is no such entry, and those of [`CollectionView::put`].
+    pub async fn remove(&self) -> Result<u64> {
+        let (field, report) = self.field()?;
+        let key = match (&*report.kind, &self.filter.key) {
+            ("cell" | "once", None) => None,
+            ("cell" | "once", Some(_)) => return Err(InspectError::Columns(Vec::new())),
+            (_, None) => return Err(InspectError::Columns(vec![report.columns[0].role.clone()])),
+            (_, key) => key.clone(),
+        };
+        self.write(field, true, key.into_iter().collect()).await
+    }
+
+    /// Returns the one selected field.
+    fn field(&self) -> Result<(u32, &FieldReport)> {
+        let names = || InspectError::Field(self.fields.iter().map(|it| it.name.clone()).collect());
+        self.filter.field.map(|field| (field, &self.fields[field as usize])).ok_or_else(names)
+    }
+
+    async fn write(&self, field: u32, is_removal: bool, cells: Vec<Bytes>) -> Result<u64> {
+        // It is plain data, and all of it can be encoded.
+        let write = schema::encode(&RowWrite { field, is_removal, cells }).unwrap_or_default();
+        let (group, proof, operation) = (self.group, self.proof, GroupOperation::Write);
+        let request = InspectRequest::Operate { group, proof, operation };
+        match self.inspector.upload_to(self.member, request, &write[..], |_| {}).await? {
+            InspectResponse::Written { version } => Ok(version),
+            _ => Err(InspectError::malformed()),
+        }
     }
 
     fn request(&self, follows: bool) -> InspectRequest {

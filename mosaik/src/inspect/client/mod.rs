@@ -2,19 +2,24 @@
 
 mod collection;
 mod link;
+mod operations;
 mod values;
 
 use std::time::Duration;
 
 use futures::{StreamExt, stream, stream::BoxStream};
 use iroh::EndpointAddr;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::{
+    io::DuplexStream,
+    time::{Instant, sleep, timeout},
+};
 
 pub use self::{
     collection::{
         CollectionUpdate, CollectionView, EntryChange, EntryQuery, FieldEntries, VersionedEntries,
     },
     link::{LinkSpeed, Pong},
+    operations::{BackupProgress, BackupStage},
     values::{TapMode, TappedDatums},
 };
 use super::{
@@ -92,10 +97,19 @@ impl Inspector {
         let is_as_asked = |report: &NodeReport| {
             schemas != SchemaChoice::None || report.types().all(|it| it.schema.is_none())
         };
-        match self.request(peer, InspectRequest::Describe(schemas)).await? {
-            (InspectResponse::Report(it), _) if it.is_sound() && is_as_asked(&it) => Ok(*it),
-            _ => Err(InspectError::malformed()),
-        }
+        let response =
+            match self.request(peer.clone(), InspectRequest::DescribeExtended(schemas)).await {
+                Err(InspectError::Unsupported) => {
+                    self.request(peer, InspectRequest::Describe(schemas)).await
+                }
+                response => response,
+            };
+        let report = match response?.0 {
+            InspectResponse::ExtendedReport(report, extension) => Some(extension.add_to(*report)),
+            InspectResponse::Report(report) => Some(*report),
+            _ => None,
+        };
+        report.filter(|it| it.is_sound() && is_as_asked(it)).ok_or_else(InspectError::malformed)
     }
 
     async fn change(
@@ -119,12 +133,29 @@ impl Inspector {
         request: InspectRequest,
     ) -> Result<(InspectResponse, LaterResponses)> {
         if peer.id == self.0.local() {
-            let (first, feed) = self.0.respond(peer.id, request).await?;
-            return Ok((first, stream::iter(feed).flatten().map(accepted).boxed()));
+            return self.request_here(request, None).await;
         }
+        self.once_admitted(peer, |link| request_at(link, &request)).await
+    }
+
+    async fn request_here(
+        &self,
+        request: InspectRequest,
+        upload: Option<DuplexStream>,
+    ) -> Result<(InspectResponse, LaterResponses)> {
+        let (first, feed) = self.0.respond(self.0.local(), request, upload).await?;
+        Ok((first, stream::iter(feed).flatten().map(accepted).boxed()))
+    }
+
+    /// Connects and sends a request, and repeats that while the peer waits for this node's tickets.
+    async fn once_admitted<T, F: Future<Output = Result<T>>>(
+        &self,
+        peer: EndpointAddr,
+        request: impl Fn(Link) -> F,
+    ) -> Result<T> {
         let begun = Instant::now();
         loop {
-            let attempt = async { request_at(&self.connect(peer.clone()).await?, &request).await };
+            let attempt = async { request(self.connect(peer.clone()).await?).await };
             match bounded(attempt).await {
                 Err(InspectError::Refused(InspectRefusal::Pending))
                     if begun.elapsed() < TICKETS_AWAITED =>
@@ -154,7 +185,7 @@ fn accepted(response: InspectResponse) -> Result<InspectResponse> {
 }
 
 fn decode(bytes: &[u8]) -> Result<InspectResponse> {
-    accepted(schema::decode(bytes).map_err(|_| InspectError::malformed())?)
+    accepted(schema::decode_prefix(bytes).map_err(|_| InspectError::malformed())?)
 }
 
 async fn receive(exchange: &mut Exchange, request: &InspectRequest) -> Result<InspectResponse> {
@@ -170,12 +201,12 @@ async fn send(link: &Link, request: &InspectRequest) -> Result<(InspectResponse,
 }
 
 async fn request_at(
-    link: &Link,
+    link: Link,
     request: &InspectRequest,
 ) -> Result<(InspectResponse, LaterResponses)> {
-    use InspectRequest::{Download, Read, Tap};
-    let (first, mut exchange) = send(link, request).await?;
-    if !matches!(request, Tap { .. } | Read { follows: true, .. } | Download(_)) {
+    use InspectRequest::{Download, Operate, Read, Tap};
+    let (first, mut exchange) = send(&link, request).await?;
+    if !matches!(request, Tap { .. } | Read { follows: true, .. } | Download(_) | Operate { .. }) {
         exchange.conclude();
         return Ok((first, stream::empty().boxed()));
     }

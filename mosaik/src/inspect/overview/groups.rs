@@ -1,6 +1,9 @@
 //! Groups and collections in an overview.
 
-use std::{collections::BTreeMap, fmt};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
 
 use serde::Serialize;
 
@@ -36,6 +39,29 @@ pub struct GroupOverview {
     /// The member whose report this is: the one to read a collection from. If it is `None`, only
     /// the id and the announcing nodes are known.
     pub reported_by: Option<PeerId>,
+    /// Its condition in one word.
+    pub status: GroupStatus,
+    /// The number of its votes. A majority of them is a quorum.
+    pub votes: usize,
+    /// The number of further voters that may fail before it loses its quorum; `None` without one.
+    pub tolerated_failures: Option<usize>,
+    /// For each member that has failed, is refused or is not ready: the reason.
+    pub reasons: BTreeMap<PeerId, String>,
+}
+
+/// The condition of a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum GroupStatus {
+    /// It accepts commands, and has failed on no node.
+    Online,
+    /// It accepts no commands.
+    Offline,
+    /// It has failed on at least one node. The others may still accept commands.
+    Failed,
+    /// No member has reported.
+    Unknown,
 }
 
 /// One node's part in a group.
@@ -48,6 +74,27 @@ pub struct MemberOverview {
     pub role: MemberRole,
     /// The number of log entries that it lacks, if the leader has reported.
     pub lag: Option<u64>,
+    /// Its condition.
+    pub status: MemberStatus,
+}
+
+/// The condition of one node's part in a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum MemberStatus {
+    /// The group accepts its commands.
+    Online,
+    /// It runs, and the group does not accept its commands.
+    Offline,
+    /// The others refuse it, since it declares the group differently.
+    Refused,
+    /// The group has ended on it with an error.
+    Failed,
+    /// It does not respond, or is no longer in the network.
+    Unreachable,
+    /// It gives no reports, or was not asked.
+    Unknown,
 }
 
 /// The role of a node in a group.
@@ -65,13 +112,33 @@ pub enum MemberRole {
     Observer,
     /// It announces the group, and is not known as a member.
     Joining,
+    /// It was evicted. It counts among the votes until another node replaces it.
+    Evicted,
+    /// It is no member and cannot become one: it has failed or is refused.
+    None,
+    /// No member has reported.
+    Unknown,
 }
 
-impl fmt::Display for MemberRole {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&format!("{self:?}").to_lowercase())
+impl MemberRole {
+    /// Returns true for the leader and the other voters.
+    #[must_use]
+    pub fn votes(self) -> bool {
+        matches!(self, Self::Leader | Self::Voter)
     }
 }
+
+macro_rules! display_in_lowercase {
+    ($($name:ident),*) => {$(
+        impl fmt::Display for $name {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str(&format!("{self:?}").to_lowercase())
+            }
+        }
+    )*};
+}
+
+display_in_lowercase!(GroupStatus, MemberRole, MemberStatus);
 
 /// The nodes that announce a group, with their reports.
 type Announcers<'a> = BTreeMap<PeerId, Option<&'a MemberReport>>;
@@ -88,42 +155,139 @@ pub(super) fn groups(catalog: &Catalog, survey: &Survey) -> Vec<GroupOverview> {
             _ => entry.groups().iter().for_each(|group| _ = add(*group, None)),
         }
     }
-    let all = all.into_iter().map(|(id, announcers)| (id, group(id, &announcers)));
-    by_name(all.collect(), |group| &group.name)
+    let overview =
+        |(id, announcers)| (id, GroupReports::new(catalog, survey, announcers).group(id));
+    by_name(all.into_iter().map(overview).collect(), |group| &group.name)
 }
 
-fn group(id: GroupId, announcers: &Announcers<'_>) -> GroupOverview {
-    let reports = || announcers.iter().filter_map(|(peer, report)| Some((*peer, (*report)?)));
-    let best = reports()
-        .max_by_key(|(peer, it)| (it.is_online, it.term, it.leader == Some(*peer), it.committed));
-    let (reported_by, best) = best.unzip();
-    let mut roles: BTreeMap<_, _> =
-        announcers.keys().map(|it| (*it, MemberRole::Joining)).collect();
-    let mut lags = BTreeMap::new();
-    if let Some(best) = best {
-        for &peer in &best.learners {
-            let is_observer =
-                announcers.get(&peer).copied().flatten().is_some_and(|it| it.is_observer);
-            roles
-                .insert(peer, if is_observer { MemberRole::Observer } else { MemberRole::Learner });
+/// All that is known about one group.
+struct GroupReports<'a> {
+    catalog: &'a Catalog,
+    survey: &'a Survey,
+    announcers: Announcers<'a>,
+    /// The report of the leader, or else of the most advanced member.
+    best: Option<(PeerId, &'a MemberReport)>,
+}
+
+impl<'a> GroupReports<'a> {
+    fn new(catalog: &'a Catalog, survey: &'a Survey, announcers: Announcers<'a>) -> Self {
+        let reports = announcers.iter().filter_map(|(peer, report)| Some((*peer, (*report)?)));
+        let best = reports.max_by_key(|(peer, it)| {
+            (it.is_online, it.failure().is_none(), it.term, it.leader == Some(*peer), it.committed)
+        });
+        Self { catalog, survey, announcers, best }
+    }
+
+    fn report(&self, peer: &PeerId) -> Option<&'a MemberReport> {
+        *self.announcers.get(peer)?
+    }
+
+    /// Returns a node's status, and the reason for it if one is known.
+    fn status(&self, peer: &PeerId) -> (MemberStatus, Option<String>) {
+        let Some(report) = self.report(peer) else {
+            return match self.survey.response(peer) {
+                _ if self.catalog.get(peer).is_none() => (MemberStatus::Unreachable, None),
+                Some(Err(error)) if error.is_silence() => (MemberStatus::Unreachable, None),
+                Some(Ok(_)) => (MemberStatus::Offline, Some("it has not opened the group".into())),
+                _ => (MemberStatus::Unknown, None),
+            };
+        };
+        if let Some(failure) = report.failure() {
+            return (MemberStatus::Failed, Some(failure.to_owned()));
         }
-        roles.extend(best.voters.iter().map(|peer| (*peer, MemberRole::Voter)));
-        roles.extend(best.leader.map(|peer| (peer, MemberRole::Leader)));
-        lags.extend(best.lags.iter().copied().chain(best.leader.map(|peer| (peer, 0))));
+        let unready = report.health.as_ref().and_then(|it| it.unready.clone());
+        let differs = |option: &&str| {
+            let value = |it: &'a MemberReport| it.declaration.options.get(*option);
+            self.best.is_some_and(|(_, best)| value(best) != value(report))
+        };
+        match MemberReport::AGREED_OPTIONS.into_iter().find(differs) {
+            Some(option) => {
+                let reason = unready.unwrap_or(format!("the members differ in {option}"));
+                (MemberStatus::Refused, Some(reason))
+            }
+            None if report.is_online => (MemberStatus::Online, unready),
+            None => (MemberStatus::Offline, unready),
+        }
     }
-    let member = |(peer, role)| MemberOverview { peer, role, lag: lags.get(&peer).copied() };
-    let mut members: Vec<_> = roles.into_iter().map(member).collect();
-    members.sort_by_key(|member| member.role);
-    GroupOverview {
-        id,
-        name: reports().find_map(|(_, report)| report.declaration.intent.clone()),
-        kind: best.map_or("group", |it| &it.kind).to_owned(),
-        is_collection: best.is_some_and(|it| !it.fields.is_empty()),
-        leader: best.and_then(|it| it.leader),
-        term: best.map_or(0, |it| it.term),
-        committed: best.map_or(0, |it| it.committed),
-        is_online: best.is_some_and(|it| it.is_online),
-        members,
-        reported_by,
+
+    /// Returns the roles of the members in the best report.
+    fn roles(&self) -> BTreeMap<PeerId, MemberRole> {
+        let Some((_, best)) = self.best else { return BTreeMap::new() };
+        let mut roles: BTreeMap<_, _> =
+            best.voters.iter().map(|it| (*it, MemberRole::Voter)).collect();
+        let evicted = best.health.iter().flat_map(|it| &it.evicted);
+        roles.extend(evicted.map(|peer| (*peer, MemberRole::Evicted)));
+        // A node that has restarted is a learner, and cannot cast the vote of its earlier run.
+        for peer in &best.learners {
+            let is_observer = self.report(peer).is_some_and(|it| it.is_observer);
+            roles.insert(
+                *peer,
+                if is_observer { MemberRole::Observer } else { MemberRole::Learner },
+            );
+        }
+        // Followers name a leader for some time after it is gone.
+        let leads = |peer: &PeerId| match self.report(peer) {
+            Some(own) => own.leader == Some(*peer),
+            None => self.status(peer).0 == MemberStatus::Unknown,
+        };
+        roles.extend(best.leader.filter(leads).map(|peer| (peer, MemberRole::Leader)));
+        roles
     }
+
+    fn group(&self, id: GroupId) -> GroupOverview {
+        let (reported_by, best) = self.best.unzip();
+        let (roles, mut reasons) = (self.roles(), BTreeMap::new());
+        let lags: BTreeMap<_, _> = best.iter().flat_map(|it| it.lags.iter().copied()).collect();
+        let peers: BTreeSet<_> = roles.keys().chain(self.announcers.keys()).collect();
+        let member = |&peer| {
+            let (status, reason) = self.status(&peer);
+            let role = match (roles.get(&peer), status) {
+                (Some(role), _) => *role,
+                _ if best.is_none() => MemberRole::Unknown,
+                // Only the record of a dead node is left.
+                (_, MemberStatus::Unreachable) => return None,
+                (_, MemberStatus::Failed | MemberStatus::Refused) => MemberRole::None,
+                _ => MemberRole::Joining,
+            };
+            reasons.extend(reason.map(|reason| (peer, reason)));
+            let lag = if role == MemberRole::Leader { Some(0) } else { lags.get(&peer).copied() };
+            Some(MemberOverview { peer, role, lag, status })
+        };
+        let mut members: Vec<_> = peers.into_iter().filter_map(member).collect();
+        members.sort_by_key(|member| member.role);
+        let is_online = best.is_some_and(|it| it.is_online);
+        let status = match best {
+            None => GroupStatus::Unknown,
+            _ if members.iter().any(|it| it.status == MemberStatus::Failed) => GroupStatus::Failed,
+            _ if is_online => GroupStatus::Online,
+            _ => GroupStatus::Offline,
+        };
+        let mut reports = self.announcers.values().flatten();
+        GroupOverview {
+            id,
+            name: reports.find_map(|report| report.declaration.intent.clone()),
+            kind: best.map_or("group", |it| &it.kind).to_owned(),
+            is_collection: best.is_some_and(|it| !it.fields.is_empty()),
+            leader: members.iter().find(|it| it.role == MemberRole::Leader).map(|it| it.peer),
+            term: best.map_or(0, |it| it.term),
+            committed: best.map_or(0, |it| it.committed),
+            is_online,
+            reported_by,
+            status,
+            votes: best.map_or(0, |it| it.voters.len()),
+            tolerated_failures: best.filter(|_| is_online).map(|it| tolerated(it, &members)),
+            members,
+            reasons,
+        }
+    }
+}
+
+/// Returns the failures that an online group tolerates: as its member reports them, or fewer if the
+/// survey has found voters missing since.
+fn tolerated(report: &MemberReport, members: &[MemberOverview]) -> usize {
+    use MemberStatus::{Offline, Online, Unknown};
+    let may_vote =
+        |it: &&MemberOverview| it.role.votes() && matches!(it.status, Online | Offline | Unknown);
+    let found = members.iter().filter(may_vote).count().saturating_sub(report.voters.len() / 2 + 1);
+    report.health.as_ref().and_then(|it| it.tolerated_failures).map_or(found, |it| it.min(found))
 }

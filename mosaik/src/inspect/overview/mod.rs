@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 pub use self::{
-    groups::{GroupOverview, MemberOverview, MemberRole},
-    traffic::{FlowOverview, FunctionOverview, PeerRate, StreamOverview},
+    groups::{GroupOverview, GroupStatus, MemberOverview, MemberRole, MemberStatus},
+    traffic::{FlowOverview, FunctionOverview, HandlerErrors, PeerRate, StreamOverview},
 };
-use super::{Inspector, Survey};
+use super::{InspectError, Inspector, Survey};
 use crate::{
     discovery::PeerEntry,
     id::{PeerId, Tag, UniqueId},
@@ -55,6 +55,10 @@ pub struct PeerOverview {
     pub has_reported: bool,
     /// The reason why it gave no report, if it was asked.
     pub problem: Option<String>,
+    /// True if it was asked and has sent no response at all: it is dead or cut off.
+    pub is_silent: bool,
+    /// The reasons why it is not ready; empty if it is ready, or has not reported them.
+    pub unready: Vec<String>,
 }
 
 impl Inspector {
@@ -68,6 +72,8 @@ impl Inspector {
             let of_label = |(name, value)| Tag::hash(format!("{name}={value}").as_bytes());
             let of_labels: Vec<Tag> = entry.labels().iter().map(of_label).collect();
             let relays = address.relay_urls().map(ToString::to_string);
+            let response = survey.response(&id);
+            let health = response.and_then(Result::ok).and_then(|it| it.health.as_ref());
             PeerOverview {
                 id,
                 is_local: id == catalog.local_id(),
@@ -76,8 +82,10 @@ impl Inspector {
                 tags: entry.tags().iter().filter(|tag| !of_labels.contains(tag)).copied().collect(),
                 started_ms: entry.started_at().timestamp_millis(),
                 rtt_ms: discovery.rtt(&id).map(|rtt| tenths(rtt.as_secs_f64() * 1000.0)),
-                has_reported: survey.response(&id).is_some_and(|it| it.is_ok()),
-                problem: survey.response(&id).and_then(Result::err).map(ToString::to_string),
+                has_reported: response.is_some_and(|it| it.is_ok()),
+                problem: response.and_then(Result::err).map(ToString::to_string),
+                is_silent: response.and_then(Result::err).is_some_and(InspectError::is_silence),
+                unready: health.map(|it| it.unready.clone()).unwrap_or_default(),
             }
         };
         let mut peers: Vec<_> = catalog.iter().map(peer).collect();

@@ -67,6 +67,20 @@ pub struct FunctionOverview {
     pub handlers: Vec<PeerRate>,
     /// The nodes that have a caller of it.
     pub callers: BTreeSet<PeerId>,
+    /// The errors of each handler that has reported.
+    pub errors: Vec<HandlerErrors>,
+}
+
+/// The calls that have gone wrong at one handler since its start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct HandlerErrors {
+    /// Its node.
+    pub peer: PeerId,
+    /// See [`HandlerReport::errors`](crate::inspect::HandlerReport::errors).
+    pub returned: Option<u64>,
+    /// See [`HandlerReport::failed`](crate::inspect::HandlerReport::failed).
+    pub failed: u64,
 }
 
 /// Returns the growth of a counter in a second; `None` if it has begun anew.
@@ -147,7 +161,7 @@ pub(super) fn streams(catalog: &Catalog, survey: &Survey) -> Vec<StreamOverview>
 
 impl FunctionOverview {
     fn new(id: FunctionId) -> Self {
-        Self { id, name: None, handlers: Vec::new(), callers: BTreeSet::new() }
+        Self { id, name: None, handlers: Vec::new(), callers: BTreeSet::new(), errors: Vec::new() }
     }
 }
 
@@ -173,6 +187,11 @@ pub(super) fn functions(catalog: &Catalog, survey: &Survey) -> Vec<FunctionOverv
             name(&mut function.name, &handler.declaration);
             let rate = rate(handler.served, earlier.get(&id).copied());
             function.handlers.push(PeerRate { peer, rate });
+            function.errors.push(HandlerErrors {
+                peer,
+                returned: handler.errors,
+                failed: handler.failed,
+            });
         }
         for caller in &report.callers {
             let id = caller.declaration.id;

@@ -2,19 +2,25 @@
 
 mod access;
 mod feeds;
+mod operations;
 
-use std::{sync::Arc, time::Duration};
+use std::{future::pending, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{StreamExt, stream::BoxStream};
 use tokio::{
+    io::{AsyncWriteExt, DuplexStream, duplex},
     sync::{Mutex, Semaphore},
     time::{Instant, timeout},
 };
 
 use super::{
-    InspectRefusal, NodeReport,
-    protocol::{FILLER, InspectRequest, InspectResponse, LONGEST_TRANSFER, REQUEST_BYTES, TIMEOUT},
+    InspectRefusal, NodeHealth, NodeReport,
+    protocol::{
+        CHUNK_BYTES, FILLER, GroupOperation, InspectRequest, InspectResponse, LONGEST_TRANSFER,
+        REQUEST_BYTES, TIMEOUT,
+    },
+    report::ReportExtension,
 };
 use crate::{
     declaration::{Declarations, SchemaChoice},
@@ -30,9 +36,12 @@ use crate::{
 /// The most requests of peers in progress, taps and watches included. Further ones are refused as
 /// [`InspectRefusal::Busy`].
 const MAX_REQUESTS: usize = 64;
-/// The most of them that are taps or watches, which may last for ever, and that measure the link.
+/// The most of them that are taps or watches, which may last for ever, and that carry a backup or
+/// measure the link.
 const MAX_FEEDS: usize = 48;
 const MAX_TRANSFERS: usize = 2;
+/// The most connections that a report names.
+const MAX_CONNECTED: usize = 256;
 /// The time for a request to arrive.
 const ARRIVAL: Duration = Duration::from_secs(5);
 
@@ -107,24 +116,31 @@ impl InspectServer {
             InspectRequest::Tap { .. } | InspectRequest::Read { follows: true, .. } => {
                 Some(&self.feeds)
             }
-            InspectRequest::Download(_) | InspectRequest::Upload => Some(&self.transfers),
+            InspectRequest::Download(_)
+            | InspectRequest::Upload
+            | InspectRequest::Operate {
+                operation: GroupOperation::Backup { .. } | GroupOperation::Restore,
+                ..
+            } => Some(&self.transfers),
             _ => None,
         };
         let Ok(_share) = share.map(Semaphore::try_acquire).transpose() else {
             return exchange.respond(Err(CloseReason::NoCapacity), Instant::now()).await;
         };
         let is_upload = request == InspectRequest::Upload;
-        let (first, feed) = match exchange.attended(self.respond(peer, request)).await? {
+        let (pipe, upload) = request.has_upload().then(|| duplex(CHUNK_BYTES)).unzip();
+        let (first, feed) = match exchange.attended(self.respond(peer, request, upload)).await? {
             Ok(responses) => responses,
             Err(refusal) => {
                 let refusal = InspectResponse::Refused(refusal).to_bytes();
                 return exchange.respond(Ok(refusal), Instant::now() + TIMEOUT).await;
             }
         };
-        match feed {
-            Some(feed) => send_feed(exchange, first, feed).await,
-            None if is_upload => discard_upload(exchange, first).await,
-            None => exchange.respond(Ok(first.to_bytes()), Instant::now() + TIMEOUT).await,
+        match (feed, pipe) {
+            (Some(feed), Some(pipe)) => receive_upload(exchange, first, feed, pipe).await,
+            (Some(feed), None) => send_feed(exchange, first, feed).await,
+            (None, _) if is_upload => discard_upload(exchange, first).await,
+            (None, _) => exchange.respond(Ok(first.to_bytes()), Instant::now() + TIMEOUT).await,
         }
     }
 
@@ -133,6 +149,7 @@ impl InspectServer {
         self: &Arc<Self>,
         operator: PeerId,
         request: InspectRequest,
+        upload: Option<DuplexStream>,
     ) -> Result<(InspectResponse, Option<Feed>), InspectRefusal> {
         let response = match request {
             InspectRequest::Ping => {
@@ -143,6 +160,16 @@ impl InspectServer {
             }
             InspectRequest::Describe(schemas) => {
                 InspectResponse::Report(self.report(schemas).into())
+            }
+            InspectRequest::DescribeExtended(schemas) => {
+                let report = self.report(schemas);
+                let extension = ReportExtension::of(&report);
+                InspectResponse::ExtendedReport(report.into(), extension.into())
+            }
+            InspectRequest::Operate { group, proof, operation } => {
+                let (member, access) = self.open_member(operator, &group, &proof)?;
+                let feed = operations::start(member, operator, operation, upload)?;
+                return Ok((InspectResponse::Done, Some(access.guard(feed))));
             }
             InspectRequest::Tap { stream, is_sample } => {
                 return self.tap(operator, stream, is_sample).map(|(it, feed)| (it, Some(feed)));
@@ -171,7 +198,8 @@ impl InspectServer {
     }
 
     fn report(&self, schemas: SchemaChoice) -> NodeReport {
-        let InspectParts { streams, functions, groups, .. } = &self.parts;
+        let InspectParts { transport, streams, functions, groups, .. } = &self.parts;
+        let connected = transport.links().iter().take(MAX_CONNECTED).map(|it| it.peer()).collect();
         let declarations = &mut Declarations::new(schemas);
         NodeReport {
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -181,6 +209,7 @@ impl InspectServer {
             handlers: functions.handler_reports(declarations),
             callers: functions.caller_reports(declarations),
             members: groups.member_reports(declarations),
+            health: Some(NodeHealth { unready: Vec::new(), connected }),
         }
     }
 }
@@ -205,6 +234,41 @@ async fn send_feed(
     }
     sender.finish();
     exchange.finish();
+    Ok(())
+}
+
+/// Passes the operator's chunks into `pipe`, and meanwhile sends the responses until they end.
+async fn receive_upload(
+    mut exchange: Exchange,
+    first: InspectResponse,
+    mut feed: Feed,
+    mut pipe: DuplexStream,
+) -> Result<(), RequestError> {
+    step(exchange.push(first.to_bytes())).await?;
+    let mut chunks = step(exchange.receive_stream(CHUNK_BYTES)).await?;
+    let receiving = async move {
+        while let Some(chunk) = step(chunks.next_bytes()).await? {
+            // The operation reads no more, and its response says why.
+            if pipe.write_all(&chunk).await.is_err() {
+                break;
+            }
+            tokio::task::coop::consume_budget().await;
+        }
+        drop(pipe);
+        pending::<Result<(), RequestError>>().await
+    };
+    let responding = async {
+        while let Some(response) = exchange.attended(feed.next()).await? {
+            step(exchange.push(response.to_bytes())).await?;
+            step(exchange.flush()).await?;
+        }
+        Ok(())
+    };
+    tokio::select! {
+        ended = receiving => ended,
+        ended = responding => ended,
+    }?;
+    exchange.conclude();
     Ok(())
 }
 

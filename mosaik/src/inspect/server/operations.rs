@@ -1,0 +1,146 @@
+//! The responses to an operator's recovery, backup, restore or write.
+
+use std::{fmt::Display, sync::Arc};
+
+use bytes::Bytes;
+use futures::{FutureExt, StreamExt, future::BoxFuture, stream};
+use tokio::{
+    io::{AsyncReadExt, DuplexStream},
+    sync::watch,
+    time::timeout,
+};
+
+use super::Feed;
+use crate::{
+    groups::{
+        BackupError, CallAbort, CallOutcome, Consistency, EncodedCall, Kind, MAX_COMMAND_BYTES,
+        MemberState, OperateError, Operation, content::RowWrite,
+    },
+    id::PeerId,
+    inspect::{
+        InspectRefusal,
+        protocol::{CHUNK_BYTES, GroupOperation, InspectResponse, WORKING_PAUSE},
+    },
+};
+
+/// The bytes of a backup that the group has committed, and their total.
+type RestoreProgress = Option<(u64, u64)>;
+
+/// Admits an operation, and returns its responses. It runs while they are polled.
+pub(super) fn start(
+    member: Arc<MemberState>,
+    operator: PeerId,
+    operation: GroupOperation,
+    upload: Option<DuplexStream>,
+) -> Result<Feed, InspectRefusal> {
+    if member.config().zone.is_some() && operation != GroupOperation::Recover {
+        return Err(InspectRefusal::InTrustZone);
+    }
+    if member.is_observer() && !matches!(operation, GroupOperation::Backup { .. }) {
+        return Err(failed("this member only reads; ask another one"));
+    }
+    let name = member.config().title.name.clone();
+    let (progress, shown) = watch::channel(None);
+    let (request, work) = match (operation, upload) {
+        (GroupOperation::Recover, _) => ("a recovery", recover(member).boxed()),
+        (GroupOperation::Backup { is_local }, _) => ("a backup", backup(member, is_local).boxed()),
+        // The restore checks this too, but only after the upload.
+        (GroupOperation::Restore, _) if !member.origin().is_new() => {
+            return Err(failed(BackupError::NotNew));
+        }
+        (GroupOperation::Restore, Some(upload)) => {
+            ("a restore", restore(member, upload, progress).boxed())
+        }
+        (GroupOperation::Write, Some(upload)) => ("a write", write(member, upload).boxed()),
+        (_, None) => return Err(failed("the request lacks its upload")),
+    };
+    tracing::info!("{name}: the operator {} requests {request}", operator.fmt_short());
+    Ok(with_signs_of_life(work, shown))
+}
+
+/// Returns [`InspectResponse::Working`] for as long as `work` runs, and then its responses.
+fn with_signs_of_life(
+    work: BoxFuture<'static, Result<Feed, InspectRefusal>>,
+    progress: watch::Receiver<RestoreProgress>,
+) -> Feed {
+    let responses = stream::unfold(Some((work, progress)), |state| async move {
+        let (mut work, progress) = state?;
+        Some(match timeout(WORKING_PAUSE, &mut work).await {
+            Ok(Ok(feed)) => (feed, None),
+            Ok(Err(refusal)) => (once(InspectResponse::Refused(refusal)), None),
+            Err(_) => {
+                let working = InspectResponse::Working(*progress.borrow());
+                (once(working), Some((work, progress)))
+            }
+        })
+    });
+    responses.flatten().boxed()
+}
+
+fn once(response: InspectResponse) -> Feed {
+    stream::iter([response]).boxed()
+}
+
+fn failed(error: impl Display) -> InspectRefusal {
+    InspectRefusal::Failed(error.to_string())
+}
+
+async fn recover(member: Arc<MemberState>) -> Result<Feed, InspectRefusal> {
+    member.operate(Operation::Recover).await.map_err(failed)?;
+    Ok(once(InspectResponse::Done))
+}
+
+async fn backup(member: Arc<MemberState>, is_local: bool) -> Result<Feed, InspectRefusal> {
+    let consistency = if is_local { Consistency::Weak } else { Consistency::Strong };
+    let (index, parts) = member.encode_backup(consistency).await.map_err(failed)?;
+    let bytes = parts.iter().map(|part| part.len() as u64).sum();
+    let chunks = parts.into_iter().flat_map(|mut part: Bytes| {
+        let next = move || (!part.is_empty()).then(|| part.split_to(CHUNK_BYTES.min(part.len())));
+        std::iter::from_fn(next).map(InspectResponse::Chunk)
+    });
+    Ok(once(InspectResponse::Backup { index: index.0, bytes }).chain(stream::iter(chunks)).boxed())
+}
+
+async fn restore(
+    member: Arc<MemberState>,
+    upload: DuplexStream,
+    progress: watch::Sender<RestoreProgress>,
+) -> Result<Feed, InspectRefusal> {
+    let publish = |bytes, total| _ = progress.send_replace(Some((bytes as u64, total as u64)));
+    member.restore(upload, publish).await.map_err(failed)?;
+    let last = InspectResponse::Working(*progress.borrow());
+    Ok(stream::iter([last, InspectResponse::Done]).boxed())
+}
+
+async fn write(member: Arc<MemberState>, upload: DuplexStream) -> Result<Feed, InspectRefusal> {
+    let content = member.collection().ok_or(InspectRefusal::NotFound)?.clone();
+    let too_large = || failed("the entry is larger than 8 MiB; nothing was written");
+    let mut bytes = Vec::new();
+    upload.take(MAX_COMMAND_BYTES as u64 + 1).read_to_end(&mut bytes).await.map_err(failed)?;
+    if bytes.len() > MAX_COMMAND_BYTES {
+        return Err(too_large());
+    }
+    let encode = move || content.command(&RowWrite::decode(&bytes).ok_or("it is malformed")?);
+    let command = member.tasks().blocking("inspect.write", encode).await;
+    let command = command.ok_or_else(|| failed("its type panics at the value"))?.map_err(failed)?;
+    let call = member.make(EncodedCall::One(command.encoded), Kind::Execute);
+    let (id, outcome) = match member.settle(call.map_err(|_| too_large())?, Kind::Execute).await {
+        Ok(settled) => settled,
+        Err(CallAbort::QueueFull) => return Err(InspectRefusal::Busy),
+        Err(CallAbort::Ended) => return Err(failed(OperateError::GroupTerminated)),
+    };
+    Err(failed(match outcome {
+        CallOutcome::Applied { index, reply } => match command.unchanged {
+            Some(reason) if reply.as_bytes() == [0] => reason,
+            _ => return Ok(once(InspectResponse::Written { version: index.0 })),
+        },
+        CallOutcome::Offline => "the collection is offline; nothing was written",
+        CallOutcome::Rejected { .. } | CallOutcome::Panicked { .. } => {
+            "the members refused it; nothing was written"
+        }
+        _ => {
+            member.queue().forget(id);
+            "the collection did not respond in time; it may still be written"
+        }
+    }))
+}
