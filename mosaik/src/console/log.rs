@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chrono::{DateTime, Utc};
-use imbl::Vector;
+use imbl::{OrdSet, Vector};
 use serde::Serialize;
 
 use crate::{
-    discovery::{Catalog, Event},
+    discovery::{Catalog, Discovery, Event, PeerEntry},
     id::{PeerId, UniqueId},
-    inspect::{Overview, PeerOverview},
+    inspect::{GroupOverview, MemberStatus, Overview, PeerOverview},
 };
 
 /// The number of events that are kept.
@@ -25,26 +25,37 @@ pub(super) struct LoggedEvent {
 
 /// The latest events. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub(super) struct EventLog(Vector<LoggedEvent>);
+pub(super) struct EventLog {
+    events: Vector<LoggedEvent>,
+    /// The peers in the catalog that were logged as dead.
+    silent: OrdSet<PeerId>,
+}
 
 impl EventLog {
     /// Returns the events whose numbers are greater than `seq`.
     pub(super) fn after(&self, seq: u64) -> Vec<&LoggedEvent> {
-        self.0.iter().filter(|event| event.seq > seq).collect()
+        self.events.iter().filter(|event| event.seq > seq).collect()
     }
 
     fn add(&mut self, date: DateTime<Utc>, kind: &'static str, text: String) {
         // Numbers begin at the date, so that they also grow for a page that outlives this node.
         let time_ms = date.timestamp_millis();
-        let seq = self.0.back().map_or(time_ms.unsigned_abs() * 1000, |last| last.seq + 1);
-        self.0.push_back(LoggedEvent { seq, time_ms, kind, text });
-        if self.0.len() > MAX_EVENTS {
-            self.0.pop_front();
+        let seq = self.events.back().map_or(time_ms.unsigned_abs() * 1000, |last| last.seq + 1);
+        self.events.push_back(LoggedEvent { seq, time_ms, kind, text });
+        if self.events.len() > MAX_EVENTS {
+            self.events.pop_front();
         }
     }
 
-    /// Logs a peer that joins or leaves. Only an `earlier` catalog has the name of the latter.
-    pub(super) fn peer_changed(&mut self, change: &Event, earlier: &Catalog, date: DateTime<Utc>) {
+    /// Logs a peer that joins, leaves or has died. Only an `earlier` catalog has the name of the
+    /// latter two.
+    pub(super) fn peer_changed(
+        &mut self,
+        change: &Event,
+        earlier: &Catalog,
+        discovery: &Discovery,
+    ) {
+        let date = discovery.date();
         match change {
             Event::PeerDiscovered(peer) => {
                 let name = peer_name(peer.id(), peer.label("name"));
@@ -52,9 +63,49 @@ impl EventLog {
             }
             Event::PeerDeparted(peer) => {
                 let name = peer_name(peer, earlier.get(peer).and_then(|it| it.label("name")));
-                self.add(date, "left", format!("{name} left the network"));
+                let was_silent = self.silent.remove(peer).is_some();
+                match discovery.has_departed(peer) {
+                    true => self.add(date, "left", format!("{name} left the network")),
+                    false if was_silent => self.add(date, "left", format!("{name} is forgotten")),
+                    false => self.add(
+                        date,
+                        "died",
+                        format!("{name} has died without leaving, and is forgotten"),
+                    ),
+                }
             }
-            Event::PeerUpdated(_) => {}
+            Event::PeerUpdated(peer) => {
+                let before = earlier.get(peer.id());
+                if before.is_some_and(|it| it.started_at() < peer.started_at())
+                    && !self.silent.contains(peer.id())
+                {
+                    let name = peer_name(peer.id(), peer.label("name"));
+                    self.add(
+                        date,
+                        "died",
+                        format!("{name} has died without leaving, and has restarted"),
+                    );
+                }
+            }
+        }
+    }
+
+    /// Logs a peer that has stopped responding, or responds again.
+    pub(super) fn peer_responded(
+        &mut self,
+        peer: &PeerEntry,
+        is_silent: bool,
+        date: DateTime<Utc>,
+    ) {
+        let name = || peer_name(peer.id(), peer.label("name"));
+        if is_silent && self.silent.insert(*peer.id()).is_none() {
+            self.add(
+                date,
+                "died",
+                format!("{} has died or is cut off: it does not respond", name()),
+            );
+        } else if !is_silent && self.silent.remove(peer.id()).is_some() {
+            self.add(date, "back", format!("{} responds again", name()));
         }
     }
 
@@ -72,17 +123,29 @@ impl EventLog {
         let reported = before.groups.iter().filter(|group| group.reported_by.is_some());
         let earlier: BTreeMap<_, _> = reported.map(|group| (group.id, group)).collect();
         for group in now.groups.iter().filter(|group| group.reported_by.is_some()) {
-            let Some(earlier) = earlier.get(&group.id) else { continue };
             let title = format!("{} {}", group.kind, name(&group.id, group.name.as_deref()));
+            let earlier = earlier.get(&group.id);
+            for peer in failed(group)
+                .filter(|peer| !earlier.is_some_and(|it| failed(it).any(|it| it == *peer)))
+            {
+                let cause = group.reasons.get(&peer).map_or("", String::as_str);
+                self.add(
+                    date,
+                    "failed",
+                    format!("{title} has failed on {}: {cause:.512}", name_in(now, &peer)),
+                );
+            }
+            let Some(earlier) = earlier else { continue };
             match (earlier.is_online, group.is_online) {
                 (true, false) => self.add(date, "offline", format!("{title} accepts no commands")),
                 (false, true) => self.add(date, "online", format!("{title} accepts commands")),
                 _ => {}
             }
+            if group.tolerated_failures == Some(0) && earlier.tolerated_failures > Some(0) {
+                self.add(date, "risk", format!("{title} tolerates no further failure"));
+            }
             if let Some(leader) = group.leader.filter(|leader| Some(*leader) != earlier.leader) {
-                let peer = now.peers.iter().find(|peer| peer.id == leader);
-                let label = peer.and_then(|peer: &PeerOverview| peer.labels.get("name"));
-                let (leader, term) = (peer_name(&leader, label.map(String::as_str)), group.term);
+                let (leader, term) = (name_in(now, &leader), group.term);
                 self.add(date, "leader", format!("{title}: {leader} leads in term {term}"));
             }
         }
@@ -96,6 +159,15 @@ fn name(id: &UniqueId, name: Option<&str>) -> String {
 fn peer_name(id: &PeerId, label: Option<&str>) -> String {
     let id = id.fmt_short();
     label.map_or_else(|| id.to_string(), |name| format!("{name} ({id})"))
+}
+
+fn name_in(overview: &Overview, id: &PeerId) -> String {
+    let peer = overview.peers.iter().find(|peer| peer.id == *id);
+    peer_name(id, peer.and_then(|peer: &PeerOverview| peer.labels.get("name")).map(String::as_str))
+}
+
+fn failed(group: &GroupOverview) -> impl Iterator<Item = PeerId> {
+    group.members.iter().filter(|it| it.status == MemberStatus::Failed).map(|it| it.peer)
 }
 
 /// Returns the names of what is produced, served or replicated. A record announces all of these, so

@@ -28,6 +28,8 @@ const REQUESTS_PER_UPDATE: usize = 25;
 const FIRST_REPORTS: Duration = Duration::from_millis(200);
 /// The most requests in flight.
 const MAX_REQUESTS: usize = 64;
+/// The time for a report. After it the peer counts as dead, and its last report is dropped.
+const PATIENCE: Duration = Duration::from_secs(5);
 /// The time after which a peer that gave no report is asked again.
 const AFTER_FAILURE: Duration = Duration::from_secs(5);
 /// The same for a peer that announces nothing, in a network of more than [`REQUESTS_PER_UPDATE`].
@@ -106,7 +108,7 @@ impl Worker {
                 Some((peer, response)) = self.requests.next() => self.take(peer, response),
                 change = peers.recv() => match change {
                     Ok(change) => {
-                        self.log.peer_changed(&change, &earlier, self.discovery.date());
+                        self.log.peer_changed(&change, &earlier, &self.discovery);
                         if peers.is_empty() {
                             earlier = self.discovery.catalog();
                         }
@@ -177,7 +179,11 @@ impl Worker {
             let (peer, inspector) = (*entry.id(), self.inspector.clone());
             self.schedules
                 .insert(peer, PeerSchedule { due: None, version: entry.update_version() });
-            self.requests.push(async move { (peer, inspector.status(peer).await) }.boxed());
+            let request = async move {
+                let response = timeout(PATIENCE, inspector.status(peer)).await;
+                (peer, response.unwrap_or(Err(InspectError::Timeout)))
+            };
+            self.requests.push(request.boxed());
         }
     }
 
@@ -194,6 +200,8 @@ impl Worker {
             Ok(_) => Duration::ZERO,
         };
         schedule.due = Some(Instant::now() + pause);
+        let is_silent = response.as_ref().is_err_and(InspectError::is_silence);
+        self.log.peer_responded(entry, is_silent, self.discovery.date());
         self.survey.insert(peer, response);
     }
 }

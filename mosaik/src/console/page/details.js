@@ -5,7 +5,10 @@ import { feed } from "./feeds.js";
 import { age, bytesRate, clock, counted, integer, latency, nameOf, rate, shortId, sum } from "./format.js";
 import { linkTo, route } from "./route.js";
 import { comparePeers, peerName, rolesOf, store } from "./store.js";
-import { groupLeader, groupState, icon, link, note, peerBadges, peerLink, roleLabel, sparkline, table } from "./widgets.js";
+import {
+	errorCount, errorsOf, groupLeader, groupState, icon, link, note, peerBadges, peerLink, roleLabel, sparkline, table,
+	tolerance,
+} from "./widgets.js";
 
 /** @import { Child } from "./dom.js" */
 /** @import { Field } from "./feeds.js" */
@@ -58,8 +61,8 @@ const facts = (pairs) =>
 const lines = (title, texts) =>
 	texts.length > 0 && section(title, h("ul", { class: "lines" }, texts.map((text) => h("li", {}, text))));
 
-/** @type {(text: string) => Child} */
-const problem = (text) => h("p", { key: "problem", class: "problem" }, text);
+/** @type {(text: string, key?: string) => Child} */
+const problem = (text, key = "problem") => h("p", { key, class: "problem" }, text);
 
 /** @type {<T extends {peer: string}>(items: T[]) => T[]} */
 const byPeer = (items) => [...items].sort((a, b) => comparePeers(a.peer, b.peer));
@@ -82,6 +85,7 @@ function peerDetails(peer) {
 	const roles = rolesOf(peer.id);
 	return [
 		peer.problem !== null && problem(peer.problem),
+		peer.unready.length > 0 && problem(`Not ready: ${peer.unready.join("; ")}`),
 		facts([["Uptime", age(peer.started_ms)], ["Round trip", latency(peer.rtt_ms)]]),
 		roles.length > 0 &&
 			section("Takes part in", table("Roles", roles, ({ kind, id }) => kind + id, [
@@ -148,10 +152,13 @@ function tap(stream) {
 
 /** @param {Group} group */
 function groupDetails(group) {
+	const reasons = byPeer(group.members).filter(({ peer }) => peer in group.reasons);
 	return [
+		...reasons.map(({ peer, status }) => problem(`${peerName(peer)} (${status}): ${group.reasons[peer]}`, peer)),
 		facts([
 			["Kind", group.kind],
 			["Leader", groupLeader(group)],
+			["Tolerates", tolerance(group)],
 			["Term", integer(group.term)],
 			["Committed", integer(group.committed)],
 		]),
@@ -160,6 +167,7 @@ function groupDetails(group) {
 			{ title: "Peer", cell: ({ peer }) => peerLink(peer) },
 			{ title: "Role", style: "state", cell: ({ role }) => roleLabel(role) },
 			{ title: "Lag", style: "number", cell: ({ lag }) => integer(lag) },
+			{ title: "Status", style: "state", cell: ({ status }) => roleLabel(status) },
 		], ROWS)),
 	];
 }
@@ -186,14 +194,24 @@ function field({ name, kind, len, columns, entries }) {
 }
 
 /** @param {RemoteFunction} remote */
-function functionDetails({ handlers, callers }) {
+function functionDetails(remote) {
+	const { handlers, callers } = remote;
+	const errors = byPeer(remote.errors).filter(({ returned, failed }) => returned || failed);
 	return [
 		facts([
 			["Calls", rate(sum(handlers.map((handler) => handler.rate)))],
+			["Errors returned", errorsOf(remote, "returned")],
+			["Failed calls", errorsOf(remote, "failed")],
 			["Handlers", integer(handlers.length)],
 			["Callers", integer(callers.length)],
 		]),
 		peerRates("Handlers", "Calls", handlers),
+		errors.length > 0 &&
+			section("Errors since each handler's start", table("Errors", errors, ({ peer }) => peer, [
+				{ title: "Peer", cell: ({ peer }) => peerLink(peer) },
+				{ title: "Returned", style: "number", cell: ({ returned }) => errorCount(returned) },
+				{ title: "Failed", style: "number", cell: ({ failed }) => errorCount(failed) },
+			], ROWS)),
 		peerList("Callers", callers),
 	];
 }

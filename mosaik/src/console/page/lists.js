@@ -4,7 +4,7 @@ import { h } from "./dom.js";
 import { UNKNOWN, age, bytesRate, integer, largest, latency, nameOf, rate, shortId, sum } from "./format.js";
 import { search } from "./route.js";
 import { peerName, rolesOf, store } from "./store.js";
-import { eventList, groupLeader, groupState, link, nothing, paged, peerBadges, sparkline, stateOf, table } from "./widgets.js";
+import { errorsOf, eventList, groupLeader, groupState, link, nothing, paged, peerBadges, sparkline, table, tolerance } from "./widgets.js";
 
 /** @import { Column } from "./widgets.js" */
 /** @import { Group, Peer } from "./store.js" */
@@ -39,6 +39,7 @@ export function catalogView() {
 		...peer.tags,
 		...rolesOf(peer.id).flatMap(({ name, role }) => [name, role]),
 		peer.problem === null ? "" : `no report ${peer.problem}`,
+		peer.unready.length > 0 ? "not ready" : "",
 	]);
 	const labels = (/** @type {Peer} */ peer) => labelsOf(peer).filter((label) => !label.startsWith("name="));
 	return list("peers", peers, [
@@ -71,13 +72,14 @@ export function streamsView() {
  * @param {Group[]} all
  */
 function groupList(subjects, title, all) {
-	const groups = search(all, (group) => [group.id, nameOf(group), group.kind, stateOf(group)]);
+	const groups = search(all, (group) => [group.id, nameOf(group), group.kind, group.status]);
 	return list(subjects, groups, [
 		{ title, style: "wide", cell: (group) => link("group", group.id, nameOf(group)) },
 		{ title: "Kind", style: "minor muted", cell: (group) => group.kind },
 		{ title: "State", style: "state", cell: groupState },
 		{ title: "Leader", cell: groupLeader },
-		{ title: "Members", style: "minor number", cell: (group) => integer(group.members.length) },
+		{ title: "Tolerates", style: "minor state", cell: tolerance },
+		{ title: "Members", style: "extra number", cell: (group) => integer(group.members.length) },
 		{ title: "Term", style: "extra number", cell: (group) => integer(group.term) },
 		{ title: "Committed", style: "minor number", cell: (group) => integer(group.committed) },
 		{ title: "Max lag", style: "number", cell: ({ members }) => integer(largest(members.map((m) => m.lag))) },
@@ -103,6 +105,8 @@ export function functionsView() {
 		{ title: "Handlers", style: "number", cell: (remote) => integer(remote.handlers.length) },
 		{ title: "Callers", style: "spare number", cell: (remote) => integer(remote.callers.length) },
 		{ title: "Calls", style: "number", cell: ({ handlers }) => rate(sum(handlers.map((handler) => handler.rate))) },
+		{ title: "Errors", style: "number", cell: (remote) => errorsOf(remote, "returned") },
+		{ title: "Failed", style: "minor number", cell: (remote) => errorsOf(remote, "failed") },
 	]);
 }
 

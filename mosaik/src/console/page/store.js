@@ -5,17 +5,20 @@ import { compareText, nameOf, shortId } from "./format.js";
 /**
  * @typedef {{id: string, is_local: boolean, addresses: string[], labels: Record<string, string>,
  *   tags: string[], started_ms: number, rtt_ms: number | null, has_reported: boolean,
- *   problem: string | null}} Peer
+ *   problem: string | null, is_silent: boolean, unready: string[]}} Peer
  * @typedef {{peer: string, rate: number | null}} PeerRate
  * @typedef {{producer: string, consumer: string, rate: number | null,
  *   bytes_rate: number | null, lag: number}} Flow
  * @typedef {{id: string, name: string | null, producers: PeerRate[], consumers: string[],
  *   flows: Flow[], rate: number | null}} Stream
- * @typedef {{peer: string, role: string, lag: number | null}} Member
+ * @typedef {{peer: string, role: string, lag: number | null, status: string}} Member
  * @typedef {{id: string, name: string | null, kind: string, is_collection: boolean,
  *   leader: string | null, term: number, committed: number, is_online: boolean,
- *   members: Member[], reported_by: string | null}} Group
- * @typedef {{id: string, name: string | null, handlers: PeerRate[], callers: string[]}} RemoteFunction
+ *   members: Member[], reported_by: string | null, status: string,
+ *   tolerated_failures: number | null, reasons: Record<string, string>}} Group
+ * @typedef {{peer: string, returned: number | null, failed: number}} HandlerErrors
+ * @typedef {{id: string, name: string | null, handlers: PeerRate[], callers: string[],
+ *   errors: HandlerErrors[]}} RemoteFunction
  * @typedef {{seq: number, time_ms: number, kind: string, text: string}} LogEvent
  * @typedef {{kind: "stream" | "group" | "function", id: string, name: string, role: string}} Role
  */
@@ -139,6 +142,14 @@ export function rolesOf(peer) {
 	return rolesByPeer.get(peer) ?? [];
 }
 
+/**
+ * Returns true for the status of a member that takes no part in its group.
+ * @param {string} status
+ */
+export function isBroken(status) {
+	return ["failed", "refused", "unreachable"].includes(status);
+}
+
 function indexRoles() {
 	/** @type {Map<string, Role[]>} */
 	const index = new Map();
@@ -148,7 +159,7 @@ function indexRoles() {
 		index.get(peer)?.push({ kind, id: subject.id, name: nameOf(subject), role });
 	};
 	for (const group of store.groups) {
-		for (const { peer, role } of group.members) add(peer, "group", group, role);
+		for (const { peer, role, status } of group.members) add(peer, "group", group, isBroken(status) ? status : role);
 	}
 	for (const stream of store.streams) {
 		for (const { peer } of stream.producers) add(peer, "stream", stream, "producer");

@@ -108,7 +108,7 @@ export function streamTile(stream) {
 export function groupTile(group) {
 	const lag = largest(group.members.map((member) => member.lag));
 	return tile("group", group, {
-		figure: group.is_online ? group.kind : groupState(group),
+		figure: group.status === "online" ? group.kind : groupState(group),
 		from: group.leader ? [group.leader] : [],
 		fromStyle: "leader",
 		to: group.members.map(({ peer }) => peer).filter((peer) => peer !== group.leader),

@@ -6,7 +6,7 @@ import { graph } from "./graph.js";
 import { route } from "./route.js";
 import { rolesOf, store } from "./store.js";
 import { functionTile, groupTile, peerMark, streamTile } from "./tiles.js";
-import { eventList, note, paged, stateOf } from "./widgets.js";
+import { eventList, isDown, note, paged } from "./widgets.js";
 
 /** @import { Child } from "./dom.js" */
 
@@ -23,7 +23,7 @@ export function topologyView(width) {
 	const size = Math.max(6, TILE_ROWS * Math.floor(width / TILE_WIDTH));
 	const groups = store.groups.map((group) => ({
 		id: group.id,
-		weight: stateOf(group) === "offline" ? Number.MAX_SAFE_INTEGER : group.members.length,
+		weight: isDown(group) ? Number.MAX_SAFE_INTEGER : group.members.length,
 		draw: () => groupTile(group),
 	}));
 	const functions = store.functions.map((remote) => ({
@@ -83,7 +83,7 @@ function tiles(title, all, size) {
 export function summary() {
 	const { peers, streams, groups, log } = store;
 	const reporting = peers.filter((peer) => peer.has_reported).length;
-	const online = groups.filter((group) => group.is_online).length;
+	const online = groups.filter((group) => group.status === "online").length;
 	/** @type {(name: string, value: string, isBad?: boolean) => Child} */
 	const figure = (name, value, isBad) => h("div", {}, h("dt", {}, name), h("dd", { class: isBad && "bad" }, value));
 	return [
@@ -91,7 +91,7 @@ export function summary() {
 			"dl",
 			{ key: "figures", class: "figures" },
 			figure("Nodes reporting", `${integer(reporting)} of ${integer(peers.length)}`, peers.some((peer) => peer.problem !== null)),
-			figure("Groups online", `${integer(online)} of ${integer(groups.length)}`, groups.map(stateOf).includes("offline")),
+			figure("Groups online", `${integer(online)} of ${integer(groups.length)}`, groups.some(isDown)),
 			figure("Datums", rate(sum(streams.map((stream) => stream.rate)))),
 			figure("Stream traffic", bytesRate(sum(streams.flatMap(({ flows }) => flows.map((flow) => flow.bytes_rate))))),
 		),

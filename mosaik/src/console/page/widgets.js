@@ -1,13 +1,13 @@
 // The parts that several views share: links, badges, tables and the list of events.
 
 import { h } from "./dom.js";
-import { clock, integer } from "./format.js";
+import { UNKNOWN, clock, counted, integer, sum } from "./format.js";
 import { isSelected, linkTo, route } from "./route.js";
-import { eventKey, peerName, store } from "./store.js";
+import { eventKey, isBroken, peerName, store } from "./store.js";
 
 /** @import { Child } from "./dom.js" */
 /** @import { Kind } from "./route.js" */
-/** @import { Group, LogEvent, Peer } from "./store.js" */
+/** @import { Group, LogEvent, Peer, RemoteFunction } from "./store.js" */
 
 /**
  * A column of a table. `style` holds CSS classes: `number` aligns right,
@@ -78,7 +78,7 @@ export function icon(kind) {
 
 /**
  * @param {string} text
- * @param {"" | "local" | "good" | "bad" | "leader"} tone
+ * @param {"" | "local" | "good" | "warning" | "bad" | "leader"} tone
  */
 export function badge(text, tone = "") {
 	return h("span", { class: `badge ${tone}` }, text);
@@ -86,6 +86,7 @@ export function badge(text, tone = "") {
 
 /** @param {string} role */
 export function roleLabel(role) {
+	if (isBroken(role)) return badge(role, "bad");
 	return role === "leader" ? badge(role, "leader") : h("span", { class: "muted" }, role);
 }
 
@@ -94,21 +95,47 @@ export function peerBadges(peer) {
 	return [
 		peer.is_local && badge("this node", "local"),
 		peer.labels.role === "observer" && badge("observer"),
-		peer.problem !== null && badge("no report", "bad"),
+		peer.problem !== null && badge(peer.is_silent ? "unreachable" : "no report", "bad"),
+		peer.unready.length > 0 && badge("not ready", "warning"),
 	];
 }
 
 /**
- * Returns the state of a group, which is unknown until one of its members has reported.
+ * Returns true if a group accepts no commands, or has failed on a node.
  * @param {Group} group
  */
-export function stateOf(group) {
-	return group.is_online ? "online" : group.reported_by ? "offline" : "unknown";
+export function isDown({ status }) {
+	return status === "offline" || status === "failed";
 }
 
 /** @param {Group} group */
 export function groupState(group) {
-	return badge(stateOf(group), group.is_online ? "good" : group.reported_by ? "bad" : "");
+	return badge(group.status, group.status === "online" ? "good" : isDown(group) ? "bad" : "");
+}
+
+/**
+ * Says how many more failures a group tolerates.
+ * @param {Group} group
+ */
+export function tolerance({ tolerated_failures: count }) {
+	return count === null ? UNKNOWN : count === 0 ? badge("no failure", "warning") : counted(count, "failure");
+}
+
+/**
+ * Shows a number of calls that have gone wrong.
+ * @param {number | null} count
+ */
+export function errorCount(count) {
+	return count ? badge(integer(count), "bad") : integer(count);
+}
+
+/**
+ * Adds up the errors of a function's handlers: those that it returned, or the calls without a response.
+ * @param {RemoteFunction} remote
+ * @param {"returned" | "failed"} kind
+ */
+export function errorsOf({ errors }, kind) {
+	return errorCount(sum(errors.map((handler) => handler[kind])));
 }
 
 /** @param {Group} group */
