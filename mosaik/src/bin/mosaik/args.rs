@@ -20,6 +20,10 @@ pub struct Args {
     #[arg(long, global = true, help_heading = "Output")]
     pub json: bool,
 
+    /// Do not ask before data is deleted, replaced or put at risk
+    #[arg(long, short, global = true, help_heading = "Output")]
+    pub yes: bool,
+
     #[command(flatten)]
     pub access: AccessArgs,
 
@@ -43,19 +47,26 @@ pub struct AccessArgs {
     #[arg(long, global = true, default_value = "10s", value_parser = span, value_name = "TIME")]
     pub wait: Duration,
 
-    /// Time that each peer has for its report
+    /// Time that each peer has for its report; a tenth of it if no node is connected to the peer
     #[arg(long, global = true, default_value = "3s", value_parser = span, value_name = "TIME")]
     pub timeout: Duration,
 }
 
 #[derive(Debug, clap::Subcommand)]
 pub enum Subcommand {
+    /// Show the health of the network on one screen
+    ///
+    /// Exits with 0 if all is well, with 1 if a group has failed, is split, refuses a member or
+    /// accepts no commands, and with 3 if all groups serve but one lacks a member, or a node is not
+    /// ready.
+    Status,
     /// List the nodes of the network
     Peers,
-    /// Show what a node declares: streams, functions and groups, with options and schemas
+    /// Show what a node declares, with options and schemas; or the same for a group, with its members
     Describe {
-        /// The first digits of its id, or its label `name`
-        peer: String,
+        /// The first digits of its id, a node's label `name`, or a group's name
+        #[arg(value_name = "PEER|GROUP")]
+        name: String,
     },
     /// Draw the nodes, the streams between them, and their groups and functions
     Topology {
@@ -95,11 +106,51 @@ pub enum Subcommand {
     Get(EntryArgs),
     /// Print the entries of a collection, and then its changes
     Watch(EntryArgs),
+    /// Write an entry of a collection; asks before it replaces one
+    Put {
+        #[command(flatten)]
+        collection: FieldArgs,
+        /// KEY VALUE for a map, KEY PRIORITY VALUE for a queue, else VALUE; each as JSON, @FILE or -
+        #[arg(required = true, allow_negative_numbers = true)]
+        entry: Vec<String>,
+    },
+    /// Remove an entry of a collection; asks first
+    Del {
+        #[command(flatten)]
+        collection: FieldArgs,
+        /// Its key, index or job id as JSON, @FILE or -; none for a cell
+        #[arg(allow_negative_numbers = true)]
+        key: Option<String>,
+    },
+    /// Save the state of a group, or of all groups of a node
+    #[command(allow_missing_positional = true)]
+    Backup {
+        #[command(flatten)]
+        args: BackupArgs,
+        /// Save a member's own copy, which needs no quorum and may lack the last writes
+        #[arg(long)]
+        local: bool,
+    },
+    /// Give backups to new groups, which have had no command yet
+    #[command(allow_missing_positional = true)]
+    Restore(BackupArgs),
+    /// Remove a node from all its groups; asks first
+    Remove {
+        /// The first digits of its id, or its label `name`
+        peer: String,
+        #[command(flatten)]
+        keys: KeyArgs,
+    },
+    /// Exit with 0 if every group keeps its quorum when this node stops
+    MayStop {
+        /// The first digits of its id, or its label `name`
+        peer: String,
+    },
     /// Call a function
     Call {
         /// Its name, or the first digits of its id
         function: String,
-        /// Its arguments as JSON; a string needs no quotes
+        /// Its arguments, each as JSON, @FILE or -; a string needs no quotes
         #[arg(allow_negative_numbers = true)]
         arguments: Vec<String>,
     },
@@ -125,6 +176,19 @@ pub enum Subcommand {
     Completions { shell: clap_complete::Shell },
 }
 
+impl Subcommand {
+    /// Returns the arguments that are values, and so may name a file.
+    pub fn values(&mut self) -> &mut [String] {
+        match self {
+            Self::Call { arguments: values, .. } | Self::Put { entry: values, .. } => values,
+            Self::Get(EntryArgs { key, .. })
+            | Self::Watch(EntryArgs { key, .. })
+            | Self::Del { key, .. } => key.as_mut_slice(),
+            _ => &mut [],
+        }
+    }
+}
+
 #[derive(Debug, clap::Subcommand)]
 pub enum GroupCommand {
     /// Have the leader hand over to another voter
@@ -136,29 +200,60 @@ pub enum GroupCommand {
         /// The member: the first digits of its id, or its label `name`
         peer: String,
     },
+    /// Have a group that has lost its quorum for good go on with the members that are left; asks first
+    Recover(GroupArgs),
+}
+
+#[derive(Debug, clap::Args)]
+pub struct KeyArgs {
+    /// File with a group's key: the text given to GroupKey::from_secret, or 64 hexadecimal digits;
+    /// may be repeated. A collection needs none, unless its id is not that of its name [env, not for
+    /// collections: the key itself in MOSAIK_GROUP_KEY]
+    #[arg(long, value_name = "FILE")]
+    pub key_file: Vec<PathBuf>,
 }
 
 #[derive(Debug, clap::Args)]
 pub struct GroupArgs {
     /// Its name, or the first digits of its id
     pub group: String,
-    /// File with the group's key: the text given to GroupKey::from_secret, or 64 hexadecimal digits.
-    /// A collection needs none, unless its id is not that of its name [env, not for
-    /// collections: the key itself in MOSAIK_GROUP_KEY]
-    #[arg(long, value_name = "FILE")]
-    pub key_file: Option<PathBuf>,
+    #[command(flatten)]
+    pub keys: KeyArgs,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct BackupArgs {
+    /// The group or collection: its name, or the first digits of its id
+    #[arg(required_unless_present = "node")]
+    pub group: Option<String>,
+    /// The file, or - for standard output or input; without a group, a directory
+    pub path: PathBuf,
+    /// Use this member; without a group, for all its groups
+    #[arg(long, value_name = "PEER")]
+    pub node: Option<String>,
+    #[command(flatten)]
+    pub keys: KeyArgs,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct FieldArgs {
+    /// Its name, or the first digits of its id
+    #[arg(value_name = "COLLECTION")]
+    pub name: String,
+    /// One field of a replicated struct
+    #[arg(long)]
+    pub field: Option<String>,
+    #[command(flatten)]
+    pub keys: KeyArgs,
 }
 
 #[derive(Debug, clap::Args)]
 pub struct EntryArgs {
     #[command(flatten)]
-    pub collection: GroupArgs,
-    /// One entry, by its key, index or job id as JSON; a string needs no quotes
+    pub collection: FieldArgs,
+    /// One entry, by its key, index or job id as JSON, @FILE or -; a string needs no quotes
     #[arg(allow_negative_numbers = true)]
     pub key: Option<String>,
-    /// One field of a replicated struct
-    #[arg(long)]
-    pub field: Option<String>,
     /// Most entries of each field
     #[arg(long, default_value_t = 1000)]
     pub limit: u32,

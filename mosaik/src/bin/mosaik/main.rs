@@ -4,8 +4,10 @@ mod args;
 mod commands;
 mod doctor;
 mod files;
+mod keys;
 mod observer;
 mod output;
+mod progress;
 mod select;
 mod span;
 mod ticket;
@@ -26,7 +28,7 @@ const INTERRUPTED: u8 = 130;
 
 fn main() -> ExitCode {
     let (args, flags) = command::parse::<Args>().unwrap_or_else(|error| error.exit());
-    let out = Output::new(args.json);
+    let out = Output::new(args.json, args.yes);
     let outcome = tokio::runtime::Runtime::new().map_err(Into::into).and_then(|runtime| {
         let outcome = runtime.block_on(run(args, flags, &out));
         runtime.shutdown_timeout(Duration::from_millis(100));
@@ -56,16 +58,17 @@ async fn run(args: Args, flags: NetworkFlags, out: &Output) -> anyhow::Result<Ex
             commands::bootstrap::run(settings(false)?, &args.access, &gate, out).await?;
         }
         Subcommand::Doctor => return doctor::run(settings(true)?, &args.access, out).await,
-        command => {
+        mut command => {
+            files::expand(command.values())?;
             let settings = settings(true)?;
             let observer = Observer::start(settings.builder(), &args.access).await?;
             let outcome = tokio::select! {
-                outcome = commands::run(command, &observer, &settings, out) => outcome.map(|()| 0),
-                () = interrupted() => Ok(INTERRUPTED),
+                outcome = commands::run(command, &observer, &settings, out) => outcome,
+                () = interrupted() => Ok(INTERRUPTED.into()),
             };
             // Without a goodbye, the observer would stay in every catalog for five minutes.
             observer.network.shutdown().await;
-            return outcome.map(ExitCode::from);
+            return outcome;
         }
     }
     Ok(ExitCode::SUCCESS)

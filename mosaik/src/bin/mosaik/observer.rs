@@ -1,6 +1,6 @@
 //! The command's own node.
 
-use std::time::Duration;
+use std::{future::ready, time::Duration};
 
 use anyhow::{Context, anyhow};
 use mosaik::{
@@ -91,8 +91,10 @@ impl Observer {
         let found = timeout(self.wait, catalog.wait_for(|it| it.peers_count() > 0)).await.is_ok();
         // Several, since one may be dead or may have only just started.
         let sync = |peer| timeout(self.timeout, discovery.sync_with(peer));
-        let syncs = self.peers().into_iter().take(3).map(sync);
-        let is_admitted = join_all(syncs).await.iter().any(|it| matches!(it, Ok(Ok(()))));
+        let syncs: FuturesUnordered<_> = self.peers().into_iter().take(3).map(sync).collect();
+        let mut synced = syncs.filter(|it| ready(matches!(it, Ok(Ok(())))));
+        let is_admitted = synced.next().await.is_some();
+        let _ = timeout(self.timeout / 10, synced.count()).await;
         found && (is_admitted || timeout(self.wait, self.is_refused()).await != Ok(true))
     }
 
@@ -166,7 +168,7 @@ impl Observer {
     /// Asks all peers for their reports.
     pub async fn survey(&self) -> Survey {
         let mut survey = Survey::default();
-        survey.refresh(self.inspector(), self.peers(), self.timeout).await;
+        survey.refresh_all(self.inspector(), self.timeout).await;
         survey
     }
 

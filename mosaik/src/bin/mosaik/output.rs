@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use anyhow::ensure;
 use serde::Serialize;
 
 /// The style of a text on a terminal.
@@ -49,13 +50,15 @@ pub fn printable(text: &str) -> String {
 pub struct Output {
     pub is_json: bool,
     is_coloured: bool,
+    /// True if the user has agreed to every question.
+    pub is_confirmed: bool,
 }
 
 impl Output {
-    pub fn new(is_json: bool) -> Self {
+    pub fn new(is_json: bool, is_confirmed: bool) -> Self {
         let is_unwanted = env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty())
             || env::var_os("TERM").is_some_and(|value| value == "dumb");
-        Self { is_json, is_coloured: io::stdout().is_terminal() && !is_unwanted }
+        Self { is_json, is_confirmed, is_coloured: io::stdout().is_terminal() && !is_unwanted }
     }
 
     /// Prints `value` with `--json`, and otherwise runs `text`.
@@ -102,6 +105,23 @@ impl Output {
             });
             self.parts(cells)
         })
+    }
+
+    /// Says what is about to be lost, and fails unless the user agrees.
+    pub async fn confirm(&self, risk: impl Display) -> anyhow::Result<()> {
+        if self.is_confirmed {
+            return Ok(());
+        }
+        ensure!(
+            io::stdin().is_terminal() && io::stderr().is_terminal(),
+            "{risk}. Nothing was done, since there is no terminal to ask at: add --yes to go on"
+        );
+        write!(io::stderr(), "warning: {}.\nGo on? [y/N] ", printable(&risk.to_string()))?;
+        // On another thread, so that Ctrl-C is noticed.
+        let line = tokio::task::spawn_blocking(|| io::stdin().lines().next().transpose()).await??;
+        let line = line.unwrap_or_default().trim().to_lowercase();
+        ensure!(line == "y" || line == "yes", "nothing was done");
+        Ok(())
     }
 
     /// Prints a remark that is no part of the result, to standard error.

@@ -1,15 +1,17 @@
 //! Turns the names and values of the command line into ids and values.
 
-use std::env;
+use std::collections::BTreeSet;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use mosaik::{
     PeerId, UniqueId,
-    inspect::{DynamicValue, GroupOverview, Overview},
+    inspect::{
+        DynamicValue, GroupOverview, MemberReport, MemberRole, MemberStatus, Overview, Survey,
+    },
     primitives::ShortFmtExt,
 };
 
-use crate::{args::GroupArgs, files, observer::Observer, output::list};
+use crate::{observer::Observer, output::list};
 
 /// The most names that an error lists.
 const MAX_LISTED: usize = 20;
@@ -74,18 +76,63 @@ pub fn collection<'a>(overview: &'a Overview, wanted: &str) -> anyhow::Result<&'
     one("collection", wanted, collections, |it| (it.id.to_string(), it.name.clone()))
 }
 
-/// Returns the key in `--key-file`, or else `MOSAIK_GROUP_KEY` unless the group is a collection.
-pub fn group_key(args: &GroupArgs, group: &GroupOverview) -> anyhow::Result<Option<UniqueId>> {
-    let from_file = args.key_file.as_deref().map(files::read).transpose()?;
-    let variable = env::var("MOSAIK_GROUP_KEY").ok();
-    let variable = variable.filter(|key| !key.is_empty() && !group.is_collection);
-    Ok(from_file.or(variable).map(UniqueId::from))
+pub fn group<'a>(overview: &'a Overview, wanted: &str) -> anyhow::Result<&'a GroupOverview> {
+    one("group", wanted, &overview.groups, |it| (it.id.to_string(), it.name.clone()))
+}
+
+/// Finds a peer in the catalog, or one that only groups still count as a member.
+pub fn peer_or_member(
+    observer: &Observer,
+    overview: &Overview,
+    wanted: &str,
+) -> anyhow::Result<PeerId> {
+    let members = overview.groups.iter().flat_map(|it| &it.members).map(|it| it.peer);
+    peer_among(observer, "peer", wanted, members.chain(observer.peers()).collect::<BTreeSet<_>>())
+}
+
+/// Returns a peer's report of a group.
+pub fn report<'a>(
+    survey: &'a Survey,
+    peer: &PeerId,
+    group: &GroupOverview,
+) -> Option<&'a MemberReport> {
+    survey.response(peer)?.ok()?.members.iter().find(|it| it.declaration.id == group.id)
+}
+
+/// Returns the member to ask for a backup, a restore, a recovery or a write: `wanted`, or else one
+/// that is online, runs a release that can do it, and leads or has the most commands.
+pub fn operated_member(
+    observer: &Observer,
+    survey: &Survey,
+    group: &GroupOverview,
+    wanted: Option<PeerId>,
+) -> anyhow::Result<PeerId> {
+    let name = name(&group.id, &group.name);
+    let members = group.members.iter().filter(|it| wanted.is_none_or(|wanted| wanted == it.peer));
+    let reports = members.filter_map(|it| Some((it, report(survey, &it.peer, group)?)));
+    let best = reports.max_by_key(|(member, it)| {
+        let fits = !matches!(member.status, MemberStatus::Failed | MemberStatus::Refused);
+        let leads = member.role == MemberRole::Leader;
+        (fits, it.is_online, it.health.is_some(), !it.is_observer, leads, it.committed)
+    });
+    let Some((member, report)) = best else {
+        match wanted {
+            Some(peer) => bail!("{} has not reported {name}", observer.title(&peer)),
+            None => bail!("no member of {name} has reported"),
+        }
+    };
+    ensure!(
+        report.health.is_some(),
+        "{} runs a release of mosaik that is too old for this command; upgrade a member of {name}",
+        observer.title(&member.peer)
+    );
+    Ok(member.peer)
 }
 
 /// Reads JSON. Any other word is text, which also fits a number or a `bool`.
 pub fn value(text: &str) -> anyhow::Result<DynamicValue> {
     if text == "null" || text.trim_start().starts_with(['{', '[', '"']) {
-        return serde_json::from_str(text).with_context(|| format!("`{text}` is not JSON"));
+        return serde_json::from_str(text).with_context(|| format!("`{text:.80}` is not JSON"));
     }
     Ok(DynamicValue::Text(text.to_owned()))
 }

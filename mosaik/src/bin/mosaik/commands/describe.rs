@@ -2,25 +2,58 @@
 
 use std::{collections::BTreeSet, io};
 
-use anyhow::Context;
+use anyhow::{Context, anyhow};
 use mosaik::{
-    inspect::{Declaration, NodeReport, TypeReport},
+    PeerId,
+    inspect::{Declaration, MemberReport, NodeReport, TypeReport},
     primitives::ShortFmtExt,
 };
+use serde_json::json;
 
+use super::groups;
 use crate::{
     observer::Observer,
     output::{Output, Tone, list, time},
     select,
 };
 
-pub async fn run(observer: &Observer, peer: &str, out: &Output) -> anyhow::Result<()> {
-    let peer = select::peer(observer, peer)?;
+pub async fn run(observer: &Observer, name: &str, out: &Output) -> anyhow::Result<()> {
+    let no_peer = match select::peer(observer, name) {
+        Ok(peer) => return node(observer, peer, out).await,
+        Err(error) => error,
+    };
+    let overview = observer.overview_with_notes(&observer.survey().await, out);
+    let group =
+        select::group(&overview, name).map_err(|error| anyhow!("{no_peer}. Also, {error}"))?;
+    let member = group.reported_by.with_context(|| format!("no member of {name} has reported"))?;
+    let reports = observer.inspector().describe_one(member, group.id).await?.members;
+    let report = reports.iter().find(|it| it.declaration.id == group.id);
+    let report = report.with_context(|| format!("{} has left {name}", observer.title(&member)))?;
+    Ok(out.either(&json!({ "group": group, "report": report }), || {
+        let leader = group.leader.map_or("none".into(), |leader| observer.title(&leader));
+        let state = format!(
+            "{}; leader: {leader}, term: {}, index: {}",
+            group.status, group.term, group.committed
+        );
+        declaration(&group.kind, &report.declaration, &state, out)?;
+        out.parts([Tone::Dim.of("  tolerates "), groups::tolerance(group)])?;
+        fields(report, out)?;
+        out.line("")?;
+        let rows = group.members.iter().map(|it| groups::member_cells(observer, group, it).into());
+        out.table(&groups::MEMBER_HEADING, rows.collect())
+    })?)
+}
+
+async fn node(observer: &Observer, peer: PeerId, out: &Output) -> anyhow::Result<()> {
     let report = observer.inspector().describe(peer).await;
     let report = report.with_context(|| format!("{} is not described", observer.title(&peer)))?;
     Ok(out.either(&report, || {
         out.parts(["node ".into(), Tone::Bold.of(peer)])?;
         out.line(format_args!("  mosaik {}, up for {}", report.version, time(report.uptime)))?;
+        if let Some(health) = &report.health {
+            let reasons = Some(health.unready.join("; ")).filter(|it| !it.is_empty());
+            detail("ready", &reasons.map_or("yes".into(), |it| format!("no: {it}")), out)?;
+        }
         let catalog = observer.network.discovery().catalog();
         if let Some(entry) = catalog.get(&peer) {
             let labels = entry.labels().iter().map(|(name, value)| format!("{name}={value}"));
@@ -32,6 +65,10 @@ pub async fn run(observer: &Observer, peer: &str, out: &Output) -> anyhow::Resul
 }
 
 fn parts(observer: &Observer, report: &NodeReport, out: &Output) -> io::Result<()> {
+    let declaration = |verb: &str, it, state: &str, out: &Output| {
+        out.line("")?;
+        declaration(verb, it, state, out)
+    };
     for it in &report.producers {
         let state = if it.is_online { "online" } else { "offline" };
         let (sent, count) = (it.sent, it.subscriptions.len());
@@ -47,26 +84,35 @@ fn parts(observer: &Observer, report: &NodeReport, out: &Output) -> io::Result<(
         }
     }
     for it in &report.handlers {
-        let state =
-            format!("served: {}, failed: {}, running: {}", it.served, it.failed, it.inflight);
+        let errors = it.errors.map(|count| format!(" ({count} with an error)")).unwrap_or_default();
+        let state = format!(
+            "served: {}{errors}, failed: {}, running: {}",
+            it.served, it.failed, it.inflight
+        );
         declaration("serves", &it.declaration, &state, out)?;
     }
     for it in &report.callers {
         declaration("calls", &it.declaration, &format!("handlers: {}", it.handlers.len()), out)?;
     }
     for it in &report.members {
-        let state = if it.is_online { "online" } else { "offline" };
+        let state = if it.failure().is_some() {
+            "failed"
+        } else if it.is_online {
+            "online"
+        } else {
+            "offline"
+        };
         let leader = it.leader.map_or("none".into(), |leader| observer.title(&leader));
         let state =
             format!("{state}; leader: {leader}, term: {}, index: {}", it.term, it.committed);
         let verb = if it.is_observer { "observes" } else { "member of" };
         declaration(&format!("{verb} {}", it.kind), &it.declaration, &state, out)?;
-        for field in &it.fields {
-            let columns = list(field.columns.iter().map(|it| format!("{}: {}", it.role, name(it))));
-            let role = if field.name.is_empty() { "entries" } else { &field.name };
-            detail(role, &format!("{} of {} ({columns})", field.kind, field.len), out)?;
+        let unready = it.health.as_ref().and_then(|it| it.unready.as_deref());
+        match it.failure() {
+            Some(cause) => detail("cause", cause, out)?,
+            None => detail("not ready", unready.unwrap_or_default(), out)?,
         }
-        definitions(it.fields.iter().flat_map(|field| &field.columns), out)?;
+        fields(it, out)?;
         detail(
             "disk",
             if it.has_storage_failed { "has failed; see the node's log" } else { "" },
@@ -76,8 +122,16 @@ fn parts(observer: &Observer, report: &NodeReport, out: &Output) -> io::Result<(
     Ok(())
 }
 
+fn fields(it: &MemberReport, out: &Output) -> io::Result<()> {
+    for field in &it.fields {
+        let columns = list(field.columns.iter().map(|it| format!("{}: {}", it.role, name(it))));
+        let role = if field.name.is_empty() { "entries" } else { &field.name };
+        detail(role, &format!("{} of {} ({columns})", field.kind, field.len), out)?;
+    }
+    definitions(it.fields.iter().flat_map(|field| &field.columns), out)
+}
+
 fn declaration(verb: &str, it: &Declaration, state: &str, out: &Output) -> io::Result<()> {
-    out.line("")?;
     let id = Tone::Dim.of(format_args!(" {}", it.id.short()));
     out.parts([format!("{verb} ").into(), Tone::Bold.of(it.name()), id])?;
     detail("state", state, out)?;

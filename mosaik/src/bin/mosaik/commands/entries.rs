@@ -4,16 +4,18 @@ use std::{io, time::Duration};
 
 use anyhow::{Context, ensure};
 use mosaik::{
+    PeerId,
     futures::{StreamExt, TryFutureExt},
     inspect::{
-        CollectionUpdate, CollectionView, EntryChange, EntryQuery, InspectError, Overview,
-        VersionedEntries,
+        CollectionUpdate, CollectionView, EntryChange, EntryQuery, GroupOverview, InspectError,
+        Overview, VersionedEntries,
     },
 };
 use tokio::time::sleep;
 
 use crate::{
     args::EntryArgs,
+    keys::GroupKeys,
     observer::Observer,
     output::{Output, Styled, Tone},
     select,
@@ -22,32 +24,45 @@ use crate::{
 /// The pause before a watch that has ended goes to another member.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// Opens the copy of the leader, or else of the most advanced member.
+/// Opens the copy of the leader, or else of the most advanced member, and returns its entries.
 async fn open(
     observer: &Observer,
     overview: &Overview,
     args: &EntryArgs,
+    keys: &GroupKeys,
     out: &Output,
-) -> anyhow::Result<CollectionView> {
-    let group = select::collection(overview, &args.collection.group)?;
+) -> anyhow::Result<(CollectionView, VersionedEntries)> {
+    let group = select::collection(overview, &args.collection.name)?;
     let member = group.reported_by.context("no member has responded")?;
     if !group.is_online {
         out.note(format_args!("it is offline; this is the copy of {}", observer.title(&member)));
     }
     let mut query = EntryQuery::default();
-    query.store_id = select::group_key(&args.collection, group)?;
     query.key = args.key.as_deref().map(select::value).transpose()?;
-    (query.field, query.limit) = (args.field.clone(), args.limit);
-    let view = observer.inspector().collection(member, group.id, &query).await;
-    view.map_err(|error| match error {
-        InspectError::Field(_) => anyhow::anyhow!("{error} with --field"),
-        other => other.into(),
-    })
+    (query.field, query.limit) = (args.collection.field.clone(), args.limit);
+    read(observer, member, group, keys, query).await
+}
+
+/// Returns a view with the key that the member accepts, and its entries.
+pub async fn read(
+    observer: &Observer,
+    member: PeerId,
+    group: &GroupOverview,
+    keys: &GroupKeys,
+    mut query: EntryQuery,
+) -> anyhow::Result<(CollectionView, VersionedEntries)> {
+    let read = async |key| {
+        query.store_id = Some(key);
+        let view = observer.inspector().collection(member, group.id, &query).await?;
+        view.read().await.map(|entries| (view, entries))
+    };
+    keys.try_each(group, read).await
 }
 
 pub async fn get(observer: &Observer, args: &EntryArgs, out: &Output) -> anyhow::Result<()> {
+    let keys = GroupKeys::read(&args.collection.keys)?;
     let overview = observer.overview_with_notes(&observer.survey().await, out);
-    let entries = open(observer, &overview, args, out).await?.read().await?;
+    let (_, entries) = open(observer, &overview, args, &keys, out).await?;
     if let Some(key) = &args.key {
         ensure!(
             entries.fields.iter().any(|it| !it.entries.is_empty()),
@@ -58,8 +73,9 @@ pub async fn get(observer: &Observer, args: &EntryArgs, out: &Output) -> anyhow:
 }
 
 pub async fn watch(observer: &Observer, args: &EntryArgs, out: &Output) -> anyhow::Result<()> {
+    let keys = GroupKeys::read(&args.collection.keys)?;
     let overview = observer.overview_with_notes(&observer.survey().await, out);
-    let mut view = open(observer, &overview, args, out).await?;
+    let (mut view, _) = open(observer, &overview, args, &keys, out).await?;
     loop {
         let mut updates = view.watch().try_flatten_stream().boxed();
         while let Some(update) = updates.next().await {
@@ -76,8 +92,8 @@ pub async fn watch(observer: &Observer, args: &EntryArgs, out: &Output) -> anyho
         view = loop {
             sleep(AGAIN).await;
             let overview = observer.overview(&observer.survey().await);
-            match open(observer, &overview, args, out).await {
-                Ok(view) => break view,
+            match open(observer, &overview, args, &keys, out).await {
+                Ok((view, _)) => break view,
                 Err(error) if error.downcast_ref().is_some_and(InspectError::is_lasting) => {
                     return Err(error);
                 }
@@ -91,7 +107,7 @@ fn print(entries: &VersionedEntries, args: &EntryArgs, out: &Output) -> io::Resu
     out.either(entries, || {
         entries.fields.iter().try_for_each(|field| {
             let (kind, len, version) = (&field.kind, field.len, entries.version);
-            let name = if field.name.is_empty() { &args.collection.group } else { &field.name };
+            let name = if field.name.is_empty() { &args.collection.name } else { &field.name };
             let about = Tone::Dim.of(format_args!(": {kind} of {len} at version {version}"));
             out.parts([Tone::Bold.of(name), about])?;
             let heading: Vec<&str> = field.columns.iter().map(String::as_str).collect();

@@ -1,28 +1,34 @@
-//! `groups`, `groups step-down` and `groups evict`.
+//! `groups`, and its commands `step-down`, `evict` and `recover`.
 
 use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use mosaik::{
     GroupId, GroupKey, PeerId,
-    inspect::{GroupOverview, Inspector, MemberRole},
+    inspect::{GroupOverview, GroupStatus, Inspector, MemberOverview, MemberRole, MemberStatus},
     primitives::ShortFmtExt,
 };
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
+use super::members;
 use crate::{
     args::GroupCommand,
+    keys::GroupKeys,
     observer::Observer,
-    output::{Output, Styled, Tone},
+    output::{Output, Styled, Tone, list},
     select,
 };
 
+/// The heading of [`member_cells`].
+pub const MEMBER_HEADING: [&str; 4] = ["member", "role", "lag", "status"];
+
 pub async fn list_all(observer: &Observer, out: &Output) -> anyhow::Result<()> {
     let groups = observer.overview_with_notes(&observer.survey().await, out).groups;
-    let heading = ["group", "kind", "id", "state", "term", "index", "member", "role", "lag"];
+    let heading =
+        [&["group", "kind", "id", "state", "term", "index", "tolerates"][..], &MEMBER_HEADING];
     let rows = groups.iter().flat_map(|group| rows(observer, group));
-    Ok(out.either(&groups, || out.table(&heading, rows.collect()))?)
+    Ok(out.either(&groups, || out.table(&heading.concat(), rows.collect()))?)
 }
 
 /// Returns a row for each member; the first also describes the group.
@@ -31,58 +37,108 @@ fn rows(observer: &Observer, group: &GroupOverview) -> Vec<Vec<Styled>> {
         Tone::Bold.of(select::name(&group.id, &group.name)),
         Styled::from(&group.kind),
         group.id.short().into(),
-        match (group.reported_by, group.is_online) {
-            (None, _) => Tone::Warning.of("unknown"),
-            (_, true) => Tone::Good.of("online"),
-            (_, false) => Tone::Bad.of("offline"),
-        },
+        status(group),
         group.term.into(),
         group.committed.into(),
+        tolerance(group),
     ];
+    let blank = vec![Styled::from(""); about.len()];
     let rows = group.members.iter().map(|member| {
-        let mut row = std::mem::replace(&mut about, vec!["".into(); 6]);
-        let tone = if member.role == MemberRole::Leader { Tone::Bold } else { Tone::Plain };
-        let lag = member.lag.map_or("-".to_owned(), |lag| lag.to_string());
-        row.extend([observer.title(&member.peer).into(), tone.of(member.role), lag.into()]);
+        let mut row = std::mem::replace(&mut about, blank.clone());
+        row.extend(member_cells(observer, group, member));
         row
     });
     rows.collect()
 }
 
+pub fn status(group: &GroupOverview) -> Styled {
+    match group.status {
+        GroupStatus::Online => Tone::Good,
+        GroupStatus::Unknown => Tone::Warning,
+        _ => Tone::Bad,
+    }
+    .of(group.status)
+}
+
+/// Returns the number of further failures that a group tolerates.
+pub fn tolerance(group: &GroupOverview) -> Styled {
+    match group.tolerated_failures {
+        None => "-".into(),
+        Some(0) => Tone::Warning.of("no failure"),
+        Some(1) => "1 failure".into(),
+        Some(count) => format!("{count} failures").into(),
+    }
+}
+
+pub fn member_cells(
+    observer: &Observer,
+    group: &GroupOverview,
+    member: &MemberOverview,
+) -> [Styled; 4] {
+    let role = if member.role == MemberRole::Leader { Tone::Bold } else { Tone::Plain };
+    let lag = member.lag.map_or("-".to_owned(), |lag| lag.to_string());
+    let tone = match member.status {
+        MemberStatus::Online => Tone::Plain,
+        MemberStatus::Offline | MemberStatus::Unknown => Tone::Warning,
+        _ => Tone::Bad,
+    };
+    let reason = group.reasons.get(&member.peer).map(|it| format!(": {it}")).unwrap_or_default();
+    let status = tone.of(format_args!("{}{reason}", member.status));
+    [observer.title(&member.peer).into(), role.of(member.role), lag.into(), status]
+}
+
 pub async fn change(observer: &Observer, change: GroupCommand, out: &Output) -> anyhow::Result<()> {
-    let (GroupCommand::StepDown(args) | GroupCommand::Evict { group: args, .. }) = &change;
-    let groups = observer.overview_with_notes(&observer.survey().await, out).groups;
-    let group =
-        select::one("group", &args.group, groups, |it| (it.id.to_string(), it.name.clone()))?;
-    let name = select::name(&group.id, &group.name);
-    let key =
-        select::group_key(args, &group)?.or(group.is_collection.then(|| name.as_str().into()));
-    let key =
-        key.with_context(|| format!("{name} needs its key: use --key-file or MOSAIK_GROUP_KEY"))?;
-    let (key, inspector) = (GroupKey::new(key), observer.inspector());
-    let leader = group.leader.with_context(|| format!("{name} has no leader to ask"))?;
-    match &change {
-        GroupCommand::StepDown(_) => {
-            let done = inspector.step_down(leader, group.id, &key).await;
+    use GroupCommand::{Evict, Recover, StepDown};
+    let (StepDown(args) | Evict { group: args, .. } | Recover(args)) = &change;
+    let (keys, survey) = (GroupKeys::read(&args.keys)?, observer.survey().await);
+    let overview = observer.overview_with_notes(&survey, out);
+    let group = select::group(&overview, &args.group)?;
+    let (name, inspector) = (select::name(&group.id, &group.name), observer.inspector());
+    keys.of(group)?;
+    let (value, text) = match &change {
+        StepDown(_) => {
+            let leader = group.leader.with_context(|| format!("{name} has no leader to ask"))?;
+            let step_down =
+                async |key| inspector.step_down(leader, group.id, &GroupKey::new(key)).await;
+            let done = keys.try_each(group, step_down).await;
             done.with_context(|| format!("the leader of {name} has not stepped down"))?;
             let next = timeout(observer.timeout, successor(inspector, leader, group.id)).await.ok();
             let title = next.map_or("another voter".to_owned(), |next| observer.title(&next));
             let text =
                 format!("{} has stepped down; {title} leads {name}", observer.title(&leader));
-            let value = json!({ "group": group.id, "previous": leader, "leader": next });
-            out.either(&value, || out.line(text))?;
+            (json!({ "group": group.id, "previous": leader, "leader": next }), text)
         }
-        GroupCommand::Evict { peer, .. } => {
+        Evict { peer, .. } => {
             let members = group.members.iter().map(|member| member.peer);
             let peer = select::peer_among(observer, "member", peer, members)?;
-            let title = observer.title(&peer);
-            let done = inspector.evict(leader, group.id, &key, peer).await;
-            done.with_context(|| format!("{title} was not evicted from {name}"))?;
-            let text = format!("{title} was evicted from {name}");
-            out.either(&json!({ "group": group.id, "evicted": peer }), || out.line(text))?;
+            let text = members::evict(observer, group, &keys, peer).await?;
+            (json!({ "group": group.id, "evicted": peer }), text)
         }
-    }
-    Ok(())
+        Recover(_) => {
+            ensure!(!group.is_online, "{name} has a quorum, and needs no recovery");
+            let member = select::operated_member(observer, &survey, group, None)?;
+            out.confirm(risk_of_recovery(observer, group)).await?;
+            let recover =
+                async |key| inspector.recover(member, group.id, &GroupKey::new(key)).await;
+            let done = keys.try_each(group, recover).await;
+            done.with_context(|| format!("{name} is not recovered"))?;
+            let text = format!("{name} is recovered, and online at {}", observer.title(&member));
+            (json!({ "group": group.id, "member": member }), text)
+        }
+    };
+    Ok(out.either(&value, || out.line(text))?)
+}
+
+fn risk_of_recovery(observer: &Observer, group: &GroupOverview) -> String {
+    let missing =
+        group.members.iter().filter(|it| it.role.votes() && it.status != MemberStatus::Offline);
+    let missing = list(missing.map(|it| observer.title(&it.peer)));
+    format!(
+        "{} goes on without {}, and loses the writes that only they hold. If they still run, the \
+        writes of one side are lost later",
+        select::name(&group.id, &group.name),
+        if missing.is_empty() { "its missing voters" } else { &missing },
+    )
 }
 
 /// Waits until a leader that has stepped down knows the result of the election.

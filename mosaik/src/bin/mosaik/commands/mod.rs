@@ -1,17 +1,24 @@
 //! The commands that ask a running network.
 
+mod backup;
 pub mod bench;
 pub mod bootstrap;
 mod call;
 mod describe;
 mod entries;
 mod groups;
+mod members;
 mod peers;
+mod status;
 mod streams;
 mod tap;
 mod topology;
+mod writes;
 
-use std::io::{self, Write};
+use std::{
+    io::{self, Write},
+    process::ExitCode,
+};
 
 use clap_complete::Shell;
 use mosaik::private::command::{self, NodeSettings};
@@ -28,12 +35,14 @@ pub async fn run(
     observer: &Observer,
     settings: &NodeSettings,
     out: &Output,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<ExitCode> {
     let _consoles = settings.console(&observer.network)?;
     observer.join().await?;
-    match command {
+    let done = match command {
+        Subcommand::Status => return status::run(observer, out).await,
+        Subcommand::MayStop { peer } => return members::may_stop(observer, &peer, out).await,
         Subcommand::Peers => peers::list_all(observer, out).await,
-        Subcommand::Describe { peer } => describe::run(observer, &peer, out).await,
+        Subcommand::Describe { name } => describe::run(observer, &name, out).await,
         Subcommand::Topology { format } => topology::run(observer, format, out).await,
         Subcommand::Ping { peer, count } => peers::ping(observer, peer, count, out).await,
         Subcommand::Streams => streams::run(observer, out).await,
@@ -44,6 +53,13 @@ pub async fn run(
         Subcommand::Groups { change: Some(change) } => groups::change(observer, change, out).await,
         Subcommand::Get(args) => entries::get(observer, &args, out).await,
         Subcommand::Watch(args) => entries::watch(observer, &args, out).await,
+        Subcommand::Put { collection, entry } => {
+            writes::put(observer, &collection, &entry, out).await
+        }
+        Subcommand::Del { collection, key } => writes::del(observer, &collection, key, out).await,
+        Subcommand::Backup { args, local } => backup::backup(observer, &args, local, out).await,
+        Subcommand::Restore(args) => backup::restore(observer, &args, out).await,
+        Subcommand::Remove { peer, keys } => members::remove(observer, &peer, &keys, out).await,
         Subcommand::Call { function, arguments } => {
             call::run(observer, &function, &arguments, out).await
         }
@@ -55,7 +71,8 @@ pub async fn run(
         | Subcommand::Bootstrap(_)
         | Subcommand::Doctor
         | Subcommand::Completions { .. } => unreachable!("these commands have no observer"),
-    }
+    };
+    done.map(|()| ExitCode::SUCCESS)
 }
 
 pub fn completions(shell: Shell, out: &Output) -> io::Result<()> {

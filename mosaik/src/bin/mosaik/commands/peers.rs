@@ -37,7 +37,10 @@ pub async fn list_all(observer: &Observer, out: &Output) -> anyhow::Result<()> {
             count(|report| report.members.len()).into(),
             list(labels).into(),
             list(peer.addresses.iter().take(2)).into(),
-            Tone::Bad.of(peer.problem.as_deref().unwrap_or_default()),
+            match &peer.unready[..] {
+                [] => Tone::Bad.of(peer.problem.as_deref().unwrap_or_default()),
+                reasons => Tone::Warning.of(format_args!("not ready: {}", reasons.join("; "))),
+            },
         ]
     });
     let heading =

@@ -12,15 +12,16 @@ use mosaik::{
 };
 use serde::Serialize;
 
+pub use self::settings::health;
 use crate::{
     args::AccessArgs,
     observer::Observer,
     output::{Output, Tone, list},
 };
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
-enum Severity {
+pub enum Severity {
     Ok,
     Skipped,
     /// The network works, with a restriction.
@@ -30,9 +31,9 @@ enum Severity {
 
 /// The result of one check.
 #[derive(Debug, Serialize)]
-struct Finding {
+pub struct Finding {
     check: &'static str,
-    status: Severity,
+    pub status: Severity,
     text: String,
     /// The remedy for a warning or a problem.
     advice: Option<String>,
@@ -97,7 +98,7 @@ pub async fn run(
     Ok(if is_healthy { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-fn print(finding: &Finding, out: &Output) -> std::io::Result<()> {
+pub fn print(finding: &Finding, out: &Output) -> std::io::Result<()> {
     let status = match finding.status {
         Severity::Ok => Tone::Good.of("ok       "),
         Severity::Skipped => Tone::Dim.of("skipped  "),

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use mosaik::{
     PeerId, UniqueId,
-    inspect::{Declaration, MemberReport, Overview, Survey},
+    inspect::{
+        Declaration, GroupOverview, MemberReport, MemberRole, MemberStatus, Overview, Survey,
+    },
     primitives::ShortFmtExt,
 };
 
@@ -30,7 +32,13 @@ pub fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
         _ if findings.is_empty() => vec![Finding::ok(check, format_args!("{count} checked"))],
         _ => findings,
     });
-    all.collect()
+    all.chain(checks.readiness()).collect()
+}
+
+/// Returns the findings about groups and readiness alone.
+pub fn health(observer: &Observer, survey: &Survey) -> Vec<Finding> {
+    let checks = SettingsCheck { observer, survey, overview: observer.overview(survey) };
+    checks.groups().into_iter().chain(checks.readiness()).collect()
 }
 
 /// The peers that have each value of one setting.
@@ -212,18 +220,10 @@ impl SettingsCheck<'_> {
                 "the group is split; check that they reach each other",
             ));
         }
-        for group in
-            self.overview.groups.iter().filter(|it| it.reported_by.is_some() && !it.is_online)
+        findings.extend(self.overview.groups.iter().flat_map(|it| self.group(it)));
+        for (peer, it) in
+            members().filter(|(_, it)| it.has_storage_failed && it.failure().is_none())
         {
-            let peers = self.peers(group.members.iter().map(|member| &member.peer));
-            let text = format!("{} accepts no commands; its nodes are {peers}", name(&group.id));
-            findings.push(Finding::problem(
-                CHECK,
-                text,
-                "start enough members for a quorum; their logs say what is missing",
-            ));
-        }
-        for (peer, it) in members().filter(|(_, it)| it.has_storage_failed) {
             let (peer, name) = (self.observer.title(&peer), it.declaration.name());
             let advice = "see that node's log, and check its data directory and free space";
             findings.push(Finding::problem(
@@ -233,5 +233,79 @@ impl SettingsCheck<'_> {
             ));
         }
         findings
+    }
+
+    /// Reports a group that has failed, refuses a member, has no quorum or is about to lose it.
+    fn group(&self, group: &GroupOverview) -> Vec<Finding> {
+        const CHECK: &str = "groups";
+        let (name, mut findings) = (select::name(&group.id, &group.name), Vec::new());
+        let with = |status| group.members.iter().filter(move |it| it.status == status);
+        let reason = |peer| group.reasons.get(peer).map_or("", String::as_str);
+        for it in with(MemberStatus::Failed) {
+            let text = format!(
+                "{name} has failed on {}: {}",
+                self.observer.title(&it.peer),
+                reason(&it.peer)
+            );
+            findings.push(Finding::problem(
+                CHECK,
+                text,
+                "correct the cause, and restart that node",
+            ));
+        }
+        for it in with(MemberStatus::Refused) {
+            let text =
+                format!("{name} refuses {}: {}", self.observer.title(&it.peer), reason(&it.peer));
+            findings.push(Finding::problem(
+                CHECK,
+                text,
+                "stop the rollout, and compare with `mosaik describe`",
+            ));
+        }
+        let all = self.peers(group.members.iter().map(|it| &it.peer));
+        let is_dead = with(MemberStatus::Unreachable).count() == group.members.len();
+        let has_failed = with(MemberStatus::Failed).count() == group.members.len();
+        if is_dead {
+            let text = format!("no member of {name} responds; its nodes are {all}");
+            findings.push(Finding::problem(
+                CHECK,
+                text,
+                "start them; a dead node leaves the catalog after 5 min",
+            ));
+        } else if group.reported_by.is_some() && !group.is_online && !has_failed {
+            let text = format!("{name} accepts no commands; its nodes are {all}");
+            let advice = "start enough members for a quorum; if they are gone for good, use `mosaik groups recover`";
+            findings.push(Finding::problem(CHECK, text, advice));
+        }
+        let missing = with(MemberStatus::Unreachable).filter(|it| it.role != MemberRole::Evicted);
+        let missing = self.peers(missing.map(|it| &it.peer));
+        let replace = "restart what is missing, or start a new node and use `mosaik remove`";
+        let finding = match (group.tolerated_failures, missing.is_empty()) {
+            (Some(0), true) => Some(("tolerates no failure".into(), "run three or more members")),
+            (Some(0), false) => {
+                Some((format!("tolerates no further failure: it lacks {missing}"), replace))
+            }
+            (Some(_), false) => Some((format!("lacks {missing}"), replace)),
+            _ => None,
+        };
+        findings.extend(
+            finding.map(|(text, advice)| {
+                Finding::warning(CHECK, format_args!("{name} {text}"), advice)
+            }),
+        );
+        findings
+    }
+
+    fn readiness(&self) -> Vec<Finding> {
+        let unready = self.overview.peers.iter().filter(|peer| !peer.unready.is_empty());
+        let findings = unready.map(|peer| {
+            let text = format!(
+                "{} is not ready: {}",
+                self.observer.title(&peer.id),
+                peer.unready.join("; ")
+            );
+            Finding::warning("ready", text, "stop no other node until it is")
+        });
+        findings.collect()
     }
 }

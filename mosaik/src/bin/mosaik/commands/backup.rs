@@ -1,0 +1,329 @@
+//! `backup` and `restore`.
+
+use std::{
+    fs,
+    io::{self, IsTerminal},
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context, bail, ensure};
+use mosaik::{
+    GroupKey, PeerId,
+    groups::Consistency,
+    inspect::{GroupOverview, Overview, Survey},
+    primitives::ShortFmtExt,
+};
+use serde_json::{Value, json};
+use tokio::{
+    fs::{File, OpenOptions},
+    io::{AsyncRead, AsyncWrite},
+};
+
+use crate::{
+    args::BackupArgs,
+    keys::GroupKeys,
+    observer::Observer,
+    output::{Output, list, scaled},
+    progress::ProgressLine,
+    select,
+};
+
+/// The end of the file names in a node's directory.
+const EXTENSION: &str = ".backup";
+
+/// The parts that the backups or restores of one command share.
+struct BackupRun<'a> {
+    observer: &'a Observer,
+    survey: Survey,
+    overview: Overview,
+    node: Option<PeerId>,
+    keys: GroupKeys,
+    out: &'a Output,
+}
+
+pub async fn backup(
+    observer: &Observer,
+    args: &BackupArgs,
+    is_local: bool,
+    out: &Output,
+) -> anyhow::Result<()> {
+    let run = BackupRun::start(observer, args, out).await?;
+    let consistency = if is_local { Consistency::Weak } else { Consistency::Strong };
+    if let Some(group) = &args.group {
+        let group = select::group(&run.overview, group)?;
+        run.confirm_replacing([&args.path]).await?;
+        let saved = run.save(group, &args.path, consistency).await?;
+        return Ok(if is_standard(&args.path) { Ok(()) } else { out.either(&saved, || Ok(())) }?);
+    }
+    ensure!(!is_standard(&args.path), "the groups of a node need a directory, not standard output");
+    let groups = run.groups_of_node()?.into_iter();
+    let files: Vec<_> = groups.map(|it| (it, args.path.join(file_name(it)))).collect();
+    run.confirm_replacing(files.iter().map(|(_, path)| path)).await?;
+    fs::create_dir_all(&args.path)
+        .with_context(|| format!("cannot create {}", args.path.display()))?;
+    let mut outcomes = Vec::new();
+    for (group, path) in files {
+        outcomes.push(run.save(group, &path, consistency).await);
+    }
+    run.finish(outcomes, "saved")
+}
+
+pub async fn restore(observer: &Observer, args: &BackupArgs, out: &Output) -> anyhow::Result<()> {
+    let run = BackupRun::start(observer, args, out).await?;
+    if let Some(group) = &args.group {
+        let restored = run.load(select::group(&run.overview, group)?, &args.path).await?;
+        return Ok(out.either(&restored, || Ok(()))?);
+    }
+    let (groups, directory) = (run.groups_of_node()?, args.path.display());
+    let files = backups_in(&args.path).with_context(|| format!("cannot list {directory}"))?;
+    ensure!(!files.is_empty(), "{directory} has no file that ends in {EXTENSION}");
+    let (mut outcomes, mut unused) = (Vec::new(), files.clone());
+    for group in &groups {
+        let Some(file) = file_of(group, &groups, &files) else {
+            out.note(format_args!("{directory} has no backup that is clearly of {}", name(group)));
+            continue;
+        };
+        unused.retain(|it| it != file);
+        outcomes.push(run.load(group, &args.path.join(file)).await);
+    }
+    outcomes.extend(unused.iter().map(|file| {
+        bail!("{file} fits no group of the node; name one: mosaik restore GROUP FILE")
+    }));
+    run.finish(outcomes, "restored")
+}
+
+impl<'a> BackupRun<'a> {
+    async fn start(
+        observer: &'a Observer,
+        args: &BackupArgs,
+        out: &'a Output,
+    ) -> anyhow::Result<Self> {
+        let keys = GroupKeys::read(&args.keys)?;
+        let node = args.node.as_deref().map(|peer| select::peer(observer, peer)).transpose()?;
+        let survey = observer.survey().await;
+        let overview = observer.overview_with_notes(&survey, out);
+        Ok(Self { observer, survey, overview, node, keys, out })
+    }
+
+    /// Returns the groups of `--node` that can have backups.
+    fn groups_of_node(&self) -> anyhow::Result<Vec<&GroupOverview>> {
+        let node = self.node.context("name a group, or a node with --node")?;
+        let title = self.observer.title(&node);
+        ensure!(
+            matches!(self.survey.response(&node), Some(Ok(_))),
+            "{title} has not reported its groups"
+        );
+        let groups = self.overview.groups.iter().filter(|group| {
+            let zone = select::report(&self.survey, &node, group).map(|it| &it.declaration.zone);
+            if let Some(Some(_)) = zone {
+                self.out
+                    .note(format_args!("{} is left out: a trust zone has no backups", name(group)));
+            }
+            zone == Some(&None)
+        });
+        let groups: Vec<_> = groups.collect();
+        ensure!(!groups.is_empty(), "{title} has no group");
+        Ok(groups)
+    }
+
+    async fn confirm_replacing(
+        &self,
+        paths: impl IntoIterator<Item = &PathBuf>,
+    ) -> anyhow::Result<()> {
+        let existing: Vec<_> =
+            paths.into_iter().filter(|it| !is_standard(it) && it.exists()).collect();
+        if let Some(other) = existing.iter().find(|path| !path.is_file()) {
+            bail!("{} is no regular file; name a file, or - for standard output", other.display());
+        }
+        if existing.is_empty() {
+            return Ok(());
+        }
+        self.out
+            .confirm(format_args!("this replaces {}", list(existing.iter().map(|it| it.display()))))
+            .await
+    }
+
+    async fn save(
+        &self,
+        group: &GroupOverview,
+        path: &Path,
+        consistency: Consistency,
+    ) -> anyhow::Result<Value> {
+        let name = name(group);
+        let saving = async {
+            let member = select::operated_member(self.observer, &self.survey, group, self.node)?;
+            ensure!(
+                group.is_online || consistency == Consistency::Weak,
+                "it has no quorum; --local saves a member's copy, which may lack the last writes"
+            );
+            let progress = ProgressLine::new(&name, None, self.out);
+            let write = async |writer: &mut (dyn AsyncWrite + Unpin)| {
+                let backup = async |key| {
+                    let (key, show) = (GroupKey::new(key), |it| progress.show(it));
+                    self.observer
+                        .inspector()
+                        .backup(member, group.id, &key, consistency, &mut *writer, show)
+                        .await
+                };
+                self.keys.try_each(group, backup).await
+            };
+            if is_standard(path) {
+                ensure!(!io::stdout().is_terminal(), "a backup is no text; redirect the output");
+                return Ok((member, write(&mut tokio::io::stdout()).await?, None));
+            }
+            let cannot_write = || format!("cannot write {}", path.display());
+            let mut partial = PartialFile::create(path).await.with_context(cannot_write)?;
+            let index = write(&mut partial.file).await?;
+            Ok((member, index, Some(partial.finish(path).await.with_context(cannot_write)?)))
+        };
+        let (member, index, bytes) =
+            saving.await.with_context(|| format!("{name} is not saved"))?;
+        let text = format!("saved {name} at index {index} from {}", self.observer.title(&member));
+        match bytes {
+            None => self.out.note(text),
+            Some(_) if self.out.is_json => {}
+            Some(bytes) => {
+                self.out.line(format_args!(
+                    "{text} to {} ({})",
+                    path.display(),
+                    scaled(bytes as f64, "B")
+                ))?;
+            }
+        }
+        let file = path.to_string_lossy();
+        Ok(
+            json!({ "group": group.id, "name": name, "member": member, "index": index.0, "file": file, "bytes": bytes }),
+        )
+    }
+
+    async fn load(&self, group: &GroupOverview, path: &Path) -> anyhow::Result<Value> {
+        let name = name(group);
+        let loading = async {
+            let (mut reader, size): (Box<dyn AsyncRead + Unpin>, _) = if is_standard(path) {
+                (Box::new(tokio::io::stdin()), None)
+            } else {
+                let file = File::open(path)
+                    .await
+                    .with_context(|| format!("cannot read {}", path.display()))?;
+                let size = file.metadata().await.ok().filter(|it| it.is_file()).map(|it| it.len());
+                (Box::new(file), size)
+            };
+            // A node that only reads the group cannot restore it, so another member does.
+            let node = self.node.filter(|it| {
+                !select::report(&self.survey, it, group).is_some_and(|it| it.is_observer)
+            });
+            let member = select::operated_member(self.observer, &self.survey, group, node)?;
+            ensure!(
+                group.is_online,
+                "it is offline; start its members, and wait until it is online"
+            );
+            let progress = ProgressLine::new(&name, size, self.out);
+            let restore = async |key| {
+                let (key, show) = (GroupKey::new(key), |it| progress.show(it));
+                self.observer.inspector().restore(member, group.id, &key, &mut reader, show).await
+            };
+            self.keys.try_each(group, restore).await
+        };
+        loading.await.with_context(|| format!("the restore of {name} has failed"))?;
+        if !self.out.is_json {
+            self.out.line(format_args!("restored {name} from {}", path.display()))?;
+        }
+        Ok(json!({ "group": group.id, "name": name, "file": path.to_string_lossy() }))
+    }
+
+    /// Prints the errors among the outcomes for a node, and fails if there is one.
+    fn finish(&self, outcomes: Vec<anyhow::Result<Value>>, verb: &str) -> anyhow::Result<()> {
+        let done: Vec<_> = outcomes
+            .iter()
+            .flat_map(|it| it.as_ref().inspect_err(|it| self.out.error(it)))
+            .collect();
+        self.out.either(&done, || Ok(()))?;
+        ensure!(
+            done.len() == outcomes.len(),
+            "only {} of {} were {verb}",
+            done.len(),
+            outcomes.len()
+        );
+        Ok(())
+    }
+}
+
+fn name(group: &GroupOverview) -> String {
+    select::name(&group.id, &group.name)
+}
+
+fn is_standard(path: &Path) -> bool {
+    path == Path::new("-")
+}
+
+/// Returns the part of a file name that follows from a group's name, which a peer has chosen.
+fn stem(group: &GroupOverview) -> String {
+    let safe = |it: char| if it.is_ascii_alphanumeric() || "-_.".contains(it) { it } else { '_' };
+    name(group).trim_start_matches(['.', '-']).chars().take(128).map(safe).collect()
+}
+
+/// Returns `NAME.ID.backup`.
+fn file_name(group: &GroupOverview) -> String {
+    format!("{}.{}{EXTENSION}", stem(group), group.id.short())
+}
+
+/// Returns the file with a group's id. A group under a new key has another id, and gets the file
+/// with its name if no other file or group has that name.
+fn file_of<'f>(
+    group: &GroupOverview,
+    groups: &[&GroupOverview],
+    files: &'f [String],
+) -> Option<&'f String> {
+    let parts = |file: &'f String| file.strip_suffix(EXTENSION)?.rsplit_once('.');
+    let (id, name) = (group.id.short().to_string(), stem(group));
+    let by_id = files.iter().find(|file| parts(file).is_some_and(|(_, it)| it == id));
+    let by_name: Vec<_> =
+        files.iter().filter(|file| parts(file).is_some_and(|(it, _)| it == name)).collect();
+    let is_unique = by_name.len() == 1 && groups.iter().filter(|it| stem(it) == name).count() == 1;
+    by_id.or_else(|| is_unique.then(|| by_name[0]))
+}
+
+fn backups_in(directory: &Path) -> io::Result<Vec<String>> {
+    let names =
+        fs::read_dir(directory)?.map(|it| Ok(it?.file_name().to_string_lossy().into_owned()));
+    let mut names: Vec<String> = names.collect::<io::Result<_>>()?;
+    names.retain(|name| name.ends_with(EXTENSION));
+    names.sort();
+    Ok(names)
+}
+
+/// A file that takes its name only when it is complete, and is otherwise deleted.
+struct PartialFile {
+    file: File,
+    path: PathBuf,
+}
+
+impl PartialFile {
+    async fn create(target: &Path) -> io::Result<Self> {
+        let mut path = target.as_os_str().to_owned();
+        path.push(format!(".{}.partial", std::process::id()));
+        let mut options = OpenOptions::new();
+        #[cfg(unix)]
+        options.mode(0o600);
+        Ok(Self {
+            file: options.write(true).create_new(true).open(&path).await?,
+            path: path.into(),
+        })
+    }
+
+    /// Syncs and renames the file, and returns its size.
+    async fn finish(self, target: &Path) -> io::Result<u64> {
+        self.file.sync_all().await?;
+        fs::rename(&self.path, target)?;
+        #[cfg(unix)]
+        fs::File::open(std::path::absolute(target)?.parent().unwrap_or(target))?.sync_all()?;
+        Ok(self.file.metadata().await?.len())
+    }
+}
+
+impl Drop for PartialFile {
+    fn drop(&mut self) {
+        // It is gone if it was renamed.
+        let _ = fs::remove_file(&self.path);
+    }
+}

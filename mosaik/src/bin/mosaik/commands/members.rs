@@ -1,0 +1,164 @@
+//! `remove` and `may-stop`.
+
+use std::process::ExitCode;
+
+use anyhow::{Context, bail, ensure};
+use mosaik::{
+    GroupKey, PeerId,
+    inspect::{GroupOverview, MemberOverview, MemberRole, MemberStatus, Overview, Survey},
+};
+use serde_json::json;
+
+use crate::{
+    args::KeyArgs,
+    keys::GroupKeys,
+    observer::Observer,
+    output::{Output, Tone, list},
+    select,
+};
+
+/// Returns the groups in which a peer takes part, with that part.
+fn groups_of(overview: &Overview, peer: PeerId) -> Vec<(&GroupOverview, &MemberOverview)> {
+    let part = |group| Some((group, member(group, peer)?));
+    overview.groups.iter().filter_map(part).collect()
+}
+
+fn member(group: &GroupOverview, peer: PeerId) -> Option<&MemberOverview> {
+    group.members.iter().find(|it| it.peer == peer)
+}
+
+/// Has the leader of a group evict a member.
+pub async fn evict(
+    observer: &Observer,
+    group: &GroupOverview,
+    keys: &GroupKeys,
+    peer: PeerId,
+) -> anyhow::Result<String> {
+    let (name, title) = (select::name(&group.id, &group.name), observer.title(&peer));
+    let evicting = async {
+        ensure!(group.reported_by.is_some(), "no member has reported");
+        let leader = group.leader.context(
+            "it has no leader to ask; if its majority is gone for good, use `mosaik groups recover`",
+        )?;
+        let evict = async |key| {
+            observer.inspector().evict(leader, group.id, &GroupKey::new(key), peer).await
+        };
+        keys.try_each(group, evict).await
+    };
+    evicting.await.with_context(|| format!("{title} was not evicted from {name}"))?;
+    Ok(format!("{title} was evicted from {name}"))
+}
+
+pub async fn remove(
+    observer: &Observer,
+    peer: &str,
+    keys: &KeyArgs,
+    out: &Output,
+) -> anyhow::Result<()> {
+    let (keys, survey) = (GroupKeys::read(keys)?, observer.survey().await);
+    let overview = observer.overview_with_notes(&survey, out);
+    let peer = select::peer_or_member(observer, &overview, peer)?;
+    let (title, mut groups) = (observer.title(&peer), groups_of(&overview, peer));
+    groups.retain(|(_, it)| {
+        !matches!(it.role, MemberRole::Joining | MemberRole::Evicted | MemberRole::None)
+    });
+    if groups.is_empty() {
+        return Ok(
+            out.either(&json!([]), || out.line(format_args!("{title} is a member of no group")))?
+        );
+    }
+    for (group, _) in groups.iter().filter(|(group, _)| group.reported_by.is_some()) {
+        keys.of(group)?;
+    }
+    if groups.iter().any(|(_, it)| it.status != MemberStatus::Unreachable) {
+        out.note(format_args!("{title} still runs, and joins again unless it is stopped"));
+    }
+    let names = list(groups.iter().map(|(it, _)| select::name(&it.id, &it.name)));
+    out.confirm(format_args!("this removes {title} from {names}, and gives up its copies")).await?;
+    let mut evicted = Vec::new();
+    for (group, _) in &groups {
+        match evict(observer, group, &keys, peer).await {
+            Ok(text) => {
+                evicted.push(json!({ "group": group.id, "evicted": peer }));
+                if !out.is_json {
+                    out.line(text)?;
+                }
+            }
+            Err(error) => out.error(&error),
+        }
+    }
+    out.either(&evicted, || Ok(()))?;
+    let left = groups.len() - evicted.len();
+    ensure!(left == 0, "{title} is still in {left} of its {} groups", groups.len());
+    Ok(())
+}
+
+pub async fn may_stop(observer: &Observer, peer: &str, out: &Output) -> anyhow::Result<ExitCode> {
+    let survey = observer.survey().await;
+    let overview = observer.overview_with_notes(&survey, out);
+    let peer = select::peer_or_member(observer, &overview, peer)?;
+    let (mut rows, mut values, mut may_stop) = (Vec::new(), Vec::new(), true);
+    for (group, member) in groups_of(&overview, peer) {
+        let (name, outcome) =
+            (select::name(&group.id, &group.name), without(group, member, &survey));
+        let keeps_quorum = outcome.is_ok();
+        let text = outcome.unwrap_or_else(|error| error.to_string());
+        let verdict = if keeps_quorum { Tone::Good.of("yes") } else { Tone::Bad.of("no") };
+        rows.push(vec![Tone::Bold.of(&name), verdict, (&text).into()]);
+        values.push(
+            json!({ "group": group.id, "name": name, "keeps_quorum": keeps_quorum, "text": text }),
+        );
+        may_stop &= keeps_quorum;
+    }
+    out.either(&json!({ "peer": peer, "may_stop": may_stop, "groups": values }), || {
+        out.table(&[], rows)?;
+        let verdict = if may_stop { "may stop" } else { "must not stop now" };
+        out.line(format_args!("{} {verdict}", observer.title(&peer)))
+    })?;
+    Ok(if may_stop { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Says why a group keeps its quorum after an orderly stop of this member, or fails with the reason
+/// why it may not. Only members that report being online count.
+fn without(
+    group: &GroupOverview,
+    member: &MemberOverview,
+    survey: &Survey,
+) -> anyhow::Result<String> {
+    let report = group.reported_by.and_then(|peer| select::report(survey, &peer, group));
+    let report = report.context("no member has reported")?;
+    let has_copy = !matches!(
+        member.status,
+        MemberStatus::Failed | MemberStatus::Refused | MemberStatus::Unreachable
+    );
+    let own = select::report(survey, &member.peer, group);
+    if !member.role.votes() {
+        let votes_elsewhere =
+            own.is_some_and(|it| it.is_online && it.voters.contains(&member.peer));
+        ensure!(member.role != MemberRole::Joining || !votes_elsewhere, "the group is split");
+        // A recovery would go on from the longest log, which may be this one.
+        let is_observer = own.is_some_and(|it| it.is_observer);
+        ensure!(group.is_online || !has_copy || is_observer, "it has no quorum now");
+        return Ok("the node does not vote".into());
+    }
+    ensure!(group.is_online, "it has no quorum now");
+    let others = || {
+        group
+            .members
+            .iter()
+            .filter(|it| it.peer != member.peer && it.status == MemberStatus::Online)
+    };
+    let online = others().filter(|it| it.role.votes()).count();
+    let option = |name| report.declaration.options.get(name).map_or("", String::as_str);
+    // Such a member takes its vote along when it leaves. Others still count when they are gone.
+    let leaves = option("storage") == "memory"
+        && option("quorum").starts_with("elastic")
+        && member.status == MemberStatus::Online;
+    let votes = group.votes.saturating_sub(usize::from(leaves));
+    let text = format!("{online} of {votes} voters stay online, and it needs {}", votes / 2 + 1);
+    match votes {
+        _ if online > votes / 2 => Ok(text),
+        _ if group.votes == 1 => bail!("the node is its only voter"),
+        _ => bail!(text),
+    }
+}

@@ -1,0 +1,111 @@
+//! `put` and `del`.
+
+use anyhow::{Context, bail};
+use mosaik::inspect::{
+    CollectionView, DynamicValue, EntryQuery, FieldEntries, FieldReport, InspectError,
+};
+use serde_json::json;
+
+use super::entries;
+use crate::{
+    args::FieldArgs,
+    keys::GroupKeys,
+    observer::Observer,
+    output::{Output, list},
+    select,
+};
+
+/// Opens a field at a member that can write, and returns the entry of the key that `key` chooses
+/// for the field's kind, or else its first entry.
+async fn open(
+    observer: &Observer,
+    args: &FieldArgs,
+    key: impl FnOnce(&FieldReport) -> Option<DynamicValue>,
+    out: &Output,
+) -> anyhow::Result<(CollectionView, FieldEntries)> {
+    let (keys, survey) = (GroupKeys::read(&args.keys)?, observer.survey().await);
+    let overview = observer.overview_with_notes(&survey, out);
+    let group = select::collection(&overview, &args.name)?;
+    let member = select::operated_member(observer, &survey, group, None)?;
+    let fields = select::report(&survey, &member, group).map_or(&[][..], |it| &it.fields);
+    let field = match (&args.field, fields) {
+        (None, [only]) => Some(only),
+        (name, _) => fields.iter().find(|it| Some(&it.name) == name.as_ref()),
+    };
+    let field = field.with_context(|| match fields {
+        [only] if only.name.is_empty() => format!("{} has no fields", args.name),
+        _ => format!(
+            "name one of the fields {} with --field",
+            list(fields.iter().map(|it| &it.name))
+        ),
+    })?;
+    let mut query = EntryQuery::default();
+    (query.field, query.key, query.limit) = (args.field.clone(), key(field), 1);
+    let (view, mut entries) = entries::read(observer, member, group, &keys, query).await?;
+    Ok((view, entries.fields.pop().context("the member has not sent the field")?))
+}
+
+/// Returns the start of an entry as text.
+fn shown(entry: &[DynamicValue]) -> String {
+    let cut = |text: String| match text.char_indices().nth(80) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text,
+    };
+    entry.iter().map(|value| cut(value.to_string())).collect::<Vec<_>>().join(" ")
+}
+
+pub async fn put(
+    observer: &Observer,
+    args: &FieldArgs,
+    entry: &[String],
+    out: &Output,
+) -> anyhow::Result<()> {
+    let entry: Vec<_> = entry.iter().map(|it| select::value(it)).collect::<Result<_, _>>()?;
+    let has_key = |kind: &str| kind == "map" || kind.starts_with("queue");
+    let key = |it: &FieldReport| {
+        entry.first().filter(|_| has_key(&it.kind) && entry.len() == it.columns.len()).cloned()
+    };
+    let (view, field) = open(observer, args, key, out).await?;
+    let capacity = field.kind.strip_prefix("queue/").and_then(|it| it.parse().ok());
+    match field.entries.first() {
+        // The write is refused.
+        _ if entry.len() != field.columns.len() => {}
+        Some(old) if has_key(&field.kind) || field.kind == "cell" => {
+            out.confirm(format_args!("this replaces {} in {}", shown(old), args.name)).await?;
+        }
+        _ if capacity.is_some_and(|capacity: u64| field.len >= capacity) => {
+            out.confirm(format_args!("{} is full, so it drops an entry", args.name)).await?;
+        }
+        _ => {}
+    }
+    print(view.put(&entry).await, "written to", args, out)
+}
+
+pub async fn del(
+    observer: &Observer,
+    args: &FieldArgs,
+    key: Option<String>,
+    out: &Output,
+) -> anyhow::Result<()> {
+    let value = key.as_deref().map(select::value).transpose()?;
+    let (view, field) = open(observer, args, |_| value, out).await?;
+    // In other cases the removal is refused.
+    if key.is_none() == (field.kind == "cell") && field.kind != "once" {
+        let Some(old) = field.entries.first() else {
+            bail!("there is no such entry in {}", args.name)
+        };
+        out.confirm(format_args!("this deletes {} from {}", shown(old), args.name)).await?;
+    }
+    print(view.remove().await, "removed from", args, out)
+}
+
+fn print(
+    outcome: Result<u64, InspectError>,
+    verb: &str,
+    args: &FieldArgs,
+    out: &Output,
+) -> anyhow::Result<()> {
+    let version = outcome.with_context(|| args.name.clone())?;
+    let text = format!("{verb} {}, which is at version {version}", args.name);
+    Ok(out.either(&json!({ "version": version }), || out.line(text))?)
+}

@@ -1,0 +1,55 @@
+//! The keys of groups that the command line gives.
+
+use std::env;
+
+use anyhow::{anyhow, bail};
+use mosaik::{
+    UniqueId,
+    inspect::{GroupOverview, InspectError, InspectRefusal},
+};
+
+use crate::{args::KeyArgs, files, select};
+
+pub struct GroupKeys {
+    from_files: Vec<UniqueId>,
+    from_variable: Option<UniqueId>,
+}
+
+impl GroupKeys {
+    pub fn read(args: &KeyArgs) -> anyhow::Result<Self> {
+        let from_files = args.key_file.iter().map(|path| files::read(path).map(UniqueId::from));
+        let variable = env::var("MOSAIK_GROUP_KEY").ok().filter(|key| !key.is_empty());
+        Ok(Self {
+            from_files: from_files.collect::<Result<_, _>>()?,
+            from_variable: variable.map(UniqueId::from),
+        })
+    }
+
+    /// Returns the keys that a group may have, and fails if there is none.
+    pub fn of(&self, group: &GroupOverview) -> anyhow::Result<Vec<UniqueId>> {
+        let name = select::name(&group.id, &group.name);
+        let last =
+            if group.is_collection { Some(name.as_str().into()) } else { self.from_variable };
+        let keys: Vec<_> = self.from_files.iter().copied().chain(last).collect();
+        if keys.is_empty() {
+            bail!("{name} needs its key: use --key-file or MOSAIK_GROUP_KEY");
+        }
+        Ok(keys)
+    }
+
+    /// Makes a request with each key in turn, until one is not refused as wrong.
+    pub async fn try_each<T>(
+        &self,
+        group: &GroupOverview,
+        mut request: impl AsyncFnMut(UniqueId) -> Result<T, InspectError>,
+    ) -> anyhow::Result<T> {
+        for key in self.of(group)? {
+            match request(key).await {
+                Err(InspectError::Refused(InspectRefusal::WrongKey)) => {}
+                Err(error @ InspectError::Field(_)) => return Err(anyhow!("{error} with --field")),
+                outcome => return Ok(outcome?),
+            }
+        }
+        Err(InspectError::from(InspectRefusal::WrongKey).into())
+    }
+}
