@@ -92,6 +92,7 @@ impl Metered for Meter {
             (&telemetry::GROUP_VOTERS, voters),
             (&telemetry::GROUP_NON_VOTERS, learners),
             (&telemetry::GROUP_SIZE, voters + learners),
+            (&telemetry::GROUP_TOLERATED_FAILURES, core.tolerated_failures().unwrap_or(0) as u64),
         ] {
             sample.of(group, metric, value);
         }

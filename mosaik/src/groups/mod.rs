@@ -33,6 +33,7 @@ mod member;
 mod meter;
 mod outage;
 mod raft;
+mod redundancy;
 mod registry;
 mod replay;
 pub(crate) mod report;

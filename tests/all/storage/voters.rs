@@ -5,13 +5,13 @@ use std::fs;
 use mosaik::{
     Network,
     collections::Set,
-    groups::{OperateError, Quorum},
+    groups::{GroupEvent, OperateError, Quorum},
     testing::Faults,
 };
-use mosaik_tests::{secs, within};
-use tokio::time::sleep;
+use mosaik_tests::{NodeLog, secs, within};
+use tokio::time::{Instant, sleep};
 
-use super::{DiskNodes, count, on_disks};
+use super::{DiskNodes, count, on_disks, roles};
 use crate::groups::is_online;
 
 async fn online(node: &Network, name: &str) -> Set<u8> {
@@ -109,5 +109,28 @@ fn the_last_writer_leaves_although_a_reader_stays() {
             .await;
         writer.leave().await.unwrap();
         assert!(online(&disks.nodes[0], "set").await.is_empty());
+    });
+}
+
+#[test]
+fn a_dead_voter_is_reported_and_a_spare_replaces_it_after_five_minutes() {
+    on_disks(4, async |disks| {
+        let (groups, log) = (disks.online().await, NodeLog::listen());
+        let ([leader, dead, second], spare) = (roles(&groups), disks.member(3).join());
+        count(&spare, 1).await;
+        let (mut events, start) = (groups[leader].events(), Instant::now());
+        let dead_id = disks.nodes[dead].local().id();
+        disks.crash(dead).await;
+        let replaced =
+            async { while !matches!(events.recv().await, Ok(GroupEvent::VoterAdded(..))) {} };
+        within(secs(310), "the replacement", replaced).await;
+        assert!(start.elapsed() > secs(290));
+        let warning = format!(
+            "tolerates no further failure: 1 of its 3 voters cannot be reached ({})",
+            dead_id.fmt_short()
+        );
+        assert_eq!(log.count(&warning), 3, "{}", log.lines());
+        disks.crash(second).await;
+        assert_eq!(count(&spare, 1).await, 2);
     });
 }

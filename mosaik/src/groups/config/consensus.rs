@@ -62,7 +62,7 @@ pub struct ConsensusConfig {
     /// does not apply to voters on disk. Default 10 s.
     pub evict_after: Duration,
     /// The time after which a silent voter on disk is replaced, if a learner has caught up. Without
-    /// one it stays a voter. Default 1 h.
+    /// one it stays a voter. Default 5 minutes, which allows for a reboot.
     #[serde(default = "default_replace_after")]
     pub replace_after: Duration,
     /// The time without a quorum after which the reachable members of an elastic group go on by
@@ -86,7 +86,7 @@ const fn default_replay_limit() -> usize {
 }
 
 const fn default_replace_after() -> Duration {
-    Duration::from_secs(3600)
+    Duration::from_secs(300)
 }
 
 impl Default for ConsensusConfig {

@@ -28,6 +28,7 @@ use crate::{
         member::MemberId,
         meter::MemberCounters,
         raft::RaftNode,
+        redundancy::Redundancy,
         replay::ReportId,
         state::{SessionId, StateOrigin},
         when::When,
@@ -238,6 +239,21 @@ impl MemberState {
 
     pub(crate) fn set_node(&self, node: Option<Arc<RaftNode>>) {
         self.node.store(node);
+    }
+
+    /// Returns the state of the voters, or `None` while this node knows no membership. A voter has
+    /// failed if it is not bonded or, between the leader and a follower, is silent.
+    pub(crate) fn redundancy(&self) -> Option<Redundancy> {
+        let node = self.node()?;
+        let configs = node.current_view().members.configs.clone();
+        let is_bonded = |voter: &MemberId| self.bond_with(voter).is_some_and(|it| !it.is_over());
+        Redundancy::new(&configs, |it| *it == node.me() || is_bonded(it) && !node.is_silent(it))
+    }
+
+    /// Returns the number of voters that may still fail before the group loses its quorum, as this
+    /// member knows it; 0 also if it is lost. See [`Self::redundancy`].
+    pub(crate) fn tolerated_failures(&self) -> Option<usize> {
+        self.redundancy().map(|it| it.tolerated_failures)
     }
 
     pub(crate) fn seen(&self) -> &watch::Sender<LeaderStatus> {

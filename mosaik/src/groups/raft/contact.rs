@@ -258,6 +258,17 @@ impl RaftNode {
         }
     }
 
+    /// Returns true if this member expects heartbeats or responses from `member`, and they have
+    /// stopped. Only a leader and its followers exchange them.
+    pub(crate) fn is_silent(&self, member: &MemberId) -> bool {
+        let (view, contact) = (self.current_view(), self.contact());
+        if view.role == Role::Leader {
+            let last = contact.follower(view.term.0, member).responded.max(view.led_since);
+            return !contact.is_fresh(last, Instant::now());
+        }
+        view.leader == Some(*member) && contact.lock().heard.elapsed() > contact.lease * 2
+    }
+
     /// Checks the leases; a leader calls `send` for each other member. Must run in each heartbeat
     /// interval, unless the group is unchanged and its [stamps](Self::stamps) are fresh.
     pub(crate) fn tick(&self, now: Instant, send: &mut dyn FnMut(MemberId, Heartbeat)) {

@@ -2,6 +2,7 @@
 
 mod founders;
 pub(super) mod logged;
+mod redundancy;
 pub(super) mod seen;
 mod start;
 mod stopping;

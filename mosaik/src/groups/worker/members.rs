@@ -11,6 +11,7 @@ use crate::{
         formation::FormationStatus,
         member::{IncarnationId, MemberId},
         raft::{ChangeError, MembershipConfig, RaftNode, RaftView, Role},
+        redundancy::RedundancyWatch,
     },
     id::PeerId,
 };
@@ -36,6 +37,7 @@ pub(super) struct MemberTracker {
     /// True while a membership change is in progress.
     pub(super) changing: bool,
     pub(super) told: ReportedMembership,
+    pub(super) redundancy: RedundancyWatch,
     done: mpsc::Sender<WorkerTaskReport>,
 }
 
@@ -60,6 +62,7 @@ impl MemberTracker {
             leading: false,
             changing: false,
             told: ReportedMembership::default(),
+            redundancy: RedundancyWatch::default(),
             done,
         }
     }

@@ -7,12 +7,14 @@ use crate::groups::{
     formation::{FormationStatus, Stage},
     outage::Outage,
     raft::RaftView,
+    redundancy::RedundancyChange,
 };
 
 impl Worker {
     /// Reports the current outage, if a report is due.
     pub(super) fn watch_for_outages(&mut self) {
         if self.core.seen().borrow().online {
+            self.watch_redundancy();
             return self.outages.recovered();
         }
         let founds = self.running.is_none() && !self.core.is_observer();
@@ -26,6 +28,25 @@ impl Worker {
             );
             tracing::warn!(group = %config.group_id().fmt_short(), "{explained}");
             self.core.tell(outage.into());
+        }
+    }
+
+    /// Warns if the group has tolerated no failure for a while. Observers leave that to the others.
+    fn watch_redundancy(&mut self) {
+        let Some(state) = self.core.redundancy().filter(|_| !self.core.is_observer()) else {
+            return;
+        };
+        let (now, config) = (Instant::now(), self.core.config());
+        let (group, title) = (config.group_id().fmt_short(), &config.title);
+        match self.members.redundancy.observe(&state, now) {
+            Some(RedundancyChange::Lost) => tracing::warn!(%group, "{}", state.explain(title)),
+            Some(RedundancyChange::Restored) => {
+                tracing::info!(%group, "{} tolerates a failure again", title.name);
+            }
+            None => {}
+        }
+        if let Some(due) = self.members.redundancy.due() {
+            self.tick_within(due.duration_since(now));
         }
     }
 
