@@ -14,6 +14,11 @@ pub use self::{
 
 /// The default maximum number of voters. Further members are learners.
 pub(crate) const DEFAULT_MAX_VOTERS: usize = 5;
+/// The most members of a group that may vote, which are all but its observers. Further nodes wait
+/// to join.
+pub(crate) const MAX_MEMBERS: usize = 64;
+/// The most observers of a group, in addition to [`MAX_MEMBERS`]. Further ones wait to join.
+pub(crate) const MAX_OBSERVERS: usize = 192;
 /// The default number of commands, or log entries of any kind, after which a snapshot is taken and
 /// the log before it is dropped.
 pub(crate) const DEFAULT_SNAPSHOT_EVERY: u64 = 20_000;

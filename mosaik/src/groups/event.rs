@@ -172,6 +172,15 @@ pub enum GroupEvent {
         /// The number of founders required.
         needed: usize,
     },
+    /// This node has waited 10 s to join, because the group has as many members or observers as the
+    /// [limits](crate::guide::limits) allow. It keeps asking. Emitted once and logged, like
+    /// [`GroupEvent::QuorumLost`].
+    #[non_exhaustive]
+    NotAdmitted {
+        /// A member that has no capacity for this node.
+        #[debug("{}", by.fmt_short())]
+        by: PeerId,
+    },
     /// The group had no quorum, and goes on from this member's log. The other reachable members join it.
     #[non_exhaustive]
     Reformed {

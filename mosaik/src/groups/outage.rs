@@ -4,7 +4,11 @@ use std::{mem::discriminant, sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 
-use super::event::GroupEvent;
+use super::{
+    config::{MAX_MEMBERS, MAX_OBSERVERS},
+    event::GroupEvent,
+};
+use crate::id::PeerId;
 
 /// The delay before a lost quorum is reported by a warning and an event, if some voters are
 /// reachable. It starts after the connections to the others have timed out.
@@ -36,6 +40,8 @@ pub(crate) enum Outage {
     NoVoters,
     /// A strict group needs more founders to open.
     TooFewFounders { founders: usize, needed: usize },
+    /// This member refuses a bond for lack of capacity, or leads and does not add this node.
+    NotAdmitted { by: PeerId },
 }
 
 impl Outage {
@@ -77,6 +83,12 @@ impl Outage {
                 "{name}: needs {needed} {who} to start, but only {founders} can be reached; \
                  waiting for more"
             ),
+            Self::NotAdmitted { by } => format!(
+                "{name} is full: {} has not admitted this node, which waits until another leaves. \
+                 The limit is {MAX_MEMBERS} {who} and {MAX_OBSERVERS} nodes that only read, or \
+                 {MAX_MEMBERS} in all at a member that runs an earlier release",
+                by.fmt_short()
+            ),
         }
     }
 }
@@ -88,6 +100,7 @@ impl From<Outage> for GroupEvent {
                 Self::QuorumLost { left, voters, needed }
             }
             Outage::NoVoters => Self::NoVoters,
+            Outage::NotAdmitted { by } => Self::NotAdmitted { by },
             Outage::TooFewFounders { founders, needed } => {
                 Self::TooFewFounders { founders, needed }
             }
@@ -121,7 +134,7 @@ impl OutageWatch {
         let present = self.present.take();
         let outage = outage?;
         let is_same = |other: &Outage| discriminant(other) == discriminant(&outage);
-        if self.told.as_ref().is_some_and(is_same) {
+        if self.is_reported(&outage) {
             return None;
         }
         let since = present.filter(|(before, _, _)| is_same(before)).map_or(now, |(_, at, _)| at);
@@ -132,6 +145,11 @@ impl OutageWatch {
         }
         self.present = Some((outage, since, due));
         None
+    }
+
+    /// Returns true if an outage of this kind is the last that was reported.
+    pub(crate) fn is_reported(&self, outage: &Outage) -> bool {
+        self.told.is_some_and(|told| discriminant(&told) == discriminant(outage))
     }
 
     /// Returns the time at which `see` must be called again if nothing changes.

@@ -13,7 +13,11 @@ use super::{
     settings::Settings,
     view::{AutopilotView, VotingPreference},
 };
-use crate::groups::{formation::wanted_voters, member::MemberId};
+use crate::groups::{
+    config::{MAX_MEMBERS, MAX_OBSERVERS},
+    formation::wanted_voters,
+    member::MemberId,
+};
 
 /// Plans a leader's membership changes, one at a time.
 #[derive(Debug)]
@@ -284,17 +288,29 @@ impl Autopilot {
         Some(Action::RemoveLearners { members, reason })
     }
 
+    /// Adds a node that asked to join and is within the limit of its kind, observers last.
     fn add_learner(&self, view: &AutopilotView) -> Option<Action> {
-        if view.voters.len() + view.learners.len() >= self.settings.max_members {
+        if view.joining.is_empty() {
             return None;
         }
+        // A learner without a bond has no known preference, and must not keep a voter out.
+        let may_vote = |it: &&MemberId| {
+            !health::is_observer(view, it) && view.alive.values().any(|bonded| bonded == *it)
+        };
+        let members = view.voters.len() + view.learners.iter().filter(may_vote).count();
+        let observers = view.voters.len() + view.learners.len() - members;
+        let has_capacity = |it: &&MemberId| match health::is_observer(view, it) {
+            true => observers < MAX_OBSERVERS,
+            false => members < MAX_MEMBERS,
+        };
         let fits = |it: &&MemberId| {
             let state = health::state(view, it);
             let barred = state.evict || state.expired || state.leaving;
             let member = view.voters.contains(it) || view.learners.contains(it);
             !barred && !member && !health::has_restarted(view, it)
         };
-        let member = view.joining.iter().find(fits).copied()?;
+        let admissible = view.joining.iter().filter(fits).filter(has_capacity);
+        let member = *admissible.min_by_key(|it| health::is_observer(view, it))?;
         Some(Action::AddLearner { member, reason: Reason::Asked })
     }
 

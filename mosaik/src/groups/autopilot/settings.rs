@@ -21,8 +21,6 @@ pub(crate) struct Settings {
     pub(crate) stabilization_max: Duration,
     /// The most log entries by which a member may lag and still count as caught up.
     pub(crate) lag: u64,
-    /// The most members of a group, including learners. Beyond it, nodes that ask to join wait.
-    pub(crate) max_members: usize,
     /// The shortest interval between a reluctant leader's attempts to transfer leadership.
     pub(crate) transfer_every: Duration,
 }
@@ -38,7 +36,6 @@ impl Settings {
             stabilization: Duration::from_secs(2),
             stabilization_max: Duration::from_secs(600),
             lag: 64,
-            max_members: 64,
             transfer_every: Duration::from_secs(30),
         }
     }

@@ -242,3 +242,25 @@ fn a_leader_that_has_to_go_bars_nobody() {
     assert_eq!(action, Some(Action::Transfer { to, reason: Reason::TicketExpired }));
     assert!(pilot.barred().is_empty());
 }
+
+#[test]
+fn observers_and_other_members_have_separate_limits() {
+    let (observer, writer) = (member(254, 1), member(255, 1));
+    let admitted = |writers: u8, observers: u8, is_bonded: bool| {
+        let mut view = group(5, writers + observers - 5);
+        for number in (writers + 1..=writers + observers).chain([254]) {
+            edit(&mut view, number, |it| it.preference = VotingPreference::Observer);
+        }
+        let bonded = view.learners.iter().filter(|_| is_bonded);
+        view.alive = bonded.map(|it| (it.peer().unwrap(), *it)).collect();
+        view.joining = BTreeSet::from([observer, writer]);
+        match after(&mut pilot(None), &view, SOON) {
+            Some(Action::AddLearner { member, .. }) => Some(member),
+            _ => None,
+        }
+    };
+    assert_eq!(admitted(5, 1, true), Some(writer), "observers wait for the others");
+    assert_eq!(admitted(5, 192, true), Some(writer));
+    assert_eq!(admitted(64, 100, true), Some(observer));
+    assert_eq!(admitted(64, 0, false), Some(writer), "learners without a bond may be observers");
+}

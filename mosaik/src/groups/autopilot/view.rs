@@ -36,7 +36,7 @@ pub(crate) struct AutopilotView {
     pub(crate) changing: bool,
     /// The Raft index of the leader's last entry.
     pub(crate) log_end: u64,
-    /// The state of voters and learners. A member is absent if nothing is known about it.
+    /// The state of voters, learners and joiners. One is absent if nothing is known about it.
     pub(crate) members: BTreeMap<MemberId, Member>,
     /// The nodes that asked to join and are not learners yet (the formation's `Effect::AddMember`).
     pub(crate) joining: BTreeSet<MemberId>,

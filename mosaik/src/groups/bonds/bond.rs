@@ -40,6 +40,8 @@ pub(crate) enum BondEvent {
     /// A peer has proved the group's key, but has configured the group differently. Reported again
     /// only if the difference changes.
     Mismatch { peer: PeerId, mismatch: Mismatch },
+    /// A peer has refused a bond, because it has as many as it may. Repeated with each attempt.
+    NoCapacity(PeerId),
 }
 
 /// The reason why a message was not queued; the peer does not receive it.
@@ -94,7 +96,6 @@ impl BondHandle {
         self.line.peer()
     }
 
-    #[cfg(test)]
     pub(crate) fn is_observer(&self) -> bool {
         self.observer
     }

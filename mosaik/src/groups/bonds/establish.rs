@@ -13,7 +13,7 @@ use tokio::{
 };
 
 use super::{
-    bond::{BondHandle, BondState},
+    bond::{BondEvent, BondHandle, BondState},
     group::BondGroup,
     handshake::{Claim, Greeting, HandshakeSide, Hello, Mismatch, Proofs, read, read_claim},
     protocol::{BondMessage, MESSAGE_LIMIT, PROTOCOL, VERSION},
@@ -180,6 +180,10 @@ impl BondHandshake {
         {
             return Err(CloseReason::GroupRefused);
         }
+        // Checked before the peer counts the bond as established.
+        if !group.has_capacity(&peer, greeting.hello.observer) {
+            return Err(CloseReason::NoCapacity);
+        }
         let ours = LocalBondHello::new(group, &self.link);
         self.say(&ours.hello).await?;
         if let Err(reason) = self.compare(group, &ours.hello, &greeting.hello).await {
@@ -188,8 +192,12 @@ impl BondHandshake {
             let _ = self.next(self.step).await;
             return Err(reason);
         }
-        let last = self.next(self.step).await?;
-        if read::<BondMessage>(&last)? != BondMessage::Welcome {
+        let last = self.next(self.step).await;
+        if last == Err(CloseReason::NoCapacity) {
+            // Fails only if the worker has ended.
+            let _ = group.events.send(BondEvent::NoCapacity(peer)).await;
+        }
+        if read::<BondMessage>(&last?)? != BondMessage::Welcome {
             return Err(CloseReason::ProtocolViolation);
         }
         let id = proofs.bond_id(ours.hello.number, greeting.hello.number);

@@ -24,14 +24,15 @@ use super::{
 };
 use crate::groups::storage::Testimony;
 use crate::{
-    groups::member::MemberId,
+    groups::{
+        config::{MAX_MEMBERS, MAX_OBSERVERS},
+        member::MemberId,
+    },
     id::{GroupId, PeerId, UniqueId},
     tasks::Tasks,
     transport::CloseReason,
 };
 
-/// The most bonds of one member; further peers are refused with `NoCapacity`.
-pub(super) const MAX_BONDS: usize = 64;
 /// The most peers whose configuration mismatch is remembered, so that it is reported once. Beyond
 /// it all are forgotten, and reported again.
 const MAX_MISMATCHES: usize = 256;
@@ -222,6 +223,12 @@ impl BondGroup {
         OutgoingHandshakeGuard { group: self, peer }
     }
 
+    /// Returns true if [`Self::join`] would find capacity for a bond with this peer.
+    pub(super) fn has_capacity(&self, peer: &PeerId, is_observer: bool) -> bool {
+        let bonds = lock(&self.bonds);
+        bonds.contains_key(peer) || !is_full(&bonds, is_observer)
+    }
+
     /// Adds a new bond, or returns the reason to refuse it. `told` is the version of the local
     /// identity that the handshake carried.
     pub(super) async fn join(&self, bond: &BondHandle, told: u64) -> Result<(), CloseReason> {
@@ -234,7 +241,7 @@ impl BondGroup {
             Some(old) if !old.is_over() && old.opener == smaller && line.opener != smaller => {
                 return Err(CloseReason::AlreadyBonded);
             }
-            None if bonds.len() >= MAX_BONDS => return Err(CloseReason::NoCapacity),
+            None if is_full(&bonds, bond.is_observer()) => return Err(CloseReason::NoCapacity),
             _ => {}
         }
         if let Some(old) = bonds.insert(peer, bond.clone()) {
@@ -331,6 +338,14 @@ impl BondGroup {
             say(bond.line(), &BondMessage::Status(status.clone()));
         }
     }
+}
+
+/// Returns true if there is no capacity for another bond of this kind. Observers have their own
+/// limit, so that they never keep a voter out. The sum is checked too, since a peer may change its kind.
+fn is_full(bonds: &BTreeMap<PeerId, BondHandle>, is_observer: bool) -> bool {
+    let limit = if is_observer { MAX_OBSERVERS } else { MAX_MEMBERS };
+    bonds.values().filter(|bond| bond.is_observer() == is_observer).count() >= limit
+        || bonds.len() >= MAX_MEMBERS + MAX_OBSERVERS
 }
 
 fn tell(room: &mut mpsc::PermitIterator<'_, BondEvent>, event: BondEvent) {

@@ -109,6 +109,7 @@ pub(crate) struct MemberState {
     /// The recent replays that this member has emitted.
     pub(in crate::groups) reported: std::sync::Mutex<std::collections::BTreeSet<ReportId>>,
     storage_error: ArcSwapOption<StorageError>,
+    wait_reason: ArcSwapOption<String>,
     tasks: Tasks,
 }
 
@@ -138,6 +139,7 @@ impl MemberState {
             origin: ArcSwap::default(),
             reported: Default::default(),
             storage_error: ArcSwapOption::empty(),
+            wait_reason: ArcSwapOption::empty(),
             tasks,
         };
         (core, asked)
@@ -323,6 +325,18 @@ impl MemberState {
         let before = self.storage_error.swap(error.clone().map(Arc::new));
         let new = error.filter(|error| before.as_deref() != Some(error));
         new.map(|error| self.tell(GroupEvent::StorageFailed(error))).is_some()
+    }
+
+    /// Returns the warning that says why this member is offline, while its cause lasts: the group
+    /// is full, lacks a quorum, or cannot be founded. It begins with the group's name.
+    pub(crate) fn wait_reason(&self) -> Option<Arc<String>> {
+        self.wait_reason.load_full()
+    }
+
+    pub(crate) fn set_wait_reason(&self, reason: Option<String>) {
+        if self.wait_reason().as_deref() != reason.as_ref() {
+            self.wait_reason.store(reason.map(Arc::new));
+        }
     }
 
     /// Emits an event to all subscribers.

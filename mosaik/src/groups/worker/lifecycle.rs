@@ -38,6 +38,7 @@ impl Worker {
                     self.heard_word(from, word).await;
                 }
             }
+            BondEvent::NoCapacity(peer) => self.on_no_capacity(peer).await,
             BondEvent::Mismatch { peer, mismatch } => {
                 let (field, ours, theirs) = (mismatch.field, mismatch.ours, mismatch.theirs);
                 let (group, name) = (self.core.config().group_id(), &self.core.config().title.name);

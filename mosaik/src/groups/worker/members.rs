@@ -38,6 +38,8 @@ pub(super) struct MemberTracker {
     pub(super) changing: bool,
     pub(super) told: ReportedMembership,
     pub(super) redundancy: RedundancyWatch,
+    /// The last peer that had no capacity for a bond with this node, and the time of its refusal.
+    pub(super) no_capacity: Option<(PeerId, Instant)>,
     done: mpsc::Sender<WorkerTaskReport>,
 }
 
@@ -63,6 +65,7 @@ impl MemberTracker {
             changing: false,
             told: ReportedMembership::default(),
             redundancy: RedundancyWatch::default(),
+            no_capacity: None,
             done,
         }
     }
@@ -249,13 +252,17 @@ impl Worker {
             };
             (*id, member)
         };
+        let joiner = |id: &MemberId| {
+            (*id, Member { preference: self.members.preference(id), ..Member::default() })
+        };
+        let joiners = self.members.joining.iter().map(joiner);
         let bonds = self.bonds.bonds();
         let alive = bonds.iter().map(|bond| (bond.peer(), bond.member()));
         Some(AutopilotView {
             me: node.me(),
             open: flags.open,
             yielded: flags.yielded_to.is_some(),
-            members: voters.iter().chain(&learners).map(member).collect(),
+            members: joiners.chain(voters.iter().chain(&learners).map(member)).collect(),
             voters,
             learners,
             joint,

@@ -1,5 +1,7 @@
 //! Detects why the group cannot accept commands, and reports it as an event and a log line.
 
+use std::time::Duration;
+
 use tokio::time::Instant;
 
 use super::{ActiveIncarnation, Worker, spec};
@@ -9,26 +11,35 @@ use crate::groups::{
     raft::RaftView,
     redundancy::RedundancyChange,
 };
+use crate::id::PeerId;
+
+/// The time for which a refusal for lack of capacity counts. The dialer tries again sooner.
+const REFUSAL: Duration = Duration::from_secs(10);
 
 impl Worker {
     /// Reports the current outage, if a report is due.
     pub(super) fn watch_for_outages(&mut self) {
         if self.core.seen().borrow().online {
+            self.core.set_wait_reason(None);
             self.watch_redundancy();
             return self.outages.recovered();
         }
         let founds = self.running.is_none() && !self.core.is_observer();
-        let told = self.outages.see(self.outage(), founds, Instant::now());
-        if let Some(outage) = told {
-            let config = self.core.config();
-            let explained = outage.explain(
-                &config.title,
-                spec::strict(config).is_some(),
-                spec::is_on_disk(config),
-            );
-            tracing::warn!(group = %config.group_id().fmt_short(), "{explained}");
+        let outage = self.outage();
+        let due = self.outages.see(outage, founds, Instant::now());
+        let config = self.core.config();
+        let (is_strict, is_on_disk) = (spec::strict(config).is_some(), spec::is_on_disk(config));
+        let explain = |outage: Outage| outage.explain(&config.title, is_strict, is_on_disk);
+        self.core.set_wait_reason(outage.filter(|it| self.outages.is_reported(it)).map(explain));
+        if let Some(outage) = due {
+            tracing::warn!(group = %config.group_id().fmt_short(), "{}", explain(outage));
             self.core.tell(outage.into());
         }
+    }
+
+    /// Handles a peer's refusal of a bond for lack of capacity.
+    pub(super) async fn on_no_capacity(&mut self, peer: PeerId) {
+        self.members.no_capacity = Some((peer, Instant::now()));
     }
 
     /// Warns if the group has tolerated no failure for a while. Observers leave that to the others.
@@ -84,12 +95,17 @@ impl Worker {
         })
     }
 
-    /// At a node that is in no incarnation: returns an outage if there is none to join, and there
-    /// are too few nodes to found one.
+    /// At a node that is in no incarnation: returns an outage if the group has no capacity for it,
+    /// or if there is none to join and there are too few nodes to found one.
     fn outage_in_sight(&self) -> Option<Outage> {
         let statuses = || self.members.statuses.values();
-        if statuses().any(|status| status.leading) {
-            return None;
+        if let Some((leader, _)) = self.members.statuses.iter().find(|(_, status)| status.leading) {
+            // The leader's first message to a new learner sets its term.
+            let is_ignored = self.running.as_ref()?.view.borrow().term.is_zero();
+            return is_ignored.then_some(Outage::NotAdmitted { by: *leader });
+        }
+        if let Some((by, _)) = self.members.no_capacity.filter(|(_, at)| at.elapsed() < REFUSAL) {
+            return Some(Outage::NotAdmitted { by });
         }
         let members = || statuses().filter(|status| status.stage == Stage::Member);
         if let Some(longest) = members().max_by_key(|status| (status.open, status.index)) {
