@@ -56,6 +56,13 @@ pub enum CollectionEvent {
         /// The maximum number of writers at founding.
         limit: usize,
     },
+    /// This node waits, because the collection has as many writers or readers as it may. See
+    /// [`GroupEvent::NotAdmitted`].
+    #[non_exhaustive]
+    NotAdmitted {
+        /// A writer that has no capacity for this node.
+        by: PeerId,
+    },
     /// So many voting writers lack valid tickets that the rest cannot write.
     TicketsExpired,
     /// A peer has opened the collection with a different value of a setting that all members must
@@ -112,6 +119,7 @@ impl CollectionEvent {
             }
             GroupEvent::Merged { dropped: writes @ 1.., .. } => Self::WritesLost { writes },
             GroupEvent::NoVoters => Self::NoWriters,
+            GroupEvent::NotAdmitted { by } => Self::NotAdmitted { by },
             GroupEvent::TooFewFounders { founders, needed } => {
                 Self::TooFewWriters { writers: founders, needed }
             }

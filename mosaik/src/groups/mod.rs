@@ -37,6 +37,7 @@ mod redundancy;
 mod registry;
 mod replay;
 pub(crate) mod report;
+mod slow_members;
 mod state;
 mod storage;
 #[cfg(test)]

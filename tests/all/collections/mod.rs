@@ -18,6 +18,7 @@ mod late;
 mod lives;
 mod losses;
 mod map;
+mod newcomers;
 mod once;
 mod openings;
 mod panics;

@@ -8,7 +8,7 @@ use mosaik::{
     groups::{GroupEvent, OperateError, Quorum},
     testing::Faults,
 };
-use mosaik_tests::{NodeLog, secs, within};
+use mosaik_tests::{node_log::NodeLog, secs, within};
 use tokio::time::{Instant, sleep};
 
 use super::{DiskNodes, count, on_disks, roles};

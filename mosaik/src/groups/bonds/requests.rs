@@ -83,6 +83,7 @@ pub(super) async fn send_snapshot(
     head: Bytes,
     mut body: Bytes,
     progress: Duration,
+    on_sent: impl Fn(usize),
 ) -> Result<Bytes, WireError> {
     let kind = RequestKind::Snapshot { length: body.len() as u64 };
     let header = encode(&RequestHeader { bond: line.their_number, kind });
@@ -91,7 +92,9 @@ pub(super) async fn send_snapshot(
     let mut parts = step(line, progress, exchange.send_stream()).await?;
     line.traffic.sent.add(body.len());
     while !body.is_empty() {
-        step(line, progress, parts.push(body.split_to(body.len().min(PART_BYTES)))).await?;
+        let length = body.len().min(PART_BYTES);
+        step(line, progress, parts.push(body.split_to(length))).await?;
+        on_sent(length);
     }
     step(line, progress, parts.flush()).await?;
     parts.finish();

@@ -64,9 +64,12 @@ impl Wire for GroupWire {
         head: Bytes,
         body: Bytes,
         progress_limit: Duration,
+        on_sent: Box<dyn Fn(usize) + Send>,
     ) -> BoxFuture<'static, Result<Bytes, WireError>> {
         let found = self.find(&to);
-        Box::pin(async move { requests::send_snapshot(&*found?, head, body, progress_limit).await })
+        Box::pin(async move {
+            requests::send_snapshot(&*found?, head, body, progress_limit, on_sent).await
+        })
     }
 }
 

@@ -63,6 +63,10 @@ struct ContactState {
 pub(super) struct FollowerContact {
     /// The last log entry that the member has acknowledged.
     pub(super) matched: Option<u64>,
+    /// The last entry of the snapshot that was last sent to the member, or is on its way.
+    pub(super) snapshot: Option<u64>,
+    /// The bytes of entries and snapshots that have reached the member.
+    pub(super) received: u64,
     pub(super) responded: Option<Instant>,
     promised: Option<Instant>,
     /// The shared heartbeat that advances `responded` and `promised`.

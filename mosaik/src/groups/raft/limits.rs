@@ -75,7 +75,8 @@ pub(crate) struct RaftLimits {
     /// The limit of `keep_entries`, in bytes; both apply.
     pub(crate) keep_bytes: usize,
     /// The most extra entries that a leader keeps for a member that replicates more slowly than
-    /// snapshots are made. Beyond it, that member gets the snapshot.
+    /// snapshots are made; while the member responds, also as many bytes as the snapshot has. Beyond
+    /// it, that member gets the snapshot.
     pub(crate) lag_entries: usize,
     /// The limit of `lag_entries`, in bytes; both apply.
     pub(crate) lag_bytes: usize,
@@ -129,7 +130,8 @@ pub(super) fn config(timing: &Timing, limits: &RaftLimits) -> Config {
         snapshot_policy: SnapshotPolicy::Never,
         // Unused statistics, which by default take six times 24 KiB per group.
         log_stage_capacity: Some(16),
-        max_in_snapshot_log_to_keep: limits.keep_entries,
+        // `supervise.rs` purges: openraft would drop what a member needs after its snapshot.
+        max_in_snapshot_log_to_keep: u64::MAX,
         install_snapshot_timeout: ms(limits.snapshot_progress),
         // The stored commit index may be stale, so a leader that restarts needs a new term.
         enable_leader_restore: Some(false),

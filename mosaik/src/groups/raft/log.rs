@@ -30,7 +30,7 @@ const ENTRY_OVERHEAD: usize = size_of::<Slot>();
 /// The most positions kept of received snapshots that await installation; the oldest is dropped.
 const MAX_TOLD: usize = 16;
 
-pub(super) use self::matching::LogMatch;
+pub(super) use self::{matching::LogMatch, retention::PurgePlan};
 
 /// The Raft log; clones share it. Each entry is stored with the index of the last command up to it,
 /// which maps Raft's indices to the application's.
@@ -66,8 +66,10 @@ struct RaftLogState {
     /// The indices of the last two membership entries, newest first. The older one was committed
     /// before the newer one could be appended.
     memberships: [Option<u64>; 2],
-    /// The index up to which the last snapshot allowed a purge.
-    due: Option<u64>,
+    /// The target of the last [`PurgePlan`].
+    purge_target: u64,
+    /// The content of all entries that were ever appended, in bytes.
+    written: u64,
 }
 
 struct Slot {
@@ -186,6 +188,10 @@ impl RaftLog {
         inner.sealed
     }
 
+    pub(super) fn written(&self) -> u64 {
+        self.lock().written
+    }
+
     /// Returns the memory that the entries take.
     #[cfg(test)]
     pub(super) fn bytes(&self) -> usize {
@@ -277,6 +283,7 @@ impl RaftLogState {
         if matches!(entry.payload, EntryPayload::Membership(_)) {
             self.memberships = [Some(entry.log_id.index), self.memberships[0]];
         }
+        self.written += content_len(&entry) as u64;
         let slot = Slot { entry, commands };
         self.bytes += slot.size();
         self.entries.push_back(slot);

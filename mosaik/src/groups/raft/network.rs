@@ -282,7 +282,10 @@ impl NetStreamAppend<Types> for Client {
                 move |error: WireError| rpc_error(error, RPCTypes::AppendEntries, me, to, limit);
             let lane = match self.lane(limit).await {
                 Ok(lane) => lane,
-                Err(lost) if self.network.log.has_given_up(first.prev_log_id) => {
+                Err(lost)
+                    if !first.entries.is_empty()
+                        && self.network.log.has_given_up(first.prev_log_id) =>
+                {
                     return Err(error(lost));
                 }
                 Err(lost) => {
@@ -376,12 +379,17 @@ impl NetSnapshot<Types> for Client {
         };
         let limit = option.hard_ttl();
         let (exchange, last) = (self.exchange(vote), meta.last_log_id);
-        let sent = self.network.wire.snapshot(self.address.to, encode(&head), body.bytes, limit);
+        let (contact, term, to) =
+            (self.network.contact.clone(), vote.leader_id.term, self.address.to);
+        contact.update(term, to, |it| it.snapshot = last.map(|id| id.index));
+        let on_sent = move |bytes| contact.update(term, to, |it| it.received += bytes as u64);
+        let sent =
+            self.network.wire.snapshot(to, encode(&head), body.bytes, limit, Box::new(on_sent));
         let answered = async {
             let told = decode(&sent.await?).map_err(|_| malformed())?;
             let answer = exchange.snapshot(told)?;
             if let Some(last) = last.filter(|_| answer.vote.leader_id == vote.leader_id) {
-                self.network.contact.stored(vote.leader_id.term, self.address.to, last.index, None);
+                self.network.contact.stored(term, to, last.index, None);
             }
             Ok(answer)
         };

@@ -269,6 +269,11 @@ impl RaftNode {
         self.0.log.last_entry()
     }
 
+    /// Returns the bytes of content that were appended to the log since the node started.
+    pub(crate) fn written(&self) -> u64 {
+        self.0.log.written()
+    }
+
     /// Returns the end of the log as far as `view` describes it. If the log has a later membership,
     /// the result is an earlier index, at which [`Self::seal`] fails.
     pub(crate) fn log_end_of(&self, view: &RaftView) -> Option<u64> {
@@ -317,9 +322,9 @@ impl RaftNode {
         let progress = others.map(|(member, matched)| {
             let matched = matched.map(|id| id.index);
             let behind = end.saturating_sub(matched.map_or(0, |index| index + 1));
-            let sent = self.contact().follower(term, &member).responded;
-            let acknowledged = sent.map(|sent| sent.elapsed());
-            MemberProgress { member, matched, behind, acknowledged }
+            let follower = self.contact().follower(term, &member);
+            let acknowledged = follower.responded.map(|sent| sent.elapsed());
+            MemberProgress { member, matched, behind, received: follower.received, acknowledged }
         });
         progress.collect()
     }

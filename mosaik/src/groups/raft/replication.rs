@@ -177,7 +177,8 @@ where
         self.progress = Instant::now();
         let ReplicationContext { exchange, contact, log, .. } = &self.session;
         let result = exchange.append(&sent, answer, contact)?;
-        self.is_given_up = result.as_ref().is_ok_and(|last| log.has_given_up(*last));
+        self.is_given_up =
+            sent.is_given_up(log) && result.as_ref().is_ok_and(|last| log.has_given_up(*last));
         Ok(result)
     }
 
@@ -204,8 +205,7 @@ where
     fn fail(&mut self, error: WireError) -> Poll<Option<Result<AppendResult, WireError>>> {
         self.lane = None;
         self.input = None;
-        let oldest = self.in_flight.front();
-        if self.is_given_up || oldest.is_some_and(|it| self.session.log.has_given_up(it.previous)) {
+        if self.is_given_up || self.in_flight.iter().any(|it| it.is_given_up(&self.session.log)) {
             return Poll::Ready(Some(Err(error)));
         }
         tracing::debug!(to = %self.session.exchange.member, %error, "a stream of appends has ended");

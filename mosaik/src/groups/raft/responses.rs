@@ -6,6 +6,7 @@ use tokio::time::Instant;
 
 use super::{
     contact::Contact,
+    log::{RaftLog, content_len},
     messages::{RaftResponse, WireAppendResponse, WireEntryId, WireVote},
     type_config::{AppendRequest, AppendResult, EntryId, Types, Vote},
     wire::WireError,
@@ -27,11 +28,13 @@ pub(super) struct ResponseValidator {
 /// An append that awaits its response.
 pub(super) struct InFlightAppend {
     /// The entry before those that were sent.
-    pub(super) previous: Option<EntryId>,
+    previous: Option<EntryId>,
     /// The last entry sent, or `previous` if the append had none.
     last: Option<EntryId>,
     /// The encoded size of the append.
     pub(super) bytes: usize,
+    /// The size of its entries' content.
+    content: usize,
     pub(super) at: Instant,
 }
 
@@ -39,7 +42,14 @@ impl InFlightAppend {
     pub(super) fn new(request: &AppendRequest, bytes: usize) -> Self {
         let previous = request.prev_log_id;
         let last = request.entries.last().map(|entry| entry.log_id).or(previous);
-        Self { previous, last, bytes, at: Instant::now() }
+        let content = request.entries.iter().map(content_len).sum();
+        Self { previous, last, bytes, content, at: Instant::now() }
+    }
+
+    /// Returns true if the entries of this append are no longer kept. One without entries only
+    /// carries the commit index, also to a member that receives a snapshot.
+    pub(super) fn is_given_up(&self, log: &RaftLog) -> bool {
+        self.last != self.previous && log.has_given_up(self.previous)
     }
 }
 
@@ -65,6 +75,10 @@ impl ResponseValidator {
             WireAppendResponse::Matching(last) if last == sent.last.map(Into::into) => {
                 if let Some(last) = sent.last {
                     contact.stored(self.term(), self.member, last.index, Some(sent.at));
+                }
+                if sent.content > 0 {
+                    contact
+                        .update(self.term(), self.member, |it| it.received += sent.content as u64);
                 }
                 Ok(Ok(sent.last))
             }

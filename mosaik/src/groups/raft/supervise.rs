@@ -1,5 +1,5 @@
-//! The supervisor task of a Raft node: publishes its view, starts elections, makes snapshots and
-//! detects when openraft stops.
+//! The supervisor task of a Raft node: publishes its view, starts elections, makes snapshots, purges
+//! the log and detects when openraft stops.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,7 +13,7 @@ use tokio::{
 use super::{
     contact::Contact,
     limits::{RaftLimits, Timing},
-    log::RaftLog,
+    log::{PurgePlan, RaftLog},
     node::Raft,
     shutdown::RaftShutdown,
     snapshot::{Draft, LatestSnapshot, RaftSnapshot},
@@ -24,8 +24,10 @@ use super::{
 use crate::{groups::member::MemberId, random::Random, tasks::Tasks};
 
 /// The longest wait for openraft to register a snapshot, which queues behind entries to apply.
-/// After it, the purge by size is left to the next snapshot.
+/// After it, the purge is left to the next snapshot.
 const SNAPSHOT_KNOWN: Duration = Duration::from_secs(10);
+/// The interval at which a purge is tried again while a member needs the entries.
+const PURGE_RETRY: Duration = Duration::from_secs(1);
 
 pub(super) struct Supervisor {
     pub(super) me: MemberId,
@@ -49,7 +51,8 @@ impl Supervisor {
     pub(super) async fn run(self, mut drafts: mpsc::Receiver<Draft>) {
         let token = self.tasks.token().clone();
         let mut metrics = self.raft.server_metrics();
-        let mut making: OptionFuture<BoxFuture<'_, ()>> = None.into();
+        let mut making: OptionFuture<BoxFuture<'_, Option<PurgePlan>>> = None.into();
+        let mut delayed_purge: Option<(PurgePlan, Instant)> = None;
         let mut busy = false;
         let mut silence = self.draw_silence();
         loop {
@@ -77,12 +80,16 @@ impl Supervisor {
                 }
                 () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
                 Some(draft) = drafts.recv(), if !busy => {
-                    making = Some(Box::pin(self.make(draft)) as BoxFuture<'_, ()>).into();
+                    making = Some(Box::pin(self.make(draft)) as BoxFuture<'_, _>).into();
                     busy = true;
                 }
-                Some(()) = &mut making, if busy => {
+                Some(plan) = &mut making, if busy => {
                     making = None.into();
                     busy = false;
+                    delayed_purge = plan.map(|plan| (plan, Instant::now())).or(delayed_purge);
+                }
+                Some(plan) = purge_due(delayed_purge) => {
+                    delayed_purge = Box::pin(self.purge(plan)).await;
                 }
             }
         }
@@ -138,15 +145,15 @@ impl Supervisor {
         }
     }
 
-    async fn make(&self, draft: Draft) {
+    async fn make(&self, draft: Draft) -> Option<PurgePlan> {
         let made = self.tasks.blocking("raft-snapshot", || draft.encode()).await;
         let snapshot = match made {
             Some(Ok(snapshot)) => snapshot,
             Some(Err(error)) => {
                 tracing::error!(%error, "cannot snapshot a group's state; its log keeps growing");
-                return;
+                return None;
             }
-            None => return,
+            None => return None,
         };
         let (length, limit) = (snapshot.snapshot.bytes.len() as u64, self.limits.sent_snapshot);
         if length > limit {
@@ -157,34 +164,57 @@ impl Supervisor {
                  member that falls behind can catch up"
             );
         }
-        let Some(last) = snapshot.meta.last_log_id else { return };
+        let last = snapshot.meta.last_log_id?;
         match self.log.save_snapshot(&snapshot).await {
             Ok(()) => self.announce(snapshot, last).await,
-            Err(_) if self.tasks.token().is_cancelled() => {}
+            Err(_) if self.tasks.token().is_cancelled() => None,
             Err(error) => {
-                tracing::error!(%error, "cannot snapshot a group's state; its log keeps growing")
+                tracing::error!(%error, "cannot snapshot a group's state; its log keeps growing");
+                None
             }
         }
     }
 
-    /// Passes a snapshot to openraft, which purges the log down to `keep_entries`; then purges it
-    /// down to `keep_bytes`.
-    async fn announce(&self, snapshot: RaftSnapshot, last: EntryId) {
+    /// Passes a snapshot to openraft, and returns the purge that it allows.
+    async fn announce(&self, snapshot: RaftSnapshot, last: EntryId) -> Option<PurgePlan> {
+        let length = snapshot.snapshot.bytes.len();
         self.current.offer(snapshot);
-        if self.raft.trigger().snapshot().await.is_err() {
-            return;
-        }
+        self.raft.trigger().snapshot().await.ok()?;
         let mut known = self.raft.watch_snapshot_progress();
-        let reached = timeout(SNAPSHOT_KNOWN, known.wait_until_ge(&Some(last))).await;
-        if !matches!(reached, Ok(Ok(_))) {
-            return;
-        }
-        let surplus = self.log.surplus(last.index, self.limits.keep_bytes);
-        if let Some(surplus) = surplus {
-            self.raft.trigger().purge_log(surplus).await.ok();
-        }
-        if let Some(upto) = surplus.max(last.index.checked_sub(self.limits.keep_entries)) {
-            self.log.expect_purge(upto, &self.limits);
-        }
+        timeout(SNAPSHOT_KNOWN, known.wait_until_ge(&Some(last))).await.ok()?.ok()?;
+        self.log.plan_purge(last.index, length, &self.limits)
     }
+
+    /// Purges as much of the plan as no member needs. Returns the time to try again for the rest.
+    async fn purge(&self, plan: PurgePlan) -> Option<(PurgePlan, Instant)> {
+        let first = self.first_needed(&plan).unwrap_or(u64::MAX).min(plan.target);
+        if self.log.give_up_before(first) {
+            self.raft.trigger().purge_log(first - 1).await.ok()?;
+        }
+        (first < plan.target).then(|| (plan, Instant::now() + PURGE_RETRY))
+    }
+
+    /// At a leader: returns the first entry that a member needs within the limits of the plan.
+    fn first_needed(&self, plan: &PurgePlan) -> Option<u64> {
+        let (view, kept) = (self.view.borrow(), self.log.first_kept());
+        let others = view.members.iter().filter(|it| view.role == Role::Leader && **it != self.me);
+        let needed = others.filter_map(|member| {
+            let follower = self.contact.follower(view.term.0, member);
+            let next = follower.matched.max(follower.snapshot).map_or(kept, |index| index + 1);
+            let responds =
+                follower.responded.is_some_and(|at| at.elapsed() < self.limits.snapshot_progress);
+            let limit = if responds { plan.for_responsive } else { plan.for_silent };
+            (next >= limit.max(kept)).then_some(next)
+        });
+        needed.min()
+    }
+}
+
+/// Waits until a purge is due. Returns `None` at once if there is none.
+async fn purge_due(purge: Option<(PurgePlan, Instant)>) -> Option<PurgePlan> {
+    let (plan, at) = purge?;
+    if at > Instant::now() {
+        sleep_until(at).await;
+    }
+    Some(plan)
 }

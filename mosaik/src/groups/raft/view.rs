@@ -147,6 +147,8 @@ pub(crate) struct MemberProgress {
     pub(crate) matched: Option<u64>,
     /// The number of entries that the member lacks.
     pub(crate) behind: u64,
+    /// The bytes of entries and snapshots that have reached the member in this term.
+    pub(crate) received: u64,
     /// The time since the last request that the member acknowledged was sent; `None` if it has
     /// acknowledged none in this term.
     pub(crate) acknowledged: Option<Duration>,

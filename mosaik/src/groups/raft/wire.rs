@@ -39,13 +39,14 @@ pub(crate) trait Wire: Send + Sync + 'static {
 
     /// Sends a snapshot, which the receiver passes to
     /// [`RaftNode::install`](super::RaftNode::install). `progress_limit` applies to each step: it
-    /// ends a stalled transfer, not a long one.
+    /// ends a stalled transfer, not a long one. `on_sent` is called with the size of each part.
     fn snapshot(
         &self,
         to: MemberId,
         head: Bytes,
         body: Bytes,
         progress_limit: Duration,
+        on_sent: Box<dyn Fn(usize) + Send>,
     ) -> BoxFuture<'static, Result<Bytes, WireError>>;
 }
 

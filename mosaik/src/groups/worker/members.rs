@@ -12,6 +12,7 @@ use crate::{
         member::{IncarnationId, MemberId},
         raft::{ChangeError, MembershipConfig, RaftNode, RaftView, Role},
         redundancy::RedundancyWatch,
+        slow_members::SlowMemberWatch,
     },
     id::PeerId,
 };
@@ -38,6 +39,7 @@ pub(super) struct MemberTracker {
     pub(super) changing: bool,
     pub(super) told: ReportedMembership,
     pub(super) redundancy: RedundancyWatch,
+    slow: SlowMemberWatch,
     /// The last peer that had no capacity for a bond with this node, and the time of its refusal.
     pub(super) no_capacity: Option<(PeerId, Instant)>,
     done: mpsc::Sender<WorkerTaskReport>,
@@ -65,6 +67,7 @@ impl MemberTracker {
             changing: false,
             told: ReportedMembership::default(),
             redundancy: RedundancyWatch::default(),
+            slow: SlowMemberWatch::default(),
             no_capacity: None,
             done,
         }
@@ -171,12 +174,14 @@ impl Worker {
         if !std::mem::replace(&mut self.members.leading, true) {
             self.autopilot.begin();
             self.members.unwanted_told = false;
+            self.members.slow = SlowMemberWatch::default();
             // These may date from an earlier leader, and name members that are removed by now.
             let is_member =
                 |member: &MemberId| view.voters.contains(member) || view.learners.contains(member);
             self.members.evict.retain(is_member);
             self.members.leaving.retain(is_member);
         }
+        self.warn_of_slow_members();
         if self.members.changing {
             return;
         }
@@ -204,6 +209,16 @@ impl Worker {
                     })))
                     .await;
             });
+        }
+    }
+
+    fn warn_of_slow_members(&mut self) {
+        let Some(node) = self.running.as_ref().map(|it| &it.node) else { return };
+        let config = self.core.config();
+        for slow in self.members.slow.observe(&node.progress(), node.written(), Instant::now()) {
+            let Some(peer) = self.core.peer_of(&slow.member) else { continue };
+            let (group, name) = (config.group_id().fmt_short(), &config.title.name);
+            tracing::warn!(%group, "{name}: {} {slow}", peer.fmt_short());
         }
     }
 

@@ -258,3 +258,25 @@ async fn no_task_outlives_its_group() {
         soon(node.tasks.ended()).await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn observers_take_no_bond_of_a_voter_and_one_too_many_learns_why() {
+    let net = net(1);
+    let nodes = nodes(&net, 195);
+    let (hub, others) = nodes.split_last().unwrap();
+    let mut center = hub.join(spec(1));
+    let dial = |node: &Node, observer| {
+        let member = node.join(GroupSpec { observer, ..spec(1) });
+        member.bonds.seek(&BTreeSet::from([hub.id]));
+        member
+    };
+    let mut observers = Vec::new();
+    for node in &others[..192] {
+        observers.push(dial(node, true));
+        center.up().await;
+    }
+    let mut surplus = dial(&others[192], true);
+    assert!(matches!(surplus.event().await, BondEvent::NoCapacity(peer) if peer == hub.id));
+    let voter = dial(&others[193], false);
+    assert_eq!(center.up().await.peer(), voter.id);
+}

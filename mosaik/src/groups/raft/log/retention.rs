@@ -1,9 +1,24 @@
 //! The retention of log entries that a snapshot covers.
+//!
+//! A leader keeps them for members that lag. A member whose link is faster than the writes misses
+//! fewer bytes during the transfer of a snapshot than the snapshot has, so keeping that many more
+//! lets it catch up. Beyond that, a new snapshot is the shorter way.
 
 use std::sync::atomic::Ordering;
 
-use super::{RaftLog, RaftLogState, Slot};
+use super::{RaftLog, RaftLogState, content_len};
 use crate::groups::raft::{limits::RaftLimits, type_config::EntryId};
+
+/// The purge that a snapshot allows. Each field is the index of the first entry to keep.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::groups::raft) struct PurgePlan {
+    /// Applies if no member needs earlier entries.
+    pub(in crate::groups::raft) target: u64,
+    /// The limit for a member that does not respond.
+    pub(in crate::groups::raft) for_silent: u64,
+    /// The limit for a member that responds.
+    pub(in crate::groups::raft) for_responsive: u64,
+}
 
 impl RaftLog {
     /// Returns the last index to purge so that the remaining entries up to and including `end` take
@@ -19,29 +34,53 @@ impl RaftLog {
         Some(inner.entries.get(first_kept)?.entry.log_id.index)
     }
 
-    /// Records that a snapshot allows a purge up to `upto`, once no member needs those entries. If
-    /// a member still delays the previous purge, beyond the lag limits, those entries are given up
-    /// and the member gets the snapshot.
-    pub(in crate::groups::raft) fn expect_purge(&self, upto: u64, limits: &RaftLimits) {
+    /// Plans the purge after a snapshot of `length` bytes that ends at index `last`. The lag limits
+    /// count back from the previous plan's target, since a member may get a snapshot just before
+    /// the next one is made.
+    pub(in crate::groups::raft) fn plan_purge(
+        &self,
+        last: u64,
+        length: usize,
+        limits: &RaftLimits,
+    ) -> Option<PurgePlan> {
+        let upto = self.surplus(last, limits.keep_bytes).max(last.checked_sub(limits.keep_entries));
+        let target = upto? + 1;
         let mut inner = self.lock();
-        let Some(before) = inner.due.replace(upto) else { return };
-        if inner.holds_too_much(before, limits) {
-            self.given_up.fetch_max(before.saturating_add(1), Ordering::Relaxed);
-        }
+        let previous = std::mem::replace(&mut inner.purge_target, target);
+        let [for_silent, for_responsive] =
+            [0, length].map(|extra| inner.first_within(previous, extra, limits));
+        Some(PurgePlan { target, for_silent, for_responsive })
+    }
+
+    /// Returns the index of the first entry that is still kept for lagging members.
+    pub(in crate::groups::raft) fn first_kept(&self) -> u64 {
+        self.given_up.load(Ordering::Relaxed)
+    }
+
+    /// Gives up the entries before `first`. Returns true if some of them were kept until now.
+    pub(in crate::groups::raft) fn give_up_before(&self, first: u64) -> bool {
+        self.given_up.fetch_max(first, Ordering::Relaxed) < first
     }
 
     /// Returns true if the entries after `matched` are no longer kept for a lagging member.
     pub(in crate::groups::raft) fn has_given_up(&self, matched: Option<EntryId>) -> bool {
-        let next = matched.map_or(0, |id| id.index.saturating_add(1));
-        next < self.given_up.load(Ordering::Relaxed)
+        matched.map_or(0, |id| id.index.saturating_add(1)) < self.first_kept()
     }
 }
 
 impl RaftLogState {
-    /// Returns true if the entries up to `upto` exceed the lag limits.
-    fn holds_too_much(&self, upto: u64, limits: &RaftLimits) -> bool {
-        let Some(last) = self.offset(upto) else { return false };
-        let bytes: usize = self.entries.range(..=last).map(Slot::size).sum();
-        last >= limits.lag_entries || bytes > limits.lag_bytes
+    /// Returns the first index from which the entries before `end` are within the lag limits, apart
+    /// from `extra` bytes of content.
+    fn first_within(&self, end: u64, mut extra: usize, limits: &RaftLimits) -> u64 {
+        let (mut entries, mut bytes) = (0, 0);
+        let beyond = self.entries.range(..self.clamped(end)).rfind(|slot| {
+            if extra > 0 {
+                extra = extra.saturating_sub(content_len(&slot.entry));
+                return false;
+            }
+            (entries, bytes) = (entries + 1, bytes + slot.size());
+            entries > limits.lag_entries || bytes > limits.lag_bytes
+        });
+        beyond.map_or(0, |slot| slot.entry.log_id.index + 1)
     }
 }

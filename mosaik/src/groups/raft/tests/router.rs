@@ -256,6 +256,7 @@ impl Wire for Routed {
         head: Bytes,
         body: Bytes,
         _: Duration,
+        _: Box<dyn Fn(usize) + Send>,
     ) -> BoxFuture<'static, Result<Bytes, WireError>> {
         let (router, from) = (self.router.clone(), self.from);
         async move {

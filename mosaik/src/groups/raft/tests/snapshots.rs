@@ -137,13 +137,13 @@ async fn who_was_cut_off_for_long_comes_back_by_a_snapshot() {
 /// It always answers, and is never as far as the last snapshot.
 #[tokio::test(start_paused = true)]
 async fn the_log_does_not_grow_for_a_slow_member() {
-    let limits = RaftLimits { lag_entries: 300, ..small() };
+    let limits = RaftLimits { lag_entries: 50, ..small() };
     let cluster = Cluster::founded(3, limits).await;
     cluster.add(0).await;
     cluster.agree(1).await;
     let leader = cluster.leader().await;
     let slow = leader % 3 + 1;
-    cluster.router.slow_down(member(slow), Duration::from_millis(150));
+    cluster.router.slow_down(member(slow), Duration::from_millis(400));
     let mut longest = 0;
     for value in 0..2000 {
         cluster.add(value).await;
@@ -151,10 +151,41 @@ async fn the_log_does_not_grow_for_a_slow_member() {
         longest = longest.max(cluster.nodes[&leader].log_entries());
     }
     // That is judged by answers: until one comes, there are two more snapshots.
-    assert!(longest < 300 + 500, "{longest} entries");
+    assert!(longest < 800, "{longest} entries");
     assert!(cluster.states[&slow].get().restored > 0);
     cluster.router.slow_down(member(slow), Duration::ZERO);
     cluster.agree(2001).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_of_log_is_kept_for_a_lagging_member_while_it_responds() {
+    let limits = RaftLimits { lag_entries: 50, ..small() };
+    let cluster = Cluster::founded(3, limits).await;
+    // As much as 1,000 entries.
+    let ballast = 1000 * adding(&[0]).0.len();
+    cluster.states.values().for_each(|it| it.0.lock().unwrap().ballast = vec![7; ballast]);
+    cluster.add(0).await;
+    cluster.agree(1).await;
+    let leader = cluster.leader().await;
+    let slow = leader % 3 + 1;
+    let add = async |count| {
+        for value in 0..count {
+            cluster.add(value).await;
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    };
+    let is_short = |cluster: &Cluster| cluster.nodes[&leader].log_entries() < 300;
+    cluster.router.partition(&[&[member(slow)]]);
+    add(700).await;
+    cluster.router.heal();
+    cluster.agree(701).await;
+    assert_eq!(cluster.states[&slow].get().restored, 0);
+    cluster.until("the purge after it has caught up", is_short).await;
+
+    cluster.router.partition(&[&[member(slow)]]);
+    add(700).await;
+    tokio::time::sleep(limits.snapshot_progress).await;
+    cluster.until("the purge for a silent member", is_short).await;
 }
 
 #[tokio::test(start_paused = true)]
