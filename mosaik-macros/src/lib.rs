@@ -131,6 +131,7 @@ pub fn stream(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `consensus = ConsensusConfig::fast()` | how patient members are with each other |
 /// | `version = 2` | members of different versions refuse each other; 0 if not given |
 /// | `migrate = from_v1` | a `fn(Previous) -> Self` for a stored state of a lower version; `Previous` is the group state as it was declared then, and has a `Default` |
+/// | `ready = false` | the node's readiness does not depend on this group |
 /// | `serde = false` | adds no derives: for hand-written impls |
 /// | `crate = ::path` | where a renamed mosaik is found; on both halves |
 ///
@@ -183,6 +184,7 @@ pub fn group_state(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `consensus = ConsensusConfig::fast()` | how patient members are with each other |
 /// | `member_timeout = Duration::from_secs(30)` | the silence after which a node's entries of `insert_while_member` are removed; 10 s if not given |
 /// | `version = 2` | members of different versions refuse each other; 0 if not given |
+/// | `ready = false` | the node's readiness does not depend on this struct |
 /// | `crate = ::path` | where a renamed mosaik is found |
 ///
 /// Generates `World::writer` and `World::reader`, and the types `WorldWriter` and `WorldReader`, with

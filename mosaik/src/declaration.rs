@@ -61,6 +61,11 @@ impl Declarations {
         Self { choice, bytes_left: MAX_SCHEMA_BYTES }
     }
 
+    /// Includes all schemas, as far as they fit into `bytes`.
+    pub(crate) fn within(bytes: usize) -> Self {
+        Self { choice: SchemaChoice::All, bytes_left: bytes }
+    }
+
     pub(crate) fn declare<R: Into<String>>(
         &mut self,
         (id, intent): (UniqueId, Option<&str>),

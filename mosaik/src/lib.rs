@@ -67,6 +67,7 @@ pub mod groups;
 pub mod guide;
 mod id;
 pub mod inspect;
+mod lifecycle;
 #[cfg(feature = "macros")]
 mod macros;
 mod many;

@@ -148,6 +148,13 @@ impl Tasks {
         }
     }
 
+    /// Sleeps on the node's runtime, even after the node has ended. Returns early if the runtime has.
+    pub(crate) async fn pause(&self, time: Duration) {
+        if let Some(runtime) = &self.runtime {
+            let _ = runtime.spawn(async move { tokio::time::sleep(time).await }).await;
+        }
+    }
+
     /// Polls `future` in the context of the node's runtime, so that timers work on any executor.
     pub(crate) async fn entered<F: Future>(&self, future: F) -> F::Output {
         let mut future = pin!(future);

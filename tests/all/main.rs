@@ -7,6 +7,7 @@
 mod attested;
 mod collections;
 mod command;
+mod deploying;
 mod discovery;
 mod elastic;
 mod examples;

@@ -93,6 +93,7 @@ fn id(declaration: &Declaration) -> TokenStream {
 fn config(declaration: &Declaration) -> TokenStream {
     let private = declaration.krate.private();
     let (require_ticket, zone) = (&declaration.require_ticket, declaration.zone.iter());
+    let ready = declaration.ready.iter();
     let name = match &declaration.id {
         CollectionId::Named(_, text) => Some(text),
         CollectionId::Expr(_) | CollectionId::Unknown => None,
@@ -102,6 +103,7 @@ fn config(declaration: &Declaration) -> TokenStream {
         <#private::collections::CollectionConfig as #private::core::default::Default>::default()
             #(.require_ticket(#require_ticket))*
             #(.zone(#zone))*
+            #(.with_readiness(#ready))*
             #(.with_name(#name))*
     }
 }

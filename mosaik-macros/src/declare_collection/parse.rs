@@ -22,6 +22,7 @@ pub(super) struct Declaration {
     pub(super) id: CollectionId,
     pub(super) require_ticket: Vec<Expr>,
     pub(super) zone: Option<Expr>,
+    pub(super) ready: Option<bool>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -82,6 +83,7 @@ fn head(input: ParseStream) -> Result<Declaration> {
         id: CollectionId::Unknown,
         require_ticket: Vec::new(),
         zone: None,
+        ready: None,
     })
 }
 
@@ -117,8 +119,11 @@ fn tail(input: ParseStream, declaration: &mut Declaration, errors: &mut Errors) 
             declaration.require_ticket.extend(validator.cloned());
         } else if key == "zone" {
             declaration.zone = values::zone(&value, "zone: \"billing\"", errors).cloned();
+        } else if key == "ready" {
+            declaration.ready = values::boolean(&value, "ready", errors);
         } else {
-            errors.at(&key, format!("unknown option `{key}`; expected: require_ticket, zone"));
+            errors
+                .at(&key, format!("unknown option `{key}`; expected: require_ticket, zone, ready"));
         }
     }
     Ok(())

@@ -20,6 +20,7 @@ pub(crate) const REQUIRE_TICKET: &str = "require_ticket = StaffOnly";
 pub(crate) const ZONE: &str = "zone = \"billing\"";
 pub(crate) const CONSENSUS: &str = "consensus = ConsensusConfig::fast()";
 pub(crate) const VERSION: &str = "version = 2";
+pub(crate) const READY: &str = "ready = false";
 const REBUILD: &str = "rebuild = restate";
 const MIGRATE: &str = "migrate = from_v1";
 const TWO_WAYS: &str = "say who must agree, in one of two ways:\n\
@@ -46,6 +47,7 @@ const SPEC: Spec = Spec {
         Key::expr("version", VERSION),
         Key::expr("migrate", MIGRATE),
         Key::expr("rebuild", REBUILD),
+        Key::expr("ready", READY),
         Key::expr("serde", "serde = false"),
         Key::CRATE,
     ],
@@ -63,6 +65,7 @@ pub(super) struct Settings {
     pub(super) version: Option<Expr>,
     pub(super) migrate: Option<Expr>,
     pub(super) rebuild: Option<Expr>,
+    pub(super) ready: Option<bool>,
     pub(super) serde: bool,
 }
 
@@ -117,6 +120,7 @@ pub(super) fn of_definition(tokens: TokenStream, errors: &mut Errors) -> (Option
         consensus: options.expr("consensus").and_then(|expr| consensus(expr, errors)),
         version: options.expr("version").and_then(|expr| version(expr, errors)),
         migrate: migrate(&options, errors),
+        ready: options.expr("ready").and_then(|expr| values::boolean(expr, "ready", errors)),
         serde: options
             .expr("serde")
             .and_then(|expr| values::boolean(expr, "serde", errors))

@@ -31,6 +31,7 @@ const SPEC: Spec = Spec {
         Key::expr("consensus", CONSENSUS),
         Key::expr("member_timeout", MEMBER_TIMEOUT),
         Key::expr("version", VERSION),
+        Key::expr("ready", options::READY),
         Key::CRATE,
     ],
 };
@@ -53,6 +54,7 @@ pub(super) struct Settings {
     pub(super) consensus: Option<Expr>,
     pub(super) member_timeout: Option<Expr>,
     pub(super) version: Option<Expr>,
+    pub(super) ready: Option<bool>,
 }
 
 pub(super) fn parse(
@@ -80,6 +82,7 @@ pub(super) fn parse(
         consensus: options.expr("consensus").and_then(|expr| options::consensus(expr, errors)),
         member_timeout: options.expr("member_timeout").cloned(),
         version: options.expr("version").and_then(|expr| options::version(expr, errors)),
+        ready: options.expr("ready").and_then(|expr| values::boolean(expr, "ready", errors)),
         max_voters,
     };
     Some(Input {

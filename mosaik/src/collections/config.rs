@@ -37,6 +37,7 @@ pub struct CollectionConfig {
     pub(crate) member_timeout: Duration,
     pub(crate) name: Option<Arc<str>>,
     pub(crate) zone: Option<ZoneRef>,
+    pub(crate) holds_readiness: bool,
 }
 
 impl Default for CollectionConfig {
@@ -52,6 +53,7 @@ impl Default for CollectionConfig {
             member_timeout: Duration::from_secs(10),
             name: None,
             zone: None,
+            holds_readiness: true,
         }
     }
 }
@@ -123,6 +125,13 @@ impl CollectionConfig {
     /// intervals.
     pub const fn with_member_timeout(mut self, silence: Duration) -> Self {
         self.member_timeout = silence;
+        self
+    }
+
+    /// Sets whether the node's [readiness](crate::network::Readiness) depends on this collection.
+    /// Default: true.
+    pub const fn with_readiness(mut self, counts: bool) -> Self {
+        self.holds_readiness = counts;
         self
     }
 

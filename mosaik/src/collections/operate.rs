@@ -70,6 +70,13 @@ macro_rules! operations {
                 self.port.store().core().operate(crate::groups::Operation::Leave).await
             }
 
+            /// Returns the error with which the collection has ended on this node, if it has. Reads
+            /// then show an empty or outdated state.
+            #[must_use]
+            pub fn failure(&self) -> Option<crate::groups::GroupFailure> {
+                self.port.store().core().failure()
+            }
+
             /// Returns the reason why this node cannot keep the collection on disk, if there is one.
             #[must_use]
             pub fn storage_error(&self) -> Option<crate::groups::StorageError> {

@@ -5,13 +5,13 @@ use std::{fmt, future::Future, sync::Arc};
 use tokio::sync::watch;
 
 use super::{store::PublishedStore, version::Version};
-use crate::groups::{Index, MemberState, When as GroupWhen};
+use crate::groups::{GroupFailure, Index, MemberState, When as GroupWhen};
 
 /// Conditions of a collection that can be awaited. All futures are cancel safe and observe from the
 /// time of the call, so they miss nothing that happens before their first poll.
 ///
-/// Once the collection has ended on this node it is offline for ever, and `updated` and `reaches`
-/// wait for ever.
+/// Once the collection has ended on this node it is offline for ever, and `online`, `updated` and
+/// `reaches` wait for ever; `try_online` says why.
 #[derive(Clone)]
 pub struct When {
     group: GroupWhen,
@@ -27,6 +27,16 @@ impl When {
     /// if that is already the case.
     pub fn online(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
         self.group.online()
+    }
+
+    /// Like [`When::online`], but fails once the collection has ended on this node.
+    ///
+    /// # Errors
+    /// The reason why it has ended, such as a stored state of other types.
+    pub fn try_online(
+        &self,
+    ) -> impl Future<Output = Result<(), GroupFailure>> + Send + Sync + 'static + use<> {
+        self.group.try_online()
     }
 
     /// Resolves when the collection is not online; at once if it is already offline.

@@ -245,7 +245,7 @@ impl<Req, Res, E> fmt::Debug for Builder<'_, Req, Res, E> {
 }
 
 /// A function that this node serves. Dropping it ends that at once, with the calls that are being
-/// worked on.
+/// worked on; on a [draining](crate::Network::drain) node those finish.
 #[must_use = "the function is served as long as this is held"]
 pub struct Handler<Req, Res, E = ()> {
     service: Arc<ServedFunction>,
@@ -276,7 +276,9 @@ impl<Req, Res, E> Drop for Handler<Req, Res, E> {
             tracing::debug!(%error, "the end of a function was not announced");
         }
         self.registry.remove(&id);
-        self.service.closing.cancel();
+        if !self.registry.shutdown.has_started() {
+            self.service.closing.cancel();
+        }
     }
 }
 

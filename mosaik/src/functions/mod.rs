@@ -57,6 +57,7 @@ pub use self::{
 };
 use crate::{
     discovery::Discovery,
+    lifecycle::Shutdown,
     random::Random,
     tasks::Tasks,
     telemetry::Meters,
@@ -76,6 +77,7 @@ pub(crate) struct FunctionsParts {
     pub(crate) tasks: Tasks,
     pub(crate) random: Random,
     pub(crate) config: Config,
+    pub(crate) shutdown: Shutdown,
     pub(crate) telemetry: Meters,
     pub(crate) zones: Zones,
 }
@@ -101,11 +103,20 @@ struct FunctionsState {
 impl Functions {
     /// Starts to serve incoming calls.
     pub(crate) fn start(parts: FunctionsParts) -> Self {
-        let FunctionsParts { transport, discovery, tasks, random, config, telemetry, zones } =
-            parts;
+        let FunctionsParts {
+            transport,
+            discovery,
+            tasks,
+            random,
+            config,
+            telemetry,
+            zones,
+            shutdown,
+        } = parts;
         let rejected = Arc::new(RejectedCallsMeter::default());
         telemetry.add(rejected.clone());
-        let registry = Arc::new(FunctionRegistry::new(discovery.clone(), rejected, *tasks.ids()));
+        let registry =
+            Arc::new(FunctionRegistry::new(discovery.clone(), rejected, *tasks.ids(), shutdown));
         // The transport never drops its handlers: a strong reference would form a cycle.
         let known = Arc::downgrade(&registry);
         transport.serve(StreamKind::Call, move |link, send, recv| {
@@ -129,6 +140,14 @@ impl Functions {
             callers: WeakList::default(),
             zones,
         }))
+    }
+
+    /// Removes all functions from the node's record, so that callers turn to other handlers.
+    pub(crate) fn withdraw(&self) {
+        for function in self.0.registry.served() {
+            // A removal cannot make the record too large.
+            let _ = self.0.discovery.remove_function(function);
+        }
     }
 
     /// Begins to build a handler. The types are inferred from the

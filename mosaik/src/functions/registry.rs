@@ -37,6 +37,7 @@ use super::{
 use crate::{
     discovery::{Discovery, PeerEntry, PeerInfo},
     id::{FunctionId, PeerId},
+    lifecycle::{Shutdown, WorkGuard},
     schema::Fingerprint,
     spans::{self, SpanIds},
     streams::eligible::{self, Require},
@@ -183,6 +184,7 @@ pub(super) struct FunctionRegistry {
     long: LongRequests,
     rejected: Arc<RejectedCallsMeter>,
     ids: SpanIds,
+    pub(super) shutdown: Shutdown,
 }
 
 type LongRequests = Mutex<BTreeMap<PeerId, u32>>;
@@ -215,6 +217,7 @@ struct AdmittedCall {
     until: Expiration,
     /// The length of the request, in bytes.
     length: usize,
+    work: WorkGuard,
 }
 
 impl FunctionRegistry {
@@ -222,9 +225,10 @@ impl FunctionRegistry {
         discovery: Discovery,
         rejected: Arc<RejectedCallsMeter>,
         ids: SpanIds,
+        shutdown: Shutdown,
     ) -> Self {
         let (services, long, room) = (Mutex::default(), Mutex::default(), Semaphore::new(ROOM));
-        Self { discovery, services, room, long, rejected, ids }
+        Self { discovery, services, room, long, rejected, ids, shutdown }
     }
 
     /// Reserves memory for a request of `length` bytes; `None` at the node's or the peer's limit.
@@ -288,10 +292,11 @@ impl FunctionRegistry {
             exchange.refuse(reason);
             Ok(())
         };
-        let AdmittedCall { service, context, until, length } = match self.admit(caller, &head) {
-            Ok(admitted) => admitted,
-            Err(reason) => return refuse(exchange, reason),
-        };
+        let AdmittedCall { service, context, until, length, work: _work } =
+            match self.admit(caller, &head) {
+                Ok(admitted) => admitted,
+                Err(reason) => return refuse(exchange, reason),
+            };
         let limits = ReceiveLimits { bytes: length, time: ARRIVAL };
         let mut request = None;
         if length <= SHORT_BYTES {
@@ -370,6 +375,7 @@ impl FunctionRegistry {
             decode_message(head).map_err(|_| CloseReason::ProtocolViolation)?;
         let length = usize::try_from(length).ok().filter(|length| *length <= MAX_BYTES);
         let length = length.ok_or(CloseReason::ProtocolViolation)?;
+        let work = self.shutdown.admit().ok_or(CloseReason::FunctionNotFound)?;
         let known = self.discovery.catalog().get(caller).cloned();
         let caller = known.ok_or(CloseReason::UnknownPeer)?;
         let service = self.lock().get(&function).cloned().ok_or(CloseReason::FunctionNotFound)?;
@@ -380,7 +386,7 @@ impl FunctionRegistry {
         let left = LONGEST.min(Duration::from_millis(wait_ms));
         let trace = trace.and_then(TraceContext::checked);
         let context = CallContext { caller, deadline: Instant::now() + left, trace };
-        Ok(AdmittedCall { service, context, until, length })
+        Ok(AdmittedCall { service, context, until, length, work })
     }
 
     /// Checks that a peer may call, and returns when its access expires.

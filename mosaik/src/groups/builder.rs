@@ -9,6 +9,7 @@ use super::{
         GroupConfig, OnRivals, Quorum, Storage,
     },
     group::Group,
+    health::FailureCause,
     key::GroupKey,
     machine::{NoOp, StateMachine},
     outage::Title,
@@ -53,6 +54,7 @@ struct GroupOptions {
     snapshot_every: u64,
     validators: Vec<Arc<dyn TicketValidator>>,
     zone: Option<ZoneRef>,
+    holds_readiness: bool,
 }
 
 /// An error from joining a group. Nothing was started.
@@ -111,6 +113,16 @@ pub enum JoinError {
     Storage(#[from] super::StorageError),
 }
 
+impl From<JoinError> for FailureCause {
+    fn from(error: JoinError) -> Self {
+        match error {
+            JoinError::Storage(error) => Self::Storage(error),
+            JoinError::NetworkGone => Self::Stopped,
+            error => Self::Declaration(error.to_string()),
+        }
+    }
+}
+
 impl<'g> GroupBuilder<'g> {
     pub(super) fn new(groups: &'g Groups, key: GroupKey) -> Self {
         let options = GroupOptions {
@@ -122,6 +134,7 @@ impl<'g> GroupBuilder<'g> {
             snapshot_every: DEFAULT_SNAPSHOT_EVERY,
             validators: Vec::new(),
             zone: None,
+            holds_readiness: true,
         };
         Self { groups, key, options, machine: () }
     }
@@ -194,6 +207,13 @@ impl<M> GroupBuilder<'_, M> {
         self
     }
 
+    /// Sets whether the node's [readiness](crate::network::Readiness) depends on this group. Default:
+    /// true.
+    pub const fn with_readiness(mut self, counts: bool) -> Self {
+        self.options.holds_readiness = counts;
+        self
+    }
+
     /// Admits only members with a ticket that this validator accepts. With several validators, a
     /// member must pass each. All members must require the same validators in the same order. The
     /// leader removes members whose tickets are no longer valid.
@@ -222,7 +242,8 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
     /// stopped.
     ///
     /// If the group cannot be joined, the error is logged and every call on the handle fails with
-    /// `GroupTerminated`, except [`Group::read`], which shows the initial state.
+    /// `GroupTerminated`, except [`Group::read`], which shows the initial state. [`Group::failure`]
+    /// has the cause, and the node is not ready while it holds the handle.
     /// [`GroupBuilder::try_join`] returns the error instead.
     #[must_use]
     pub fn join(self) -> Group<M> {
@@ -231,12 +252,9 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
         match checked.and_then(|()| groups.join(config.clone(), machine.clone())) {
             Ok(group) => group,
             Err(error) => {
-                tracing::error!(group = %config.id.fmt_short(), %error, "cannot join the group");
-                let group = groups.ended(config, machine);
-                if let JoinError::Storage(error) = error {
-                    group.core().set_storage_error(Some(error));
-                }
-                group
+                let (group, name) = (config.id.fmt_short(), &config.title.name);
+                tracing::error!(%group, %error, "cannot join the {name}");
+                groups.ended(config, error.into(), machine)
             }
         }
     }
@@ -296,6 +314,7 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
             schema: machine.schema(),
             earlier: M::migration().map(|migration| migration.earlier).unwrap_or_default(),
             state_schema: M::__state_schema().map(|schema| schema.fingerprint()),
+            holds_readiness: options.holds_readiness,
             zone: zone.map(|zone| zone.label()),
         };
         (groups, config, machine)

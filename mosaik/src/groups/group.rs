@@ -113,6 +113,13 @@ impl<M: StateMachine> Group<M> {
         self.core().log_position()
     }
 
+    /// Returns the error with which the group has ended on this node, if it has. [`Group::read`] then
+    /// shows the initial or an outdated state.
+    #[must_use]
+    pub fn failure(&self) -> Option<super::GroupFailure> {
+        self.core().failure()
+    }
+
     /// Returns the reason why this member cannot use its disk, if there is one: it is then offline,
     /// or the group has ended on this node.
     #[must_use]

@@ -25,12 +25,14 @@ mod formation;
 pub(crate) mod fuzzing;
 mod grid;
 mod group;
+mod health;
 mod index;
 mod key;
 mod log_end;
 mod machine;
 mod member;
 mod meter;
+mod namesakes;
 mod outage;
 mod raft;
 mod redundancy;
@@ -64,6 +66,7 @@ pub use self::{
     error::{CommandError, Error, OperateError, QueryError},
     event::{GroupEvent, LeaveReason, MembershipReason},
     group::{FencingToken, Group},
+    health::{FailureCause, GroupFailure},
     index::{Cursor, Index, IndexRange, Term},
     key::GroupKey,
     machine::{
@@ -92,6 +95,7 @@ use crate::{
     clock::Clock,
     discovery::Discovery,
     id::{NetworkId, PeerId},
+    lifecycle::{Readiness, Shutdown},
     random::Random,
     tasks::Tasks,
     telemetry::Meters,
@@ -119,6 +123,8 @@ pub(crate) struct GroupsParts {
     pub(crate) network_id: NetworkId,
     pub(crate) telemetry: Meters,
     pub(crate) zones: Zones,
+    pub(crate) readiness: Readiness,
+    pub(crate) shutdown: Shutdown,
 }
 
 /// The entry point for joining groups on a node. Cheap to clone.
@@ -160,12 +166,26 @@ impl Groups {
         self.0.zones()
     }
 
+    pub(crate) fn readiness(&self) -> &Readiness {
+        &self.0.readiness
+    }
+
+    /// Starts the task that ends the node's start-up. `may_find_peers_late` is true if a node without
+    /// peers after its first second need not be alone.
+    pub(crate) fn run_startup(&self, may_find_peers_late: bool) {
+        let registry = self.0.clone();
+        self.0.tasks.spawn("groups.startup", async move {
+            let expected = |has_opened_all| registry.expected(has_opened_all, may_find_peers_late);
+            registry.readiness.run_startup(expected).await;
+        });
+    }
+
     /// Returns the known leader of each group that this node is in.
     pub(crate) fn leaders(&self) -> BTreeMap<GroupId, PeerId> {
         self.0.leaders()
     }
 
-    /// Leaves all groups gracefully, transferring leadership. The caller must apply a timeout.
+    /// Leaves all groups gracefully. A member gives up at [`Shutdown::leave_by`], unless its disk hangs.
     pub(crate) async fn depart(&self) {
         self.0.depart().await;
     }
@@ -192,13 +212,19 @@ impl Groups {
     pub(crate) fn ended_with<H>(
         &self,
         config: GroupConfig,
+        cause: FailureCause,
         begin: impl FnOnce(NewMemberParts) -> H,
     ) -> Arc<H> {
-        Arc::new(self.0.ended_with(config, begin))
+        Arc::new(self.0.ended_with(config, cause, begin))
     }
 
-    fn ended<M: StateMachine>(&self, config: GroupConfig, machine: M) -> Group<M> {
-        self.0.ended(config, machine)
+    fn ended<M: StateMachine>(
+        &self,
+        config: GroupConfig,
+        cause: FailureCause,
+        machine: M,
+    ) -> Group<M> {
+        self.0.ended(config, cause, machine)
     }
 }
 

@@ -2,11 +2,12 @@
 
 use std::{
     any::Any,
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     fmt,
     sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
 };
 
+use tokio::sync::mpsc;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::Instrument;
 
@@ -16,16 +17,19 @@ use super::{
     builder::JoinError,
     config::{Config, GroupConfig},
     grid::TickGrid,
-    group::{Group, MemberHandle, MemberState, MemberStateParts, TypedMember},
+    group::{Group, MemberHandle, MemberState, MemberStateParts, OperationRequest, TypedMember},
+    health::{FailureCause, MemberHealth},
     machine::{ErasedMachine, MachineHost, StateMachine},
+    namesakes,
     state::Replica,
     storage::{DiskStore, StorageError, StoredMember},
     worker::{self, WorkerParts, WorkerSuccession},
 };
 use crate::{
     clock::Clock,
-    discovery::Discovery,
+    discovery::{Discovery, PeerEntry},
     id::{GroupId, NetworkId, PeerId},
+    lifecycle::{Readiness, Shutdown},
     random::Random,
     spans,
     tasks::Tasks,
@@ -46,7 +50,8 @@ pub(crate) struct NewMemberParts {
     pub(crate) leave: DropGuard,
 }
 
-/// The registry's entry for a group, kept until its member has stopped.
+/// The registry's entry for a group, kept until its member has stopped, or after a failure until its
+/// last handle is dropped.
 struct JoinedGroup {
     handle: Weak<AnyHandle>,
     core: Weak<MemberState>,
@@ -60,13 +65,17 @@ impl JoinedGroup {
         let core = self.core.upgrade().filter(|core| !core.is_leaving())?;
         Some((self.handle.upgrade()?, core))
     }
+
+    fn is_kept(&self) -> bool {
+        !self.gone.is_cancelled() || self.core.upgrade().is_some_and(|it| it.failure().is_some())
+    }
 }
 
 pub(super) struct Registry {
     groups: Mutex<HashMap<GroupId, JoinedGroup>>,
     bonds: BondRegistry,
     discovery: Discovery,
-    tasks: Tasks,
+    pub(super) tasks: Tasks,
     clock: Clock,
     grid: TickGrid,
     random: Random,
@@ -77,6 +86,8 @@ pub(super) struct Registry {
     network_id: NetworkId,
     telemetry: Meters,
     zones: Zones,
+    pub(super) readiness: Readiness,
+    shutdown: Shutdown,
     /// Cancelled when the node leaves all groups.
     leaving: CancellationToken,
     /// Counts the members that have not left yet.
@@ -109,6 +120,8 @@ impl Registry {
             network_id,
             telemetry,
             zones,
+            readiness: parts.readiness,
+            shutdown: parts.shutdown,
             leaving: CancellationToken::new(),
             members: tokio_util::task::TaskTracker::new(),
         }
@@ -133,10 +146,40 @@ impl Registry {
         groups.iter().filter_map(|(group, joined)| Some((*group, leader(joined)?))).collect()
     }
 
-    /// Returns the members that are not leaving.
+    /// Returns the members that are not leaving, and those that have failed.
     pub(super) fn members(&self) -> Vec<Arc<MemberState>> {
         let members: Vec<_> = self.lock().values().map(|joined| joined.core.clone()).collect();
-        members.iter().filter_map(Weak::upgrade).filter(|core| !core.is_leaving()).collect()
+        members
+            .iter()
+            .filter_map(Weak::upgrade)
+            .filter(|core| !core.is_leaving() || core.failure().is_some())
+            .collect()
+    }
+
+    /// Returns what a starting node probably still lacks, although all its groups are ready.
+    pub(super) fn expected(
+        &self,
+        has_opened_all: bool,
+        may_find_peers_late: bool,
+    ) -> Option<&'static str> {
+        let opened: BTreeSet<GroupId> = self.lock().keys().copied().collect();
+        let catalog = self.discovery.catalog();
+        let peers = || catalog.peers().filter(|peer| *peer.id() != self.local);
+        if may_find_peers_late && peers().next().is_none() {
+            return Some("it has found no peer yet");
+        }
+        if has_opened_all {
+            return None;
+        }
+        if self.store.iter().flat_map(DiskStore::groups).any(|group| !opened.contains(&group)) {
+            return Some("its disk holds groups that the program has not opened yet");
+        }
+        // A peer with a group in common probably runs the same program.
+        let is_alike = |groups: &&BTreeSet<_>| opened.is_empty() || !groups.is_disjoint(&opened);
+        let mut groups = peers().map(PeerEntry::groups).filter(is_alike);
+        groups
+            .any(|groups| !groups.is_subset(&opened))
+            .then_some("its peers are in groups that the program has not opened yet")
     }
 
     pub(super) async fn depart(&self) {
@@ -179,7 +222,7 @@ impl Registry {
         // A handle must not be dropped while the registry is locked.
         let (existing, core) = {
             let mut groups = self.lock();
-            groups.retain(|_, joined| !joined.gone.is_cancelled());
+            groups.retain(|_, joined| joined.is_kept());
             match groups.get(&id).and_then(JoinedGroup::handle) {
                 Some(existing) => existing,
                 None => {
@@ -201,7 +244,7 @@ impl Registry {
         let handle = existing.downcast::<H>().map_err(|_| JoinError::TypeMismatch(id))?;
         match worker::agreement(core.config()).differs_from(&worker::agreement(&config)) {
             None => Ok(handle),
-            Some(Mismatch { field, ours: running, theirs: asked }) => {
+            Some(Mismatch { field, ours: running, theirs: asked, .. }) => {
                 Err(JoinError::ConfigMismatch { field, running, asked })
             }
         }
@@ -230,6 +273,22 @@ impl Registry {
         }
     }
 
+    fn new_member(
+        &self,
+        config: GroupConfig,
+        tasks: Tasks,
+    ) -> (Arc<MemberState>, mpsc::Receiver<OperationRequest>) {
+        let (core, operations) = MemberState::new(MemberStateParts {
+            health: MemberHealth::new(&config, &self.readiness, self.telemetry.clone()),
+            config,
+            local: self.local,
+            discovery: self.discovery.clone(),
+            shutdown: self.shutdown.clone(),
+            tasks,
+        });
+        (Arc::new(core), operations)
+    }
+
     fn begin<H>(
         &self,
         config: GroupConfig,
@@ -238,13 +297,10 @@ impl Registry {
     ) -> Arc<H> {
         let leave = self.leaving.child_token();
         let (network_id, tasks) = (self.network_id, self.tasks.for_group(&config.id));
-        let (core, asked) = MemberState::new(MemberStateParts {
-            config: config.clone(),
-            local: self.local,
-            discovery: self.discovery.clone(),
-            tasks: tasks.child(),
-        });
-        let core = Arc::new(core);
+        let (core, asked) = self.new_member(config.clone(), tasks.child());
+        if let Some(store) = &self.store {
+            core.tasks().spawn("groups.namesakes", namesakes::watch(core.clone(), store.clone()));
+        }
         let begun = NewMemberParts { core: core.clone(), leave: leave.clone().drop_guard() };
         let (handle, make_machine) = begin(begun);
         let replay_limit = if config.replays() { config.consensus.replay_limit.max(1) } else { 0 };
@@ -276,8 +332,13 @@ impl Registry {
     }
 
     /// Creates a handle to an already terminated member. Used when joining fails.
-    pub(super) fn ended<M: StateMachine>(&self, config: GroupConfig, machine: M) -> Group<M> {
-        Group::new(Arc::new(self.ended_with(config, |NewMemberParts { core, leave }| {
+    pub(super) fn ended<M: StateMachine>(
+        &self,
+        config: GroupConfig,
+        cause: FailureCause,
+        machine: M,
+    ) -> Group<M> {
+        Group::new(Arc::new(self.ended_with(config, cause, |NewMemberParts { core, leave }| {
             let shared = Arc::new(TypedMember::new(core, MachineHost::new(machine).published()));
             MemberHandle { shared, _leave: leave }
         })))
@@ -287,18 +348,18 @@ impl Registry {
     pub(super) fn ended_with<H>(
         &self,
         config: GroupConfig,
+        cause: FailureCause,
         begin: impl FnOnce(NewMemberParts) -> H,
     ) -> H {
-        let tasks = self.tasks.child();
-        tasks.cancel();
-        let (core, _) = MemberState::new(MemberStateParts {
-            config,
-            local: self.local,
-            discovery: self.discovery.clone(),
-            tasks,
-        });
-        core.queue().end();
-        begin(NewMemberParts { core: Arc::new(core), leave: CancellationToken::new().drop_guard() })
+        let (core, _) = self.new_member(config, self.tasks.child());
+        core.end(cause);
+        let gone = core.tasks().token().clone();
+        let failed = JoinedGroup { handle: Weak::<()>::new(), core: Arc::downgrade(&core), gone };
+        let mut groups = self.lock();
+        groups.retain(|_, joined| joined.is_kept());
+        groups.entry(core.config().id).or_insert(failed);
+        drop(groups);
+        begin(NewMemberParts { core, leave: CancellationToken::new().drop_guard() })
     }
 }
 

@@ -7,6 +7,7 @@ use tokio::sync::watch;
 use super::{
     committed::CommittedMany,
     group::{LeaderStatus, MemberState},
+    health::GroupFailure,
     index::{Cursor, Index, IndexRange},
     log_end::LogEndTracker,
 };
@@ -15,7 +16,7 @@ use crate::id::PeerId;
 /// The conditions of a group that can be awaited. All futures are cancel safe.
 ///
 /// Once the group has ended on this node there is no leader, and it is offline: `offline` and
-/// `is_follower` resolve then, the others wait for ever.
+/// `is_follower` resolve then, `try_online` fails, and the others wait for ever.
 #[derive(Clone)]
 pub struct When(Arc<MemberState>);
 
@@ -56,10 +57,24 @@ impl When {
         self.find(move |seen| (seen.leader != Some(local)).then_some(()))
     }
 
-    /// Resolves when the group accepts commands from this member, which is then part of it and
-    /// knows the leader; at once if that is already so.
+    /// Resolves when the group accepts commands from this member, which is then part of it, has
+    /// caught up and knows the leader; at once if that is already so.
     pub fn online(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
         self.find(|seen| seen.online.then_some(()))
+    }
+
+    /// Like [`When::online`], but fails once the group has ended on this node.
+    ///
+    /// # Errors
+    /// The reason why it has ended, such as a stored state of other types.
+    pub fn try_online(
+        &self,
+    ) -> impl Future<Output = Result<(), GroupFailure>> + Send + Sync + 'static + use<> {
+        let (core, online) = (self.0.clone(), self.online());
+        async move {
+            let online = core.tasks().token().run_until_cancelled(online).await;
+            online.ok_or_else(|| core.end_reason())
+        }
     }
 
     /// Resolves when the group accepts no commands from this member; at once if that is already so.

@@ -4,13 +4,13 @@ use std::{collections::BTreeSet, net::SocketAddr, path::PathBuf, sync::Arc, time
 
 use futures::future::OptionFuture;
 use iroh::{RelayMode, SecretKey};
-use tokio::time::timeout;
 
 use super::{
     Network,
     admission::{NetworkAdmission, TicketGate, watch_gate},
     config::NetworkConfig,
     error::Error,
+    goodbye::Goodbye,
     identity::DataDir,
     local::LocalNode,
     simulated::SimulatedNode,
@@ -25,14 +25,15 @@ use crate::{
     groups::{self, DiskStore, Groups, GroupsParts, Storage, StorageError},
     id::{NetworkId, PeerId},
     inspect::{InspectParts, Inspector},
+    lifecycle::{Readiness, Shutdown},
     random::Random,
     streams::{self, Streams, StreamsParts},
     tasks::Tasks,
     telemetry::Sampler,
     tickets::{self, TicketValidator, Zones},
     transport::{
-        self, AddressServer, AddressServices, CloseReason, EndpointOptions, Internet, Transport,
-        TransportSetup, sim::SimNet,
+        self, AddressServer, AddressServices, EndpointOptions, Internet, Transport, TransportSetup,
+        sim::SimNet,
     },
 };
 
@@ -223,6 +224,13 @@ impl NetworkBuilder {
         self
     }
 
+    /// Sets the longest time that [draining](Network::drain) and [leaving](Network::shutdown) take
+    /// together. Draining gets two thirds of it at most. Default 9 s, which fits `docker stop`.
+    pub fn with_shutdown_timeout(mut self, limit: Duration) -> Self {
+        self.config.shutdown_timeout = limit;
+        self
+    }
+
     /// Serves metrics for Prometheus at this address, by HTTP: `/metrics`, and beside it `/healthz`
     /// and `/readyz`. Default: nowhere.
     ///
@@ -325,8 +333,10 @@ impl NetworkBuilder {
             )
         });
         let store = OptionFuture::from(store).await.transpose()?;
+        let readiness = Readiness::starting();
+        let shutdown = Shutdown::new(config.shutdown_timeout, &readiness);
         #[cfg(feature = "prometheus")]
-        let exporter = exporter(&config, &network_id, &leaving)?;
+        let exporter = exporter(&config, &network_id, &readiness)?;
         let (mut sampler, telemetry) = Sampler::new(&network_id);
         let now = u64::try_from(clock.now().timestamp_micros()).unwrap_or(0);
         let parts = TransportSetup {
@@ -383,6 +393,7 @@ impl NetworkBuilder {
             tasks: upper_tasks.clone(),
             random: random.clone(),
             config: functions_config,
+            shutdown: shutdown.clone(),
             telemetry: telemetry.clone(),
             zones: zones.clone(),
         });
@@ -399,7 +410,10 @@ impl NetworkBuilder {
             network_id,
             telemetry,
             zones: zones.clone(),
+            readiness: readiness.clone(),
+            shutdown: shutdown.clone(),
         });
+        groups.run_startup(ways.may_take_seconds());
         let inspector = Inspector::start(InspectParts {
             transport: transport.clone(),
             discovery: discovery.clone(),
@@ -414,16 +428,24 @@ impl NetworkBuilder {
         }
         transport.listen();
         discovery.look_for_peers(&random);
-        let upper = UpperSubsystems {
-            tasks: upper_tasks,
+        let goodbye = Goodbye {
+            tasks: tasks.clone(),
+            upper_tasks,
+            leaving: leaving.token().clone(),
+            shutdown: shutdown.clone(),
+            functions: functions.clone(),
             groups: groups.clone(),
             streams: streams.clone(),
+            discovery: discovery.clone(),
+            transport: transport.clone(),
+            data_dir,
         };
-        say_goodbye(&tasks, &leaving, upper, discovery.clone(), transport.clone(), data_dir);
+        tasks.spawn_uncancelled("network.goodbye", goodbye.run());
         if sim.is_none() && !is_unsampled {
             sampler.add(transport.meter());
             sampler.add(discovery.meter());
             sampler.add(zones.meter());
+            sampler.add(Arc::new(readiness));
             tasks.spawn("telemetry.sampler", sampler.run());
         }
         #[cfg(feature = "prometheus")]
@@ -457,6 +479,7 @@ impl NetworkBuilder {
             admission,
             tasks,
             leaving,
+            shutdown,
             sim,
             #[cfg(feature = "prometheus")]
             prometheus_addr,
@@ -469,82 +492,14 @@ impl NetworkBuilder {
 fn exporter(
     config: &NetworkConfig,
     network_id: &NetworkId,
-    leaving: &Tasks,
+    readiness: &Readiness,
 ) -> Result<Option<Exporter>, Error> {
     let open = |address| {
-        Exporter::open(address, network_id, leaving.token().clone()).map_err(|error| {
+        Exporter::open(address, network_id, readiness.clone()).map_err(|error| {
             Error::Prometheus(format!("{address}: {error}; choose a free address"))
         })
     };
     config.prometheus_addr.map(open).transpose()
-}
-
-/// The subsystems that depend on discovery and shut down before it.
-struct UpperSubsystems {
-    tasks: Tasks,
-    groups: Groups,
-    streams: Streams,
-}
-
-impl UpperSubsystems {
-    /// Leaves all groups gracefully, flushes streams to their consumers, then cancels the tasks.
-    async fn depart(self, window: Duration) {
-        let groups = timeout(window, self.groups.depart());
-        let (groups, ()) = tokio::join!(groups, self.streams.depart(window));
-        if groups.is_err() {
-            tracing::debug!("leaving the groups took too long");
-        }
-        self.tasks.cancel();
-    }
-}
-
-/// Spawns the shutdown task. When `leaving` is cancelled, it stops groups and streams, announces
-/// the departure to peers, and closes the connections.
-fn say_goodbye(
-    tasks: &Tasks,
-    leaving: &Tasks,
-    upper: UpperSubsystems,
-    discovery: Discovery,
-    transport: Transport,
-    data_dir: Option<Arc<DataDir>>,
-) {
-    let (all, leaving) = (tasks.clone(), leaving.token().clone());
-    tasks.spawn_uncancelled("network.goodbye", async move {
-        tokio::select! {
-            // Cancellation without a shutdown request is a crash.
-            () = all.token().cancelled() => return,
-            () = leaving.cancelled() => {
-                let window = transport.departure_window(discovery.departure_window());
-                upper.depart(window).await;
-                discovery.depart(window).await;
-            }
-            () = discovery.superseded().cancelled() => {
-                // Announce nothing: another node now uses this id.
-                upper.tasks.cancel();
-                transport.close_links(CloseReason::Superseded);
-            }
-            () = keep_starts(&all, &transport, data_dir.as_ref()) => {}
-        }
-        transport.close().await;
-        all.cancel();
-        // Unlock the directory only when this run can no longer send anything.
-        drop(data_dir);
-    });
-}
-
-/// Persists each new start time that the node adopts. Never returns.
-async fn keep_starts(tasks: &Tasks, transport: &Transport, data_dir: Option<&Arc<DataDir>>) {
-    let mut starts = transport.starts();
-    if let Some(data_dir) = data_dir {
-        while starts.changed().await.is_ok() {
-            let (start, data_dir) = (*starts.borrow_and_update(), data_dir.clone());
-            let kept = tasks.blocking("network.start", move || data_dir.keep_start(start)).await;
-            if let Some(Err(error)) = kept {
-                tracing::warn!(%error, "cannot save the start time; check the data directory");
-            }
-        }
-    }
-    std::future::pending().await
 }
 
 /// Isolates a simulated node from the machine: no local directory, multicast, DHT or DNS.

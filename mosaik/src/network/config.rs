@@ -1,12 +1,13 @@
 //! A node's configuration as plain data.
 
-use std::{collections::BTreeSet, net::SocketAddr, path::PathBuf, sync::Arc};
+use std::{collections::BTreeSet, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use iroh::{RelayMode, SecretKey};
 
 use crate::{
     discovery, functions, groups,
     id::NetworkId,
+    lifecycle::Shutdown,
     streams,
     tickets::TicketValidator,
     transport::{self, AddressServer, AddressServices},
@@ -52,6 +53,8 @@ pub struct NetworkConfig {
     /// The address of the Prometheus exporter. Default: no exporter.
     #[cfg(feature = "prometheus")]
     pub prometheus_addr: Option<SocketAddr>,
+    /// The longest time that draining and leaving take together. Default 9 s.
+    pub shutdown_timeout: Duration,
     /// The timeouts and limits of connections.
     pub transport: transport::Config,
 }
@@ -77,6 +80,7 @@ impl Default for NetworkConfig {
             inspection: true,
             #[cfg(feature = "prometheus")]
             prometheus_addr: None,
+            shutdown_timeout: Shutdown::DEFAULT_LIMIT,
             transport: transport::Config::default(),
         }
     }

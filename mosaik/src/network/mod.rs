@@ -6,6 +6,7 @@ mod config;
 pub mod error;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
+mod goodbye;
 mod identity;
 mod local;
 mod simulated;
@@ -31,6 +32,7 @@ pub use self::{
 
 pub use crate::{
     id::{NetworkId, PeerId},
+    lifecycle::{DrainGuard, NotReady, Readiness, ReadinessGuard},
     transport::{
         AddressServer, AddressServerError, AddressServices, BindError, CloseReason,
         Config as TransportConfig, ConfigError as TransportConfigError,
@@ -40,7 +42,7 @@ pub use iroh::RelayMode;
 
 use crate::{
     discovery::Discovery, functions::Functions, groups::Groups, inspect::Inspector,
-    streams::Streams, tasks::Tasks, tickets::Zones,
+    lifecycle::Shutdown, streams::Streams, tasks::Tasks, tickets::Zones,
 };
 
 /// A node's membership in one network.
@@ -80,6 +82,7 @@ pub struct Network {
     tasks: Tasks,
     /// Cancelled to begin a graceful shutdown.
     leaving: Tasks,
+    shutdown: Shutdown,
     sim: Option<SimulatedNode>,
     #[cfg(feature = "tee")]
     tee: tee::Tee,
@@ -125,6 +128,12 @@ impl Network {
 
     /// Returns immediately: a node is online as soon as it is built.
     pub async fn online(&self) {}
+
+    /// The node's readiness, which `/readyz` reports.
+    #[must_use]
+    pub fn readiness(&self) -> &Readiness {
+        self.groups.readiness()
+    }
 
     /// Peer discovery and the catalog of known peers.
     #[must_use]
@@ -180,9 +189,41 @@ impl Network {
         self.prometheus_addr
     }
 
-    /// Leaves the network: brings what was sent on streams to its consumers, ends everything that was
-    /// created from this node, tells the other nodes, and returns when no task of it is left. Takes a
-    /// few milliseconds, and about a second at most; up to 3 s more while consumers still receive.
+    /// Begins the shutdown: the node turns unready, and takes no new calls or jobs. Returns when
+    /// those in progress have finished and all [drain guards](Network::drain_guard) are dropped, or
+    /// with a warning after two thirds of the [shutdown timeout](NetworkBuilder::with_shutdown_timeout).
+    ///
+    /// Call [`Network::shutdown`] next. `#[mosaik::main]` does both at SIGTERM and Ctrl-C.
+    ///
+    /// Cancel safe: once the future is polled, the drain continues in the background.
+    pub fn drain(&self) -> impl Future<Output = ()> + Send + 'static + use<> {
+        let (shutdown, tasks) = (self.shutdown.clone(), self.tasks.clone());
+        async move {
+            tasks.entered(async { shutdown.start() }).await;
+            tasks.token().run_until_cancelled(shutdown.drained()).await;
+        }
+    }
+
+    /// Returns a guard that a [drain](Network::drain) waits for, and that says when the shutdown
+    /// starts. Take it before the work that it protects.
+    ///
+    /// ```
+    /// # async fn example(network: mosaik::Network) {
+    /// let drain = network.drain_guard();
+    /// drain.started().await;
+    /// // Groups, streams and calls to other nodes still work here.
+    /// drop(drain);
+    /// # }
+    /// ```
+    pub fn drain_guard(&self) -> DrainGuard {
+        self.shutdown.guard()
+    }
+
+    /// Leaves the network: hands its groups over, brings what was sent on streams to its consumers,
+    /// ends everything that was created from this node, tells the other nodes, and returns when no
+    /// task of it is left. That usually takes a few milliseconds, and at most the [shutdown
+    /// timeout](NetworkBuilder::with_shutdown_timeout). Calls and jobs in progress are cut off, unless
+    /// a [drain](Network::drain) has begun.
     ///
     /// Every datum whose `send` has returned reaches the connected consumers, even if they read it
     /// later: their nodes buffer up to 32 MiB for each consumer. Delivery to a consumer is
@@ -217,6 +258,11 @@ impl Network {
             leaving.cancel();
             tasks.ended().await;
         }
+    }
+
+    #[cfg(feature = "main")]
+    pub(crate) fn shutdown_state(&self) -> &Shutdown {
+        &self.shutdown
     }
 
     /// Returns a peer that has refused this node for lack of a valid ticket, and has not admitted it

@@ -55,6 +55,11 @@ impl DiscoveryMethods {
             relays: !config.offline && config.relay_mode != RelayMode::Disabled,
         }
     }
+
+    /// Returns true if the first peer may be found only after some seconds.
+    pub(super) fn may_take_seconds(&self) -> bool {
+        self.by_dht || self.bootstrap_nodes > 0
+    }
 }
 
 impl fmt::Display for DiscoveryMethods {

@@ -2,20 +2,16 @@
 
 use std::{future::Future, io, process, thread, time::Duration};
 
-use tokio::{
-    runtime::Builder,
-    select,
-    time::{sleep, timeout},
-};
+use tokio::{runtime::Builder, select, time::timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::{nodes::LEAVE_WITHIN, signals::Signals};
+use super::signals::Signals;
 
 /// The time that the body's thread has to handle a signal before the watchdog takes over.
 const HEARD_WITHIN: Duration = Duration::from_millis(500);
 
 /// Listens for signals on a thread of its own until `heard` is cancelled. If that does not happen soon
-/// after a signal, it leaves the networks itself and ends the process.
+/// after a signal, it runs `leave`, which must be bounded, and ends the process.
 pub(super) fn watch(
     leave: impl Future<Output = ()> + Send + 'static,
     heard: CancellationToken,
@@ -37,7 +33,6 @@ pub(super) fn watch(
         select! {
             () = leave => {}
             () = signals.next() => {}
-            () = sleep(LEAVE_WITHIN - HEARD_WITHIN) => {}
         }
         process::exit(0);
     };

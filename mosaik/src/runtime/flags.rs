@@ -4,11 +4,11 @@ mod several;
 #[cfg(test)]
 mod tests;
 
-use std::{ffi::OsString, net::SocketAddr, path::PathBuf};
+use std::{ffi::OsString, net::SocketAddr, path::PathBuf, time::Duration};
 
 use clap::{ArgAction, ArgMatches, Args as _, Command, FromArgMatches as _};
 
-use super::{parameters::NetworkCount, relays::Relay};
+use super::{parameters::NetworkCount, relays::Relay, span::span};
 use crate::{
     discovery::{Bootstrap, Label},
     groups::Storage,
@@ -138,6 +138,11 @@ pub(crate) struct MosaikFlags {
     #[cfg(feature = "prometheus")]
     #[arg(long, id = "mosaik-prometheus-addr", value_name = "ADDR")]
     pub(crate) prometheus_addr: Option<SocketAddr>,
+
+    /// Longest time for finishing work and leaving after SIGTERM, such as 25s; default 9s [env:
+    /// MOSAIK_SHUTDOWN_TIMEOUT]
+    #[arg(long, id = "mosaik-shutdown-timeout", value_name = "TIME", value_parser = span)]
+    pub(crate) shutdown_timeout: Option<Duration>,
 
     /// Let admitted peers see what this node declares and does; `--inspection=false` refuses that
     /// [env: MOSAIK_INSPECTION=false]

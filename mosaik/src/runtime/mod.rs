@@ -31,7 +31,11 @@ mod settings;
 #[cfg(feature = "main")]
 mod signals;
 #[cfg(feature = "main")]
+mod span;
+#[cfg(feature = "main")]
 mod start;
+#[cfg(all(feature = "main", unix))]
+mod systemd;
 pub mod testing;
 
 /// The entry points for the expansion of `#[mosaik::main]`.

@@ -1,19 +1,16 @@
 //! The nodes of a program, one in each network that it joins.
 
-use std::{future::Future, mem, time::Duration};
+use std::{future::Future, mem};
 
 use futures::{
+    FutureExt,
     future::join_all,
     stream::{FuturesUnordered, StreamExt},
 };
-use tokio::time::timeout;
+use tokio::time::timeout_at;
 
 use super::settings::{Folder, ProgramSettings};
 use crate::{Network, network::NetworkError};
-
-/// The timeout for leaving after the body ends or a signal arrives. After it, the program logs a
-/// warning and exits. The process must end within 5 s, including its runtime.
-pub(super) const LEAVE_WITHIN: Duration = Duration::from_millis(4700);
 
 /// A node failed to start. The nodes started before it have been shut down.
 #[derive(Debug, thiserror::Error)]
@@ -44,21 +41,24 @@ pub(super) async fn start(mut settings: ProgramSettings) -> Result<Vec<Network>,
     Ok(networks)
 }
 
-/// Leaves all networks at once, and waits for it no longer than [`LEAVE_WITHIN`]; it begins when the
-/// future is first polled.
+/// Drains all networks at once. It begins when the future is first polled.
+pub(super) fn drain(networks: &[Network]) -> impl Future<Output = ()> + use<> {
+    join_all(networks.iter().map(Network::drain)).map(drop)
+}
+
+/// Leaves all networks at once, and waits until the end of the shutdown timeout at most. It begins
+/// when the future is first polled.
 pub(super) fn leave(networks: &[Network]) -> impl Future<Output = ()> + use<> {
     let left = networks.iter().map(|network| {
         let (name, left) = (network.name().to_owned(), network.leave());
+        let shutdown = network.shutdown_state().clone();
         async move {
-            if timeout(LEAVE_WITHIN, left).await.is_err() {
-                tracing::warn!("the node did not leave \"{name}\" within {LEAVE_WITHIN:?}");
+            if timeout_at(shutdown.end(), left).await.is_err() {
+                tracing::warn!("the node did not leave \"{name}\" within its --shutdown-timeout");
             }
         }
     });
-    let left = join_all(left);
-    async move {
-        left.await;
-    }
+    join_all(left).map(drop)
 }
 
 /// Waits until no node is left. A node that stops by itself is reported while others go on; the error is
@@ -93,7 +93,6 @@ pub(super) fn closed(
 mod tests {
     use std::{ffi::OsString, fs, path::Path};
 
-    use futures::FutureExt;
     use iroh::SecretKey;
 
     use super::*;

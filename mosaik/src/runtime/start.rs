@@ -1,7 +1,8 @@
 //! Runs a program, from parsing the command line to shutdown.
 
-use std::{env, future::Future, io, process::ExitCode, sync::Arc, time::Duration};
+use std::{env, future::Future, io, pin::pin, process::ExitCode, sync::Arc, time::Duration};
 
+use futures::FutureExt;
 use tokio::{
     runtime::{Builder, Runtime},
     select,
@@ -121,7 +122,7 @@ fn build(program: &Program) -> io::Result<Runtime> {
     builder.enable_all().build()
 }
 
-/// Runs the body until it ends or a signal comes, then leaves all networks.
+/// Runs the body until it ends, or until the nodes have drained after a signal. Then leaves all networks.
 async fn serve<N: MainNetwork, Fut: Future>(
     settings: ProgramSettings,
     body: impl FnOnce(N) -> Fut,
@@ -144,16 +145,33 @@ async fn serve<N: MainNetwork, Fut: Future>(
     };
     let heard = CancellationToken::new();
     let _heard_at_last = heard.clone().drop_guard();
-    blocked::watch(nodes::leave(&networks), heard.clone()).map_err(StartError::Signals)?;
+    let drained = nodes::drain(&networks);
+    let (drain, leave) = (nodes::drain(&networks), nodes::leave(&networks));
+    blocked::watch(drain.then(|()| leave), heard.clone()).map_err(StartError::Signals)?;
+    #[cfg(unix)]
+    if let Some(notifier) = super::systemd::Notifier::from_env() {
+        // It outlives each node, and ends with the runtime.
+        crate::tasks::Tasks::new().spawn("runtime.systemd", notifier.follow(&networks));
+    }
     let networks = N::from_networks(networks);
     let current = networks.shared().map(CurrentNetworkGuard::set);
-    let outcome = select! {
-        value = body(networks) => Outcome::returned(value),
-        Err(error) = closed => return Err(StartError::Stopped(error)),
-        () = signals.next() => {
-            heard.cancel();
-            tracing::info!("leaving the network; a second signal exits immediately");
-            Outcome::stopped(ExitCode::SUCCESS)
+    let stopped = || Outcome::stopped(ExitCode::SUCCESS);
+    let outcome = {
+        let mut body = pin!(body(networks));
+        select! {
+            value = &mut body => Outcome::returned(value),
+            Err(error) = closed => return Err(StartError::Stopped(error)),
+            () = signals.next() => {
+                heard.cancel();
+                tracing::info!("leaving the network; a second signal exits immediately");
+                // The body goes on meanwhile: it owns the handlers, and may have work to finish.
+                select! {
+                    biased;
+                    () = signals.next() => return Ok(stopped()),
+                    () = drained => stopped(),
+                    value = &mut body => Outcome::returned(value),
+                }
+            }
         }
     };
     heard.cancel();

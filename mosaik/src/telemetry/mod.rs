@@ -110,6 +110,8 @@ macro_rules! metrics {
 }
 
 metrics! {
+    NODE_READY: Gauge "mosaik.network.ready" Count Network
+        "1 if the node is ready, as `/readyz` says, else 0";
     CONNECTIONS_OPENED: Counter "mosaik.network.connections.opened" Count Network
         "Connections to other nodes that were made, of both directions and all lanes";
     CONNECTIONS_REFUSED: Counter "mosaik.network.connections.refused" Count Reason
@@ -198,6 +200,8 @@ metrics! {
 
     GROUPS_ACTIVE: Gauge "mosaik.groups.active" Count Network
         "Groups that this node takes part in";
+    GROUP_FAILED: Gauge "mosaik.groups.failed" Count GroupAndReason
+        "1 for a group that has ended on this node: `stored_types`, `stored_version`, `damaged`, `storage`, `declaration` or `panicked`";
     GROUP_BONDS: Gauge "mosaik.groups.bonds.active" Count Group
         "Other members that this one is connected with";
     GROUP_BYTES_SENT: Counter "mosaik.groups.bonds.bytes.sent" Bytes Group

@@ -43,6 +43,13 @@ enum Role {
     Count,
     /// Wait for a line of input, on the thread of the program's main function.
     Block,
+    /// Be ready after a line of input, and respond to each call with the next line.
+    Serve,
+}
+
+async fn read_line() -> Result<String, ()> {
+    let line = tokio::task::spawn_blocking(|| std::io::stdin().lines().next());
+    line.await.ok().flatten().and_then(Result::ok).ok_or(())
 }
 
 #[mosaik::main("newcomer", offline = true)]
@@ -79,6 +86,21 @@ async fn main(network: Network, args: Args) -> anyhow::Result<()> {
         Role::Block => {
             println!("waiting");
             std::io::stdin().read_line(&mut String::new())?;
+        }
+        Role::Serve => {
+            let (drain, held) =
+                (network.drain_guard(), network.readiness().hold("waiting for a line"));
+            println!("{}", network.prometheus_addr().expect("the test asks for metrics"));
+            let _ = read_line().await;
+            let _handler = network.functions().handler().with_function_id("newcomer.echo").serve(
+                |(), _| {
+                    println!("called");
+                    read_line()
+                },
+            )?;
+            drop(held);
+            drain.started().await;
+            println!("main has finished");
         }
     }
     Ok(())

@@ -152,7 +152,7 @@ fn settings(model: &Model) -> TokenStream {
         }
         Quorum::Unknown => None,
     };
-    let storage = settings.storage.iter();
+    let (storage, ready) = (settings.storage.iter(), settings.ready.iter());
     let (max_voters, snapshot_every) = (settings.max_voters.iter(), settings.snapshot_every.iter());
     let (consensus, require_ticket) = (settings.consensus.iter(), &settings.require_ticket);
     quote! {
@@ -162,6 +162,7 @@ fn settings(model: &Model) -> TokenStream {
         #(.with_consensus_config(#consensus))*
         #(.snapshot_every(#snapshot_every))*
         #(.require_ticket(#require_ticket))*
+        #(.with_readiness(#ready))*
     }
 }
 

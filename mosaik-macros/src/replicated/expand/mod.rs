@@ -121,6 +121,7 @@ fn config(model: &Model) -> TokenStream {
     let (max_voters, snapshot_every) = (settings.max_voters.iter(), settings.snapshot_every.iter());
     let (consensus, require_ticket) = (settings.consensus.iter(), &settings.require_ticket);
     let (zone, storage) = (settings.zone.iter(), settings.storage.iter());
+    let ready = settings.ready.iter();
     let (member_timeout, name) =
         (settings.member_timeout.iter(), model.intent.text_tokens(&model.krate));
     quote! {
@@ -133,6 +134,7 @@ fn config(model: &Model) -> TokenStream {
             #(.require_ticket(#require_ticket))*
             #(.zone(#zone))*
             #(.with_member_timeout(#member_timeout))*
+            #(.with_readiness(#ready))*
             .with_name(#name)
     }
 }

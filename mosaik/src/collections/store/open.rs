@@ -14,8 +14,8 @@ use super::{
 use crate::{
     collections::{config::CollectionConfig, when::When},
     groups::{
-        GroupConfig, GroupKey, GroupProfile, Groups, JoinError, LeadershipPreference, MakeMachine,
-        NewMemberParts, Title,
+        FailureCause, GroupConfig, GroupKey, GroupProfile, Groups, LeadershipPreference,
+        MakeMachine, NewMemberParts, Title,
     },
     id::{Digest, UniqueId},
     network::Network,
@@ -110,6 +110,7 @@ impl StoreSpec<'_> {
             schema: self.schema(),
             state_schema: None,
             earlier: Vec::new(),
+            holds_readiness: config.holds_readiness,
             title: self.title(config),
             profile: GroupProfile {
                 kind: if self.kind == "replicated" { "struct" } else { self.kind }.into(),
@@ -141,16 +142,11 @@ impl Store {
             Self::make(spec, life, member_timeout, begun, tasks)
         };
         let checked = checked.and_then(|()| spec.check(observer));
-        let mut storage_error = None;
-        let joined = checked.and_then(|()| {
-            let joined = network.groups().join_with(config.clone(), |begun| {
+        let joined = checked.map_err(FailureCause::Declaration).and_then(|()| {
+            Ok(network.groups().join_with(config.clone(), |begun| {
                 let tasks = begun.core.tasks().clone();
                 make(begun, tasks)
-            });
-            if let Err(JoinError::Storage(error)) = &joined {
-                storage_error = Some(error.clone());
-            }
-            joined.map_err(|error| error.to_string())
+            })?)
         });
         let refused = match joined {
             Ok(store) if store.published.is_of(&spec.kinds()) => {
@@ -159,13 +155,14 @@ impl Store {
                 }
                 return store;
             }
-            Ok(_) => "this node has opened it before with other element types".to_owned(),
+            Ok(_) => FailureCause::Declaration(
+                "this node has opened it before with other element types".to_owned(),
+            ),
             Err(refused) => refused,
         };
         let (group, name) = (config.group_id(), &config.title.name);
         tracing::error!(group = %group.fmt_short(), error = %refused, "{name} is not opened");
-        network.groups().ended_with(config, |begun| {
-            begun.core.set_storage_error(storage_error);
+        network.groups().ended_with(config, refused, |begun| {
             let tasks = begun.core.tasks().clone();
             make(begun, tasks).0
         })

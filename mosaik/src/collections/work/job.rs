@@ -6,12 +6,15 @@ use super::{
     WorkKind,
     step::{op, said},
 };
-use crate::collections::{
-    error::Error,
-    store::{EncodedWrite, PendingCall, Port, StoreCallError, ask, insist},
-    table::micros,
-    value::Value,
-    wire::put_number,
+use crate::{
+    collections::{
+        error::Error,
+        store::{EncodedWrite, PendingCall, Port, StoreCallError, ask, insist},
+        table::micros,
+        value::Value,
+        wire::put_number,
+    },
+    lifecycle::WorkGuard,
 };
 
 /// A taken job. No other worker gets it while this value is held, the node is alive, and the lease,
@@ -35,6 +38,8 @@ pub struct Job<T: Value> {
     unanswered: Option<(u8, PendingCall)>,
     /// True if a `DONE` command was sent and its response was lost.
     may_be_done: bool,
+    /// Makes a draining node wait until the job is done or given back.
+    work: WorkGuard,
 }
 
 impl<T: Value> Job<T> {
@@ -42,6 +47,7 @@ impl<T: Value> Job<T> {
         port: Port<WorkKind<T>>,
         turn: u64,
         (id, attempt, value): (u64, u32, T),
+        work: WorkGuard,
     ) -> Self {
         Self {
             value,
@@ -53,6 +59,7 @@ impl<T: Value> Job<T> {
             is_seen: false,
             unanswered: None,
             may_be_done: false,
+            work,
         }
     }
 
@@ -172,7 +179,11 @@ impl<T: Value> Drop for Job<T> {
             // Retry until it is applied: while this node is alive, no other worker gets the job
             // before that.
             let given_back = insist(self.port.store().clone(), command);
-            self.port.store().core().tasks().spawn("collections.give-back", given_back);
+            let work = self.work.clone();
+            self.port.store().core().tasks().spawn("collections.give-back", async move {
+                given_back.await;
+                drop(work);
+            });
         }
     }
 }

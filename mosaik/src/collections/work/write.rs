@@ -22,6 +22,7 @@ use crate::{
     },
     groups::Reply,
     id::PeerId,
+    lifecycle::WorkGuard,
     sealed::{self, ZoneLabel},
 };
 
@@ -83,7 +84,8 @@ impl<T: Value> WorkQueue<T, true> {
     ///
     /// # Errors
     /// [`Error::NetworkDown`] if the queue has ended on this node, and [`Error::Refused`] if the
-    /// members refuse the call as invalid. While the queue is offline, the call waits.
+    /// members refuse the call as invalid. While the queue is offline or the node
+    /// [drains](crate::Network::drain), the call waits.
     pub async fn take(&self) -> Result<Job<T>, Error<()>> {
         self.take_next(Duration::ZERO).await
     }
@@ -107,6 +109,10 @@ impl<T: Value> WorkQueue<T, true> {
             let mut news = pin!(inbox.news.notified());
             news.as_mut().enable();
             versions.borrow_and_update();
+            if store.core().shutdown().has_started() {
+                ended.cancelled().await;
+                return Err(Error::NetworkDown);
+            }
             match place.next() {
                 Some(Ok(job)) => return Ok(job.seen()),
                 Some(Err(Error::Offline(()))) => select! {
@@ -116,8 +122,11 @@ impl<T: Value> WorkQueue<T, true> {
                 Some(Err(error)) => return Err(error),
                 None => {}
             }
-            if self.port.read(WorkState::has_waiting) && place.asks() {
-                self.ask_for(lease, &inbox);
+            if self.port.read(WorkState::has_waiting)
+                && let Some(work) = store.core().shutdown().admit()
+                && place.asks()
+            {
+                self.ask_for(lease, &inbox, work);
             }
             select! {
                 () = news => {}
@@ -129,7 +138,7 @@ impl<T: Value> WorkQueue<T, true> {
 
     /// Requests the next job for the waiting callers. A caller can be cancelled at any time without
     /// losing the job: a separate task takes it, and puts it back if no caller claims it.
-    fn ask_for(&self, lease: Duration, inbox: &Arc<JobInbox<T>>) {
+    fn ask_for(&self, lease: Duration, inbox: &Arc<JobInbox<T>>, work: WorkGuard) {
         let (store, field) = (self.port.store().clone(), self.port.field());
         let turn = store.next_turn();
         let command = self.port.encode(|out| {
@@ -157,7 +166,8 @@ impl<T: Value> WorkQueue<T, true> {
             let kept = answer.is_ok().then_some(store);
             let taken = turn.taken(answer).await;
             let Some(store) = kept.or_else(|| weak_store.upgrade()) else { return };
-            let job = |taken: (u64, u32, T)| Job::new(Port::new(store, field), turn.number, taken);
+            let job =
+                |taken: (u64, u32, T)| Job::new(Port::new(store, field), turn.number, taken, work);
             let taken = taken.map(|taken| taken.map(job));
             let id = taken.as_ref().ok().and_then(|job| Some(job.as_ref()?.id()));
             let lease_us = micros(lease);

@@ -155,9 +155,11 @@ impl Autopilot {
             health::is_fresh(&self.settings, view, it) && !health::has_restarted(view, it)
         };
         let before = view.voters.iter().filter(answers).count();
-        // The leader counts until it has transferred leadership, even if it is due for removal.
+        // The leader counts until it has transferred leadership, even if it is due for removal, and a
+        // member that leaves waits for its own removal.
         let stays = |it: &&MemberId| {
-            answers(it) && (**it == view.me || self.cause(view, it, now).is_none())
+            let cause = self.cause(view, it, now);
+            answers(it) && (**it == view.me || cause.is_none_or(|it| it == Reason::Leaving))
         };
         let after = voters.iter().filter(stays).count();
         before > view.voters.len() / 2 && after > voters.len() / 2

@@ -37,9 +37,9 @@ pub(crate) enum BondEvent {
     Status { from: MemberId, status: Bytes },
     /// A member has sent a notice with [`BondHandle::send`].
     Message { from: MemberId, message: Bytes },
-    /// A peer has proved the group's key, but has configured the group differently. Reported again
-    /// only if the difference changes.
-    Mismatch { peer: PeerId, mismatch: Mismatch },
+    /// A peer has proved the group's key, but has configured the group differently. Reported at
+    /// each attempt, with the peer's status if its release can be read.
+    Mismatch { peer: PeerId, mismatch: Mismatch, status: Option<Bytes> },
     /// A peer has refused a bond, because it has as many as it may. Repeated with each attempt.
     NoCapacity(PeerId),
 }

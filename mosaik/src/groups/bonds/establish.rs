@@ -23,6 +23,7 @@ use super::{
     traffic::Traffic,
 };
 use crate::{
+    declaration::TypeReport,
     groups::member::MemberId,
     id::{PeerId, UniqueId},
     schema,
@@ -119,7 +120,8 @@ fn is_of_earlier_release(link: &Link) -> bool {
 pub(super) async fn open(group: &Arc<BondGroup>, link: Link) -> Result<BondStream, CloseReason> {
     if is_of_earlier_release(&link) {
         let (ours, theirs) = (VERSION.to_string(), link.version().to_string());
-        group.differs(link.peer(), Mismatch { field: Mismatch::PROTOCOL, ours, theirs }).await;
+        let mismatch = Mismatch { field: Mismatch::PROTOCOL, ours, theirs, detail: None };
+        group.differs(link.peer(), mismatch, None).await;
         return Err(CloseReason::UnsupportedVersion);
     }
     let _opening = group.opening(link.peer());
@@ -186,7 +188,9 @@ impl BondHandshake {
         }
         let ours = LocalBondHello::new(group, &self.link);
         self.say(&ours.hello).await?;
-        if let Err(reason) = self.compare(group, &ours.hello, &greeting.hello).await {
+        if let Err(reason) =
+            self.compare(group, HandshakeSide::Opener, &ours.hello, &greeting.hello).await
+        {
             // The `Hello` must arrive, so that the peer detects the mismatch too.
             self.writer.finish();
             let _ = self.next(self.step).await;
@@ -227,7 +231,7 @@ impl BondHandshake {
         let greeting = Greeting { proof, hello: ours.hello.clone() };
         self.say(&greeting).await?;
         let theirs: Hello = read(&self.next(self.step + JUDGEMENT).await?)?;
-        self.compare(group, &ours.hello, &theirs).await?;
+        self.compare(group, HandshakeSide::Accepter, &ours.hello, &theirs).await?;
         let id = proofs.bond_id(theirs.number, ours.hello.number);
         let made = ours.meet(&self.link, theirs, peer, id);
         // Queued before the bond is published, so that it is the first message.
@@ -242,11 +246,18 @@ impl BondHandshake {
     async fn compare(
         &mut self,
         group: &BondGroup,
+        side: HandshakeSide,
         ours: &Hello,
         theirs: &Hello,
     ) -> Result<(), CloseReason> {
-        if let Some(mismatch) = ours.agreement.differs_from(&theirs.agreement) {
-            group.differs(self.link.peer(), mismatch).await;
+        if let Some(mut mismatch) = ours.agreement.differs_from(&theirs.agreement) {
+            if mismatch.field == Mismatch::SCHEMA {
+                let types = (group.types)();
+                if let Ok(theirs) = Box::pin(self.exchange_types(side, &types)).await {
+                    mismatch.explain(&types, &theirs);
+                }
+            }
+            group.differs(self.link.peer(), mismatch, Some(theirs.status.clone().into())).await;
             return Err(CloseReason::GroupMismatch);
         }
         if let (Some(witness), Some(testimony)) = (&group.witness, &theirs.testimony)
@@ -259,6 +270,22 @@ impl BondHandshake {
             return Err(CloseReason::GroupRefused);
         }
         Ok(())
+    }
+
+    /// Sends this side's types and returns the peer's. The opener sends only if the accepter has.
+    async fn exchange_types(
+        &mut self,
+        side: HandshakeSide,
+        ours: &[TypeReport],
+    ) -> Result<Vec<TypeReport>, CloseReason> {
+        if side == HandshakeSide::Accepter {
+            self.say(&ours).await?;
+        }
+        let theirs = read(&self.next(self.step).await?)?;
+        if side == HandshakeSide::Opener {
+            self.say(&ours).await?;
+        }
+        Ok(theirs)
     }
 
     async fn say<T: Serialize>(&mut self, message: &T) -> Result<(), CloseReason> {

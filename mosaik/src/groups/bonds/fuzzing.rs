@@ -3,12 +3,24 @@
 use bytes::Bytes;
 
 use super::{
-    handshake::{Claim, Greeting, Hello, read, read_claim},
+    handshake::{Claim, Greeting, Hello, Mismatch, read, read_claim},
     heartbeats::{HeartbeatRequest, HeartbeatResponse},
     protocol::{BondMessage, RequestHeader, RequestKind, VERSION},
     samples,
 };
-use crate::{decoder::Decoder, groups::raft::Heartbeat, id::GroupId, schema::fuzzing::encoded};
+use crate::{
+    declaration::{Declarations, TypeReport},
+    decoder::Decoder,
+    groups::raft::Heartbeat,
+    id::GroupId,
+    schema::fuzzing::encoded,
+    schema::schema_of,
+};
+
+fn types() -> Vec<TypeReport> {
+    let types = [("key", schema_of::<String>()), ("value", schema_of::<Claim>())];
+    Declarations::within(usize::MAX).declare((GroupId::from("a group"), None), None, types).types
+}
 
 pub(crate) fn decoders() -> Vec<Decoder> {
     let claim = Claim { version: VERSION, group: GroupId::from("a group"), proof: [7; 32] };
@@ -21,6 +33,12 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         Decoder::new("groups/hello", |bytes| read::<Hello>(bytes).is_ok()).sample(encoded(&hello));
     let greetings = Decoder::new("groups/greeting", |bytes| read::<Greeting>(bytes).is_ok())
         .sample(encoded(&Greeting { proof: [7; 32], hello }));
+    let types = Decoder::new("groups/types", |bytes| {
+        let (field, [ours, theirs]) = (Mismatch::SCHEMA, Default::default());
+        let mut mismatch = Mismatch { field, ours, theirs, detail: None };
+        read::<Vec<TypeReport>>(bytes).map(|theirs| mismatch.explain(&types(), &theirs)).is_ok()
+    })
+    .sample(encoded(&types()));
     let status = Bytes::from_static(&[9; 5]);
     let messages = Decoder::new("groups/bond", |bytes| read::<BondMessage>(bytes).is_ok())
         .sample(encoded(&BondMessage::Notice(status.clone())))
@@ -36,5 +54,5 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     let responses =
         Decoder::new("groups/heartbeat-answers", |bytes| read::<HeartbeatResponse>(bytes).is_ok())
             .sample(encoded(&HeartbeatResponse { count: 3, refused: [1, u64::MAX].into() }));
-    vec![claims, hellos, greetings, messages, headers, requests, responses]
+    vec![claims, hellos, greetings, types, messages, headers, requests, responses]
 }

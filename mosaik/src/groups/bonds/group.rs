@@ -1,7 +1,7 @@
 //! The state that all bonds of one group share: the bond table, the local identity, the Raft node.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet},
     fmt,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
@@ -24,6 +24,7 @@ use super::{
 };
 use crate::groups::storage::Testimony;
 use crate::{
+    declaration::TypeReport,
     groups::{
         config::{MAX_MEMBERS, MAX_OBSERVERS},
         member::MemberId,
@@ -33,10 +34,6 @@ use crate::{
     transport::CloseReason,
 };
 
-/// The most peers whose configuration mismatch is remembered, so that it is reported once. Beyond
-/// it all are forgotten, and reported again.
-const MAX_MISMATCHES: usize = 256;
-
 /// Returns true if a peer has the tickets that the group requires. It may fetch missing tickets; if
 /// it takes longer than 3 s, the peer is refused.
 pub(crate) type BondTicketCheck = Arc<dyn Fn(PeerId) -> BoxFuture<'static, bool> + Send + Sync>;
@@ -44,6 +41,9 @@ pub(crate) type BondTicketCheck = Arc<dyn Fn(PeerId) -> BoxFuture<'static, bool>
 /// Answers a request of a member; `None` refuses it.
 pub(crate) type RequestHandler =
     Box<dyn Fn(MemberId, Bytes) -> BoxFuture<'static, Option<Bytes>> + Send + Sync>;
+
+/// Returns the types that the group's schema covers.
+pub(crate) type TypeList = Box<dyn Fn() -> Vec<TypeReport> + Send + Sync>;
 
 /// Compares the disks of two members with what each has seen of the other, before they bond.
 pub(crate) trait DiskWitness: Send + Sync {
@@ -59,6 +59,7 @@ pub(crate) struct GroupSpec {
     /// The group's key.
     pub(crate) secret: UniqueId,
     pub(crate) agreement: Agreement,
+    pub(crate) types: TypeList,
     /// Forms the `MemberId` together with the node's id.
     pub(crate) session: u64,
     pub(crate) observer: bool,
@@ -99,6 +100,7 @@ pub(super) struct BondGroup {
     pub(super) id: GroupId,
     pub(super) secret: UniqueId,
     pub(super) agreement: Agreement,
+    pub(super) types: TypeList,
     pub(super) judge: BondTicketCheck,
     pub(super) handler: RequestHandler,
     pub(super) witness: Option<Box<dyn DiskWitness>>,
@@ -117,7 +119,6 @@ pub(super) struct BondGroup {
     serving: ArcSwapOption<CurrentRaftHandler>,
     /// The peers with an outgoing handshake in progress.
     opening: Mutex<BTreeSet<PeerId>>,
-    mismatches: Mutex<HashMap<PeerId, Mismatch>>,
 }
 
 impl BondGroup {
@@ -132,6 +133,7 @@ impl BondGroup {
             id: spec.id,
             secret: spec.secret,
             agreement: spec.agreement,
+            types: spec.types,
             judge: spec.judge,
             handler: spec.handler,
             witness: spec.witness,
@@ -146,7 +148,6 @@ impl BondGroup {
             me: Mutex::new(LocalMemberIdentity { session, observer, status, version: 0 }),
             serving: ArcSwapOption::empty(),
             opening: Mutex::default(),
-            mismatches: Mutex::default(),
         }
     }
 
@@ -252,7 +253,6 @@ impl BondGroup {
         drop(bonds);
         self.was_bonded.store(true, Ordering::SeqCst);
         self.shared.start_heartbeats(self);
-        lock(&self.mismatches).remove(&peer);
         self.changes.send_replace(());
         self.shared.count_change();
         let me = self.me();
@@ -302,20 +302,10 @@ impl BondGroup {
         self.shared.count_change();
     }
 
-    /// Reports that a peer has configured the group differently, unless that was reported before.
-    pub(super) async fn differs(&self, peer: PeerId, mismatch: Mismatch) {
-        tracing::debug!(group = %self.id.fmt_short(), peer = %peer.fmt_short(), ?mismatch, "the group is configured differently");
-        {
-            let mut known = lock(&self.mismatches);
-            if known.len() >= MAX_MISMATCHES {
-                known.clear();
-            }
-            if known.insert(peer, mismatch.clone()).is_some_and(|before| before == mismatch) {
-                return;
-            }
-        }
+    /// Reports that a peer has configured the group differently.
+    pub(super) async fn differs(&self, peer: PeerId, mismatch: Mismatch, status: Option<Bytes>) {
         // Fails only if the worker has ended.
-        let _ = self.events.send(BondEvent::Mismatch { peer, mismatch }).await;
+        let _ = self.events.send(BondEvent::Mismatch { peer, mismatch, status }).await;
     }
 
     /// Changes the local identity, and announces it over all bonds.

@@ -5,16 +5,20 @@
 //! 3. The opener sends its identity and configuration.
 //! 4. The accepter confirms the bond.
 //!
+//! If their schemas differ, the accepter sends its types instead, and the opener responds with its own,
+//! so that both can name the difference. A peer that sends none ends the stream.
+//!
 //! A peer that has not proved the key learns nothing but the group's id. A proof is bound to the
 //! connection, so it cannot be replayed on another.
 
-use std::fmt::Display;
+use std::fmt::{self, Display};
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::protocol::{PROTOCOL, VERSION};
 use crate::groups::storage::Testimony;
 use crate::{
+    declaration::TypeReport,
     id::{GroupId, PeerId, UniqueId},
     transport::{Binding, CloseReason, Link, decode_message, decode_opening},
 };
@@ -45,20 +49,83 @@ pub(crate) struct Mismatch {
     pub(crate) field: &'static str,
     pub(crate) ours: String,
     pub(crate) theirs: String,
+    /// The first field or command that differs, if the peer has sent its types.
+    pub(crate) detail: Option<String>,
 }
 
 impl Mismatch {
     /// The `field` of a mismatch between releases of mosaik.
     pub(crate) const PROTOCOL: &str = "protocol version";
+    /// The `field` of a mismatch between versions of the state machine.
+    pub(crate) const VERSION: &str = "machine version";
+    pub(super) const SCHEMA: &str = "schema";
+
+    /// Returns true if both are the same difference, whether or not they have its detail.
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        (self.field, &self.theirs) == (other.field, &other.theirs)
+    }
+
+    /// Names the first difference between the types of both sides.
+    pub(super) fn explain(&mut self, ours: &[TypeReport], theirs: &[TypeReport]) {
+        let differs = |at: &usize| {
+            let [ours, theirs] =
+                [ours, theirs].map(|it| it.get(*at).map(|it| (&it.role, it.fingerprint)));
+            ours != theirs
+        };
+        let Some(at) = (0..ours.len().max(theirs.len())).find(differs) else { return };
+        let detail = match (ours.get(at), theirs.get(at)) {
+            (Some(ours), Some(theirs)) if ours.role == theirs.role => {
+                let schemas = ours.schema.as_ref().zip(theirs.schema.as_ref());
+                match schemas.and_then(|(ours, theirs)| ours.difference(theirs)) {
+                    Some(it) => format!(
+                        "in the {}, {} is {} here and {} there",
+                        ours.role, it.path, it.left, it.right
+                    ),
+                    None => format!("the {} has another type there", ours.role),
+                }
+            }
+            (ours, theirs) => {
+                let role = |it: Option<&TypeReport>| {
+                    it.map_or("nothing".to_owned(), |it| format!("the {}", it.role))
+                };
+                format!("it has {} where this node has {}", role(theirs), role(ours))
+            }
+        };
+        self.detail = Some(shown(detail));
+    }
 
     fn of(field: &'static str, ours: impl Display, theirs: impl Display) -> Option<Self> {
         let (ours, theirs) = (ours.to_string(), theirs.to_string());
-        (ours != theirs).then(|| Self { field, ours: shown(ours), theirs: shown(theirs) })
+        (ours != theirs).then(|| Self {
+            field,
+            ours: shown(ours),
+            theirs: shown(theirs),
+            detail: None,
+        })
     }
 }
 
-/// Truncates a value for display, since a peer can send text of any length.
+impl Display for Mismatch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { field, ours, theirs, detail } = self;
+        match (*field, detail) {
+            (_, Some(detail)) => write!(f, "its types differ: {detail}")?,
+            (Self::SCHEMA, None) => write!(
+                f,
+                "its types differ, and it does not say how (`mosaik describe` shows them)"
+            )?,
+            _ => write!(f, "its {field} is {ours} here and {theirs} there")?,
+        }
+        f.write_str(match *field {
+            Self::PROTOCOL => "; run neighbouring releases of mosaik on all members",
+            _ => "; configure it alike, and run the same version of its types",
+        })
+    }
+}
+
+/// Truncates a value for display and keeps it on one line, since a peer can send any text.
 fn shown(text: String) -> String {
+    let text = text.replace(char::is_control, " ");
     match text.char_indices().nth(SHOWN_CHARS) {
         Some((end, _)) => format!("{}...", &text[..end]),
         None => text,
@@ -75,14 +142,15 @@ impl Agreement {
                 Mismatch::of("validators", list(&self.validators), list(&theirs.validators))
             })
             .or_else(|| {
-                Mismatch::of("machine version", self.machine_version, theirs.machine_version)
+                Mismatch::of(Mismatch::VERSION, self.machine_version, theirs.machine_version)
             })
             .or_else(|| {
                 let short = |schema: &UniqueId| schema.fmt_short().to_string();
                 (self.schema != theirs.schema).then(|| Mismatch {
-                    field: "schema",
+                    field: Mismatch::SCHEMA,
                     ours: short(&self.schema),
                     theirs: short(&theirs.schema),
+                    detail: None,
                 })
             })
     }

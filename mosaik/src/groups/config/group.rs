@@ -38,6 +38,8 @@ pub struct GroupConfig {
     pub(crate) state_schema: Option<UniqueId>,
     /// The versions that the machine migrates from, oldest first.
     pub(crate) earlier: Vec<EarlierVersion>,
+    /// False if the group is no part of the node's readiness.
+    pub(crate) holds_readiness: bool,
     pub(crate) title: Title,
     pub(crate) profile: GroupProfile,
     /// The trust zone of all members.
@@ -59,14 +61,20 @@ impl GroupConfig {
         self.earlier.iter().map(|earlier| earlier.format).chain([self.format()])
     }
 
+    pub(crate) fn is_collection(&self) -> bool {
+        &*self.profile.kind != "group"
+    }
+
     /// Checks that the state machine can continue from a state of this format.
     pub(crate) fn check_format(&self, stored: MachineFormat) -> Result<(), StorageError> {
+        let is_collection = self.is_collection();
         match self.formats().find(|known| known.version == stored.version) {
             Some(known) if known == stored => Ok(()),
-            Some(_) => Err(StorageError::MachineSchema { version: stored.version }),
+            Some(_) => Err(StorageError::MachineSchema { version: stored.version, is_collection }),
             None => Err(StorageError::MachineVersion {
                 stored: stored.version,
                 current: self.machine_version,
+                is_collection,
             }),
         }
     }

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::{
     config::Config,
     effect::{DiscardReason, Effect, FormationEvent, LogRetention},
-    input::{FormationView, Input},
+    input::{FormationView, Input, Veto},
     message::{IncarnationEnd, Message},
     peers::{EndedIncarnations, Peers},
     phase::{MemberPhase, PartingPhase, Phase},
@@ -53,6 +53,7 @@ pub(crate) struct Formation {
     /// The end of an operator's request to recover.
     pub(super) recovers_until: Option<Instant>,
     pub(super) has_ticket: bool,
+    pub(super) veto: Veto,
     /// See [`Self::set_history`].
     pub(super) history: Option<Box<HistorySummary>>,
     pub(super) now: Instant,
@@ -89,6 +90,7 @@ impl Formation {
             retention: None,
             recovers_until: None,
             has_ticket: true,
+            veto: Veto::default(),
             history: None,
             now,
             wake: None,
@@ -140,6 +142,11 @@ impl Formation {
     /// Sets the summary of the applied state. Under replay, a leader holds no contest without it.
     pub(crate) fn set_history(&mut self, history: Option<HistorySummary>) {
         self.history = history.map(Box::new);
+    }
+
+    /// Sets the effect of the peers that refuse this node, from the next input on.
+    pub(crate) fn set_veto(&mut self, veto: Veto) {
+        self.veto = veto;
     }
 
     /// Turns an observer into a node that may found and vote.

@@ -45,10 +45,21 @@ pub(crate) enum Input {
     HandedOver(IncarnationId, HandoverOutcome),
     /// An operator asks to go on without the missing voters.
     Recover,
-    /// True while this node's tickets are valid. Without them it does not reform.
+    /// True while this node's tickets are valid. Without them it does not reform, nor found beside
+    /// other candidates.
     Ticket(bool),
     /// The time of [`Formation::next_wakeup`](super::Formation::next_wakeup) is reached.
     Tick,
+}
+
+/// The effect of the peers that hold the group's key and refuse this node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Veto {
+    /// A founding needs more nodes than this: the number of those peers while all are idle, and
+    /// `usize::MAX` once one of them holds a state.
+    pub(crate) founders: usize,
+    /// True if some of them continue this node's incarnation with a quorum.
+    pub(crate) reforming: bool,
 }
 
 /// The end of a handover.

@@ -24,8 +24,8 @@ pub(crate) use self::{
     config::{Config, wanted_voters},
     core::Formation,
     effect::{DiscardReason, Effect, FormationEvent, FormationProposal, LogRetention},
-    input::{FormationView, HandoverOutcome, Input, LoggedMembership},
+    input::{FormationView, HandoverOutcome, Input, LoggedMembership, Veto},
     message::Message,
     reforming::RECOVERY,
-    status::{FormationStatus, Stage},
+    status::{FormationStatus, QuorumStatus, Stage},
 };

@@ -101,6 +101,10 @@ impl Formation {
             (state.quorum_loss, self.recovers_until) = (None, None);
             return None;
         }
+        if self.veto.reforming && !self.is_recovering() {
+            state.quorum_loss = None;
+            return None;
+        }
         let loss = self.update_loss(state.quorum_loss, view);
         state.quorum_loss = Some(loss);
         // A quorum that a bonded member still reaches is not lost.

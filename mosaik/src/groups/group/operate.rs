@@ -1,5 +1,7 @@
 //! Operator requests to a group, and work that runs only on the leader.
 
+use std::time::Duration;
+
 use super::{Group, Operation};
 use crate::{
     groups::{
@@ -13,6 +15,8 @@ use crate::{
 /// The bits of a fencing token that hold the term: enough for an election each second for 48 days,
 /// after which the value saturates. The other bits hold milliseconds since 1970 until after 2100.
 const TERM_BITS: u32 = 22;
+/// The time that `while_leader` takes on a group that has ended, so that a loop of it does not spin.
+const ENDED_PAUSE: Duration = Duration::from_millis(250);
 
 impl<M: StateMachine> Group<M> {
     /// Transfers leadership to any suitable voter, and returns when another member leads. A newly
@@ -121,7 +125,8 @@ impl<M: StateMachine> Group<M> {
     ///
     /// Waits until this node leads, then calls `work` with a fencing token and returns the output
     /// of its future. If leadership is lost first, drops that future and calls `work` again when
-    /// this node next leads. Returns `None` if the group has ended on this node.
+    /// this node next leads. Returns `None` if the group has ended on this node, and
+    /// [`Group::failure`] then has the error; if it had ended before the call, after 250 ms.
     ///
     /// A leader that is cut off notices only after a lease (`election_timeout` plus its jitter),
     /// and its messages may arrive later still. Pass the token to the external systems that the
@@ -139,6 +144,10 @@ impl<M: StateMachine> Group<M> {
         let mut seen = self.core().seen().subscribe();
         let local = self.core().local();
         let ended = self.core().tasks().token().clone();
+        if ended.is_cancelled() {
+            self.core().tasks().pause(ENDED_PAUSE).await;
+            return None;
+        }
         loop {
             let leads = |seen: &super::LeaderStatus| seen.online && seen.leader == Some(local);
             let token = tokio::select! {

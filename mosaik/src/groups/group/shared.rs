@@ -22,6 +22,7 @@ use crate::{
         content::CollectionContent,
         error::Error,
         event::GroupEvent,
+        health::{FailureCause, GroupFailure, MemberHealth},
         index::{Cursor, Term},
         log_end::LogEndTracker,
         machine::{LeadershipPreference, PublishedState, StateMachine},
@@ -34,6 +35,7 @@ use crate::{
         when::When,
     },
     id::PeerId,
+    lifecycle::Shutdown,
     tasks::Tasks,
     telemetry::Metered,
 };
@@ -75,6 +77,8 @@ pub(crate) struct MemberStateParts {
     pub(crate) config: GroupConfig,
     pub(crate) local: PeerId,
     pub(crate) discovery: Discovery,
+    pub(crate) health: MemberHealth,
+    pub(crate) shutdown: Shutdown,
     /// The member's tasks, which end with it.
     pub(crate) tasks: Tasks,
 }
@@ -110,12 +114,14 @@ pub(crate) struct MemberState {
     pub(in crate::groups) reported: std::sync::Mutex<std::collections::BTreeSet<ReportId>>,
     storage_error: ArcSwapOption<StorageError>,
     wait_reason: ArcSwapOption<String>,
+    health: MemberHealth,
+    shutdown: Shutdown,
     tasks: Tasks,
 }
 
 impl MemberState {
     pub(crate) fn new(parts: MemberStateParts) -> (Self, mpsc::Receiver<OperationRequest>) {
-        let MemberStateParts { config, local, discovery, tasks } = parts;
+        let MemberStateParts { config, local, discovery, health, shutdown, tasks } = parts;
         let (operations, asked) = mpsc::channel(OPERATIONS);
         let observer = config.preference == LeadershipPreference::Observer;
         let core = Self {
@@ -140,6 +146,8 @@ impl MemberState {
             reported: Default::default(),
             storage_error: ArcSwapOption::empty(),
             wait_reason: ArcSwapOption::empty(),
+            health,
+            shutdown,
             tasks,
         };
         (core, asked)
@@ -337,6 +345,42 @@ impl MemberState {
         if self.wait_reason().as_deref() != reason.as_ref() {
             self.wait_reason.store(reason.map(Arc::new));
         }
+    }
+
+    pub(crate) fn health(&self) -> &MemberHealth {
+        &self.health
+    }
+
+    /// Returns the node's shutdown.
+    pub(crate) fn shutdown(&self) -> &Shutdown {
+        &self.shutdown
+    }
+
+    /// Returns the error with which the member has ended, if it has.
+    pub(crate) fn failure(&self) -> Option<GroupFailure> {
+        self.health.failure().cloned()
+    }
+
+    /// Returns the reason why a member that has ended did so.
+    pub(crate) fn end_reason(&self) -> GroupFailure {
+        self.failure().unwrap_or_else(|| GroupFailure::new(&self.config, FailureCause::Stopped))
+    }
+
+    /// Returns the reason why the running member cannot serve, as a sentence with the group's name.
+    pub(crate) fn unready(&self) -> Option<String> {
+        self.health.unready()
+    }
+
+    /// Ends the member: its calls fail, and its tasks are cancelled.
+    pub(crate) fn end(&self, cause: FailureCause) {
+        if let FailureCause::Storage(error) = &cause {
+            self.set_storage_error(Some(error.clone()));
+        }
+        self.health.end(GroupFailure::new(&self.config, cause));
+        self.set_node(None);
+        self.queue.end();
+        self.seen.send_replace(LeaderStatus::default());
+        self.tasks.cancel();
     }
 
     /// Emits an event to all subscribers.

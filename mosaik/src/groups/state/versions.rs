@@ -59,7 +59,11 @@ impl VersionedMachine {
             self.outdated = None;
             return Ok(());
         }
-        let unknown = StorageError::MachineVersion { stored: version, current: *current };
+        let unknown = StorageError::MachineVersion {
+            stored: version,
+            current: *current,
+            is_collection: false,
+        };
         let earlier = self.earlier.iter().find(|earlier| earlier.format.version == version);
         let mut machine = (earlier.ok_or(RestoreError::Migration(unknown.to_string()))?.host)();
         machine.restore(state, index)?;

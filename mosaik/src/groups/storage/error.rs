@@ -69,28 +69,29 @@ pub enum StorageError {
     },
     /// The stored state is of a `version` from which the state machine has no migration.
     #[error("the stored state has version {stored}, and this program has version {current}: run \
-        version {stored}{}", if stored < current { ", or migrate the state (`migrate = path` in #[group_state])" } else { "" })]
+        version {stored}{}", upgrade(stored < current, *is_collection))]
     #[non_exhaustive]
     MachineVersion {
         /// The version of the stored state.
         stored: u32,
         /// The version of the state machine.
         current: u32,
+        /// True for a collection or a replicated struct, which have no migrations.
+        is_collection: bool,
     },
     /// The types of the state or of its commands have changed, and `version` has not.
-    #[error(
-        "the stored state has version {version} with other fields or commands than in this \
-        program: declare that version as it was, and make the change in a higher `version`"
-    )]
+    #[error("{}", other_types(*version, *is_collection))]
     #[non_exhaustive]
     MachineSchema {
         /// The version of the stored state.
         version: u32,
+        /// True for a collection or a replicated struct, which have no migrations.
+        is_collection: bool,
     },
     /// The state machine refused its stored state or its log, for the given reason.
     #[error(
-        "the member cannot go on from its stored state: {0}; correct the state machine or \
-        its migration, and start again"
+        "the member cannot go on from its stored state: {0}; correct its types, its \
+        code or its migration, and start again"
     )]
     Machine(String),
 }
@@ -103,6 +104,29 @@ impl StorageError {
     pub(super) fn damaged(path: &Path, reason: impl Into<String>) -> Self {
         Self::Damaged { path: path.to_owned(), reason: reason.into() }
     }
+}
+
+const COPY: &str = "open the new form under another name, and copy the contents to it";
+
+fn upgrade(is_newer: bool, is_collection: bool) -> String {
+    match (is_newer, is_collection) {
+        (false, _) => String::new(),
+        (true, false) => ", or migrate the state (`migrate = path` in #[group_state])".to_owned(),
+        (true, true) => format!(", {COPY}"),
+    }
+}
+
+fn other_types(version: u32, is_collection: bool) -> String {
+    if is_collection {
+        return format!(
+            "the stored contents have other fields or types than in this program: declare them as \
+            they were. To change them, {COPY}"
+        );
+    }
+    format!(
+        "the stored state has version {version} with other fields or commands than in this program: \
+        declare that version as it was, and make the change in a higher `version` with `migrate`"
+    )
 }
 
 fn remedy(kind: io::ErrorKind) -> &'static str {

@@ -10,6 +10,7 @@ pub(super) mod fuzzing;
 mod head;
 mod history;
 mod member;
+mod names;
 mod parallel;
 mod refusal;
 mod reserve;

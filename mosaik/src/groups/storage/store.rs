@@ -15,6 +15,7 @@ use tokio::{
 
 use super::{
     StorageError, StoredChange, StoredMember,
+    names::StoredNames,
     writer::{DiskWriter, DurableMembers, GroupChange},
 };
 use crate::{
@@ -41,6 +42,7 @@ type Submission = (Vec<GroupChange>, OnDurable);
 pub(crate) struct DiskStore {
     folder: Arc<Path>,
     members: DurableMembers,
+    pub(super) names: StoredNames,
     queue: mpsc::UnboundedSender<Submission>,
     /// Has a permit for each byte of `QUEUED_BYTES`.
     pub(super) capacity: Arc<Semaphore>,
@@ -70,6 +72,7 @@ impl DiskStore {
         let store = Self {
             folder,
             members: writer.members.clone(),
+            names: writer.names.clone(),
             queue,
             capacity: Arc::new(Semaphore::new(QUEUED_BYTES as usize)),
             failure,
@@ -92,6 +95,12 @@ impl DiskStore {
         read: impl FnOnce(&StoredMember) -> R,
     ) -> Option<R> {
         self.members.lock().0.get(group).map(|slot| read(&slot.member))
+    }
+
+    /// Returns the groups that have a log on disk.
+    pub(crate) fn groups(&self) -> Vec<GroupId> {
+        let members = self.members.lock();
+        members.0.iter().filter(|it| it.1.member.last_index().is_some()).map(|it| *it.0).collect()
     }
 
     /// Queues changes. They are stored together, and after all that were queued before.

@@ -11,6 +11,7 @@ use bytes::BytesMut;
 use super::{
     StorageError,
     change::{MemberSlot, StoredChange, StoredMembers},
+    names::StoredNames,
     refusal, snapshots,
     wal::{SEGMENT_BYTES, Wal},
 };
@@ -36,6 +37,7 @@ pub(super) struct DiskWriter {
     wal: Wal,
     folder: PathBuf,
     pub(super) members: DurableMembers,
+    pub(super) names: StoredNames,
     /// The files that can be deleted.
     garbage: Vec<PathBuf>,
     /// After a rewrite has failed, the size of the log at which the next is tried.
@@ -46,14 +48,16 @@ impl DiskWriter {
     pub(super) fn open(folder: &Path, owner: PeerId) -> Result<Self, StorageError> {
         let (wal, batches) = Wal::open(folder, owner, decode_batch)?;
         let members = replay(batches);
+        let (names, unused_names) = StoredNames::read(folder, &members)?;
         let garbage = [
+            unused_names,
             wal.leftovers()?,
             snapshots::leftovers(folder, &members)?,
             refusal::leftovers(folder, &members)?,
         ]
         .concat();
         let members = DurableMembers(Arc::new(Mutex::new(members)));
-        Ok(Self { wal, folder: folder.to_owned(), members, garbage, retry_at: 0 })
+        Ok(Self { wal, folder: folder.to_owned(), members, names, garbage, retry_at: 0 })
     }
 
     /// Stores all changes with one fsync and empties the list, or stores none.

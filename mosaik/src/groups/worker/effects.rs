@@ -45,6 +45,12 @@ impl Worker {
                     self.release().await;
                     None
                 }
+                Effect::Discard { reason: DiscardReason::Removed, .. }
+                    if self.departure.as_ref().is_some_and(|it| it.is_for_good) =>
+                {
+                    // The member stops next, and must not join again.
+                    return self.departure.iter_mut().for_each(|it| it.is_removed = true);
+                }
                 Effect::Discard { reason, retain, .. } => Some(self.part(reason, retain).await),
                 Effect::Abandon { incarnation, log_end, reason } => {
                     Some(self.abandon(incarnation, log_end, reason).await)

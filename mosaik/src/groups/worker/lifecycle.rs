@@ -1,20 +1,23 @@
 //! Handles bond events, and leaves the group gracefully.
 
-use std::collections::BTreeSet;
-
-use tokio::time::{sleep, timeout};
+use tokio::time::Instant;
 
 use super::{
-    AGAIN, FAREWELL, LAST_WORDS, Worker,
-    messages::{MemberRequest, WorkerNotice, decode, encode},
+    OPENING, Worker, WorkerExit, WorkerTaskReport,
+    departure::{DepartingRole, Departure, DepartureView},
+    messages::{MemberRequest, WorkerNotice, decode, encode, now_us},
+    spec,
 };
-use crate::groups::{
-    autopilot::VotingPreference,
-    bonds::{BondEvent, BondHandle, Mismatch},
-    event::GroupEvent,
-    formation::{FormationStatus, Input, Message},
-    member::{IncarnationId, MemberId},
-    raft::{ChangeError, RaftNode, RaftView, Role},
+use crate::{
+    declaration::{Declarations, SchemaChoice},
+    groups::{
+        bonds::{BondEvent, BondHandle},
+        error::Error,
+        event::GroupEvent,
+        formation::{FormationStatus, Input, Message, Stage},
+        member::{IncarnationId, MemberId},
+        raft::{RaftNode, Role},
+    },
 };
 
 impl Worker {
@@ -39,25 +42,24 @@ impl Worker {
                 }
             }
             BondEvent::NoCapacity(peer) => self.on_no_capacity(peer).await,
-            BondEvent::Mismatch { peer, mismatch } => {
-                let (field, ours, theirs) = (mismatch.field, mismatch.ours, mismatch.theirs);
-                let (group, name) = (self.core.config().group_id(), &self.core.config().title.name);
-                let advice = match field {
-                    Mismatch::PROTOCOL => "run the same release of mosaik on all members",
-                    _ => "configure it alike, and run the same version of its types",
-                };
-                tracing::warn!(
-                    group = %group.fmt_short(),
-                    "{name} is not shared with {}: its {field} is {ours} here and {theirs} there; \
-                     {advice}",
-                    peer.fmt_short()
-                );
-                self.core.tell(GroupEvent::ConfigMismatch { peer, field, ours, theirs });
+            BondEvent::Mismatch { peer, mismatch, status } => {
+                let (status, date_ms) =
+                    (status.and_then(|it| decode(&it)), now_us(&self.clock) / 1000);
+                if self.refusals.insert(peer, mismatch.clone(), status, date_ms) {
+                    let (group, name) =
+                        (self.core.config().group_id(), &self.core.config().title.name);
+                    tracing::warn!(group = %group.fmt_short(), "{name} is not shared with {}: {mismatch}", peer.fmt_short());
+                    let (field, ours, theirs) = (mismatch.field, mismatch.ours, mismatch.theirs);
+                    self.core.tell(GroupEvent::ConfigMismatch { peer, field, ours, theirs });
+                }
+                self.update_seen();
+                self.tell(Input::Tick).await;
             }
         }
     }
 
     async fn bonded(&mut self, bond: BondHandle) {
+        self.refusals.remove(&bond.peer());
         if self.turns_away(&bond) {
             return;
         }
@@ -140,101 +142,145 @@ impl Worker {
         members.is_some_and(|it| it.voters.contains(member) || it.learners.contains(member))
     }
 
-    /// Stops gracefully. A member on disk stays in the group, and only transfers leadership.
-    pub(super) async fn stop(&mut self) {
-        let (Some(disk), Some(node)) = (&self.disk, self.core.node()) else {
-            self.farewell().await;
-            return;
-        };
-        disk.flush();
-        node.silence();
-        // Of fewer voters, the rest is no quorum.
-        if node.current_view().members.voters.len() > 2 {
-            drop(timeout(FAREWELL.max(node.timing().election_max), self.hand_on(&node)).await);
-        }
-        node.shutdown().await;
-        self.close_log(false).await;
+    /// Begins to leave the group, or to stop as a member that stays in it.
+    pub(super) fn begin_departure(&mut self, is_for_good: bool) -> &mut Departure {
+        let lease = self.core.config().consensus().lease();
+        let deadline = self.core.shutdown().leave_by();
+        self.departure.insert(Departure::new(is_for_good, deadline, lease, Instant::now()))
     }
 
-    /// Leaves gracefully: transfers leadership, and asks the leader to remove this member. Returns
-    /// false if there are other members and no leader has acknowledged the request.
-    pub(super) async fn farewell(&mut self) -> bool {
-        let Some(running) = &self.running else { return true };
-        let node = running.node.clone();
-        node.silence();
-        let leaving = encode(&(node.incarnation(), MemberRequest::Leave));
-        // Each step takes a few round trips, which fit into an election timeout.
-        let limit = FAREWELL.max(node.timing().election_max);
-        let handed_on = timeout(limit, self.hand_on(&node)).await.is_ok();
-        tracing::debug!(group = %self.core.config().group_id().fmt_short(), handed_on, "leaving a group");
-        let (leader, others) = {
-            let view = node.view();
-            let view = view.borrow();
-            let members = view.members.voters.iter().chain(&view.members.learners);
-            // Observers cannot take over, and must not keep the last voter from deleting its log.
-            let may_vote = |member: &&MemberId| {
-                self.disk.is_none()
-                    || view.members.voters.contains(member)
-                    || self.members.preference(member) != VotingPreference::Observer
-            };
-            (view.leader, members.filter(may_vote).filter(|member| **member != node.me()).count())
-        };
-        let bond = leader.and_then(|leader| self.bonds.member(&leader));
-        let mut heard = others == 0;
-        if let Some(bond) = bond {
-            // If the request is lost, the leader removes this member for its silence.
-            heard |= bond.request(leaving, limit).await.is_ok();
-            heard &= timeout(limit, released(&node)).await.is_ok() || self.disk.is_none();
+    /// Takes the next step of the departure, and ends the worker after the last.
+    pub(super) async fn depart(&mut self) {
+        let (view, node, now) = (self.departure_view(), self.core.node(), Instant::now());
+        let Some(departure) = &mut self.departure else { return };
+        let is_needed = departure.is_needed(&view, now);
+        if !is_needed || now >= departure.deadline {
+            return self.end_departure(&view, is_needed).await;
         }
-        node.shutdown().await;
-        heard
-    }
-
-    /// If this node leads, transfers leadership and waits until the successor leads.
-    async fn hand_on(&self, node: &RaftNode) {
-        while node.view().borrow().role == Role::Leader {
-            match self.hand_on_now(node).await {
-                Ok(()) => return,
-                // A membership change must complete first.
-                Err(ChangeError::Busy) => sleep(AGAIN).await,
-                Err(_) => return,
+        if let Some(node) = &node {
+            node.silence();
+            let term = node.current_view().term;
+            if departure.announces((term, view.leader), now) {
+                self.announce_departure(node, &view);
+            }
+            if view.role == DepartingRole::Leader && self.members.leaving.insert(node.me()) {
+                self.look_after_members().await;
             }
         }
+        if view.has_only_copy && view.bonded_voters == 0 && self.formation.is_recoverable() {
+            self.tell(Input::Recover).await;
+        }
+        self.tick_within(OPENING);
     }
 
-    async fn hand_on_now(&self, node: &RaftNode) -> Result<(), ChangeError> {
-        let mut view = node.view();
-        let is_settled = |view: &RaftView| !view.changing && !view.members.joint;
-        if !is_settled(&view.borrow()) {
-            return Err(ChangeError::Busy);
+    fn departure_view(&self) -> DepartureView {
+        let node = self.core.node();
+        let raft = node.as_ref().map(|node| node.current_view().clone()).unwrap_or_default();
+        let role = match &node {
+            Some(_) if raft.role == Role::Leader => DepartingRole::Leader,
+            Some(node) if raft.members.voters.contains(&node.me()) => DepartingRole::Voter,
+            Some(node) if raft.members.contains(&node.me()) && !self.core.is_observer() => {
+                DepartingRole::Learner
+            }
+            _ => DepartingRole::Bystander,
+        };
+        let mut view = DepartureView {
+            role,
+            strict: spec::strict(self.core.config()),
+            leader: raft.leader.filter(|leader| self.bonds.member(leader).is_some()),
+            is_in_touch: node.as_ref().is_some_and(|node| node.is_in_touch()),
+            voters: raft.members.voters.len(),
+            has_only_copy: self.store.is_none()
+                && !self.core.is_observer()
+                && (self.retained.is_some() || self.core.applied().index().0 > 0),
+            ..DepartureView::default()
+        };
+        for status in self.members.statuses.values() {
+            let votes = raft.members.voters.contains(&status.member);
+            if status.observer && !votes || self.bonds.member(&status.member).is_none() {
+                continue;
+            }
+            view.bonded_voters += usize::from(votes);
+            if self.members.leaving.contains(&status.member) {
+                continue;
+            }
+            *if votes { &mut view.staying_voters } else { &mut view.spares } += 1;
+            // A leader's learner may still be catching up.
+            let is_fellow = status.stage == Stage::Member
+                && status.incarnation.is_some_and(|it| self.is_in(it));
+            view.has_only_copy &= !(votes || is_fellow && role != DepartingRole::Leader);
         }
-        // A group cannot work without its only voter, so a learner is promoted first, however
-        // recently it has joined.
-        let is_alone = view.borrow().members.voters.len() == 1;
-        let to = if is_alone { self.heir(node) } else { self.members.successor(node) };
-        let Some(to) = to else { return Ok(()) };
-        if is_alone {
-            node.change_voters(BTreeSet::from([to]), BTreeSet::new(), true).await?;
-            let votes = |view: &RaftView| is_settled(view) && view.members.voters.contains(&to);
-            // It fails only when the node has ended.
-            drop(view.wait_for(votes).await);
-        }
-        node.transfer_to(to).await
+        view
     }
-}
 
-/// Waits until this member's vote is no longer needed. In a group of two voters, both must
-/// acknowledge the removal of one.
-async fn released(node: &RaftNode) {
-    let mut view = node.view();
-    let me = node.me();
-    let is_needed = |view: &RaftView| view.members.voters.len() == 2 && view.role != Role::Leader;
-    if !is_needed(&view.borrow()) {
-        return;
+    /// Asks the leader to remove this member. A writer in memory also notifies the other writers, any
+    /// of which may lead next or be leaving too.
+    fn announce_departure(&self, node: &RaftNode, view: &DepartureView) {
+        let request = encode(&(node.incarnation(), MemberRequest::Leave));
+        let notifies_all = self.store.is_none() && view.role != DepartingRole::Bystander;
+        let statuses = self.members.statuses.values();
+        let writers = statuses.filter(|it| notifies_all && !it.observer).map(|it| it.member);
+        let receivers = writers.filter(|it| Some(*it) != view.leader).chain(view.leader);
+        for bond in receivers.filter_map(|member| self.bonds.member(&member)) {
+            let (request, worker) = (request.clone(), self.inner.clone());
+            let limit = node.timing().election_max;
+            self.core.tasks().spawn("groups.departure", async move {
+                // After a failure the departure is announced again.
+                if bond.request(request, limit).await.is_ok() {
+                    drop(worker.send(WorkerTaskReport::DepartureAcknowledged(bond.member())).await);
+                }
+            });
+        }
     }
-    let is_out = |view: &RaftView| !view.members.configs.last().is_some_and(|it| it.contains(&me));
-    if view.wait_for(is_out).await.is_ok() {
-        // The leader still needs this member's acknowledgement, and may never report the commit.
-        drop(timeout(LAST_WORDS, view.wait_for(|view| !view.changing)).await);
+
+    /// Stops the member. `is_cut_short` is true if the group still needs it.
+    async fn end_departure(&mut self, view: &DepartureView, is_cut_short: bool) {
+        let Some(departure) = self.departure.take() else { return };
+        let (group, name) =
+            (self.core.config().group_id().fmt_short(), &self.core.config().title.name);
+        let copy = self.describe_copy().filter(|_| view.has_only_copy && !departure.is_removed);
+        match (copy, is_cut_short) {
+            (Some(copy), false) => {
+                tracing::warn!(%group, "{name} loses {copy}: this node leaves with the \
+                only copy in sight, which is in memory; keep it on disk, or start another writer first")
+            }
+            (Some(copy), true) => {
+                tracing::warn!(%group, "{name} loses {copy}: no other writer has taken the \
+                only copy over in time; raise --shutdown-timeout")
+            }
+            (None, true) => {
+                tracing::warn!(%group, "{name} is left before the others could take over, and \
+                may pause until they notice; raise --shutdown-timeout")
+            }
+            (None, false) => {}
+        }
+        // Observers cannot take over, and must not keep the last voter from deleting its log.
+        let is_alone =
+            view.spares == 0 && view.voters <= usize::from(view.role == DepartingRole::Leader);
+        // Unless the others know, they may need this vote again. Of two voters, both remove one.
+        let is_acknowledged =
+            departure.is_acknowledged(view) && (self.disk.is_none() || view.voters != 2);
+        let is_known = departure.is_removed || is_alone || is_acknowledged;
+        self.disk.iter().for_each(|disk| disk.flush());
+        if let Some(node) = self.core.node() {
+            node.shutdown().await;
+        }
+        self.close_log(departure.is_for_good && is_known).await;
+        self.exit = Some(WorkerExit::Left);
+        if let Some(caller) = departure.caller {
+            // The caller may have stopped waiting.
+            let _ = caller.send(is_known.then_some(()).ok_or(Error::Timeout));
+        }
+    }
+
+    /// Describes the size of this member's state; `None` for a collection without entries.
+    fn describe_copy(&self) -> Option<String> {
+        let Some(collection) = self.core.collection() else {
+            return Some(format!("its state after {} commands", self.core.applied().index().0));
+        };
+        let fields =
+            collection.fields(self.core.config().id, &mut Declarations::new(SchemaChoice::None));
+        let entries: u64 = fields.iter().map(|field| field.len).sum();
+        (entries > 0).then(|| format!("its {entries} entries"))
     }
 }

@@ -111,40 +111,9 @@ impl MemberTracker {
             _ => VotingPreference::Normal,
         }
     }
-
-    /// Returns the best other voter to lead, if there is one.
-    pub(super) fn successor(&self, node: &RaftNode) -> Option<MemberId> {
-        let voters = node.view().borrow().members.voters.clone();
-        self.fittest(node, &voters)
-    }
-
-    /// Picks one of the other members in `among` that have responded recently. It prefers one that
-    /// is willing to lead, then the longest log.
-    fn fittest(&self, node: &RaftNode, among: &BTreeSet<MemberId>) -> Option<MemberId> {
-        let fresh = node.timing().election_max;
-        let progress = node.progress().into_iter();
-        let fit = progress.filter(|other| {
-            other.member != node.me()
-                && among.contains(&other.member)
-                && other.acknowledged.is_some_and(|age| age <= fresh)
-        });
-        let is_willing = |member: &MemberId| self.preference(member) == VotingPreference::Normal;
-        fit.max_by_key(|other| (is_willing(&other.member), other.matched)).map(|it| it.member)
-    }
 }
 
 impl Worker {
-    /// Returns a learner that can replace the only voter.
-    pub(super) fn heir(&self, node: &RaftNode) -> Option<MemberId> {
-        let mut learners = node.view().borrow().members.learners.clone();
-        learners.retain(|member| {
-            let goes = self.members.leaving.contains(member) || self.members.evict.contains(member);
-            let observes = self.members.preference(member) == VotingPreference::Observer;
-            !goes && !observes && !self.is_expired(member)
-        });
-        self.members.fittest(node, &learners)
-    }
-
     /// Resets the membership state when a Raft node starts or ends.
     pub(super) fn forget_members(&mut self) {
         self.end_evictions();

@@ -6,11 +6,13 @@ mod barred_voters;
 mod changes;
 mod checkpoints;
 mod dead_peers;
+mod departure;
 mod effects;
 mod evictions;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 mod handover;
+mod lag;
 mod lifecycle;
 mod members;
 mod messages;
@@ -20,6 +22,7 @@ mod operations;
 mod outages;
 mod proposer;
 mod reads;
+mod refusals;
 mod reports;
 mod resume;
 mod rollback;
@@ -47,9 +50,12 @@ use self::{
     applier::{IncarnationFlags, SessionOwners},
     checkpoints::Digests,
     dead_peers::{DeadPeerStartTimes, DeadPeerTracker},
+    departure::Departure,
+    lag::LagWatch,
     members::{MemberTracker, MembershipChangeResult},
     messages::CheckpointId,
     opening::LocalInitialState,
+    refusals::Refusals,
     sessions::OrphanedSessions,
     tickets::OwnRecordWatch,
 };
@@ -81,8 +87,8 @@ use crate::{
 /// The tick interval of a group that is not quiet. At each tick the leader checks the membership,
 /// and each member updates its status.
 const TICK: Duration = Duration::from_millis(250);
-/// The tick interval while a leader has not opened its group yet, and while a new member catches
-/// up.
+/// The tick interval while a leader has not opened its group yet, while a new member catches up,
+/// and while a member leaves.
 const OPENING: Duration = Duration::from_millis(20);
 /// The tick interval of a follower, which Raft notifies of all important changes.
 const FOLLOWING: Duration = Duration::from_secs(1);
@@ -94,12 +100,7 @@ const REST: Duration = Duration::from_secs(10);
 const REVOCATION: Duration = Duration::from_secs(30);
 /// The most task reports queued for the worker; further senders wait.
 const INNER: usize = 8;
-/// The timeout for each step of a graceful leave, unless the election timeout is longer. Beyond it
-/// the others detect the departure by the member's silence.
-const FAREWELL: Duration = Duration::from_millis(400);
-/// The time that a leaving member allows for its last acknowledgement to reach the leader.
-const LAST_WORDS: Duration = Duration::from_millis(50);
-/// The pause before retrying to register the group's bonds, or to transfer leadership.
+/// The pause before retrying to register the group's bonds, or to read the leader's index.
 const AGAIN: Duration = Duration::from_millis(10);
 
 /// Creates a replica in the initial state, with nothing applied.
@@ -119,8 +120,9 @@ struct ActiveIncarnation {
     reach: u64,
     /// True once `GroupEvent::Entered` has been emitted.
     entered: bool,
-    /// False until a resumed member has applied all that was acknowledged before it started.
+    /// False while a member that has resumed or fallen behind catches up.
     is_current: watch::Receiver<bool>,
+    lag: LagWatch,
 }
 
 struct Worker {
@@ -164,6 +166,8 @@ struct Worker {
     tickets_expired: bool,
     outages: OutageWatch,
     deaths: DeadPeerTracker,
+    refusals: Refusals,
+    departure: Option<Departure>,
     /// The voters for which `GroupEvent::VoterBarred` has been emitted.
     barred_told: BTreeSet<MemberId>,
     /// Barred members whose bonds were closed without `Bonded`, and so need no `Unbonded` event.
@@ -194,6 +198,8 @@ enum WorkerTaskReport {
     },
     /// A member has announced that it leaves.
     Leaving(MemberId),
+    /// A member has acknowledged that this one leaves.
+    DepartureAcknowledged(MemberId),
     /// Nodes that have died on this machine.
     Died(DeadPeerStartTimes),
     /// A peer has seen a later state of this member's disk.
@@ -229,13 +235,12 @@ impl Worker {
             tokio::select! {
                 // Fixed priority: bond events are handled in order, ahead of the inputs below.
                 biased;
-                () = leave.cancelled() => {
-                    Box::pin(self.stop()).await;
-                    return WorkerExit::Left;
+                () = leave.cancelled(), if self.departure.is_none() => {
+                    self.begin_departure(self.store.is_none());
                 }
                 Some(event) = inputs.events.recv() => Box::pin(self.heard(event)).await,
                 Some(deltas) = inputs.peers.next() => Box::pin(self.seek(deltas)).await,
-                Some(asked) = asked.recv() => Box::pin(self.operate(asked)).await,
+                Some(asked) = asked.recv(), if self.departure.is_none() => Box::pin(self.operate(asked)).await,
                 Some(inner) = inputs.inner.recv() => Box::pin(self.hear(inner)).await,
                 () = running_changed(&mut self.running) => Box::pin(self.look()).await,
                 // Commands make a checkpoint, a new status and a new mark due.
@@ -246,7 +251,12 @@ impl Worker {
                     Box::pin(self.tick()).await;
                 }
             }
+            if self.departure.is_some() {
+                Box::pin(self.depart()).await;
+                continue;
+            }
             self.watch_for_outages();
+            self.update_health();
             if heard {
                 // The event may have made periodic work necessary.
                 let within = if self.is_about_to_open() { OPENING } else { TICK };
@@ -266,6 +276,9 @@ impl Worker {
                     self.members.leaving.insert(member);
                     self.look_after_members().await;
                 }
+            }
+            WorkerTaskReport::DepartureAcknowledged(member) => {
+                self.departure.iter_mut().for_each(|it| it.acknowledged.extend([member]));
             }
             WorkerTaskReport::HandedOver(result) => self.handed_over(result).await,
             WorkerTaskReport::Died(lives) => self.died(lives).await,
@@ -330,6 +343,7 @@ impl Worker {
     async fn tell(&mut self, input: Input) {
         let history = self.contest_summary().await;
         self.formation.set_history(history);
+        self.formation.set_veto(self.refusals.veto(&self.candidates, self.formation.incarnation()));
         if let Some(running) = self.running.as_ref().filter(|_| !matches!(input, Input::Raft(_))) {
             let view = views::formation_view(running);
             let effects = self.formation.on(Input::Raft(view), Instant::now());
@@ -360,6 +374,7 @@ impl Worker {
                 }
                 PeerDelta::Removed(peer) => {
                     self.candidates.remove(&peer);
+                    self.refusals.remove(&peer);
                 }
             }
         }

@@ -8,6 +8,7 @@ use super::{
     ActiveIncarnation, Worker, WorkerExit,
     applier::{IncarnationFlags, ReplicaApplier, ReplicaApplierChannels, SessionOwners},
     checkpoints,
+    lag::LagWatch,
     messages::encode,
     opening::LocalInitialState,
     sessions::OrphanedSessions,
@@ -163,6 +164,7 @@ impl Worker {
             reach,
             entered: false,
             is_current: watch::channel(true).1,
+            lag: LagWatch::default(),
         });
         self.tick_soon();
         self.forget_members();

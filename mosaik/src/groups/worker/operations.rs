@@ -28,12 +28,7 @@ impl Worker {
                 return;
             }
             self.core.set_leaving();
-            let heard = self.farewell().await;
-            // Unless the others know, they may need this vote again.
-            self.close_log(heard).await;
-            self.exit = Some(super::WorkerExit::Left);
-            // The caller may have stopped waiting.
-            let _ = done.send(heard.then_some(()).ok_or(Error::Timeout));
+            self.begin_departure(true).caller = Some(done);
             return;
         }
         if let Operation::Recover = operation {

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::{sync::watch, time::sleep};
 
-use super::{AGAIN, Worker, node::LogStart, spec, views};
+use super::{Worker, lag::catch_up, node::LogStart, spec, views};
 use crate::{
     groups::{
         GroupEvent, MemberState,
@@ -127,20 +127,6 @@ impl Worker {
         self.stop_node().await;
         self.core.set_bonds(Vec::new());
         self.members.statuses.keys().for_each(|peer| self.core.tell(GroupEvent::Unbonded(*peer)));
-    }
-}
-
-/// Waits until the member has applied all that the group acknowledged before the member started.
-async fn catch_up(node: &RaftNode) -> Option<()> {
-    loop {
-        node.view()
-            .wait_for(|view| view.leader.is_some() && view.is_healthy || view.role == Role::Leader)
-            .await
-            .ok()?;
-        if let Some(index) = node.read_index().await {
-            return node.wait_applied(index).await.ok().map(drop);
-        }
-        sleep(AGAIN).await;
     }
 }
 

@@ -2,12 +2,13 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    panic::AssertUnwindSafe,
     pin::pin,
     sync::Arc,
     time::Duration,
 };
 
-use futures::future::OptionFuture;
+use futures::{FutureExt, future::OptionFuture};
 use tokio::{
     sync::{mpsc, watch},
     time::{Instant, sleep},
@@ -21,6 +22,7 @@ use super::{
     members::MemberTracker,
     messages,
     proposer::Proposer,
+    refusals::Refusals,
     resume,
     rollback::{self, RollbackGuard},
     service,
@@ -36,13 +38,15 @@ use crate::{
         bonds::BondRegistry,
         formation::{Formation, Input},
         grid::TickGrid,
-        group::{LeaderStatus, MemberState, OperationRequest},
+        group::{MemberState, OperationRequest},
+        health::{FailureCause, Unready},
         member::MemberId,
         meter::Meter,
         outage::OutageWatch,
-        storage::DiskStore,
+        storage::{DiskStore, StorageError},
     },
     random::Random,
+    tasks::panic_text,
     telemetry::Meters,
 };
 
@@ -85,17 +89,27 @@ pub(crate) async fn run(parts: WorkerParts) {
     // Signals the end of this worker last, even after a panic.
     let _gone = parts.turn.gone.clone().drop_guard();
     let ended = core.tasks().token().clone();
-    ended.run_until_cancelled(Box::pin(serve(parts))).await;
-    core.set_node(None);
-    core.queue().end();
-    core.seen().send_replace(LeaderStatus::default());
+    let served = AssertUnwindSafe(Box::pin(serve(parts))).catch_unwind();
+    let (group, name) = (core.config().group_id().fmt_short(), &core.config().title.name);
+    let cause = match ended.run_until_cancelled(served).await {
+        None | Some(Ok(Ok(()))) => FailureCause::Stopped,
+        Some(Ok(Err(error))) => {
+            tracing::error!(%group, %error, "the stored member cannot be resumed, and {name} ends on this node");
+            FailureCause::Storage(error)
+        }
+        Some(Err(panic)) => {
+            tracing::error!(%group, panic = panic_text(&*panic), "the worker has panicked, and {name} ends on this node");
+            FailureCause::Panicked
+        }
+    };
     // A removal cannot make the record too large. If the node has joined again meanwhile, the new
     // worker starts after this, and announces the group itself.
     let _ = core.discovery().remove_group(*core.config().group_id());
-    core.tasks().cancel();
+    core.end(cause);
 }
 
-async fn serve(mut parts: WorkerParts) {
+/// The error is that of a stored member that cannot be resumed.
+async fn serve(mut parts: WorkerParts) -> Result<(), StorageError> {
     let core = parts.core.clone();
     if let Some(earlier) = parts.turn.earlier.take() {
         earlier.cancelled().await;
@@ -127,24 +141,22 @@ async fn serve(mut parts: WorkerParts) {
             exit = work => exit,
         };
         match exit {
-            Ok(WorkerExit::Left) => return,
-            _ if core.tasks().token().is_cancelled() => return,
+            Ok(WorkerExit::Left) => return Ok(()),
+            _ if core.tasks().token().is_cancelled() => return Ok(()),
             Ok(WorkerExit::Failed(error)) => {
                 if core.set_storage_error(Some(error.clone())) {
                     tracing::error!(%group, %error, "the member is offline until it can store its log again");
                 }
+                let reason = format!("{} cannot store its log: {error}", core.config().title.name);
+                core.health().set(Some(Unready::Waiting(reason)));
             }
-            Err(error) => {
-                tracing::error!(%group, %error, "the stored member cannot be resumed, and the group ends on this node");
-                core.set_storage_error(Some(error));
-                return;
-            }
+            Err(error) => return Err(error),
         }
         Box::pin(worker.suspend()).await;
         sessions = (worker.session_of, std::mem::take(&mut worker.left_waiting));
         drop((worker, meter));
         if core.is_leaving() || Box::pin(wait_for_disk(&mut parts, pause)).await.is_none() {
-            return;
+            return Ok(());
         }
         pause = LONGEST_SUSPENSION.min(pause * 2);
     }
@@ -250,6 +262,8 @@ async fn new_worker(parts: &WorkerParts) -> (Worker, GroupWorkerInputs) {
         tickets_expired: false,
         outages: OutageWatch::default(),
         deaths: DeadPeerTracker::default(),
+        refusals: Refusals::default(),
+        departure: None,
         barred_told: BTreeSet::new(),
         turned_away: BTreeSet::new(),
         inner: reports,

@@ -1,15 +1,22 @@
 //! Translates the Raft node's state for the formation and for the application.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
-use super::{ActiveIncarnation, Worker, WorkerExit, applier::IncarnationFlags};
-use crate::groups::{
-    StorageError,
-    event::GroupEvent,
-    formation::{self, DiscardReason, Input, LoggedMembership},
-    group::LeaderStatus,
-    member::MemberId,
-    raft::{RaftView, Role},
+use tokio::{sync::watch, time::Instant};
+
+use super::{ActiveIncarnation, TICK, Worker, WorkerExit, applier::IncarnationFlags, lag};
+use crate::{
+    groups::{
+        StorageError,
+        event::GroupEvent,
+        formation::{self, DiscardReason, Input, LoggedMembership, wanted_voters},
+        group::LeaderStatus,
+        health::Unready,
+        member::MemberId,
+        raft::{RaftView, Role},
+    },
+    id::PeerId,
+    lifecycle::STARTUP_LIMIT,
 };
 
 impl Worker {
@@ -21,6 +28,7 @@ impl Worker {
         running.flags.mark_unchanged();
         running.view.mark_unchanged();
         let failure = running.failed.borrow_and_update().clone();
+        self.check_lag();
         self.update_seen();
         if let Some(failure) = failure {
             if let Some(disk) = &self.disk {
@@ -59,6 +67,95 @@ impl Worker {
         applied < running.reach && led().is_some_and(|commands| applied < commands)
     }
 
+    /// Takes a member that is far behind its leader offline until it has caught up.
+    fn check_lag(&mut self) {
+        let Some(running) = self.running.as_mut().filter(|it| *it.is_current.borrow()) else {
+            return;
+        };
+        let (node, now) = (running.node.clone(), Instant::now());
+        let led = self.members.commands_of_leader(node.incarnation()).unwrap_or(0);
+        let is_online = self.core.seen().borrow().online;
+        let patience = if is_online { node.timing().election_max } else { Duration::ZERO };
+        if running.lag.is_lagging(node.applied().cursor.index().0, led, patience, now) {
+            let (caught_up, is_current) = watch::channel(false);
+            running.is_current = is_current;
+            node.tasks().clone().spawn("groups.catch-up", async move {
+                caught_up.send_replace(lag::catch_up(&node).await.is_some());
+            });
+        } else if let Some(due) = running.lag.due() {
+            self.tick_within(due - now);
+        }
+    }
+
+    /// Publishes the reason why this member cannot serve.
+    pub(super) fn update_health(&mut self) {
+        let (health, is_online) = (self.core.health(), self.core.seen().borrow().online);
+        let name = &self.core.config().title.name;
+        let (is_awaited, is_new) = (health.is_awaited(), health.age() < STARTUP_LIMIT);
+        health.set(match &self.running {
+            Some(running) if is_online && is_awaited => {
+                self.awaited_by(running, is_new).map(|it| Unready::Waiting(format!("{name} {it}")))
+            }
+            _ if is_online => None,
+            _ => self.offline_reason(),
+        });
+        if is_awaited && is_new && self.core.unready().is_some() {
+            self.tick_within(TICK);
+        }
+    }
+
+    /// Returns what a member that is online lacks before another node may stop.
+    fn awaited_by(&self, running: &ActiveIncarnation, is_new: bool) -> Option<&'static str> {
+        let (node, mut statuses) = (&running.node, self.members.statuses.values());
+        let is_unmet = |peer: &PeerId| *peer != self.core.local() && !self.refusals.contains(peer);
+        if is_new && statuses.len() == 0 && self.candidates.iter().any(is_unmet) {
+            return Some("has not reached its other members yet");
+        }
+        if statuses.any(|it| it.leading && it.open && it.incarnation != Some(node.incarnation())) {
+            return Some("has two incarnations, which have not merged yet");
+        }
+        let members = running.view.borrow().committed.clone();
+        let votes = !members.joint && members.voters.contains(&node.me());
+        let bonded = members.voters.iter().filter(|it| self.bonds.member(it).is_some()).count();
+        let wanted =
+            wanted_voters(members.voters.len().max(bonded + 1), self.core.config().max_voters());
+        let is_needed = members.joint || bonded < wanted;
+        (is_needed && !votes && !self.core.is_observer())
+            .then_some("needs this node as a voter, which it is not yet")
+    }
+
+    /// Returns the reason why this member is not online; `None` if it waits for its migration.
+    fn offline_reason(&self) -> Option<Unready> {
+        let (config, name) = (self.core.config(), &self.core.config().title.name);
+        let has_leader = self.members.statuses.values().any(|status| status.leading);
+        let is_twin = self.running.as_ref().is_some_and(|running| self.is_twin(running));
+        if let Some(refusal) =
+            self.refusals.describe(&self.candidates).filter(|_| !has_leader || is_twin)
+        {
+            if self.refusals.are_migrated(&self.candidates, config) && !is_twin {
+                return None;
+            }
+            let refusal = format!("{name} {refusal}");
+            // A member that merely lacks its quorum fits its group.
+            let fits = self.running.is_some() && !is_twin || self.retained.is_some();
+            return Some(if fits { Unready::Waiting(refusal) } else { Unready::Refused(refusal) });
+        }
+        Some(Unready::Waiting(match self.core.wait_reason() {
+            Some(reason) => reason.to_string(),
+            None if self.lacks_own_ticket() => {
+                format!("{name} requires a ticket that this node lacks")
+            }
+            None if has_leader => format!("{name} has not caught up with its leader yet"),
+            None => format!("{name} has no leader yet"),
+        }))
+    }
+
+    /// Returns true if this member's incarnation was founded beside an older one that refuses it.
+    fn is_twin(&self, running: &ActiveIncarnation) -> bool {
+        let is_reformed = || running.flags.borrow().lineage.root().is_some();
+        self.refusals.is_twin(&self.candidates, running.node.incarnation()) && !is_reformed()
+    }
+
     /// Returns true if the group is open and this member does not lead it.
     pub(super) fn is_following(&self) -> bool {
         let Some(running) = &self.running else { return false };
@@ -66,13 +163,14 @@ impl Worker {
     }
 
     fn seen(&self, running: &ActiveIncarnation) -> LeaderStatus {
-        let in_touch = running.node.is_in_touch();
+        let (in_touch, is_twin) = (running.node.is_in_touch(), self.is_twin(running));
         let (view, flags) = (running.view.borrow(), *running.flags.borrow());
         let leader = view.leader.and_then(|leader| self.core.peer_of(&leader));
         // A leader without contact to a quorum does not report itself as leader.
         let leader = leader.filter(|_| in_touch || view.role != Role::Leader);
         let allowed = takes_commands(&flags)
             && !self.tickets_expired
+            && !is_twin
             && *running.is_current.borrow()
             && self.missing_voters(&view).is_none();
         let online = in_touch && leader.is_some() && allowed && !self.is_behind(running);

@@ -1,9 +1,9 @@
 //! The environment, with errors that name the variable.
 
-use std::{ffi::OsString, path::PathBuf, str::FromStr};
+use std::{ffi::OsString, path::PathBuf, str::FromStr, time::Duration};
 
 use super::error::SettingsError;
-use crate::runtime::parameters::NetworkCount;
+use crate::runtime::{parameters::NetworkCount, span::span};
 
 /// Looks variables up and reads their values.
 pub(super) struct Env<F> {
@@ -68,6 +68,12 @@ impl<F: Fn(&str) -> Option<OsString>> Env<F> {
             Ok(parsed) => Ok(Some(parsed)),
             Err(_) => Err(SettingsError::Value { name, value, expected }),
         }
+    }
+
+    pub(super) fn span(&self, name: &'static str) -> Result<Option<Duration>, SettingsError> {
+        let Some(value) = self.text(name)? else { return Ok(None) };
+        let expected = "time such as `25s`";
+        span(&value).map(Some).map_err(|_| SettingsError::Value { name, value, expected })
     }
 
     pub(super) fn flag(&self, name: &'static str) -> Result<Option<bool>, SettingsError> {

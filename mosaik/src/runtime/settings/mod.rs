@@ -11,7 +11,7 @@ mod tests;
 
 #[cfg(feature = "prometheus")]
 use std::net::SocketAddr;
-use std::{ffi::OsString, fmt};
+use std::{ffi::OsString, fmt, time::Duration};
 
 use iroh::RelayMode;
 
@@ -26,6 +26,7 @@ use crate::{
     discovery::{self, Bootstrap, Label},
     groups::Storage,
     id::Tag,
+    lifecycle::Shutdown,
     network::{AddressServer, AddressServices, NetworkBuilder},
 };
 
@@ -50,6 +51,7 @@ pub(crate) struct ProgramSettings {
     #[cfg(feature = "prometheus")]
     pub(crate) prometheus_addr: Option<SocketAddr>,
     inspection: bool,
+    shutdown_timeout: Duration,
     #[cfg(feature = "console")]
     pub(crate) console: Option<crate::console::Config>,
     /// The log filter, in the syntax of tracing's `EnvFilter`.
@@ -115,6 +117,10 @@ impl ProgramSettings {
                 Some(inspection) => inspection,
                 None => env.flag("MOSAIK_INSPECTION")?.unwrap_or(true),
             },
+            shutdown_timeout: match flags.shutdown_timeout {
+                Some(limit) => limit,
+                None => env.span("MOSAIK_SHUTDOWN_TIMEOUT")?.unwrap_or(Shutdown::DEFAULT_LIMIT),
+            },
             #[cfg(feature = "console")]
             console: console::resolve(flags.console, &env)?,
             log: match (flags.verbose, env.text("MOSAIK_LOG")?.or(env.text("RUST_LOG")?)) {
@@ -143,6 +149,7 @@ impl ProgramSettings {
             .with_discovery(discovery)
             .with_storage(self.storage)
             .with_inspection(self.inspection)
+            .with_shutdown_timeout(self.shutdown_timeout)
             .with_relay_mode(self.relays.clone())
             .with_address_services(self.address_services);
         for server in &self.address_servers {

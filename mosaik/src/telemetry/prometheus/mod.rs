@@ -11,19 +11,16 @@ use std::{
     collections::{BTreeMap, HashMap},
     fmt, io,
     net::{SocketAddr, TcpListener as StdTcpListener},
-    sync::{
-        Arc, LazyLock, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError},
 };
 
+use futures::future::join_all;
 use tokio::net::TcpListener;
-use tokio_util::sync::CancellationToken;
 
 pub(super) use self::recorders::{publish, tidy};
 use self::{recorders::ExporterGuard, server::ExporterLimits};
 use super::sampler::network_label;
-use crate::{id::NetworkId, tasks::Tasks};
+use crate::{id::NetworkId, lifecycle::Readiness, tasks::Tasks};
 
 /// The exporter sockets of this process, by address.
 static SITES: LazyLock<Mutex<HashMap<SocketAddr, Arc<ExporterSocket>>>> =
@@ -42,8 +39,7 @@ struct ExporterSocket {
 #[derive(Debug)]
 struct NetworkReadiness {
     label: String,
-    is_up: AtomicBool,
-    leaving: CancellationToken,
+    readiness: Readiness,
 }
 
 impl ExporterSocket {
@@ -51,22 +47,17 @@ impl ExporterSocket {
         self.networks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns one line for each network that is not ready, or `None` if all are.
-    fn unready(&self) -> Option<String> {
-        let networks = self.networks();
-        let reasons: String = networks.values().filter_map(|member| member.unready()).collect();
-        (!reasons.is_empty()).then_some(reasons)
+    /// Returns one line for each reason why a network is not ready; nothing if all are.
+    async fn unready(&self) -> String {
+        let networks: Vec<_> = self.networks().values().cloned().collect();
+        join_all(networks.iter().map(|network| network.unready())).await.concat()
     }
 }
 
 impl NetworkReadiness {
-    fn unready(&self) -> Option<String> {
-        let reason = match (self.leaving.is_cancelled(), self.is_up.load(Ordering::Acquire)) {
-            (true, _) => "is leaving",
-            (false, false) => "is starting",
-            (false, true) => return None,
-        };
-        Some(format!("network {} {reason}\n", self.label))
+    async fn unready(&self) -> String {
+        let reasons = self.readiness.probe().await;
+        reasons.iter().map(|reason| format!("network {}: {reason}\n", self.label)).collect()
     }
 }
 
@@ -74,7 +65,6 @@ impl NetworkReadiness {
 pub(crate) struct Exporter {
     site: Arc<ExporterSocket>,
     number: u64,
-    member: Arc<NetworkReadiness>,
     /// A clone of the shared socket, registered with this network's runtime.
     listener: TcpListener,
     _exporting: ExporterGuard,
@@ -83,15 +73,13 @@ pub(crate) struct Exporter {
 impl Exporter {
     /// Binds the address, or shares the socket of another network of this process. Clients that
     /// connect before [`Exporter::serve`] wait, or get the response that the network is starting.
-    ///
-    /// `leaving` is cancelled when the network begins to leave.
     pub(crate) fn open(
         address: SocketAddr,
         network: &NetworkId,
-        leaving: CancellationToken,
+        readiness: Readiness,
     ) -> io::Result<Self> {
         let label = network_label(network);
-        let member = Arc::new(NetworkReadiness { label, is_up: AtomicBool::new(false), leaving });
+        let member = Arc::new(NetworkReadiness { label, readiness });
         let mut sites = sites();
         let site = match sites.get(&address) {
             Some(site) => site.clone(),
@@ -107,15 +95,14 @@ impl Exporter {
         let number = {
             let mut networks = site.networks();
             let number = networks.last_key_value().map_or(0, |(last, _)| last + 1);
-            networks.insert(number, member.clone());
+            networks.insert(number, member);
             number
         };
-        Ok(Self { site, number, member, listener, _exporting: ExporterGuard::begin() })
+        Ok(Self { site, number, listener, _exporting: ExporterGuard::begin() })
     }
 
-    /// Marks the network as ready and serves clients until its tasks end. Returns the address.
+    /// Serves clients until the network's tasks end. Returns the address.
     pub(crate) fn serve(self, tasks: &Tasks) -> SocketAddr {
-        self.member.is_up.store(true, Ordering::Release);
         let (clients, address) = (tasks.clone(), self.site.address);
         tracing::info!("metrics are served at http://{address}/metrics");
         tasks.spawn("telemetry.exporter", async move {

@@ -1,7 +1,7 @@
 //! Serves `/metrics`, `/healthz` and `/readyz` over HTTP/1.1, with limits against slow, numerous or
 //! hostile clients.
 
-use std::{convert::Infallible, future::ready, sync::Arc, time::Duration};
+use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use http_body_util::Full;
 use hyper::{
@@ -89,7 +89,7 @@ pub(super) async fn run(
 }
 
 async fn answer(stream: TcpStream, site: &ExporterSocket, limits: ExporterLimits) {
-    let service = service_fn(|request| ready(Ok::<_, Infallible>(respond(&request, site))));
+    let service = service_fn(|request| async { Ok::<_, Infallible>(respond(request, site).await) });
     let served = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(limits.head_timeout)
@@ -103,7 +103,10 @@ async fn answer(stream: TcpStream, site: &ExporterSocket, limits: ExporterLimits
     }
 }
 
-fn respond(request: &Request<Incoming>, site: &ExporterSocket) -> Response<Full<bytes::Bytes>> {
+async fn respond(
+    request: Request<Incoming>,
+    site: &ExporterSocket,
+) -> Response<Full<bytes::Bytes>> {
     let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
     let (status, content_type, body) = match request.uri().path() {
         "/metrics" | "/healthz" | "/readyz" if !is_read => {
@@ -111,9 +114,9 @@ fn respond(request: &Request<Incoming>, site: &ExporterSocket) -> Response<Full<
         }
         "/metrics" => (StatusCode::OK, EXPOSITION, recorders::render()),
         "/healthz" => (StatusCode::OK, TEXT, "alive\n".to_owned()),
-        "/readyz" => match site.unready() {
-            None => (StatusCode::OK, TEXT, "ready\n".to_owned()),
-            Some(reasons) => (StatusCode::SERVICE_UNAVAILABLE, TEXT, reasons),
+        "/readyz" => match site.unready().await {
+            reasons if reasons.is_empty() => (StatusCode::OK, TEXT, "ready\n".to_owned()),
+            reasons => (StatusCode::SERVICE_UNAVAILABLE, TEXT, reasons),
         },
         _ => (StatusCode::NOT_FOUND, TEXT, "/metrics, /healthz, /readyz\n".to_owned()),
     };

@@ -18,15 +18,20 @@ fn loopback() -> SocketAddr {
     (Ipv4Addr::LOCALHOST, 0).into()
 }
 
+fn ready() -> Readiness {
+    let readiness = Readiness::starting();
+    readiness.end_startup();
+    readiness
+}
+
 fn open(address: SocketAddr) -> Exporter {
-    Exporter::open(address, &NetworkId::random(), CancellationToken::new()).unwrap()
+    Exporter::open(address, &NetworkId::random(), ready()).unwrap()
 }
 
 /// An exporter that is served within `limits`.
 fn serve(tasks: &Tasks, limits: ExporterLimits) -> SocketAddr {
     let exporter = open(loopback());
     let (address, clients) = (exporter.site.address, tasks.clone());
-    exporter.member.is_up.store(true, Ordering::Release);
     tasks.spawn("test", async move {
         server::run(&exporter.listener, &exporter.site, &clients, limits).await;
     });
@@ -72,20 +77,16 @@ async fn only_the_three_paths_can_be_read() {
 }
 
 #[tokio::test]
-async fn a_network_is_ready_between_its_start_and_its_leave() {
-    let (tasks, leaving) = (Tasks::new(), CancellationToken::new());
+async fn readyz_lists_the_reasons_of_each_network() {
+    let (tasks, readiness) = (Tasks::new(), ready());
     let id = NetworkId::from_bytes([0xab; 32]);
-    let first = open(loopback());
-    let address = first.serve(&tasks);
-    let second = Exporter::open(address, &id, leaving.clone()).unwrap();
-    let starting = get(address, "/readyz").await;
-    assert!(starting.starts_with("HTTP/1.1 503"), "{starting}");
-    assert!(starting.ends_with("\r\n\r\nnetwork ababababab is starting\n"), "{starting}");
-    assert_eq!(second.serve(&tasks), address);
+    let address = open(loopback()).serve(&tasks);
+    assert_eq!(Exporter::open(address, &id, readiness.clone()).unwrap().serve(&tasks), address);
     assert!(get(address, "/readyz").await.starts_with("HTTP/1.1 200"));
-    leaving.cancel();
-    let leaving = get(address, "/readyz").await;
-    assert!(leaving.ends_with("network ababababab is leaving\n"), "{leaving}");
+    let _guards = ["one", "two"].map(|reason| readiness.hold(reason));
+    let held = get(address, "/readyz").await;
+    assert!(held.starts_with("HTTP/1.1 503"), "{held}");
+    assert!(held.ends_with("\r\n\r\nnetwork ababababab: one\nnetwork ababababab: two\n"), "{held}");
     assert!(get(address, "/healthz").await.starts_with("HTTP/1.1 200"));
     tasks.cancel();
     tasks.ended().await;

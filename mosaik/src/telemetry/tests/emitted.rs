@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::*;
 use crate::{
-    collections::{self, Map, Once, Set, UnboundedPriorityQueue, WorkQueue},
+    collections::{self, CollectionConfig, Map, Once, Set, UnboundedPriorityQueue, WorkQueue},
     functions::Caller,
     tickets::SharedKey,
 };
@@ -76,7 +76,7 @@ async fn use_functions(a: &Network, b: &Network) -> Handles {
     Box::new((handler, caller))
 }
 
-/// A collection of each kind, and a change of membership.
+/// A collection of each kind, one that fails, and a change of membership.
 async fn use_collections(a: &Network, b: &Network) -> Handles {
     let map = Map::<u8, u8>::new(a, "map");
     map.when().online().await;
@@ -85,6 +85,7 @@ async fn use_collections(a: &Network, b: &Network) -> Handles {
         Map::<u8, u8>::reader(b, "map"),
         collections::Vec::<u8>::new(a, "vec"),
         Set::<u8>::new(a, "set"),
+        Set::<u8>::new_with_config(a, "no voters", CollectionConfig::default().with_max_voters(0)),
         collections::Cell::<u8>::new(a, "cell"),
         Once::<u8>::new(a, "once"),
         UnboundedPriorityQueue::<u8, u8, u8>::new(a, "queue"),

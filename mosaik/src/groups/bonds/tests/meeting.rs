@@ -89,7 +89,7 @@ async fn who_judges_last_counts_too_and_a_ticket_that_comes_later_helps() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn both_see_in_what_they_differ_once() {
+async fn both_see_in_what_they_differ() {
     let nodes = nodes(&net(1), 2);
     let theirs = Agreement { quorum: "elastic".into(), ..agreement() };
     let other = GroupSpec { agreement: theirs, ..spec(2) };
@@ -98,11 +98,11 @@ async fn both_see_in_what_they_differ_once() {
     b.seek(&[a.id]);
     let (at_a, at_b) = (a.mismatch().await, b.mismatch().await);
     let (ours, theirs) = ("strict 3".to_string(), "elastic".to_string());
-    let expected = Mismatch { field: "quorum", ours: ours.clone(), theirs: theirs.clone() };
+    let expected =
+        Mismatch { field: "quorum", ours: ours.clone(), theirs: theirs.clone(), detail: None };
     assert_eq!(at_a, expected);
-    assert_eq!(at_b, Mismatch { field: "quorum", ours: theirs, theirs: ours });
-    a.stays_silent(Duration::from_secs(20)).await;
-    b.stays_silent(Duration::ZERO).await;
+    assert_eq!(at_b, Mismatch { field: "quorum", ours: theirs, theirs: ours, detail: None });
+    assert_eq!(a.mismatch().await, expected, "each attempt is reported");
 }
 
 #[tokio::test(start_paused = true)]

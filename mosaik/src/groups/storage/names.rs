@@ -1,0 +1,67 @@
+//! Remembers the names of stored groups, since a group's id does not show its name once its key changes.
+//!
+//! Each name is a file of its own and not a change in the log, so that earlier releases ignore it.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use super::{
+    DiskStore, StorageError,
+    change::StoredMembers,
+    wal::{numbered_file, numbered_files},
+};
+use crate::{files, id::GroupId};
+
+const NAME: &str = "name";
+
+/// The stored names, by the numbers of their files. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub(super) struct StoredNames(Arc<Mutex<BTreeMap<u64, String>>>);
+
+fn number(group: &GroupId) -> u64 {
+    group.as_bytes().first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))
+}
+
+impl StoredNames {
+    /// Reads the names of the stored groups, and returns them with the files of all others.
+    pub(super) fn read(
+        folder: &Path,
+        members: &StoredMembers,
+    ) -> Result<(Self, Vec<PathBuf>), StorageError> {
+        let mut files: BTreeMap<u64, PathBuf> = numbered_files(folder, NAME)?
+            .into_iter()
+            .map(|number| (number, numbered_file(folder, number, NAME)))
+            .collect();
+        // A name that cannot be read is written again.
+        let read = |number| Some((number, fs::read_to_string(files.remove(&number)?).ok()?));
+        let names = members.0.keys().map(number).filter_map(read).collect();
+        Ok((Self(Arc::new(Mutex::new(names))), files.into_values().collect()))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, String>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl DiskStore {
+    /// Returns the name of a stored group, unless only earlier releases have opened it.
+    pub(crate) fn name_of(&self, group: &GroupId) -> Option<String> {
+        self.names.lock().get(&number(group)).cloned()
+    }
+
+    pub(crate) async fn store_name(&self, group: &GroupId, name: &str) -> Result<(), StorageError> {
+        let (number, name) = (number(group), name.to_owned());
+        if self.names.lock().insert(number, name.clone()).as_ref() == Some(&name) {
+            return Ok(());
+        }
+        self.in_folder(move |folder| {
+            let path = numbered_file(folder, number, NAME);
+            files::write(&path, name.as_bytes(), || Ok(())).map_err(StorageError::io(&path))
+        })
+        .await
+    }
+}

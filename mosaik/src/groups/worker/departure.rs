@@ -1,0 +1,179 @@
+//! Decides when a member that leaves may stop. Nothing here does I/O.
+//!
+//! The worker keeps running meanwhile. A leader's autopilot treats the member like any that leaves: it
+//! adds and promotes another writer if it is the only voter, and transfers leadership.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use tokio::{sync::oneshot, time::Instant};
+
+use crate::groups::{error::Error, index::Term, member::MemberId};
+
+/// The number of leases for which a departure waits without contact to a quorum: a few elections.
+const PATIENCE: u32 = 3;
+
+/// The departure of this member.
+#[derive(Debug)]
+pub(super) struct Departure {
+    /// False for a member on disk that only stops, and stays in the group.
+    pub(super) is_for_good: bool,
+    /// The caller of `leave`.
+    pub(super) caller: Option<oneshot::Sender<Result<(), Error>>>,
+    /// The members that have acknowledged the last announcement.
+    pub(super) acknowledged: BTreeSet<MemberId>,
+    /// True once the leader has removed this member.
+    pub(super) is_removed: bool,
+    pub(super) deadline: Instant,
+    lease: Duration,
+    in_touch_at: Instant,
+    announced: Option<((Term, Option<MemberId>), Instant)>,
+}
+
+/// The part of a member in its group.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum DepartingRole {
+    Leader,
+    Voter,
+    /// A learner that could be promoted.
+    Learner,
+    /// An observer, or a member without a log.
+    #[default]
+    Bystander,
+}
+
+/// The group as a departing member sees it. The peers that it counts are bonded, and not observers.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct DepartureView {
+    pub(super) role: DepartingRole,
+    /// `Strict(n)`; `None` is elastic.
+    pub(super) strict: Option<usize>,
+    /// The leader, if that is a bonded peer.
+    pub(super) leader: Option<MemberId>,
+    pub(super) is_in_touch: bool,
+    /// The number of all voters.
+    pub(super) voters: usize,
+    /// The peers that vote.
+    pub(super) bonded_voters: usize,
+    /// The peers that vote, and have not announced that they leave.
+    pub(super) staying_voters: usize,
+    /// The peers that do not vote, and have not announced that they leave.
+    pub(super) spares: usize,
+    /// True if this member has a state in memory that no staying peer is known to have.
+    pub(super) has_only_copy: bool,
+}
+
+impl Departure {
+    pub(super) fn new(is_for_good: bool, deadline: Instant, lease: Duration, now: Instant) -> Self {
+        Self {
+            is_for_good,
+            caller: None,
+            acknowledged: BTreeSet::new(),
+            is_removed: false,
+            deadline,
+            lease,
+            in_touch_at: now,
+            announced: None,
+        }
+    }
+
+    /// Returns true if the departure is to be announced: at first, to each new leader, and again
+    /// after half a lease.
+    pub(super) fn announces(&mut self, led: (Term, Option<MemberId>), now: Instant) -> bool {
+        let is_new = self.announced.is_none_or(|(before, _)| before != led);
+        if is_new {
+            self.acknowledged.clear();
+        }
+        let is_due = is_new || self.announced.is_some_and(|(_, at)| now >= at + self.lease / 2);
+        if is_due {
+            self.announced = Some((led, now));
+        }
+        self.is_for_good && is_due
+    }
+
+    pub(super) fn is_acknowledged(&self, view: &DepartureView) -> bool {
+        view.leader.is_some_and(|leader| self.acknowledged.contains(&leader))
+    }
+
+    /// Returns true while the group still gains from this member's presence. The deadline is the
+    /// caller's to check.
+    pub(super) fn is_needed(&mut self, view: &DepartureView, now: Instant) -> bool {
+        if view.is_in_touch {
+            self.in_touch_at = now;
+        }
+        let majority = view.voters / 2 + 1;
+        let is_stalled = now >= self.in_touch_at + self.lease * PATIENCE;
+        if !self.is_for_good {
+            let has_successor = view.leader.is_some();
+            let votes = matches!(view.role, DepartingRole::Leader | DepartingRole::Voter);
+            return votes && !has_successor && view.bonded_voters >= majority && !is_stalled;
+        }
+        if self.is_removed {
+            return false;
+        }
+        let votes = matches!(view.role, DepartingRole::Leader | DepartingRole::Voter);
+        let has_quorum = view.bonded_voters + usize::from(votes) >= majority;
+        // An elastic group without its quorum reforms for the handover.
+        if view.has_only_copy && view.spares > 0 && (has_quorum || view.strict.is_none()) {
+            return true;
+        }
+        if !has_quorum || is_stalled {
+            return false;
+        }
+        // A strict group removes none of its last n voters, unless a spare replaces it.
+        let is_kept = view.strict.is_some_and(|n| view.voters <= n) && view.spares == 0;
+        let goes_on = match is_kept {
+            true => view.staying_voters >= majority,
+            false => view.staying_voters + view.spares > 0,
+        };
+        match view.role {
+            DepartingRole::Leader => goes_on,
+            DepartingRole::Voter => goes_on && !(is_kept && self.is_acknowledged(view)),
+            DepartingRole::Learner => goes_on && view.leader.is_some(),
+            DepartingRole::Bystander => view.leader.is_some() && !self.is_acknowledged(view),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LEASE: Duration = Duration::from_secs(1);
+
+    fn follower_of_three() -> DepartureView {
+        DepartureView {
+            role: DepartingRole::Voter,
+            leader: Some(MemberId::from(1)),
+            is_in_touch: true,
+            voters: 3,
+            bonded_voters: 2,
+            staying_voters: 2,
+            ..DepartureView::default()
+        }
+    }
+
+    #[test]
+    fn voter_waits_for_its_removal_unless_a_strict_group_keeps_it() {
+        let (now, elastic) = (Instant::now(), follower_of_three());
+        let strict = DepartureView { strict: Some(3), ..elastic };
+        let mut departure = Departure::new(true, now, LEASE, now);
+        assert!(departure.is_needed(&strict, now));
+        departure.acknowledged.extend(elastic.leader);
+        assert!(!departure.is_needed(&strict, now));
+        assert!(departure.is_needed(&DepartureView { spares: 1, ..strict }, now));
+        assert!(departure.is_needed(&elastic, now));
+        departure.is_removed = true;
+        assert!(!departure.is_needed(&elastic, now));
+    }
+
+    #[test]
+    fn member_out_of_touch_gives_up_unless_a_spare_waits_for_the_only_copy() {
+        let now = Instant::now();
+        let cut_off = DepartureView { is_in_touch: false, ..follower_of_three() };
+        let mut departure = Departure::new(true, now, LEASE, now);
+        assert!(departure.is_needed(&cut_off, now + LEASE));
+        assert!(!departure.is_needed(&cut_off, now + LEASE * PATIENCE));
+        let last = DepartureView { has_only_copy: true, spares: 1, bonded_voters: 0, ..cut_off };
+        assert!(departure.is_needed(&last, now + LEASE * PATIENCE));
+    }
+}

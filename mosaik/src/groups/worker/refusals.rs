@@ -1,0 +1,125 @@
+//! Tracks the peers that hold the group's key and refuse this node for its settings or types, and
+//! decides what the node must not do beside them. Nothing here does I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::{
+    groups::{
+        bonds::Mismatch,
+        config::{GroupConfig, Storage},
+        formation::{FormationStatus, QuorumStatus, Stage, Veto},
+        member::IncarnationId,
+    },
+    id::PeerId,
+    lifecycle::STARTUP_LIMIT,
+};
+
+/// The most refusals that are remembered. Beyond it, one is forgotten until its peer repeats it.
+const MAX_REFUSALS: usize = 256;
+
+/// The latest refusal of each peer.
+#[derive(Debug, Default)]
+pub(super) struct Refusals(BTreeMap<PeerId, Refusal>);
+
+#[derive(Debug)]
+struct Refusal {
+    mismatch: Mismatch,
+    /// `None` for a peer of a release that this one cannot read.
+    status: Option<FormationStatus>,
+    /// The date of the first refusal, in milliseconds since 1970.
+    since_ms: u64,
+}
+
+impl Refusal {
+    /// Returns true if the peer has a copy of the state, or may have one.
+    fn holds_state(&self) -> bool {
+        let holds =
+            |it: &FormationStatus| it.stage != Stage::Idle || it.quorum != QuorumStatus::Intact;
+        self.status.as_ref().is_none_or(holds)
+    }
+}
+
+impl Refusals {
+    /// Records a refusal. Returns true unless the peer has refused for the same difference before.
+    pub(super) fn insert(
+        &mut self,
+        peer: PeerId,
+        mismatch: Mismatch,
+        status: Option<FormationStatus>,
+        date_ms: u64,
+    ) -> bool {
+        let before = self.0.remove(&peer).filter(|it| it.mismatch.is_same(&mismatch));
+        if self.0.len() >= MAX_REFUSALS {
+            self.0.pop_first();
+        }
+        let is_new = before.is_none();
+        // A repeated handshake may have been cut off before the types were compared.
+        let (mismatch, since_ms) =
+            before.map_or((mismatch, date_ms), |it| (it.mismatch, it.since_ms));
+        self.0.insert(peer, Refusal { mismatch, status, since_ms });
+        is_new
+    }
+
+    /// Forgets a peer that has bonded or left the group.
+    pub(super) fn remove(&mut self, peer: &PeerId) {
+        self.0.remove(peer);
+    }
+
+    pub(super) fn contains(&self, peer: &PeerId) -> bool {
+        self.0.contains_key(peer)
+    }
+
+    /// Returns the refusals that count: a reader holds no group back.
+    fn of_writers<'a>(
+        &'a self,
+        candidates: &'a BTreeSet<PeerId>,
+    ) -> impl Iterator<Item = (&'a PeerId, &'a Refusal)> {
+        let writes = |it: &Refusal| it.status.as_ref().is_none_or(|status| !status.observer);
+        self.0.iter().filter(move |(peer, it)| candidates.contains(*peer) && writes(it))
+    }
+
+    /// Returns a refusal to show, if there is one, preferring that of a peer with the state.
+    pub(super) fn describe(&self, candidates: &BTreeSet<PeerId>) -> Option<String> {
+        let (peer, refusal) = self.of_writers(candidates).max_by_key(|it| it.1.holds_state())?;
+        Some(format!("is refused by {}: {}", peer.fmt_short(), refusal.mismatch))
+    }
+
+    /// Returns what the formation must not do. `ours` is the incarnation that this node is in.
+    pub(super) fn veto(&self, candidates: &BTreeSet<PeerId>, ours: Option<IncarnationId>) -> Veto {
+        let mut veto = Veto::default();
+        for (_, refusal) in self.of_writers(candidates) {
+            veto.founders =
+                if refusal.holds_state() { usize::MAX } else { veto.founders.saturating_add(1) };
+            let (Some(status), Some(ours)) = (&refusal.status, ours) else { continue };
+            veto.reforming |= status.stage == Stage::Member
+                && status.quorum == QuorumStatus::Intact
+                && (status.incarnation == Some(ours) || status.lineage.contains(ours));
+        }
+        veto
+    }
+
+    /// Returns true if this incarnation was founded just before its members found the older one that
+    /// refuses them.
+    pub(super) fn is_twin(&self, candidates: &BTreeSet<PeerId>, ours: IncarnationId) -> bool {
+        self.of_writers(candidates).any(|(_, refusal)| {
+            let age_ms = refusal.since_ms.saturating_sub(ours.founded_ms());
+            let is_older =
+                |it: &FormationStatus| it.open && it.incarnation.is_some_and(|it| it < ours);
+            u128::from(age_ms) < STARTUP_LIMIT.as_millis()
+                && refusal.status.as_ref().is_some_and(is_older)
+        })
+    }
+
+    /// Returns true if there are refusals, and all are of versions whose stored state this program
+    /// can migrate. A member in memory has no stored state, and cannot get theirs.
+    pub(super) fn are_migrated(&self, candidates: &BTreeSet<PeerId>, config: &GroupConfig) -> bool {
+        let is_earlier = |Mismatch { field, theirs, .. }: &Mismatch| {
+            *field == Mismatch::VERSION
+                && config.earlier.iter().any(|it| it.format.version.to_string() == *theirs)
+        };
+        let mut refusals = self.of_writers(candidates).peekable();
+        config.storage == Storage::Disk
+            && refusals.peek().is_some()
+            && refusals.all(|(_, it)| is_earlier(&it.mismatch))
+    }
+}

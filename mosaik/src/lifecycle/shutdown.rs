@@ -1,0 +1,126 @@
+//! A node's shutdown: the work that a drain waits for, and the share of each step in the time limit.
+
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use tokio::time::{Instant, timeout_at};
+use tokio_util::{
+    sync::CancellationToken,
+    task::{TaskTracker, task_tracker::TaskTrackerToken},
+};
+
+use super::Readiness;
+
+/// The most time that is kept for notifying peers and closing connections.
+const CLOSING: Duration = Duration::from_secs(1);
+
+/// Marks a call, a job or work of the program as in progress until it is dropped.
+pub(crate) type WorkGuard = TaskTrackerToken;
+
+/// The shutdown of one node. Clones share it.
+#[derive(Clone, Debug)]
+pub(crate) struct Shutdown(Arc<ShutdownState>);
+
+#[derive(Debug)]
+struct ShutdownState {
+    limit: Duration,
+    started_at: OnceLock<Instant>,
+    started: CancellationToken,
+    drained: CancellationToken,
+    work: TaskTracker,
+    readiness: Readiness,
+}
+
+impl Shutdown {
+    /// Fits into the 10 s after which `docker stop` kills a process.
+    pub(crate) const DEFAULT_LIMIT: Duration = Duration::from_secs(9);
+    const LONGEST_LIMIT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+
+    pub(crate) fn new(limit: Duration, readiness: &Readiness) -> Self {
+        Self(Arc::new(ShutdownState {
+            limit: limit.min(Self::LONGEST_LIMIT),
+            started_at: OnceLock::new(),
+            started: CancellationToken::new(),
+            drained: CancellationToken::new(),
+            work: TaskTracker::new(),
+            readiness: readiness.clone(),
+        }))
+    }
+
+    /// Makes the node unready, and refuses new work. The time limit counts from the first call.
+    pub(crate) fn start(&self) {
+        self.0.started_at.get_or_init(Instant::now);
+        self.0.readiness.leave();
+        self.0.work.close();
+        self.0.started.cancel();
+    }
+
+    pub(crate) fn has_started(&self) -> bool {
+        self.0.started_at.get().is_some()
+    }
+
+    pub(crate) async fn started(&self) {
+        self.0.started.cancelled().await;
+    }
+
+    /// Counts new work as in progress, or returns `None` if the node takes no more.
+    pub(crate) fn admit(&self) -> Option<WorkGuard> {
+        // Counted first, so that a drain which starts now waits for it.
+        Some(self.0.work.token()).filter(|_| !self.has_started())
+    }
+
+    pub(crate) fn guard(&self) -> DrainGuard {
+        DrainGuard { started: self.0.started.clone(), _work: self.0.work.token() }
+    }
+
+    /// Waits for the work in progress, for two thirds of the limit at most.
+    pub(crate) async fn drain(&self) {
+        let ShutdownState { limit, work, drained, .. } = &*self.0;
+        let share = *limit * 2 / 3;
+        if timeout_at(self.start_time() + share, work.wait()).await.is_err() {
+            tracing::warn!(
+                "{} calls, jobs or drain guards have not finished within {share:.1?}, and are cut \
+                 off; raise --shutdown-timeout to give them more time",
+                work.len()
+            );
+        }
+        drained.cancel();
+    }
+
+    /// Waits until [`Shutdown::drain`] has returned.
+    pub(crate) async fn drained(&self) {
+        self.0.drained.cancelled().await;
+    }
+
+    /// Returns the time by which a group or a stream that begins to leave now must be gone.
+    pub(crate) fn leave_by(&self) -> Instant {
+        self.end() - CLOSING.min(self.0.limit / 9)
+    }
+
+    /// Returns the end of the time limit.
+    pub(crate) fn end(&self) -> Instant {
+        self.start_time() + self.0.limit
+    }
+
+    fn start_time(&self) -> Instant {
+        self.0.started_at.get().copied().unwrap_or_else(Instant::now)
+    }
+}
+
+/// Makes a draining node wait for work of the program until the guard is dropped. Returned by
+/// [`Network::drain_guard`](crate::Network::drain_guard).
+#[derive(Clone, Debug)]
+#[must_use = "a draining node waits only as long as this is held"]
+pub struct DrainGuard {
+    started: CancellationToken,
+    _work: WorkGuard,
+}
+
+impl DrainGuard {
+    /// Waits until the node begins to shut down. Cancel safe.
+    pub async fn started(&self) {
+        self.started.cancelled().await;
+    }
+}

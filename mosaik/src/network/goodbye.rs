@@ -1,0 +1,105 @@
+//! The task that ends a node: it drains, takes the subsystems down from the top, and closes the socket.
+
+use std::sync::Arc;
+
+use tokio::time::timeout_at;
+use tokio_util::sync::CancellationToken;
+
+use super::identity::DataDir;
+use crate::{
+    discovery::Discovery,
+    functions::Functions,
+    groups::Groups,
+    lifecycle::Shutdown,
+    streams::Streams,
+    tasks::Tasks,
+    transport::{CloseReason, Transport},
+};
+
+/// All that a node's shutdown acts on.
+pub(super) struct Goodbye {
+    pub(super) tasks: Tasks,
+    /// The tasks of the subsystems above discovery.
+    pub(super) upper_tasks: Tasks,
+    /// Cancelled when the network is dropped or shut down.
+    pub(super) leaving: CancellationToken,
+    pub(super) shutdown: Shutdown,
+    pub(super) functions: Functions,
+    pub(super) groups: Groups,
+    pub(super) streams: Streams,
+    pub(super) discovery: Discovery,
+    pub(super) transport: Transport,
+    /// Unlocked only when this run can no longer send anything.
+    pub(super) data_dir: Option<Arc<DataDir>>,
+}
+
+impl Drop for Goodbye {
+    /// Ends all waits for the node's readiness or shutdown, however the node has ended.
+    fn drop(&mut self) {
+        self.shutdown.start();
+    }
+}
+
+impl Goodbye {
+    pub(super) async fn run(self) {
+        tokio::select! {
+            // Cancellation without a shutdown request is a crash.
+            () = self.tasks.token().cancelled() => return,
+            () = self.drain() => self.depart().await,
+            () = self.discovery.superseded().cancelled() => {
+                self.shutdown.start();
+                // Announce nothing: another node now uses this id.
+                self.upper_tasks.cancel();
+                self.transport.close_links(CloseReason::Superseded);
+            }
+            () = self.keep_starts() => {}
+        }
+        self.transport.close().await;
+        self.tasks.cancel();
+    }
+
+    /// Returns when the node is to leave, and has drained if that was requested.
+    async fn drain(&self) {
+        tokio::select! {
+            biased;
+            () = self.shutdown.started() => {
+                self.functions.withdraw();
+                self.shutdown.drain().await;
+                self.leaving.cancelled().await;
+            }
+            () = self.leaving.cancelled() => self.shutdown.start(),
+        }
+    }
+
+    /// Leaves groups and ends streams while the connections are still open, then notifies the peers.
+    async fn depart(&self) {
+        let window = self.transport.departure_window(self.discovery.departure_window());
+        let groups = timeout_at(self.shutdown.end(), self.groups.depart());
+        let streams = timeout_at(self.shutdown.leave_by(), self.streams.depart(window));
+        let (groups, streams) = tokio::join!(groups, streams);
+        for (what, result) in [("groups", groups), ("streams", streams)] {
+            if result.is_err() {
+                tracing::warn!(
+                    "the node's {what} are cut off; raise --shutdown-timeout to give them more time"
+                );
+            }
+        }
+        self.upper_tasks.cancel();
+        self.discovery.depart(window).await;
+    }
+
+    /// Stores each new start time of the node in the data directory. Never returns.
+    async fn keep_starts(&self) {
+        let mut starts = self.transport.starts();
+        if let Some(data_dir) = &self.data_dir {
+            while starts.changed().await.is_ok() {
+                let (start, data_dir) = (*starts.borrow_and_update(), data_dir.clone());
+                let keep = move || data_dir.keep_start(start);
+                if let Some(Err(error)) = self.tasks.blocking("network.start", keep).await {
+                    tracing::warn!(%error, "cannot save the start time; check the data directory");
+                }
+            }
+        }
+        std::future::pending().await
+    }
+}

@@ -1,0 +1,62 @@
+//! What a node does when it is deployed: readiness, draining, leaving, and groups that do not fit.
+
+use mosaik::{
+    CollectionConfig, Network,
+    collections::Map,
+    network::NetworkBuilder,
+    testing::{Simulation, simulate},
+};
+use mosaik_tests::{secs, trace, within};
+
+mod draining;
+mod failures;
+mod leaving;
+mod misfits;
+mod program;
+mod readiness;
+
+type Stock = Map<u64, u64>;
+
+/// Runs a simulation with the seed in `MOSAIK_SEED`, or else with 1.
+fn simulated(test: impl AsyncFnOnce(Simulation)) {
+    trace();
+    simulate(
+        std::env::var("MOSAIK_SEED").map_or(1, |seed| seed.parse().unwrap()),
+        |simulation| async move { test(simulation).await },
+    );
+}
+
+/// Starts a node that dials these peers.
+async fn start<'a>(
+    builder: NetworkBuilder,
+    peers: impl IntoIterator<Item = &'a Network>,
+) -> Network {
+    let node = builder.build().await.unwrap();
+    for peer in peers {
+        node.discovery().dial(peer.local().addr()).await;
+    }
+    node
+}
+
+fn stock(node: &Network) -> Stock {
+    stock_with(node, CollectionConfig::default())
+}
+
+fn stock_with(node: &Network, config: CollectionConfig) -> Stock {
+    Map::writer_with_config(node, "shop.stock", config)
+}
+
+async fn fill(stock: &Stock, entries: u64) {
+    within(secs(30), "the map", stock.when().online()).await;
+    stock.extend((0..entries).map(|key| (key, key))).await.unwrap();
+}
+
+async fn ready(node: &Network) {
+    let waited = tokio::time::timeout(secs(60), node.readiness().wait()).await;
+    assert_eq!(waited, Ok(Ok(())), "{:?}", node.readiness());
+}
+
+/// Returns the reasons why a node is not ready, one a line.
+fn reasons(node: &Network) -> String {
+    node.readiness().reasons().join("\n")
+}
