@@ -142,3 +142,23 @@ fn member_that_is_cut_off_does_not_wait_for_the_whole_limit() {
         within(secs(6), "leaving", nodes.remove(0).shutdown()).await;
     });
 }
+
+#[test]
+fn successor_of_a_leader_does_not_send_the_log_again() {
+    simulated(async |simulation| {
+        let mut nodes = simulation.nodes(3).await;
+        let open = |node: &Network| Map::<u8, String>::new(node, "pages");
+        let maps: Vec<_> = nodes.iter().map(open).collect();
+        join_all(nodes.iter().map(ready)).await;
+        for _ in 0..100 {
+            maps[0].insert(0, "x".repeat(20_000)).await.unwrap();
+        }
+        nodes.set_links(LinkQuality::default().with_bandwidth(100_000));
+        for _ in 0..2 {
+            let leader = nodes[0].topology().leaders.into_values().next();
+            let at = nodes.iter().position(|it| Some(it.local().id()) == leader).unwrap();
+            within(secs(1), "leaving", nodes.remove(at).shutdown()).await;
+            within(secs(1), "a write", open(&nodes[0]).insert(1, String::new())).await.unwrap();
+        }
+    });
+}

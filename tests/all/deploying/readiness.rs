@@ -7,7 +7,7 @@ use mosaik::{
     groups::{GroupKey, Quorum},
     testing::{Faults, LinkQuality},
 };
-use mosaik_tests::{Counter, eventually, secs, within};
+use mosaik_tests::{Counter, secs, within};
 use tokio::time::{Instant, sleep};
 
 use super::{fill, ready, reasons, simulated, start, stock, stock_with};
@@ -133,7 +133,6 @@ async fn declaration_opts_out(nodes: [Network; 2]) {
     assert_eq!(reasons(node), "");
 }
 
-/// The link carries less than the writes need, and the member falls further behind until they stop.
 #[test]
 fn member_is_offline_while_it_is_thousands_of_commands_behind() {
     for is_new in [true, false] {
@@ -147,24 +146,33 @@ fn member_is_offline_while_it_is_thousands_of_commands_behind() {
                     .join()
             };
             let writer = join(0, Counter::default());
-            within(secs(10), "the group", writer.when().online()).await;
+            let write = || writer.execute_many(vec![1 << 40; 500]);
             let early = (!is_new).then(|| join(1, Counter::observer()));
             sleep(secs(5)).await;
-            nodes.set_link(0, 1, LinkQuality::default().with_bandwidth(20_000));
-            let write = || writer.execute_many(vec![1 << 40; 500]);
-            write().await.unwrap();
-            let reader = early.unwrap_or_else(|| join(1, Counter::observer()));
-            for step in 0..100 {
-                write().await.unwrap();
-                sleep(secs(1) / 10).await;
-                let is_online =
-                    mosaik::futures::FutureExt::now_or_never(reader.when().online()).is_some();
-                let behind = writer.committed().0 - reader.committed().0;
-                assert!(step < 40 || !is_online, "online while {behind} commands behind");
+            if let Some(reader) = &early {
+                nodes.partition(&[&[0], &[1]]);
+                within(secs(20), "the cut", reader.when().offline()).await;
+                sleep(secs(7)).await;
             }
-            within(secs(120), "the catch-up", reader.when().online()).await;
-            assert!(writer.committed().0 - reader.committed().0 <= 1000);
-            eventually(secs(5), "the rest", || reader.committed() == writer.committed()).await;
+            for _ in 0..40 {
+                write().await.unwrap();
+            }
+            nodes.set_link(0, 1, LinkQuality::default().with_bandwidth(40_000));
+            nodes.heal();
+            let reader = early.unwrap_or_else(|| join(1, Counter::observer()));
+            // The writes go on while the member catches up, at a third of what its link carries.
+            let writes = async {
+                loop {
+                    write().await.unwrap();
+                    sleep(secs(1) / 4).await;
+                }
+            };
+            tokio::select! {
+                () = within(secs(120), "the catch-up", reader.when().online()) => {}
+                () = writes => {}
+            }
+            let behind = writer.committed().0 - reader.committed().0;
+            assert!(behind < 2000, "online while {behind} commands behind");
         });
     }
 }

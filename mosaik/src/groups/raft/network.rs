@@ -33,8 +33,9 @@ use tokio::{
 
 use super::{
     contact::{Contact, Heartbeat},
+    follower::vote_alone,
     limits::{RaftLimits, Timing},
-    log::RaftLog,
+    log::{RaftLog, content_len},
     messages::{
         Address, RaftRequest, RaftResponse, SnapshotHeader, WireMembership, decode, encode,
     },
@@ -80,6 +81,7 @@ impl RaftSender {
             network: self.clone(),
             address: Address { incarnation: self.incarnation, to },
             heartbeats,
+            has_probed: false,
             lane: Mutex::new(None),
         }
     }
@@ -138,12 +140,19 @@ impl RaftNetworkFactory<Types> for Arc<RaftSender> {
     }
 }
 
+/// The size of a first append from which a leader asks what the member has already.
+const PROBE_BYTES: usize = 16 * 1024;
+/// The distances from the commit index at which it asks, in entries.
+const PROBES: [u64; 3] = [0, 64, 1024];
+
 /// Sends openraft's requests to one member.
 pub(super) struct Client {
     network: Arc<RaftSender>,
     address: Address,
     /// Openraft uses this client only for heartbeats, which it sends on demand.
     heartbeats: bool,
+    /// True once [`Client::find_match`] has asked the member.
+    has_probed: bool,
     /// An idle stream of appends. The lock only makes the client `Sync`.
     lane: Mutex<Option<AppendStream>>,
 }
@@ -204,6 +213,47 @@ impl Client {
         }
         let (sink, source) = self.network.wire.open_append(self.address.to, limit).await?;
         Ok(AppendStream::new(sink, source, self.address))
+    }
+
+    fn session(&self, vote: Vote) -> ReplicationContext {
+        ReplicationContext {
+            exchange: self.exchange(vote),
+            log: self.network.log.clone(),
+            contact: self.network.contact.clone(),
+            most_in_flight: self.network.limits.appends_in_flight.max(1),
+            limit: self.network.timing.append_limit(),
+        }
+    }
+
+    /// Lets the member acknowledge an entry near the commit index, by appends without entries.
+    ///
+    /// A new leader's openraft starts in the middle of the log, and would send its whole second half
+    /// before it commits anything. [`Replication`] leaves out what is acknowledged.
+    async fn find_match(&mut self, first: &AppendRequest) -> Option<()> {
+        let (network, vote) = (self.network.clone(), first.vote);
+        let is_known =
+            network.contact.follower(vote.leader_id.term, &self.address.to).matched.is_some();
+        let is_small = || first.entries.iter().map(content_len).sum::<usize>() < PROBE_BYTES;
+        if is_known || is_small() || std::mem::replace(&mut self.has_probed, true) {
+            return None;
+        }
+        let committed = network.log.committed_id()?.index;
+        for distance in PROBES {
+            let prev_log_id = network
+                .log
+                .id_at(committed.checked_sub(distance)?)
+                .filter(|it| Some(*it) > first.prev_log_id);
+            let probe = AppendRequest { prev_log_id: Some(prev_log_id?), ..vote_alone(vote) };
+            let session = self.session(vote);
+            let lane = self.lane(session.limit).await.ok()?;
+            let slot = self.lane.get_mut().unwrap_or_else(PoisonError::into_inner);
+            let responses: Vec<_> =
+                Replication::new(stream::iter([probe]), lane, slot, session).collect().await;
+            if !matches!(responses[..], [Ok(Err(StreamAppendError::Conflict(_)))]) {
+                break;
+            }
+        }
+        Some(())
     }
 
     /// Returns an append with the commit index, after a pause, if the last stream broke and the member
@@ -280,6 +330,7 @@ impl NetStreamAppend<Types> for Client {
                 (self.network.me, self.address.to, self.network.timing.append_limit());
             let error =
                 move |error: WireError| rpc_error(error, RPCTypes::AppendEntries, me, to, limit);
+            Box::pin(self.find_match(&first)).await;
             let lane = match self.lane(limit).await {
                 Ok(lane) => lane,
                 Err(lost)
@@ -293,13 +344,7 @@ impl NetStreamAppend<Types> for Client {
                     return Ok(none());
                 }
             };
-            let session = ReplicationContext {
-                exchange: self.exchange(first.vote),
-                log: self.network.log.clone(),
-                contact: self.network.contact.clone(),
-                most_in_flight: self.network.limits.appends_in_flight.max(1),
-                limit,
-            };
+            let session = self.session(first.vote);
             let input = stream::iter([first]).chain(input);
             let slot = self.lane.get_mut().unwrap_or_else(PoisonError::into_inner);
             let answers = Replication::new(input, lane, slot, session);

@@ -117,7 +117,7 @@ where
                 continue;
             }
             let Some(request) = self.next_request(cx) else { break };
-            self.send(&request)?;
+            self.send(request)?;
         }
         if let Some(lane) = self.lane.as_mut().filter(|_| self.unflushed) {
             self.unflushed = lane.sink.as_mut().poll_flush(cx)?.is_pending();
@@ -145,8 +145,16 @@ where
         self.held.take_if(|_| self.delay.poll_due(cx).is_ready())
     }
 
-    fn send(&mut self, request: &AppendRequest) -> Result<(), WireError> {
+    fn send(&mut self, mut request: AppendRequest) -> Result<(), WireError> {
         let Some(lane) = self.lane.as_mut() else { return Ok(()) };
+        // Entries that the member has acknowledged are not sent again; the response is the same.
+        let ReplicationContext { contact, exchange, .. } = &self.session;
+        let matched = contact.follower(exchange.vote.leader_id.term, &exchange.member).matched;
+        let known = request.entries.partition_point(|entry| Some(entry.log_id.index) <= matched);
+        if let Some(last) = request.entries.drain(..known).next_back() {
+            request.prev_log_id = Some(last.log_id);
+        }
+        let request = &request;
         // Before the member can act on it: a read here must not get an earlier index.
         self.session.log.commit(request.leader_commit);
         let encoded = encode_append(request);

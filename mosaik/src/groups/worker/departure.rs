@@ -25,6 +25,7 @@ pub(super) struct Departure {
     pub(super) is_removed: bool,
     pub(super) deadline: Instant,
     lease: Duration,
+    started_at: Instant,
     in_touch_at: Instant,
     announced: Option<((Term, Option<MemberId>), Instant)>,
 }
@@ -58,6 +59,8 @@ pub(super) struct DepartureView {
     pub(super) staying_voters: usize,
     /// The peers that do not vote, and have not announced that they leave.
     pub(super) spares: usize,
+    /// True if the departure is announced to all writers, and not only to the leader.
+    pub(super) notifies_all: bool,
     /// True if this member has a state in memory that no staying peer is known to have.
     pub(super) has_only_copy: bool,
 }
@@ -71,6 +74,7 @@ impl Departure {
             is_removed: false,
             deadline,
             lease,
+            started_at: now,
             in_touch_at: now,
             announced: None,
         }
@@ -101,16 +105,20 @@ impl Departure {
             self.in_touch_at = now;
         }
         let majority = view.voters / 2 + 1;
+        let votes = matches!(view.role, DepartingRole::Leader | DepartingRole::Voter);
         let is_stalled = now >= self.in_touch_at + self.lease * PATIENCE;
         if !self.is_for_good {
             let has_successor = view.leader.is_some();
-            let votes = matches!(view.role, DepartingRole::Leader | DepartingRole::Voter);
             return votes && !has_successor && view.bonded_voters >= majority && !is_stalled;
         }
         if self.is_removed {
             return false;
         }
-        let votes = matches!(view.role, DepartingRole::Leader | DepartingRole::Voter);
+        // Of voters that leave together, the last must know that it is the last.
+        let is_unheard = view.notifies_all && self.acknowledged.len() < view.staying_voters;
+        if is_unheard && now < self.started_at + self.lease / 2 {
+            return true;
+        }
         let has_quorum = view.bonded_voters + usize::from(votes) >= majority;
         // An elastic group without its quorum reforms for the handover.
         if view.has_only_copy && view.spares > 0 && (has_quorum || view.strict.is_none()) {

@@ -190,6 +190,7 @@ impl Worker {
             leader: raft.leader.filter(|leader| self.bonds.member(leader).is_some()),
             is_in_touch: node.as_ref().is_some_and(|node| node.is_in_touch()),
             voters: raft.members.voters.len(),
+            notifies_all: self.store.is_none() && role != DepartingRole::Bystander,
             has_only_copy: self.store.is_none()
                 && !self.core.is_observer()
                 && (self.retained.is_some() || self.core.applied().index().0 > 0),
@@ -217,9 +218,8 @@ impl Worker {
     /// of which may lead next or be leaving too.
     fn announce_departure(&self, node: &RaftNode, view: &DepartureView) {
         let request = encode(&(node.incarnation(), MemberRequest::Leave));
-        let notifies_all = self.store.is_none() && view.role != DepartingRole::Bystander;
         let statuses = self.members.statuses.values();
-        let writers = statuses.filter(|it| notifies_all && !it.observer).map(|it| it.member);
+        let writers = statuses.filter(|it| view.notifies_all && !it.observer).map(|it| it.member);
         let receivers = writers.filter(|it| Some(*it) != view.leader).chain(view.leader);
         for bond in receivers.filter_map(|member| self.bonds.member(&member)) {
             let (request, worker) = (request.clone(), self.inner.clone());
