@@ -137,6 +137,10 @@ impl MemberHealth {
         Some(reason.clone())
     }
 
+    pub(crate) fn is_refused(&self) -> bool {
+        matches!(self.unready.load().as_deref(), Some(Unready::Refused(_)))
+    }
+
     /// Records that the member has ended. After an error the node is unready until `self` is dropped.
     pub(crate) fn end(&self, failure: GroupFailure) {
         self.unready.store(None);

@@ -49,17 +49,19 @@ pub struct MemberReport {
     pub has_storage_failed: bool,
     /// Its health; `None` from a node of a release that does not report it.
     #[serde(default, with = "crate::declaration::text_only")]
-    pub health: Option<MemberHealth>,
+    pub health: Option<MemberHealthReport>,
 }
 
 /// The health of a member, and of its group as the member sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub struct MemberHealth {
+pub struct MemberHealthReport {
     /// The cause, if the group has failed on this node.
     pub failure: Option<String>,
     /// The reason why this member is not ready, if it is not.
     pub unready: Option<String>,
+    /// True if that is because the members refuse it.
+    pub is_refused: bool,
     /// The number of further voters that may fail before the group loses its quorum.
     pub tolerated_failures: Option<usize>,
     /// The voters that were evicted, and count as voters until other nodes replace them.
@@ -157,7 +159,13 @@ impl MemberState {
             learners: peers(&mut members.learners.iter()),
             lags: progress.filter_map(|it| Some((self.peer_of(&it.member)?, it.behind))).collect(),
             has_storage_failed: self.storage_error().is_some(),
-            health: Some(MemberHealth::default()),
+            health: Some(MemberHealthReport {
+                failure: self.failure().map(|failure| failure.cause().to_string()),
+                unready: self.unready(),
+                is_refused: self.health().is_refused(),
+                tolerated_failures: self.tolerated_failures(),
+                evicted: peers(&mut members.voters.intersection(&self.barred.load())),
+            }),
         }
     }
 }

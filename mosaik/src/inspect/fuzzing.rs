@@ -6,7 +6,7 @@ use bytes::Bytes;
 use iroh::SecretKey;
 
 use super::{
-    CallerReport, InspectRefusal, NodeHealth, NodeReport, Schema,
+    CallerReport, InspectRefusal, NodeHealthReport, NodeReport, Schema,
     protocol::{GroupOperation, InspectRequest, InspectResponse, KeyProof},
     report::ReportExtension,
 };
@@ -49,7 +49,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         handlers: Vec::new(),
         callers: vec![CallerReport { declaration, fingerprint: id, handlers: vec![peer] }],
         members: Vec::new(),
-        health: Some(NodeHealth { unready: vec!["it leaves".into()], connected: vec![peer] }),
+        health: Some(NodeHealthReport { unready: vec!["it leaves".into()], connected: vec![peer] }),
     };
     let extension = ReportExtension::of(&report);
     let write = RowWrite { field: 1, is_removal: false, cells: vec![cell.clone(); 2] };

@@ -41,7 +41,7 @@ pub use self::{
         FlowOverview, FunctionOverview, GroupOverview, GroupStatus, HandlerErrors, MemberOverview,
         MemberRole, MemberStatus, Overview, PeerOverview, PeerRate, StreamOverview,
     },
-    report::{NodeHealth, NodeReport},
+    report::{NodeHealthReport, NodeReport},
     survey::Survey,
 };
 pub use crate::{
@@ -49,7 +49,7 @@ pub use crate::{
     functions::report::{CallerReport, HandlerReport},
     groups::{
         content::FieldReport,
-        report::{MemberHealth, MemberReport},
+        report::{MemberHealthReport, MemberReport},
     },
     schema::{DynamicValue, Schema, ShapeError},
     streams::{

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    CallerReport, ConsumerReport, Declaration, HandlerReport, MemberHealth, MemberReport,
+    CallerReport, ConsumerReport, Declaration, HandlerReport, MemberHealthReport, MemberReport,
     ProducerReport, SubscriptionReport, TypeReport,
 };
 use crate::{id::PeerId, schema};
@@ -31,13 +31,13 @@ pub struct NodeReport {
     /// Its health; `None` from a node of a release that does not report it. Such a node also serves
     /// no backup, restore, recovery or write.
     #[serde(default, with = "crate::declaration::text_only")]
-    pub health: Option<NodeHealth>,
+    pub health: Option<NodeHealthReport>,
 }
 
 /// The health of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub struct NodeHealth {
+pub struct NodeHealthReport {
     /// The reasons why it is not ready; empty if it is.
     pub unready: Vec<String>,
     /// The peers that it has a connection to, at most 256.
@@ -47,8 +47,8 @@ pub struct NodeHealth {
 /// The fields that the binary form of a [`NodeReport`] leaves out. It grows at its end.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ReportExtension {
-    node: Option<NodeHealth>,
-    members: Vec<MemberHealth>,
+    node: Option<NodeHealthReport>,
+    members: Vec<MemberHealthReport>,
     handler_errors: Vec<u64>,
 }
 

@@ -121,9 +121,12 @@ pub fn operated_member(
             None => bail!("no member of {name} has reported"),
         }
     };
+    if let Some(cause) = report.failure() {
+        bail!("{name} has failed on {}: {cause}", observer.title(&member.peer));
+    }
     ensure!(
         report.health.is_some(),
-        "{} runs a release of mosaik that is too old for this command; upgrade a member of {name}",
+        "{} runs a release of mosaik that is too old for this command; upgrade it first",
         observer.title(&member.peer)
     );
     Ok(member.peer)

@@ -166,8 +166,8 @@ function groupDetails(group) {
 		section("Members", table("Members", byPeer(group.members), ({ peer }) => peer, [
 			{ title: "Peer", cell: ({ peer }) => peerLink(peer) },
 			{ title: "Role", style: "state", cell: ({ role }) => roleLabel(role) },
+			{ title: "Status", cell: ({ status }) => roleLabel(status) },
 			{ title: "Lag", style: "number", cell: ({ lag }) => integer(lag) },
-			{ title: "Status", style: "state", cell: ({ status }) => roleLabel(status) },
 		], ROWS)),
 	];
 }

@@ -78,7 +78,7 @@ function groupList(subjects, title, all) {
 		{ title: "Kind", style: "minor muted", cell: (group) => group.kind },
 		{ title: "State", style: "state", cell: groupState },
 		{ title: "Leader", cell: groupLeader },
-		{ title: "Tolerates", style: "minor state", cell: tolerance },
+		{ title: "Tolerates", style: "minor", cell: tolerance },
 		{ title: "Members", style: "extra number", cell: (group) => integer(group.members.length) },
 		{ title: "Term", style: "extra number", cell: (group) => integer(group.term) },
 		{ title: "Committed", style: "minor number", cell: (group) => integer(group.committed) },

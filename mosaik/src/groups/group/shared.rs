@@ -1,6 +1,7 @@
 //! The state shared by a group's handles, its worker and its apply task.
 
 use std::{
+    collections::BTreeSet,
     fmt,
     sync::{
         Arc, OnceLock,
@@ -111,9 +112,11 @@ pub(crate) struct MemberState {
     observer: AtomicBool,
     origin: ArcSwap<StateOrigin>,
     /// The recent replays that this member has emitted.
-    pub(in crate::groups) reported: std::sync::Mutex<std::collections::BTreeSet<ReportId>>,
+    pub(in crate::groups) reported: std::sync::Mutex<BTreeSet<ReportId>>,
     storage_error: ArcSwapOption<StorageError>,
     wait_reason: ArcSwapOption<String>,
+    /// The voters that the leader has barred, for reports.
+    pub(in crate::groups) barred: ArcSwap<BTreeSet<MemberId>>,
     health: MemberHealth,
     shutdown: Shutdown,
     tasks: Tasks,
@@ -146,6 +149,7 @@ impl MemberState {
             reported: Default::default(),
             storage_error: ArcSwapOption::empty(),
             wait_reason: ArcSwapOption::empty(),
+            barred: ArcSwap::default(),
             health,
             shutdown,
             tasks,

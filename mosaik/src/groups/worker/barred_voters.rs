@@ -44,6 +44,7 @@ impl Worker {
     /// Replaces the set of barred voters: closes the bonds of new ones, and redials those that are
     /// no longer barred. Returns true if the set has changed.
     fn close_barred(&mut self, barred: BTreeSet<MemberId>) -> bool {
+        self.core.barred.store(barred.clone().into());
         if self.members.barred == barred {
             return false;
         }

@@ -173,7 +173,8 @@ impl<'a> GroupReports<'a> {
     fn new(catalog: &'a Catalog, survey: &'a Survey, announcers: Announcers<'a>) -> Self {
         let reports = announcers.iter().filter_map(|(peer, report)| Some((*peer, (*report)?)));
         let best = reports.max_by_key(|(peer, it)| {
-            (it.is_online, it.failure().is_none(), it.term, it.leader == Some(*peer), it.committed)
+            let fits = it.health.as_ref().is_none_or(|it| it.failure.is_none() && !it.is_refused);
+            (it.is_online, fits, it.term, it.leader == Some(*peer), it.committed)
         });
         Self { catalog, survey, announcers, best }
     }
@@ -200,14 +201,14 @@ impl<'a> GroupReports<'a> {
             let value = |it: &'a MemberReport| it.declaration.options.get(*option);
             self.best.is_some_and(|(_, best)| value(best) != value(report))
         };
-        match MemberReport::AGREED_OPTIONS.into_iter().find(differs) {
-            Some(option) => {
-                let reason = unready.unwrap_or(format!("the members differ in {option}"));
-                (MemberStatus::Refused, Some(reason))
-            }
-            None if report.is_online => (MemberStatus::Online, unready),
-            None => (MemberStatus::Offline, unready),
-        }
+        let option = MemberReport::AGREED_OPTIONS.into_iter().find(differs);
+        // A node of an earlier release does not say that it is refused.
+        let status = match report.health.as_ref().map_or(option.is_some(), |it| it.is_refused) {
+            true => MemberStatus::Refused,
+            false if report.is_online => MemberStatus::Online,
+            false => MemberStatus::Offline,
+        };
+        (status, unready.or(option.map(|option| format!("it differs from the others in {option}"))))
     }
 
     /// Returns the roles of the members in the best report.

@@ -80,7 +80,8 @@ impl InspectServer {
         access.judge().map(|()| access)
     }
 
-    /// Returns this node's member of a group, if the operator could join that group.
+    /// Returns this node's member of a group, if the operator could join that group. A member that has
+    /// failed has no state, and refuses with the cause.
     pub(super) fn open_member(
         &self,
         operator: PeerId,
@@ -99,6 +100,9 @@ impl InspectServer {
             eligible::admits(&name, &[], &validators, peer, held, discovery)
         };
         let access = self.admit(operator, Box::new(check))?;
-        Ok((member, access))
+        match member.failure() {
+            Some(failure) => Err(InspectRefusal::Failed(failure.to_string())),
+            None => Ok((member, access)),
+        }
     }
 }

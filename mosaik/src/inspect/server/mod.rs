@@ -15,7 +15,7 @@ use tokio::{
 };
 
 use super::{
-    InspectRefusal, NodeHealth, NodeReport,
+    InspectRefusal, NodeHealthReport, NodeReport,
     protocol::{
         CHUNK_BYTES, FILLER, GroupOperation, InspectRequest, InspectResponse, LONGEST_TRANSFER,
         REQUEST_BYTES, TIMEOUT,
@@ -209,7 +209,7 @@ impl InspectServer {
             handlers: functions.handler_reports(declarations),
             callers: functions.caller_reports(declarations),
             members: groups.member_reports(declarations),
-            health: Some(NodeHealth { unready: Vec::new(), connected }),
+            health: Some(NodeHealthReport { unready: groups.readiness().reasons(), connected }),
         }
     }
 }

@@ -238,12 +238,8 @@ impl<'a> BackupRun<'a> {
             .flat_map(|it| it.as_ref().inspect_err(|it| self.out.error(it)))
             .collect();
         self.out.either(&done, || Ok(()))?;
-        ensure!(
-            done.len() == outcomes.len(),
-            "only {} of {} were {verb}",
-            done.len(),
-            outcomes.len()
-        );
+        let failed = outcomes.len() - done.len();
+        ensure!(failed == 0, "not {verb}: {failed} of {}", outcomes.len());
         Ok(())
     }
 }

@@ -8,7 +8,7 @@ use mosaik::{
     futures::{StreamExt, TryFutureExt},
     inspect::{
         CollectionUpdate, CollectionView, EntryChange, EntryQuery, GroupOverview, InspectError,
-        Overview, VersionedEntries,
+        MemberStatus, Overview, VersionedEntries,
     },
 };
 use tokio::time::sleep;
@@ -34,7 +34,9 @@ async fn open(
 ) -> anyhow::Result<(CollectionView, VersionedEntries)> {
     let group = select::collection(overview, &args.collection.name)?;
     let member = group.reported_by.context("no member has responded")?;
-    if !group.is_online {
+    if !group.is_online
+        && group.members.iter().any(|it| it.peer == member && it.status != MemberStatus::Failed)
+    {
         out.note(format_args!("it is offline; this is the copy of {}", observer.title(&member)));
     }
     let mut query = EntryQuery::default();

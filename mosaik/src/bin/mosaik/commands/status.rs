@@ -27,13 +27,13 @@ pub async fn run(observer: &Observer, out: &Output) -> anyhow::Result<ExitCode> 
     overview.peers.retain(|it| it.labels.get("role").is_none_or(|role| role != "observer"));
     let responding = overview.peers.iter().filter(|it| it.has_reported).count();
     ensure!(responding > 0, "no node has reported");
-    let ready = overview.peers.iter().filter(|it| it.has_reported && it.unready.is_empty()).count();
+    let unready = overview.peers.iter().filter(|it| !it.unready.is_empty()).count();
     let mut findings = doctor::health(observer, &survey);
     findings.sort_by_key(|it| std::cmp::Reverse(it.status));
     let has_problem = findings.iter().any(|it| it.status == Severity::Problem);
     let (verdict, tone, code) = if has_problem {
         ("broken", Tone::Bad, ExitCode::FAILURE)
-    } else if ready < responding || overview.groups.iter().any(lacks_member) {
+    } else if unready > 0 || overview.groups.iter().any(lacks_member) {
         ("degraded", Tone::Warning, DEGRADED.into())
     } else {
         ("healthy", Tone::Good, ExitCode::SUCCESS)
@@ -47,8 +47,16 @@ pub async fn run(observer: &Observer, out: &Output) -> anyhow::Result<ExitCode> 
         json!({ "status": verdict, "peers": overview.peers, "groups": all, "findings": findings });
     out.either(&value, || {
         let (nodes, count) = (overview.peers.len(), all.len());
-        let counts = format!(": {responding} of {nodes} nodes report, {ready} ready; {online} of {count} groups online");
-        out.parts([Tone::Bold.of(observer.network.name()), " is ".into(), tone.of(verdict), counts.into()])?;
+        let unready = if unready > 0 { format!(", {unready} not ready") } else { String::new() };
+        let counts = format!(
+            ": {responding} of {nodes} nodes report{unready}; {online} of {count} groups online"
+        );
+        out.parts([
+            Tone::Bold.of(observer.network.name()),
+            " is ".into(),
+            tone.of(verdict),
+            counts.into(),
+        ])?;
         let rows = all.iter().take(MAX_GROUPS).map(|group| {
             let is_up = |it: &&MemberOverview| it.role.votes() && it.status == MemberStatus::Online;
             vec![

@@ -106,7 +106,7 @@ fn responses(observer: &Observer, survey: &Survey) -> Vec<Finding> {
         findings.push(Finding::warning(
             "peers",
             text,
-            "finish the upgrade: releases may not share groups",
+            "finish the upgrade: only neighbouring releases share groups",
         ));
     }
     findings

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use mosaik::{
     PeerId, UniqueId,
     inspect::{
-        Declaration, GroupOverview, MemberReport, MemberRole, MemberStatus, Overview, Survey,
+        Declaration, GroupOverview, MemberOverview, MemberReport, MemberRole, MemberStatus,
+        Overview, Survey,
     },
     primitives::ShortFmtExt,
 };
@@ -32,13 +33,16 @@ pub fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
         _ if findings.is_empty() => vec![Finding::ok(check, format_args!("{count} checked"))],
         _ => findings,
     });
-    all.chain(checks.readiness()).collect()
+    let least = groups.iter().filter_map(|it| it.tolerated_failures).min().filter(|it| *it > 0);
+    let tolerated =
+        least.map(|count| format!("failures that each online group tolerates: at least {count}"));
+    all.chain(tolerated.map(|text| Finding::ok("quorum", text))).chain(checks.risks()).collect()
 }
 
 /// Returns the findings about groups and readiness alone.
 pub fn health(observer: &Observer, survey: &Survey) -> Vec<Finding> {
     let checks = SettingsCheck { observer, survey, overview: observer.overview(survey) };
-    checks.groups().into_iter().chain(checks.readiness()).collect()
+    checks.groups().into_iter().chain(checks.risks()).collect()
 }
 
 /// The peers that have each value of one setting.
@@ -235,7 +239,7 @@ impl SettingsCheck<'_> {
         findings
     }
 
-    /// Reports a group that has failed, refuses a member, has no quorum or is about to lose it.
+    /// Reports a group that has failed, refuses a member, or has no quorum.
     fn group(&self, group: &GroupOverview) -> Vec<Finding> {
         const CHECK: &str = "groups";
         let (name, mut findings) = (select::name(&group.id, &group.name), Vec::new());
@@ -277,26 +281,30 @@ impl SettingsCheck<'_> {
             let advice = "start enough members for a quorum; if they are gone for good, use `mosaik groups recover`";
             findings.push(Finding::problem(CHECK, text, advice));
         }
-        let missing = with(MemberStatus::Unreachable).filter(|it| it.role != MemberRole::Evicted);
-        let missing = self.peers(missing.map(|it| &it.peer));
-        let replace = "restart what is missing, or start a new node and use `mosaik remove`";
-        let finding = match (group.tolerated_failures, missing.is_empty()) {
-            (Some(0), true) => Some(("tolerates no failure".into(), "run three or more members")),
-            (Some(0), false) => {
-                Some((format!("tolerates no further failure: it lacks {missing}"), replace))
-            }
-            (Some(_), false) => Some((format!("lacks {missing}"), replace)),
-            _ => None,
-        };
-        findings.extend(
-            finding.map(|(text, advice)| {
-                Finding::warning(CHECK, format_args!("{name} {text}"), advice)
-            }),
-        );
         findings
     }
 
-    fn readiness(&self) -> Vec<Finding> {
+    /// Warns of a group that lacks a member or tolerates no failure.
+    fn redundancy(&self, group: &GroupOverview) -> Option<Finding> {
+        let is_missing = |it: &&MemberOverview| {
+            it.status == MemberStatus::Unreachable && it.role != MemberRole::Evicted
+        };
+        let missing = self.peers(group.members.iter().filter(is_missing).map(|it| &it.peer));
+        let replace = "restart what is missing, or start a new node and use `mosaik remove`";
+        let (text, advice) = match (group.tolerated_failures?, missing.is_empty()) {
+            (0, true) => {
+                ("tolerates no failure".into(), "start more members; three voters tolerate one")
+            }
+            (0, false) => (format!("tolerates no further failure: it lacks {missing}"), replace),
+            (more, false) => (format!("lacks {missing}, and tolerates {more} more"), replace),
+            (_, true) => return None,
+        };
+        let name = select::name(&group.id, &group.name);
+        Some(Finding::warning("quorum", format_args!("{name} {text}"), advice))
+    }
+
+    /// Warns of groups at risk, and of nodes that are not ready.
+    fn risks(&self) -> Vec<Finding> {
         let unready = self.overview.peers.iter().filter(|peer| !peer.unready.is_empty());
         let findings = unready.map(|peer| {
             let text = format!(
@@ -306,6 +314,6 @@ impl SettingsCheck<'_> {
             );
             Finding::warning("ready", text, "stop no other node until it is")
         });
-        findings.collect()
+        self.overview.groups.iter().filter_map(|it| self.redundancy(it)).chain(findings).collect()
     }
 }
