@@ -35,6 +35,21 @@ async function nextUpdate(page) {
 	await until(page, "the panel changes", async () => (await page.locator("#panel").textContent()) !== before);
 }
 
+const GROUP = {
+	...{ id: "ab".repeat(32), name: null, kind: "group", is_collection: false, leader: null, term: 0, committed: 0 },
+	...{ is_online: false, members: [], reported_by: null, status: "unknown", tolerated_failures: null, reasons: {} },
+};
+
+/** Opens a page that gets these sections in place of the node's. */
+async function openWith(browser, fixture, given) {
+	const opened = await openConsole(browser, fixture.url, DESKTOP);
+	const sections = { peers: [], streams: [], groups: [], functions: [], log: [], ...given };
+	const body = Object.entries(sections).map(([name, data]) => `event: ${name}\ndata: ${JSON.stringify(data)}\n\n`);
+	await opened.page.route("**/events", (route) => route.fulfill({ contentType: "text/event-stream", body: body.join("") }));
+	await opened.page.reload();
+	return opened;
+}
+
 export const checks = {
 	async "the topology shows every node and marks this one"({ page, peers }) {
 		await page.locator("#connection", { hasText: "Live" }).waitFor();
@@ -46,15 +61,31 @@ export const checks = {
 	},
 
 	async "a group without a report is not shown as offline"({ browser, fixture }) {
-		const { page, close } = await openConsole(browser, fixture.url, DESKTOP);
-		const group = { id: "ab".repeat(32), name: null, kind: "group", is_collection: false, leader: null };
-		const groups = [{ ...group, term: 0, committed: 0, is_online: false, members: [], reported_by: null }];
-		const sections = { peers: [], streams: [], groups, functions: [], log: [] };
-		const body = Object.entries(sections).map(([name, data]) => `event: ${name}\ndata: ${JSON.stringify(data)}\n\n`);
-		await page.route("**/events", (route) => route.fulfill({ contentType: "text/event-stream", body: body.join("") }));
-		await page.reload();
+		const { page, close } = await openWith(browser, fixture, { groups: [GROUP] });
 		await page.locator(".tile.group .badge", { hasText: "unknown" }).waitFor();
 		assert.equal(await page.locator("#view .badge.bad, #panel dd.bad").count(), 0);
+		await close();
+	},
+
+	async "a failed group shows its cause, and a function its errors"({ browser, fixture }) {
+		const [peer, id] = ["cd".repeat(32), "ef".repeat(32)];
+		const serving = { ...GROUP, is_online: true, reported_by: peer, tolerated_failures: 0 };
+		const members = [{ peer, role: "none", lag: null, status: "failed" }];
+		const groups = [
+			{ ...serving, name: "broken", status: "failed", members, reasons: { [peer]: "its snapshot is damaged" } },
+			{ ...serving, id, name: "sound", status: "online", tolerated_failures: 2 },
+		];
+		const errors = [{ peer, returned: 41, failed: 7 }];
+		const functions = [{ id, name: "divide", handlers: [{ peer, rate: 1 }], callers: [], errors }];
+		const { page, close } = await openWith(browser, fixture, { groups, functions });
+		await page.locator("#panel dd.bad", { hasText: "1 of 2" }).waitFor();
+		await select(page, "groups", "broken");
+		await page.locator("#panel .problem", { hasText: "(failed): its snapshot is damaged" }).waitFor();
+		await rows(page).filter({ hasText: /broken.*failed.*no failure/ }).waitFor();
+		await rows(page).filter({ hasText: /sound.*online.*2 failures/ }).waitFor();
+		await select(page, "functions", "divide");
+		await rows(page).locator(".badge.bad", { hasText: "41" }).waitFor();
+		await page.locator('table[aria-label="Errors"] tr', { hasText: "417" }).waitFor();
 		await close();
 	},
 
@@ -106,7 +137,7 @@ export const checks = {
 	async "a group shows its lag and a change of its leader"({ page, fixture }) {
 		await select(page, "groups", "bank.ledger");
 		const members = page.locator('table[aria-label="Members"] tbody tr');
-		await members.filter({ hasText: /voter\d/ }).nth(1).waitFor();
+		await members.filter({ hasText: /voteronline\d/ }).nth(1).waitFor();
 		const leader = await fixture.command("step-down");
 		await peerLink(page, "#panel dl", leader).waitFor();
 		await rows(page).filter({ hasText: "bank.ledger" }).locator(`a[href*="${leader}"]`).waitFor();

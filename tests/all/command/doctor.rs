@@ -21,6 +21,7 @@ async fn a_healthy_network_passes_and_a_taken_port_does_not() {
     let passed =
         ["ok bind", "skipped relay", "ok bootstrap", "ok peers 1 found", "ok clock", "ok groups"];
     assert_has(&healthy, &passed);
+    assert_has(&healthy, &["warning quorum doctor.map tolerates no failure"]);
 
     let taken = UdpSocket::bind("127.0.0.1:0").unwrap();
     let words = format!("doctor --bind {}", taken.local_addr().unwrap());

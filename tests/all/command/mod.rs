@@ -1,6 +1,7 @@
 //! The `mosaik` command, as a process, against nodes in this one.
 
 mod doctor;
+mod operating;
 mod running;
 mod tickets;
 
@@ -20,7 +21,7 @@ fn mosaik(words: &str) -> Command {
     for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("MOSAIK_")) {
         command.env_remove(name);
     }
-    command.args(words.split_whitespace()).kill_on_drop(true);
+    command.args(words.split_whitespace()).stdin(Stdio::null()).kill_on_drop(true);
     command
 }
 

@@ -2,21 +2,27 @@
 
 use futures::StreamExt;
 use mosaik::{
-    GroupKey, Network, StoreId,
+    GroupId, GroupKey, Network, PeerId, StoreId,
     collections::{CollectionConfig, Map},
-    inspect::{EntryQuery, InspectError, InspectRefusal, TapMode},
+    groups::Consistency,
+    inspect::{EntryQuery, InspectRefusal, Inspector, TapMode},
     testing::simulate,
     tickets::{Expiration, SharedKey, TrustZone},
 };
 use mosaik_tests::{eventually, secs, within};
 
-use super::{Reading, Total, json, only_group};
+use super::{Reading, Total, json, only_group, refused};
 
-fn refused<T>(outcome: Result<T, InspectError>) -> InspectRefusal {
-    match outcome {
-        Err(InspectError::Refused(refusal)) => refusal,
-        other => panic!("not refused: {:?}", other.err()),
-    }
+/// Returns the refusals of a backup, a restore and a recovery.
+async fn operations(
+    inspector: &Inspector,
+    member: PeerId,
+    group: GroupId,
+    key: &GroupKey,
+) -> [InspectRefusal; 3] {
+    let backup = inspector.backup(member, group, key, Consistency::Weak, Vec::new(), drop).await;
+    let restore = inspector.restore(member, group, key, &b"a backup"[..], drop).await;
+    [refused(backup), refused(restore), refused(inspector.recover(member, group, key).await)]
 }
 
 #[mosaik::network_test(sim)]
@@ -39,6 +45,7 @@ async fn taps_watches_and_calls_need_the_ticket_for_as_long_as_they_last(nodes: 
     assert_eq!(refused(tap().await), InspectRefusal::NotAllowed);
     assert_eq!(refused(view.read().await), InspectRefusal::NotAllowed);
     assert_eq!(refused(call().await), InspectRefusal::NotAllowed);
+    assert_eq!(refused(view.put(&[json("1"), json("1")]).await), InspectRefusal::NotAllowed);
 
     let ticket = key.issue(&nodes[0].local().id(), Expiration::Never);
     nodes[0].discovery().add_ticket(ticket.clone()).unwrap();
@@ -77,6 +84,10 @@ async fn a_group_is_changed_only_with_its_key(nodes: [Network; 4]) {
             refused(inspector.evict(leader, group, &wrong, leader).await),
             InspectRefusal::WrongKey
         );
+        assert_eq!(
+            operations(inspector, leader, group, &wrong).await,
+            [const { InspectRefusal::WrongKey }; 3]
+        );
     }
     assert_eq!(totals[0].leader(), Some(leader));
 }
@@ -113,7 +124,12 @@ async fn values_of_a_trust_zone_are_shown_to_nobody(nodes: [Network; 2]) {
         let tap = inspector.tap(peer, *producer.stream_id(), TapMode::All).await;
         let view = inspector.collection(peer, group, &EntryQuery::default()).await.unwrap();
         let call = inspector.call(peer, *handler.function_id(), &json("null"), secs(5)).await;
-        for refusal in [refused(tap), refused(view.read().await), refused(call)] {
+        let put = refused(view.put(&[json("1"), json("1")]).await);
+        let key = GroupKey::new(StoreId::from("inspect.sealed"));
+        let [backup, restore, _] = operations(inspector, peer, group, &key).await;
+        for refusal in
+            [refused(tap), refused(view.read().await), refused(call), put, backup, restore]
+        {
             assert_eq!(refusal, InspectRefusal::InTrustZone);
         }
     }
@@ -130,6 +146,10 @@ fn a_node_without_inspection_answers_pings_only() {
         assert_eq!(refused(inspector.describe(address.clone()).await), InspectRefusal::Disabled);
         let tap = inspector.tap(address.id, *producer.stream_id(), TapMode::All).await;
         assert_eq!(refused(tap), InspectRefusal::Disabled);
+        let key = GroupKey::random();
+        let total = Total::join(&closed, key);
+        let refusals = operations(inspector, address.id, *total.id(), &key).await;
+        assert_eq!(refusals, [const { InspectRefusal::Disabled }; 3]);
         assert_eq!(closed.inspector().describe(address).await.unwrap().producers.len(), 1);
     });
 }

@@ -1,4 +1,6 @@
-//! Reading and watching collections without their types.
+//! Reading, watching and writing collections without their types.
+
+use std::collections::BTreeSet;
 
 use futures::{StreamExt, stream::BoxStream};
 use mosaik::{
@@ -156,4 +158,67 @@ async fn a_watch_of_an_index_sees_what_moves_its_element(nodes: [Network; 2]) {
     let mut updates = view(&nodes, &query(None, Some("1"))).await.unwrap().watch().await.unwrap();
     list.push_front(0).await.unwrap();
     assert_eq!(changes(&mut updates, 1).await, [r#" inserted {"index":0,"value":0}"#]);
+}
+
+#[mosaik::network_test(sim)]
+async fn every_kind_is_written_without_its_types(nodes: [Network; 2]) {
+    let store = EveryKind::writer(&nodes[1]);
+    within(secs(10), "the struct", store.when().online()).await;
+    let put = async |field, entry: &[&str]| {
+        let entry: Vec<_> = entry.iter().map(|it| json(it)).collect();
+        view(&nodes, &query(field, None)).await?.put(&entry).await
+    };
+    let remove = async |field, key| view(&nodes, &query(Some(field), key)).await?.remove().await;
+    let entries: [(_, &[_], _); 6] = [
+        ("map", &[r#""ann""#, "0"], Some(r#""ann""#)),
+        ("list", &[r#""x""#], Some("0")),
+        ("set", &["-3"], Some("-3")),
+        ("cell", &["[0, true]"], None),
+        ("queue", &[r#""k""#, "9", "false"], Some(r#""k""#)),
+        ("jobs", &[r#""mail""#], Some("0")),
+    ];
+    for (field, entry, _) in entries {
+        put(Some(field), entry).await.unwrap();
+    }
+    put(Some("once"), &["0"]).await.unwrap();
+    let all = view(&nodes, &query(None, None)).await.unwrap();
+    let expected = [
+        r#"map map of 1 key/value: [["ann",0]]"#,
+        r#"list vec of 1 index/value: [[0,"x"]]"#,
+        "set set of 1 value: [[-3]]",
+        "cell cell of 1 value: [[[0,true]]]",
+        "once once of 1 value: [[0]]",
+        r#"queue queue of 1 key/priority/value: [["k",9,false]]"#,
+        r#"jobs work queue of 1 id/state/attempts/value: [[0,"waiting",0,"mail"]]"#,
+    ];
+    assert_eq!(read(&all).await, expected);
+
+    for (refusal, text) in [
+        (put(Some("once"), &["1"]).await, "it has its value already"),
+        (remove("once", None).await, "cannot be removed"),
+        (put(Some("map"), &["1"]).await, "it takes KEY VALUE"),
+        (put(Some("set"), &["300"]).await, "must be i8"),
+        (put(None, &["1"]).await, "name one of the fields map, list"),
+        (remove("map", None).await, "it takes KEY"),
+        (remove("cell", Some("[0, true]")).await, "it takes no key"),
+        (put(Some("jobs"), &[&format!("{:?}", "x".repeat(8 << 20))]).await, "larger than 8 MiB"),
+    ] {
+        let error = refusal.unwrap_err().to_string();
+        assert!(error.contains(text), "{error}");
+    }
+    for (field, _, key) in entries {
+        remove(field, key).await.unwrap();
+        assert_eq!(remove(field, key).await.unwrap_err().to_string(), "there is no such entry");
+    }
+    let lengths: Vec<_> = all.read().await.unwrap().fields.iter().map(|it| it.len).collect();
+    assert_eq!(lengths, [0, 0, 0, 0, 1, 0, 0]);
+}
+
+#[mosaik::network_test(sim)]
+async fn a_written_key_is_the_one_that_programs_find(nodes: [Network; 2]) {
+    let map = Map::<BTreeSet<u8>, u8>::new(&nodes[1], "inspect.sets");
+    within(secs(10), "the map", map.when().online()).await;
+    let view = view(&nodes, &query(None, None)).await.unwrap();
+    view.put(&[json("[2, 1, 2]"), json("7")]).await.unwrap();
+    assert_eq!(map.get(&[1, 2].into()), Some(7));
 }

@@ -6,11 +6,13 @@ use mosaik::{
     UniqueId,
     collections::Map,
     console::{Config, Console, ConsoleError},
+    primitives::ShortFmtExt,
 };
 use mosaik_tests::{lone, nodes, secs, unique_name, within};
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines},
     net::TcpStream,
+    runtime::Runtime,
 };
 
 use super::{Reading, only_group, reading};
@@ -153,4 +155,17 @@ async fn it_says_why_a_tap_is_silent() {
     let console = Console::serve(&node, on_loopback()).unwrap();
     let path = format!("/tap?stream={}", producer.stream_id());
     HttpResponse::get(&console, &path).await.until("has inspection turned off").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn it_logs_a_node_that_has_died() {
+    let name = unique_name();
+    let (node, machine) = (lone(&name).build().await.unwrap(), Runtime::new().unwrap());
+    let doomed = machine.spawn(lone(&name).build()).await.unwrap().unwrap();
+    node.discovery().sync_with(doomed.local().addr()).await.unwrap();
+    let console = Console::serve(&node, on_loopback()).unwrap();
+    let (mut events, id) = (HttpResponse::get(&console, "/events").await, doomed.local().id());
+    events.until(&format!(r#""id":"{id}""#)).await;
+    machine.shutdown_background();
+    events.until(&format!(r#""kind":"died","text":"{} has died"#, id.short())).await;
 }

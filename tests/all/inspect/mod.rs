@@ -3,12 +3,14 @@
 mod access;
 mod collections;
 mod console;
+mod health;
+mod operations;
 mod reports;
 mod values;
 
 use mosaik::{
     Network,
-    inspect::{DynamicValue, GroupOverview, Overview, Survey},
+    inspect::{DynamicValue, GroupOverview, InspectError, InspectRefusal, Overview, Survey},
 };
 use mosaik_tests::secs;
 
@@ -48,4 +50,11 @@ async fn overview(nodes: &[Network], survey: &mut Survey) -> Overview {
 async fn only_group(nodes: &[Network]) -> GroupOverview {
     let [group] = overview(nodes, &mut Survey::default()).await.groups.try_into().unwrap();
     group
+}
+
+fn refused<T>(outcome: Result<T, InspectError>) -> InspectRefusal {
+    match outcome {
+        Err(InspectError::Refused(refusal)) => refusal,
+        other => panic!("not refused: {:?}", other.err()),
+    }
 }

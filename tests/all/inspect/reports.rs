@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use mosaik::{
     GroupKey, Network, StreamId,
-    inspect::{InspectError, MemberRole, Survey},
+    inspect::{InspectError, MemberRole, NodeReport, Survey},
+    primitives::encoding::{decode, encode},
     testing::LinkQuality,
 };
 use mosaik_tests::{eventually, secs, within};
@@ -51,6 +52,10 @@ async fn a_node_describes_intents_schemas_and_options(nodes: [Network; 2]) {
     let status = inspector.status(peer).await.unwrap();
     assert_eq!(status.producers[0].declaration.schema("datum"), None);
     assert_eq!(status.producers[0].declaration.types[0].fingerprint, stream.types[0].fingerprint);
+    let remote = divide::caller(&nodes[0]);
+    assert!(remote.call((1, 0)).await.is_err() && remote.call((1, 1)).await.is_ok());
+    let errors = overview(&nodes, &mut Survey::default()).await.functions[0].errors[0];
+    assert_eq!((errors.peer, errors.returned, errors.failed), (peer, Some(1), 0));
     let own = nodes[1].inspector().describe(peer).await.unwrap();
     assert_eq!(own.producers, report.producers);
 
@@ -137,4 +142,34 @@ async fn a_link_is_measured(nodes: [Network; 2]) {
         matches!(error, InspectError::Interrupted(_) | InspectError::Unreachable(_)),
         "{error:?}"
     );
+}
+
+/// The command of the release before refuses a report with further bytes.
+#[mosaik::network_test(sim)]
+async fn the_binary_form_of_a_report_leaves_later_fields_out(nodes: [Network; 2]) {
+    let _parts = (divide::serve(&nodes[1]).unwrap(), Total::join(&nodes[1], GroupKey::random()));
+    let report = nodes[0].inspector().describe(nodes[1].local().id()).await.unwrap();
+    let later = |it: &NodeReport| {
+        [it.health.is_some(), it.members[0].health.is_some(), it.handlers[0].errors.is_some()]
+    };
+    assert_eq!(later(&report), [true; 3]);
+    let bytes = encode(&report).unwrap();
+    assert_eq!(later(&decode(&bytes).unwrap()), [false; 3]);
+    let member = &report.members[0];
+    let released = (
+        &member.declaration,
+        &member.kind,
+        &member.fields,
+        member.is_observer,
+        member.is_online,
+        member.leader,
+        member.term,
+        member.committed,
+        &member.voters,
+        &member.learners,
+        &member.lags,
+        member.has_storage_failed,
+    );
+    assert!(bytes.ends_with(&encode(&released).unwrap()));
+    assert_eq!(serde_json::to_value(&report).unwrap()["handlers"][0]["errors"], 0);
 }

@@ -1,0 +1,189 @@
+//! The commands that change, save and judge groups.
+
+use std::{
+    fs::{self, File},
+    process::Stdio,
+};
+
+use mosaik::{
+    GroupKey, Network,
+    collections::{CollectionConfig, Map},
+    groups::{Quorum, Storage},
+    primitives::ShortFmtExt,
+};
+use mosaik_tests::{discover_all, eventually, lone, secs, unique_name, within};
+use serde_json::json;
+
+use super::{as_json, assert_has, fails, observing, outcome, succeeds};
+
+#[mosaik::group_state("command.till", quorum = 1)]
+#[derive(Clone, Default)]
+struct Till(u64);
+
+#[mosaik::group_state]
+impl Till {
+    pub fn add(&mut self, amount: u64) {
+        self.0 += amount;
+    }
+}
+
+async fn named(network: &str, label: &str) -> Network {
+    let node = lone(network).build().await.unwrap();
+    node.discovery().add_labels(("name", label)).unwrap();
+    node
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn put_and_del_ask_before_they_lose_a_value() {
+    let name = unique_name();
+    let node = named(&name, "ada").await;
+    let run = |words: &str| observing(&name, &node, words);
+    let notes = Map::<String, Vec<u8>>::new(&node, "notes");
+    within(secs(30), "the map", notes.when().online()).await;
+    let get = || notes.get(&"ann".into());
+
+    succeeds(&mut run("put notes ann [1]")).await;
+    fails(&mut run("put notes ann [2]"), r#"replaces "ann" [1] in notes. Nothing was done"#).await;
+    fails(&mut run("del notes ann"), "no terminal to ask at: add --yes").await;
+    fails(&mut run("put notes ann"), "it takes KEY VALUE").await;
+    fails(&mut run("put notes - -"), "only one argument").await;
+    fails(&mut run("put notes @ann [2]"), r#"as a text, write it '"@ann"'"#).await;
+    assert_eq!(get(), Some(vec![1]));
+
+    let directory = tempfile::tempdir().unwrap();
+    let (key, value) = (directory.path().join("key"), directory.path().join("value"));
+    fs::write(&key, "ann\n").unwrap();
+    fs::write(&value, json!(vec![7; 100_000]).to_string()).unwrap();
+    let mut put = run(&format!("put notes - @{} --yes", value.display()));
+    assert_eq!(as_json(put.stdin(File::open(&key).unwrap())).await, json!({ "version": 2 }));
+    assert_eq!(get(), Some(vec![7; 100_000]));
+    succeeds(&mut run("del notes ann --yes")).await;
+    assert_eq!(get(), None);
+    fails(&mut run("del notes ann --yes"), "there is no such entry").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn all_groups_of_a_node_are_saved_and_restored_under_a_new_key() {
+    let directory = tempfile::tempdir().unwrap();
+    let start = async |key: &str| {
+        let name = unique_name();
+        let node = named(&name, "ada").await;
+        let (till, notes) =
+            (Till::join(&node, GroupKey::from_secret(key)), Map::<u8, u8>::new(&node, "../notes"));
+        within(secs(30), "the groups", async {
+            tokio::join!(till.when().online(), notes.when().online())
+        })
+        .await;
+        fs::write(directory.path().join(key), key).unwrap();
+        let path = directory.path().to_owned();
+        let run = move |words: &str| {
+            let mut command = observing(&name, &node, words);
+            command.current_dir(&path);
+            command
+        };
+        (run, till, notes)
+    };
+    let ((old, till, notes), (new, new_till, new_notes)) = tokio::join!(start("old"), start("new"));
+    till.add(5).await.unwrap();
+    notes.insert(1, 2).await.unwrap();
+
+    fails(&mut old("backup --node ada saved --key-file new"), "not saved: 1 of 2").await;
+    let files = || fs::read_dir(directory.path().join("saved")).unwrap().count();
+    assert_eq!(files(), 1, "a partial file is left, or one is outside");
+    let all = "backup --node ada saved --key-file new --key-file old";
+    fails(&mut old(all), "this replaces saved/_notes.").await;
+    let (code, output, errors) = outcome(old(all).arg("--yes")).await;
+    assert_eq!((code, files()), (0, 2), "{errors}");
+    assert_has(&output, &["saved command.till at index 1 from", "saved ../notes at index 1"]);
+    assert_has(&errors, &["command.till: receiving"]);
+
+    let piped = directory.path().join("piped");
+    let mut backup = old("backup ../notes -");
+    let status = backup.stdout(File::create(&piped).unwrap()).stderr(Stdio::null()).status();
+    assert!(within(secs(90), "the backup", status).await.unwrap().success());
+    let mut restore = new("restore command.till - --key-file new");
+    fails(restore.stdin(File::open(&piped).unwrap()), "does not fit this state machine").await;
+
+    let restored = as_json(&mut new("restore --node ada saved --key-file new")).await;
+    assert_eq!(restored.as_array().unwrap().len(), 2);
+    assert_eq!((new_till.read(|till| till.0), new_notes.get(&1)), (5, Some(2)));
+    fails(&mut new("restore ../notes piped"), "has a state already").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lost_node_is_removed_and_a_lost_quorum_is_recovered() {
+    let (name, directory) = (unique_name(), tempfile::tempdir().unwrap());
+    let mut nodes = Vec::new();
+    for label in ["ada", "ben", "cleo"] {
+        let node = lone(&name).data_dir(directory.path().join(label)).with_storage(Storage::Disk);
+        nodes.push(node.build().await.unwrap());
+        nodes[nodes.len() - 1].discovery().add_labels(("name", label)).unwrap();
+    }
+    discover_all(&nodes).await;
+    let strict = || CollectionConfig::default().with_quorum(Quorum::Strict(3));
+    let maps: Vec<_> =
+        nodes.iter().map(|it| Map::<u8, u8>::new_with_config(it, "notes", strict())).collect();
+    for map in &maps {
+        within(secs(30), "the map", map.when().online()).await;
+    }
+    maps[0].insert(1, 1).await.unwrap();
+    let (cleo, ben, ada) = (nodes.remove(2), nodes.remove(1), nodes.remove(0));
+    let run = |words: &str| observing(&name, &ada, words);
+    let exits = async |words, code, texts: &[&str]| {
+        let (found, output, errors) = outcome(&mut run(words)).await;
+        assert_eq!(found, code, "{words}\n{output}\n{errors}");
+        assert_has(&output, texts);
+    };
+    exits(
+        "status",
+        0,
+        &["is healthy: 3 of 3 nodes report; 1 of 1 groups online", "3 of 3 1 failure"],
+    )
+    .await;
+    exits("may-stop cleo", 0, &["notes yes 2 of 3 voters stay online"]).await;
+    exits("describe notes", 0, &["map notes", "quorum: strict 3", "(cleo)", "key: u8"]).await;
+    fails(&mut run("groups recover notes --yes"), "has a quorum").await;
+
+    let gone = cleo.local().id().short().to_string();
+    cleo.shutdown().await;
+    eventually(secs(30), "the departure", || ada.discovery().catalog().peers_count() == 1).await;
+    while maps[0].insert(2, 2).await.is_err() {
+        within(secs(30), "the map", maps[0].when().online()).await;
+    }
+    exits("status", 3, &["is degraded", &format!("no further failure: it lacks {gone}")]).await;
+    exits("may-stop ben", 1, &["notes no 1 of 3 voters stay online, and it needs 2"]).await;
+    fails(&mut run(&format!("remove {gone}")), "from notes, and gives up its copies").await;
+    succeeds(&mut run(&format!("remove {gone} --yes"))).await;
+    assert_has(&succeeds(&mut run("groups")).await, &["no failure", &format!("{gone} evicted")]);
+
+    ben.shutdown().await;
+    within(secs(30), "the lost quorum", maps[0].when().offline()).await;
+    exits("status", 1, &["is broken", "notes accepts no commands"]).await;
+    fails(&mut run("backup notes -"), "it has no quorum; --local").await;
+    fails(&mut run("groups recover notes"), "loses the writes that only they hold").await;
+    succeeds(&mut run("groups recover notes --yes")).await;
+    succeeds(&mut run("put notes 3 3")).await;
+    assert_eq!(maps[0].len(), 3);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failed_group_is_shown_with_its_cause() {
+    let name = unique_name();
+    let node = named(&name, "ada").await;
+    let run = |words: &str| observing(&name, &node, words);
+    let on_disk = CollectionConfig::default().with_storage(Storage::Disk);
+    let notes = Map::<u8, u8>::new_with_config(&node, "notes", on_disk);
+    let cause = notes.storage_error().unwrap().to_string();
+    assert_has(
+        &succeeds(&mut run("groups")).await,
+        &["failed 0 0 -", "(ada) none - failed: ", &cause],
+    );
+    for (words, text) in
+        [("doctor", "ada) is not ready"), ("status", "1 not ready; 0 of 1 groups online")]
+    {
+        let (code, output, _) = outcome(&mut run(words)).await;
+        assert_eq!(code, 1, "{output}");
+        assert_has(&output, &["problem groups notes has failed on", &cause, text]);
+    }
+    fails(&mut run("get notes"), &cause).await;
+}

@@ -1,0 +1,89 @@
+//! Dead, evicted, refused and failed members in an overview.
+
+use std::time::Duration;
+
+use mosaik::{
+    GroupKey, Network,
+    collections::Map,
+    inspect::{GroupOverview, GroupStatus, MemberRole, MemberStatus, Survey},
+    testing::LinkQuality,
+};
+use mosaik_tests::{eventually, secs, within};
+use tokio::time::{Instant, sleep};
+
+use super::{Total, only_group, overview};
+
+fn part(group: &GroupOverview, node: &Network) -> Option<(MemberRole, MemberStatus)> {
+    let member = group.members.iter().find(|it| it.peer == node.local().id())?;
+    Some((member.role, member.status))
+}
+
+#[mosaik::network_test(sim)]
+async fn a_survey_waits_for_a_distant_peer_and_not_for_a_dead_one(nodes: [Network; 4]) {
+    let key = GroupKey::random();
+    let totals: Vec<_> = nodes[1..].iter().map(|node| Total::join(node, key)).collect();
+    within(secs(30), "the group", totals[0].when().online()).await;
+    nodes.crash(3);
+    // The connections to it time out.
+    sleep(secs(10)).await;
+    let (mut survey, begun) = (Survey::default(), Instant::now());
+    survey.refresh_all(nodes[0].inspector(), secs(3)).await;
+    assert!(begun.elapsed() < secs(1) / 2, "{:?}", begun.elapsed());
+    assert!(survey.response(&nodes[3].local().id()).unwrap().unwrap_err().is_silence());
+
+    // Only the other member has a connection to the distant one.
+    nodes.cut(0, 2);
+    nodes.cut(2, 0);
+    sleep(secs(10)).await;
+    nodes.heal();
+    nodes.set_link(0, 2, LinkQuality::default().with_latency(Duration::from_millis(600)));
+    survey.refresh_all(nodes[0].inspector(), secs(5)).await;
+    survey.response(&nodes[2].local().id()).unwrap().unwrap();
+}
+
+#[mosaik::network_test(sim)]
+async fn a_dead_node_neither_leads_nor_joins(nodes: [Network; 5]) {
+    let key = GroupKey::random();
+    let mut totals: Vec<_> = nodes[1..4].iter().map(|node| Total::join(node, key)).collect();
+    for total in &totals {
+        within(secs(30), "the group", total.when().online()).await;
+    }
+    // All have responded to the leader.
+    sleep(secs(5)).await;
+    assert_eq!(only_group(&nodes).await.tolerated_failures, Some(1));
+    let at = totals.iter().position(|it| it.is_leader()).unwrap();
+    let (dead, _handle) = (&nodes[at + 1], totals.remove(at));
+    nodes.crash(at + 1);
+    // The followers report at once, and still name it as their leader.
+    let group = only_group(&nodes).await;
+    assert_eq!(part(&group, dead), Some((MemberRole::Voter, MemberStatus::Unreachable)));
+    assert_eq!((group.leader, group.tolerated_failures), (None, Some(0)));
+
+    eventually(secs(10), "a leader", || totals.iter().any(|it| it.is_leader())).await;
+    totals.iter().find(|it| it.is_leader()).unwrap().evict(dead.local().id()).await.unwrap();
+    let group = only_group(&nodes).await;
+    assert_eq!(part(&group, dead), Some((MemberRole::Evicted, MemberStatus::Unreachable)));
+
+    let spare = Total::join(&nodes[4], key);
+    within(secs(30), "the spare", spare.when().online()).await;
+    // It takes over the vote.
+    sleep(secs(15)).await;
+    let group = only_group(&nodes).await;
+    assert!(nodes[0].discovery().catalog().get(&dead.local().id()).is_some());
+    assert_eq!((part(&group, dead), group.tolerated_failures), (None, Some(1)));
+}
+
+#[mosaik::network_test(sim)]
+async fn a_node_with_another_type_is_refused_and_not_ready(nodes: [Network; 3]) {
+    let map = Map::<u8, u8>::new(&nodes[1], "inspect.misfit");
+    within(secs(30), "the map", map.when().online()).await;
+    let _other = Map::<u8, String>::new(&nodes[2], "inspect.misfit");
+    // It would have founded a twin by now.
+    sleep(secs(10)).await;
+    let (all, misfit) = (overview(&nodes, &mut Survey::default()).await, nodes[2].local().id());
+    let group = &all.groups[0];
+    assert_eq!(part(group, &nodes[2]), Some((MemberRole::None, MemberStatus::Refused)));
+    assert!(group.status == GroupStatus::Online && group.reasons.contains_key(&misfit));
+    let unready: Vec<_> = all.peers.iter().filter(|it| !it.unready.is_empty()).collect();
+    assert!(unready.len() == 1 && unready[0].unready[0].contains("inspect.misfit"), "{unready:?}");
+}

@@ -1,0 +1,85 @@
+//! Backups, restores and recoveries through a member.
+
+use std::sync::Mutex;
+
+use mosaik::{
+    Bytes, GroupKey, Network, StoreId,
+    collections::Map,
+    groups::Consistency,
+    inspect::{BackupProgress, BackupStage, Survey},
+    testing::LinkQuality,
+};
+use mosaik_tests::{secs, within};
+use tokio::time::Instant;
+
+use super::{Total, overview, refused};
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn a_backup_and_a_restore_may_outlast_the_timeout_of_a_request(nodes: [Network; 3]) {
+    let open = |name| [1, 2].map(|at| Map::<u8, Bytes>::writer(&nodes[at], name));
+    let (old, new) = (open("old"), open("new"));
+    for map in old.iter().chain(&new) {
+        within(secs(30), "the maps", map.when().online()).await;
+    }
+    for key in 0..3 {
+        old[0].insert(key, Bytes::from(vec![key; 500_000])).await.unwrap();
+    }
+    let groups = overview(&nodes, &mut Survey::default()).await.groups;
+    let (new_id, old_id, member) = (groups[0].id, groups[1].id, nodes[1].local().id());
+    let [old_key, new_key] = ["old", "new"].map(|it| GroupKey::new(StoreId::from(it)));
+    let slow = LinkQuality::default().with_bandwidth(75_000);
+    nodes.set_link(0, 1, slow.clone());
+    nodes.set_link(1, 0, slow);
+
+    let (inspector, begun, seen) = (nodes[0].inspector(), Instant::now(), Mutex::new(Vec::new()));
+    let (mut backup, record) = (Vec::new(), |it: BackupProgress| seen.lock().unwrap().push(it));
+    let index =
+        inspector.backup(member, old_id, &old_key, Consistency::Strong, &mut backup, record);
+    assert_eq!(index.await.unwrap(), old[0].version().0);
+    let mut own = Vec::new();
+    old[0].backup(&mut own).await.unwrap();
+    assert!(own == backup && begun.elapsed() > secs(15));
+
+    let restore = async |by: usize, bytes: &[u8]| {
+        nodes[by].inspector().restore(member, new_id, &new_key, bytes, drop).await
+    };
+    for (by, bytes, text) in [
+        (0, &backup[..1000], "cut off"),
+        (1, &backup[1..], "not a backup"),
+        (0, &backup[1..], "not a backup"),
+    ] {
+        let error = refused(restore(by, bytes).await).to_string();
+        assert!(error.contains(text), "{error}");
+    }
+    inspector.restore(member, new_id, &new_key, &backup[..], record).await.unwrap();
+    within(secs(10), "the other member", new[1].when().reaches(new[0].version())).await;
+    assert_eq!((new[1].len(), new[1].get(&2)), (3, old[0].get(&2)));
+    assert!(refused(restore(0, &backup).await).to_string().contains("has a state already"));
+
+    for stage in [BackupStage::Receiving, BackupStage::Sending, BackupStage::Replicating] {
+        let seen = seen.lock().unwrap();
+        let last = seen.iter().rfind(|it| it.stage == stage).unwrap();
+        assert!(last.bytes > 1_500_000 && last.total == Some(last.bytes), "{last:?}");
+    }
+}
+
+#[mosaik::network_test(sim)]
+async fn a_group_without_its_majority_is_saved_and_recovered(nodes: [Network; 4]) {
+    let key = GroupKey::random();
+    let totals: Vec<_> = nodes[1..].iter().map(|node| Total::join(node, key)).collect();
+    within(secs(30), "the group", totals[0].when().online()).await;
+    totals[0].add(5).await.unwrap();
+    let (inspector, member, group) = (nodes[0].inspector(), nodes[1].local().id(), *totals[0].id());
+    let refusal = refused(inspector.recover(member, group, &key).await);
+    assert!(refusal.to_string().contains("has a quorum"), "{refusal}");
+
+    nodes.crash(2);
+    nodes.crash(3);
+    within(secs(30), "the lost quorum", totals[0].when().offline()).await;
+    let backup = async |it| inspector.backup(member, group, &key, it, Vec::new(), drop).await;
+    assert!(refused(backup(Consistency::Strong).await).to_string().contains("no leader"));
+    assert_eq!(backup(Consistency::Weak).await.unwrap().0, 1);
+    inspector.recover(member, group, &key).await.unwrap();
+    totals[0].add(1).await.unwrap();
+    assert_eq!(totals[0].read(|total| total.0), 6);
+}
