@@ -70,7 +70,7 @@ impl EventLog {
                     false => self.add(
                         date,
                         "died",
-                        format!("{name} has died without leaving, and is forgotten"),
+                        format!("{name} is gone without leaving: it has died or is cut off"),
                     ),
                 }
             }

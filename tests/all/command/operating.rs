@@ -123,8 +123,8 @@ async fn a_lost_node_is_removed_and_a_lost_quorum_is_recovered() {
     let strict = || CollectionConfig::default().with_quorum(Quorum::Strict(3));
     let maps: Vec<_> =
         nodes.iter().map(|it| Map::<u8, u8>::new_with_config(it, "notes", strict())).collect();
-    for map in &maps {
-        within(secs(30), "the map", map.when().online()).await;
+    for node in &nodes {
+        within(secs(30), "readiness", node.readiness().wait()).await.unwrap();
     }
     maps[0].insert(1, 1).await.unwrap();
     let (cleo, ben, ada) = (nodes.remove(2), nodes.remove(1), nodes.remove(0));

@@ -9,6 +9,7 @@ use mosaik::{
     inspect::{CollectionUpdate, CollectionView, EntryQuery, InspectError, InspectRefusal},
 };
 use mosaik_tests::{secs, within};
+use tokio::time::{Instant, sleep};
 
 use super::{json, only_group};
 
@@ -221,4 +222,23 @@ async fn a_written_key_is_the_one_that_programs_find(nodes: [Network; 2]) {
     let view = view(&nodes, &query(None, None)).await.unwrap();
     view.put(&[json("[2, 1, 2]"), json("7")]).await.unwrap();
     assert_eq!(map.get(&[1, 2].into()), Some(7));
+}
+
+#[mosaik::network_test(sim)]
+async fn a_write_is_awaited_through_a_short_outage(nodes: [Network; 3]) {
+    let lists = [1, 2].map(|at| List::<u8>::writer(&nodes[at], "inspect.list"));
+    for list in &lists {
+        within(secs(30), "the list", list.when().online()).await;
+    }
+    // The second writer becomes a voter.
+    sleep(secs(5)).await;
+    let view = view(&nodes, &query(None, None)).await.unwrap();
+    nodes.cut(1, 2);
+    let (begun, entry) = (Instant::now(), [json("7")]);
+    let (written, ()) = tokio::join!(view.put(&entry), async {
+        sleep(secs(4)).await;
+        nodes.heal();
+    });
+    assert!(written.is_ok() && begun.elapsed() >= secs(4), "{written:?}");
+    assert_eq!(view.read().await.unwrap().fields[0].len, 1);
 }

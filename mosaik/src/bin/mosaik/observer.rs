@@ -8,7 +8,7 @@ use mosaik::{
     discovery::{self, BootstrapHost},
     futures::{StreamExt, future::join_all, stream::FuturesUnordered},
     groups::Storage,
-    inspect::{InspectError, Inspector, Overview, Survey},
+    inspect::{InspectError, Inspector, Overview, PeerOverview, Survey},
     iroh::EndpointAddr,
     network::{CloseReason, NetworkBuilder},
     primitives::ShortFmtExt,
@@ -198,6 +198,11 @@ impl Observer {
         }
         overview
     }
+}
+
+/// Returns true for the node of another command, which is no part of the service.
+pub fn is_command(peer: &PeerOverview) -> bool {
+    peer.labels.get("role").is_some_and(|role| role == "observer")
 }
 
 async fn resolve(node: &BootstrapHost) -> anyhow::Result<EndpointAddr> {

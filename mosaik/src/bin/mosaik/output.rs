@@ -148,6 +148,7 @@ pub fn scaled(value: f64, unit: &str) -> String {
     let (size, prefix) = prefixes.into_iter().find(|(size, _)| value >= *size).unwrap_or((1.0, ""));
     let value = value / size;
     let decimals = [100.0, 10.0].into_iter().filter(|least| value < *least && value > 0.0).count();
+    let decimals = if prefix.is_empty() && unit == "B" { 0 } else { decimals };
     let gap = if prefix.is_empty() && unit.starts_with('/') { "" } else { " " };
     format!("{value:.decimals$}{gap}{prefix}{unit}")
 }

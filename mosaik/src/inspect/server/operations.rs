@@ -1,13 +1,13 @@
 //! The responses to an operator's recovery, backup, restore or write.
 
-use std::{fmt::Display, sync::Arc};
+use std::{fmt::Display, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{FutureExt, StreamExt, future::BoxFuture, stream};
 use tokio::{
     io::{AsyncReadExt, DuplexStream},
     sync::watch,
-    time::timeout,
+    time::{Instant, timeout},
 };
 
 use super::Feed;
@@ -22,6 +22,9 @@ use crate::{
         protocol::{CHUNK_BYTES, GroupOperation, InspectResponse, WORKING_PAUSE},
     },
 };
+
+/// The time for which a write that was sent is awaited.
+const WRITE_PATIENCE: Duration = Duration::from_secs(30);
 
 /// The bytes of a backup that the group has committed, and their total.
 type RestoreProgress = Option<(u64, u64)>;
@@ -124,11 +127,19 @@ async fn write(member: Arc<MemberState>, upload: DuplexStream) -> Result<Feed, I
     let command = member.tasks().blocking("inspect.write", encode).await;
     let command = command.ok_or_else(|| failed("its type panics at the value"))?.map_err(failed)?;
     let call = member.make(EncodedCall::One(command.encoded), Kind::Execute);
-    let (id, outcome) = match member.settle(call.map_err(|_| too_large())?, Kind::Execute).await {
+    let begun = Instant::now();
+    let (id, mut outcome) = match member.settle(call.map_err(|_| too_large())?, Kind::Execute).await
+    {
         Ok(settled) => settled,
         Err(CallAbort::QueueFull) => return Err(InspectRefusal::Busy),
         Err(CallAbort::Ended) => return Err(failed(OperateError::GroupTerminated)),
     };
+    // An operator cannot safely repeat a write, so it is awaited beyond the group's own timeout.
+    while matches!(outcome, CallOutcome::Timeout) && begun.elapsed() < WRITE_PATIENCE {
+        let Some(resumed) = member.queue().resume(id, Kind::Execute, member.limit()) else { break };
+        (_, outcome) =
+            resumed.outcome().await.ok_or_else(|| failed(OperateError::GroupTerminated))?;
+    }
     Err(failed(match outcome {
         CallOutcome::Applied { index, reply } => match command.unchanged {
             Some(reason) if reply.as_bytes() == [0] => reason,

@@ -9,7 +9,7 @@ use serde_json::json;
 use super::groups;
 use crate::{
     doctor::{self, Severity},
-    observer::Observer,
+    observer::{Observer, is_command},
     output::{Output, Tone},
     select,
 };
@@ -23,8 +23,7 @@ const MAX_FINDINGS: usize = 5;
 pub async fn run(observer: &Observer, out: &Output) -> anyhow::Result<ExitCode> {
     let survey = observer.survey().await;
     let mut overview = observer.overview_with_notes(&survey, out);
-    // Other commands are no part of the service.
-    overview.peers.retain(|it| it.labels.get("role").is_none_or(|role| role != "observer"));
+    overview.peers.retain(|peer| !is_command(peer));
     let responding = overview.peers.iter().filter(|it| it.has_reported).count();
     ensure!(responding > 0, "no node has reported");
     let unready = overview.peers.iter().filter(|it| !it.unready.is_empty()).count();

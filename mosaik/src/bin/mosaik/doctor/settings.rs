@@ -12,7 +12,11 @@ use mosaik::{
 };
 
 use super::Finding;
-use crate::{observer::Observer, output::list, select};
+use crate::{
+    observer::{Observer, is_command},
+    output::list,
+    select,
+};
 
 /// The most peers that a finding names for one value.
 const MAX_NAMED: usize = 3;
@@ -305,7 +309,8 @@ impl SettingsCheck<'_> {
 
     /// Warns of groups at risk, and of nodes that are not ready.
     fn risks(&self) -> Vec<Finding> {
-        let unready = self.overview.peers.iter().filter(|peer| !peer.unready.is_empty());
+        let unready =
+            self.overview.peers.iter().filter(|it| !it.unready.is_empty() && !is_command(it));
         let findings = unready.map(|peer| {
             let text = format!(
                 "{} is not ready: {}",
