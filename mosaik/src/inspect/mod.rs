@@ -61,7 +61,8 @@ pub use crate::{
 /// Sends an operator's requests to any node of the network, this one included. Cheap to clone.
 ///
 /// A peer is named by its id or its address, and is dialled if need be. A request times out after
-/// 15 s without a response. All futures are cancel safe, except that a change that was sent may still take effect.
+/// 15 s without a response. All futures are cancel safe, except that a change that was sent may
+/// still take effect.
 #[derive(Clone)]
 pub struct Inspector(Arc<InspectServer>);
 

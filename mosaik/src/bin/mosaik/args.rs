@@ -200,7 +200,7 @@ pub enum GroupCommand {
         /// The member: the first digits of its id, or its label `name`
         peer: String,
     },
-    /// Have a group that has lost its quorum for good go on with the members that are left; asks first
+    /// Go on with the members that are left after the quorum is lost for good; asks first
     Recover(GroupArgs),
 }
 

@@ -51,7 +51,9 @@ impl<'a> ProgressLine<'a> {
             format!("{}: {} {amount}", printable(self.name), format!("{stage:?}").to_lowercase());
         // Here and below, a failed write cannot be reported anywhere.
         let _ = if self.is_json {
-            let progress = serde_json::json!({ "name": self.name, "stage": stage, "bytes": bytes, "total": total });
+            let progress = serde_json::json!({
+                "name": self.name, "stage": stage, "bytes": bytes, "total": total,
+            });
             writeln!(io::stderr(), "{}", serde_json::json!({ "progress": progress }))
         } else if self.is_terminal {
             write!(io::stderr(), "\r{text}\x1b[K")

@@ -80,8 +80,8 @@ impl InspectServer {
         access.judge().map(|()| access)
     }
 
-    /// Returns this node's member of a group, if the operator could join that group. A member that has
-    /// failed has no state, and refuses with the cause.
+    /// Returns this node's member of a group, if the operator could join that group. A member that
+    /// has failed has no state, and refuses with the cause.
     pub(super) fn open_member(
         &self,
         operator: PeerId,

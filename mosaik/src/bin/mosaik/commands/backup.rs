@@ -191,9 +191,10 @@ impl<'a> BackupRun<'a> {
             }
         }
         let file = path.to_string_lossy();
-        Ok(
-            json!({ "group": group.id, "name": name, "member": member, "index": index.0, "file": file, "bytes": bytes }),
-        )
+        Ok(json!({
+            "group": group.id, "name": name, "member": member,
+            "index": index.0, "file": file, "bytes": bytes,
+        }))
     }
 
     async fn load(&self, group: &GroupOverview, path: &Path) -> anyhow::Result<Value> {

@@ -282,7 +282,8 @@ impl SettingsCheck<'_> {
             ));
         } else if group.reported_by.is_some() && !group.is_online && !has_failed {
             let text = format!("{name} accepts no commands; its nodes are {all}");
-            let advice = "start enough members for a quorum; if they are gone for good, use `mosaik groups recover`";
+            let advice = "start enough members for a quorum; if they are gone for good, use \
+                `mosaik groups recover`";
             findings.push(Finding::problem(CHECK, text, advice));
         }
         findings
