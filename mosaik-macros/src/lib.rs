@@ -125,6 +125,7 @@ pub fn stream(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `rebuild = restate` | a `fn(&Self) -> Vec<LedgerCommand>` that restates the state, for halves that were founded apart and no longer have their commands; equal states must give the same order, so sort what a `HashMap` yields |
 /// | `storage = "disk"` | `"disk"` survives a restart of all members, `"memory"` does not; default: the node's `--storage` |
 /// | `max_voters = 5` | how many vote; further members learn |
+/// | `expected_founders = 20` | the most nodes that may start a strict group together; a majority of them founds it. Needed above 5 with `quorum = 3` |
 /// | `snapshot_every = 20_000` | commands after which the state is saved and the log cut |
 /// | `require_ticket = validator` | what the tickets of members must pass; repeatable, all must be passed |
 /// | `zone = "billing"` | the trust zone that it is in: a name that `network.zones()` knows, or a `TrustZone` |
@@ -178,6 +179,7 @@ pub fn group_state(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `on_rivals = "keep-winner"` | when two elastic halves meet, the writes of one are dropped; default `"replay"` |
 /// | `storage = "disk"` | `"disk"` survives a restart of all members, `"memory"` does not; default: the node's `--storage` |
 /// | `max_voters = 5` | how many writers vote; further ones learn |
+/// | `expected_founders = 20` | the most writers that may start it together, with a strict quorum; a majority of them founds it. Needed above 5 with `quorum = 3` |
 /// | `snapshot_every = 20_000` | writes after which the state is saved and the log cut |
 /// | `require_ticket = validator` | what the tickets of members must pass; repeatable, all must be passed |
 /// | `zone = "billing"` | the trust zone that it is in: a name that `network.zones()` knows, or a `TrustZone` |

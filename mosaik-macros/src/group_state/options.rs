@@ -15,6 +15,7 @@ pub(crate) const QUORUM: &str = "quorum = 3";
 pub(crate) const ON_RIVALS: &str = "on_rivals = \"keep-winner\"";
 pub(crate) const STORAGE: &str = "storage = \"memory\"";
 pub(crate) const MAX_VOTERS: &str = "max_voters = 5";
+pub(crate) const EXPECTED_FOUNDERS: &str = "expected_founders = 20";
 pub(crate) const SNAPSHOT_EVERY: &str = "snapshot_every = 20_000";
 pub(crate) const REQUIRE_TICKET: &str = "require_ticket = StaffOnly";
 pub(crate) const ZONE: &str = "zone = \"billing\"";
@@ -40,6 +41,7 @@ const SPEC: Spec = Spec {
         Key::expr("on_rivals", ON_RIVALS),
         Key::expr("storage", STORAGE),
         Key::expr("max_voters", MAX_VOTERS),
+        Key::expr("expected_founders", EXPECTED_FOUNDERS),
         Key::expr("snapshot_every", SNAPSHOT_EVERY),
         Key::exprs("require_ticket", REQUIRE_TICKET),
         Key::expr("zone", ZONE),
@@ -58,6 +60,7 @@ pub(super) struct Settings {
     pub(super) quorum: Quorum,
     pub(super) storage: Option<Storage>,
     pub(super) max_voters: Option<Expr>,
+    pub(super) expected_founders: Option<Expr>,
     pub(super) snapshot_every: Option<Expr>,
     pub(super) require_ticket: Vec<Expr>,
     pub(super) zone: Option<Expr>,
@@ -107,6 +110,7 @@ pub(super) fn of_definition(tokens: TokenStream, errors: &mut Errors) -> (Option
     let quorum = quorum(&options, max_voters.as_ref(), errors);
     let settings = Settings {
         rebuild: rebuild(&options, &quorum, errors),
+        expected_founders: expected_founders(&options, &quorum, errors),
         quorum,
         storage: options.expr("storage").and_then(|expr| storage(expr, errors)),
         snapshot_every: count("snapshot_every", SNAPSHOT_EVERY, errors),
@@ -161,6 +165,24 @@ pub(crate) fn quorum(options: &Options, max_voters: Option<&Expr>, errors: &mut 
         );
     }
     strict(count, max_voters, errors)
+}
+
+pub(crate) fn expected_founders(
+    options: &Options,
+    quorum: &Quorum,
+    errors: &mut Errors,
+) -> Option<Expr> {
+    let count = options.expr("expected_founders")?;
+    if matches!(quorum, Quorum::Elastic { .. }) {
+        errors.at(
+            options.key("expected_founders"),
+            format!(
+                "`expected_founders` goes with a strict quorum, since any number of nodes can found \
+                 an elastic group: write `{QUORUM}`, or remove it"
+            ),
+        );
+    }
+    values::count(count, "expected_founders", EXPECTED_FOUNDERS, errors).cloned()
 }
 
 fn is_elastic(expr: &Expr, errors: &mut Errors) -> bool {

@@ -25,6 +25,7 @@ const SPEC: Spec = Spec {
         Key::expr("on_rivals", options::ON_RIVALS),
         Key::expr("storage", STORAGE),
         Key::expr("max_voters", MAX_VOTERS),
+        Key::expr("expected_founders", options::EXPECTED_FOUNDERS),
         Key::expr("snapshot_every", SNAPSHOT_EVERY),
         Key::exprs("require_ticket", REQUIRE_TICKET),
         Key::expr("zone", ZONE),
@@ -48,6 +49,7 @@ pub(super) struct Settings {
     pub(super) quorum: Quorum,
     pub(super) storage: Option<options::Storage>,
     pub(super) max_voters: Option<Expr>,
+    pub(super) expected_founders: Option<Expr>,
     pub(super) snapshot_every: Option<Expr>,
     pub(super) require_ticket: Vec<Expr>,
     pub(super) zone: Option<Expr>,
@@ -69,6 +71,7 @@ pub(super) fn parse(
     let max_voters = count("max_voters", MAX_VOTERS, errors);
     let quorum = options::quorum(&options, max_voters.as_ref(), errors);
     let settings = Settings {
+        expected_founders: options::expected_founders(&options, &quorum, errors),
         quorum,
         storage: options.expr("storage").and_then(|expr| options::storage(expr, errors)),
         snapshot_every: count("snapshot_every", SNAPSHOT_EVERY, errors),

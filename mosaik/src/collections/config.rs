@@ -33,6 +33,7 @@ pub struct CollectionConfig {
     pub(crate) storage: Option<Storage>,
     pub(crate) consensus: ConsensusConfig,
     pub(crate) max_voters: usize,
+    pub(crate) expected_founders: Option<usize>,
     pub(crate) snapshot_every: u64,
     pub(crate) member_timeout: Duration,
     pub(crate) name: Option<Arc<str>>,
@@ -49,6 +50,7 @@ impl Default for CollectionConfig {
             storage: None,
             consensus: ConsensusConfig::default(),
             max_voters: DEFAULT_MAX_VOTERS,
+            expected_founders: None,
             snapshot_every: DEFAULT_SNAPSHOT_EVERY,
             member_timeout: Duration::from_secs(10),
             name: None,
@@ -106,6 +108,14 @@ impl CollectionConfig {
     /// default 5.
     pub fn with_max_voters(mut self, voters: usize) -> Self {
         self.max_voters = voters;
+        self
+    }
+
+    /// Sets the most writers that can take part in founding a strict collection, so that a majority
+    /// of them founds it. A quorum of `n` needs this if more than `2n - 1` writers start together.
+    /// See [`with_expected_founders`](crate::groups::GroupBuilder::with_expected_founders) of groups.
+    pub const fn with_expected_founders(mut self, writers: usize) -> Self {
+        self.expected_founders = Some(writers);
         self
     }
 

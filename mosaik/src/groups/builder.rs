@@ -51,6 +51,7 @@ struct GroupOptions {
     on_rivals: OnRivals,
     storage: Option<Storage>,
     max_voters: usize,
+    expected_founders: Option<usize>,
     snapshot_every: u64,
     validators: Vec<Arc<dyn TicketValidator>>,
     zone: Option<ZoneRef>,
@@ -75,6 +76,9 @@ pub enum JoinError {
     /// `max_voters` is not between 1 and 31.
     #[error("max_voters must be between 1 and 31, not {0}")]
     MaxVoters(usize),
+    /// `expected_founders` does not fit the other settings. The text says what it requires.
+    #[error("expected_founders {0}")]
+    ExpectedFounders(&'static str),
     /// The consensus timing is invalid. It was set without the builder, which validates it.
     #[error("the times of consensus: {0}")]
     Consensus(#[from] ConsensusConfigBuilderError),
@@ -131,6 +135,7 @@ impl<'g> GroupBuilder<'g> {
             on_rivals: OnRivals::default(),
             storage: None,
             max_voters: DEFAULT_MAX_VOTERS,
+            expected_founders: None,
             snapshot_every: DEFAULT_SNAPSHOT_EVERY,
             validators: Vec::new(),
             zone: None,
@@ -196,6 +201,17 @@ impl<M> GroupBuilder<'_, M> {
     /// voters that leave.
     pub fn with_max_voters(mut self, voters: usize) -> Self {
         self.options.max_voters = voters;
+        self
+    }
+
+    /// Sets the most nodes that can take part in founding a strict group, observers aside. It is
+    /// then founded by a majority of that many; more may join later. Without it, a `Strict(n)` group
+    /// is founded only among at most `2n - 1` nodes.
+    ///
+    /// From `n` to 64. Give all nodes the same value: only those that need the same majority found
+    /// together, and the others join afterwards.
+    pub const fn with_expected_founders(mut self, founders: usize) -> Self {
+        self.options.expected_founders = Some(founders);
         self
     }
 
@@ -307,6 +323,7 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
             on_rivals: options.on_rivals,
             storage: groups.storage_of(options.storage, zone.is_some()),
             max_voters: options.max_voters,
+            expected_founders: options.expected_founders,
             snapshot_every: options.snapshot_every,
             validators: options.validators,
             preference: machine.leadership_preference(),
@@ -330,12 +347,30 @@ pub(super) fn check(config: &GroupConfig) -> Result<(), JoinError> {
     if !(1..=MOST_VOTERS).contains(&max_voters) {
         return Err(JoinError::MaxVoters(max_voters));
     }
+    if let Some(expected) = config.expected_founders {
+        check_expected_founders(config, expected).map_err(JoinError::ExpectedFounders)?;
+    }
     match config.quorum {
         Quorum::Strict(founders) if founders % 2 == 0 => Err(JoinError::EvenQuorum(founders)),
         Quorum::Strict(founders) if founders > max_voters => {
             Err(JoinError::TooManyFounders { founders, max_voters })
         }
         Quorum::Strict(_) | Quorum::Elastic => Ok(()),
+    }
+}
+
+fn check_expected_founders(config: &GroupConfig, expected: usize) -> Result<(), &'static str> {
+    match config.quorum {
+        Quorum::Elastic => {
+            Err("needs a strict quorum: any number of nodes can found an elastic group")
+        }
+        Quorum::Strict(n) if !(n..=super::config::MAX_MEMBERS).contains(&expected) => {
+            Err("must be at least the quorum, and at most 64")
+        }
+        Quorum::Strict(_) if expected > 1 && config.max_voters == 1 => {
+            Err("needs max_voters of at least 2")
+        }
+        Quorum::Strict(_) => Ok(()),
     }
 }
 

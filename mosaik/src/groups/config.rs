@@ -33,7 +33,8 @@ pub(crate) const MAX_COMMAND_BYTES: usize = 8 * 1024 * 1024;
 /// - **`Strict(n)`**: the group opens once it has at least `n` voters, its founders, and from then
 ///   on needs a majority of the logged voters. It is linearizable across any partition, and stops
 ///   below a majority. This holds if at most 2n - 1 nodes can ever take part in founding (a node
-///   that sees more refuses, with an event) and no founder restarts during a partition while the
+///   that sees more refuses, with an event;
+///   [`with_expected_founders`](super::GroupBuilder::with_expected_founders) allows more) and no founder restarts during a partition while the
 ///   group is kept in memory. `n` is odd and at most `max_voters`. The group shrinks below `n`
 ///   voters only by [`recover`](super::Group::recover).
 /// - **`Elastic`**: the group works with one member, grows, and goes on when it has had no majority

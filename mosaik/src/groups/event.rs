@@ -133,10 +133,11 @@ pub enum GroupEvent {
     },
     /// More than `2n - 1` nodes want to found a `Strict(n)` group. None founds it, since two halves
     /// could each found their own.
+    /// [`with_expected_founders`](super::GroupBuilder::with_expected_founders) raises the limit.
     TooManyFounders {
         /// The number of nodes that want to found the group.
         founders: usize,
-        /// The maximum number, `2n - 1`.
+        /// The maximum number: `2n - 1`, or the expected founders rounded up to an odd number.
         limit: usize,
     },
     /// So many voters of a strict group have lost their logs that only
@@ -160,11 +161,12 @@ pub enum GroupEvent {
         /// The number of voters in a quorum.
         needed: usize,
     },
-    /// This member is an observer and has found no voter for 10 s. Emitted once and logged, like
+    /// This member has found no voter for 10 s, and cannot found the group: it is an observer, or was
+    /// removed from a group with expected founders. Emitted once and logged, like
     /// [`GroupEvent::QuorumLost`].
     NoVoters,
-    /// A `Strict(n)` group has not opened, because fewer than `n` founders were reachable for 10 s.
-    /// Emitted once and logged, like [`GroupEvent::QuorumLost`].
+    /// A `Strict(n)` group has not opened, because fewer than `n` founders, or than a majority of the
+    /// expected ones, were reachable for 10 s. Emitted once and logged, like [`GroupEvent::QuorumLost`].
     #[non_exhaustive]
     TooFewFounders {
         /// The number of reachable founders, including this member.

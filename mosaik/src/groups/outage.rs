@@ -40,6 +40,10 @@ pub(crate) enum Outage {
     NoVoters,
     /// A strict group needs more founders to open.
     TooFewFounders { founders: usize, needed: usize },
+    /// There are too few founders, because `others` have another `expected_founders`.
+    FoundersDisagree { founders: usize, needed: usize, others: usize },
+    /// This node was removed from a group with `expected_founders`, and reaches no member.
+    Removed,
     /// This member refuses a bond for lack of capacity, or leads and does not add this node.
     NotAdmitted { by: PeerId },
 }
@@ -83,6 +87,14 @@ impl Outage {
                 "{name}: needs {needed} {who} to start, but only {founders} can be reached; \
                  waiting for more"
             ),
+            Self::FoundersDisagree { founders, needed, others } => format!(
+                "{name}: needs {needed} {who} to start, but only {founders} have this node's \
+                 `expected_founders`; give the other {others} the same value"
+            ),
+            Self::Removed => format!(
+                "{name}: this node was removed, and none of its {who} can be reached to join again; \
+                 if they are gone for good, restart this node"
+            ),
             Self::NotAdmitted { by } => format!(
                 "{name} is full: {} has not admitted this node, which waits until another leaves. \
                  The limit is {MAX_MEMBERS} {who} and {MAX_OBSERVERS} nodes that only read, or \
@@ -99,9 +111,10 @@ impl From<Outage> for GroupEvent {
             Outage::QuorumLost { left, voters, needed } => {
                 Self::QuorumLost { left, voters, needed }
             }
-            Outage::NoVoters => Self::NoVoters,
+            Outage::NoVoters | Outage::Removed => Self::NoVoters,
             Outage::NotAdmitted { by } => Self::NotAdmitted { by },
-            Outage::TooFewFounders { founders, needed } => {
+            Outage::TooFewFounders { founders, needed }
+            | Outage::FoundersDisagree { founders, needed, .. } => {
                 Self::TooFewFounders { founders, needed }
             }
         }

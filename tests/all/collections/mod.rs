@@ -14,6 +14,7 @@ mod cell;
 mod commands;
 mod common;
 mod declared;
+mod founders;
 mod late;
 mod lives;
 mod losses;

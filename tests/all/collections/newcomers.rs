@@ -47,6 +47,8 @@ fn a_writer_beyond_the_limit_says_why_it_waits_and_joins_when_another_leaves() {
         let event = within(secs(15), "the report", events.recv()).await;
         assert!(matches!(event, Ok(CollectionEvent::NotAdmitted { .. })), "{event:?}");
         assert_eq!(log.count("map full is full"), 1, "{}", log.lines());
+        let reasons = nodes[64].readiness().reasons();
+        assert!(reasons.iter().any(|it| it.contains("map full is full")), "{reasons:?}");
         maps.pop();
         online(late.when()).await;
     });

@@ -153,12 +153,14 @@ fn settings(model: &Model) -> TokenStream {
         Quorum::Unknown => None,
     };
     let (storage, ready) = (settings.storage.iter(), settings.ready.iter());
+    let expected_founders = settings.expected_founders.iter();
     let (max_voters, snapshot_every) = (settings.max_voters.iter(), settings.snapshot_every.iter());
     let (consensus, require_ticket) = (settings.consensus.iter(), &settings.require_ticket);
     quote! {
         #quorum
         #(.with_storage(#private::groups::Storage::#storage))*
         #(.with_max_voters(#max_voters))*
+        #(.with_expected_founders(#expected_founders))*
         #(.with_consensus_config(#consensus))*
         #(.snapshot_every(#snapshot_every))*
         #(.require_ticket(#require_ticket))*

@@ -118,6 +118,7 @@ fn config(model: &Model) -> TokenStream {
         }
         Quorum::Elastic { keeps_winner: false } | Quorum::Unknown => None,
     };
+    let expected_founders = settings.expected_founders.iter();
     let (max_voters, snapshot_every) = (settings.max_voters.iter(), settings.snapshot_every.iter());
     let (consensus, require_ticket) = (settings.consensus.iter(), &settings.require_ticket);
     let (zone, storage) = (settings.zone.iter(), settings.storage.iter());
@@ -129,6 +130,7 @@ fn config(model: &Model) -> TokenStream {
             #quorum
             #(.with_storage(#private::groups::Storage::#storage))*
             #(.with_max_voters(#max_voters))*
+            #(.with_expected_founders(#expected_founders))*
             #(.with_consensus_config(#consensus))*
             #(.snapshot_every(#snapshot_every))*
             #(.require_ticket(#require_ticket))*

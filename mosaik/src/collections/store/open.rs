@@ -102,6 +102,7 @@ impl StoreSpec<'_> {
             on_rivals: config.on_rivals,
             storage: groups.storage_of(config.storage, zone.is_some()),
             max_voters: config.max_voters,
+            expected_founders: config.expected_founders,
             snapshot_every: config.snapshot_every,
             validators,
             zone: zone.map(|zone| zone.label()),

@@ -29,6 +29,7 @@ pub struct GroupConfig {
     pub(crate) on_rivals: OnRivals,
     pub(crate) storage: Storage,
     pub(crate) max_voters: usize,
+    pub(crate) expected_founders: Option<usize>,
     pub(crate) snapshot_every: u64,
     pub(crate) validators: Vec<Arc<dyn TicketValidator>>,
     pub(crate) preference: LeadershipPreference,
@@ -119,6 +120,12 @@ impl GroupConfig {
     #[must_use]
     pub fn max_voters(&self) -> usize {
         self.max_voters
+    }
+
+    /// Returns the expected number of founders, if it is set.
+    #[must_use]
+    pub fn expected_founders(&self) -> Option<usize> {
+        self.expected_founders
     }
 
     /// Returns the number of commands between snapshots.

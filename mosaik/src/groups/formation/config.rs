@@ -11,6 +11,8 @@ pub(crate) struct Config {
     /// `Strict(n)`; `None` is elastic.
     pub(crate) strict: Option<usize>,
     pub(crate) max_voters: usize,
+    /// The most nodes that can take part in founding a strict group, if that is configured.
+    pub(crate) expected_founders: Option<usize>,
     /// True if this node only reads.
     pub(crate) observer: bool,
     /// True if this node prefers not to vote.
@@ -47,6 +49,7 @@ impl Config {
         Self {
             strict,
             max_voters: max_voters.max(1),
+            expected_founders: None,
             observer: false,
             reluctant: false,
             is_on_disk: false,
@@ -61,6 +64,12 @@ impl Config {
             replays: false,
             reform_after: Duration::from_secs(15),
         }
+    }
+
+    /// Returns the number of nodes that must take part in a founding: the n of `Strict(n)`, or a
+    /// majority of the expected founders if that is more.
+    pub(crate) fn founders_needed(&self) -> usize {
+        self.strict.map_or(1, |n| n.max(self.expected_founders.unwrap_or(0) / 2 + 1))
     }
 
     /// Returns [`wanted_voters`] for the configured `max_voters`.

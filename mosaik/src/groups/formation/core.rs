@@ -47,6 +47,10 @@ pub(crate) struct Formation {
     /// The time since which nothing keeps this node from founding.
     pub(super) unblocked_since: Option<Instant>,
     pub(super) too_many_told: bool,
+    /// True from this node's removal until it is a member again.
+    pub(super) was_removed: bool,
+    /// The time of the last [`Input::NoCapacity`].
+    pub(super) refused_at: Option<Instant>,
     /// See [`Self::await_readmission`].
     pub(super) rejoins: Option<IncarnationId>,
     pub(super) retention: Option<Retention>,
@@ -86,6 +90,8 @@ impl Formation {
             ready_since: None,
             unblocked_since: None,
             too_many_told: false,
+            was_removed: false,
+            refused_at: None,
             rejoins: None,
             retention: None,
             recovers_until: None,
@@ -196,6 +202,7 @@ impl Formation {
             timing: self.timing,
             quorum: self.quorum_status(),
             lineage: view.lineage,
+            founding_quorum: self.founding_quorum(),
         }
     }
 
@@ -221,6 +228,7 @@ impl Formation {
                 }
             }
             Input::Unbonded(peer) => self.peers.unbonded(&peer),
+            Input::NoCapacity => self.refused_at = Some(self.now),
             Input::Message { from, message } => {
                 if self.peers.get(&from).is_some() {
                     self.heard(from, message);

@@ -128,7 +128,7 @@ pub(crate) enum FormationEvent {
         incarnation: IncarnationId,
         reason: DiscardReason,
     },
-    /// `Strict(n)`: more nodes than 2n-1 could take part in founding; nothing is founded.
+    /// So many nodes could take part in founding a strict group that two could; nothing is founded.
     TooManyFounders {
         seen: usize,
         limit: usize,

@@ -1,5 +1,7 @@
 //! The idle phase: joins an incarnation, or founds one with this node as its only voter.
 
+use std::time::Duration;
+
 use rand::RngExt;
 use tokio::time::Instant;
 
@@ -7,8 +9,12 @@ use super::{
     core::Formation,
     effect::{Effect, FormationEvent},
     phase::Phase,
+    status::FoundingQuorum,
 };
-use crate::groups::member::IncarnationId;
+use crate::groups::{config::MAX_MEMBERS, member::IncarnationId};
+
+/// The time for which a peer's lack of capacity counts. The dialer tries again sooner.
+pub(crate) const NO_CAPACITY: Duration = Duration::from_secs(10);
 
 impl Formation {
     pub(super) fn settle_idle(&mut self, since: Instant) -> Phase {
@@ -33,10 +39,11 @@ impl Formation {
         if let Some((leader, incarnation)) = self.peers.best_to_join() {
             return self.join(*leader, incarnation, false);
         }
-        if self.config.observer {
+        let quorum = self.founding_quorum();
+        if self.config.observer || quorum == FoundingQuorum::Promised {
             return Phase::Idle(since);
         }
-        if let Some((leader, incarnation)) = self.peers.oldest_founding()
+        if let Some((leader, incarnation)) = self.peers.oldest_founding(quorum)
             && !self.sees_too_many()
         {
             return self.join(leader, incarnation, true);
@@ -64,21 +71,42 @@ impl Formation {
 
     /// Returns the time at which this node founds, or `None` while it must not.
     fn turn_at(&mut self, idle_since: Instant) -> Option<Instant> {
-        let ready_since = self.ready_since?;
+        let (ready_since, quorum) = (self.ready_since?, self.founding_quorum());
         let is_shut_out = !self.has_ticket && self.peers.eligible(&self.peer).next().is_some();
-        let is_blocked = self.peers.any_inside()
+        let is_blocked = self.peers.any_inside(quorum, self.config.strict.unwrap_or(1))
             || is_shut_out
             || self.peers.founders().count() < self.veto.founders
             || self.sees_too_many()
-            || self.peers.founders().count() + 1 < self.config.strict.unwrap_or(1);
+            || self.is_beside_full_group()
+            || self.peers.founders_with(quorum).count() + 1 < self.config.founders_needed();
         if is_blocked {
             self.unblocked_since = None;
             return None;
         }
         let since = *self.unblocked_since.get_or_insert(self.now);
-        let rank = self.peers.founders().filter(|peer| **peer < self.peer).count();
+        let rank = self.peers.founders_with(quorum).filter(|peer| **peer < self.peer).count();
         let turn = self.config.turn * u32::try_from(rank).unwrap_or(u32::MAX);
         Some(ready_since.max(idle_since).max(since) + turn)
+    }
+
+    /// Returns true if a peer has had no capacity for this node, and more nodes are on its side.
+    fn is_beside_full_group(&mut self) -> bool {
+        let until = self.refused_at.map(|at| at + NO_CAPACITY).filter(|until| *until > self.now);
+        until.inspect(|until| self.wake_at(*until)).is_some()
+            && self.peers.founders().count() < MAX_MEMBERS / 2
+    }
+
+    pub(crate) fn founding_quorum(&self) -> FoundingQuorum {
+        match self.config.founders_needed() {
+            needed if needed == self.config.strict.unwrap_or(1) => FoundingQuorum::Voters,
+            _ if self.was_removed => FoundingQuorum::Promised,
+            needed => FoundingQuorum::Members(needed),
+        }
+    }
+
+    /// Returns true if this node is in no incarnation because too many nodes could found one.
+    pub(crate) fn has_too_many_founders(&self) -> bool {
+        self.too_many_told && self.incarnation().is_none()
     }
 
     pub(super) fn new_incarnation(&mut self) -> IncarnationId {
@@ -103,12 +131,12 @@ impl Formation {
         self.config.voters_of(1 + candidates.count()).max(self.config.strict.unwrap_or(1))
     }
 
-    /// Returns true if more than 2n-1 nodes could found a `Strict(n)` group. Only up to that number
-    /// do any two sets of n nodes overlap.
+    /// Returns true if more than 2m-1 nodes could found a strict group that needs m founders. Only
+    /// up to that number do any two sets of m nodes overlap.
     fn sees_too_many(&mut self) -> bool {
         let Some(n) = self.config.strict else { return false };
         let seen = self.peers.count(&self.peer, n) + 1;
-        let limit = (2 * n).saturating_sub(1);
+        let limit = (2 * self.config.founders_needed()).saturating_sub(1);
         let too_many = seen > limit;
         if too_many && !self.too_many_told {
             self.event(FormationEvent::TooManyFounders { seen, limit });

@@ -24,6 +24,8 @@ pub(crate) enum Input {
         status: FormationStatus,
     },
     Unbonded(PeerId),
+    /// A peer has refused a bond, because it has as many as it may.
+    NoCapacity,
     Status {
         from: PeerId,
         status: FormationStatus,

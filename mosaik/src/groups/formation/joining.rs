@@ -40,7 +40,7 @@ impl Formation {
     pub(super) fn settle_entering(&mut self, mut entering: EnteringPhase) -> Phase {
         let incarnation = entering.incarnation;
         if self.raft.as_ref().is_some_and(|view| view.log_end.is_some()) {
-            self.rejoins = None;
+            (self.rejoins, self.was_removed) = (None, false);
             self.event(FormationEvent::Entered { incarnation });
             return Phase::Member(MemberPhase::new(incarnation));
         }

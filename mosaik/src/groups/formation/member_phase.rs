@@ -8,7 +8,7 @@ use super::{
     input::FormationView,
     message::{IncarnationEnd, Message},
     phase::{MemberPhase, PartingPhase, Phase},
-    status::{FormationStatus, Stage},
+    status::{FormationStatus, FoundingQuorum, Stage},
 };
 use crate::{groups::member::MemberId, id::PeerId};
 
@@ -156,10 +156,16 @@ impl Formation {
         let is_stored = is_settled && voters.is_subset(&view.stored_by);
         let is_complete = is_stored && voters.len() >= self.expected_voters(state.incarnation);
         let is_enough = self.config.strict.map_or(is_settled, |n| is_stored && voters.len() >= n);
+        let quorum = self.founding_quorum();
+        // A learner's acknowledgement is a promise too, if the membership has at least two voters.
+        let promises = view.stored_by.iter().filter(|it| membership.contains(it)).count();
+        let is_promised = quorum == FoundingQuorum::Voters
+            || voters.len() >= 2 && promises >= self.config.founders_needed();
         let has_rival =
             self.peers.best_to_join().is_some_and(|(_, open)| open != state.incarnation)
-                || self.peers.oldest_founding().is_some_and(|(_, older)| older < state.incarnation);
-        state.opening |= !has_rival && (is_complete || is_gathered && is_enough);
+                || self.peers.oldest_founding(quorum).is_some_and(|(_, it)| it < state.incarnation)
+                || self.peers.any_other_founding(quorum, self.config.strict.unwrap_or(1));
+        state.opening |= !has_rival && is_promised && (is_complete || is_gathered && is_enough);
         if state.opening {
             return self.propose_once(state, FormationProposal::Open);
         }
@@ -242,7 +248,10 @@ impl Formation {
         let parted = match message {
             Message::Join { incarnation, member } => {
                 let leads = view.leading && self.gave_way(state, &view).is_none();
+                // Any founder may come to lead, and open the incarnation by its own rule.
+                let agrees = |it: &FormationStatus| it.founding_quorum == self.founding_quorum();
                 if leads
+                    && (view.open || self.peers.get(&from).is_some_and(agrees))
                     && incarnation == state.incarnation
                     && member.is_of(&from)
                     && !view.membership.contains(&member)

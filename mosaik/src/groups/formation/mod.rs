@@ -24,8 +24,9 @@ pub(crate) use self::{
     config::{Config, wanted_voters},
     core::Formation,
     effect::{DiscardReason, Effect, FormationEvent, FormationProposal, LogRetention},
+    founding::NO_CAPACITY,
     input::{FormationView, HandoverOutcome, Input, LoggedMembership, Veto},
     message::Message,
     reforming::RECOVERY,
-    status::{FormationStatus, QuorumStatus, Stage},
+    status::{FormationStatus, FoundingQuorum, QuorumStatus, Stage},
 };

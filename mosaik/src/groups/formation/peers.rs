@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{
     message::IncarnationEnd,
-    status::{FormationStatus, QuorumStatus, Stage},
+    status::{FormationStatus, FoundingQuorum, QuorumStatus, Stage},
 };
 use crate::{
     groups::member::{IncarnationId, MemberId},
@@ -137,6 +137,11 @@ impl Peers {
         self.bonded.iter().filter(|(_, status)| status.may_found()).map(|(peer, _)| peer)
     }
 
+    /// Returns those of [`Self::founders`] that require this founding quorum.
+    pub(super) fn founders_with(&self, quorum: FoundingQuorum) -> impl Iterator<Item = &PeerId> {
+        self.founders().filter(move |peer| self.bonded[*peer].founding_quorum == quorum)
+    }
+
     /// Returns true if there are other candidates and all of them are bonded.
     pub(super) fn all_answered(&self, me: &PeerId) -> bool {
         let mut others = self.candidates.iter().filter(|peer| *peer != me).peekable();
@@ -144,20 +149,37 @@ impl Peers {
     }
 
     /// Returns true if a peer is in an incarnation or retains a log: there is one to join, or to wait
-    /// for.
-    pub(super) fn any_inside(&self) -> bool {
-        self.bonded
-            .values()
-            .any(|status| status.inside().is_some() || status.quorum != QuorumStatus::Intact)
+    /// for. A founding with another quorum counts only once it has the `voters` to open.
+    pub(super) fn any_inside(&self, quorum: FoundingQuorum, voters: usize) -> bool {
+        self.bonded.values().any(|status| {
+            let counts = status.founding_quorum == quorum || status.may_open(voters);
+            status.inside().is_some() && counts || status.quorum != QuorumStatus::Intact
+        })
+    }
+
+    /// Returns true if a peer with another founding quorum leads a founding that has the `voters` to
+    /// open.
+    pub(super) fn any_other_founding(&self, quorum: FoundingQuorum, voters: usize) -> bool {
+        self.bonded.values().any(|status| {
+            status.leading
+                && !status.open
+                && status.founding_quorum != quorum
+                && status.may_open(voters)
+        })
     }
 
     pub(super) fn any_reforming(&self) -> bool {
         self.bonded.values().any(|status| status.quorum == QuorumStatus::Reforming)
     }
 
-    /// Returns the leader of the oldest incarnation that is not open yet.
-    pub(super) fn oldest_founding(&self) -> Option<(PeerId, IncarnationId)> {
-        let leaders = self.bonded.iter().filter(|(_, status)| status.leading && !status.open);
+    /// Returns the leader of the oldest incarnation with this founding quorum that is not open yet.
+    pub(super) fn oldest_founding(
+        &self,
+        quorum: FoundingQuorum,
+    ) -> Option<(PeerId, IncarnationId)> {
+        let leaders = self.bonded.iter().filter(|(_, status)| {
+            status.leading && !status.open && status.founding_quorum == quorum
+        });
         let foundings = leaders.filter_map(|(peer, status)| Some((*peer, status.inside()?)));
         foundings.min_by_key(|(_, incarnation)| *incarnation)
     }

@@ -103,6 +103,7 @@ impl Formation {
     /// Leaves after a removal. A member of an elastic group may still hold its last copy.
     pub(super) fn removed(&mut self, view: &FormationView) -> PartingPhase {
         let target = view.incarnation;
+        self.was_removed = true;
         match self.config.strict {
             Some(_) => self.discard(target, DiscardReason::Removed),
             None => self.retain(

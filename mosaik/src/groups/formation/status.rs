@@ -1,6 +1,6 @@
 //! The status that a node sends to its bonded peers.
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::groups::{
     member::{IncarnationId, MemberId},
@@ -71,6 +71,27 @@ pub(crate) struct FormationStatus {
     pub(crate) timing: Timing,
     pub(crate) quorum: QuorumStatus,
     pub(crate) lineage: Lineage,
+    /// Only nodes with equal values found together. The previous release sends none.
+    #[serde(deserialize_with = "or_default")]
+    pub(crate) founding_quorum: FoundingQuorum,
+}
+
+/// The promises that a node requires of a founding that it takes part in.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum FoundingQuorum {
+    /// Those of the voters.
+    #[default]
+    Voters,
+    /// Those of this many members: a majority of the expected founders, and more than the n of
+    /// `Strict(n)`.
+    Members(usize),
+    /// The node takes part in no founding, since an incarnation may still count on its promise.
+    Promised,
+}
+
+/// Decodes a last field that may be missing.
+fn or_default<'de, D: Deserializer<'de>>(decoder: D) -> Result<FoundingQuorum, D::Error> {
+    Ok(FoundingQuorum::deserialize(decoder).unwrap_or_default())
 }
 
 impl FormationStatus {
@@ -85,6 +106,11 @@ impl FormationStatus {
     /// Returns true if the node leads an incarnation that accepts commands.
     pub(super) fn leads_open(&self) -> bool {
         self.leading && self.open && self.yielded_to.is_none() && self.stage == Stage::Member
+    }
+
+    /// Returns true if the node's incarnation is open, or has the `voters` that opening takes.
+    pub(super) fn may_open(&self, voters: usize) -> bool {
+        self.open || usize::from(self.voters) >= voters
     }
 
     /// Returns true if the node can take part in a founding now.

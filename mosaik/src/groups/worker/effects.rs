@@ -118,8 +118,10 @@ impl Worker {
         match event {
             FormationEvent::TooManyFounders { seen, limit } => {
                 let founders = self.describe_founders();
-                tracing::warn!(group = %group.fmt_short(), seen, limit, "too many nodes would found a strict group, and \
-                    two halves of them might: {founders}. It is founded when enough of them have said \
+                let name = &self.core.config().title.name;
+                tracing::warn!(group = %group.fmt_short(), seen, limit, "{name}: too many nodes would found a strict group, and \
+                    two halves of them might: {founders}. If all are meant to, set `expected_founders` \
+                    to at least {seen} on each. Otherwise it is founded when enough of them have said \
                     goodbye or are forgotten. A node that keeps its key (--data-dir) counts once, \
                     however often it starts");
                 self.core.tell(GroupEvent::TooManyFounders { founders: seen, limit });

@@ -6,7 +6,7 @@ use super::messages::{CheckpointId, MemberRequest, WorkerNotice, decode, encode}
 use crate::{
     decoder::Decoder,
     groups::{
-        formation::{FormationStatus, Message, Stage},
+        formation::{FormationStatus, FoundingQuorum, Message, Stage},
         index::{Index, Term},
         member::{IncarnationId, MemberId},
         raft::Timing,
@@ -56,6 +56,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         timing,
         quorum: Default::default(),
         lineage: Default::default(),
+        founding_quorum: FoundingQuorum::Members(11),
     };
     let statuses =
         Decoder::new("groups/status", |bytes| decode::<FormationStatus>(bytes).is_some())

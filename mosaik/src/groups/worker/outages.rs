@@ -1,20 +1,15 @@
 //! Detects why the group cannot accept commands, and reports it as an event and a log line.
 
-use std::time::Duration;
-
 use tokio::time::Instant;
 
 use super::{ActiveIncarnation, Worker, spec};
 use crate::groups::{
-    formation::{FormationStatus, Stage},
+    formation::{FormationStatus, FoundingQuorum, Input, NO_CAPACITY, Stage},
     outage::Outage,
     raft::RaftView,
     redundancy::RedundancyChange,
 };
 use crate::id::PeerId;
-
-/// The time for which a refusal for lack of capacity counts. The dialer tries again sooner.
-const REFUSAL: Duration = Duration::from_secs(10);
 
 impl Worker {
     /// Reports the current outage, if a report is due.
@@ -30,7 +25,11 @@ impl Worker {
         let config = self.core.config();
         let (is_strict, is_on_disk) = (spec::strict(config).is_some(), spec::is_on_disk(config));
         let explain = |outage: Outage| outage.explain(&config.title, is_strict, is_on_disk);
-        self.core.set_wait_reason(outage.filter(|it| self.outages.is_reported(it)).map(explain));
+        let too_many = self.formation.has_too_many_founders().then(|| {
+            format!("{}: too many nodes would found it; set `expected_founders`", config.title.name)
+        });
+        let reported = outage.filter(|it| self.outages.is_reported(it));
+        self.core.set_wait_reason(too_many.or_else(|| reported.map(explain)));
         if let Some(outage) = due {
             tracing::warn!(group = %config.group_id().fmt_short(), "{}", explain(outage));
             self.core.tell(outage.into());
@@ -40,6 +39,7 @@ impl Worker {
     /// Handles a peer's refusal of a bond for lack of capacity.
     pub(super) async fn on_no_capacity(&mut self, peer: PeerId) {
         self.members.no_capacity = Some((peer, Instant::now()));
+        self.tell(Input::NoCapacity).await;
     }
 
     /// Warns if the group has tolerated no failure for a while. Observers leave that to the others.
@@ -104,7 +104,8 @@ impl Worker {
             let is_ignored = self.running.as_ref()?.view.borrow().term.is_zero();
             return is_ignored.then_some(Outage::NotAdmitted { by: *leader });
         }
-        if let Some((by, _)) = self.members.no_capacity.filter(|(_, at)| at.elapsed() < REFUSAL) {
+        if let Some((by, _)) = self.members.no_capacity.filter(|(_, at)| at.elapsed() < NO_CAPACITY)
+        {
             return Some(Outage::NotAdmitted { by });
         }
         let members = || statuses().filter(|status| status.stage == Stage::Member);
@@ -119,9 +120,19 @@ impl Worker {
         if self.core.is_observer() {
             return statuses().all(|status| status.observer).then_some(Outage::NoVoters);
         }
-        let needed = spec::strict(self.core.config())?;
-        let founders = 1 + statuses().filter(|status| !status.observer).count();
-        (founders < needed).then_some(Outage::TooFewFounders { founders, needed })
+        let quorum = self.formation.founding_quorum();
+        let needed = match quorum {
+            FoundingQuorum::Voters => spec::strict(self.core.config())?,
+            FoundingQuorum::Members(needed) => needed,
+            FoundingQuorum::Promised => return Some(Outage::Removed),
+        };
+        let candidates = || statuses().filter(|status| !status.observer);
+        let others = candidates().filter(|status| status.founding_quorum != quorum).count();
+        let founders = 1 + candidates().count() - others;
+        (founders < needed).then_some(match others {
+            0 => Outage::TooFewFounders { founders, needed },
+            _ => Outage::FoundersDisagree { founders, needed, others },
+        })
     }
 }
 

@@ -44,6 +44,7 @@ pub(super) fn formation(core: &MemberState, clock: &Clock) -> formation::Config 
     let config = core.config();
     let consensus = config.consensus();
     let mut formation = formation::Config::new(strict(config), config.max_voters());
+    formation.expected_founders = config.expected_founders();
     formation.observer = core.is_observer();
     formation.reluctant = matches!(config.preference, LeadershipPreference::Reluctant { .. });
     formation.is_on_disk = is_on_disk(config);

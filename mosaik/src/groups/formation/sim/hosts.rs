@@ -219,6 +219,7 @@ impl World {
         let seed = self.rng.random();
         let mut config = Config::new(self.plan.strict, 5);
         config.observer = self.hosts[host].observer;
+        config.expected_founders = (host < self.plan.expecting).then_some(self.plan.hosts);
         config.date_us = self.now.duration_since(self.base).as_micros() as u64;
         self.note(|| format!("{host}: starts as {member}"));
         let peer = self.hosts[host].peer;

@@ -79,6 +79,11 @@ fn strict_groups_are_founded_anew_only_where_none_can_live() {
 }
 
 #[test]
+fn a_majority_of_the_expected_founders_founds_one_group() {
+    campaign("strict, expected founders", 10, Plan::expected_founders);
+}
+
+#[test]
 fn elastic_groups_become_one() {
     campaign("elastic", 20, Plan::elastic);
 }

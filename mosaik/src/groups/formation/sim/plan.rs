@@ -14,6 +14,8 @@ pub(super) struct Plan {
     pub(super) strict: Option<usize>,
     pub(super) hosts: usize,
     pub(super) observers: usize,
+    /// The number of hosts that expect `hosts` founders. The others lack the setting.
+    pub(super) expecting: usize,
     pub(super) restarts: bool,
     /// The longest time from one fault to the next, in milliseconds.
     pub(super) calm_ms: u64,
@@ -42,6 +44,7 @@ impl Plan {
             strict: Some(n),
             hosts,
             observers: 0,
+            expecting: 0,
             restarts: false,
             calm_ms: calm_ms(seed),
             wild: seed.is_multiple_of(2),
@@ -50,6 +53,13 @@ impl Plan {
             reform_after: Duration::from_secs(15),
             is_on_disk: false,
         }
+    }
+
+    /// More hosts than a quorum of three allows, of which up to two lack the setting.
+    pub(super) fn expected_founders(seed: u64) -> Self {
+        let hosts = 6 + (seed % 5) as usize;
+        let (expecting, restarts) = (hosts - (seed % 3) as usize, seed % 7 < 2);
+        Self { strict: Some(3), hosts, expecting, restarts, ..Self::strict(seed) }
     }
 
     pub(super) fn succession(seed: u64) -> Self {

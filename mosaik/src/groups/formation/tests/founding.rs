@@ -79,3 +79,11 @@ fn nobody_founds_where_somebody_is_inside() {
     let join = Message::Join { incarnation: incarnation(1), member: member(0) };
     assert_eq!(said(&effects), [(1, join)]);
 }
+
+#[test]
+fn a_node_that_a_full_group_refuses_founds_no_second_one() {
+    let mut node = Node::new(0, elastic());
+    let effects = [node.on(Input::NoCapacity), node.bonded(idle(1)), node.waits(ms(9_900))];
+    assert_eq!(started(&effects.concat()), None);
+    assert_eq!(started(&node.waits(ms(200))), Some(true), "once the refusals have ended");
+}

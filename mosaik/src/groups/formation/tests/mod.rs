@@ -1,5 +1,6 @@
 //! Tests of single formation rules on one node. The simulation tests the rules together.
 
+mod expected_founders;
 mod founding;
 mod member_phase;
 mod rivals;
@@ -63,6 +64,7 @@ fn idle(place: usize) -> FormationStatus {
         timing: Timing::default(),
         quorum: Default::default(),
         lineage: Default::default(),
+        founding_quorum: FoundingQuorum::Voters,
     }
 }
 

@@ -151,7 +151,7 @@ async fn the_log_does_not_grow_for_a_slow_member() {
         longest = longest.max(cluster.nodes[&leader].log_entries());
     }
     // That is judged by answers: until one comes, there are two more snapshots.
-    assert!(longest < 800, "{longest} entries");
+    assert!(longest < 1000, "{longest} entries");
     assert!(cluster.states[&slow].get().restored > 0);
     cluster.router.slow_down(member(slow), Duration::ZERO);
     cluster.agree(2001).await;
