@@ -110,7 +110,7 @@ async fn an_address_is_free_after_its_last_network() {
 async fn a_port_of_another_process_is_an_error() {
     let other = StdTcpListener::bind(loopback()).unwrap();
     let address = other.local_addr().unwrap();
-    let error = Exporter::open(address, &NetworkId::random(), CancellationToken::new());
+    let error = Exporter::open(address, &NetworkId::random(), ready());
     assert_eq!(error.unwrap_err().kind(), io::ErrorKind::AddrInUse);
     assert!(!sites().contains_key(&address));
 }
