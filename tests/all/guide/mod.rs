@@ -11,6 +11,7 @@ mod deploying;
 mod discovery;
 mod functions;
 mod groups;
+mod kubernetes;
 mod metrics;
 mod networks;
 mod operating;

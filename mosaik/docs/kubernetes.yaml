@@ -1,0 +1,158 @@
+# Three nodes of a program with `#[mosaik::main]`, with its groups and collections on disk.
+# It is checked against Kubernetes' schema; no cluster has run it.
+#
+# First make the keys, in an empty directory. Each pod's key decides its id, which the others need:
+#
+#   head -c 16 /dev/urandom | base64 > network-secret
+#   for pod in my-app-0 my-app-1 my-app-2; do
+#     echo "$(mosaik ticket key $pod.key)@$pod.my-app:4700"
+#   done | paste -s -d , - | tr -d '\n' > bootstrap
+#   kubectl create secret generic my-app --from-file=.
+apiVersion: v1
+kind: Service
+metadata:
+  name: my-app
+spec:
+  # Headless: each pod has a name, such as my-app-0.my-app.
+  clusterIP: None
+  # A pod becomes ready only after it has found the others, so it needs their names before that.
+  publishNotReadyAddresses: true
+  selector:
+    app: my-app
+  ports:
+    - name: mosaik
+      port: 4700
+      protocol: UDP
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: my-app
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      app: my-app
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: my-app
+spec:
+  serviceName: my-app
+  replicas: 3
+  # No member of a strict group is ready alone, so the pods must start together. An update still
+  # replaces one at a time, and waits until it is ready.
+  podManagementPolicy: Parallel
+  updateStrategy:
+    type: RollingUpdate
+  selector:
+    matchLabels:
+      app: my-app
+  template:
+    metadata:
+      labels:
+        app: my-app
+    spec:
+      # Longer than MOSAIK_SHUTDOWN_TIMEOUT.
+      terminationGracePeriodSeconds: 30
+      # Kubernetes would set MOSAIK_* variables for a Service whose name begins with `mosaik`.
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 10001
+        runAsGroup: 10001
+        # Lets this user write the volume and read the keys, which belong to root.
+        fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels:
+                    app: my-app
+      containers:
+        - name: my-app
+          image: registry.example.org/my-app:1.0.0
+          # In place of the image's entry point, whose flags would override the variables.
+          command: [my-app]
+          env:
+            - name: POD_NAME
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.name
+            - name: MOSAIK_LABEL
+              value: name=$(POD_NAME)
+            - name: MOSAIK_BIND
+              value: 0.0.0.0:4700
+            - name: MOSAIK_PROMETHEUS_ADDR
+              value: 0.0.0.0:9100
+            - name: MOSAIK_OFFLINE
+              value: "true"
+            - name: MOSAIK_MDNS
+              value: "false"
+            # ID@my-app-0.my-app:4700,ID@my-app-1.my-app:4700,..; a node skips its own id.
+            - name: MOSAIK_BOOTSTRAP
+              valueFrom:
+                secretKeyRef:
+                  name: my-app
+                  key: bootstrap
+            - name: MOSAIK_NETWORK_SECRET_FILE
+              value: /keys/network-secret
+            - name: MOSAIK_SECRET_KEY_FILE
+              value: /keys/$(POD_NAME).key
+            - name: MOSAIK_DATA_DIR
+              value: /data
+            - name: MOSAIK_STORAGE
+              value: disk
+            - name: MOSAIK_SHUTDOWN_TIMEOUT
+              value: 25s
+          ports:
+            - name: mosaik
+              containerPort: 4700
+              protocol: UDP
+            - name: http
+              containerPort: 9100
+          # Allows five minutes for opening a large log.
+          startupProbe:
+            httpGet:
+              path: /healthz
+              port: http
+            periodSeconds: 2
+            failureThreshold: 150
+          livenessProbe:
+            httpGet:
+              path: /healthz
+              port: http
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet:
+              path: /readyz
+              port: http
+            periodSeconds: 2
+            timeoutSeconds: 2
+          volumeMounts:
+            - name: keys
+              mountPath: /keys
+              readOnly: true
+            - name: data
+              mountPath: /data
+      volumes:
+        - name: keys
+          secret:
+            secretName: my-app
+            # 0440. A key file that everyone can read is refused.
+            defaultMode: 288
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests:
+            storage: 10Gi
