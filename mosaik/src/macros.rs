@@ -61,8 +61,10 @@ macro_rules! __declare_collection {
 /// Declares a collection under a name: what it is, and how it is opened.
 ///
 /// ```text
-/// collection!(ATTR* VIS? (reader | writer)? NAME GENERICS? = TYPE, ID (, require_ticket: EXPR | , zone: EXPR)* ,?)
+/// collection!(ATTR* VIS? (reader | writer)? NAME GENERICS? = TYPE, ID (, require_ticket: EXPR | , zone: EXPR | , ready: BOOL)* ,?)
 /// ```
+///
+/// With `ready: false` the node's [readiness](crate::network::Readiness) does not depend on it.
 ///
 /// `NAME` becomes a type without values that is a
 /// [`CollectionReader`](crate::collections::CollectionReader) and a

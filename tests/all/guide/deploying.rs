@@ -16,6 +16,28 @@ mod several {
     }
 }
 
+mod slow_start {
+    async fn load_catalogue() -> anyhow::Result<Vec<(String, u64)>> {
+        Ok(Vec::new())
+    }
+
+    use mosaik::{Network, collections::Map};
+
+    #[mosaik::main("my-app")]
+    async fn main(network: Network) -> anyhow::Result<()> {
+        let drain = network.drain_guard();
+        let starting = network.readiness().hold("the catalogue is loading");
+        let catalogue = load_catalogue().await?;
+        let stock = Map::<String, u64>::new(&network, "shop.stock");
+        drop(starting);
+        network.readiness().wait().await?; // fails if a group has failed
+
+        drain.started().await; // SIGTERM
+        stock.extend(catalogue).await?; // the node leaves only after this
+        Ok(())
+    }
+}
+
 #[test]
 #[ignore = "needs systemd-analyze"]
 fn systemd_understands_the_unit() {
