@@ -262,7 +262,8 @@ pub fn function(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// ```
 ///
 /// Builds the tokio runtime, reads flags and `MOSAIK_*` variables, starts logging, builds the
-/// `Network` and runs the body; on Ctrl-C or SIGTERM the node leaves gracefully within 5 s. An
+/// `Network` and runs the body; on Ctrl-C or SIGTERM the node finishes its calls and jobs and then
+/// leaves, within `--shutdown-timeout` (9 s). An
 /// error is printed with its causes, and the exit code is then 1. `Args` is any
 /// `clap::Parser` (by `use mosaik::clap;`): its flags and mosaik's stand in one `--help`, and a
 /// flag of the same name is the program's own. Both parameters may be left out; `Network::current()`

@@ -12,6 +12,7 @@ use std::{
 use clap::Command;
 use iroh::SecretKey;
 
+pub use super::span::span;
 use super::{
     console,
     flags::{self, MosaikFlags},

@@ -41,9 +41,14 @@ pub(super) async fn start(mut settings: ProgramSettings) -> Result<Vec<Network>,
     Ok(networks)
 }
 
-/// Drains all networks at once. It begins when the future is first polled.
+/// Drains all networks at once. It begins when the future is first polled, and ends within the
+/// shutdown timeout even if their runtime is blocked.
 pub(super) fn drain(networks: &[Network]) -> impl Future<Output = ()> + use<> {
-    join_all(networks.iter().map(Network::drain)).map(drop)
+    let drained = networks.iter().map(|network| {
+        let (drained, shutdown) = (network.drain(), network.shutdown_state().clone());
+        async move { timeout_at(shutdown.end(), drained).await }
+    });
+    join_all(drained).map(drop)
 }
 
 /// Leaves all networks at once, and waits until the end of the shutdown timeout at most. It begins

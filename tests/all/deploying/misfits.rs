@@ -5,7 +5,7 @@ use mosaik::{
     collections::Map,
     futures::{FutureExt, future::join_all},
     groups::{GroupKey, Quorum, Storage},
-    tickets::SharedKey,
+    tickets::{Expiration, SharedKey},
 };
 use mosaik_tests::{node_log::NodeLog, private_dir, secs, within};
 use tokio::time::sleep;
@@ -55,6 +55,10 @@ shop!(
     version = 2,
     migrate = |old: super::old::Till| Till { total: old.total }
 );
+
+fn is_online(when: &mosaik::groups::When) -> bool {
+    when.online().now_or_never().is_some()
+}
 
 fn key() -> GroupKey {
     GroupKey::from_secret("shop")
@@ -129,22 +133,36 @@ async fn refused_reader_holds_no_writer_back(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim)]
-async fn node_without_a_ticket_founds_no_twin(nodes: [Network; 2]) {
+async fn node_without_a_ticket_is_unready_until_it_has_one(nodes: [Network; 2]) {
     let key = SharedKey::new("9f86d081884c7d659a2feaa0c55ad015");
-    nodes[0]
-        .discovery()
-        .add_ticket(key.issue(&nodes[0].local().id(), mosaik::tickets::Expiration::Never))
-        .unwrap();
+    let give = |node: &Network| {
+        node.discovery().add_ticket(key.issue(&node.local().id(), Expiration::Never)).unwrap();
+    };
+    give(&nodes[0]);
     let open = |node| stock_with(node, CollectionConfig::default().require_ticket(key.clone()));
     let map = open(&nodes[0]);
-    let outside = open(&nodes[1]);
     fill(&map, 1).await;
+    ready(&nodes[0]).await;
+    let outside = open(&nodes[1]);
     sleep(secs(30)).await;
-    assert!(outside.when().online().now_or_never().is_none());
-    assert_eq!(reasons(&nodes[1]), "map shop.stock requires a ticket that this node lacks");
+    assert!(reasons(&nodes[1]).ends_with("lacks the other's tickets"), "{}", reasons(&nodes[1]));
+    give(&nodes[1]);
+    ready(&nodes[1]).await;
+    assert_eq!(outside.len(), 1);
 }
 
-/// The first node waits longer than an elastic group takes to reform, and must not.
+#[mosaik::network_test(sim)]
+async fn ready_reader_stays_so_beside_a_writer_of_other_types(nodes: [Network; 3]) {
+    let (writer, reader) = (stock(&nodes[0]), Map::<u64, u64>::reader(&nodes[1], "shop.stock"));
+    ready(&nodes[1]).await;
+    drop(writer);
+    within(secs(30), "the end of the map", reader.when().offline()).await;
+    let _misfit = Map::<u64, String>::new(&nodes[2], "shop.stock");
+    sleep(secs(60)).await;
+    assert_eq!(reasons(&nodes[1]), "");
+}
+
+/// Each step takes longer than an elastic group waits before it reforms, and no side may.
 #[test]
 fn rollout_of_a_migration_reaches_its_majority() {
     simulated(async |simulation| {
@@ -161,37 +179,48 @@ fn rollout_of_a_migration_reaches_its_majority() {
         }
         let old: Vec<_> = nodes.iter().map(|node| old::Till::join(node, key())).collect();
         join_all(nodes.iter().map(ready)).await;
-        let mut new = Vec::new();
+        let mut new: Vec<mosaik::Group<migrated::Till>> = Vec::new();
         for at in 0..3 {
             nodes.remove(0).shutdown().await;
+            if at == 1 {
+                sleep(secs(60)).await;
+                assert!(!is_online(old[2].when()) && !is_online(new[0].when()));
+            }
             let node = start(builder(at), &nodes).await;
-            new.push(migrated::Till::join(&node, key()));
+            new.push((*migrated::Till::join(&node, key())).clone());
             within(secs(5), "readiness", ready(&node)).await;
             nodes.push(node);
             if at == 0 {
                 sleep(secs(60)).await;
-                assert!(new[0].when().online().now_or_never().is_none());
+                assert!(!is_online(new[0].when()));
                 old[1].add(7).await.unwrap();
             }
         }
-        assert_eq!(new[2].add(1).await.unwrap(), 8);
+        within(secs(10), "the migration", new[2].when().online()).await;
+        assert_eq!(new[2].read(|till| till.total), 7);
     });
 }
 
 /// It has nothing stored to migrate, so a rollout would lose the state.
 #[test]
-fn node_in_memory_is_unready_despite_its_migration() {
-    simulated(async |simulation| {
-        let nodes = simulation.nodes(1).await;
-        let _old = old::Till::join(&nodes[0], key());
-        ready(&nodes[0]).await;
-        let node = start(simulation.builder(), &nodes).await;
-        let _new = migrated::Till::join(&node, key());
-        sleep(secs(30)).await;
-        assert!(
-            reasons(&node).contains("its machine version is 2 here and 1 there"),
-            "{}",
-            reasons(&node)
-        );
-    });
+fn node_without_a_stored_state_is_unready_despite_its_migration() {
+    for storage in [Storage::Memory, Storage::Disk] {
+        simulated(async |simulation| {
+            let root = private_dir().unwrap();
+            let builder = |name: &str| {
+                simulation.builder().data_dir(root.path().join(name)).with_storage(storage)
+            };
+            let first = start(builder("old"), []).await;
+            let _old = old::Till::join(&first, key());
+            ready(&first).await;
+            let node = start(builder("new"), [&first]).await;
+            let _new = migrated::Till::join(&node, key());
+            sleep(secs(30)).await;
+            assert!(
+                reasons(&node).contains("its machine version is 2 here and 1 there"),
+                "{}",
+                reasons(&node)
+            );
+        });
+    }
 }

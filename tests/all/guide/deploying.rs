@@ -30,7 +30,7 @@ mod slow_start {
         let catalogue = load_catalogue().await?;
         let stock = Map::<String, u64>::new(&network, "shop.stock");
         drop(starting);
-        network.readiness().wait().await?; // fails if a group has failed
+        stock.when().try_online().await?; // fails if its stored state does not fit
 
         drain.started().await; // SIGTERM
         stock.extend(catalogue).await?; // the node leaves only after this

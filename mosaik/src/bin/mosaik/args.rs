@@ -2,10 +2,9 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use crate::{
-    span::span,
-    ticket::{TicketCommand, TicketRequirement},
-};
+use mosaik::private::command::span;
+
+use crate::ticket::{TicketCommand, TicketRequirement};
 
 /// Shows and operates a running mosaik network
 ///

@@ -9,7 +9,6 @@ mod observer;
 mod output;
 mod progress;
 mod select;
-mod span;
 mod ticket;
 
 use std::{io, process::ExitCode, time::Duration};

@@ -1,6 +1,12 @@
 //! Dials a peer to establish a bond, and dials again whenever the bond ends.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use iroh::EndpointAddr;
 use tokio::{
@@ -28,6 +34,7 @@ const STABLE_AFTER: Duration = Duration::from_secs(5);
 /// The handle of a peer's dialer; dropping it stops the dialing.
 pub(super) struct BondDialerHandle {
     nudge: Arc<Notify>,
+    was_refused: Arc<AtomicBool>,
     _stop: DropGuard,
 }
 
@@ -35,20 +42,31 @@ impl BondDialerHandle {
     pub(super) fn nudge(&self) {
         self.nudge.notify_one();
     }
+
+    pub(super) fn was_refused(&self) -> bool {
+        self.was_refused.load(Ordering::Relaxed)
+    }
 }
 
 pub(super) fn begin(group: Arc<BondGroup>, peer: PeerId) -> BondDialerHandle {
     let (nudge, stop) = (Arc::new(Notify::new()), group.tasks.token().child_token());
-    let seeker = BondDialer { peer, nudge: nudge.clone(), stop: stop.clone(), pause: PAUSE };
-    let tasks = group.tasks.for_peer(&peer);
+    let seeker = BondDialer {
+        peer,
+        nudge: nudge.clone(),
+        was_refused: Arc::default(),
+        stop: stop.clone(),
+        pause: PAUSE,
+    };
+    let (was_refused, tasks) = (seeker.was_refused.clone(), group.tasks.for_peer(&peer));
     // The task handles cancellation itself, to close the bond gracefully.
     tasks.spawn_uncancelled("groups.seek", async move { seeker.run(group).await });
-    BondDialerHandle { nudge, _stop: stop.drop_guard() }
+    BondDialerHandle { nudge, was_refused, _stop: stop.drop_guard() }
 }
 
 struct BondDialer {
     peer: PeerId,
     nudge: Arc<Notify>,
+    was_refused: Arc<AtomicBool>,
     stop: CancellationToken,
     pause: Duration,
 }
@@ -68,6 +86,7 @@ impl BondDialer {
                 }
                 Err(reason) => reason,
             };
+            self.was_refused.store(reason == CloseReason::GroupRefused, Ordering::Relaxed);
             tracing::debug!(group = %group.id.fmt_short(), peer = %self.peer.fmt_short(), %reason, "not bonded");
             if stop.run_until_cancelled(self.wait(&group, reason)).await.is_none() {
                 return;

@@ -53,6 +53,12 @@ impl GroupBonds {
         }
     }
 
+    /// Returns true if the last attempt to bond with a peer was refused. Unless both are observers,
+    /// the cause is a missing ticket on either side, or that the peer is just opening the group.
+    pub(crate) fn was_refused_by(&self, peer: &PeerId) -> bool {
+        lock(&self.sought).get(peer).is_some_and(BondDialerHandle::was_refused)
+    }
+
     /// Returns the traffic counters of the group.
     pub(crate) fn traffic(&self) -> Arc<Traffic> {
         self.group.traffic.clone()

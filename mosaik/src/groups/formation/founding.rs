@@ -72,9 +72,7 @@ impl Formation {
     /// Returns the time at which this node founds, or `None` while it must not.
     fn turn_at(&mut self, idle_since: Instant) -> Option<Instant> {
         let (ready_since, quorum) = (self.ready_since?, self.founding_quorum());
-        let is_shut_out = !self.has_ticket && self.peers.eligible(&self.peer).next().is_some();
         let is_blocked = self.peers.any_inside(quorum, self.config.strict.unwrap_or(1))
-            || is_shut_out
             || self.peers.founders().count() < self.veto.founders
             || self.sees_too_many()
             || self.is_beside_full_group()

@@ -47,8 +47,7 @@ pub(crate) enum Input {
     HandedOver(IncarnationId, HandoverOutcome),
     /// An operator asks to go on without the missing voters.
     Recover,
-    /// True while this node's tickets are valid. Without them it does not reform, nor found beside
-    /// other candidates.
+    /// True while this node's tickets are valid. Without them it does not reform.
     Ticket(bool),
     /// The time of [`Formation::next_wakeup`](super::Formation::next_wakeup) is reached.
     Tick,
@@ -60,7 +59,8 @@ pub(crate) struct Veto {
     /// A founding needs more nodes than this: the number of those peers while all are idle, and
     /// `usize::MAX` once one of them holds a state.
     pub(crate) founders: usize,
-    /// True if some of them continue this node's incarnation with a quorum.
+    /// True if some of them continue this node's incarnation with a quorum, or hold it in another
+    /// version of the state machine.
     pub(crate) reforming: bool,
 }
 

@@ -114,7 +114,6 @@ pub(crate) struct MemberState {
     /// The recent replays that this member has emitted.
     pub(in crate::groups) reported: std::sync::Mutex<BTreeSet<ReportId>>,
     storage_error: ArcSwapOption<StorageError>,
-    wait_reason: ArcSwapOption<String>,
     /// The voters that the leader has barred, for reports.
     pub(in crate::groups) barred: ArcSwap<BTreeSet<MemberId>>,
     health: MemberHealth,
@@ -148,7 +147,6 @@ impl MemberState {
             origin: ArcSwap::default(),
             reported: Default::default(),
             storage_error: ArcSwapOption::empty(),
-            wait_reason: ArcSwapOption::empty(),
             barred: ArcSwap::default(),
             health,
             shutdown,
@@ -337,18 +335,6 @@ impl MemberState {
         let before = self.storage_error.swap(error.clone().map(Arc::new));
         let new = error.filter(|error| before.as_deref() != Some(error));
         new.map(|error| self.tell(GroupEvent::StorageFailed(error))).is_some()
-    }
-
-    /// Returns the warning that says why this member is offline, while its cause lasts: the group
-    /// is full, lacks a quorum, or cannot be founded. It begins with the group's name.
-    pub(crate) fn wait_reason(&self) -> Option<Arc<String>> {
-        self.wait_reason.load_full()
-    }
-
-    pub(crate) fn set_wait_reason(&self, reason: Option<String>) {
-        if self.wait_reason().as_deref() != reason.as_ref() {
-            self.wait_reason.store(reason.map(Arc::new));
-        }
     }
 
     pub(crate) fn health(&self) -> &MemberHealth {

@@ -135,7 +135,10 @@ impl Departure {
         };
         match view.role {
             DepartingRole::Leader => goes_on,
-            DepartingRole::Voter => goes_on && !(is_kept && self.is_acknowledged(view)),
+            DepartingRole::Voter if is_kept => {
+                goes_on && !self.is_acknowledged(view) && now < self.started_at + self.lease
+            }
+            DepartingRole::Voter => goes_on,
             DepartingRole::Learner => goes_on && view.leader.is_some(),
             DepartingRole::Bystander => view.leader.is_some() && !self.is_acknowledged(view),
         }

@@ -39,8 +39,8 @@ impl LagWatch {
     }
 }
 
-/// Waits until the member has applied all that the group acknowledged before the call, and little has
-/// been added meanwhile. Returns `None` if the Raft node stops.
+/// Waits until the member has applied all that the group acknowledged before the call, and either that
+/// took no longer than a lease or little was added meanwhile. Returns `None` if the Raft node stops.
 pub(super) async fn catch_up(node: &RaftNode) -> Option<()> {
     loop {
         node.view()
@@ -53,7 +53,7 @@ pub(super) async fn catch_up(node: &RaftNode) -> Option<()> {
             continue;
         };
         let missed = node.wait_applied(index).await.ok()?.index().0.saturating_sub(before);
-        if missed <= MAX_LAG || started.elapsed() <= node.timing().heartbeat {
+        if missed <= MAX_LAG || started.elapsed() <= node.timing().election_max {
             return Some(());
         }
     }

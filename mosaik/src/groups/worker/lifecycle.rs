@@ -5,7 +5,7 @@ use tokio::time::Instant;
 use super::{
     OPENING, Worker, WorkerExit, WorkerTaskReport,
     departure::{DepartingRole, Departure, DepartureView},
-    messages::{MemberRequest, WorkerNotice, decode, encode, now_us},
+    messages::{MemberRequest, WorkerNotice, decode, encode},
     spec,
 };
 use crate::{
@@ -43,9 +43,8 @@ impl Worker {
             }
             BondEvent::NoCapacity(peer) => self.on_no_capacity(peer).await,
             BondEvent::Mismatch { peer, mismatch, status } => {
-                let (status, date_ms) =
-                    (status.and_then(|it| decode(&it)), now_us(&self.clock) / 1000);
-                if self.refusals.insert(peer, mismatch.clone(), status, date_ms) {
+                let (status, age) = (status.and_then(|it| decode(&it)), self.core.health().age());
+                if self.refusals.insert(peer, mismatch.clone(), status, age) {
                     let (group, name) =
                         (self.core.config().group_id(), &self.core.config().title.name);
                     tracing::warn!(group = %group.fmt_short(), "{name} is not shared with {}: {mismatch}", peer.fmt_short());

@@ -118,6 +118,7 @@ struct ActiveIncarnation {
     /// The group's command count at the time of joining; the member applies that many before it is
     /// online.
     reach: u64,
+    is_founder: bool,
     /// True once `GroupEvent::Entered` has been emitted.
     entered: bool,
     /// False while a member that has resumed or fallen behind catches up.
@@ -255,8 +256,8 @@ impl Worker {
                 Box::pin(self.depart()).await;
                 continue;
             }
-            self.watch_for_outages();
-            self.update_health();
+            let outage = self.watch_for_outages();
+            self.update_health(outage);
             if heard {
                 // The event may have made periodic work necessary.
                 let within = if self.is_about_to_open() { OPENING } else { TICK };

@@ -162,6 +162,7 @@ impl Worker {
             failed,
             start,
             reach,
+            is_founder: matches!(log_start, LogStart::Founded),
             entered: false,
             is_current: watch::channel(true).1,
             lag: LagWatch::default(),

@@ -12,12 +12,12 @@ use crate::groups::{
 use crate::id::PeerId;
 
 impl Worker {
-    /// Reports the current outage, if a report is due.
-    pub(super) fn watch_for_outages(&mut self) {
+    /// Reports the current outage, if a report is due. Returns its warning for as long as it lasts.
+    pub(super) fn watch_for_outages(&mut self) -> Option<String> {
         if self.core.seen().borrow().online {
-            self.core.set_wait_reason(None);
             self.watch_redundancy();
-            return self.outages.recovered();
+            self.outages.recovered();
+            return None;
         }
         let founds = self.running.is_none() && !self.core.is_observer();
         let outage = self.outage();
@@ -29,11 +29,11 @@ impl Worker {
             format!("{}: too many nodes would found it; set `expected_founders`", config.title.name)
         });
         let reported = outage.filter(|it| self.outages.is_reported(it));
-        self.core.set_wait_reason(too_many.or_else(|| reported.map(explain)));
         if let Some(outage) = due {
             tracing::warn!(group = %config.group_id().fmt_short(), "{}", explain(outage));
             self.core.tell(outage.into());
         }
+        too_many.or_else(|| reported.map(explain))
     }
 
     /// Handles a peer's refusal of a bond for lack of capacity.

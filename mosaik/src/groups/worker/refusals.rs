@@ -1,7 +1,10 @@
 //! Tracks the peers that hold the group's key and refuse this node for its settings or types, and
 //! decides what the node must not do beside them. Nothing here does I/O.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use crate::{
     groups::{
@@ -26,8 +29,8 @@ struct Refusal {
     mismatch: Mismatch,
     /// `None` for a peer of a release that this one cannot read.
     status: Option<FormationStatus>,
-    /// The date of the first refusal, in milliseconds since 1970.
-    since_ms: u64,
+    /// True if the member had just started when this peer, or one before it, first refused it.
+    is_early: bool,
 }
 
 impl Refusal {
@@ -41,22 +44,23 @@ impl Refusal {
 
 impl Refusals {
     /// Records a refusal. Returns true unless the peer has refused for the same difference before.
+    /// `age` is the time since the group was opened on this node.
     pub(super) fn insert(
         &mut self,
         peer: PeerId,
         mismatch: Mismatch,
         status: Option<FormationStatus>,
-        date_ms: u64,
+        age: Duration,
     ) -> bool {
+        let is_early = age < STARTUP_LIMIT || self.0.values().any(|it| it.is_early);
         let before = self.0.remove(&peer).filter(|it| it.mismatch.is_same(&mismatch));
         if self.0.len() >= MAX_REFUSALS {
             self.0.pop_first();
         }
         let is_new = before.is_none();
         // A repeated handshake may have been cut off before the types were compared.
-        let (mismatch, since_ms) =
-            before.map_or((mismatch, date_ms), |it| (it.mismatch, it.since_ms));
-        self.0.insert(peer, Refusal { mismatch, status, since_ms });
+        let mismatch = before.map_or(mismatch, |it| it.mismatch);
+        self.0.insert(peer, Refusal { mismatch, status, is_early });
         is_new
     }
 
@@ -92,21 +96,19 @@ impl Refusals {
                 if refusal.holds_state() { usize::MAX } else { veto.founders.saturating_add(1) };
             let (Some(status), Some(ours)) = (&refusal.status, ours) else { continue };
             veto.reforming |= status.stage == Stage::Member
-                && status.quorum == QuorumStatus::Intact
+                && (status.quorum == QuorumStatus::Intact
+                    || refusal.mismatch.field == Mismatch::VERSION)
                 && (status.incarnation == Some(ours) || status.lineage.contains(ours));
         }
         veto
     }
 
-    /// Returns true if this incarnation was founded just before its members found the older one that
-    /// refuses them.
+    /// Returns true if an older incarnation than this member's has refused it since it started.
     pub(super) fn is_twin(&self, candidates: &BTreeSet<PeerId>, ours: IncarnationId) -> bool {
         self.of_writers(candidates).any(|(_, refusal)| {
-            let age_ms = refusal.since_ms.saturating_sub(ours.founded_ms());
             let is_older =
                 |it: &FormationStatus| it.open && it.incarnation.is_some_and(|it| it < ours);
-            u128::from(age_ms) < STARTUP_LIMIT.as_millis()
-                && refusal.status.as_ref().is_some_and(is_older)
+            refusal.is_early && refusal.status.as_ref().is_some_and(is_older)
         })
     }
 

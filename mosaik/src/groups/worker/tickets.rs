@@ -68,12 +68,8 @@ impl Worker {
     /// Keeps a member that was shut out for its tickets from going on alone.
     pub(super) async fn judge_own_tickets(&mut self) {
         if !self.core.config().auth().is_empty() {
-            self.tell(Input::Ticket(!self.lacks_own_ticket())).await;
+            self.tell(Input::Ticket(!self.has_no_ticket(&self.core.local()))).await;
         }
-    }
-
-    pub(super) fn lacks_own_ticket(&self) -> bool {
-        self.has_no_ticket(&self.core.local())
     }
 
     /// Checks the tickets of all peers, and closes the bonds that are no longer allowed.

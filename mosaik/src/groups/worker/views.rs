@@ -88,7 +88,7 @@ impl Worker {
     }
 
     /// Publishes the reason why this member cannot serve.
-    pub(super) fn update_health(&mut self) {
+    pub(super) fn update_health(&mut self, outage: Option<String>) {
         let (health, is_online) = (self.core.health(), self.core.seen().borrow().online);
         let name = &self.core.config().title.name;
         let (is_awaited, is_new) = (health.is_awaited(), health.age() < STARTUP_LIMIT);
@@ -97,7 +97,7 @@ impl Worker {
                 self.awaited_by(running, is_new).map(|it| Unready::Waiting(format!("{name} {it}")))
             }
             _ if is_online => None,
-            _ => self.offline_reason(),
+            _ => self.offline_reason(outage),
         });
         if is_awaited && is_new && self.core.unready().is_some() {
             self.tick_within(TICK);
@@ -110,6 +110,10 @@ impl Worker {
         let is_unmet = |peer: &PeerId| *peer != self.core.local() && !self.refusals.contains(peer);
         if is_new && statuses.len() == 0 && self.candidates.iter().any(is_unmet) {
             return Some("has not reached its other members yet");
+        }
+        let is_refusing = |peer: &PeerId| self.bonds.was_refused_by(peer);
+        if statuses.len() == 0 && running.is_founder && self.candidates.iter().any(is_refusing) {
+            return Some("runs apart from its other members: one side lacks the other's tickets");
         }
         if statuses.any(|it| it.leading && it.open && it.incarnation != Some(node.incarnation())) {
             return Some("has two incarnations, which have not merged yet");
@@ -125,25 +129,34 @@ impl Worker {
     }
 
     /// Returns the reason why this member is not online; `None` if it waits for its migration.
-    fn offline_reason(&self) -> Option<Unready> {
+    fn offline_reason(&self, outage: Option<String>) -> Option<Unready> {
         let (config, name) = (self.core.config(), &self.core.config().title.name);
         let has_leader = self.members.statuses.values().any(|status| status.leading);
         let is_twin = self.running.as_ref().is_some_and(|running| self.is_twin(running));
         if let Some(refusal) =
             self.refusals.describe(&self.candidates).filter(|_| !has_leader || is_twin)
         {
-            if self.refusals.are_migrated(&self.candidates, config) && !is_twin {
+            // A writer with an empty disk has nothing to migrate.
+            let is_placed = self.running.is_some() && !is_twin;
+            if (is_placed || self.core.is_observer())
+                && self.refusals.are_migrated(&self.candidates, config)
+            {
                 return None;
             }
             let refusal = format!("{name} {refusal}");
-            // A member that merely lacks its quorum fits its group.
-            let fits = self.running.is_some() && !is_twin || self.retained.is_some();
+            // A member that has merely lost its quorum or its writers fits its group.
+            let fits = is_placed || !is_twin && self.session_of.is_some();
             return Some(if fits { Unready::Waiting(refusal) } else { Unready::Refused(refusal) });
         }
-        Some(Unready::Waiting(match self.core.wait_reason() {
-            Some(reason) => reason.to_string(),
-            None if self.lacks_own_ticket() => {
-                format!("{name} requires a ticket that this node lacks")
+        Some(Unready::Waiting(match outage {
+            Some(outage) => outage,
+            None if self.candidates.iter().any(|peer| self.bonds.was_refused_by(peer))
+                && self.members.statuses.is_empty()
+                && !self.core.is_observer() =>
+            {
+                format!(
+                    "{name} is refused by its other members: one side lacks the other's tickets"
+                )
             }
             None if has_leader => format!("{name} has not caught up with its leader yet"),
             None => format!("{name} has no leader yet"),

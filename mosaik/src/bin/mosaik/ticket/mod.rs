@@ -16,7 +16,7 @@ use anyhow::{Context, bail, ensure};
 use mosaik::{
     PeerId, SecretKey, UniqueId,
     discovery::PeerEntry,
-    private::command::read_key_file,
+    private::command::{read_key_file, span},
     tickets::{ChronoDuration, Expiration, JwtTicketBuilder, TicketValidator},
 };
 use serde_json::{Value, json};
@@ -26,10 +26,7 @@ use self::{
     keys::{IssuerKey, TicketKeyArgs},
     text::{TicketContent, read},
 };
-use crate::{
-    output::{Output, Styled, Tone},
-    span::span,
-};
+use crate::output::{Output, Styled, Tone};
 
 #[derive(Debug, clap::Subcommand)]
 pub enum TicketCommand {
