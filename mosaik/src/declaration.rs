@@ -41,6 +41,36 @@ pub struct TypeReport {
     pub schema: Option<Schema>,
 }
 
+impl TypeReport {
+    /// Describes the first difference between two lists of types. `place` says where the second is.
+    pub(crate) fn first_difference(ours: &[Self], theirs: &[Self], place: &str) -> Option<String> {
+        let differs = |at: &usize| {
+            let [ours, theirs] =
+                [ours, theirs].map(|it| it.get(*at).map(|it| (&it.role, it.fingerprint)));
+            ours != theirs
+        };
+        let at = (0..ours.len().max(theirs.len())).find(differs)?;
+        Some(match (ours.get(at), theirs.get(at)) {
+            (Some(ours), Some(theirs)) if ours.role == theirs.role => {
+                let schemas = ours.schema.as_ref().zip(theirs.schema.as_ref());
+                match schemas.and_then(|(ours, theirs)| ours.difference(theirs)) {
+                    Some(it) => format!(
+                        "in the {}, {} is {} here and {} {place}",
+                        ours.role, it.path, it.left, it.right
+                    ),
+                    None => format!("the {} has another type {place}", ours.role),
+                }
+            }
+            (ours, theirs) => {
+                let role = |it: Option<&Self>| {
+                    it.map_or("nothing".to_owned(), |it| format!("the {}", it.role))
+                };
+                format!("it has {} where this node has {}", role(theirs), role(ours))
+            }
+        })
+    }
+}
+
 /// The declarations whose schemas a report includes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum SchemaChoice {

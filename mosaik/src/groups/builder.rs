@@ -309,6 +309,7 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
             profile: GroupProfile {
                 kind: "group".into(),
                 operator_key,
+                columns: Arc::default(),
                 schemas: || {
                     let command = ("command", checked_schema_of::<M::Command>());
                     let response = ("response", checked_schema_of::<M::Response>());

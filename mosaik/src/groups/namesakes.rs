@@ -10,7 +10,7 @@ use crate::id::GroupId;
 /// The time in which a program that uses one name with several keys opens the others.
 const OPENING: Duration = Duration::from_secs(1);
 
-/// Returns the task that looks for a namesake of a new member, and stores the member's own name.
+/// Returns the task that looks for a namesake of a new member, and stores the member's own name and types.
 pub(super) fn watch(core: Arc<MemberState>, store: DiskStore) -> impl Future<Output = ()> {
     let is_stored = store.read(&core.config().id, |it| it.last_index()).flatten().is_some();
     async move {
@@ -27,7 +27,9 @@ async fn store_name(core: &Arc<MemberState>, store: &DiskStore) {
     let (config, name) = (core.config(), &core.config().title.name);
     if config.storage == Storage::Disk {
         When::new(core.clone()).online().await;
-        if let Err(error) = store.store_name(&config.id, name).await {
+        let types = store.store_types(&config.id, (config.format(), config.types()));
+        // One after the other, since both are written through the same temporary file.
+        if let Err(error) = store.store_name(&config.id, name).await.and(types.await) {
             tracing::warn!(%error, "the name of {name} cannot be stored");
         }
     }

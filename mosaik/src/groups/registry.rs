@@ -260,7 +260,9 @@ impl Registry {
             (Storage::Disk, _) if needs_store && self.store.is_none() => {
                 Err(StorageError::NoDataDir)
             }
-            (Storage::Disk, Some(stored)) => config.check_format(stored),
+            (Storage::Disk, Some(stored)) => {
+                config.check_format(stored, || self.store.as_ref()?.types_of(&config.id, stored))
+            }
             (Storage::Memory, Some(_)) => {
                 tracing::warn!(
                     "{} is opened in memory, without the state that the data directory holds \

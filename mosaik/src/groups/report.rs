@@ -86,6 +86,8 @@ pub(crate) struct GroupProfile {
     /// The secret that an operator proves: the key as the program gave it, or a collection's id.
     pub(crate) operator_key: GroupKey,
     pub(crate) schemas: fn() -> Vec<(&'static str, Arc<Schema>)>,
+    /// The types of a collection, by roles that name their fields.
+    pub(crate) columns: Arc<[(String, Arc<Schema>)]>,
 }
 
 /// An operator's request that changes a group.

@@ -45,6 +45,7 @@ fn map_with_other_stored_types_fails_visibly_with_advice_that_fits_it() {
         ));
         let text = failure.to_string();
         assert!(text.starts_with("map shop.stock has ended on this node"), "{text}");
+        assert!(text.contains("(in the value, ") && text.contains(" on disk): "), "{text}");
         assert!(text.contains("under another name") && !text.contains("version"), "{text}");
         assert!(node.readiness().wait().await.unwrap_err().to_string().ends_with(&text));
         sleep(secs(60)).await;

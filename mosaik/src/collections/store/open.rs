@@ -19,6 +19,7 @@ use crate::{
     },
     id::{Digest, UniqueId},
     network::Network,
+    schema::Schema,
     tasks::Tasks,
 };
 
@@ -29,6 +30,15 @@ const KEY_CONTEXT: &str = "mosaik 2026 collection";
 pub(crate) struct FieldSpec {
     pub(crate) name: &'static str,
     pub(crate) kind: FieldKind,
+}
+
+impl FieldSpec {
+    fn columns(&self) -> impl Iterator<Item = (String, Arc<Schema>)> {
+        (self.kind.columns)().into_iter().map(|(role, schema)| match self.name {
+            "" => (role.to_owned(), schema),
+            name => (format!("{role} of the {} `{name}`", (self.kind.name)()), schema),
+        })
+    }
 }
 
 /// The identity and fields of a store.
@@ -117,6 +127,7 @@ impl StoreSpec<'_> {
                 kind: if self.kind == "replicated" { "struct" } else { self.kind }.into(),
                 operator_key: GroupKey::new(self.id),
                 schemas: Vec::new,
+                columns: self.fields.iter().flat_map(FieldSpec::columns).collect(),
             },
         }
     }

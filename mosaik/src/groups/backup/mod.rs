@@ -101,7 +101,7 @@ impl MemberState {
         progress: impl Fn(usize, usize),
     ) -> Result<(), BackupError> {
         let BackupFile { machine, index, state } = BackupFile::read(reader).await?;
-        self.config().check_format(machine)?;
+        self.config().check_format(machine, || None)?;
         let (earlier, version) = (self.config().earlier.clone(), self.config().machine_version);
         let prepared = self.tasks().blocking("groups.restore", move || {
             let state =

@@ -67,31 +67,7 @@ impl Mismatch {
 
     /// Names the first difference between the types of both sides.
     pub(super) fn explain(&mut self, ours: &[TypeReport], theirs: &[TypeReport]) {
-        let differs = |at: &usize| {
-            let [ours, theirs] =
-                [ours, theirs].map(|it| it.get(*at).map(|it| (&it.role, it.fingerprint)));
-            ours != theirs
-        };
-        let Some(at) = (0..ours.len().max(theirs.len())).find(differs) else { return };
-        let detail = match (ours.get(at), theirs.get(at)) {
-            (Some(ours), Some(theirs)) if ours.role == theirs.role => {
-                let schemas = ours.schema.as_ref().zip(theirs.schema.as_ref());
-                match schemas.and_then(|(ours, theirs)| ours.difference(theirs)) {
-                    Some(it) => format!(
-                        "in the {}, {} is {} here and {} there",
-                        ours.role, it.path, it.left, it.right
-                    ),
-                    None => format!("the {} has another type there", ours.role),
-                }
-            }
-            (ours, theirs) => {
-                let role = |it: Option<&TypeReport>| {
-                    it.map_or("nothing".to_owned(), |it| format!("the {}", it.role))
-                };
-                format!("it has {} where this node has {}", role(theirs), role(ours))
-            }
-        };
-        self.detail = Some(shown(detail));
+        self.detail = TypeReport::first_difference(ours, theirs, "there").map(shown);
     }
 
     fn of(field: &'static str, ours: impl Display, theirs: impl Display) -> Option<Self> {

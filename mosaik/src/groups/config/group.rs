@@ -4,6 +4,7 @@ use std::{fmt, sync::Arc};
 
 use super::{ConsensusConfig, OnRivals, Quorum, Storage};
 use crate::{
+    declaration::{Declarations, TypeReport},
     discovery::{PeerEntry, SignedPeerEntry},
     groups::{
         key::GroupKey,
@@ -16,6 +17,9 @@ use crate::{
     sealed::ZoneLabel,
     tickets::TicketValidator,
 };
+
+/// The most bytes of schemas in [`GroupConfig::types`]. Further types are named by their roles alone.
+const SCHEMA_BYTES: usize = 48 * 1024;
 
 /// The configuration that a group was joined with. See
 /// [`Group::config`](crate::groups::Group::config).
@@ -66,12 +70,33 @@ impl GroupConfig {
         &*self.profile.kind != "group"
     }
 
-    /// Checks that the state machine can continue from a state of this format.
-    pub(crate) fn check_format(&self, stored: MachineFormat) -> Result<(), StorageError> {
+    /// Returns the types of a group or collection, by which a difference in its format is named.
+    pub(crate) fn types(&self) -> Vec<TypeReport> {
+        let schemas = (self.profile.schemas)().into_iter().map(|(role, it)| (role.to_owned(), it));
+        let types = schemas.chain(self.profile.columns.iter().cloned());
+        Declarations::within(SCHEMA_BYTES).declare((self.id, None), None, types).types
+    }
+
+    /// Checks that the state machine can continue from a state of this format. `types` returns that
+    /// state's types, if they are known.
+    pub(crate) fn check_format(
+        &self,
+        stored: MachineFormat,
+        types: impl FnOnce() -> Option<Vec<TypeReport>>,
+    ) -> Result<(), StorageError> {
         let is_collection = self.is_collection();
         match self.formats().find(|known| known.version == stored.version) {
             Some(known) if known == stored => Ok(()),
-            Some(_) => Err(StorageError::MachineSchema { version: stored.version, is_collection }),
+            Some(known) => {
+                let types = types().filter(|_| known.version == self.machine_version);
+                let difference = types
+                    .and_then(|it| TypeReport::first_difference(&self.types(), &it, "on disk"));
+                Err(StorageError::MachineSchema {
+                    version: stored.version,
+                    is_collection,
+                    difference,
+                })
+            }
             None => Err(StorageError::MachineVersion {
                 stored: stored.version,
                 current: self.machine_version,

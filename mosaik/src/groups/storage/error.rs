@@ -80,13 +80,15 @@ pub enum StorageError {
         is_collection: bool,
     },
     /// The types of the state or of its commands have changed, and `version` has not.
-    #[error("{}", other_types(*version, *is_collection))]
+    #[error("{}", other_types(*version, *is_collection, difference.as_deref()))]
     #[non_exhaustive]
     MachineSchema {
         /// The version of the stored state.
         version: u32,
         /// True for a collection or a replicated struct, which have no migrations.
         is_collection: bool,
+        /// The first field or command that differs. Backups and earlier releases do not store that.
+        difference: Option<String>,
     },
     /// The state machine refused its stored state or its log, for the given reason.
     #[error(
@@ -116,16 +118,18 @@ fn upgrade(is_newer: bool, is_collection: bool) -> String {
     }
 }
 
-fn other_types(version: u32, is_collection: bool) -> String {
+fn other_types(version: u32, is_collection: bool, difference: Option<&str>) -> String {
+    let difference = difference.map_or_else(String::new, |it| format!(" ({it})"));
     if is_collection {
         return format!(
-            "the stored contents have other fields or types than in this program: declare them as \
-            they were. To change them, {COPY}"
+            "the stored contents have other fields or types than in this program{difference}: \
+            declare them as they were. To change them, {COPY}"
         );
     }
     format!(
-        "the stored state has version {version} with other fields or commands than in this program: \
-        declare that version as it was, and make the change in a higher `version` with `migrate`"
+        "the stored state has version {version} with other fields or commands than in this \
+        program{difference}: declare that version as it was, and make the change in a higher \
+        `version` with `migrate`"
     )
 }
 

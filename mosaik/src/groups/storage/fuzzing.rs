@@ -5,9 +5,11 @@ use std::path::Path;
 use super::{
     MachineFormat, StoredChange, StoredEntry, StoredMember,
     head::WalHead,
+    names::StoredTypes,
     writer::{decode_batch, replay},
 };
 use crate::{
+    declaration::Declarations,
     decoder::Decoder,
     id::{GroupId, PeerId, UniqueId},
     schema,
@@ -40,7 +42,11 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         StoredChange::TruncateAfter(None),
     ];
     let batch = schema::encode(&changes.map(|change| (GroupId::zero(), change)));
+    let types = [("value", schema::schema_of::<Vec<String>>())];
+    let types = Declarations::within(usize::MAX).declare((GroupId::zero(), None), None, types);
     vec![
+        Decoder::new("groups/disk-types", |bytes| schema::decode::<StoredTypes>(bytes).is_ok())
+            .sample(schema::encode(&(new_member().machine, types.types)).unwrap_or_default()),
         Decoder::new("groups/disk-batch", |bytes| {
             decode_batch(bytes).map(|changes| replay(vec![(0, changes)])).is_some()
         })

@@ -1,6 +1,7 @@
-//! Remembers the names of stored groups, since a group's id does not show its name once its key changes.
+//! Remembers the names of stored groups, since a group's id does not show its name once its key changes,
+//! and their types, since a fingerprint does not show which field has changed.
 //!
-//! Each name is a file of its own and not a change in the log, so that earlier releases ignore it.
+//! Each is a file of its own and not a change in the log, so that earlier releases ignore it.
 
 use std::{
     collections::BTreeMap,
@@ -10,13 +11,17 @@ use std::{
 };
 
 use super::{
-    DiskStore, StorageError,
+    DiskStore, MachineFormat, StorageError,
     change::StoredMembers,
     wal::{numbered_file, numbered_files},
 };
-use crate::{files, id::GroupId};
+use crate::{declaration::TypeReport, files, id::GroupId, schema};
 
 const NAME: &str = "name";
+const TYPES: &str = "types";
+
+/// The content of a file of types.
+pub(super) type StoredTypes = (MachineFormat, Vec<TypeReport>);
 
 /// The stored names, by the numbers of their files. Clones share them.
 #[derive(Clone, Debug, Default)]
@@ -39,7 +44,10 @@ impl StoredNames {
         // A name that cannot be read is written again.
         let read = |number| Some((number, fs::read_to_string(files.remove(&number)?).ok()?));
         let names = members.0.keys().map(number).filter_map(read).collect();
-        Ok((Self(Arc::new(Mutex::new(names))), files.into_values().collect()))
+        let unused = numbered_files(folder, TYPES)?.into_iter();
+        let unused = unused.filter(|file| members.0.keys().all(|group| number(group) != *file));
+        let unused = files.into_values().chain(unused.map(|it| numbered_file(folder, it, TYPES)));
+        Ok((Self(Arc::new(Mutex::new(names))), unused.collect()))
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, String>> {
@@ -51,6 +59,33 @@ impl DiskStore {
     /// Returns the name of a stored group, unless only earlier releases have opened it.
     pub(crate) fn name_of(&self, group: &GroupId) -> Option<String> {
         self.names.lock().get(&number(group)).cloned()
+    }
+
+    /// Reads the types of a group's stored format. It blocks, and is meant for an error message.
+    pub(crate) fn types_of(
+        &self,
+        group: &GroupId,
+        format: MachineFormat,
+    ) -> Option<Vec<TypeReport>> {
+        let bytes = fs::read(numbered_file(&self.folder, number(group), TYPES)).ok()?;
+        let (stored, types) = schema::decode::<StoredTypes>(&bytes).ok()?;
+        (stored == format).then_some(types)
+    }
+
+    pub(crate) async fn store_types(
+        &self,
+        group: &GroupId,
+        types: StoredTypes,
+    ) -> Result<(), StorageError> {
+        let (number, bytes) = (number(group), schema::encode(&types).unwrap_or_default());
+        self.in_folder(move |folder| {
+            let path = numbered_file(folder, number, TYPES);
+            if fs::read(&path).is_ok_and(|stored| stored == bytes) {
+                return Ok(());
+            }
+            files::write(&path, &bytes, || Ok(())).map_err(StorageError::io(&path))
+        })
+        .await
     }
 
     pub(crate) async fn store_name(&self, group: &GroupId, name: &str) -> Result<(), StorageError> {

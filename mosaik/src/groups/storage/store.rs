@@ -40,7 +40,7 @@ type Submission = (Vec<GroupChange>, OnDurable);
 /// The members that this node keeps on disk. Clones share it.
 #[derive(Clone, Debug)]
 pub(crate) struct DiskStore {
-    folder: Arc<Path>,
+    pub(super) folder: Arc<Path>,
     members: DurableMembers,
     pub(super) names: StoredNames,
     queue: mpsc::UnboundedSender<Submission>,

@@ -8,7 +8,6 @@ use tokio::time::timeout;
 
 use crate::{
     clock::{Clock, to_delta},
-    declaration::{Declarations, TypeReport},
     discovery::Discovery,
     groups::{
         autopilot,
@@ -26,8 +25,6 @@ use crate::{
 
 /// The timeout for fetching a peer's missing tickets; beyond it the bond is refused.
 const FETCH: Duration = Duration::from_secs(2);
-/// The most bytes of schemas in a handshake. Further types are named by their roles alone.
-const SCHEMA_BYTES: usize = 48 * 1024;
 
 pub(super) fn strict(config: &GroupConfig) -> Option<usize> {
     match config.quorum() {
@@ -114,7 +111,7 @@ pub(super) fn bonds(
         agreement: agreement(config),
         types: Box::new({
             let core = core.clone();
-            move || types(&core)
+            move || core.config().types()
         }),
         session,
         observer: core.is_observer(),
@@ -137,24 +134,6 @@ pub(crate) fn agreement(config: &GroupConfig) -> Agreement {
         schema: config.schema,
         storage: config.storage().to_string(),
     }
-}
-
-/// Returns the types of a group, or those of a collection with their fields in their roles.
-fn types(core: &MemberState) -> Vec<TypeReport> {
-    let (config, mut declarations) = (core.config(), Declarations::within(SCHEMA_BYTES));
-    let Some(collection) = core.collection() else {
-        return declarations.declare((config.id, None), None, (config.profile.schemas)()).types;
-    };
-    let mut types = Vec::new();
-    for field in collection.fields(config.id, &mut declarations) {
-        for mut column in field.columns {
-            if !field.name.is_empty() {
-                column.role = format!("{} of the {} `{}`", column.role, field.kind, field.name);
-            }
-            types.push(column);
-        }
-    }
-    types
 }
 
 /// Builds the ticket check for handshakes, which fetches missing tickets.
