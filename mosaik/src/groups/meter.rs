@@ -77,8 +77,10 @@ impl Metered for Meter {
         });
         let lag = core.node().and_then(|node| node.progress().iter().map(|it| it.behind).max());
         let (counts, seen) = (core.counts(), *core.seen().borrow());
+        // A borrow in the list would last for the whole loop, and a nested one can deadlock.
+        let bonds = core.bonds().borrow().len() as u64;
         for (metric, value) in [
-            (&telemetry::GROUP_BONDS, core.bonds().borrow().len() as u64),
+            (&telemetry::GROUP_BONDS, bonds),
             (&telemetry::GROUP_BYTES_SENT, traffic.sent.bytes()),
             (&telemetry::GROUP_BYTES_RECEIVED, traffic.received.bytes()),
             (&telemetry::GROUP_MESSAGES_SENT, traffic.sent.messages()),

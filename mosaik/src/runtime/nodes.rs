@@ -142,6 +142,18 @@ mod tests {
         assert_ne!(others[0], first);
     }
 
+    #[test]
+    fn shutdown_ends_within_its_limit_although_the_runtime_is_blocked() {
+        let runtime =
+            || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let (blocked, watchdog) = (runtime(), runtime());
+        let node = node("blocked").with_shutdown_timeout(std::time::Duration::from_millis(100));
+        let networks = [blocked.block_on(node.build()).unwrap()];
+        let ended = drain(&networks).then(|()| leave(&networks));
+        let limit = std::time::Duration::from_secs(30);
+        watchdog.block_on(async { tokio::time::timeout(limit, ended).await }).unwrap();
+    }
+
     #[tokio::test]
     async fn if_one_cannot_start_the_others_leave() {
         let directory = tempfile::tempdir().unwrap();
