@@ -39,7 +39,8 @@ pub fn run(plan: &RolloutPlan) -> Result<FaultRunVerdict> {
         });
     }
     let processes = ServiceProcesses::new(plan)?;
-    let mut driver = RolloutDriver { plan, processes, times: RolloutTimes::default() };
+    let mut driver =
+        RolloutDriver { plan, processes, times: RolloutTimes::default(), unchecked: None };
     let ended = driver.execute();
     Ok(driver.verdict(ended))
 }
@@ -48,6 +49,8 @@ struct RolloutDriver<'a> {
     plan: &'a RolloutPlan,
     processes: ServiceProcesses<'a>,
     times: RolloutTimes,
+    /// The node whose state at its readiness is still to be checked, and the time of its start.
+    unchecked: Option<(usize, Duration)>,
 }
 
 impl RolloutDriver<'_> {
@@ -84,7 +87,7 @@ impl RolloutDriver<'_> {
         }
         order.iter().try_for_each(|node| self.start_clients(*node))?;
         // Elastic nodes that start together may have founded several groups.
-        self.require_service()?;
+        self.require_service(None)?;
         let served = now();
         order.iter().try_for_each(|node| self.require_writes(*node, served))
     }
@@ -99,15 +102,26 @@ impl RolloutDriver<'_> {
         }
         self.times.start = self.times.start.max(start.elapsed());
         self.processes.note(&format!("node {node} is ready"))?;
-        let state = self.state(node)?;
-        if let Some(missing) = self.processes.checker.missing(&state, started) {
-            self.violation(format!("node {node} was ready without {missing}"));
-        }
+        // The response is not awaited here, since that would give the node more time than `/readyz`.
+        self.processes.request(node, NodeRequest::ReportState)?;
+        self.unchecked = Some((node, started));
         self.start_clients(node)
     }
 
+    /// Checks that the node that was replaced last had all earlier writes when it was ready.
+    fn check_state_at_readiness(&mut self) -> Result<()> {
+        let Some((node, started)) = self.unchecked.take() else { return Ok(()) };
+        let state = self.reported_state(node)?;
+        if let Some(missing) = self.processes.checker.missing(&state, started) {
+            self.violation(format!("node {node} was ready without {missing}"));
+        }
+        Ok(())
+    }
+
     fn stop(&mut self, node: usize) -> Result<()> {
-        self.check_others_are_ready(node);
+        if self.unchecked.is_some_and(|(unchecked, _)| unchecked == node) {
+            self.check_state_at_readiness()?;
+        }
         let stop = Instant::now();
         self.processes.terminate(node)?;
         self.require(Some(node), |driver| {
@@ -115,7 +129,8 @@ impl RolloutDriver<'_> {
             Ok(progress(has_ended, || format!("node {node} does not end after SIGTERM")))
         })?;
         self.times.stop = self.times.stop.max(stop.elapsed());
-        Ok(())
+        self.check_others_are_ready(node);
+        self.check_state_at_readiness()
     }
 
     fn await_ready(&mut self, node: usize, build: ServiceBuild<'_>) -> Result<()> {
@@ -159,7 +174,8 @@ impl RolloutDriver<'_> {
         if was_ready {
             self.violation(format!("node {node} is ready with a changed `{part}`"));
         }
-        Ok(())
+        self.check_others_are_ready(node);
+        self.require_service(Some(node))
     }
 
     /// Waits until a node and each other one have got items, responses and reports from each other.
@@ -179,7 +195,8 @@ impl RolloutDriver<'_> {
 
     /// Ends the workload, and looks for each acknowledged write on each node.
     fn finish(&mut self) -> Result<()> {
-        self.require_service()?;
+        self.check_state_at_readiness()?;
+        self.require_service(None)?;
         let order = &self.plan.order;
         order.iter().try_for_each(|node| self.until_idle(*node, NodeRequest::StopClients))?;
         let ended = now();
@@ -194,12 +211,12 @@ impl RolloutDriver<'_> {
         self.processes.request(node, NodeRequest::StartClients { pause })
     }
 
-    /// Waits until each node has acknowledged new writes to the group and to the map.
-    fn require_service(&mut self) -> Result<()> {
+    /// Waits until each node but `except` has acknowledged new writes to the group and to the map.
+    fn require_service(&mut self, except: Option<usize>) -> Result<()> {
         let since = now();
         self.require(None, |Self { plan, processes, .. }| {
             let has_served = |node| processes.checker.has_served(processes.number(node), since);
-            let late = plan.order.iter().find(|node| !has_served(**node));
+            let late = plan.order.iter().find(|node| Some(**node) != except && !has_served(**node));
             Ok(late.map_or(Ok(()), |node| Err(format!("node {node} does not serve"))))
         })
     }
@@ -223,6 +240,10 @@ impl RolloutDriver<'_> {
 
     fn state(&mut self, node: usize) -> Result<ReplicaState> {
         self.processes.request(node, NodeRequest::ReportState)?;
+        self.reported_state(node)
+    }
+
+    fn reported_state(&mut self, node: usize) -> Result<ReplicaState> {
         let mut state = None;
         self.require(None, |Self { processes, .. }| {
             state = processes.checker.states.remove(&processes.number(node));
