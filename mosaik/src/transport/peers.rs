@@ -6,7 +6,7 @@
 //! (it was restarted), or when it was established before the new one began and the peer does not
 //! name it as the one that it holds (it died on that side only).
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use tokio::time::Instant;
 
@@ -17,6 +17,10 @@ use super::{
     link::Link,
 };
 use crate::id::PeerId;
+
+/// The time after its admission in which a connection is not replaced by one of the same run. On a
+/// busy machine two dials cross for that long, and a replacement would cut off the calls under way.
+const CROSSING: Duration = Duration::from_millis(500);
 
 /// The control connections of one node.
 #[derive(Debug, Default)]
@@ -106,8 +110,9 @@ impl ConnectionTable {
             return ConnectionVerdict::Superseded;
         }
         match &place.admitted {
-            // The peer could not yet name a connection that was admitted after this one began.
-            Some((since, _)) if *since < begun && claim.holds != Some(place.tag) => {
+            // The peer could not yet name a connection that was admitted after this one began, or
+            // just before: its end of the hello may have completed later.
+            Some((since, _)) if *since + CROSSING < begun && claim.holds != Some(place.tag) => {
                 ConnectionVerdict::Keep
             }
             _ => ConnectionVerdict::Duplicate,
