@@ -172,6 +172,13 @@ impl Observer {
         survey
     }
 
+    /// Like [`Observer::survey`], but gives a peer that seems dead the whole timeout too.
+    pub async fn survey_patiently(&self) -> Survey {
+        let mut survey = Survey::default();
+        survey.refresh(self.inspector(), self.peers(), self.timeout).await;
+        survey
+    }
+
     /// Like [`Observer::survey`], twice, so that rates are known.
     pub async fn survey_rates(&self) -> Survey {
         let mut survey = self.survey().await;

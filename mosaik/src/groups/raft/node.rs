@@ -5,7 +5,7 @@ use std::{fmt, sync::Arc};
 use bytes::Bytes;
 use futures::FutureExt;
 use openraft::async_runtime::WatchReceiver;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Mutex, mpsc, watch};
 
 use super::{
     StateError,
@@ -76,6 +76,8 @@ struct RaftNodeState {
     log: RaftLog,
     latest: LatestSnapshot,
     rounds: ReadIndexRounds,
+    /// Held while the state is encoded for a backup, which goes on if its caller gives up.
+    encoding: Arc<Mutex<()>>,
     network: Arc<RaftSender>,
     view: watch::Receiver<RaftView>,
     applied: watch::Receiver<AppliedPosition>,
@@ -151,6 +153,7 @@ impl RaftNode {
             log,
             latest: current,
             rounds,
+            encoding: Arc::default(),
             network,
             view,
             applied,
@@ -356,13 +359,15 @@ impl RaftNode {
 
     /// Encodes the applied state as a snapshot, without keeping it. `None` if the node has stopped.
     pub(crate) async fn encode_state(&self) -> Option<Result<Bytes, StateError>> {
+        let guard = self.0.encoding.clone().lock_owned().await;
         let draft =
             self.0.raft.with_state_machine(|machine| Box::pin(std::future::ready(machine.draft())));
         let draft = self.ask(draft).await.ok()??;
-        self.0
-            .tasks
-            .blocking("raft-backup", || draft.encode().map(|made| made.snapshot.bytes))
-            .await
+        let encode = move || {
+            let _guard = guard;
+            draft.encode().map(|made| made.snapshot.bytes)
+        };
+        self.0.tasks.blocking("raft-backup", encode).await
     }
 
     /// Makes a snapshot now, unless one is being made.

@@ -40,6 +40,8 @@ const MAX_REQUESTS: usize = 64;
 /// measure the link.
 const MAX_FEEDS: usize = 48;
 const MAX_TRANSFERS: usize = 2;
+/// The most of them that are writes, each of up to 8 MiB.
+const MAX_WRITES: usize = 8;
 /// The most connections that a report names.
 const MAX_CONNECTED: usize = 256;
 /// The time for a request to arrive.
@@ -68,16 +70,17 @@ pub(super) struct InspectServer {
     requests: Semaphore,
     feeds: Semaphore,
     transfers: Semaphore,
+    writes: Semaphore,
     /// Held while a collection is scanned, so that operators take one thread at most.
     scan: Arc<Mutex<()>>,
 }
 
 impl InspectServer {
     pub(super) fn start(parts: InspectParts) -> Arc<Self> {
-        let [requests, feeds, transfers] =
-            [MAX_REQUESTS, MAX_FEEDS, MAX_TRANSFERS].map(Semaphore::new);
+        let [requests, feeds, transfers, writes] =
+            [MAX_REQUESTS, MAX_FEEDS, MAX_TRANSFERS, MAX_WRITES].map(Semaphore::new);
         let (started, scan) = (Instant::now(), Arc::default());
-        let server = Arc::new(Self { parts, started, requests, feeds, transfers, scan });
+        let server = Arc::new(Self { parts, started, requests, feeds, transfers, writes, scan });
         // The transport never drops its handlers: a strong reference would form a cycle.
         let known = Arc::downgrade(&server);
         server.parts.transport.serve(StreamKind::Inspect, move |link, send, recv| {
@@ -122,6 +125,7 @@ impl InspectServer {
                 operation: GroupOperation::Backup { .. } | GroupOperation::Restore,
                 ..
             } => Some(&self.transfers),
+            InspectRequest::Operate { operation: GroupOperation::Write, .. } => Some(&self.writes),
             _ => None,
         };
         let Ok(_share) = share.map(Semaphore::try_acquire).transpose() else {

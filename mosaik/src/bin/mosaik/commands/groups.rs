@@ -115,7 +115,10 @@ pub async fn change(observer: &Observer, change: GroupCommand, out: &Output) -> 
             (json!({ "group": group.id, "evicted": peer }), text)
         }
         Recover(_) => {
-            ensure!(!group.is_online, "{name} has a quorum, and needs no recovery");
+            // A majority that is only slow to reach must not be taken for dead.
+            let patient = observer.overview(&observer.survey_patiently().await);
+            let is_online = patient.groups.iter().any(|it| it.id == group.id && it.is_online);
+            ensure!(!is_online, "{name} has a quorum, and needs no recovery");
             let member = select::operated_member(observer, &survey, group, None)?;
             out.confirm(risk_of_recovery(observer, group)).await?;
             let recover =

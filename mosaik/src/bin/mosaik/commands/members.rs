@@ -100,7 +100,7 @@ pub async fn may_stop(observer: &Observer, peer: &str, out: &Output) -> anyhow::
     let (mut rows, mut values, mut may_stop) = (Vec::new(), Vec::new(), true);
     for (group, member) in groups_of(&overview, peer) {
         let (name, outcome) =
-            (select::name(&group.id, &group.name), without(group, member, &survey));
+            (select::name(&group.id, &group.name), without(group, member, &overview, &survey));
         let keeps_quorum = outcome.is_ok();
         let text = outcome.unwrap_or_else(|error| error.to_string());
         let verdict = if keeps_quorum { Tone::Good.of("yes") } else { Tone::Bad.of("no") };
@@ -119,10 +119,11 @@ pub async fn may_stop(observer: &Observer, peer: &str, out: &Output) -> anyhow::
 }
 
 /// Says why a group keeps its quorum after an orderly stop of this member, or fails with the reason
-/// why it may not. Only members that report being online count.
+/// why it may not. Only members that are online on a ready node count: an unready one may be leaving.
 fn without(
     group: &GroupOverview,
     member: &MemberOverview,
+    overview: &Overview,
     survey: &Survey,
 ) -> anyhow::Result<String> {
     let report = group.reported_by.and_then(|peer| select::report(survey, &peer, group));
@@ -148,7 +149,8 @@ fn without(
             .iter()
             .filter(|it| it.peer != member.peer && it.status == MemberStatus::Online)
     };
-    let online = others().filter(|it| it.role.votes()).count();
+    let is_ready = |peer| overview.peers.iter().any(|it| it.id == peer && it.unready.is_empty());
+    let online = others().filter(|it| it.role.votes() && is_ready(it.peer)).count();
     let option = |name| report.declaration.options.get(name).map_or("", String::as_str);
     // Such a member takes its vote along when it leaves. Others still count when they are gone.
     let leaves = option("storage") == "memory"

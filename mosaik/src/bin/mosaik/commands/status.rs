@@ -80,8 +80,9 @@ pub async fn run(observer: &Observer, out: &Output) -> anyhow::Result<ExitCode> 
     Ok(code)
 }
 
-/// Returns true if a member is not online, or the vote of an evicted one is not replaced yet.
+/// Returns true if the group is not known to be online, a member is not online, or the vote of an evicted one is not replaced yet.
 fn lacks_member(group: &GroupOverview) -> bool {
     let is_missing = |status| !matches!(status, MemberStatus::Online | MemberStatus::Unknown);
-    group.members.iter().any(|it| is_missing(it.status) || it.role == MemberRole::Evicted)
+    group.status != GroupStatus::Online
+        || group.members.iter().any(|it| is_missing(it.status) || it.role == MemberRole::Evicted)
 }

@@ -95,6 +95,11 @@ pub async fn del(
             bail!("there is no such entry in {}", args.name)
         };
         out.confirm(format_args!("this deletes {} from {}", shown(old), args.name)).await?;
+        // The answer may take long, and a position in a vector may then hold another element.
+        let now = view.read().await?.fields.pop();
+        if now.is_none_or(|now| now.entries.first() != Some(old)) {
+            bail!("the entry has changed meanwhile; nothing was deleted from {}", args.name);
+        }
     }
     print(view.remove().await, "removed from", args, out)
 }
