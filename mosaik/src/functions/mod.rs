@@ -142,12 +142,14 @@ impl Functions {
         }))
     }
 
-    /// Removes all functions from the node's record, so that callers turn to other handlers.
-    pub(crate) fn withdraw(&self) {
+    /// Removes all functions from the node's record, so that callers turn to other handlers. Returns
+    /// true if the node has ever served one.
+    pub(crate) fn withdraw(&self) -> bool {
         for function in self.0.registry.served() {
             // A removal cannot make the record too large.
             let _ = self.0.discovery.remove_function(function);
         }
+        self.0.registry.has_served()
     }
 
     /// Begins to build a handler. The types are inferred from the

@@ -8,7 +8,7 @@ use std::{
     pin::pin,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -185,6 +185,7 @@ pub(super) struct FunctionRegistry {
     rejected: Arc<RejectedCallsMeter>,
     ids: SpanIds,
     pub(super) shutdown: Shutdown,
+    has_served: AtomicBool,
 }
 
 type LongRequests = Mutex<BTreeMap<PeerId, u32>>;
@@ -228,7 +229,16 @@ impl FunctionRegistry {
         shutdown: Shutdown,
     ) -> Self {
         let (services, long, room) = (Mutex::default(), Mutex::default(), Semaphore::new(ROOM));
-        Self { discovery, services, room, long, rejected, ids, shutdown }
+        Self {
+            discovery,
+            services,
+            room,
+            long,
+            rejected,
+            ids,
+            shutdown,
+            has_served: AtomicBool::new(false),
+        }
     }
 
     /// Reserves memory for a request of `length` bytes; `None` at the node's or the peer's limit.
@@ -256,12 +266,17 @@ impl FunctionRegistry {
         self.lock().values().map(|service| service.id).collect()
     }
 
+    pub(super) fn has_served(&self) -> bool {
+        self.has_served.load(Ordering::Relaxed)
+    }
+
     pub(super) fn services(&self) -> Vec<Arc<ServedFunction>> {
         self.lock().values().cloned().collect()
     }
 
     /// Serves a function from now on. False if it is served already.
     pub(super) fn insert(&self, service: Arc<ServedFunction>) -> bool {
+        self.has_served.store(true, Ordering::Relaxed);
         let mut all = self.lock();
         let prefix = prefix(&service.id);
         let is_free = !all.contains_key(&prefix);

@@ -170,14 +170,11 @@ impl Groups {
         &self.0.readiness
     }
 
-    /// Starts the task that ends the node's start-up. `may_find_peers_late` is true if a node without
-    /// peers after its first second need not be alone.
-    pub(crate) fn run_startup(&self, may_find_peers_late: bool) {
-        let registry = self.0.clone();
-        self.0.tasks.spawn("groups.startup", async move {
-            let expected = |has_opened_all| registry.expected(has_opened_all, may_find_peers_late);
-            registry.readiness.run_startup(expected).await;
-        });
+    /// Runs the node's start-up to its end. `may_find_peers_late` is true if a node without peers after
+    /// its first second need not be alone.
+    pub(crate) async fn run_startup(&self, may_find_peers_late: bool) {
+        let expected = |has_opened_all| self.0.expected(has_opened_all, may_find_peers_late);
+        self.0.readiness.run_startup(expected).await;
     }
 
     /// Returns the known leader of each group that this node is in.

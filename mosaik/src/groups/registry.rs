@@ -75,7 +75,7 @@ pub(super) struct Registry {
     groups: Mutex<HashMap<GroupId, JoinedGroup>>,
     bonds: BondRegistry,
     discovery: Discovery,
-    pub(super) tasks: Tasks,
+    tasks: Tasks,
     clock: Clock,
     grid: TickGrid,
     random: Random,

@@ -413,7 +413,6 @@ impl NetworkBuilder {
             readiness: readiness.clone(),
             shutdown: shutdown.clone(),
         });
-        groups.run_startup(ways.may_take_seconds());
         let inspector = Inspector::start(InspectParts {
             transport: transport.clone(),
             discovery: discovery.clone(),
@@ -440,7 +439,7 @@ impl NetworkBuilder {
             transport: transport.clone(),
             data_dir,
         };
-        tasks.spawn_uncancelled("network.goodbye", goodbye.run());
+        tasks.spawn_uncancelled("network.goodbye", goodbye.run(ways.may_take_seconds()));
         if sim.is_none() && !is_unsampled {
             sampler.add(transport.meter());
             sampler.add(discovery.meter());

@@ -1,8 +1,9 @@
-//! The task that ends a node: it drains, takes the subsystems down from the top, and closes the socket.
+//! The task that ends a node's start-up and later the node: it drains, takes the subsystems down from the top, and closes the socket.
 
 use std::sync::Arc;
 
-use tokio::time::timeout_at;
+use futures::future::{OptionFuture, join};
+use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::identity::DataDir;
@@ -41,42 +42,51 @@ impl Drop for Goodbye {
 }
 
 impl Goodbye {
-    pub(super) async fn run(self) {
+    /// See [`Groups::run_startup`] for the argument.
+    pub(super) async fn run(self, may_find_peers_late: bool) {
         tokio::select! {
             // Cancellation without a shutdown request is a crash.
             () = self.tasks.token().cancelled() => return,
-            () = self.drain() => self.depart().await,
+            has_served = self.drain() => self.depart(has_served).await,
             () = self.discovery.superseded().cancelled() => {
                 self.shutdown.start();
                 // Announce nothing: another node now uses this id.
                 self.upper_tasks.cancel();
                 self.transport.close_links(CloseReason::Superseded);
             }
-            () = self.keep_starts() => {}
+            _ = join(self.groups.run_startup(may_find_peers_late), self.keep_starts()) => {}
         }
         self.transport.close().await;
         self.tasks.cancel();
     }
 
-    /// Returns when the node is to leave, and has drained if that was requested.
-    async fn drain(&self) {
+    /// Returns when the node is to leave, and has drained if that was requested. The result is true
+    /// if it has drained functions.
+    async fn drain(&self) -> bool {
         tokio::select! {
             biased;
             () = self.shutdown.started() => {
-                self.functions.withdraw();
+                let has_served = self.functions.withdraw();
                 self.shutdown.drain().await;
                 self.leaving.cancelled().await;
+                has_served
             }
-            () = self.leaving.cancelled() => self.shutdown.start(),
+            () = self.leaving.cancelled() => {
+                self.shutdown.start();
+                false
+            }
         }
     }
 
     /// Leaves groups and ends streams while the connections are still open, then notifies the peers.
-    async fn depart(&self) {
+    async fn depart(&self, has_served: bool) {
         let window = self.transport.departure_window(self.discovery.departure_window());
         let groups = timeout_at(self.shutdown.end(), self.groups.depart());
         let streams = timeout_at(self.shutdown.leave_by(), self.streams.depart(window));
-        let (groups, streams) = tokio::join!(groups, streams);
+        // A closed connection would lose the last responses, and the refusals of calls on their way.
+        let calls =
+            has_served.then(|| sleep_until(self.shutdown.leave_by().min(Instant::now() + window)));
+        let (groups, streams, _) = tokio::join!(groups, streams, OptionFuture::from(calls));
         for (what, result) in [("groups", groups), ("streams", streams)] {
             if result.is_err() {
                 tracing::warn!(

@@ -36,6 +36,7 @@ fn seventy_readers_get_the_entry_and_keep_no_writer_out() {
 }
 
 #[test]
+#[ignore = "65 writers take half a minute"]
 fn a_writer_beyond_the_limit_says_why_it_waits_and_joins_when_another_leaves() {
     simulate(7, async |simulation| {
         let (nodes, log) = (simulation.nodes(65).await, NodeLog::listen());

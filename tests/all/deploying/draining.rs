@@ -7,6 +7,7 @@ use mosaik::{
     collections::WorkQueue,
     functions::{Caller, Handler},
     futures::FutureExt,
+    testing::LinkQuality,
 };
 use mosaik_tests::{eventually, node_log::NodeLog, secs, within};
 use tokio::time::{Instant, sleep, timeout};
@@ -44,6 +45,20 @@ async fn call_in_progress_finishes_and_new_ones_go_elsewhere(nodes: [Network; 3]
     }
     within(secs(2), "the drain", drain).await;
     assert_eq!(call.await.unwrap().unwrap(), 1);
+}
+
+#[mosaik::network_test(sim)]
+async fn call_that_is_on_its_way_is_refused_and_goes_elsewhere(nodes: [Network; 3]) {
+    let (_handler, caller) = (serve(&nodes[0], 1), caller(&nodes[2]));
+    assert_eq!(caller.call(0).await.unwrap(), 1);
+    nodes.set_link(2, 0, LinkQuality::default().with_latency(Duration::from_millis(200)));
+    let [leaving, other, _client] = nodes;
+    let call = tokio::spawn(async move { caller.call(0).await });
+    sleep(Duration::from_millis(1)).await;
+    let _other = serve(&other, 2);
+    leaving.drain().await;
+    leaving.shutdown().await;
+    assert_eq!(call.await.unwrap().unwrap(), 2);
 }
 
 #[mosaik::network_test(sim)]

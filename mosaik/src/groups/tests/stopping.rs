@@ -14,7 +14,7 @@ fn is_due(line: &str) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn members_that_stop_in_any_order_log_nothing_above_info() {
+async fn members_that_stop_in_any_order_warn_only_of_the_lost_state() {
     let (lines, _keeping) = LogLines::keep();
     let mut said = Vec::new();
     let orders = [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]];
@@ -37,6 +37,8 @@ async fn members_that_stop_in_any_order_log_nothing_above_info() {
             lines.take().into_iter().map(|line| format!("{order:?}, {pause_ms} ms apart: {line}")),
         );
     }
+    let losses = said.extract_if(.., |line| line.contains("leaves with the only copy")).count();
+    assert_eq!(losses, 2 * 18, "the last member of each group reports the loss");
     said.retain(|line| !is_due(line));
     assert!(said.is_empty(), "{said:#?}");
 }
