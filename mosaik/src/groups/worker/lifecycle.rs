@@ -143,6 +143,8 @@ impl Worker {
 
     /// Begins to leave the group, or to stop as a member that stays in it.
     pub(super) fn begin_departure(&mut self, is_for_good: bool) -> &mut Departure {
+        // Outages are no longer reported, so a report that is due would wake the worker without end.
+        self.outages.recovered();
         let lease = self.core.config().consensus().lease();
         let deadline = self.core.shutdown().leave_by();
         self.departure.insert(Departure::new(is_for_good, deadline, lease, Instant::now()))
