@@ -253,7 +253,10 @@ impl Worker {
                 }
             }
             if self.departure.is_some() {
-                Box::pin(self.depart()).await;
+                // A renewed bond is reported as down, then up: in between, its peer seems gone.
+                if inputs.events.is_empty() {
+                    Box::pin(self.depart()).await;
+                }
                 continue;
             }
             let outage = self.watch_for_outages();
