@@ -252,9 +252,9 @@ impl Worker {
                     Box::pin(self.tick()).await;
                 }
             }
-            if self.departure.is_some() {
+            if let Some(departure) = &self.departure {
                 // A renewed bond is reported as down, then up: in between, its peer seems gone.
-                if inputs.events.is_empty() {
+                if inputs.events.is_empty() || Instant::now() >= departure.deadline {
                     Box::pin(self.depart()).await;
                 }
                 continue;
