@@ -190,8 +190,8 @@ fn the_methods_of_a_group_are_known() {
     let files = parts.chain([groups.join("group.rs"), groups.join("backup/mod.rs")]);
     let methods = files.flat_map(methods_of_group).collect::<Vec<_>>();
     assert!(methods.len() > 15, "the methods are elsewhere: only {methods:?} are seen");
-    // Came when there were programs whose states may have one: that hides it.
-    let later = ["backup_local", "storage_error", "watch"];
+    // Newer than a release, whose programs may use these names. The user's method wins.
+    let later = ["backup_local", "failure", "storage_error", "watch"];
     for name in methods.iter().filter(|name| !later.contains(&&***name)) {
         assert!(super::methods::OF_GROUP.contains(&&**name), "`{name}` is missing");
     }
