@@ -12,7 +12,7 @@ use mosaik::{
 use mosaik_tests::{node_log::NodeLog, secs, within};
 use tokio::time::{Instant, sleep};
 
-use super::{fill, ready, simulated, start, stock, stock_with};
+use super::{fill, ready, simulated, simulated_with, start, stock, stock_with};
 
 /// Each of the steps takes longer than the half second that all of them once had.
 #[test]
@@ -115,9 +115,10 @@ fn only_copy_is_handed_to_a_writer_that_has_just_started() {
     }
 }
 
+/// With this seed, the new writer renews its bond while the survivor leaves.
 #[test]
 fn survivor_of_two_writers_reforms_to_hand_its_copy_over() {
-    simulated(async |simulation| {
+    simulated_with(4, async |simulation| {
         let mut nodes = simulation.nodes(2).await;
         let maps: Vec<_> = nodes.iter().map(stock).collect();
         fill(&maps[0], 10).await;

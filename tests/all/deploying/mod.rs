@@ -19,9 +19,14 @@ type Stock = Map<u64, u64>;
 
 /// Runs a simulation with the seed in `MOSAIK_SEED`, or else with 1.
 fn simulated(test: impl AsyncFnOnce(Simulation)) {
+    simulated_with(1, test);
+}
+
+/// Runs a simulation with the seed in `MOSAIK_SEED`, or else with `seed`.
+fn simulated_with(seed: u64, test: impl AsyncFnOnce(Simulation)) {
     trace();
     simulate(
-        std::env::var("MOSAIK_SEED").map_or(1, |seed| seed.parse().unwrap()),
+        std::env::var("MOSAIK_SEED").map_or(seed, |seed| seed.parse().unwrap()),
         |simulation| async move { test(simulation).await },
     );
 }
