@@ -208,8 +208,9 @@ impl Observer {
 }
 
 /// Returns true for the node of another command, which is no part of the service.
-pub fn is_command(peer: &PeerOverview) -> bool {
-    peer.labels.get("role").is_some_and(|role| role == "observer")
+pub fn is_command(peer: &PeerOverview, survey: &Survey) -> bool {
+    let is_member = matches!(survey.response(&peer.id), Some(Ok(it)) if !it.members.is_empty());
+    !is_member && peer.labels.get("role").is_some_and(|role| role == "observer")
 }
 
 async fn resolve(node: &BootstrapHost) -> anyhow::Result<EndpointAddr> {

@@ -100,7 +100,7 @@ pub fn report<'a>(
 }
 
 /// Returns the member to ask for a backup, a restore, a recovery or a write: `wanted`, or else one
-/// that is online, runs a release that can do it, and leads or has the most commands.
+/// that is online, writes, runs a release that can do it, and leads or has the most commands.
 pub fn operated_member(
     observer: &Observer,
     survey: &Survey,
@@ -113,7 +113,7 @@ pub fn operated_member(
     let best = reports.max_by_key(|(member, it)| {
         let fits = !matches!(member.status, MemberStatus::Failed | MemberStatus::Refused);
         let leads = member.role == MemberRole::Leader;
-        (fits, it.is_online, it.health.is_some(), !it.is_observer, leads, it.committed)
+        (fits, it.is_online, !it.is_observer, it.health.is_some(), leads, it.committed)
     });
     let Some((member, report)) = best else {
         match wanted {

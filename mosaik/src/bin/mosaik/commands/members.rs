@@ -94,9 +94,13 @@ pub async fn remove(
 }
 
 pub async fn may_stop(observer: &Observer, peer: &str, out: &Output) -> anyhow::Result<ExitCode> {
-    let survey = observer.survey().await;
+    let mut survey = observer.survey().await;
+    let peer = select::peer_or_member(observer, &observer.overview(&survey), peer)?;
+    // It may be cut off from the others, and hold writes that they lack.
+    if survey.response(&peer).is_some_and(|it| it.is_err()) {
+        survey.refresh(observer.inspector(), vec![peer], observer.timeout).await;
+    }
     let overview = observer.overview_with_notes(&survey, out);
-    let peer = select::peer_or_member(observer, &overview, peer)?;
     let (mut rows, mut values, mut may_stop) = (Vec::new(), Vec::new(), true);
     for (group, member) in groups_of(&overview, peer) {
         let (name, outcome) =

@@ -23,7 +23,7 @@ const MAX_FINDINGS: usize = 5;
 pub async fn run(observer: &Observer, out: &Output) -> anyhow::Result<ExitCode> {
     let survey = observer.survey().await;
     let mut overview = observer.overview_with_notes(&survey, out);
-    overview.peers.retain(|peer| !is_command(peer));
+    overview.peers.retain(|peer| !is_command(peer, &survey));
     let responding = overview.peers.iter().filter(|it| it.has_reported).count();
     ensure!(responding > 0, "no node has reported");
     let unready = overview.peers.iter().filter(|it| !it.unready.is_empty()).count();

@@ -1,6 +1,6 @@
 //! `put` and `del`.
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use mosaik::inspect::{
     CollectionView, DynamicValue, EntryQuery, FieldEntries, FieldReport, InspectError,
 };
@@ -72,6 +72,7 @@ pub async fn put(
         _ if entry.len() != field.columns.len() => {}
         Some(old) if has_key(&field.kind) || field.kind == "cell" => {
             out.confirm(format_args!("this replaces {} in {}", shown(old), args.name)).await?;
+            check_unchanged(&view, old, args).await?;
         }
         _ if capacity.is_some_and(|capacity: u64| field.len >= capacity) => {
             out.confirm(format_args!("{} is full, so it drops an entry", args.name)).await?;
@@ -95,13 +96,21 @@ pub async fn del(
             bail!("there is no such entry in {}", args.name)
         };
         out.confirm(format_args!("this deletes {} from {}", shown(old), args.name)).await?;
-        // The answer may take long, and a position in a vector may then hold another element.
-        let now = view.read().await?.fields.pop();
-        if now.is_none_or(|now| now.entries.first() != Some(old)) {
-            bail!("the entry has changed meanwhile; nothing was deleted from {}", args.name);
-        }
+        check_unchanged(&view, old, args).await?;
     }
     print(view.remove().await, "removed from", args, out)
+}
+
+/// Fails if the entry has changed while the operator was asked about it.
+async fn check_unchanged(
+    view: &CollectionView,
+    old: &[DynamicValue],
+    args: &FieldArgs,
+) -> anyhow::Result<()> {
+    let now = view.read().await?.fields.pop();
+    let is_same = now.is_some_and(|now| now.entries.first().is_some_and(|it| it == old));
+    ensure!(is_same, "the entry has changed meanwhile; nothing was written to {}", args.name);
+    Ok(())
 }
 
 fn print(

@@ -33,7 +33,7 @@ pub async fn check(observer: &Observer) -> Vec<Finding> {
         findings.extend(skew.map(|skew| Finding::problem("clock", skew, SET_THE_CLOCK)));
         return findings;
     }
-    let survey = observer.survey().await;
+    let survey = observer.survey_patiently().await;
     findings.extend(responses(observer, &survey));
     findings.extend(clocks(observer, responsive(observer, &survey)).await);
     // The record of such a peer is refused, so it is not in the catalog.

@@ -310,8 +310,11 @@ impl SettingsCheck<'_> {
 
     /// Warns of groups at risk, and of nodes that are not ready.
     fn risks(&self) -> Vec<Finding> {
-        let unready =
-            self.overview.peers.iter().filter(|it| !it.unready.is_empty() && !is_command(it));
+        let unready = self
+            .overview
+            .peers
+            .iter()
+            .filter(|it| !it.unready.is_empty() && !is_command(it, self.survey));
         let findings = unready.map(|peer| {
             let text = format!(
                 "{} is not ready: {}",
