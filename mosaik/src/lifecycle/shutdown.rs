@@ -27,6 +27,7 @@ pub(crate) struct Shutdown(Arc<ShutdownState>);
 struct ShutdownState {
     limit: Duration,
     started_at: OnceLock<Instant>,
+    leaves_at: OnceLock<Instant>,
     started: CancellationToken,
     drained: CancellationToken,
     work: TaskTracker,
@@ -42,6 +43,7 @@ impl Shutdown {
         Self(Arc::new(ShutdownState {
             limit: limit.min(Self::LONGEST_LIMIT),
             started_at: OnceLock::new(),
+            leaves_at: OnceLock::new(),
             started: CancellationToken::new(),
             drained: CancellationToken::new(),
             work: TaskTracker::new(),
@@ -55,6 +57,11 @@ impl Shutdown {
         self.0.readiness.leave();
         self.0.work.close();
         self.0.started.cancel();
+    }
+
+    /// Begins the step after the drain, which gets a third of the limit however late it begins.
+    pub(crate) fn leave(&self) {
+        self.0.leaves_at.get_or_init(Instant::now);
     }
 
     pub(crate) fn has_started(&self) -> bool {
@@ -101,7 +108,8 @@ impl Shutdown {
 
     /// Returns the end of the time limit.
     pub(crate) fn end(&self) -> Instant {
-        self.start_time() + self.0.limit
+        let (start, limit) = (self.start_time(), self.0.limit);
+        (start + limit).max(*self.0.leaves_at.get().unwrap_or(&start) + limit / 3)
     }
 
     fn start_time(&self) -> Instant {

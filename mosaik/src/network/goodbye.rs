@@ -56,7 +56,8 @@ impl Goodbye {
             }
             _ = join(self.groups.run_startup(may_find_peers_late), self.keep_starts()) => {}
         }
-        self.transport.close().await;
+        // The peers that have not heard the close by then time out.
+        let _ = timeout_at(self.shutdown.end(), self.transport.close()).await;
         self.tasks.cancel();
     }
 
@@ -80,6 +81,7 @@ impl Goodbye {
 
     /// Leaves groups and ends streams while the connections are still open, then notifies the peers.
     async fn depart(&self, has_served: bool) {
+        self.shutdown.leave();
         let window = self.transport.departure_window(self.discovery.departure_window());
         let groups = timeout_at(self.shutdown.end(), self.groups.depart());
         let streams = timeout_at(self.shutdown.leave_by(), self.streams.depart(window));
@@ -95,7 +97,8 @@ impl Goodbye {
             }
         }
         self.upper_tasks.cancel();
-        self.discovery.depart(window).await;
+        let left = self.shutdown.end().saturating_duration_since(Instant::now());
+        self.discovery.depart(window.min(left)).await;
     }
 
     /// Stores each new start time of the node in the data directory. Never returns.

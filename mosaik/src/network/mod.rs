@@ -193,7 +193,8 @@ impl Network {
     /// those in progress have finished and all [drain guards](Network::drain_guard) are dropped, or
     /// with a warning after two thirds of the [shutdown timeout](NetworkBuilder::with_shutdown_timeout).
     ///
-    /// Call [`Network::shutdown`] next. `#[mosaik::main]` does both at SIGTERM and Ctrl-C.
+    /// Call [`Network::shutdown`] next; it gets the rest of the timeout, and at least a third.
+    /// `#[mosaik::main]` does both at SIGTERM and Ctrl-C.
     ///
     /// Cancel safe: once the future is polled, the drain continues in the background.
     pub fn drain(&self) -> impl Future<Output = ()> + Send + 'static + use<> {

@@ -2,19 +2,21 @@
 
 use std::{future::Future, io, process, thread, time::Duration};
 
-use tokio::{runtime::Builder, select, time::timeout};
+use tokio::{runtime::Builder, select, time::sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::signals::Signals;
 
-/// The time that the body's thread has to handle a signal before the watchdog takes over.
-const HEARD_WITHIN: Duration = Duration::from_millis(500);
+/// The time that the body's thread has to drop the body before the watchdog takes over.
+const DROPPED_WITHIN: Duration = Duration::from_millis(500);
 
-/// Listens for signals on a thread of its own until `heard` is cancelled. If that does not happen soon
-/// after a signal, it runs `leave`, which must be bounded, and ends the process.
+/// Follows a shutdown on a thread of its own, until `body_dropped` is cancelled. If that does not
+/// happen soon after the drain or a second signal, it leaves and ends the process. `drain` and
+/// `leave` must be bounded.
 pub(super) fn watch(
+    drain: impl Future<Output = ()> + Send + 'static,
     leave: impl Future<Output = ()> + Send + 'static,
-    heard: CancellationToken,
+    body_dropped: CancellationToken,
 ) -> io::Result<()> {
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let mut signals = {
@@ -22,21 +24,21 @@ pub(super) fn watch(
         Signals::listen()?
     };
     let watching = async move {
-        select! {
-            () = heard.cancelled() => return,
-            () = signals.next() => {}
-        }
-        if timeout(HEARD_WITHIN, heard.cancelled()).await.is_ok() {
-            return;
-        }
+        signals.next().await;
+        let is_hurried = select! {
+            () = drain => false,
+            () = signals.next() => true,
+        };
+        sleep(DROPPED_WITHIN).await;
         tracing::warn!("the program's main function blocks its thread: leaving without it");
         select! {
-            () = leave => {}
-            () = signals.next() => {}
+            () = leave, if !is_hurried => {}
+            () = signals.next(), if !is_hurried => {}
+            else => {}
         }
         process::exit(0);
     };
     let thread = thread::Builder::new().name("mosaik-signals".to_owned());
-    thread.spawn(move || runtime.block_on(watching))?;
+    thread.spawn(move || runtime.block_on(body_dropped.run_until_cancelled(watching)))?;
     Ok(())
 }

@@ -2,7 +2,6 @@
 
 use std::{env, future::Future, io, pin::pin, process::ExitCode, sync::Arc, time::Duration};
 
-use futures::FutureExt;
 use tokio::{
     runtime::{Builder, Runtime},
     select,
@@ -143,11 +142,10 @@ async fn serve<N: MainNetwork, Fut: Future>(
             return Err(error.into());
         }
     };
-    let heard = CancellationToken::new();
-    let _heard_at_last = heard.clone().drop_guard();
-    let drained = nodes::drain(&networks);
-    let (drain, leave) = (nodes::drain(&networks), nodes::leave(&networks));
-    blocked::watch(drain.then(|()| leave), heard.clone()).map_err(StartError::Signals)?;
+    let (drained, body_dropped) = (nodes::drain(&networks), CancellationToken::new());
+    let watchdog = body_dropped.clone().drop_guard();
+    blocked::watch(nodes::drain(&networks), nodes::leave(&networks), body_dropped)
+        .map_err(StartError::Signals)?;
     #[cfg(unix)]
     if let Some(notifier) = super::systemd::Notifier::from_env() {
         // It outlives each node, and ends with the runtime.
@@ -162,7 +160,6 @@ async fn serve<N: MainNetwork, Fut: Future>(
             value = &mut body => Outcome::returned(value),
             Err(error) = closed => return Err(StartError::Stopped(error)),
             () = signals.next() => {
-                heard.cancel();
                 tracing::info!("leaving the network; a second signal exits immediately");
                 // The body goes on meanwhile: it owns the handlers, and may have work to finish.
                 select! {
@@ -174,8 +171,7 @@ async fn serve<N: MainNetwork, Fut: Future>(
             }
         }
     };
-    heard.cancel();
-    drop(current);
+    drop((watchdog, current));
     select! {
         () = left => {}
         () = signals.next() => {}

@@ -145,6 +145,32 @@ fn member_that_is_cut_off_does_not_wait_for_the_whole_limit() {
 }
 
 #[test]
+fn shutdown_beside_a_silent_peer_keeps_a_short_limit() {
+    simulated(async |simulation| {
+        let (mut nodes, limit) = (simulation.nodes(1).await, Duration::from_millis(200));
+        nodes.push(start(simulation.builder().with_shutdown_timeout(limit), &nodes).await);
+        ready(&nodes[1]).await;
+        nodes.partition(&[&[0], &[1]]);
+        let stopped = Instant::now();
+        nodes.remove(1).shutdown().await;
+        assert!(stopped.elapsed() < limit + Duration::from_millis(50), "{:?}", stopped.elapsed());
+    });
+}
+
+#[test]
+fn shutdown_long_after_the_drain_still_hands_over() {
+    simulated(async |simulation| {
+        let mut nodes = simulation.nodes(2).await;
+        let maps: Vec<_> = nodes.iter().map(stock).collect();
+        join_all(nodes.iter().map(ready)).await;
+        nodes[0].drain().await;
+        sleep(secs(60)).await;
+        nodes.remove(0).shutdown().await;
+        within(secs(1), "a write", maps[1].insert(10, 10)).await.unwrap();
+    });
+}
+
+#[test]
 fn successor_of_a_leader_does_not_send_the_log_again() {
     simulated(async |simulation| {
         let mut nodes = simulation.nodes(3).await;

@@ -118,11 +118,13 @@ impl Program {
 #[test]
 fn a_program_that_blocks_its_thread_ends_at_a_signal() {
     let mut hour = Hour::new("blocked");
-    let mut program = hour.start(&["block"]);
-    program.prints("waiting");
-    program.process.terminate().unwrap();
-    let status = program.process.end_within(secs(5)).unwrap();
-    assert!(status.is_some_and(|status| status.success()), "{status:?}: {}", program.log());
+    for arguments in [&["block"][..], &["block", "--late"]] {
+        let mut program = hour.start(arguments);
+        program.prints("waiting");
+        program.process.terminate().unwrap();
+        let status = program.process.end_within(secs(5)).unwrap();
+        assert!(status.is_some_and(|status| status.success()), "{status:?}: {}", program.log());
+    }
 }
 
 #[test]

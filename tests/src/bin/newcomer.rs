@@ -42,7 +42,11 @@ enum Role {
     /// Count the starts of this program in the network.
     Count,
     /// Wait for a line of input, on the thread of the program's main function.
-    Block,
+    Block {
+        /// Only once the shutdown has begun.
+        #[arg(long)]
+        late: bool,
+    },
     /// Be ready after a line of input, and respond to each call with the next line.
     Serve,
 }
@@ -83,8 +87,12 @@ async fn main(network: Network, args: Args) -> anyhow::Result<()> {
             println!("{} have started", starts.len());
             std::future::pending::<()>().await;
         }
-        Role::Block => {
+        Role::Block { late } => {
+            let drain = late.then(|| network.drain_guard());
             println!("waiting");
+            if let Some(drain) = drain {
+                drain.started().await;
+            }
             std::io::stdin().read_line(&mut String::new())?;
         }
         Role::Serve => {
