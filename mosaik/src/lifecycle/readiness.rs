@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt, time::Duration};
 
 use tokio::{
     sync::watch,
-    time::{Instant, sleep, timeout},
+    time::{sleep, timeout},
 };
 
 use crate::telemetry::{self, Metered, Sample};
@@ -109,7 +109,7 @@ impl Readiness {
     }
 
     /// Declares that the program has opened all its groups and collections. The node then does not
-    /// wait, for up to 10 s after its start, for those that only its peers or its disk have.
+    /// wait, for up to 10 s, for those that only its peers or its disk have.
     pub fn opened_all(&self) {
         self.0.send_modify(|state| state.has_opened_all = true);
     }
@@ -149,15 +149,17 @@ impl Readiness {
     /// Keeps the node unready until the program appears to have opened its groups. `expected` says
     /// what is probably still to come; its argument is true after [`Readiness::opened_all`].
     pub(crate) async fn run_startup(&self, expected: impl Fn(bool) -> Option<&'static str>) {
-        let started = Instant::now();
-        sleep(STARTUP - QUIET).await;
+        // Time in which a group catches up does not count: the program may be waiting for it.
+        let mut waited = STARTUP - QUIET;
+        sleep(waited).await;
         loop {
             self.wait_for(|state| state.reasons.len() == 1).await;
             if timeout(QUIET, self.wait_for(|state| state.reasons.len() > 1)).await.is_ok() {
                 continue;
             }
+            waited += QUIET;
             let has_opened_all = self.0.borrow().has_opened_all;
-            match expected(has_opened_all).filter(|_| started.elapsed() < STARTUP_LIMIT) {
+            match expected(has_opened_all).filter(|_| waited < STARTUP_LIMIT) {
                 Some(it) => self.update(STARTING_ID, false, |_| Some(format!("{STARTING}: {it}"))),
                 None => return self.end_startup(),
             }

@@ -7,7 +7,7 @@ use mosaik::{
     groups::{GroupKey, Quorum, Storage},
     tickets::{Expiration, SharedKey},
 };
-use mosaik_tests::{node_log::NodeLog, private_dir, secs, within};
+use mosaik_tests::{eventually, node_log::NodeLog, private_dir, secs, within};
 use tokio::time::sleep;
 
 use super::{fill, ready, reasons, simulated, start, stock, stock_with};
@@ -108,8 +108,10 @@ async fn twin_that_was_founded_before_the_refusal_goes_offline(nodes: [Network; 
     nodes.partition(&[&[0], &[1]]);
     let twin = Map::<u8, changed::Item>::new(&nodes[1], "shop.items");
     within(secs(5), "the twin", twin.when().online()).await;
+    ready(&nodes[1]).await;
+    sleep(secs(15)).await;
     nodes.heal();
-    within(secs(10), "the refusal", twin.when().offline()).await;
+    within(secs(60), "the refusal", twin.when().offline()).await;
     sleep(secs(60)).await;
     assert!(reasons(&nodes[1]).contains("is refused by"), "{}", reasons(&nodes[1]));
     assert!(twin.when().online().now_or_never().is_none());
@@ -133,22 +135,30 @@ async fn refused_reader_holds_no_writer_back(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim)]
-async fn node_without_a_ticket_is_unready_until_it_has_one(nodes: [Network; 2]) {
+async fn node_without_a_ticket_is_unready_and_holds_no_other_back(nodes: [Network; 2]) {
     let key = SharedKey::new("9f86d081884c7d659a2feaa0c55ad015");
     let give = |node: &Network| {
         node.discovery().add_ticket(key.issue(&node.local().id(), Expiration::Never)).unwrap();
     };
     give(&nodes[0]);
     let open = |node| stock_with(node, CollectionConfig::default().require_ticket(key.clone()));
-    let map = open(&nodes[0]);
-    fill(&map, 1).await;
+    let (map, outside) = (open(&nodes[0]), open(&nodes[1]));
     ready(&nodes[0]).await;
-    let outside = open(&nodes[1]);
+    fill(&map, 1).await;
     sleep(secs(30)).await;
     assert!(reasons(&nodes[1]).ends_with("lacks the other's tickets"), "{}", reasons(&nodes[1]));
     give(&nodes[1]);
     ready(&nodes[1]).await;
-    assert_eq!(outside.len(), 1);
+    eventually(secs(10), "the entry", || outside.len() == 1).await;
+}
+
+#[mosaik::network_test(sim)]
+async fn node_that_requires_a_ticket_which_the_members_lack_is_unready(nodes: [Network; 2]) {
+    let (key, _map) = (SharedKey::new("9f86d081884c7d659a2feaa0c55ad015"), stock(&nodes[0]));
+    nodes[1].discovery().add_ticket(key.issue(&nodes[1].local().id(), Expiration::Never)).unwrap();
+    let _new = stock_with(&nodes[1], CollectionConfig::default().require_ticket(key));
+    sleep(secs(30)).await;
+    assert!(reasons(&nodes[1]).ends_with("lacks the other's tickets"), "{}", reasons(&nodes[1]));
 }
 
 #[mosaik::network_test(sim)]

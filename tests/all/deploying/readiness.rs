@@ -85,6 +85,20 @@ fn node_waits_for_the_groups_that_a_slow_main_has_not_opened() {
 }
 
 #[test]
+fn time_in_which_a_node_is_held_back_does_not_end_its_wait_for_groups() {
+    simulated(async |simulation| {
+        let nodes = simulation.nodes(1).await;
+        let _old = stock(&nodes[0]);
+        let slow = start(simulation.builder(), &nodes).await;
+        let guard = slow.readiness().hold("another group catches up");
+        sleep(secs(30)).await;
+        drop(guard);
+        sleep(secs(5)).await;
+        assert!(reasons(&slow).contains("has not opened yet"), "{}", reasons(&slow));
+    });
+}
+
+#[test]
 fn guard_holds_readiness_back_and_groups_opened_meanwhile_count() {
     simulated(async |simulation| {
         let node = start(simulation.builder(), []).await;

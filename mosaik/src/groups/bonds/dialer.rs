@@ -117,6 +117,7 @@ impl BondDialer {
     async fn wait(&mut self, group: &BondGroup, reason: CloseReason) {
         let pause = match reason {
             CloseReason::GroupRefused
+            | CloseReason::NotAllowed
             | CloseReason::GroupMismatch
             | CloseReason::NoCapacity
             | CloseReason::UnsupportedVersion => REFUSED_PAUSE,

@@ -47,6 +47,9 @@ struct BondHandshake {
     writer: MessageWriter,
     /// The timeout for one step of the handshake.
     step: Duration,
+    /// True if this side has refused a peer that only reads, or that lacks a ticket which it
+    /// requires itself.
+    has_refused_outsider: bool,
 }
 
 /// This node's `Hello`, with the bond number and the log slot that are reserved for it.
@@ -116,7 +119,8 @@ fn is_of_earlier_release(link: &Link) -> bool {
     link.version() < u32::from(VERSION)
 }
 
-/// Establishes a bond with the peer of `link`.
+/// Establishes a bond with the peer of `link`. Fails with `NotAllowed` if this node has refused an
+/// outsider, which says nothing about this node's place in the group.
 pub(super) async fn open(group: &Arc<BondGroup>, link: Link) -> Result<BondStream, CloseReason> {
     if is_of_earlier_release(&link) {
         let (ours, theirs) = (VERSION.to_string(), link.version().to_string());
@@ -132,7 +136,9 @@ pub(super) async fn open(group: &Arc<BondGroup>, link: Link) -> Result<BondStrea
     if let Err(reason) = &made {
         tell_refused(&meeting.link, *reason, PROTOCOL, VERSION);
     }
-    meeting.end(group, made)
+    let has_refused_outsider = meeting.has_refused_outsider;
+    let ended = meeting.end(group, made);
+    ended.map_err(|reason| if has_refused_outsider { CloseReason::NotAllowed } else { reason })
 }
 
 /// Accepts a peer's handshake, and serves the bond until it ends.
@@ -168,7 +174,7 @@ pub(super) async fn accept(
 impl BondHandshake {
     fn new(link: Link, send: SendStream, recv: RecvStream, step: Duration) -> Self {
         let reader = MessageReader::new(recv, MESSAGE_LIMIT);
-        Self { link, reader, writer: MessageWriter::new(send), step }
+        Self { link, reader, writer: MessageWriter::new(send), step, has_refused_outsider: false }
     }
 
     async fn open(&mut self, group: &Arc<BondGroup>) -> Result<EstablishedBond, CloseReason> {
@@ -177,9 +183,13 @@ impl BondHandshake {
         let proof = proofs.of(HandshakeSide::Opener);
         self.say(&Claim { version: VERSION, group: group.id, proof }).await?;
         let greeting: Greeting = read(&self.next(self.step + JUDGEMENT).await?)?;
-        if !proofs.are_right(HandshakeSide::Accepter, greeting.proof)
-            || !judge(group, &self.link).await
-        {
+        if !proofs.are_right(HandshakeSide::Accepter, greeting.proof) {
+            return Err(CloseReason::GroupRefused);
+        }
+        if !judge(group, &self.link).await {
+            let Hello { observer, agreement, .. } = &greeting.hello;
+            self.has_refused_outsider =
+                *observer || agreement.validators == group.agreement.validators;
             return Err(CloseReason::GroupRefused);
         }
         // Checked before the peer counts the bond as established.

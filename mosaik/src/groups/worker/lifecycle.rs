@@ -18,6 +18,7 @@ use crate::{
         member::{IncarnationId, MemberId},
         raft::{RaftNode, Role},
     },
+    lifecycle::STARTUP_LIMIT,
 };
 
 impl Worker {
@@ -43,8 +44,11 @@ impl Worker {
             }
             BondEvent::NoCapacity(peer) => self.on_no_capacity(peer).await,
             BondEvent::Mismatch { peer, mismatch, status } => {
-                let (status, age) = (status.and_then(|it| decode(&it)), self.core.health().age());
-                if self.refusals.insert(peer, mismatch.clone(), status, age) {
+                let is_alone = self.running.as_ref().is_some_and(|it| it.is_founder)
+                    && self.members.statuses.values().all(|it| it.observer);
+                let is_new = is_alone || self.core.health().age() < STARTUP_LIMIT;
+                let status = status.and_then(|it| decode(&it));
+                if self.refusals.insert(peer, mismatch.clone(), status, is_new) {
                     let (group, name) =
                         (self.core.config().group_id(), &self.core.config().title.name);
                     tracing::warn!(group = %group.fmt_short(), "{name} is not shared with {}: {mismatch}", peer.fmt_short());
@@ -241,6 +245,10 @@ impl Worker {
             (self.core.config().group_id().fmt_short(), &self.core.config().title.name);
         let copy = self.describe_copy().filter(|_| view.has_only_copy && !departure.is_removed);
         match (copy, is_cut_short) {
+            (Some(copy), false) if view.spares > 0 => {
+                tracing::warn!(%group, "{name} loses {copy}: a strict group without its quorum \
+                hands nothing over; run `mosaik groups recover` before you stop its last voter")
+            }
             (Some(copy), false) => {
                 tracing::warn!(%group, "{name} loses {copy}: this node leaves with the \
                 only copy in sight, which is in memory; keep it on disk, or start another writer first")

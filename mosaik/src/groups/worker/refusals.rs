@@ -1,10 +1,7 @@
 //! Tracks the peers that hold the group's key and refuse this node for its settings or types, and
 //! decides what the node must not do beside them. Nothing here does I/O.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
     groups::{
@@ -14,7 +11,6 @@ use crate::{
         member::IncarnationId,
     },
     id::PeerId,
-    lifecycle::STARTUP_LIMIT,
 };
 
 /// The most refusals that are remembered. Beyond it, one is forgotten until its peer repeats it.
@@ -29,7 +25,7 @@ struct Refusal {
     mismatch: Mismatch,
     /// `None` for a peer of a release that this one cannot read.
     status: Option<FormationStatus>,
-    /// True if the member had just started when this peer, or one before it, first refused it.
+    /// True if the member was new when this peer, or one before it, first refused it.
     is_early: bool,
 }
 
@@ -44,24 +40,24 @@ impl Refusal {
 
 impl Refusals {
     /// Records a refusal. Returns true unless the peer has refused for the same difference before.
-    /// `age` is the time since the group was opened on this node.
+    /// `is_new` is true if the member has just started, or is the founder and only writer.
     pub(super) fn insert(
         &mut self,
         peer: PeerId,
         mismatch: Mismatch,
         status: Option<FormationStatus>,
-        age: Duration,
+        is_new: bool,
     ) -> bool {
-        let is_early = age < STARTUP_LIMIT || self.0.values().any(|it| it.is_early);
+        let is_early = is_new || self.0.values().any(|it| it.is_early);
         let before = self.0.remove(&peer).filter(|it| it.mismatch.is_same(&mismatch));
         if self.0.len() >= MAX_REFUSALS {
             self.0.pop_first();
         }
-        let is_new = before.is_none();
+        let is_first = before.is_none();
         // A repeated handshake may have been cut off before the types were compared.
         let mismatch = before.map_or(mismatch, |it| it.mismatch);
         self.0.insert(peer, Refusal { mismatch, status, is_early });
-        is_new
+        is_first
     }
 
     /// Forgets a peer that has bonded or left the group.

@@ -9,6 +9,9 @@ use std::sync::atomic::Ordering;
 use super::{RaftLog, RaftLogState, content_len};
 use crate::groups::raft::{limits::RaftLimits, type_config::EntryId};
 
+/// The most memory for those further entries, in snapshots: small ones are mostly overhead.
+const MAX_EXTRA_SNAPSHOTS: usize = 4;
+
 /// The purge that a snapshot allows. Each field is the index of the first entry to keep.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::groups::raft) struct PurgePlan {
@@ -75,7 +78,8 @@ impl RaftLogState {
         let (mut entries, mut bytes) = (0, 0);
         let beyond = self.entries.range(..self.clamped(end)).rfind(|slot| {
             if extra > 0 {
-                extra = extra.saturating_sub(content_len(&slot.entry));
+                let cost = content_len(&slot.entry).max(slot.size() / MAX_EXTRA_SNAPSHOTS);
+                extra = extra.saturating_sub(cost);
                 return false;
             }
             (entries, bytes) = (entries + 1, bytes + slot.size());
