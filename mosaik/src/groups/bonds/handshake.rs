@@ -94,6 +94,10 @@ impl Display for Mismatch {
         }
         f.write_str(match *field {
             Self::PROTOCOL => "; run neighbouring releases of mosaik on all members",
+            "validators" => {
+                "; require the same ones in the same order (the order of a JWK set's keys counts \
+                 too, unless it is loaded with `JwkSet::from_json_unordered`)"
+            }
             _ => "; configure it alike, and run the same version of its types",
         })
     }
