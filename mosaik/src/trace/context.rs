@@ -1,15 +1,21 @@
 //! The W3C trace context and its encodings.
 
-use std::{collections::HashMap, fmt};
+use std::{
+    collections::{HashMap, HashSet},
+    fmt,
+};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::schema;
 
-/// The longest `tracestate` that travels, in bytes; a longer one is left out, as the standard
-/// allows.
+/// The longest `tracestate` that travels, in bytes. A longer one loses whole entries.
 const MAX_STATE_BYTES: usize = 512;
+/// The most entries of a `tracestate`, by the standard. Further ones are dropped.
+const MAX_STATE_ENTRIES: usize = 32;
+/// Longer entries are the first that a `tracestate` loses.
+const LARGE_ENTRY_BYTES: usize = 128;
 /// The size of the longest encoded context: both ids, the flags, and the state with its length.
 pub(crate) const MAX_ENCODED_BYTES: usize = 16 + 8 + 1 + 2 + MAX_STATE_BYTES;
 
@@ -46,23 +52,26 @@ pub struct TraceContext {
 
 impl TraceContext {
     /// Reads the headers `traceparent` and `tracestate`, whatever their case; none if the first is
-    /// missing or malformed.
+    /// missing, malformed, or repeated with another value.
+    ///
+    /// Several `tracestate` headers are combined in order. The first entry of each key is kept, up
+    /// to 32. Beyond 512 bytes, entries are dropped from the end, first those over 128 bytes.
     pub fn from_headers<'a, K, V>(headers: impl IntoIterator<Item = (&'a K, &'a V)>) -> Option<Self>
     where
         K: AsRef<str> + 'a,
         V: AsRef<str> + 'a,
     {
-        let (mut parent, mut state) = (None, "");
+        let (mut parent, mut states) = (None, Vec::new());
         for (name, value) in headers {
             let (name, value) = (name.as_ref(), value.as_ref().trim());
-            if name.eq_ignore_ascii_case("traceparent") {
-                parent = Some(value);
-            } else if name.eq_ignore_ascii_case("tracestate") && is_valid_state(value) {
-                state = value;
+            if name.eq_ignore_ascii_case("traceparent") && *parent.get_or_insert(value) != value {
+                return None;
+            } else if name.eq_ignore_ascii_case("tracestate") {
+                states.push(value);
             }
         }
         let this = Self::from_traceparent(parent?)?;
-        Some(Self { state: state.to_owned(), ..this })
+        Some(Self { state: combine_states(&states), ..this })
     }
 
     fn from_traceparent(text: &str) -> Option<Self> {
@@ -115,6 +124,26 @@ impl TraceContext {
     /// Decodes and validates the context of a log entry.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         schema::decode(bytes).ok().and_then(Self::checked)
+    }
+}
+
+/// Joins the entries of `tracestate` headers, as far as they are valid and fit.
+fn combine_states(headers: &[&str]) -> String {
+    let mut keys = HashSet::new();
+    let mut entries: Vec<_> = headers
+        .iter()
+        .flat_map(|header| header.split(',').map(str::trim))
+        .filter(|entry| !entry.is_empty() && is_valid_state(entry))
+        .filter(|entry| keys.insert(entry.split('=').next()))
+        .take(MAX_STATE_ENTRIES)
+        .collect();
+    loop {
+        let state = entries.join(",");
+        if state.len() <= MAX_STATE_BYTES {
+            return state;
+        }
+        let large = entries.iter().rposition(|entry| entry.len() > LARGE_ENTRY_BYTES);
+        entries.remove(large.unwrap_or(entries.len() - 1));
     }
 }
 
@@ -182,6 +211,40 @@ mod tests {
         let long = "x".repeat(MAX_STATE_BYTES + 1);
         let trace = read(&[("traceparent", PARENT), ("tracestate", &long)]).unwrap();
         assert_eq!(trace.to_headers().len(), 1);
+    }
+
+    fn state(headers: &[&str]) -> String {
+        let mut headers: Vec<_> = headers.iter().map(|value| ("tracestate", *value)).collect();
+        headers.push(("traceparent", PARENT));
+        read(&headers).unwrap().state
+    }
+
+    #[test]
+    fn tracestate_headers_are_combined_in_order() {
+        assert_eq!(state(&["a=1, b=2", "", "c=3,,a=4", "d=\r\nHost: x,e=5"]), "a=1,b=2,c=3,e=5");
+    }
+
+    #[test]
+    fn long_tracestate_loses_whole_entries() {
+        let entry = |key: usize, bytes: usize| format!("k{key:02}={}", "x".repeat(bytes - 4));
+        let kept = |sizes: &[usize]| {
+            let entries: Vec<_> = (0..).zip(sizes).map(|(key, size)| entry(key, *size)).collect();
+            let state = state(&[&entries.join(",")]);
+            let position = |kept| entries.iter().position(|entry| entry == kept).unwrap();
+            state.split(',').map(position).collect::<Vec<_>>()
+        };
+        assert_eq!(kept(&[255, 256]), [0, 1]);
+        assert_eq!(kept(&[128; 5]), [0, 1, 2]);
+        assert_eq!(kept(&[200, 200, 100, 100]), [0, 2, 3]);
+        assert_eq!(kept(&[600, 5]), [1]);
+        assert_eq!(kept(&[5; 40]), Vec::from_iter(0..32));
+    }
+
+    #[test]
+    fn conflicting_traceparent_headers_give_no_context() {
+        let other = PARENT.replace("4bf", "5bf");
+        assert_eq!(read(&[("traceparent", PARENT), ("TraceParent", &other)]), None);
+        assert!(read(&[("traceparent", PARENT), ("traceparent", PARENT)]).is_some());
     }
 
     #[test]
