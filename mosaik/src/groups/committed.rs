@@ -13,17 +13,17 @@ use super::{
     machine::StateMachine,
 };
 
-/// A command that is committed and has been applied here, with its response.
+/// A command's response and log index; it **compares and prints as the index**, not the response.
 ///
-/// It dereferences to the response, and compares and prints as its index.
+/// So `group.execute(command).await? == 5` tests the index, although the value dereferences to the
+/// response. Name the part that you mean: [`response`](Self::response) or [`index`](Self::index).
 ///
 /// ```
-/// # use mosaik::groups::{Committed, Index};
-/// fn seen(deposited: Committed<u64>) {
-///     let balance: u64 = *deposited;
-///     let index: Index = deposited.index();
-///     assert_eq!(deposited, index);
-///     println!("number {deposited}: the balance is {balance}");
+/// # use mosaik::groups::Committed;
+/// fn report(deposited: Committed<u64>) {
+///     if deposited.response > 100 {
+///         println!("command {}: the balance is {}", deposited.index(), deposited.response);
+///     }
 /// }
 /// ```
 #[derive(Clone, Copy)]
@@ -133,10 +133,11 @@ impl<R> From<&Committed<R>> for Index {
     }
 }
 
-/// A batch of commands that is committed and has been applied here, with the responses in order.
+/// A batch's responses and log indices; it **compares, prints and searches as the range of indices**.
 ///
-/// It dereferences to the responses, and otherwise behaves like the range of its indices:
-/// [`contains`](CommittedMany::contains) takes an index, unlike the slice method.
+/// So [`contains`](Self::contains), [`first`](Self::first) and [`last`](Self::last) concern indices,
+/// although the value dereferences to the responses. Name the part that you mean:
+/// [`responses`](Self::responses) or [`range`](Self::range).
 #[derive(Clone)]
 pub struct CommittedMany<R> {
     range: IndexRange,
@@ -323,6 +324,13 @@ mod tests {
         assert_eq!(Index::from(&committed), 4);
         assert_eq!(committed.to_string(), "4");
         assert_eq!(committed.into_response(), "four");
+    }
+
+    #[test]
+    fn numeric_response_is_not_compared_or_printed() {
+        let committed = Committed::new(Index(4), 5_u64);
+        assert!(committed == 4 && committed != 5);
+        assert_eq!((committed.response, committed.to_string().as_str()), (5, "4"));
     }
 
     #[test]

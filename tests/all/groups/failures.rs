@@ -84,7 +84,7 @@ async fn a_member_that_panics_alone_is_found_to_differ(nodes: [Network; 3]) {
     let mut events = groups[leader].events();
     fragile[leader].store(true, Ordering::Relaxed);
     let other = &groups[(leader + 1) % 3];
-    assert_eq!(within(secs(5), "a command", other.execute(1)).await.unwrap(), 1);
+    assert_eq!(within(secs(5), "a command", other.execute(1)).await.unwrap().index(), 1);
     told(&mut events, GroupEvent::Skipped { index: Index(1) }).await;
     event(&mut events, |event| matches!(event, GroupEvent::Diverged { .. }).then_some(())).await;
 }
@@ -117,7 +117,7 @@ async fn a_later_member_skips_the_same_command(nodes: [Network; 4]) {
     within(secs(5), "its answer", groups[0].execute(PANIC)).await.unwrap_err();
     groups.push(builder(&nodes[3]).with_quorum(Quorum::Strict(3)).join());
     all_online(&groups).await;
-    assert_eq!(within(secs(5), "a command", groups[3].execute(1)).await.unwrap(), 3);
+    assert_eq!(within(secs(5), "a command", groups[3].execute(1)).await.unwrap().index(), 3);
     assert_eq!(all_equal(&groups).await, [1, 1]);
 }
 

@@ -17,7 +17,8 @@ use crate::{
 
 impl<M: StateMachine> Group<M> {
     /// Executes a command and waits until this member has applied it, so later local reads see its
-    /// effect.
+    /// effect. Take [`response`](Committed::response) from the result, which itself compares and
+    /// prints as the command's index.
     ///
     /// The command is queued when this method is called, and the commands of one node are applied
     /// in call order. If 65,536 calls or 256 MiB already await responses, it is queued only when
