@@ -1,11 +1,14 @@
 //! Tickets authenticated by a shared secret.
 
+use std::{io, path::Path};
+
 use chrono::DateTime;
 
 use super::{Expiration, InvalidTicket, Ticket, TicketClass, TicketValidator};
 use crate::{
     discovery::PeerEntry,
     id::{PeerId, UniqueId},
+    text,
 };
 
 const CLASS: TicketClass = UniqueId::hash_str("mosaik shared key");
@@ -13,6 +16,7 @@ const CLASS: TicketClass = UniqueId::hash_str("mosaik shared key");
 const FORM: u8 = 1;
 /// The expiry of a ticket that has none.
 const NEVER: i64 = i64::MAX;
+const EMPTY: &str = "the secret of the shared key is empty: use at least 16 random bytes";
 
 /// A secret that several nodes share. Any holder can both issue and verify tickets.
 ///
@@ -41,13 +45,39 @@ const NEVER: i64 = i64::MAX;
 /// # }
 /// ```
 #[derive(Clone)]
-pub struct SharedKey([u8; 32]);
+pub struct SharedKey {
+    key: [u8; 32],
+    is_empty: bool,
+}
 
 impl SharedKey {
-    /// The key that follows from a secret: a text, or the bytes of a file.
+    /// The key that follows from exactly these bytes.
+    ///
+    /// Anybody can guess an empty or blank secret, such as an unset variable yields. Its key admits
+    /// nobody, and building anything with it logs an error.
     #[must_use]
     pub fn new(secret: impl AsRef<[u8]>) -> Self {
-        Self(blake3::derive_key("mosaik 2026-12 shared key", secret.as_ref()))
+        let secret = secret.as_ref();
+        Self {
+            key: blake3::derive_key("mosaik 2026-12 shared key", secret),
+            is_empty: text::read(secret, 1).is_ok_and(|secret| text::clean(&secret).is_empty()),
+        }
+    }
+
+    /// Reads the secret from a file, as the `mosaik` command does. The
+    /// [guide](crate::guide::deploying#files-and-variables) says what is dropped from the text.
+    ///
+    /// # Errors
+    /// If the file cannot be read, is empty, or is not text. The error names it.
+    pub fn from_file(path: impl AsRef<Path>) -> io::Result<Self> {
+        let path = text::path(path.as_ref());
+        let secret = text::read_file(&path).and_then(|text| {
+            let warn = |warning| tracing::warn!("{warning}");
+            text::secret(path.display(), text::content(&text), text::is_exact()?, warn)
+        });
+        secret.map(Self::new).map_err(|error| {
+            io::Error::new(error.kind(), format!("cannot read {}: {error}", path.display()))
+        })
     }
 
     /// Issues a ticket for `peer` that expires at `until`.
@@ -73,7 +103,7 @@ impl SharedKey {
     }
 
     fn seal(&self, peer: &PeerId, content: &[u8]) -> blake3::Hash {
-        let mut hasher = blake3::Hasher::new_keyed(&self.0);
+        let mut hasher = blake3::Hasher::new_keyed(&self.key);
         hasher.update(peer.as_bytes()).update(content);
         hasher.finalize()
     }
@@ -86,16 +116,24 @@ impl TicketValidator for SharedKey {
 
     /// Reveals no more about the secret than a ticket does.
     fn signature(&self) -> UniqueId {
-        CLASS.derive(blake3::keyed_hash(&self.0, b"signature").as_bytes())
+        CLASS.derive(blake3::keyed_hash(&self.key, b"signature").as_bytes())
     }
 
     fn validate(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Expiration, InvalidTicket> {
         let (content, seal) = ticket.split_last_chunk::<32>().ok_or(InvalidTicket)?;
         // Compared in constant time.
-        if self.seal(peer.id(), content) != blake3::Hash::from_bytes(*seal) {
+        if self.is_empty || self.seal(peer.id(), content) != blake3::Hash::from_bytes(*seal) {
             return Err(InvalidTicket);
         }
         expiration_in(content).ok_or(InvalidTicket)
+    }
+
+    fn reason(&self, _: &[u8], _: &PeerEntry) -> &'static str {
+        if self.is_empty { "empty_secret" } else { "invalid" }
+    }
+
+    fn fault(&self) -> Option<&'static str> {
+        self.is_empty.then_some(EMPTY)
     }
 }
 
@@ -139,6 +177,35 @@ mod tests {
                 assert_eq!(key.validate(&ticket.data[..place], &peer), Err(InvalidTicket));
             }
         }
+    }
+
+    #[test]
+    fn empty_secret_admits_nobody() {
+        for secret in [&b""[..], b"\n", b" \r\n", b"\"\"", b"\xef\xbb\xbf", b"\xff\xfe\r\0\n\0"] {
+            let (key, peer) = (SharedKey::new(secret), entry(1));
+            let ticket = key.issue(peer.id(), Expiration::Never);
+            assert_eq!(key.validate(&ticket.data, &peer), Err(InvalidTicket), "{secret:?}");
+            assert_eq!(
+                (key.reason(&ticket.data, &peer), key.fault()),
+                ("empty_secret", Some(EMPTY))
+            );
+        }
+        assert_eq!(SharedKey::new([0xff; 16]).fault(), None);
+    }
+
+    #[test]
+    fn secret_in_a_file_is_read_as_its_clean_form() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let read = |content: &[u8]| {
+            std::fs::write(&file, content).unwrap();
+            SharedKey::from_file(&file)
+                .map(|key| key.signature())
+                .map_err(|error| error.to_string())
+        };
+        for content in [&b"ab\n"[..], b"\xef\xbb\xbfab\r\n", b"\xff\xfea\0b\0"] {
+            assert_eq!(read(content), Ok(SharedKey::new("ab").signature()));
+        }
+        assert!(read(b"\n").unwrap_err().ends_with("it is empty"));
     }
 
     #[test]
