@@ -15,7 +15,8 @@ use mosaik::{
     groups::{ConsensusConfig, GroupKey},
     tickets::{
         ChronoDuration, EdDsaSigningKey, Es256SigningKey, Es384SigningKey, Expiration, Hs256,
-        Hs384, Hs512, Jwt, JwtAlgorithm, JwtTicketBuilder, SigningKey, Ticket, VerifyingKey,
+        Hs384, Hs512, JwkSet, Jwt, JwtAlgorithm, JwtTicketBuilder, SigningKey, Ticket,
+        VerifyingKey,
     },
 };
 use mosaik_tests::{Counter, node_log::NodeLog, secs, within};
@@ -69,6 +70,67 @@ fn tokens_of_pyjwt_pass() {
         assert_eq!(until.to_string(), "2100-01-01 00:00:00 UTC", "{algorithm:?}");
         assert!(peer.validate_ticket(&strict.require_subject("another")).is_err());
     }
+}
+
+#[test]
+fn unchecked_audience_is_logged_once() {
+    let log = NodeLog::listen();
+    let key = Hs256::new([5; 32]);
+    let office = JwtTicketBuilder::new(key).expires_at(Expiration::in_1h());
+    let holder = |office: &JwtTicketBuilder| {
+        PeerEntry::new("net", subject()).add_ticket(office.build(&subject()))
+    };
+    let (jwt, addressed) = (Jwt::with_key(key), holder(&office.clone().audience("billing")));
+    holder(&office).validate_ticket(&jwt).unwrap();
+    addressed.validate_ticket(&jwt.clone().allow_audience("billing")).unwrap();
+    assert_eq!(log.lines(), "");
+    for jwt in [jwt.clone(), jwt] {
+        addressed.validate_ticket(&jwt).unwrap();
+    }
+    assert_eq!(log.count(r#"a token for the audience "billing""#), 1, "{}", log.lines());
+}
+
+/// Returns a JWK set of HMAC keys, each of which repeats one base64 digit.
+fn key_set(digits: &[&str]) -> String {
+    let key = |digit: &&str| json!({ "kty": "oct", "alg": "HS256", "k": digit.repeat(44) });
+    json!({ "keys": digits.iter().map(key).collect::<Vec<_>>() }).to_string()
+}
+
+#[test]
+fn skipped_keys_are_logged_with_their_cause() {
+    let log = NodeLog::listen();
+    let keys = json!({ "keys": [
+        { "kty": "oct", "alg": "HS256", "k": "a".repeat(44) },
+        { "kty": "RSA", "kid": "old", "n": "AQAB", "e": "AQAB" },
+        { "kty": "OKP", "kid": "new", "crv": "Ed448", "x": "AQAB" },
+        { "kty": "RSA", "use": "enc" },
+    ]});
+    JwkSet::from_json(&keys.to_string()).unwrap();
+    for words in [r#"key 2 (kid "old")"#, "2,048", r#"key 3 (kid "new")"#, "unsupported"] {
+        assert_eq!(log.count(words), 1, "{}", log.lines());
+    }
+    assert_eq!(log.count("is used without key"), 2);
+}
+
+#[mosaik::network_test(sim)]
+async fn key_order_is_named_in_the_refusal_or_ignored(nodes: [Network; 2]) {
+    let log = NodeLog::listen();
+    let sets = [key_set(&["a", "b"]), key_set(&["b", "a"])];
+    let key = EdDsaSigningKey::from_bytes([4; 32]);
+    let office = JwtTicketBuilder::new(key.clone()).expires_in(ChronoDuration::days(1));
+    let join = |index: usize, name: &str, set: JwkSet| {
+        let group = nodes[index].groups().with_key(GroupKey::from_secret(name));
+        let members = Jwt::with_key_set(set).add_key(key.verifying_key());
+        group.with_state_machine(Counter::default()).require_ticket(members).join()
+    };
+    for node in &nodes {
+        node.discovery().add_ticket(office.build(&node.local().id())).unwrap();
+    }
+    let _ordered = [0, 1].map(|at| join(at, "ordered", JwkSet::from_json(&sets[at]).unwrap()));
+    until("the refusal", || log.count("JwkSet::from_json_unordered") > 0).await;
+    let unordered =
+        [0, 1].map(|at| join(at, "unordered", JwkSet::from_json_unordered(&sets[at]).unwrap()));
+    until("a bond", || unordered.iter().all(|group| group.bonds().len() == 1)).await;
 }
 
 /// What signs by an algorithm, and the half of it that PyJWT is told.

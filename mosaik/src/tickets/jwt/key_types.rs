@@ -9,7 +9,7 @@ use super::keys::{JwtAlgorithm, JwtKeyError, SigningKey, VerifyingKey};
 use crate::random::Random;
 
 /// The bytes that an even number of hexadecimal digits stand for.
-const fn from_hex<const N: usize>(text: &str) -> [u8; N] {
+pub(super) const fn from_hex<const N: usize>(text: &str) -> [u8; N] {
     const fn digit(byte: u8) -> u8 {
         match byte {
             b'0'..=b'9' => byte - b'0',

@@ -1,13 +1,32 @@
 //! Keys that sign tokens, and keys that verify them. Each is for one algorithm.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, ops::RangeInclusive, sync::Arc};
 
 use jsonwebtoken::{
     Algorithm, AlgorithmFamily, DecodingKey, DecodingKeyKind, EncodingKey,
     crypto::rust_crypto::DEFAULT_PROVIDER as CRYPTO,
 };
 
-use crate::id::UniqueId;
+use super::key_types::from_hex;
+use crate::{id::UniqueId, text};
+
+/// The sizes of an RSA modulus, in bits: from the minimum of RFC 7518, section 3.3, to the maximum
+/// of the `rsa` crate. Another key fails with `JwtKeyError::Unusable`.
+const RSA_BITS: RangeInclusive<usize> = 2048..=8192;
+
+/// Every encoding of y for the Ed25519 points of order 1, 2, 4 or 8.
+const SMALL_ORDER: [[u8; 32]; 7] = [
+    from_hex("0000000000000000000000000000000000000000000000000000000000000000"),
+    from_hex("0100000000000000000000000000000000000000000000000000000000000000"),
+    from_hex("ecffffffffffffffffffffffffffffffffffffffffffffffffffffffffffff7f"),
+    from_hex("edffffffffffffffffffffffffffffffffffffffffffffffffffffffffffff7f"),
+    from_hex("eeffffffffffffffffffffffffffffffffffffffffffffffffffffffffffff7f"),
+    from_hex("26e8958fc2b227b045c3f489f2ef98f0d5dfac05d3c63339b13802886d53fc05"),
+    from_hex("c7176a703d4dd84fba3c0b760d10670f2a2053fa2c39ccc64ec7fd7792ac037a"),
+];
+
+/// The name that RFC 9864 gives to `EdDSA` with this curve.
+pub(super) const ED25519: &str = "Ed25519";
 
 /// The signature algorithm of a token (RFC 7518).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -82,7 +101,7 @@ impl JwtAlgorithm {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum JwtKeyError {
-    /// The key is damaged or does not fit the algorithm.
+    /// The key is damaged, too weak, or does not fit the algorithm.
     #[error("this is no key for {}: {reason}", .algorithm.name())]
     Unusable {
         /// The intended algorithm.
@@ -114,23 +133,25 @@ pub struct VerifyingKey {
     kid: Option<Arc<str>>,
     key: Arc<DecodingKey>,
     id: UniqueId,
+    /// The reason why the key verifies nothing. Such a key still has an id.
+    fault: Option<&'static str>,
 }
 
 impl VerifyingKey {
     /// A public key in PEM form: `-----BEGIN PUBLIC KEY-----`.
     ///
     /// # Errors
-    /// [`JwtKeyError::Unusable`] if it is not a key for this algorithm. A shared secret has no PEM
-    /// form.
+    /// [`JwtKeyError::Unusable`] if it is not a key for this algorithm, or an RSA key under 2,048
+    /// bits. A shared secret has no PEM form.
     pub fn from_pem(algorithm: JwtAlgorithm, pem: impl AsRef<[u8]>) -> Result<Self, JwtKeyError> {
-        let pem = pem.as_ref();
+        let pem = &to_utf8(pem.as_ref());
         let key = match algorithm.inner().family() {
             AlgorithmFamily::Rsa => DecodingKey::from_rsa_pem(pem),
             AlgorithmFamily::Ec => DecodingKey::from_ec_pem(pem),
             AlgorithmFamily::Ed => DecodingKey::from_ed_pem(pem),
             AlgorithmFamily::Hmac => return Err(no_pem(algorithm)),
         };
-        Self::checked(algorithm, key)
+        Self::checked(algorithm, key)?.usable()
     }
 
     pub(super) fn checked(
@@ -158,7 +179,17 @@ impl VerifyingKey {
         // A validator's signature is public, and must not reveal a shared secret.
         let id = UniqueId::from_bytes(blake3::derive_key("mosaik 2026-12 jwt key", &content));
         let id = id.derive(algorithm.name());
-        Ok(Self { algorithm, kid: None, key: Arc::new(key), id })
+        Ok(Self { algorithm, kid: None, fault: fault(&key), key: Arc::new(key), id })
+    }
+
+    /// Turns the key's fault into an error.
+    pub(super) fn usable(self) -> Result<Self, JwtKeyError> {
+        let Some(fault) = self.fault else { return Ok(self) };
+        Err(JwtKeyError::Unusable { algorithm: self.algorithm, reason: fault.to_owned() })
+    }
+
+    pub(super) fn fault(&self) -> Option<&'static str> {
+        self.fault
     }
 
     /// Sets the key id. The key is not tried on tokens with a different `kid`.
@@ -184,7 +215,8 @@ impl VerifyingKey {
 
     pub(super) fn verifies(&self, message: &[u8], signature: &[u8]) -> bool {
         let verifier = (CRYPTO.verifier_factory)(&self.algorithm.inner(), &self.key);
-        verifier.is_ok_and(|verifier| verifier.verify(message, &signature.to_vec()).is_ok())
+        self.fault.is_none()
+            && verifier.is_ok_and(|verifier| verifier.verify(message, &signature.to_vec()).is_ok())
     }
 }
 
@@ -208,10 +240,10 @@ impl SigningKey {
     /// A private key in PEM form: `-----BEGIN PRIVATE KEY-----`.
     ///
     /// # Errors
-    /// [`JwtKeyError::Unusable`] if it is not a key for this algorithm. A shared secret has no PEM
-    /// form.
+    /// [`JwtKeyError::Unusable`] if it is not a key for this algorithm, or an RSA key under 2,048
+    /// bits. A shared secret has no PEM form.
     pub fn from_pem(algorithm: JwtAlgorithm, pem: impl AsRef<[u8]>) -> Result<Self, JwtKeyError> {
-        let pem = pem.as_ref();
+        let pem = &to_utf8(pem.as_ref());
         let key = match algorithm.inner().family() {
             AlgorithmFamily::Rsa => EncodingKey::from_rsa_pem(pem),
             AlgorithmFamily::Ec => EncodingKey::from_ec_pem(pem),
@@ -231,9 +263,12 @@ impl SigningKey {
         };
         let key = key.map_err(|error| unusable(&error))?;
         let signer = (CRYPTO.signer_factory)(&algorithm.inner(), &key);
-        // An RSA key may be too short for the hash.
         let signed = signer.map_err(|error| unusable(&error))?.try_sign(b"a probe");
-        signed.map_err(|error| unusable(&error))?;
+        // An RSA signature is as long as the modulus.
+        let bits = 8 * signed.map_err(|error| unusable(&error))?.len();
+        if algorithm.inner().family() == AlgorithmFamily::Rsa && !RSA_BITS.contains(&bits) {
+            return Err(unusable(&RSA_SIZE));
+        }
         Ok(Self { algorithm, kid: None, key: Arc::new(key) })
     }
 
@@ -268,6 +303,44 @@ impl fmt::Debug for SigningKey {
 }
 
 const SHORT: &str = "a shared secret must be as long as the hash, or anybody can find it";
+const RSA_SIZE: &str = "an RSA key must have 2,048 to 8,192 bits; generate a new one";
+
+/// Converts a PEM file from UTF-16. Other bytes stay: the text around a key may be in any encoding.
+fn to_utf8(pem: &[u8]) -> Vec<u8> {
+    text::read(pem, 1).map_or_else(|_| pem.to_vec(), String::into_bytes)
+}
+
+/// Returns the reason why a key that `jsonwebtoken` loads is forgeable or can verify nothing.
+fn fault(key: &DecodingKey) -> Option<&'static str> {
+    match (key.family(), key.kind()) {
+        (_, DecodingKeyKind::RsaModulusExponent { n, e }) => rsa_fault(n, e),
+        (AlgorithmFamily::Rsa, DecodingKeyKind::SecretOrDer(der)) => {
+            let (n, e) = (CRYPTO.key_utils.rsa_pub_components_from_public_key)(der).ok()?;
+            rsa_fault(&n, &e)
+        }
+        (AlgorithmFamily::Ed, DecodingKeyKind::SecretOrDer(point)) => {
+            let mut y: [u8; 32] = *point.first_chunk()?;
+            // The last bit is the sign of x.
+            y[31] &= 0x7f;
+            SMALL_ORDER.contains(&y).then_some("anybody can sign for this key; generate a new one")
+        }
+        _ => None,
+    }
+}
+
+/// Checks a big-endian modulus and exponent, which may have leading zeros.
+fn rsa_fault(n: &[u8], e: &[u8]) -> Option<&'static str> {
+    let bits = |number: &[u8]| {
+        let first = number.iter().position(|byte| *byte != 0);
+        first.map_or(0, |at| 8 * (number.len() - at) - number[at].leading_zeros() as usize)
+    };
+    let is_odd = |number: &[u8]| number.last().is_some_and(|byte| byte & 1 == 1);
+    if !RSA_BITS.contains(&bits(n)) {
+        return Some(RSA_SIZE);
+    }
+    let is_valid = is_odd(n) && is_odd(e) && (2..=33).contains(&bits(e));
+    (!is_valid).then_some("its modulus or its exponent is damaged")
+}
 
 /// Returns the canonical bytes of a key, which are the same for its raw, PEM and JWK forms.
 fn content(key: &DecodingKey) -> Result<Vec<u8>, jsonwebtoken::errors::Error> {

@@ -10,7 +10,12 @@ mod refusal;
 mod tests;
 mod token;
 
-use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    fmt,
+    sync::{Arc, Once},
+    time::Duration,
+};
 
 use chrono::{DateTime, TimeDelta, Utc};
 use serde_json::Value;
@@ -68,6 +73,9 @@ pub struct Jwt {
     subject: Option<String>,
     issuers: Vec<String>,
     audiences: Vec<String>,
+    is_audience_strict: bool,
+    /// Logs the first token that passes with an unchecked `aud`; shared by clones.
+    audience_warning: Arc<Once>,
     claims: BTreeMap<String, Value>,
     is_expiry_optional: bool,
     are_spec_claims_required: bool,
@@ -88,6 +96,8 @@ impl Jwt {
             subject: None,
             issuers: Vec::new(),
             audiences: Vec::new(),
+            is_audience_strict: false,
+            audience_warning: Arc::new(Once::new()),
             claims: BTreeMap::new(),
             is_expiry_optional: false,
             are_spec_claims_required: false,
@@ -161,11 +171,19 @@ impl Jwt {
         self
     }
 
-    /// Adds an accepted audience; the `aud` claim must contain one. If none is added, the claim is
-    /// not checked.
+    /// Adds an accepted audience; the `aud` claim must contain one. If none is added, a token for any
+    /// audience passes, and the first is logged as a warning; see [`Jwt::strict_audience`].
     #[must_use]
     pub fn allow_audience(mut self, audience: impl Into<String>) -> Self {
         self.audiences.push(audience.into());
+        self
+    }
+
+    /// Refuses tokens that have an `aud` claim although no audience is allowed, as RFC 7519, section
+    /// 4.1.3, requires: they were issued for another service.
+    #[must_use]
+    pub const fn strict_audience(mut self) -> Self {
+        self.is_audience_strict = true;
         self
     }
 
@@ -194,7 +212,23 @@ impl Jwt {
         let read = self.cache.read(token, changes, |_| true, read);
         let claims = (*read).as_ref().map_err(|refusal| *refusal)?;
         self.judge_claims(claims, peer)?;
-        self.judge_dates(claims, clock::now())
+        let until = self.judge_dates(claims, clock::now())?;
+        if let Some(audience) = claims.get("aud").filter(|_| !self.names_audience()) {
+            if self.is_audience_strict {
+                return Err(JwtRefusal::Audience);
+            }
+            self.audience_warning.call_once(|| {
+                tracing::warn!(
+                    "a token for the audience {audience} has passed a validator that names no \
+                     audience: call `allow_audience`, or `strict_audience` to refuse such tokens"
+                );
+            });
+        }
+        Ok(until)
+    }
+
+    fn names_audience(&self) -> bool {
+        !self.audiences.is_empty() || self.claims.contains_key("aud")
     }
 
     fn judge_claims(&self, claims: &Claims, peer: &PeerEntry) -> Result<(), JwtRefusal> {
@@ -282,7 +316,11 @@ impl TicketValidator for Jwt {
             millis(self.max_lifetime),
             millis(self.max_age),
         ];
-        let options = options.join("\n");
+        let mut options = options.join("\n");
+        // Only where it has an effect, so that other signatures stay.
+        if self.is_audience_strict && !self.names_audience() {
+            options.push_str("\nstrict audience");
+        }
         Self::CLASS.derive(options)
     }
 
@@ -292,6 +330,11 @@ impl TicketValidator for Jwt {
 
     fn reason(&self, ticket: &[u8], peer: &PeerEntry) -> &'static str {
         self.judge(ticket, peer).err().map_or("expired", JwtRefusal::name)
+    }
+
+    fn fault(&self) -> Option<&'static str> {
+        let faults: Option<Vec<_>> = self.current_keys().iter().map(VerifyingKey::fault).collect();
+        Some(faults?.first().copied().unwrap_or("its JWK set has no usable key: add one"))
     }
 }
 

@@ -14,7 +14,7 @@ pub(super) enum JwtRefusal {
     Unsigned,
     /// No key is for its algorithm.
     Algorithm,
-    /// No key has the `kid` that it names.
+    /// No key has the `kid` that it names, or there is no key.
     UnknownKey,
     /// None of the keys has signed it.
     Signature,

@@ -3,7 +3,11 @@
 use base64::{DecodeError, Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde::{Deserialize, de::IgnoredAny};
 
-use super::{claims::Claims, keys::VerifyingKey, refusal::JwtRefusal};
+use super::{
+    claims::Claims,
+    keys::{ED25519, JwtAlgorithm, VerifyingKey},
+    refusal::JwtRefusal,
+};
 
 /// The maximum size of a token, in bytes; a longer one is refused as `oversized`. The whole token
 /// is read before its signature is checked.
@@ -40,8 +44,12 @@ pub(super) fn read(token: &[u8], keys: &[VerifyingKey]) -> Result<Claims, JwtRef
     if header.crit.is_some() {
         return Err(JwtRefusal::Critical);
     }
+    if keys.is_empty() {
+        return Err(JwtRefusal::UnknownKey);
+    }
+    let alg = if header.alg == ED25519 { JwtAlgorithm::EdDsa.name() } else { &header.alg };
     // Each key fixes its algorithm; the token's `alg` only selects among the keys.
-    let mut keys = keys.iter().filter(|key| key.algorithm().name() == header.alg).peekable();
+    let mut keys = keys.iter().filter(|key| key.algorithm().name() == alg).peekable();
     if keys.peek().is_none() {
         return Err(JwtRefusal::Algorithm);
     }
