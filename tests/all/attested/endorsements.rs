@@ -1,8 +1,10 @@
 //! The cache directory, and refreshing.
 
-use std::{error::Error, fs};
+use std::{error::Error, fs, path::Path};
 
 use mosaik::tee::{EndorsementError, EndorsementRequest, EndorsementSource, Endorsements};
+use mosaik_tests::node_log::NodeLog;
+use serde_json::Value;
 use simulated_tee::{
     Validity,
     snp::{self, Guest},
@@ -95,6 +97,90 @@ fn older_collateral_replaces_nothing_in_memory_or_on_disk() {
             Err("revoked")
         );
     }
+}
+
+fn revoking_collateral() -> Vec<u8> {
+    TcbEvaluation { evaluation: 21, is_revoked: true, ..TcbEvaluation::default() }.collateral()
+}
+
+fn judge_by_folder(folder: impl AsRef<Path>) -> Judgement {
+    let store = Endorsements::open(folder).unwrap();
+    judge(&Domain::validator().with_endorsements(store), &bare_quote())
+}
+
+#[test]
+fn damaged_endorsement_fails_the_opening_and_is_named() {
+    let (collateral, list) = (revoking_collateral(), snp::root_revocations(true, Validity::long()));
+    let chain = include_bytes!("../../../mosaik/fixtures/snp/cert_chain_milan");
+    for (name, content) in [
+        ("tdx-00806f050000.json", &[][..]),
+        ("snp-0123", &[0; 700]),
+        ("Milan.CRL", b"<html>Too many requests</html>"),
+        ("collateral", &collateral[..collateral.len() / 2]),
+        ("list", &list[..list.len() - 1]),
+        ("chain", &chain[..chain.len() - 100]),
+        ("large.json", &[b' '; 2 << 20]),
+    ] {
+        let folder = tempfile::tempdir().unwrap();
+        fs::write(folder.path().join("interrupted.tmp"), content).unwrap();
+        Endorsements::open(&folder).unwrap();
+        fs::write(folder.path().join(name), content).unwrap();
+        let error = Endorsements::open(&folder).unwrap_err().to_string();
+        assert!(error.contains(name) && error.contains("replace or remove"), "{error}");
+    }
+}
+
+#[test]
+fn failed_write_is_repeated_by_the_next_addition() {
+    let parent = tempfile::tempdir().unwrap();
+    let folder = parent.path().join("cache/endorsements");
+    let store = Endorsements::open(&folder).unwrap();
+    fs::remove_dir(&folder).unwrap();
+    for _ in 0..2 {
+        assert!(matches!(store.add(&revoking_collateral()), Err(EndorsementError::File { .. })));
+    }
+    fs::create_dir(&folder).unwrap();
+    store.add(&revoking_collateral()).unwrap();
+    assert_eq!(judge_by_folder(&folder), Err("revoked"));
+}
+
+#[test]
+fn older_collateral_of_another_process_replaces_no_file() {
+    let folder = tempfile::tempdir().unwrap();
+    let [one, other] = [(); 2].map(|()| Endorsements::open(&folder).unwrap());
+    one.add(&revoking_collateral()).unwrap();
+    other.add(&TcbEvaluation::default().collateral()).unwrap();
+    assert_eq!(judge_by_folder(&folder), Err("revoked"));
+}
+
+#[test]
+fn newer_revocation_list_wins_between_equal_tcb_infos() {
+    let json = |it: TcbEvaluation| serde_json::from_slice::<Value>(&it.collateral()).unwrap();
+    let older = json(TcbEvaluation::default());
+    let mut newer = older.clone();
+    let validity = Validity { from: day(-1), ..Validity::long() };
+    let revoking = TcbEvaluation { is_revoked: true, validity, ..TcbEvaluation::default() };
+    newer["pck_crl"] = json(revoking)["pck_crl"].take();
+    for order in [[&older, &newer], [&newer, &older]] {
+        let store = Endorsements::new();
+        order.iter().for_each(|it| store.add(it.to_string().as_bytes()).unwrap());
+        let validator = Domain::validator().with_endorsements(store);
+        assert_eq!(judge(&validator, &bare_quote()), Err("revoked"));
+    }
+}
+
+#[test]
+fn revocation_list_with_a_wrong_signature_is_logged_once() {
+    let log = NodeLog::listen();
+    let mut list = snp::root_revocations(true, Validity::long());
+    *list.last_mut().unwrap() ^= 1;
+    let store = Endorsements::new();
+    store.add(&list).unwrap();
+    let shown = Guest::default().peer(DAY);
+    for _ in 0..2 {
+        assert!(judge(&Guest::validator().with_endorsements(store.clone()), &shown).is_ok());
+    }
+    assert_eq!(log.count("has a wrong signature"), 1, "{}", log.lines());
 }
 
 #[test]

@@ -1,32 +1,43 @@
 //! Reads certificates and collateral as people save them.
 
-use std::{borrow::Cow, io};
+use std::io;
 
 use x509_cert::{Certificate, der::Decode};
 
+use crate::text;
+
 /// The first byte of a DER sequence.
 const SEQUENCE: u8 = 0x30;
+const PEM_BEGIN: &str = "-----BEGIN ";
 
-/// Decodes UTF-8, or UTF-16 with a byte order mark, which PowerShell writes.
-pub(super) fn text(content: &[u8]) -> Cow<'_, str> {
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = bytes.as_chunks().0.iter().copied().map(unit).collect();
-        String::from_utf16_lossy(&units).into()
-    };
-    match content {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8_lossy(rest),
-    }
+/// Returns the clean text of a file. The comments around PEM blocks may be in any encoding.
+pub(super) fn text(content: &[u8]) -> String {
+    let text = text::read(content, 1).unwrap_or_else(|_| String::from_utf8_lossy(content).into());
+    text::clean(&text).to_owned()
 }
 
-/// Returns the DER objects in a file of PEM or DER.
+/// Returns the DER objects in a file of PEM or DER; none if a block is damaged or cut off.
 pub(super) fn objects(content: &[u8]) -> Vec<Vec<u8>> {
     if content.first() == Some(&SEQUENCE) {
         return vec![content.to_vec()];
     }
-    let blocks = pem::parse_many(text(content).as_bytes()).unwrap_or_default();
-    blocks.into_iter().map(pem::Pem::into_contents).collect()
+    let text = text(content);
+    // The parser ignores a last block that has no end.
+    let blocks = pem::parse_many(&text).ok();
+    let blocks = blocks.filter(|blocks| blocks.len() == text.matches(PEM_BEGIN).count());
+    blocks.into_iter().flatten().map(pem::Pem::into_contents).collect()
+}
+
+/// Returns true if a file's name or content is that of an endorsement of an enabled platform.
+pub(super) fn resembles_endorsement(name: &str, content: &[u8]) -> bool {
+    let (name, text) = (name.to_lowercase(), text(content));
+    let has_extension = |all: &[&str]| name.rsplit_once('.').is_some_and(|it| all.contains(&it.1));
+    let is_intel = has_extension(&["json"]) || text.starts_with('{');
+    let is_amd = name.starts_with("snp-")
+        || has_extension(&["cer", "crl", "crt", "der", "pem"])
+        || matches!(content, [SEQUENCE, 0x81..=0x83, ..])
+        || text.contains(PEM_BEGIN);
+    cfg!(feature = "tdx") && is_intel || cfg!(feature = "snp") && is_amd
 }
 
 /// Returns the self-issued certificate in a file, which may hold a whole chain.

@@ -7,15 +7,20 @@ mod intel;
 mod refresh;
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     error::Error,
-    fmt, fs, io,
+    fmt,
+    fs::{self, File},
+    io::{self, Read, Write},
     path::{Path, PathBuf},
-    sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
+    sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
 };
 
 pub use self::refresh::{EndorsementRequest, EndorsementSource};
-use crate::id::UniqueId;
+use crate::{
+    files::{TEMPORARY, sync_dir},
+    id::UniqueId,
+};
 
 /// The largest endorsement, in bytes.
 /// A larger one fails with `EndorsementError::Unknown`.
@@ -38,6 +43,8 @@ const MAX_BYTES: u64 = 1024 * 1024;
 pub struct Endorsements {
     folder: Option<Arc<Path>>,
     table: Arc<RwLock<EndorsementTable>>,
+    /// The additions that are not on disk yet, by file name. Its lock orders the writes.
+    unsaved: Arc<Mutex<BTreeMap<String, Vec<u8>>>>,
 }
 
 #[derive(Default)]
@@ -69,12 +76,13 @@ pub enum EndorsementError {
          revocation lists as PEM or DER (feature `snp`)"
     )]
     Unknown,
-    /// A file or folder cannot be read or written: check its permissions and the free space.
+    /// A file is damaged, or a file or folder cannot be read or written: check its permissions and the
+    /// free space.
     #[error("{}: {reason}", path.display())]
     File {
         /// The file or folder.
         path: PathBuf,
-        /// The error of the operating system.
+        /// The cause.
         reason: io::Error,
     },
     /// The source failed. The next refresh repeats the request; if more than 128 wait, only once the
@@ -99,41 +107,61 @@ impl Endorsements {
     /// missing. Skips files of other formats with a warning.
     ///
     /// # Errors
-    /// [`EndorsementError::File`] if the directory or one of its files cannot be read: that file could be a
-    /// revocation list.
+    /// [`EndorsementError::File`] if the directory or one of its files cannot be read, or if a file has the
+    /// name or the format of an endorsement and is damaged: that file could be a revocation list.
     pub fn open(folder: impl AsRef<Path>) -> Result<Self, EndorsementError> {
         let folder = folder.as_ref();
-        fs::create_dir_all(folder).map_err(file_error(folder))?;
-        let endorsements = Self { folder: Some(folder.into()), table: Arc::default() };
+        create_folder(folder).map_err(file_error(folder))?;
+        let endorsements = Self { folder: Some(folder.into()), ..Self::default() };
         for entry in fs::read_dir(folder).map_err(file_error(folder))? {
             let path = entry.map_err(file_error(folder))?.path();
-            let metadata = fs::metadata(&path).map_err(file_error(&path))?;
-            if !metadata.is_file() {
-                continue;
-            }
-            let is_loaded = metadata.len() <= MAX_BYTES
-                && endorsements.insert(&fs::read(&path).map_err(file_error(&path))?).is_some();
-            if !is_loaded {
-                tracing::warn!("{} is skipped: {}", path.display(), EndorsementError::Unknown);
-            }
+            endorsements.load(&path).map_err(file_error(&path))?;
         }
         Ok(endorsements)
     }
 
+    fn load(&self, path: &Path) -> io::Result<()> {
+        // A temporary file belongs to an `add` that has not returned.
+        if path.extension().is_some_and(|it| it == TEMPORARY) || !fs::metadata(path)?.is_file() {
+            return Ok(());
+        }
+        let content = read_file(path)?;
+        if self.insert(&content).is_some() {
+            return Ok(());
+        }
+        let unknown = EndorsementError::Unknown;
+        #[cfg(any(feature = "tdx", feature = "snp"))]
+        if super::files::resembles_endorsement(
+            &path.file_name().unwrap_or_default().to_string_lossy(),
+            &content,
+        ) {
+            let advice = "it is damaged and may hold a revocation, so replace or remove it";
+            return Err(io::Error::new(io::ErrorKind::InvalidData, format!("{advice}; {unknown}")));
+        }
+        tracing::warn!("{} is skipped: {unknown}", path.display());
+        Ok(())
+    }
+
     /// Adds Intel's collateral as JSON, or AMD's certificates or revocation lists as PEM or DER. Of two
-    /// versions the newer one counts. Signatures are verified at use.
+    /// versions the newer one counts. Signatures are verified at use. With a cache directory, it blocks until
+    /// the addition is on disk.
     ///
     /// # Errors
     /// [`EndorsementError::Unknown`] for any other content; [`EndorsementError::File`] if it cannot be written
-    /// to the cache directory, in which case it is used until the program ends.
+    /// to the cache directory, in which case it is used, and each later call tries to write it again.
     pub fn add(&self, content: &[u8]) -> Result<(), EndorsementError> {
+        let mut unsaved = self.unsaved.lock().unwrap_or_else(PoisonError::into_inner);
         let addition = self.insert(content).ok_or(EndorsementError::Unknown)?;
-        let (Addition::New(name), Some(folder)) = (addition, &self.folder) else { return Ok(()) };
-        // Other processes may share the directory, and must see the whole file or none.
-        let (path, temporary) =
-            (folder.join(name), folder.join(format!("{}.tmp", UniqueId::random())));
-        let written = fs::write(&temporary, content).and_then(|()| fs::rename(&temporary, &path));
-        written.inspect_err(|_| drop(fs::remove_file(&temporary))).map_err(file_error(&path))
+        let Some(folder) = &self.folder else { return Ok(()) };
+        if let Addition::New(name) = addition {
+            unsaved.insert(name, content.to_vec());
+        }
+        while let Some(file) = unsaved.first_entry() {
+            let path = folder.join(file.key());
+            save(&path, file.get()).and_then(|()| sync_dir(folder)).map_err(file_error(&path))?;
+            file.remove();
+        }
+        Ok(())
     }
 
     /// Returns a number that grows with each addition.
@@ -162,6 +190,40 @@ impl Endorsements {
     fn write(&self) -> RwLockWriteGuard<'_, EndorsementTable> {
         self.table.write().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Creates a directory and its missing parents so that they survive a power failure.
+fn create_folder(folder: &Path) -> io::Result<()> {
+    let folder = std::path::absolute(folder)?;
+    let missing = folder.ancestors().take_while(|it| !it.exists()).count();
+    fs::create_dir_all(&folder)?;
+    folder.ancestors().skip(1).take(missing).try_for_each(sync_dir)
+}
+
+/// Reads a file, but only one byte beyond the limit.
+fn read_file(path: &Path) -> io::Result<Vec<u8>> {
+    let mut content = Vec::new();
+    File::open(path)?.take(MAX_BYTES + 1).read_to_end(&mut content)?;
+    Ok(content)
+}
+
+/// Replaces a file atomically, unless it holds the same or a newer endorsement.
+///
+/// Processes of other users may share the directory, so `files::write`, with its private mode and fixed
+/// temporary name, does not fit.
+fn save(path: &Path, content: &[u8]) -> io::Result<()> {
+    let stored = Endorsements::new();
+    stored.insert(&read_file(path).unwrap_or_default());
+    if matches!(stored.insert(content), Some(Addition::Redundant)) {
+        return Ok(());
+    }
+    let temporary = path.with_file_name(format!("{}.{TEMPORARY}", UniqueId::random()));
+    let written = File::create(&temporary).and_then(|mut file| {
+        file.write_all(content)?;
+        file.sync_all()?;
+        fs::rename(&temporary, path)
+    });
+    written.inspect_err(|_| drop(fs::remove_file(&temporary)))
 }
 
 fn file_error(path: &Path) -> impl FnOnce(io::Error) -> EndorsementError {

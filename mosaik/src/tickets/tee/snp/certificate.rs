@@ -1,6 +1,9 @@
 //! AMD's certificates and revocation lists. The `sev` crate checks only signatures; the rest is here.
 
-use std::fmt;
+use std::{
+    fmt,
+    sync::{Arc, Once},
+};
 
 use chrono::{DateTime, Utc};
 use ring::signature::{RSA_PSS_2048_8192_SHA384, UnparsedPublicKey};
@@ -116,37 +119,54 @@ impl fmt::Debug for Certificate {
 
 /// The certificates that an authority has revoked.
 #[derive(Clone)]
-pub(in crate::tickets::tee) struct RevocationList(CertificateList);
+pub(in crate::tickets::tee) struct RevocationList {
+    parsed: CertificateList,
+    signature_warning: Arc<Once>,
+}
 
 impl RevocationList {
     pub(in crate::tickets::tee) fn parse(der: &[u8]) -> Option<Self> {
-        CertificateList::from_der(der).ok().map(Self)
+        let parsed = CertificateList::from_der(der).ok()?;
+        Some(Self { parsed, signature_warning: Arc::new(Once::new()) })
     }
 
     pub(in crate::tickets::tee) fn product(&self) -> String {
-        product(&self.0.tbs_cert_list.issuer)
+        product(&self.parsed.tbs_cert_list.issuer)
     }
 
     pub(in crate::tickets::tee) fn issued_at(&self) -> DateTime<Utc> {
-        date(self.0.tbs_cert_list.this_update)
+        date(self.parsed.tbs_cert_list.this_update)
     }
 
     pub(in crate::tickets::tee) fn expires_at(&self) -> DateTime<Utc> {
-        self.0.tbs_cert_list.next_update.map_or(DateTime::<Utc>::MAX_UTC, date)
+        self.parsed.tbs_cert_list.next_update.map_or(DateTime::<Utc>::MAX_UTC, date)
     }
 
+    /// Returns true if `issuer` has signed the list. Warns once if the list only claims so.
     pub(in crate::tickets::tee) fn is_signed_by(&self, issuer: &Certificate) -> bool {
-        let (list, issuer) = (&self.0.tbs_cert_list, &issuer.parsed.tbs_certificate);
+        let (list, issuer) = (&self.parsed.tbs_cert_list, &issuer.parsed.tbs_certificate);
         let key = issuer.subject_public_key_info.subject_public_key.raw_bytes();
         let key = UnparsedPublicKey::new(&RSA_PSS_2048_8192_SHA384, key);
-        list.issuer == issuer.subject
-            && list
-                .to_der()
-                .is_ok_and(|signed| key.verify(&signed, self.0.signature.raw_bytes()).is_ok())
+        if list.issuer != issuer.subject {
+            return false;
+        }
+        let signature = self.parsed.signature.raw_bytes();
+        let is_signed = list.to_der().is_ok_and(|signed| key.verify(&signed, signature).is_ok());
+        if !is_signed {
+            self.signature_warning.call_once(|| {
+                tracing::warn!(
+                    "a revocation list of {} from {} has a wrong signature and revokes nothing: \
+                     fetch it again",
+                    list.issuer,
+                    self.issued_at()
+                );
+            });
+        }
+        is_signed
     }
 
     pub(super) fn revokes(&self, certificate: &Certificate) -> bool {
-        let mut revoked = self.0.tbs_cert_list.revoked_certificates.iter().flatten();
+        let mut revoked = self.parsed.tbs_cert_list.revoked_certificates.iter().flatten();
         revoked.any(|it| it.serial_number == certificate.parsed.tbs_certificate.serial_number)
     }
 }

@@ -5,7 +5,7 @@ use std::fmt;
 use chrono::{DateTime, Utc};
 use dcap_qvl::{QuoteCollateralV3, TcbInfo};
 use serde::{Deserialize, Serialize};
-use x509_cert::{crl::CertificateList, der::Decode};
+use x509_cert::{crl::CertificateList, der::Decode, time::Time};
 
 use crate::tickets::tee::{der, files};
 
@@ -34,12 +34,15 @@ pub(in crate::tickets::tee) struct CollateralVersion {
     /// Grows each time that Intel evaluates firmware anew.
     pub(super) evaluation: u32,
     issued_at: DateTime<Utc>,
+    /// The dates of the processors' and the root's revocation lists, which Intel issues separately.
+    lists_issued_at: [Option<DateTime<Utc>>; 2],
     pub(in crate::tickets::tee) expires_at: DateTime<Utc>,
 }
 
 impl CollateralVersion {
     pub(in crate::tickets::tee) fn supersedes(&self, other: &Self) -> bool {
-        (self.evaluation, self.issued_at) > (other.evaluation, other.issued_at)
+        let order = |it: &Self| (it.evaluation, it.issued_at, it.lists_issued_at);
+        order(self) > order(other)
     }
 }
 
@@ -66,16 +69,16 @@ impl Collateral {
         let date = |text: &str| Some(DateTime::parse_from_rfc3339(text).ok()?.to_utc());
         let identity: serde_json::Value = serde_json::from_str(&self.enclave_identity).ok()?;
         let end = date(&info.next_update)?.min(date(identity["nextUpdate"].as_str()?)?);
-        let lists = [&self.root_revocations, &self.processor_revocations];
-        let list_ends = lists.into_iter().filter_map(|der| {
-            let end = CertificateList::from_der(der).ok()?.tbs_cert_list.next_update?;
-            Some(DateTime::from(end.to_system_time()))
-        });
+        let lists = [&self.processor_revocations, &self.root_revocations]
+            .map(|der| CertificateList::from_der(der).ok().map(|list| list.tbs_cert_list));
+        let utc = |time: Time| DateTime::<Utc>::from(time.to_system_time());
+        let list_ends = lists.iter().filter_map(|list| list.as_ref()?.next_update.map(utc));
         // Collateral for SGX has the same form and the same FMSPC.
         (info.id == "TDX").then_some(CollateralVersion {
             fmspc: fmspc(&info.fmspc)?,
             evaluation: info.tcb_evaluation_data_number,
             issued_at: date(&info.issue_date)?,
+            lists_issued_at: lists.each_ref().map(|list| Some(utc(list.as_ref()?.this_update))),
             expires_at: list_ends.fold(end, Ord::min),
         })
     }
