@@ -103,20 +103,26 @@ impl ConfigFs {
         let path = self.root.join(name);
         self.files.create(&path).map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => EvidenceError::Unsupported,
+            _ if error.raw_os_error() == Some(NO_PROVIDER) => EvidenceError::Unsupported,
+            _ => self.write_error(error),
+        })?;
+        Ok(ReportRequest { files: &*self.files, path })
+    }
+
+    fn write_error(&self, error: io::Error) -> EvidenceError {
+        match error.kind() {
             io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
                 EvidenceError::Forbidden { path: self.root.display().to_string() }
             }
-            _ if error.raw_os_error() == Some(NO_PROVIDER) => EvidenceError::Unsupported,
             _ => error.into(),
-        })?;
-        Ok(ReportRequest { files: &*self.files, path })
+        }
     }
 
     fn attempt(&self, report_data: &[u8; 64]) -> Result<Evidence, EvidenceError> {
         let request = self.begin()?;
         let platform = request.platform()?;
         let before = request.generation()?;
-        request.write("inblob", report_data)?;
+        request.write("inblob", report_data).map_err(|error| self.write_error(error))?;
         let is_ours = || Ok::<_, EvidenceError>(request.generation()? == before.wrapping_add(1));
         if !is_ours()? {
             return Err(EvidenceError::Refused);
@@ -276,6 +282,7 @@ mod tests {
 
         fn write(&self, file: &Path, content: &[u8]) -> io::Result<()> {
             assert!(file.ends_with("inblob"));
+            self.fail("inblob")?;
             let mut state = self.0.lock().unwrap();
             state.input = content.to_vec();
             state.generation += state.step;
@@ -324,13 +331,23 @@ mod tests {
         let no_driver = io::Error::from_raw_os_error(NO_PROVIDER);
         let without_driver = fake("tdx_guest").failing("create", no_driver).source();
         assert!(matches!(without_driver.platform(), Err(EvidenceError::Unsupported)));
-        let forbidden = fake("").failing("create", io::ErrorKind::PermissionDenied.into()).source();
-        let error = forbidden.platform().unwrap_err();
-        assert!(error.to_string().contains("/tsm"), "{error}");
         let unknown = fake("other_guest").source().platform();
         assert!(
             matches!(unknown, Err(EvidenceError::UnknownProvider(name)) if name == "other_guest")
         );
+    }
+
+    #[test]
+    fn denied_directory_or_inblob_names_the_capability() {
+        for step in ["create", "inblob"] {
+            let kernel = fake("tdx_guest").failing(step, io::ErrorKind::PermissionDenied.into());
+            let error = kernel.source().evidence(&[0; 64]).unwrap_err().to_string();
+            assert!(
+                error.contains("/tsm") && error.contains("CAP_DAC_OVERRIDE"),
+                "{step}: {error}"
+            );
+            assert_eq!(kernel.0.lock().unwrap().requests, 0);
+        }
     }
 
     #[test]

@@ -60,12 +60,14 @@ pub enum EvidenceError {
         /// The feature.
         feature: &'static str,
     },
-    /// This user may not ask for evidence.
+    /// This process may not request evidence. Write access to the directory is not enough: the kernel
+    /// gives the `inblob` of each new request to root, with mode 0200.
     #[error(
-        "this user may not ask the kernel for evidence: run the program as root, or let it write to {path}"
+        "this process may not request evidence in {path}: run it as root or with the capability \
+         CAP_DAC_OVERRIDE, and in a container mount that directory writable"
     )]
     Forbidden {
-        /// The directory that it would have to write to.
+        /// The directory of the kernel's interface.
         path: String,
     },
     /// The processor or its host did not answer in time.
