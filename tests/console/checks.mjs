@@ -35,6 +35,14 @@ async function nextUpdate(page) {
 	await until(page, "the panel changes", async () => (await page.locator("#panel").textContent()) !== before);
 }
 
+/** Hides or shows a page as a change of tabs does. A headless browser shows all of them. */
+function setHidden(page, value) {
+	return page.evaluate((value) => {
+		Object.defineProperty(document, "hidden", { value, configurable: true });
+		document.dispatchEvent(new Event("visibilitychange"));
+	}, value);
+}
+
 const GROUP = {
 	...{ id: "ab".repeat(32), name: null, kind: "group", is_collection: false, leader: null, term: 0, committed: 0 },
 	...{ is_online: false, members: [], reported_by: null, status: "unknown", tolerated_failures: null, reasons: {} },
@@ -98,6 +106,31 @@ export const checks = {
 		await page.clock.runFor(36_000);
 		await page.locator("#connection", { hasText: "Disconnected" }).waitFor({ timeout: 5000 });
 		await close();
+	},
+
+	async "hidden tabs give up their connections, and catch up when shown"({ browser, fixture }) {
+		const { page, problems, close } = await openConsole(browser, fixture.url, DESKTOP);
+		await select(page, "streams", "sensors.temperature");
+		// A browser allows six connections to one host, and each of these tabs opens two.
+		let tab = page;
+		for (let hidden = 0; hidden < 6; hidden++) {
+			await setHidden(tab, true);
+			tab = await page.context().newPage();
+			await tab.goto(page.url());
+			await tab.locator(".tap code").first().waitFor();
+		}
+		await page.locator("#connection", { hasText: "Connecting" }).waitFor();
+		await setHidden(page, false);
+		await page.locator("#connection", { hasText: "Live" }).waitFor();
+		await nextUpdate(page);
+		assert.deepEqual(problems, []);
+		await close();
+	},
+
+	async "a feed tells proxies not to buffer it"({ page }) {
+		const [response] = await Promise.all([page.waitForResponse("**/events"), page.reload()]);
+		assert.equal(response.headers()["x-accel-buffering"], "no");
+		assert.match(response.headers()["cache-control"], /no-transform/);
 	},
 
 	async "a node joins and leaves"({ page, fixture, peers }) {

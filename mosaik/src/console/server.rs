@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{id::UniqueId, tasks::Tasks};
 
-/// The most concurrent connections; a page has two for as long as it is open. Further ones are
+/// The most concurrent connections; a page has up to two while it is visible. Further ones are
 /// closed.
 const MAX_CLIENTS: usize = 128;
 /// The timeout for sending the request head. A slower client is disconnected.
@@ -123,7 +123,8 @@ impl ConsoleSite {
             (header::CONTENT_SECURITY_POLICY, POLICY),
             (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
             (header::REFERRER_POLICY, "no-referrer"),
-            (header::CACHE_CONTROL, "no-store"),
+            // A proxy that compresses a feed holds its events back.
+            (header::CACHE_CONTROL, "no-store, no-transform"),
         ];
         headers.into_iter().fold(response, |response, (name, value)| with(response, name, value))
     }
@@ -157,5 +158,8 @@ fn text(status: StatusCode, body: &'static str) -> ConsoleResponse {
 
 fn events(feed: BoxStream<'static, Bytes>) -> ConsoleResponse {
     let body = StreamBody::new(feed.map(|event| Ok(Frame::data(event))));
-    with(Response::new(body.boxed_unsync()), header::CONTENT_TYPE, "text/event-stream")
+    let response = Response::new(body.boxed_unsync());
+    // Without it, nginx passes events on only when its buffer is full.
+    let response = with(response, HeaderName::from_static("x-accel-buffering"), "no");
+    with(response, header::CONTENT_TYPE, "text/event-stream")
 }

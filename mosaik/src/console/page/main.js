@@ -148,7 +148,10 @@ addEventListener("hashchange", navigate);
 addEventListener("resize", schedule);
 addEventListener("click", onClick);
 addEventListener("keydown", onKey);
-document.addEventListener("visibilitychange", () => follow(feedUrl(), schedule));
+document.addEventListener("visibilitychange", () => {
+	connect(schedule);
+	follow(feedUrl(), schedule);
+});
 searchBox.addEventListener("input", () => {
 	setQuery(searchBox.value);
 	schedule();

@@ -82,25 +82,37 @@ const receivers = {
 	},
 };
 
+/** @type {EventSource | null} */
+let source = null;
+/** Reconnects a lost source, or gives up a silent one. */
+let timer = 0;
+
 /**
- * Follows the node's reports, and connects again whenever the connection ends.
+ * Follows the node's reports, and connects again whenever the connection ends. A hidden page
+ * disconnects instead, since a browser allows all tabs together six connections to the node.
  * @param {() => void} onChange
  */
 export function connect(onChange) {
-	const source = new EventSource("events");
+	clearTimeout(timer);
+	source?.close();
+	if (document.hidden) {
+		store.connection = "connecting";
+		return onChange();
+	}
+	source = new EventSource("events");
 	const lose = () => {
-		clearTimeout(watchdog);
+		clearTimeout(timer);
 		// The browser's own retries end at the first response with an error status.
-		source.close();
-		setTimeout(connect, RECONNECT_MS, onChange);
+		source?.close();
+		timer = setTimeout(connect, RECONNECT_MS, onChange);
 		store.connection = "lost";
 		onChange();
 	};
-	let watchdog = setTimeout(lose, SILENCE_MS);
+	timer = setTimeout(lose, SILENCE_MS);
 	for (const [name, receive] of Object.entries(receivers)) {
 		source.addEventListener(name, (event) => {
-			clearTimeout(watchdog);
-			watchdog = setTimeout(lose, SILENCE_MS);
+			clearTimeout(timer);
+			timer = setTimeout(lose, SILENCE_MS);
 			receive(JSON.parse(event.data));
 			rolesByPeer = null;
 			store.connection = "live";
