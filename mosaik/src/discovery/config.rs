@@ -268,6 +268,7 @@ impl ConfigBuilder {
     }
 
     /// Adds nodes of a DHT of your own, each as `host:port`: it is used instead of the public one.
+    /// A node without an IPv4 address is skipped with a warning.
     pub fn with_dht_nodes<T: Into<String>>(mut self, nodes: impl IntoIterator<Item = T>) -> Self {
         self.0.dht_nodes.extend(nodes.into_iter().map(Into::into));
         self

@@ -23,6 +23,8 @@ struct Table(Arc<Mutex<Stored>>, Random);
 struct Stored {
     values: HashMap<[u8; 32], [Option<StoredValue>; COPIES]>,
     requests: usize,
+    /// The key and time of each packet that a storing node gets.
+    packets: Vec<([u8; 32], Instant)>,
     is_silent: bool,
     /// Replaces each value by this one as soon as it was written.
     spoils: Option<StoredValue>,
@@ -63,6 +65,8 @@ impl DhtClient for Table {
         sleep(LOOKUP).await;
         let mut stored = self.lock();
         stored.requests += seeds.len();
+        // `mainline` sends a ping with each `get`.
+        stored.packets.extend(seeds.iter().flat_map(|seed| [(*seed, Instant::now()); 2]));
         if stored.is_silent {
             return Err(DhtError::Unreachable);
         }
@@ -73,17 +77,16 @@ impl DhtClient for Table {
         Ok(seeds.iter().map(read).collect())
     }
 
-    async fn write(&mut self, seed: &[u8; 32], value: StoredValue, expected: Option<i64>) -> bool {
+    async fn write(&mut self, seed: &[u8; 32], value: StoredValue) -> bool {
         assert!(value.value.len() <= 996);
         sleep(LOOKUP / 10).await;
         let mut stored = self.lock();
         stored.requests += 1;
+        stored.packets.push((*seed, Instant::now()));
         let spoils = stored.spoils.clone();
         let mut is_written = false;
         for copy in stored.values.entry(*seed).or_default() {
-            let known = copy.as_ref().map(|copy| copy.sequence);
-            let is_newer =
-                known.is_none_or(|known| known < value.sequence && expected == Some(known));
+            let is_newer = copy.as_ref().is_none_or(|copy| copy.sequence < value.sequence);
             if is_newer && (spoils.is_some() || self.answers()) {
                 *copy = Some(spoils.clone().unwrap_or_else(|| value.clone()));
                 is_written = true;
@@ -105,6 +108,30 @@ async fn nodes_that_know_the_name_alone_find_each_other() {
         let nodes = table.nodes(&world, 1..count + 1);
         converged(&nodes, 30 * SECOND).await;
         println!("{count} nodes: {:.1?}", begun.elapsed());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_behind_one_address_stay_below_the_rate_limit() {
+    for (count, is_lan) in [(7, false), (20, true)] {
+        let (world, table) = (World::new(807), Table::new());
+        let nodes = if is_lan {
+            let nodes = world.nodes(count);
+            converged(&nodes, 30 * SECOND).await;
+            nodes.iter().for_each(|node| table.find(node));
+            nodes
+        } else {
+            table.nodes(&world, 1..count + 1)
+        };
+        sleep(20 * SECOND).await;
+        converged(&nodes, SECOND).await;
+        let packets = table.lock().packets.clone();
+        let in_ten_seconds = |(key, start): &([u8; 32], Instant)| {
+            let window = *start..*start + 10 * SECOND;
+            packets.iter().filter(|(other, at)| other == key && window.contains(at)).count()
+        };
+        let most = packets.iter().map(in_ten_seconds).max().unwrap();
+        assert!(most < 50, "{count} nodes sent {most} packets for one key in 10 s");
     }
 }
 

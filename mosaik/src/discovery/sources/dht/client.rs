@@ -1,9 +1,16 @@
 //! The Mainline DHT as a store of values that can be replaced.
 
-use std::{io, pin::pin, thread, time::Duration};
+use std::{
+    collections::BTreeSet,
+    io,
+    net::{SocketAddr, ToSocketAddrs},
+    pin::pin,
+    thread,
+    time::Duration,
+};
 
 use futures::{StreamExt, future::try_join_all, stream};
-use mainline::{Dht, MutableItem, SigningKey, async_dht::AsyncDht};
+use mainline::{DEFAULT_BOOTSTRAP_NODES, Dht, MutableItem, SigningKey, async_dht::AsyncDht};
 use tokio::{sync::oneshot, time::sleep};
 
 /// The time that the DHT's nodes have to answer a request; less on one machine.
@@ -30,6 +37,9 @@ pub(in crate::discovery) enum DhtError {
     Socket(#[from] io::Error),
     #[error("no node of the DHT answers")]
     Unreachable,
+    /// No bootstrap node is usable. Holds the cause for the first.
+    #[error("{0}")]
+    Unusable(String),
 }
 
 /// A DHT with values that can be replaced. A key pair is given by its seed.
@@ -40,13 +50,8 @@ pub(in crate::discovery) trait DhtClient: Send + 'static {
         seeds: &[[u8; 32]],
     ) -> impl Future<Output = Result<Vec<Vec<StoredValue>>, DhtError>> + Send;
 
-    /// Replaces the value whose sequence number is expected. Returns false if it was refused.
-    fn write(
-        &mut self,
-        seed: &[u8; 32],
-        value: StoredValue,
-        expected: Option<i64>,
-    ) -> impl Future<Output = bool> + Send;
+    /// Replaces every value with a lower sequence number. Returns false if it was refused.
+    fn write(&mut self, seed: &[u8; 32], value: StoredValue) -> impl Future<Output = bool> + Send;
 
     /// Releases the socket and the thread until the next request.
     fn close(&mut self) -> impl Future<Output = ()> + Send;
@@ -62,6 +67,8 @@ pub(in crate::discovery) struct MainlineClient {
     bootstrap: Vec<String>,
     /// Nodes that answered the last time.
     known: Vec<String>,
+    /// The bootstrap nodes that have been reported as unusable.
+    reported: BTreeSet<String>,
     open: Option<AsyncDht>,
 }
 
@@ -74,25 +81,52 @@ impl MainlineClient {
         if let Some(dht) = &self.open {
             return Ok(dht.clone());
         }
-        let begin_with = if self.known.is_empty() { &self.bootstrap } else { &self.known }.clone();
+        let nodes = match (&self.known[..], &self.bootstrap[..]) {
+            ([], []) => DEFAULT_BOOTSTRAP_NODES.map(String::from).to_vec(),
+            ([], nodes) | (nodes, _) => nodes.to_vec(),
+        };
         let (opened, opens) = oneshot::channel();
         // Name resolution may hang, which on a runtime thread would keep the program from exiting.
         thread::Builder::new().name("mosaik-dht-open".into()).spawn(move || {
-            let mut builder = Dht::builder();
-            // Not the DHT's own port, which other programs may want.
-            builder.port(0).request_timeout(REQUEST_TIMEOUT);
-            if !begin_with.is_empty() {
-                builder.bootstrap(&begin_with);
+            let (mut addresses, mut unusable) = (Vec::new(), Vec::new());
+            for node in nodes {
+                match resolve(&node) {
+                    Ok(resolved) => addresses.extend(resolved),
+                    Err(cause) => unusable.push((node, cause)),
+                }
             }
-            if !begin_with.is_empty() && begin_with.iter().all(|node| is_local(node)) {
-                builder.request_timeout(LOCAL_REQUEST_TIMEOUT);
-            }
-            let _ = opened.send(builder.build());
+            let dht = match unusable.first() {
+                Some((_, cause)) if addresses.is_empty() => Err(DhtError::Unusable(cause.clone())),
+                _ => start(&addresses),
+            };
+            let _ = opened.send((dht, unusable));
         })?;
-        let dht = opens.await.map_err(|_| DhtError::Unreachable)??.as_async();
-        self.open = Some(dht.clone());
-        Ok(dht)
+        let (dht, unusable) = opens.await.map_err(|_| DhtError::Unreachable)?;
+        for (node, cause) in unusable {
+            if self.bootstrap.contains(&node) && self.reported.insert(node) {
+                tracing::warn!("{cause}; give --dht-node a host with an IPv4 address");
+            }
+        }
+        Ok(self.open.insert(dht?).clone())
     }
+}
+
+/// Returns the IPv4 addresses of a bootstrap node, or the reason why it has none. Blocks.
+fn resolve(node: &str) -> Result<Vec<SocketAddr>, String> {
+    let unusable = |cause: String| format!("the DHT node {node} cannot be used: {cause}");
+    let addresses = node.to_socket_addrs().map_err(|error| unusable(error.to_string()))?;
+    let addresses: Vec<_> = addresses.filter(SocketAddr::is_ipv4).collect();
+    if addresses.is_empty() {
+        return Err(unusable("the DHT runs over IPv4 only".into()));
+    }
+    Ok(addresses)
+}
+
+fn start(bootstrap: &[SocketAddr]) -> Result<AsyncDht, DhtError> {
+    let is_local = bootstrap.iter().all(|address| address.ip().is_loopback());
+    let patience = if is_local { LOCAL_REQUEST_TIMEOUT } else { REQUEST_TIMEOUT };
+    // Not the DHT's own port, which other programs may want.
+    Ok(Dht::builder().port(0).request_timeout(patience).bootstrap(bootstrap).build()?.as_async())
 }
 
 /// Reads what is stored under one key.
@@ -116,21 +150,18 @@ async fn read(dht: &AsyncDht, seed: &[u8; 32]) -> Result<Vec<StoredValue>, DhtEr
     Ok(values)
 }
 
-fn is_local(node: &str) -> bool {
-    node.starts_with("127.") || node.starts_with("localhost:")
-}
-
 impl DhtClient for MainlineClient {
     async fn read(&mut self, seeds: &[[u8; 32]]) -> Result<Vec<Vec<StoredValue>>, DhtError> {
         let dht = self.open().await?;
         try_join_all(seeds.iter().map(|seed| read(&dht, seed))).await
     }
 
-    async fn write(&mut self, seed: &[u8; 32], value: StoredValue, expected: Option<i64>) -> bool {
+    async fn write(&mut self, seed: &[u8; 32], value: StoredValue) -> bool {
         let Ok(dht) = self.open().await else { return false };
         let signer = SigningKey::from_bytes(seed);
         let item = MutableItem::new(signer, &value.value, value.sequence, None);
-        let written = dht.put_mutable(item, expected).await;
+        // With `cas`, a storing node that has missed one value would refuse all later ones.
+        let written = dht.put_mutable(item, None).await;
         if let Err(error) = &written {
             // Mostly, another node was quicker.
             tracing::debug!(%error, "failed to publish this node's address in the DHT");
@@ -163,19 +194,49 @@ mod tests {
         StoredValue { sequence, value: vec![7; 996] }
     }
 
+    async fn testnet(nodes: usize) -> Testnet {
+        let build = move || Testnet::builder(nodes).build();
+        tokio::task::spawn_blocking(build).await.unwrap().unwrap()
+    }
+
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_value_is_read_by_another_client_and_after_a_pause() {
-        let build = || Testnet::builder(5).build();
-        let dht = tokio::task::spawn_blocking(build).await.unwrap().unwrap();
+        let dht = testnet(5).await;
         let [mut one, mut other] = [0, 1].map(|_| MainlineClient::new(dht.bootstrap.clone()));
         assert_eq!(one.read(&[[1; 32], [2; 32]]).await.unwrap(), [vec![], vec![]]);
-        assert!(one.write(&[1; 32], value(5), None).await);
+        assert!(one.write(&[1; 32], value(5)).await);
         assert_eq!(other.read(&[[1; 32]]).await.unwrap(), [vec![value(5)]]);
-        assert!(!other.write(&[1; 32], value(4), Some(5)).await, "it is older");
+        assert!(!other.write(&[1; 32], value(4)).await, "it is older");
         one.close().await;
         // It begins with the nodes that it has met.
         assert!(one.open.is_none() && !one.known.is_empty());
         assert_eq!(one.read(&[[1; 32]]).await.unwrap(), [vec![value(5)]]);
+    }
+
+    #[tokio::test]
+    async fn storing_node_that_missed_a_write_accepts_the_next() {
+        let (current, stale) = (testnet(1).await, testnet(1).await);
+        let mut both = MainlineClient::new([&current.bootstrap[..], &stale.bootstrap].concat());
+        assert!(both.write(&[1; 32], value(1)).await);
+        assert!(MainlineClient::new(current.bootstrap.clone()).write(&[1; 32], value(2)).await);
+        assert!(both.write(&[1; 32], value(3)).await);
+        let read = MainlineClient::new(stale.bootstrap.clone()).read(&[[1; 32]]).await;
+        assert_eq!(read.unwrap(), [vec![value(3)]]);
+    }
+
+    #[tokio::test]
+    async fn unusable_bootstrap_nodes_are_named() {
+        // Resolving a name with a NUL fails without a name server.
+        let unusable = ["[::1]:6881", "no\0host:6881"].map(String::from);
+        for (node, cause) in unusable.iter().zip(["IPv4 only", "cannot be used"]) {
+            let read = MainlineClient::new(vec![node.clone()]).read(&[[1; 32]]).await;
+            let error = read.unwrap_err().to_string();
+            assert!(error.contains(node) && error.contains(cause), "{error}");
+        }
+        let dht = testnet(1).await;
+        let mut client = MainlineClient::new([&unusable[..], &dht.bootstrap].concat());
+        client.read(&[[1; 32]]).await.unwrap();
+        assert_eq!(client.reported, BTreeSet::from(unusable));
     }
 
     #[tokio::test]

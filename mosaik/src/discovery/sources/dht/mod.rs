@@ -49,6 +49,11 @@ const PAUSE_MAX: Duration = Duration::from_secs(60);
 const PAUSE_EACH: Duration = Duration::from_secs(10);
 /// The longest interval between lookups in a large network. With up to 6 peers it is a minute.
 const PAUSE_OF_MANY: Duration = Duration::from_secs(15 * 60);
+/// The mean random delay that each known peer adds before a lookup, and its maximum. Nodes that
+/// share an IP address then do one lookup a second together: libtorrent ignores an address for five
+/// minutes once it has sent 50 packets in 10 s.
+const STAGGER_EACH: Duration = Duration::from_secs(1);
+const STAGGER_MAX: Duration = Duration::from_secs(30);
 /// The first retry delay when the DHT does not respond. It doubles with each failure.
 const SILENCE_MIN: Duration = Duration::from_secs(5);
 const SILENCE_MAX: Duration = Duration::from_secs(10 * 60);
@@ -134,6 +139,14 @@ impl<C: DhtClient> DhtSource<C> {
         let mut catalog = reach.shared().catalog_watch();
         sleep(self.random.jittered(FIRST, JITTER)).await;
         loop {
+            let peers = u32::try_from(company(reach)).unwrap_or(u32::MAX);
+            if peers > 0 {
+                let stagger = STAGGER_EACH.saturating_mul(peers).min(STAGGER_MAX);
+                tokio::select! {
+                    () = sleep(self.random.jittered(stagger, 1.0)) => {}
+                    () = lonely(&mut catalog) => self.pauses = LookPauses::FIRST,
+                }
+            }
             // A node reachable only from this machine does not use the public DHT.
             let is_own = self.is_own;
             let is_of_use = |address: &EndpointAddr| is_own || is_beyond_machine(address);
@@ -162,7 +175,16 @@ impl<C: DhtClient> DhtSource<C> {
     /// Returns the delay until the next lookup, and closes the sockets unless it is short.
     async fn pause_after(&mut self, look: Result<(), DhtError>, reach: &PeerConnector) -> Duration {
         if let Err(error) = look {
-            tracing::debug!(%error, "nodes are not found through the DHT for now");
+            let is_first = self.pauses.unanswered == SILENCE_MIN;
+            // The client reports unusable nodes itself.
+            if self.is_own && is_first && !matches!(error, DhtError::Unusable(_)) {
+                tracing::warn!(
+                    "peers are not found through the configured DHT: {error}; check --dht-node and \
+                     that outgoing UDP is allowed"
+                );
+            } else {
+                tracing::debug!(%error, "nodes are not found through the DHT for now");
+            }
             // The client may know no live node, or its thread may have ended.
             self.client.reset();
             return self.pauses.after_silence();
@@ -235,13 +257,12 @@ impl<C: DhtClient> DhtSource<C> {
             return;
         }
         let records: Vec<_> = std::iter::once(own).chain(others).collect();
-        let replaced = newest.map(|value| value.sequence);
-        let next = replaced.map_or(0, |sequence| sequence.saturating_add(1));
+        let next = newest.map_or(0, |value| value.sequence.saturating_add(1));
         let value = StoredValue {
             sequence: next.max(now.timestamp_millis()),
             value: slot.seal(&records, &self.random),
         };
-        let is_written = self.client.write(&slot.seed, value, replaced).await;
+        let is_written = self.client.write(&slot.seed, value).await;
         tracing::trace!(is_written, "this node's address for the DHT");
     }
 }
