@@ -26,7 +26,6 @@
 /// | `online_when: \|c\| …` | when the side is online; without a side in front, both |
 /// | `max_consumers: 8`, `buffer_size: 1024` | the producer |
 /// | `disconnect_lagging: true` | the producer: a consumer that is further behind is cut (`true`) or skips (`false`); without it the producer waits |
-/// | `criteria: …` | the consumer |
 /// | `backoff: …` | the consumer: the pauses between its attempts |
 ///
 /// ```

@@ -160,7 +160,9 @@ impl CollectionConfig {
         Err(format!("member_timeout must be from 2 s to an hour, not {:?}", self.member_timeout))
     }
 
-    /// Accepted for compatibility and without effect: see [`SyncConfig`].
+    #[deprecated(note = "has no effect: remove it")]
+    #[doc(hidden)]
+    #[expect(deprecated)]
     pub const fn with_sync(self, _: SyncConfig) -> Self {
         self
     }
@@ -175,14 +177,17 @@ impl fmt::Debug for CollectionConfig {
     }
 }
 
+#[doc(hidden)]
+#[expect(deprecated)]
 impl From<SyncConfig> for CollectionConfig {
     fn from(sync: SyncConfig) -> Self {
         Self::default().with_sync(sync)
     }
 }
 
-/// The catch-up settings of mosaik 0.4 for members that join late. Accepted for compatibility and
-/// without effect: members catch up from the group's log and snapshots, see [`crate::groups`].
+/// The catch-up settings of mosaik 0.4.
+#[deprecated(note = "has no effect, since members catch up from the log and snapshots: remove it")]
+#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub struct SyncConfig {
@@ -192,6 +197,7 @@ pub struct SyncConfig {
     fetch_timeout: Duration,
 }
 
+#[expect(deprecated)]
 impl Default for SyncConfig {
     fn default() -> Self {
         Self {
@@ -203,26 +209,23 @@ impl Default for SyncConfig {
     }
 }
 
+#[expect(deprecated)]
 impl SyncConfig {
-    /// Without effect. Default 2000.
     pub const fn with_fetch_batch_size(mut self, size: u64) -> Self {
         self.fetch_batch_size = size;
         self
     }
 
-    /// Without effect. Default 10 s.
     pub const fn with_snapshot_ttl(mut self, ttl: Duration) -> Self {
         self.snapshot_ttl = ttl;
         self
     }
 
-    /// Without effect. Default 15 s.
     pub const fn with_snapshot_request_timeout(mut self, timeout: Duration) -> Self {
         self.snapshot_request_timeout = timeout;
         self
     }
 
-    /// Without effect. Default 5 s.
     pub const fn with_fetch_timeout(mut self, timeout: Duration) -> Self {
         self.fetch_timeout = timeout;
         self

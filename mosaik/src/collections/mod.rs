@@ -52,11 +52,13 @@ pub use self::{
     store::Part,
 };
 
+#[expect(deprecated)]
+pub use self::config::SyncConfig;
 pub use self::{
     cell::{Cell, CellChange, CellCommand, CellReader, CellState, CellTx, CellWriter},
     changes::{Change, Changes, Lagged},
     command::Command,
-    config::{CollectionConfig, SyncConfig},
+    config::CollectionConfig,
     define::{
         CollectionDef, CollectionFromDef, CollectionReader, CollectionWriter, ReaderDef, ReaderOf,
         WriterDef, WriterOf,

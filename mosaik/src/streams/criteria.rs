@@ -10,6 +10,7 @@ use crate::schema::Datum;
 /// applies before anything is sent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
+#[doc(hidden)]
 pub struct Criteria {}
 
 impl Criteria {

@@ -137,7 +137,7 @@ impl ChannelInfo {
         &self.channel.stream
     }
 
-    /// The consumer's filter on datums.
+    #[doc(hidden)]
     #[must_use]
     pub fn criteria(&self) -> &Criteria {
         &self.channel.criteria

@@ -5,8 +5,7 @@ use std::collections::HashMap;
 use mosaik::{
     Bytes, Network,
     collections::{
-        Cell, CollectionConfig, Error, Map, Once, PriorityQueue, Set, SyncConfig, Vec as List,
-        Version,
+        Cell, CollectionConfig, Error, Map, Once, PriorityQueue, Set, Vec as List, Version,
     },
     futures::{
         FutureExt, StreamExt,
@@ -267,8 +266,11 @@ async fn a_collection_ends_with_its_network(nodes: [Network; 2]) {
 
 #[mosaik::network_test(sim, seed = 1)]
 async fn how_members_were_once_brought_up_to_date_is_no_difference(nodes: [Network; 2]) {
-    let sync = SyncConfig::default().with_fetch_batch_size(1).with_snapshot_ttl(secs(1));
+    #[expect(deprecated)]
+    let sync = mosaik::collections::SyncConfig::default();
+    let sync = sync.with_fetch_batch_size(1).with_snapshot_ttl(secs(1));
     let sync = sync.with_snapshot_request_timeout(secs(1)).with_fetch_timeout(secs(1));
+    #[expect(deprecated)]
     let writer = Scores::new_with_config(&nodes[0], "sync", config().with_sync(sync.clone()));
     let reader = Scores::reader_with_config(&nodes[1], "sync", config());
     let version = done(writer.insert(1, 2)).await;

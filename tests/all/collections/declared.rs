@@ -66,5 +66,6 @@ async fn one_side_is_for_everybody_and_the_other_for_this_crate(nodes: [Network;
     let reader = Written::<u8>::reader(&nodes[1]);
     reach(reader.when(), version).await;
     assert_eq!(reader.read(), Some(3));
+    #[expect(deprecated)]
     let _: CollectionConfig = mosaik::collections::SyncConfig::default().into();
 }

@@ -35,11 +35,11 @@ pub struct ConsensusConfig {
     /// The interval between a leader's heartbeats. A node sends each peer one heartbeat for all
     /// groups that it leads with the same interval. Default 200 ms.
     pub heartbeat_interval: Duration,
-    /// Accepted for compatibility and without effect: the groups of two nodes share their
-    /// heartbeats, which have no jitter. Default zero.
+    #[deprecated(note = "has no effect, since heartbeats have no jitter: remove it")]
+    #[doc(hidden)]
     pub heartbeat_jitter: Duration,
-    /// Accepted for compatibility and without effect: `election_timeout` determines when a silent
-    /// leader is replaced. Default 3.
+    #[deprecated(note = "has no effect: `election_timeout` decides when a leader is replaced")]
+    #[doc(hidden)]
     pub max_missed_heartbeats: u32,
     /// The shortest time for which a member waits for a leader before it stands for election.
     /// Default 600 ms.
@@ -90,6 +90,7 @@ const fn default_replace_after() -> Duration {
 }
 
 impl Default for ConsensusConfig {
+    #[expect(deprecated)]
     fn default() -> Self {
         Self {
             heartbeat_interval: Duration::from_millis(200),
@@ -247,13 +248,17 @@ impl ConsensusConfigBuilder {
         self
     }
 
-    /// Accepted, and without effect: see [`ConsensusConfig::heartbeat_jitter`].
+    #[deprecated(note = "has no effect, since heartbeats have no jitter: remove it")]
+    #[doc(hidden)]
+    #[expect(deprecated)]
     pub fn with_heartbeat_jitter(mut self, jitter: Duration) -> Self {
         self.0.heartbeat_jitter = jitter;
         self
     }
 
-    /// Accepted, and without effect: see [`ConsensusConfig::max_missed_heartbeats`].
+    #[deprecated(note = "has no effect: `election_timeout` decides when a leader is replaced")]
+    #[doc(hidden)]
+    #[expect(deprecated)]
     pub fn with_max_missed_heartbeats(mut self, missed: u32) -> Self {
         self.0.max_missed_heartbeats = missed;
         self
@@ -350,6 +355,20 @@ mod tests {
             let config = ConsensusConfig::for_round_trip(Duration::from_millis(round_trip));
             assert_eq!(config.check(), Ok(()), "{round_trip} ms");
         }
+    }
+
+    #[test]
+    #[deny(unfulfilled_lint_expectations)]
+    fn settings_without_effect_are_deprecated_and_accepted() {
+        #[expect(deprecated)]
+        let builder = ConsensusConfig::builder().with_heartbeat_jitter(Duration::MAX);
+        #[expect(deprecated)]
+        let config = builder.with_max_missed_heartbeats(0).build().unwrap();
+        #[expect(deprecated)]
+        let jitter = config.heartbeat_jitter;
+        #[expect(deprecated)]
+        let missed = config.max_missed_heartbeats;
+        assert_eq!((jitter, missed), (Duration::MAX, 0));
     }
 
     #[test]

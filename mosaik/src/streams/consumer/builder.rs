@@ -112,7 +112,8 @@ impl<D> Builder<'_, D, Named<D>> {
 }
 
 impl<D, S> Builder<'_, D, S> {
-    /// Selects the datums to receive. Default: all.
+    #[deprecated(note = "has no effect: remove it, and filter the items that are received")]
+    #[doc(hidden)]
     pub fn with_criteria(mut self, criteria: Criteria) -> Self {
         self.options.config.criteria = criteria;
         self

@@ -27,7 +27,7 @@ pub struct ConsumerConfig {
     pub(in crate::streams) name: Arc<str>,
     /// The name, unless it is only the first digits of the id.
     pub(in crate::streams) intent: Option<Arc<str>>,
-    /// The consumer's filter on datums.
+    #[doc(hidden)]
     pub criteria: Criteria,
     /// Predicates that a producer must all satisfy.
     pub require: Vec<Require>,
