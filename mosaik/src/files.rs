@@ -9,10 +9,7 @@ use std::{
 
 #[cfg(unix)]
 mod system {
-    use std::{
-        fs::Permissions,
-        os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt},
-    };
+    use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 
     use super::*;
 
@@ -24,10 +21,6 @@ mod system {
         let mut options = OpenOptions::new();
         options.mode(0o600);
         options
-    }
-
-    pub(crate) fn restrict(file: &File) -> io::Result<()> {
-        file.set_permissions(Permissions::from_mode(0o600))
     }
 
     /// Returns true if the file's mode has none of these bits.
@@ -51,10 +44,6 @@ mod system {
         OpenOptions::new()
     }
 
-    pub(crate) fn restrict(_: &File) -> io::Result<()> {
-        Ok(())
-    }
-
     pub(crate) fn is_without(_: &File, _: u32) -> io::Result<bool> {
         Ok(true)
     }
@@ -64,7 +53,6 @@ mod system {
     }
 }
 
-use system::restrict;
 pub(crate) use system::{is_without, options, sync_dir};
 
 /// The extension of a file that is being written.
@@ -90,10 +78,10 @@ pub(crate) fn write(
     before_rename: impl FnOnce() -> io::Result<()>,
 ) -> io::Result<()> {
     let aside = path.with_extension(TEMPORARY);
+    // A leftover may have another owner or mode. If it cannot be removed, the write fails too.
+    let _ = fs::remove_file(&aside);
     let written = options().create(true).truncate(true).write(true).open(&aside);
     let written = written.and_then(|mut file| {
-        // The mode applies only at creation; a leftover temporary file may have another.
-        restrict(&file)?;
         file.write_all(bytes)?;
         file.sync_all()?;
         before_rename()?;

@@ -44,6 +44,9 @@
 //!
 //! The [`guide`] has a chapter on each.
 
+// Labels each item with the features that it needs.
+#![cfg_attr(docsrs, feature(doc_cfg))]
+
 mod clock;
 pub mod collections;
 #[cfg(feature = "console")]
@@ -86,6 +89,7 @@ mod tasks;
 pub mod tee;
 mod telemetry;
 pub mod testing;
+mod text;
 mod ticket;
 pub mod tickets;
 pub mod trace;

@@ -1,12 +1,13 @@
 //! The group key, and the group id derived from it.
 
-use std::fmt;
+use std::{fmt, io, path::Path};
 
 use serde::{Deserialize, Serialize};
 
 use crate::{
     id::{Digest, GroupId, UniqueId},
     random::Random,
+    text,
     tickets::TicketValidator,
 };
 
@@ -38,6 +39,15 @@ impl GroupKey {
     /// Creates a key from a secret text or digest.
     pub fn from_secret(secret: impl Into<Digest>) -> Self {
         Self(secret.into())
+    }
+
+    /// Reads a key's secret from a file, as the `--key-file` of the `mosaik` command does. The
+    /// [guide](crate::guide::deploying#files-and-variables) says what is dropped from the text.
+    ///
+    /// # Errors
+    /// If the file cannot be read, is empty, or is not text. The error names it.
+    pub fn from_file(path: impl AsRef<Path>) -> io::Result<Self> {
+        text::secret_file(path.as_ref()).map(Self::from_secret)
     }
 
     /// Creates an unguessable key from the system's random source.
@@ -110,6 +120,16 @@ mod tests {
         assert_eq!(a.group_id(&counter), GroupKey::from_secret("a").group_id(&counter));
         assert_ne!(a.group_id(&counter), b.group_id(&counter));
         assert_ne!(a.group_id(&counter), a.group_id(&ledger));
+    }
+
+    #[test]
+    fn key_in_a_file_is_that_of_its_text() {
+        let (file, secret) = (tempfile::NamedTempFile::new().unwrap(), String::from("hush"));
+        let error = GroupKey::from_file(&file).unwrap_err().to_string();
+        assert_eq!(error, format!("cannot read {}: it is empty", file.path().display()));
+        std::fs::write(&file, "\u{feff}'hush' \r\n").unwrap();
+        assert_eq!(GroupKey::from_file(&file).unwrap(), GroupKey::from_secret(&secret));
+        assert_ne!(GroupKey::from_file(&file).unwrap(), GroupKey::from_secret(secret + "\n"));
     }
 
     #[test]

@@ -49,6 +49,13 @@ impl From<String> for UniqueId {
     }
 }
 
+impl From<&String> for UniqueId {
+    /// As from `&str`.
+    fn from(text: &String) -> Self {
+        text.as_str().into()
+    }
+}
+
 impl FromStr for UniqueId {
     type Err = Infallible;
 

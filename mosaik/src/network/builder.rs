@@ -292,7 +292,7 @@ impl NetworkBuilder {
         let again = self.sim.is_some().then(|| Self { sim: None, ..self.clone() });
         let Self { config, name: network_name, secret, sim, is_unsampled } = self;
         let network_name = network_name.unwrap_or_default();
-        let is_secret = secret.is_some();
+        let is_secret = secret.as_ref().is_some_and(|secret| !secret.is_empty());
         let sim = sim.map(SimulatedNode::taken);
         let name = config.network_id.ok_or(Error::MissingNetworkId)?;
         let network_id = secret.map_or(name, |secret| name.derive(secret));
@@ -453,9 +453,11 @@ impl NetworkBuilder {
         let sim = sim.zip(again).map(|(sim, builder)| sim.built_by(builder));
         let local = LocalNode::new(network_id, secret_key, transport);
         tracing::info!(
-            "node {} is up in \"{network_name}\" ({}), {}; others are found {ways}",
+            "node {} is up in \"{network_name}\" ({}, fingerprint {}), {}; others are found \
+             {ways}",
             local.id().fmt_short(),
             if is_secret { "with a secret" } else { "no secret" },
+            network_id.fmt_short(),
             AddressSummary(&local.addr()),
         );
         if ways.by_public_dht && !is_secret {

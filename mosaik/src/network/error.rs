@@ -70,8 +70,8 @@ pub enum Error {
     /// replaces the previous one.
     #[error("another node with the same key has started later, and has taken this one's place")]
     Superseded,
-    /// The node's key cannot be used: its file must hold 64 hex digits and be readable by its
-    /// owner only.
+    /// The node's key cannot be used: its file must hold 64 hex digits, and must not be
+    /// world-readable.
     #[error("the node's key in {} cannot be used: {reason}", path.display())]
     Key {
         /// The key's file.
@@ -90,8 +90,14 @@ fn way_out(reason: &io::Error) -> &'static str {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
             "; free some space there, or choose another data directory"
         }
-        io::ErrorKind::ReadOnlyFilesystem | io::ErrorKind::PermissionDenied => {
+        io::ErrorKind::ReadOnlyFilesystem => {
             "; choose a data directory that this user can write to"
+        }
+        io::ErrorKind::PermissionDenied => {
+            "; give it to this user (chown -R), or choose a data directory that this user can write to"
+        }
+        io::ErrorKind::AlreadyExists | io::ErrorKind::NotADirectory => {
+            "; a file is in the place of a directory"
         }
         _ => "",
     }

@@ -1,8 +1,8 @@
 //! The node's key, and the directory that keeps it.
 
 use std::{
-    fs::{self, File, TryLockError},
-    io::{self, Read},
+    fs::{File, TryLockError},
+    io,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -11,7 +11,7 @@ use iroh::SecretKey;
 use tokio::time::{Instant, sleep};
 
 use super::error::Error;
-use crate::files;
+use crate::{files, text};
 
 const KEY_FILE: &str = "node.key";
 const START_FILE: &str = "node.start";
@@ -21,8 +21,8 @@ const LOCK_FILE: &str = "node.lock";
 const FORMER_RUN: Duration = Duration::from_secs(3);
 /// The pause between two attempts to lock the directory.
 const LOCK_PAUSE: Duration = Duration::from_millis(20);
-/// The bytes read from a key file: 64 hex digits and a line ending, which may be CRLF.
-const KEY_FILE_MAX: u64 = 66;
+/// The entries of a data directory that would be made anew if they seemed to be missing.
+const ENTRIES: [&str; 4] = [KEY_FILE, START_FILE, LOCK_FILE, "groups"];
 
 /// A data directory that belongs to this node as long as it runs.
 #[derive(Debug)]
@@ -39,8 +39,11 @@ impl DataDir {
 
     /// Creates the directory if it is missing (mode 0700), and locks it.
     pub(super) fn open(path: &Path) -> Result<Self, Error> {
-        let failed = |reason| Error::DataDir { path: path.to_owned(), reason };
-        files::create_dir(path).map_err(failed)?;
+        let above = path.ancestors().map(Path::to_owned);
+        above.chain(ENTRIES.map(|name| path.join(name))).try_for_each(refuse_dangling_link)?;
+        let created = files::create_dir(path);
+        created.map_err(|reason| Error::DataDir { path: path.to_owned(), reason })?;
+        let failed = |reason| Error::DataDir { path: path.join(LOCK_FILE), reason };
         let lock = files::options().create(true).write(true).open(path.join(LOCK_FILE));
         let lock = lock.map_err(failed)?;
         match lock.try_lock() {
@@ -67,7 +70,7 @@ impl DataDir {
     /// The key in the directory; made and written at the first start.
     pub(super) fn key(&self, make: impl FnOnce() -> SecretKey) -> Result<SecretKey, Error> {
         let path = self.path.join(KEY_FILE);
-        match read_key(&path, 0o077) {
+        match read_key(&path) {
             Err(Error::DataDir { reason, .. }) if reason.kind() == io::ErrorKind::NotFound => {
                 let key = make();
                 let failed = |reason| Error::DataDir { path: path.clone(), reason };
@@ -83,7 +86,7 @@ impl DataDir {
     pub(super) fn start(&self, now: u64) -> Result<u64, Error> {
         let path = self.path.join(START_FILE);
         let failed = |reason| Error::DataDir { path: path.clone(), reason };
-        let start = match fs::read_to_string(&path) {
+        let start = match text::read_file(&path) {
             Ok(text) => {
                 let last = parse_start(&text).ok_or_else(|| {
                     failed(io::Error::new(
@@ -108,34 +111,48 @@ impl DataDir {
     }
 }
 
-/// Reads a key of 64 hex digits from a file that is not world-accessible. Group access is allowed
-/// because service managers pass secrets that way.
-#[cfg(feature = "main")]
-pub(crate) fn read_key_file(path: &Path) -> Result<SecretKey, Error> {
-    read_key(path, 0o007)
+/// Fails for a link whose target is missing: its volume may not be mounted, and a node that took it
+/// for a first start would have another key and no data.
+fn refuse_dangling_link(path: PathBuf) -> Result<(), Error> {
+    match path.read_link() {
+        Ok(target) if matches!(path.try_exists(), Ok(false)) => {
+            let reason = io::Error::other(format!(
+                "it is a link to {}, which does not exist; mount or create that, or delete the link",
+                target.display()
+            ));
+            Err(Error::DataDir { path, reason })
+        }
+        _ => Ok(()),
+    }
 }
 
-/// Reads a key as 64 hex digits from a file whose mode has none of the bits `forbidden`.
-fn read_key(path: &Path, forbidden: u32) -> Result<SecretKey, Error> {
+/// Reads the key in a file that a user has named.
+#[cfg(feature = "main")]
+pub(crate) fn read_key_file(path: &Path) -> Result<SecretKey, Error> {
+    read_key(&text::path(path))
+}
+
+/// Reads a key of 64 hex digits from a file that is not world-accessible. Group access is allowed,
+/// because service managers pass secrets that way, and Kubernetes adds it to a volume's files.
+fn read_key(path: &Path) -> Result<SecretKey, Error> {
     let failed = |reason| Error::DataDir { path: path.to_owned(), reason };
     let wrong = |reason| Error::Key { path: path.to_owned(), reason };
     let file = File::open(path).map_err(failed)?;
-    if !files::is_without(&file, forbidden).map_err(failed)? {
+    if !files::is_without(&file, 0o007).map_err(failed)? {
         return Err(wrong("others can read it: chmod 600 it, and make a new key if they have"));
     }
-    let mut text = String::new();
-    file.take(KEY_FILE_MAX).read_to_string(&mut text).map_err(failed)?;
+    let text = text::read(file, text::KEY_FILE_MIB).map_err(failed)?;
     parse_key(&text).ok_or_else(|| wrong("it does not hold 64 hex digits"))
 }
 
 /// Parses the contents of the start time file.
 pub(crate) fn parse_start(text: &str) -> Option<u64> {
-    text.trim_end().parse().ok()
+    text::clean(text).parse().ok()
 }
 
 /// The key in the text of a key file.
 pub(crate) fn parse_key(text: &str) -> Option<SecretKey> {
-    Some(SecretKey::from_bytes(&unhex(text.trim_end())?))
+    Some(SecretKey::from_bytes(&unhex(text::clean(text))?))
 }
 
 fn hex(bytes: &[u8; 32]) -> String {
@@ -158,8 +175,8 @@ fn unhex(text: &str) -> Option<[u8; 32]> {
 #[cfg(test)]
 mod tests {
     use std::{
-        fs::Permissions,
-        os::unix::fs::{MetadataExt, PermissionsExt},
+        fs::{self, Permissions},
+        os::unix::fs::{MetadataExt, PermissionsExt, symlink},
     };
 
     use super::*;
@@ -199,6 +216,32 @@ mod tests {
         assert!(matches!(DataDir::open(dir.path()), Err(Error::DataDirInUse { .. })));
         drop(held);
         DataDir::open(dir.path()).unwrap();
+    }
+
+    #[test]
+    fn key_that_a_volume_has_opened_to_its_group_is_kept() {
+        let dir = tempfile::tempdir().unwrap();
+        let data = DataDir::open(dir.path()).unwrap();
+        data.key(|| key(1)).unwrap();
+        fs::set_permissions(dir.path().join(KEY_FILE), Permissions::from_mode(0o660)).unwrap();
+        assert_eq!(data.key(|| key(2)).unwrap().to_bytes(), [1; 32]);
+    }
+
+    #[test]
+    fn dangling_link_is_named_and_not_replaced() {
+        for (link, data) in [("link", "link/data"), (KEY_FILE, ""), ("groups", "")] {
+            let dir = tempfile::tempdir().unwrap();
+            symlink("unmounted", dir.path().join(link)).unwrap();
+            let error = DataDir::open(&dir.path().join(data)).unwrap_err().to_string();
+            assert!(error.contains(&format!("{link}: it is a link to unmounted")), "{error}");
+        }
+    }
+
+    #[test]
+    fn leftover_temporary_file_is_not_written_through() {
+        let dir = tempfile::tempdir().unwrap();
+        symlink("missing/file", dir.path().join("node.tmp")).unwrap();
+        assert_eq!(DataDir::open(dir.path()).unwrap().start(1000).unwrap(), 1000);
     }
 
     #[test]

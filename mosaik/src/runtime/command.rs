@@ -12,14 +12,14 @@ use std::{
 use clap::Command;
 use iroh::SecretKey;
 
-pub use super::span::span;
+pub use super::values::span;
 use super::{
     console,
     flags::{self, MosaikFlags},
     logging,
     parameters::{MainArgs, NetworkCount},
     program::Program,
-    settings::ProgramSettings,
+    settings::{ProgramSettings, unknown_variables},
     signals::Signals,
 };
 use crate::{
@@ -28,6 +28,11 @@ use crate::{
     discovery,
     network::{self, NetworkBuilder, NetworkError},
 };
+
+/// The reader of files and variables.
+pub mod text {
+    pub use crate::text::{KEY_FILE_MIB, clean, content, is_exact, path, read, secret};
+}
 
 /// Variables that describe one particular node. An observer ignores them: with a service's key it
 /// would take that service's place in the network.
@@ -83,7 +88,8 @@ impl NetworkFlags {
             true => Program::new("").label(("role", "observer")).log("off"),
             false => Program::new("").label(("role", "bootstrap")).tag("bootstrap"),
         };
-        let settings = ProgramSettings::resolve(&program, self.0, NetworkCount::One, variable)?;
+        let mut settings = ProgramSettings::resolve(&program, self.0, NetworkCount::One, variable)?;
+        settings.warnings.extend(unknown_variables(&Command::default(), env::vars_os()));
         if settings.networks.iter().any(|network| network.name.is_empty()) {
             return Err("name the network with --network or MOSAIK_NETWORK".into());
         }
@@ -93,6 +99,12 @@ impl NetworkFlags {
 }
 
 impl NodeSettings {
+    /// Returns the warnings about variables and secrets.
+    #[must_use]
+    pub fn warnings(&self) -> &[String] {
+        &self.0.warnings
+    }
+
     /// Returns the builder of the node.
     pub fn builder(&self) -> NetworkBuilder {
         self.0.builder(&self.0.networks[0])

@@ -4,9 +4,11 @@ use std::{net::SocketAddr, path::PathBuf, str::FromStr};
 
 use clap::ArgAction;
 
+use super::values;
 use crate::{
     Network,
     console::{Config, Console, ConsoleError},
+    text,
 };
 
 // A doc comment on the struct would replace what the program says about itself in `--help`.
@@ -32,7 +34,13 @@ pub(crate) struct ConsoleFlags {
 
     /// Host name by which browsers reach the console; may be repeated [env: MOSAIK_CONSOLE_HOST,
     /// separated by commas]
-    #[arg(long, id = "mosaik-console-host", value_name = "NAME", action = ArgAction::Append)]
+    #[arg(
+        long,
+        id = "mosaik-console-host",
+        value_name = "NAME",
+        value_parser = values::parsed::<String>,
+        action = ArgAction::Append
+    )]
     pub(crate) console_host: Vec<String>,
 }
 
@@ -48,12 +56,9 @@ impl FromStr for ConsoleAddress {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        match text {
-            "0" | "false" | "no" | "off" => Ok(Self::Off),
-            "1" | "true" | "yes" | "on" => Ok(Self::Default),
-            _ => {
-                text.parse().map(Self::At).map_err(|_| "expected an address such as 127.0.0.1:4780")
-            }
+        match text::switch(text) {
+            Ok(is_on) => Ok(if is_on { Self::Default } else { Self::Off }),
+            Err(_) => values::address(text).map(Self::At),
         }
     }
 }

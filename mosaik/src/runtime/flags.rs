@@ -8,11 +8,16 @@ use std::{ffi::OsString, net::SocketAddr, path::PathBuf, time::Duration};
 
 use clap::{ArgAction, ArgMatches, Args as _, Command, FromArgMatches as _};
 
-use super::{parameters::NetworkCount, relays::Relay, span::span};
+use super::{
+    parameters::NetworkCount,
+    relays::Relay,
+    values::{address, parsed, span},
+};
 use crate::{
     discovery::{Bootstrap, Label},
     groups::Storage,
     network::AddressServer,
+    text::switch,
 };
 
 // A doc comment on the struct would replace what the program says about itself in `--help`.
@@ -35,7 +40,13 @@ pub(crate) struct MosaikFlags {
 
     /// Node to meet first: its id, its ticket, or id@host:port; may be repeated [env:
     /// MOSAIK_BOOTSTRAP, separated by commas]
-    #[arg(long, id = "mosaik-bootstrap", value_name = "NODE", action = ArgAction::Append)]
+    #[arg(
+        long,
+        id = "mosaik-bootstrap",
+        value_name = "NODE",
+        value_parser = parsed::<Bootstrap>,
+        action = ArgAction::Append
+    )]
     pub(crate) bootstrap: Vec<Bootstrap>,
 
     /// File with this node's secret key, 64 hexadecimal digits [env: MOSAIK_SECRET_KEY_FILE]
@@ -43,12 +54,24 @@ pub(crate) struct MosaikFlags {
     pub(crate) secret_key_file: Vec<PathBuf>,
 
     /// Address to listen on; may be repeated [env: MOSAIK_BIND, separated by commas]
-    #[arg(long, id = "mosaik-bind", value_name = "ADDR", action = ArgAction::Append)]
+    #[arg(
+        long,
+        id = "mosaik-bind",
+        value_name = "ADDR",
+        value_parser = address,
+        action = ArgAction::Append
+    )]
     pub(crate) bind: Vec<SocketAddr>,
 
     /// Address at which others reach this node, for NAT and containers; may be repeated [env:
     /// MOSAIK_ADVERTISE, separated by commas]
-    #[arg(long, id = "mosaik-advertise", value_name = "ADDR", action = ArgAction::Append)]
+    #[arg(
+        long,
+        id = "mosaik-advertise",
+        value_name = "ADDR",
+        value_parser = address,
+        action = ArgAction::Append
+    )]
     pub(crate) advertise: Vec<SocketAddr>,
 
     /// Tag of this node; may be repeated [env: MOSAIK_TAG, separated by commas]
@@ -56,7 +79,13 @@ pub(crate) struct MosaikFlags {
     pub(crate) tag: Vec<String>,
 
     /// Label of this node, such as zone=eu; may be repeated [env: MOSAIK_LABEL, separated by commas]
-    #[arg(long, id = "mosaik-label", value_name = "NAME=VALUE", action = ArgAction::Append)]
+    #[arg(
+        long,
+        id = "mosaik-label",
+        value_name = "NAME=VALUE",
+        value_parser = parsed::<Label>,
+        action = ArgAction::Append
+    )]
     pub(crate) label: Vec<Label>,
 
     /// Use no service on the internet; `--offline=false` undoes that where it is the default [env:
@@ -65,6 +94,7 @@ pub(crate) struct MosaikFlags {
         long,
         id = "mosaik-offline",
         value_name = "BOOL",
+        value_parser = switch,
         num_args = 0..=1,
         require_equals = true,
         default_missing_value = "true"
@@ -73,12 +103,24 @@ pub(crate) struct MosaikFlags {
 
     /// Relay for nodes that cannot reach each other directly, in place of those of iroh; may be
     /// repeated; `none` for no relays [env: MOSAIK_RELAY, separated by commas]
-    #[arg(long, id = "mosaik-relay", value_name = "URL", action = ArgAction::Append)]
+    #[arg(
+        long,
+        id = "mosaik-relay",
+        value_name = "URL",
+        value_parser = parsed::<Relay>,
+        action = ArgAction::Append
+    )]
     pub(crate) relay: Vec<Relay>,
 
     /// Address server that replaces those of iroh: this node publishes its addresses there and
     /// looks up peers; may be repeated [env: MOSAIK_ADDRESS_SERVER, separated by commas]
-    #[arg(long, id = "mosaik-address-server", value_name = "URL", action = ArgAction::Append)]
+    #[arg(
+        long,
+        id = "mosaik-address-server",
+        value_name = "URL",
+        value_parser = parsed::<AddressServer>,
+        action = ArgAction::Append
+    )]
     pub(crate) address_server: Vec<AddressServer>,
 
     /// Publish this node's address to address servers and look up peers there;
@@ -87,6 +129,7 @@ pub(crate) struct MosaikFlags {
         long,
         id = "mosaik-address-services",
         value_name = "BOOL",
+        value_parser = switch,
         num_args = 0..=1,
         require_equals = true,
         default_missing_value = "true"
@@ -99,6 +142,7 @@ pub(crate) struct MosaikFlags {
         long,
         id = "mosaik-mdns",
         value_name = "BOOL",
+        value_parser = switch,
         num_args = 0..=1,
         require_equals = true,
         default_missing_value = "true"
@@ -112,6 +156,7 @@ pub(crate) struct MosaikFlags {
         long,
         id = "mosaik-dht",
         value_name = "BOOL",
+        value_parser = switch,
         num_args = 0..=1,
         require_equals = true,
         default_missing_value = "true"
@@ -121,7 +166,13 @@ pub(crate) struct MosaikFlags {
     /// Node of a DHT of your own, as host:port, in place of the public one; may be repeated [env:
     /// MOSAIK_DHT_NODE, separated by commas]
     #[cfg(feature = "dht")]
-    #[arg(long, id = "mosaik-dht-node", value_name = "NODE", action = ArgAction::Append)]
+    #[arg(
+        long,
+        id = "mosaik-dht-node",
+        value_name = "NODE",
+        value_parser = parsed::<String>,
+        action = ArgAction::Append
+    )]
     pub(crate) dht_node: Vec<String>,
 
     /// Directory that keeps this node's key and its groups on disk [env: MOSAIK_DATA_DIR]
@@ -130,13 +181,13 @@ pub(crate) struct MosaikFlags {
 
     /// Storage of the groups and collections that name none: memory, or disk, which needs --data-dir
     /// [env: MOSAIK_STORAGE]
-    #[arg(long, id = "mosaik-storage", value_name = "KIND")]
+    #[arg(long, id = "mosaik-storage", value_name = "KIND", value_parser = parsed::<Storage>)]
     pub(crate) storage: Option<Storage>,
 
     /// Address at which metrics are served for Prometheus, with /healthz and /readyz [env:
     /// MOSAIK_PROMETHEUS_ADDR]
     #[cfg(feature = "prometheus")]
-    #[arg(long, id = "mosaik-prometheus-addr", value_name = "ADDR")]
+    #[arg(long, id = "mosaik-prometheus-addr", value_name = "ADDR", value_parser = address)]
     pub(crate) prometheus_addr: Option<SocketAddr>,
 
     /// Longest time for finishing work and leaving after SIGTERM, such as 25s; default 9s [env:
@@ -150,6 +201,7 @@ pub(crate) struct MosaikFlags {
         long,
         id = "mosaik-inspection",
         value_name = "BOOL",
+        value_parser = switch,
         num_args = 0..=1,
         require_equals = true,
         default_missing_value = "true"
@@ -182,7 +234,7 @@ pub(super) fn parse(
 }
 
 /// Returns the arguments of a command and of all its subcommands.
-fn arguments(command: &Command) -> Vec<&clap::Arg> {
+pub(super) fn arguments(command: &Command) -> Vec<&clap::Arg> {
     command.get_arguments().chain(command.get_subcommands().flat_map(arguments)).collect()
 }
 

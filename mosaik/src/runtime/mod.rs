@@ -31,12 +31,12 @@ mod settings;
 #[cfg(feature = "main")]
 mod signals;
 #[cfg(feature = "main")]
-mod span;
-#[cfg(feature = "main")]
 mod start;
 #[cfg(all(feature = "main", unix))]
 mod systemd;
 pub mod testing;
+#[cfg(feature = "main")]
+mod values;
 
 /// The entry points for the expansion of `#[mosaik::main]`.
 #[cfg(feature = "main")]

@@ -20,7 +20,7 @@ impl FromStr for Relay {
     type Err = RelayError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        if text == "none" {
+        if text.eq_ignore_ascii_case("none") {
             return Ok(Self(None));
         }
         // In `host:port`, the URL parser would read the host as the scheme.

@@ -16,7 +16,7 @@ use super::{
     outcome::{ErrorChain, Outcome},
     parameters::{MainArgs, MainNetwork},
     program::Program,
-    settings::{ProgramSettings, SettingsError},
+    settings::{ProgramSettings, SettingsError, unknown_variables},
     signals::Signals,
 };
 use crate::{Network, network::NetworkError};
@@ -85,7 +85,8 @@ pub fn run_with_args<N: MainNetwork, A: MainArgs, Fut: Future>(
             return Outcome::stopped(u8::try_from(error.exit_code()).unwrap_or(2).into());
         }
     };
-    match start(&program, flags, |network| body(network, args)) {
+    let unknown = unknown_variables(&A::command(), env::vars_os());
+    match start(&program, flags, &unknown, |network| body(network, args)) {
         Ok(outcome) => outcome,
         Err(error) => {
             eprintln!("{}", ErrorChain(&error));
@@ -100,10 +101,14 @@ pub fn run_with_args<N: MainNetwork, A: MainArgs, Fut: Future>(
 fn start<N: MainNetwork, Fut: Future>(
     program: &Program,
     flags: MosaikFlags,
+    warnings: &[String],
     body: impl FnOnce(N) -> Fut,
 ) -> Result<Outcome<Fut::Output>, StartError> {
     let settings = ProgramSettings::resolve(program, flags, N::NETWORKS, |name| env::var_os(name))?;
     logging::start(&settings.log);
+    for warning in warnings.iter().chain(&settings.warnings) {
+        tracing::warn!("{warning}");
+    }
     let runtime = build(program).map_err(StartError::Runtime)?;
     let outcome = runtime.block_on(serve(settings, body));
     runtime.shutdown_timeout(BLOCKED_WITHIN);
@@ -205,7 +210,7 @@ mod tests {
                 end.cancelled().await;
                 drop(network);
             };
-            start(&program, flags, body).map(drop)
+            start(&program, flags, &[], body).map(drop)
         })
     }
 

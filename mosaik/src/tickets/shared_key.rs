@@ -70,14 +70,7 @@ impl SharedKey {
     /// # Errors
     /// If the file cannot be read, is empty, or is not text. The error names it.
     pub fn from_file(path: impl AsRef<Path>) -> io::Result<Self> {
-        let path = text::path(path.as_ref());
-        let secret = text::read_file(&path).and_then(|text| {
-            let warn = |warning| tracing::warn!("{warning}");
-            text::secret(path.display(), text::content(&text), text::is_exact()?, warn)
-        });
-        secret.map(Self::new).map_err(|error| {
-            io::Error::new(error.kind(), format!("cannot read {}: {error}", path.display()))
-        })
+        text::secret_file(path.as_ref()).map(Self::new)
     }
 
     /// Issues a ticket for `peer` that expires at `until`.

@@ -52,7 +52,13 @@ async fn a_wrong_secret_is_named() {
     assert_eq!(code, 1);
     assert_has(&output, &["problem bootstrap", "its name or its secret differs", "problem peers"]);
     fails(&mut observing(&name, &node, "peers --wait 1s"), "its name or its secret differs").await;
-    succeeds(observing(&name, &node, "peers").env("MOSAIK_NETWORK_SECRET", "right")).await;
+    let fingerprint = format!("has the fingerprint {:?}", node.network_id());
+    assert!(output.contains("has the fingerprint") && !output.contains(&fingerprint), "{output}");
+    let mut doctor = observing(&name, &node, "doctor");
+    doctor.env("MOSAIK_NETWORK_SECRET", "'right'\n").env("MOSAIK_BOOTSTRAPS", "");
+    let (_, output, notes) = outcome(&mut doctor).await;
+    assert_has(&output, &[&fingerprint, "ok bootstrap"]);
+    assert_has(&notes, &["SECRET has a line end and quotes", "did you mean MOSAIK_BOOTSTRAP?"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

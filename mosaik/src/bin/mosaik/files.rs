@@ -1,20 +1,29 @@
 //! Reads secrets, tickets and values from files.
 
-use std::{
-    fs::File,
-    io::{self, Read},
-    path::Path,
-};
+use std::{fmt::Display, fs::File, io, path::Path};
 
 use anyhow::{Context, ensure};
+use mosaik::private::command::text::{self, KEY_FILE_MIB};
 
-/// The largest file of a key or a ticket, and of a value, in MiB.
-const MAX_KEY_MIB: u64 = 1;
+use crate::output::Output;
+
+/// The largest file of a value, in MiB.
 const MAX_VALUE_MIB: u64 = 64;
 
 /// Returns the text of a key or a ticket.
 pub fn read(path: &Path) -> anyhow::Result<String> {
-    read_text(path, MAX_KEY_MIB, "key or ticket")
+    Ok(text::clean(&read_text(path, KEY_FILE_MIB)?).to_owned())
+}
+
+/// Returns the secret in a file.
+pub fn read_secret(path: &Path, out: &Output) -> anyhow::Result<String> {
+    secret(path.display(), &read_text(path, KEY_FILE_MIB)?, out)
+}
+
+/// Returns the secret in a text from `source`, with a note on what is dropped from it.
+pub fn secret(source: impl Display, text: &str, out: &Output) -> anyhow::Result<String> {
+    let secret = text::secret(&source, text, text::is_exact()?, |warning| out.note(warning));
+    secret.with_context(|| format!("cannot read {source}"))
 }
 
 /// Replaces each `@FILE` by the text of that file, and `-` by standard input.
@@ -23,7 +32,7 @@ pub fn expand(values: &mut [String]) -> anyhow::Result<()> {
     ensure!(inputs <= 1, "only one argument can come from standard input");
     for value in values {
         if let Some(path) = value.strip_prefix('@').or((value == "-").then_some("-")) {
-            let text = read_text(Path::new(path), MAX_VALUE_MIB, "value");
+            let text = read_text(Path::new(path), MAX_VALUE_MIB);
             *value = text.with_context(|| {
                 format!("`{value}` names a file; as a text, write it '\"{value}\"'")
             })?;
@@ -34,25 +43,15 @@ pub fn expand(values: &mut [String]) -> anyhow::Result<()> {
 
 /// Returns the text of a file, or of standard input for `-`, without a byte order mark and without
 /// the line end that editors append.
-fn read_text(path: &Path, max_mib: u64, what: &str) -> anyhow::Result<String> {
-    let (mut bytes, limit) = (Vec::new(), max_mib << 20);
-    let read = match path == Path::new("-") {
-        true => io::stdin().take(limit + 1).read_to_end(&mut bytes),
-        false => File::open(path).and_then(|it| it.take(limit + 1).read_to_end(&mut bytes)),
+fn read_text(path: &Path, max_mib: u64) -> anyhow::Result<String> {
+    let path = text::path(path);
+    let text = match path == Path::new("-") {
+        true => text::read(io::stdin(), max_mib),
+        false => File::open(&path).and_then(|file| text::read(file, max_mib)),
     };
     let name = path.display();
-    let length = read.with_context(|| format!("cannot read {name}"))?;
-    ensure!(length as u64 <= limit, "{name} is larger than {max_mib} MiB, so it is no {what}");
-    let text = match &bytes[..] {
-        // PowerShell's `>` writes UTF-16.
-        [0xff, 0xfe, rest @ ..] => {
-            let units = rest.as_chunks::<2>().0.iter().map(|unit| u16::from_le_bytes(*unit));
-            char::decode_utf16(units).collect::<Result<_, _>>().ok()
-        }
-        _ => String::from_utf8(bytes).ok(),
-    };
-    let text: String = text.with_context(|| format!("{name} is not text"))?;
-    let text = text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
+    let text = text.with_context(|| format!("cannot read {name}"))?;
+    let text = text::content(&text);
     ensure!(!text.is_empty(), "{name} is empty");
     Ok(text.to_owned())
 }

@@ -8,7 +8,7 @@ use mosaik::{
     inspect::{GroupOverview, InspectError, InspectRefusal},
 };
 
-use crate::{args::KeyArgs, files, select};
+use crate::{args::KeyArgs, files, output::Output, select};
 
 pub struct GroupKeys {
     from_files: Vec<UniqueId>,
@@ -16,9 +16,12 @@ pub struct GroupKeys {
 }
 
 impl GroupKeys {
-    pub fn read(args: &KeyArgs) -> anyhow::Result<Self> {
-        let from_files = args.key_file.iter().map(|path| files::read(path).map(UniqueId::from));
+    pub fn read(args: &KeyArgs, out: &Output) -> anyhow::Result<Self> {
+        let from_files =
+            args.key_file.iter().map(|path| files::read_secret(path, out).map(UniqueId::from));
         let variable = env::var("MOSAIK_GROUP_KEY").ok().filter(|key| !key.is_empty());
+        let variable =
+            variable.map(|key| files::secret("MOSAIK_GROUP_KEY", &key, out)).transpose()?;
         Ok(Self {
             from_files: from_files.collect::<Result<_, _>>()?,
             from_variable: variable.map(UniqueId::from),

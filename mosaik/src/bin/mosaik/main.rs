@@ -46,7 +46,11 @@ fn main() -> ExitCode {
 }
 
 async fn run(args: Args, flags: NetworkFlags, out: &Output) -> anyhow::Result<ExitCode> {
-    let settings = |is_observer| flags.resolve(is_observer).map_err(|error| anyhow!(error));
+    let settings = |is_observer| {
+        let settings = flags.resolve(is_observer).map_err(|error| anyhow!(error))?;
+        settings.warnings().iter().for_each(|warning| out.note(warning));
+        anyhow::Ok(settings)
+    };
     match args.command {
         Subcommand::Ticket(command) => ticket::run(command, out)?,
         Subcommand::Completions { shell } => commands::completions(shell, out)?,
@@ -60,7 +64,7 @@ async fn run(args: Args, flags: NetworkFlags, out: &Output) -> anyhow::Result<Ex
         mut command => {
             files::expand(command.values())?;
             let settings = settings(true)?;
-            let observer = Observer::start(settings.builder(), &args.access).await?;
+            let observer = Observer::start(settings.builder(), &args.access, out).await?;
             let outcome = tokio::select! {
                 outcome = commands::run(command, &observer, &settings, out) => outcome,
                 () = interrupted() => Ok(INTERRUPTED.into()),

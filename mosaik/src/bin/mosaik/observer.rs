@@ -38,8 +38,16 @@ pub struct Observer {
 
 impl Observer {
     /// Starts the node with the tickets of the command line.
-    pub async fn start(mut builder: NetworkBuilder, access: &AccessArgs) -> anyhow::Result<Self> {
-        let shared = access.shared_key_file.as_deref().map(files::read).transpose()?;
+    pub async fn start(
+        mut builder: NetworkBuilder,
+        access: &AccessArgs,
+        out: &Output,
+    ) -> anyhow::Result<Self> {
+        let shared = access
+            .shared_key_file
+            .as_deref()
+            .map(|path| files::read_secret(path, out))
+            .transpose()?;
         let shared = shared.map(SharedKey::new);
         // Only the key in a data directory is not known before the start.
         if builder.config().secret_key.is_none() && builder.config().data_dir.is_none() {

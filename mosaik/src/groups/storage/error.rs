@@ -136,6 +136,7 @@ fn other_types(version: u32, is_collection: bool, difference: Option<&str>) -> S
 fn remedy(kind: io::ErrorKind) -> &'static str {
     match kind {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => "free some space on that disk",
+        io::ErrorKind::PermissionDenied => "give the data directory to this user (chown -R)",
         _ => "check that disk, and this user's access to it",
     }
 }

@@ -1,6 +1,6 @@
 //! The settings of the console.
 
-use std::{ffi::OsString, fs};
+use std::ffi::OsString;
 
 use super::{
     env::{Env, or_else},
@@ -8,7 +8,11 @@ use super::{
 };
 use crate::{
     console::Config,
-    runtime::console::{ConsoleAddress, ConsoleFlags},
+    runtime::{
+        console::{ConsoleAddress, ConsoleFlags},
+        values::parsed,
+    },
+    text,
 };
 
 /// Returns `None` if no console is wanted.
@@ -18,7 +22,7 @@ pub(super) fn resolve<F: Fn(&str) -> Option<OsString>>(
 ) -> Result<Option<Config>, SettingsError> {
     let address = match flags.console {
         Some(address) => Some(address),
-        None => env.value("MOSAIK_CONSOLE", "socket address, `true` or `false`")?,
+        None => env.value("MOSAIK_CONSOLE", "socket address, `true` or `false`", parsed)?,
     };
     let address = match address {
         None | Some(ConsoleAddress::Off) => return Ok(None),
@@ -26,13 +30,10 @@ pub(super) fn resolve<F: Fn(&str) -> Option<OsString>>(
         Some(ConsoleAddress::At(address)) => Some(address),
     };
     let token = match flags.console_token_file.or(env.path("MOSAIK_CONSOLE_TOKEN_FILE")) {
-        Some(path) => {
-            let read = fs::read_to_string(&path);
-            let text = read.map_err(|source| SettingsError::ReadToken { path, source })?;
-            Some(text.trim_start_matches('\u{feff}').trim().to_owned())
-        }
-        None => env.text("MOSAIK_CONSOLE_TOKEN")?,
+        Some(path) => Some(text::clean(&env.secret_file(&path)?).to_owned()),
+        None => env.secret("MOSAIK_CONSOLE_TOKEN", "MOSAIK_CONSOLE_TOKEN_FILE")?,
     };
-    let hosts = or_else(flags.console_host, || env.list("MOSAIK_CONSOLE_HOST", "host name"))?;
+    let hosts =
+        or_else(flags.console_host, || env.list("MOSAIK_CONSOLE_HOST", "host name", parsed))?;
     Ok(Some(Config { address, token, hosts }))
 }

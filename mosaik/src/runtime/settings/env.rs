@@ -1,93 +1,135 @@
-//! The environment, with errors that name the variable.
+//! The environment and the files that it names, with errors that name the variable.
 
-use std::{ffi::OsString, path::PathBuf, str::FromStr, time::Duration};
+use std::{
+    cell::RefCell,
+    ffi::OsString,
+    fmt::Display,
+    path::{Path, PathBuf},
+};
 
 use super::error::SettingsError;
-use crate::runtime::{parameters::NetworkCount, span::span};
+use crate::{
+    runtime::parameters::NetworkCount,
+    text::{self, clean},
+};
 
-/// Looks variables up and reads their values.
+/// Looks variables up and reads their values. A variable that is set to nothing counts as not set.
 pub(super) struct Env<F> {
     look_up: F,
     pub(super) networks: NetworkCount,
+    is_exact: bool,
+    /// Kept until logging has started.
+    pub(super) warnings: RefCell<Vec<String>>,
 }
 
 impl<F: Fn(&str) -> Option<OsString>> Env<F> {
-    pub(super) fn new(look_up: F, networks: NetworkCount) -> Self {
-        Self { look_up, networks }
+    pub(super) fn new(look_up: F, networks: NetworkCount) -> Result<Self, SettingsError> {
+        let env = Self { look_up, networks, is_exact: false, warnings: RefCell::default() };
+        Ok(Self { is_exact: env.flag(text::EXACT)?.unwrap_or(false), ..env })
+    }
+
+    fn raw(&self, name: &'static str) -> Result<String, SettingsError> {
+        let value = (self.look_up)(name).unwrap_or_default();
+        value.into_string().map_err(|_| SettingsError::NotText { name })
     }
 
     pub(super) fn path(&self, name: &'static str) -> Option<PathBuf> {
-        (self.look_up)(name).filter(|value| !value.is_empty()).map(PathBuf::from)
+        let path = text::path((self.look_up)(name)?.as_ref());
+        Some(path).filter(|path| !path.as_os_str().is_empty())
     }
 
     pub(super) fn text(&self, name: &'static str) -> Result<Option<String>, SettingsError> {
-        let value = (self.look_up)(name).filter(|value| !value.is_empty());
-        value
-            .map(|value| value.into_string().map_err(|_| SettingsError::NotText { name }))
-            .transpose()
+        Ok(Some(clean(&self.raw(name)?).to_owned()).filter(|text| !text.is_empty()))
     }
 
-    pub(super) fn list<T: FromStr>(
+    pub(super) fn value<T, E>(
         &self,
         name: &'static str,
         expected: &'static str,
-    ) -> Result<Vec<T>, SettingsError> {
-        let text = self.text(name)?.unwrap_or_default();
-        let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
-        parts
-            .map(|part| {
-                let value = part.to_owned();
-                part.parse().map_err(|_| SettingsError::Value { name, value, expected })
-            })
-            .collect()
+        parse: fn(&str) -> Result<T, E>,
+    ) -> Result<Option<T>, SettingsError> {
+        let parse = |value: String| {
+            parse(&value).map_err(|_| SettingsError::Value { name, value, expected })
+        };
+        self.text(name)?.map(parse).transpose()
     }
 
-    /// Reads network names. Commas separate them only in a program that joins several networks.
-    pub(super) fn names(&self, name: &'static str) -> Result<Vec<String>, SettingsError> {
-        match self.networks {
-            NetworkCount::One => Ok(self.text(name)?.into_iter().collect()),
-            NetworkCount::Several => self.list(name, "name"),
-        }
+    pub(super) fn flag(&self, name: &'static str) -> Result<Option<bool>, SettingsError> {
+        self.value(name, "`true` or `false`", text::switch)
+    }
+
+    pub(super) fn list<T, E>(
+        &self,
+        name: &'static str,
+        expected: &'static str,
+        parse: fn(&str) -> Result<T, E>,
+    ) -> Result<Vec<T>, SettingsError> {
+        let parse = |part: &str| {
+            parse(part).map_err(|_| SettingsError::Value { name, value: part.into(), expected })
+        };
+        parts(clean(&self.raw(name)?)).map(parse).collect()
     }
 
     /// Reads file paths. Commas separate them only in a program that joins several networks.
     pub(super) fn paths(&self, name: &'static str) -> Result<Vec<PathBuf>, SettingsError> {
         match self.networks {
             NetworkCount::One => Ok(self.path(name).into_iter().collect()),
-            NetworkCount::Several => self.list(name, "path"),
+            NetworkCount::Several => Ok(parts(clean(&self.raw(name)?)).map(Into::into).collect()),
         }
     }
 
-    pub(super) fn value<T: FromStr>(
+    /// Reads the names that a flag gives, or else a variable, in which commas separate them if it
+    /// `is_list`.
+    pub(super) fn names(
+        &self,
+        (flag, given): (&str, &[String]),
+        (name, is_list): (&'static str, bool),
+    ) -> Result<Vec<String>, SettingsError> {
+        if !given.is_empty() {
+            return Ok(given.iter().map(|text| self.normalize(flag, text)).collect());
+        }
+        let text = self.raw(name)?;
+        if !is_list {
+            return Ok(Vec::from_iter(
+                Some(self.normalize(name, &text)).filter(|it| !it.is_empty()),
+            ));
+        }
+        let list = self.normalize(name, text.trim());
+        Ok(parts(&list).map(|part| self.normalize(name, part)).collect())
+    }
+
+    fn normalize(&self, source: impl Display, text: &str) -> String {
+        text::normalize(source, text, self.is_exact, |it| self.warnings.borrow_mut().push(it))
+    }
+
+    /// Reads the secret in the variable `name`. `file` is the variable that could have named a file
+    /// with it. One of them that is set to nothing is an error: its value has probably got lost.
+    pub(super) fn secret(
         &self,
         name: &'static str,
-        expected: &'static str,
-    ) -> Result<Option<T>, SettingsError> {
-        let Some(value) = self.text(name)? else { return Ok(None) };
-        match value.parse() {
-            Ok(parsed) => Ok(Some(parsed)),
-            Err(_) => Err(SettingsError::Value { name, value, expected }),
+        file: &'static str,
+    ) -> Result<Option<String>, SettingsError> {
+        let text = self.raw(name)?;
+        if !clean(&text).is_empty() {
+            return Ok(Some(self.normalize(name, &text)));
         }
+        let empty = [name, file].into_iter().find(|name| (self.look_up)(name).is_some());
+        empty.map_or(Ok(None), |name| Err(SettingsError::EmptySecret { name }))
     }
 
-    pub(super) fn span(&self, name: &'static str) -> Result<Option<Duration>, SettingsError> {
-        let Some(value) = self.text(name)? else { return Ok(None) };
-        let expected = "time such as `25s`";
-        span(&value).map(Some).map_err(|_| SettingsError::Value { name, value, expected })
+    /// Reads the secret in a file, without the line end that editors add.
+    pub(super) fn secret_file(&self, path: &Path) -> Result<String, SettingsError> {
+        let path = text::path(path);
+        let secret = text::read_file(&path).and_then(|text| {
+            let warn = |it| self.warnings.borrow_mut().push(it);
+            text::secret(path.display(), text.trim_end_matches(['\r', '\n']), self.is_exact, warn)
+        });
+        secret.map_err(|source| SettingsError::ReadSecret { path, source })
     }
+}
 
-    pub(super) fn flag(&self, name: &'static str) -> Result<Option<bool>, SettingsError> {
-        match self.text(name)?.as_deref() {
-            None => Ok(None),
-            Some("0" | "false" | "no" | "off") => Ok(Some(false)),
-            Some("1" | "true" | "yes" | "on") => Ok(Some(true)),
-            Some(other) => Err(SettingsError::Value {
-                name,
-                value: other.to_owned(),
-                expected: "`true` or `false`",
-            }),
-        }
-    }
+fn parts(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').map(str::trim).filter(|part| !part.is_empty())
 }
 
 /// The values given by flags, else those of the environment.

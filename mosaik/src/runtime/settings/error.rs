@@ -13,15 +13,14 @@ pub(crate) enum SettingsError {
     #[error("the environment variable {name} is `{value}`, which is no {expected}")]
     Value { name: &'static str, value: String, expected: &'static str },
 
-    #[error("cannot read the network's secret from {}", path.display())]
+    #[error("cannot read the secret in {}", path.display())]
     ReadSecret { path: PathBuf, source: io::Error },
 
-    #[cfg(feature = "console")]
-    #[error("cannot read the console's token from {}", path.display())]
-    ReadToken { path: PathBuf, source: io::Error },
-
-    #[error("{} holds no secret", path.display())]
-    NoSecret { path: PathBuf },
+    #[error(
+        "the environment variable {name} is empty: give it its value, or unset it to run without \
+         that secret"
+    )]
+    EmptySecret { name: &'static str },
 
     #[error(transparent)]
     SecretKey(NetworkError),

@@ -5,12 +5,12 @@
 //! in `networks/`.
 
 use std::{
-    fs, io,
+    io,
     path::{Path, PathBuf},
 };
 
 use super::error::SettingsError;
-use crate::{files::write_line, id::NetworkId, network::NetworkError};
+use crate::{files::write_line, id::NetworkId, network::NetworkError, text};
 
 const OWNER_FILE: &str = "network.name";
 const OTHERS: &str = "networks";
@@ -65,8 +65,8 @@ pub(super) fn assign(data_dir: &Path, networks: &[&str]) -> Result<Vec<Folder>, 
 
 fn read_owner(data_dir: &Path) -> Result<Option<String>, SettingsError> {
     let path = data_dir.join(OWNER_FILE);
-    match fs::read_to_string(&path) {
-        Ok(text) => Ok(Some(text.trim_end().to_owned())),
+    match text::read_file(&path) {
+        Ok(text) => Ok(Some(text::clean(&text).to_owned())),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(source) => Err(SettingsError::Owner { path, source }),
     }
@@ -85,6 +85,8 @@ fn folder_name(network: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     /// Simulates a run with these networks and returns their folders.

@@ -8,6 +8,7 @@ mod folders;
 mod networks;
 #[cfg(test)]
 mod tests;
+mod unknown;
 
 #[cfg(feature = "prometheus")]
 use std::net::SocketAddr;
@@ -19,8 +20,15 @@ use self::{
     env::{Env, or_else},
     networks::NetworkSettings,
 };
-pub(super) use self::{error::SettingsError, folders::Folder};
-use super::{flags::MosaikFlags, logging, parameters::NetworkCount, program::Program, relays};
+pub(super) use self::{error::SettingsError, folders::Folder, unknown::unknown_variables};
+use super::{
+    flags::MosaikFlags,
+    logging,
+    parameters::NetworkCount,
+    program::Program,
+    relays,
+    values::{parsed, span},
+};
 use crate::{
     Network,
     discovery::{self, Bootstrap, Label},
@@ -56,24 +64,27 @@ pub(crate) struct ProgramSettings {
     pub(crate) console: Option<crate::console::Config>,
     /// The log filter, in the syntax of tracing's `EnvFilter`.
     pub(crate) log: String,
+    /// What was dropped from names and secrets.
+    pub(crate) warnings: Vec<String>,
 }
 
 impl ProgramSettings {
-    /// `env` looks a variable up; a variable that is set to nothing counts as not set.
+    /// `env` looks a variable up.
     pub(super) fn resolve(
         program: &Program,
         flags: MosaikFlags,
         networks: NetworkCount,
         env: impl Fn(&str) -> Option<OsString>,
     ) -> Result<Self, SettingsError> {
-        let env = Env::new(env, networks);
+        let env = Env::new(env, networks)?;
         let networks = networks::resolve(program, &flags, &env)?;
-        let tags = or_else(flags.tag, || env.list("MOSAIK_TAG", "tag"))?;
+        let tags = env.names(("--tag", &flags.tag), ("MOSAIK_TAG", true))?;
         let tags = tags.iter().map(|tag| Tag::from(tag.as_str()));
-        let labels = or_else(flags.label, || env.list("MOSAIK_LABEL", "label such as `zone=eu`"))?;
+        let labels =
+            or_else(flags.label, || env.list("MOSAIK_LABEL", "label such as `zone=eu`", parsed))?;
         Ok(Self {
             networks,
-            bootstrap: or_else(flags.bootstrap, || env.list("MOSAIK_BOOTSTRAP", "node"))?,
+            bootstrap: or_else(flags.bootstrap, || env.list("MOSAIK_BOOTSTRAP", "node", parsed))?,
             tags: program.tags.iter().copied().chain(tags).collect(),
             labels: program.labels.iter().cloned().chain(labels).collect(),
             offline: match flags.offline {
@@ -83,10 +94,10 @@ impl ProgramSettings {
             storage: match flags.storage {
                 Some(storage) => storage,
                 None => env
-                    .value("MOSAIK_STORAGE", "kind of storage: memory or disk")?
+                    .value("MOSAIK_STORAGE", "kind of storage: memory or disk", parsed)?
                     .unwrap_or_default(),
             },
-            relays: relays::mode(or_else(flags.relay, || env.list("MOSAIK_RELAY", "URL"))?),
+            relays: relays::mode(or_else(flags.relay, || env.list("MOSAIK_RELAY", "URL", parsed))?),
             address_services: match flags.address_services {
                 Some(used) => relays::address_services(used),
                 None => env
@@ -94,7 +105,7 @@ impl ProgramSettings {
                     .map_or_else(AddressServices::default, relays::address_services),
             },
             address_servers: or_else(flags.address_server, || {
-                env.list("MOSAIK_ADDRESS_SERVER", "URL of an address server")
+                env.list("MOSAIK_ADDRESS_SERVER", "URL of an address server", parsed)
             })?,
             #[cfg(feature = "mdns")]
             mdns: match flags.mdns {
@@ -107,11 +118,15 @@ impl ProgramSettings {
                 None => env.flag("MOSAIK_DHT")?.unwrap_or(true),
             },
             #[cfg(feature = "dht")]
-            dht_nodes: or_else(flags.dht_node, || env.list("MOSAIK_DHT_NODE", "host with a port"))?,
+            dht_nodes: or_else(flags.dht_node, || {
+                env.list("MOSAIK_DHT_NODE", "host with a port", parsed)
+            })?,
             #[cfg(feature = "prometheus")]
             prometheus_addr: match flags.prometheus_addr {
                 Some(address) => Some(address),
-                None => env.value("MOSAIK_PROMETHEUS_ADDR", "socket address")?,
+                None => {
+                    env.value("MOSAIK_PROMETHEUS_ADDR", "socket address", super::values::address)?
+                }
             },
             inspection: match flags.inspection {
                 Some(inspection) => inspection,
@@ -119,7 +134,9 @@ impl ProgramSettings {
             },
             shutdown_timeout: match flags.shutdown_timeout {
                 Some(limit) => limit,
-                None => env.span("MOSAIK_SHUTDOWN_TIMEOUT")?.unwrap_or(Shutdown::DEFAULT_LIMIT),
+                None => env
+                    .value("MOSAIK_SHUTDOWN_TIMEOUT", "time such as `25s`", span)?
+                    .unwrap_or(Shutdown::DEFAULT_LIMIT),
             },
             #[cfg(feature = "console")]
             console: console::resolve(flags.console, &env)?,
@@ -131,6 +148,7 @@ impl ProgramSettings {
                 ),
                 (verbose, _) => logging::filter(verbose),
             },
+            warnings: env.warnings.take(),
         })
     }
 

@@ -3,13 +3,7 @@
 #[cfg(test)]
 mod tests;
 
-use std::{
-    collections::HashMap,
-    ffi::OsString,
-    fmt, fs,
-    net::SocketAddr,
-    path::{Path, PathBuf},
-};
+use std::{collections::HashMap, ffi::OsString, fmt, net::SocketAddr, path::PathBuf};
 
 use iroh::SecretKey;
 
@@ -21,7 +15,8 @@ use super::{
 use crate::{
     id::NetworkId,
     network::{NetworkBuilder, read_key_file},
-    runtime::{flags::MosaikFlags, parameters::NetworkCount, program::Program},
+    runtime::{flags::MosaikFlags, parameters::NetworkCount, program::Program, values::address},
+    text,
 };
 
 /// A network to join, and the settings of the program's node in it.
@@ -41,13 +36,17 @@ pub(super) fn resolve<F: Fn(&str) -> Option<OsString>>(
     flags: &MosaikFlags,
     env: &Env<F>,
 ) -> Result<Vec<NetworkSettings>, SettingsError> {
-    let mut names = or_else(flags.network.clone(), || env.names("MOSAIK_NETWORK"))?;
+    let mut names = env.names(
+        ("--network", &flags.network),
+        ("MOSAIK_NETWORK", env.networks == NetworkCount::Several),
+    )?;
     if names.is_empty() {
         names.push(program.network.to_owned());
     }
-    let bind = or_else(flags.bind.clone(), || env.list("MOSAIK_BIND", "socket address"))?;
-    let advertise =
-        or_else(flags.advertise.clone(), || env.list("MOSAIK_ADVERTISE", "socket address"))?;
+    let bind = or_else(flags.bind.clone(), || env.list("MOSAIK_BIND", "socket address", address))?;
+    let advertise = or_else(flags.advertise.clone(), || {
+        env.list("MOSAIK_ADVERTISE", "socket address", address)
+    })?;
     let mut networks = Vec::with_capacity(names.len());
     for (place, name) in names.into_iter().enumerate() {
         networks.push(NetworkSettings {
@@ -60,7 +59,7 @@ pub(super) fn resolve<F: Fn(&str) -> Option<OsString>>(
     check(&networks)?;
     assign_secrets(&mut networks, flags, env)?;
     assign_keys(&mut networks, flags, env)?;
-    let data_dir = flags.data_dir.clone().or(env.path("MOSAIK_DATA_DIR"));
+    let data_dir = flags.data_dir.as_deref().map(text::path).or(env.path("MOSAIK_DATA_DIR"));
     if let Some(data_dir) = data_dir.or(program.data_dir.clone()) {
         assign_folders(&mut networks, data_dir, env.networks)?;
     }
@@ -133,9 +132,9 @@ fn assign_secrets<F: Fn(&str) -> Option<OsString>>(
 ) -> Result<(), SettingsError> {
     let files =
         or_else(flags.network_secret_file.clone(), || env.paths("MOSAIK_NETWORK_SECRET_FILE"))?;
-    let secrets = files.iter().map(|path| read_secret(path)).collect::<Result<Vec<_>, _>>()?;
+    let secrets = files.iter().map(|path| env.secret_file(path)).collect::<Result<Vec<_>, _>>()?;
     let common = match &secrets[..] {
-        [] => env.text("MOSAIK_NETWORK_SECRET")?,
+        [] => env.secret("MOSAIK_NETWORK_SECRET", "MOSAIK_NETWORK_SECRET_FILE")?,
         [secret] => Some(secret.clone()),
         _ if secrets.len() == networks.len() => None,
         _ => {
@@ -188,15 +187,6 @@ fn assign_folders(
         network.folder = Some(folder);
     }
     Ok(())
-}
-
-/// A file's text without the line end that editors put there.
-fn read_secret(path: &Path) -> Result<String, SettingsError> {
-    let text = fs::read_to_string(path)
-        .map_err(|source| SettingsError::ReadSecret { path: path.to_owned(), source })?;
-    Some(text.trim_end_matches(['\r', '\n']).to_owned())
-        .filter(|secret| !secret.is_empty())
-        .ok_or_else(|| SettingsError::NoSecret { path: path.to_owned() })
 }
 
 impl fmt::Debug for NetworkSettings {

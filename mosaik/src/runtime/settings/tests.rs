@@ -181,7 +181,7 @@ fn the_dht_can_be_turned_off_or_replaced() {
 #[test]
 fn a_key_is_64_hex_digits() {
     let key = SecretKey::from_bytes(&[7; 32]);
-    let good = file(&format!("{}\n", "07".repeat(32)));
+    let good = file(&format!("\u{feff}\"{}\" \r\n", "07".repeat(32)));
     let flags = |path: &Path| MosaikFlags {
         secret_key_file: vec![path.to_owned()],
         ..MosaikFlags::default()
@@ -207,6 +207,64 @@ fn the_flag_for_metrics_wins_over_the_environment() {
     assert_eq!(resolve(flags, &env).unwrap().prometheus_addr, addr("127.0.0.1:9000"));
     let error = resolve(MosaikFlags::default(), &[("MOSAIK_PROMETHEUS_ADDR", "9000")]).unwrap_err();
     assert!(error.to_string().ends_with("`9000`, which is no socket address"), "{error}");
+}
+
+#[test]
+fn empty_secret_is_refused_unless_another_is_given() {
+    for name in ["MOSAIK_NETWORK_SECRET", "MOSAIK_NETWORK_SECRET_FILE"] {
+        for value in ["", "\"\"\r"] {
+            let error = resolve(MosaikFlags::default(), &[(name, value)]).unwrap_err().to_string();
+            assert!(error.contains(&format!("{name} is empty")), "{error}");
+        }
+    }
+    let env = [("MOSAIK_NETWORK_SECRET_FILE", ""), ("MOSAIK_NETWORK_SECRET", "hush")];
+    let settings = resolve(MosaikFlags::default(), &env).unwrap();
+    assert_eq!(settings.networks[0].secret.as_deref(), Some("hush"));
+    #[cfg(feature = "console")]
+    resolve(MosaikFlags::default(), &[("MOSAIK_CONSOLE", "on"), ("MOSAIK_CONSOLE_TOKEN", "")])
+        .expect_err("the console would be open");
+}
+
+#[test]
+fn names_and_secrets_are_cleaned_with_a_warning_or_kept_by_the_switch() {
+    let saved = file("\u{feff}hush \r\n");
+    let in_file = ("MOSAIK_NETWORK_SECRET_FILE", saved.path().to_str().unwrap());
+    for (secret, released) in
+        [(("MOSAIK_NETWORK_SECRET", "\"hush\"\n"), "\"hush\"\n"), (in_file, "\u{feff}hush ")]
+    {
+        let read = |exact| {
+            let env = [secret, ("MOSAIK_NETWORK", "net\r"), ("MOSAIK_EXACT_TEXT", exact)];
+            let mut settings = resolve(MosaikFlags::default(), &env).unwrap();
+            let network = settings.networks.remove(0);
+            assert!(!settings.warnings.concat().contains("hush"));
+            (network.name, network.secret.unwrap(), settings.warnings.len())
+        };
+        assert_eq!(read(""), ("net".into(), "hush".into(), 2));
+        assert_eq!(read("True"), ("net\r".into(), released.into(), 0));
+    }
+}
+
+#[test]
+fn variables_and_flags_are_read_as_people_write_them() {
+    let env = [
+        ("MOSAIK_DATA_DIR", "dd\r"),
+        ("MOSAIK_OFFLINE", "True"),
+        ("MOSAIK_BIND", "\":9000, localhost:4701\"\r"),
+        ("MOSAIK_TAG", "'x','y'"),
+        ("MOSAIK_STORAGE", "'Disk'"),
+    ];
+    let line = "app|--data-dir|dd\r|--offline=True|--bind|:9000|--bind|localhost:4701\r|--tag|x|\
+        --tag|y\r|--storage|'Disk'";
+    let (program, argv) = (clap::Command::new("app"), line.split('|').map(OsString::from));
+    let (flags, _) = crate::runtime::flags::parse(program, NetworkCount::One, argv).unwrap();
+    for settings in [resolve(MosaikFlags::default(), &env), resolve(flags, &[])] {
+        let settings = settings.unwrap();
+        let network = &settings.networks[0];
+        assert_eq!(network.folder.clone().unwrap().path, Path::new("dd"));
+        assert_eq!(network.bind, ["0.0.0.0:9000", "127.0.0.1:4701"].map(|it| it.parse().unwrap()));
+        assert_eq!(settings.tags[1..], ["x", "y"].map(Tag::from));
+        assert_eq!((settings.offline, settings.storage), (true, Storage::Disk));
+    }
 }
 
 #[test]

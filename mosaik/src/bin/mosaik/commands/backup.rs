@@ -98,7 +98,7 @@ impl<'a> BackupRun<'a> {
         args: &BackupArgs,
         out: &'a Output,
     ) -> anyhow::Result<Self> {
-        let keys = GroupKeys::read(&args.keys)?;
+        let keys = GroupKeys::read(&args.keys, out)?;
         let node = args.node.as_deref().map(|peer| select::peer(observer, peer)).transpose()?;
         let survey = observer.survey().await;
         let overview = observer.overview_with_notes(&survey, out);

@@ -30,10 +30,10 @@ pub async fn run(
         let directory = data_dir(&network).context("there is no home directory; use --data-dir")?;
         builder = builder.data_dir(directory);
     }
-    if let Some(validator) = gate.validator()? {
+    if let Some(validator) = gate.validator(out)? {
         builder = builder.require_ticket(validator);
     }
-    let node = Observer::start(builder, access).await?;
+    let node = Observer::start(builder, access, out).await?;
     let outcome = serve(&node, &settings, out).await;
     node.network.shutdown().await;
     outcome

@@ -62,7 +62,7 @@ pub async fn read(
 }
 
 pub async fn get(observer: &Observer, args: &EntryArgs, out: &Output) -> anyhow::Result<()> {
-    let keys = GroupKeys::read(&args.collection.keys)?;
+    let keys = GroupKeys::read(&args.collection.keys, out)?;
     let overview = observer.overview_with_notes(&observer.survey().await, out);
     let (_, entries) = open(observer, &overview, args, &keys, out).await?;
     if let Some(key) = &args.key {
@@ -75,7 +75,7 @@ pub async fn get(observer: &Observer, args: &EntryArgs, out: &Output) -> anyhow:
 }
 
 pub async fn watch(observer: &Observer, args: &EntryArgs, out: &Output) -> anyhow::Result<()> {
-    let keys = GroupKeys::read(&args.collection.keys)?;
+    let keys = GroupKeys::read(&args.collection.keys, out)?;
     let overview = observer.overview_with_notes(&observer.survey().await, out);
     let (mut view, _) = open(observer, &overview, args, &keys, out).await?;
     loop {

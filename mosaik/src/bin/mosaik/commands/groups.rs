@@ -90,7 +90,7 @@ pub fn member_cells(
 pub async fn change(observer: &Observer, change: GroupCommand, out: &Output) -> anyhow::Result<()> {
     use GroupCommand::{Evict, Recover, StepDown};
     let (StepDown(args) | Evict { group: args, .. } | Recover(args)) = &change;
-    let (keys, survey) = (GroupKeys::read(&args.keys)?, observer.survey().await);
+    let (keys, survey) = (GroupKeys::read(&args.keys, out)?, observer.survey().await);
     let overview = observer.overview_with_notes(&survey, out);
     let group = select::group(&overview, &args.group)?;
     let (name, inspector) = (select::name(&group.id, &group.name), observer.inspector());

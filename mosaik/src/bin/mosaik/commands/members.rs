@@ -55,7 +55,7 @@ pub async fn remove(
     keys: &KeyArgs,
     out: &Output,
 ) -> anyhow::Result<()> {
-    let (keys, survey) = (GroupKeys::read(keys)?, observer.survey().await);
+    let (keys, survey) = (GroupKeys::read(keys, out)?, observer.survey().await);
     let overview = observer.overview_with_notes(&survey, out);
     let peer = select::peer_or_member(observer, &overview, peer)?;
     let (title, mut groups) = (observer.title(&peer), groups_of(&overview, peer));

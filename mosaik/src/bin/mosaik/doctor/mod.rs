@@ -69,7 +69,7 @@ pub async fn run(
 ) -> anyhow::Result<ExitCode> {
     let (mut findings, config) = (Vec::new(), settings.builder().config().clone());
     let metrics = settings.take_prometheus_addr().map(machine::metrics_port);
-    let observer = match Observer::start(settings.builder(), access).await {
+    let observer = match Observer::start(settings.builder(), access, out).await {
         Ok(observer) => {
             let address = observer.network.local().addr();
             findings.push(Finding::ok(
@@ -80,10 +80,12 @@ pub async fn run(
         }
         Err(error) if matches!(error.downcast_ref(), Some(NetworkError::Bind(_))) => {
             findings.push(machine::taken(format_args!("{error:#}"), "--bind"));
-            Observer::start(settings.builder().with_addresses(BTreeSet::new()), access).await?
+            Observer::start(settings.builder().with_addresses(BTreeSet::new()), access, out).await?
         }
         Err(error) => return Err(error),
     };
+    let (name, id) = (observer.network.name(), observer.network.network_id());
+    findings.push(Finding::ok("network", format_args!("\"{name}\" has the fingerprint {id:?}")));
     let checks =
         async { tokio::join!(machine::check(&observer, &config), peers::check(&observer)) };
     let checked = tokio::select! {

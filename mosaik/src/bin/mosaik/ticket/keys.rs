@@ -11,7 +11,10 @@ use mosaik::{
     },
 };
 
-use crate::files::{self, from_hex};
+use crate::{
+    files::{self, from_hex},
+    output::Output,
+};
 
 /// The algorithms of keys in PEM form. Without `--algorithm`, the first that fits is taken.
 const IN_PEM: [JwtAlgorithm; 9] = {
@@ -60,7 +63,7 @@ impl TicketKeyArgs {
     /// Explains why `text` is no key for this purpose, which needs this kind of PEM file.
     fn unusable(&self, text: &str, purpose: &str, pem: &str) -> String {
         let advice = match text.contains("-----BEGIN") {
-            true => format!("it must be {pem}"),
+            true => format!("it must be {pem}, and with RSA have 2,048 bits or more"),
             false => "for a SharedKey, add --algorithm shared".to_owned(),
         };
         let algorithm = self.algorithm.as_deref().unwrap_or("a known algorithm");
@@ -76,12 +79,13 @@ impl TicketKeyArgs {
         hs256().or_else(hs384).or_else(hs512)
     }
 
-    pub fn issuer(&self) -> anyhow::Result<IssuerKey> {
-        let text = files::read(self.key.as_deref().context("name the key with --key")?)?;
+    pub fn issuer(&self, out: &Output) -> anyhow::Result<IssuerKey> {
+        let path = self.key.as_deref().context("name the key with --key")?;
         if self.is("shared") {
-            return Ok(IssuerKey::Shared(SharedKey::new(text)));
+            return Ok(IssuerKey::Shared(SharedKey::new(files::read_secret(path, out)?)));
         }
-        let key = match from_hex(text.trim()) {
+        let text = files::read(path)?;
+        let key = match from_hex(&text) {
             Some(bytes) if self.is("EdDSA") => {
                 bytes.try_into().ok().map(|seed| EdDsaSigningKey::from_bytes(seed).into())
             }
@@ -96,8 +100,8 @@ impl TicketKeyArgs {
     }
 
     fn jwt(&self, text: &str) -> anyhow::Result<Jwt> {
-        let key: Option<VerifyingKey> = match from_hex(text.trim()) {
-            _ if text.trim_start().starts_with('{') => {
+        let key: Option<VerifyingKey> = match from_hex(text) {
+            _ if text.starts_with('{') => {
                 return Ok(Jwt::with_key_set(JwkSet::from_json(text)?));
             }
             // Checked as a node's id, which is such a key, since the conversion panics otherwise.
@@ -119,15 +123,14 @@ impl TicketKeyArgs {
 
 impl TicketRequirement {
     /// Returns `None` if no key is named.
-    pub fn validator(&self) -> anyhow::Result<Option<Arc<dyn TicketValidator>>> {
+    pub fn validator(&self, out: &Output) -> anyhow::Result<Option<Arc<dyn TicketValidator>>> {
         let Some(path) = &self.key.key else { return Ok(None) };
-        let text = files::read(path)?;
         if self.key.is("shared") {
             let has_claims = self.issuer.len() + self.audience.len() > 0;
             ensure!(!has_claims, "the ticket of a shared key has no issuer or audience");
-            return Ok(Some(Arc::new(SharedKey::new(text))));
+            return Ok(Some(Arc::new(SharedKey::new(files::read_secret(path, out)?))));
         }
-        let jwt = self.issuer.iter().fold(self.key.jwt(&text)?, Jwt::allow_issuer);
+        let jwt = self.issuer.iter().fold(self.key.jwt(&files::read(path)?)?, Jwt::allow_issuer);
         Ok(Some(Arc::new(self.audience.iter().fold(jwt, Jwt::allow_audience))))
     }
 }

@@ -90,7 +90,7 @@ pub fn run(command: TicketCommand, out: &Output) -> anyhow::Result<()> {
 
 fn issue(args: IssueArgs, out: &Output) -> anyhow::Result<()> {
     let lifetime = ChronoDuration::from_std(args.expires_in)?;
-    let ticket = match args.key.issuer()? {
+    let ticket = match args.key.issuer(out)? {
         IssuerKey::Shared(key) => {
             let has_claims = args.issuer.is_some() || args.audience.len() + args.claim.len() > 0;
             ensure!(!has_claims, "the ticket of a shared key has no issuer, audience or claims");
@@ -140,7 +140,7 @@ fn verify(
     requirement: &TicketRequirement,
     out: &Output,
 ) -> anyhow::Result<()> {
-    let validator = requirement.validator()?.context("name the key with --key")?;
+    let validator = requirement.validator(out)?.context("name the key with --key")?;
     let ticket = read(file)?;
     ensure!(
         ticket.class == validator.class(),

@@ -1,0 +1,63 @@
+//! Finds variables that look like mosaik's and that nothing reads.
+
+use std::ffi::{OsStr, OsString};
+
+use clap::{Arg, Command};
+
+use crate::runtime::flags;
+
+const PREFIX: &str = "MOSAIK_";
+
+/// The variables of programs, of the command and of simulations, without the prefix. Those of all
+/// features are listed, since programs may share one environment.
+const KNOWN: &str = "ADDRESS_SERVER ADDRESS_SERVICES ADVERTISE BIND BOOTSTRAP CONSOLE CONSOLE_HOST \
+    CONSOLE_TOKEN CONSOLE_TOKEN_FILE DATA_DIR DHT DHT_NODE EXACT_TEXT GROUP_KEY INSPECTION LABEL LOG \
+    MDNS NETWORK NETWORK_SECRET NETWORK_SECRET_FILE OFFLINE OPERATOR_KEY_FILE PROMETHEUS_ADDR RELAY \
+    SECRET_KEY_FILE SEED SHARED_KEY_FILE SHUTDOWN_TIMEOUT STORAGE TAG TICKET_FILE";
+
+/// Returns a warning for each of these variables that has mosaik's prefix, and is neither one of
+/// mosaik's nor one of the program's arguments.
+pub(in crate::runtime) fn unknown_variables(
+    program: &Command,
+    variables: impl Iterator<Item = (OsString, OsString)>,
+) -> Vec<String> {
+    let own: Vec<&OsStr> = flags::arguments(program).into_iter().filter_map(Arg::get_env).collect();
+    let warning = |(name, _): (OsString, OsString)| {
+        let given = name.to_str().filter(|_| !own.contains(&&*name))?;
+        let upper = given.trim_start_matches('\u{feff}').trim().to_ascii_uppercase();
+        let rest = upper.strip_prefix(PREFIX)?;
+        let nearest = KNOWN.split(' ').min_by_key(|known| strsim::osa_distance(known, rest))?;
+        (given.strip_prefix(PREFIX) != Some(nearest)).then(|| {
+            format!("the variable {given:?} has no effect; did you mean {PREFIX}{nearest}?")
+        })
+    };
+    variables.filter_map(warning).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::runtime::parameters::NetworkCount;
+
+    fn warnings<'a>(names: impl IntoIterator<Item = &'a str>) -> Vec<String> {
+        let program = Command::new("app").arg(Arg::new("own").long("own").env("MOSAIK_OWN"));
+        unknown_variables(&program, names.into_iter().map(|name| (name.into(), "1".into())))
+    }
+
+    #[test]
+    fn misspelt_variable_gets_the_nearest_name() {
+        for name in ["MOSAIK_DATADIR", "mosaik_data_dir", "\u{feff}MOSAIK_DATA_DIR"] {
+            let warning = warnings([name]).concat();
+            assert!(warning.ends_with("did you mean MOSAIK_DATA_DIR?"), "{name}: {warning}");
+        }
+        assert_eq!(warnings(["PATH", "MOSAIK_OWN"]), [""; 0]);
+    }
+
+    #[test]
+    fn variables_in_the_help_are_known() {
+        let help = flags::merge(Command::new("app"), NetworkCount::One).render_help().to_string();
+        let words = help.split(|letter: char| !letter.is_ascii_uppercase() && letter != '_');
+        assert!(words.clone().filter(|word| word.starts_with(PREFIX)).count() > 15);
+        assert_eq!(warnings(words), [""; 0]);
+    }
+}
