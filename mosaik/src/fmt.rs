@@ -183,6 +183,18 @@ fn write_hex(f: &mut Formatter<'_>, bytes: &[u8]) -> fmt::Result {
     bytes.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
 }
 
+/// The most characters reported of a value that differs; the rest is cut.
+pub(crate) const SHOWN_CHARS: usize = 200;
+
+/// Truncates a value for display and keeps it on one line, since a peer can send any text.
+pub(crate) fn shown(text: String) -> String {
+    let text = text.replace(char::is_control, " ");
+    match text.char_indices().nth(SHOWN_CHARS) {
+        Some((end, _)) => format!("{}...", &text[..end]),
+        None => text,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -399,9 +399,13 @@ impl Discovery {
         self.shared().edit(|entry| entry.remove_functions(function))
     }
 
-    /// Watches the peers that serve a function, excluding this node.
+    /// Watches the peers that serve a function, this node included.
     pub(crate) fn function_peers(&self, function: FunctionId) -> PeerDeltas {
-        self.shared().function_peers(function)
+        self.shared().function_peers(function).with_local(self.record_watch())
+    }
+
+    pub(crate) fn record_watch(&self) -> watch::Receiver<PeerEntry> {
+        self.shared().record.subscribe()
     }
 
     /// Advertises that this node takes part in a group; visible in its catalog at return, then

@@ -85,6 +85,8 @@ pub(super) struct DiscoveryState {
     refusals: Arc<Refusals>,
     pub(super) counts: DiscoveryCounters,
     pub(super) ticket_refusals: TicketRefusals,
+    /// This node's record, without its heartbeat.
+    pub(super) record: watch::Sender<PeerEntry>,
     /// Notified when this node's record changes.
     pub(super) edited: Notify,
     /// Notified when a fetch of a record or tickets is requested.
@@ -136,6 +138,7 @@ impl DiscoveryState {
             clock,
             max_time_drift: span_micros(config.max_time_drift),
             catalog: watch::Sender::new(state.catalog()),
+            record: watch::Sender::new(state.local().entry().clone()),
             state: Mutex::new(IndexedCatalog {
                 state,
                 streams: PeerIndex::of_streams(),
@@ -479,6 +482,7 @@ impl DiscoveryState {
             let old = state.local().entry().clone();
             let version = next(old.update_version(), now);
             let local = edit(old).at_version(version).sign(&self.key)?;
+            self.record.send_replace(local.entry().clone());
             state.set_local(local);
             self.catalog.send_replace(state.catalog());
             Ok::<_, Error>(())

@@ -58,6 +58,8 @@ pub(super) enum Failure {
     Timeout,
     Unavailable,
     Rejected(CloseReason),
+    /// The text names the first difference.
+    OtherTypes(String),
     HandlerFailed,
     Transport(Box<dyn StdError + Send + Sync>),
 }
@@ -68,6 +70,10 @@ impl<E> From<Failure> for CallError<E> {
             Failure::Timeout => Self::Timeout,
             Failure::Unavailable => Self::Unavailable,
             Failure::Rejected(reason) => Self::Rejected(reason.into()),
+            Failure::OtherTypes(difference) => Self::Rejected(ApplicationClose {
+                reason: format!("SchemaMismatch: {difference}").into(),
+                ..CloseReason::SchemaMismatch.into()
+            }),
             Failure::HandlerFailed => Self::HandlerFailed,
             Failure::Transport(error) => Self::Transport(error),
         }
@@ -91,7 +97,9 @@ impl From<RequestError> for Failure {
 
 /// An error of a function that travels as text, because its type cannot: such as `anyhow::Error`.
 ///
-/// The text is that of the error and of what caused it.
+/// The text is that of the error and of what caused it. In a closure that returns it, `?` converts
+/// `anyhow::Error`, boxed errors, strings, a [`CallError`] and the common errors of `std`. For another
+/// error, use anyhow's `context`, or `map_err(|error| ErrorText::of(&error))`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, thiserror::Error)]
 #[error("{text}")]
 pub struct ErrorText {
@@ -108,5 +116,28 @@ impl ErrorText {
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.text
+    }
+}
+
+// An impl for all errors would overlap with that of `ErrorText` from itself.
+macro_rules! error_text_from {
+    ($($error:ty),* $(,)?) => {$(
+        impl From<$error> for ErrorText {
+            fn from(error: $error) -> Self {
+                Self::of(&error)
+            }
+        }
+    )*};
+}
+
+error_text_from! {
+    anyhow::Error, Box<dyn StdError>, Box<dyn StdError + Send + Sync>, String, &str,
+    std::io::Error, std::num::ParseIntError, std::num::ParseFloatError, std::num::TryFromIntError,
+    std::str::Utf8Error, std::string::FromUtf8Error,
+}
+
+impl<E: fmt::Debug> From<CallError<E>> for ErrorText {
+    fn from(error: CallError<E>) -> Self {
+        Self::of(&error)
     }
 }

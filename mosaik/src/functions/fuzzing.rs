@@ -1,11 +1,19 @@
 //! Fuzz targets for the messages of callers and handlers.
 
-use super::protocol::{CallHeader, CallResponseKind};
+use super::{
+    protocol::{CallHeader, CallResponseKind},
+    report::FunctionProfile,
+};
 use crate::{
-    decoder::Decoder, schema::fuzzing::encoded, trace::TraceContext, transport::decode_message,
+    declaration::TypeReport, decoder::Decoder, id::FunctionId, schema::fuzzing::encoded,
+    trace::TraceContext, transport::decode_message,
 };
 
 const PARENT: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
+
+fn types() -> Vec<TypeReport> {
+    FunctionProfile::of::<(u8, String), Option<u64>, ()>(None, None).types(FunctionId::zero())
+}
 
 pub(crate) fn decoders() -> Vec<Decoder> {
     let head = CallHeader {
@@ -23,7 +31,12 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         })
     });
     let responses = Decoder::new("functions/response", |bytes| {
-        CallResponseKind::split(&bytes.to_vec().into()).is_some()
+        match CallResponseKind::split(&bytes.to_vec().into()) {
+            Some((CallResponseKind::OtherTypes, theirs)) => decode_message::<Vec<_>>(theirs)
+                .map(|theirs| TypeReport::first_difference(&types(), &theirs, "there"))
+                .is_ok(),
+            other => other.is_some(),
+        }
     });
     let message =
         |kind: CallResponseKind| kind.with(&"a response".to_owned()).expect("text can be encoded");
@@ -32,6 +45,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         responses
             .sample(message(CallResponseKind::Done))
             .sample(message(CallResponseKind::Failed))
-            .sample([2]),
+            .sample([2])
+            .sample(CallResponseKind::OtherTypes.with(&types()).expect("types can be encoded")),
     ]
 }

@@ -42,10 +42,6 @@ pub mod status;
 
 use std::{fmt, sync::Arc};
 
-use self::{
-    caller::CallerState, meter::RejectedCallsMeter, registry::FunctionRegistry,
-    report::HandlerReport,
-};
 pub use self::{
     caller::{Caller, Responses},
     config::{Config, ConfigBuilder, ConfigBuilderError},
@@ -54,6 +50,12 @@ pub use self::{
     error::{CallError, ErrorText},
     handler::Handler,
     protocol::{Response, Streamed},
+};
+use self::{
+    caller::{CallerState, MismatchLog},
+    meter::RejectedCallsMeter,
+    registry::FunctionRegistry,
+    report::HandlerReport,
 };
 use crate::{
     discovery::Discovery,
@@ -97,6 +99,7 @@ struct FunctionsState {
     telemetry: Meters,
     registry: Arc<FunctionRegistry>,
     callers: WeakList<CallerState>,
+    mismatches: MismatchLog,
     zones: Zones,
 }
 
@@ -138,6 +141,7 @@ impl Functions {
             telemetry,
             registry,
             callers: WeakList::default(),
+            mismatches: MismatchLog::default(),
             zones,
         }))
     }

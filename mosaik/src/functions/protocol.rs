@@ -65,6 +65,9 @@ pub(super) enum CallResponseKind {
     Failed = 1,
     /// Nothing follows here: the items come over the bulk lane, one message each.
     Streamed = 2,
+    /// The function was not called, since its types differ. They follow. Only for a caller with
+    /// `Capability::CallTypes`; any other gets the refusal `SchemaMismatch`.
+    OtherTypes = 3,
 }
 
 impl CallResponseKind {
@@ -79,7 +82,7 @@ impl CallResponseKind {
     /// Splits a response into its kind and its body.
     pub(super) fn split(message: &Bytes) -> Option<(Self, &[u8])> {
         let (kind, rest) = message.split_first()?;
-        let all = [Self::Done, Self::Failed, Self::Streamed];
+        let all = [Self::Done, Self::Failed, Self::Streamed, Self::OtherTypes];
         Some((all.into_iter().find(|it| *it as u8 == *kind)?, rest))
     }
 }

@@ -46,7 +46,8 @@ use crate::{
     ticket::{Denial, Expiration},
     trace::{self, TraceContext},
     transport::{
-        CloseReason, Exchange, MessageSender, ReceiveLimits, RequestError, decode_message,
+        Capability, CloseReason, Exchange, MessageSender, ReceiveLimits, RequestError,
+        decode_message,
     },
 };
 
@@ -57,8 +58,8 @@ const LEAST: Duration = Duration::from_secs(1);
 /// The total size of the requests in progress on this node, in KiB. Beyond it calls are refused
 /// with `HandlerBusy`.
 const ROOM: usize = 256 * 1024;
-/// The share of [`ROOM`] for the long requests of one peer, in KiB. Beyond it a request is refused
-/// with `HandlerBusy`, unless it is that peer's only long one.
+/// The share of [`ROOM`] for the long requests of one peer, in KiB, and again for its short ones over
+/// 1 KiB. Beyond it a request is refused with `HandlerBusy`, unless it is that peer's only long one.
 const ROOM_OF_PEER: u32 = 64 * 1024;
 /// Requests up to this many bytes are read with their header. Longer ones first need a memory
 /// reservation and a concurrency permit.
@@ -180,31 +181,31 @@ pub(super) struct FunctionRegistry {
     services: Mutex<BTreeMap<u64, Arc<ServedFunction>>>,
     /// The memory budget for requests, in KiB.
     room: Semaphore,
-    /// The KiB reserved by the long requests of each peer.
-    long: LongRequests,
+    by_peer: PeerReservations,
     rejected: Arc<RejectedCallsMeter>,
     ids: SpanIds,
     pub(super) shutdown: Shutdown,
     has_served: AtomicBool,
 }
 
-type LongRequests = Mutex<BTreeMap<PeerId, u32>>;
+/// The KiB that each peer has reserved, for long requests (true) and for short ones.
+type PeerReservations = Mutex<BTreeMap<(PeerId, bool), u32>>;
 
 /// The memory reserved for one request, released on drop.
 struct RequestReservation<'a> {
     _permit: SemaphorePermit<'a>,
-    /// For a long request: the per-peer totals, the peer, and the size in KiB.
-    long: Option<(&'a LongRequests, PeerId, u32)>,
+    /// The per-peer totals, the key in them, and the size in KiB.
+    counted: Option<(&'a PeerReservations, (PeerId, bool), u32)>,
 }
 
 impl Drop for RequestReservation<'_> {
     fn drop(&mut self) {
-        let Some((long, peer, size)) = self.long.take() else { return };
-        let mut long = long.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(taken) = long.get_mut(&peer) {
+        let Some((totals, key, size)) = self.counted.take() else { return };
+        let mut totals = totals.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(taken) = totals.get_mut(&key) {
             *taken -= size;
             if *taken == 0 {
-                long.remove(&peer);
+                totals.remove(&key);
             }
         }
     }
@@ -218,6 +219,7 @@ struct AdmittedCall {
     until: Expiration,
     /// The length of the request, in bytes.
     length: usize,
+    has_same_types: bool,
     work: WorkGuard,
 }
 
@@ -228,12 +230,12 @@ impl FunctionRegistry {
         ids: SpanIds,
         shutdown: Shutdown,
     ) -> Self {
-        let (services, long, room) = (Mutex::default(), Mutex::default(), Semaphore::new(ROOM));
+        let (services, by_peer, room) = (Mutex::default(), Mutex::default(), Semaphore::new(ROOM));
         Self {
             discovery,
             services,
             room,
-            long,
+            by_peer,
             rejected,
             ids,
             shutdown,
@@ -245,17 +247,18 @@ impl FunctionRegistry {
     fn take_room(&self, caller: &PeerId, length: usize) -> Option<RequestReservation<'_>> {
         let size = u32::try_from(length / 1024 + 1).ok()?;
         let _permit = self.room.try_acquire_many(size).ok()?;
-        if length <= SHORT_BYTES {
-            return Some(RequestReservation { _permit, long: None });
+        if size == 1 {
+            return Some(RequestReservation { _permit, counted: None });
         }
-        let mut long = self.long.lock().unwrap_or_else(PoisonError::into_inner);
-        let taken = long.entry(*caller).or_default();
+        let key = (*caller, length > SHORT_BYTES);
+        let mut totals = self.by_peer.lock().unwrap_or_else(PoisonError::into_inner);
+        let taken = totals.entry(key).or_default();
         if *taken > 0 && *taken + size > ROOM_OF_PEER {
             return None;
         }
         *taken += size;
-        drop(long);
-        Some(RequestReservation { _permit, long: Some((&self.long, *caller, size)) })
+        drop(totals);
+        Some(RequestReservation { _permit, counted: Some((&self.by_peer, key, size)) })
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<ServedFunction>>> {
@@ -307,7 +310,7 @@ impl FunctionRegistry {
             exchange.refuse(reason);
             Ok(())
         };
-        let AdmittedCall { service, context, until, length, work: _work } =
+        let AdmittedCall { service, context, until, length, has_same_types, work: _work } =
             match self.admit(caller, &head) {
                 Ok(admitted) => admitted,
                 Err(reason) => return refuse(exchange, reason),
@@ -316,6 +319,16 @@ impl FunctionRegistry {
         let mut request = None;
         if length <= SHORT_BYTES {
             request = exchange.receive_within(limits).await?;
+        }
+        if !has_same_types {
+            // The sender of a long request waits for a slot, and would not read a response.
+            if request.is_none() || !exchange.link().supports(Capability::CallTypes) {
+                return refuse(exchange, CloseReason::SchemaMismatch);
+            }
+            self.rejected.count(CloseReason::SchemaMismatch);
+            let types = CallResponseKind::OtherTypes.with(&service.profile.types(service.id));
+            let types = types.map_err(|_| CloseReason::SchemaMismatch);
+            return Box::pin(exchange.respond(types, Instant::now() + ARRIVAL)).await;
         }
         // The permit is held until all is sent, the memory until the function returns.
         let place = service.places.as_ref().map(Semaphore::try_acquire).transpose();
@@ -328,6 +341,9 @@ impl FunctionRegistry {
             request = Box::pin(exchange.receive_within(limits)).await?;
         }
         let Some(request) = request else { return refuse(exchange, CloseReason::Timeout) };
+        let Some(_open) = exchange.accept_call() else {
+            return refuse(exchange, CloseReason::NoCapacity);
+        };
         let span = spans::serve(&service.name, &self.ids.with_peer(caller), context.trace.as_ref());
         if span.is_disabled() && context.trace.is_none() {
             return self.respond(caller, exchange, (&service, until, room), request, context).await;
@@ -394,14 +410,12 @@ impl FunctionRegistry {
         let known = self.discovery.catalog().get(caller).cloned();
         let caller = known.ok_or(CloseReason::UnknownPeer)?;
         let service = self.lock().get(&function).cloned().ok_or(CloseReason::FunctionNotFound)?;
-        if prefix(&service.types) != types {
-            return Err(CloseReason::SchemaMismatch);
-        }
+        let has_same_types = prefix(&service.types) == types;
         let until = self.judge(&caller, &service)?;
         let left = LONGEST.min(Duration::from_millis(wait_ms));
         let trace = trace.and_then(TraceContext::checked);
         let context = CallContext { caller, deadline: Instant::now() + left, trace };
-        Ok(AdmittedCall { service, context, until, length, work })
+        Ok(AdmittedCall { service, context, until, length, has_same_types, work })
     }
 
     /// Checks that a peer may call, and returns when its access expires.

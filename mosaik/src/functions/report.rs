@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Functions, protocol::Response, registry::ServedFunction};
 use crate::{
-    declaration::{Declaration, Declarations},
-    id::PeerId,
+    declaration::{Declaration, Declarations, TypeReport},
+    id::{FunctionId, PeerId},
     schema::{Fingerprint, Schema},
     sealed::ZoneLabel,
 };
@@ -59,6 +59,11 @@ impl FunctionProfile {
         max_concurrent: Option<usize>,
     ) -> Self {
         Self { schemas: Res::schemas, zone, max_concurrent }
+    }
+
+    /// Returns the function's types, with as many schemas as fit into a short message.
+    pub(super) fn types(&self, id: FunctionId) -> Vec<TypeReport> {
+        Declarations::within(48 * 1024).declare((id, None), None, (self.schemas)()).types
     }
 }
 

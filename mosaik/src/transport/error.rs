@@ -38,6 +38,9 @@ pub(crate) enum OpenError {
     /// A side lane could not be opened in time.
     #[error("no such lane to the peer: {0}")]
     NoLane(String),
+    /// The quota of the stream's kind stayed used up for the whole timeout.
+    #[error("too many streams of this kind are open to the peer")]
+    NoCapacity,
 }
 
 /// Reading or writing a stream failed; what was sent last may or may not have arrived.

@@ -30,8 +30,8 @@ use crate::id::{NetworkId, PeerId};
 /// mismatch does not refuse the peer. When a higher protocol changes, both its version and this one
 /// take the next number.
 pub(crate) const VERSION: u32 = 4;
-/// No optional part of the protocol exists yet.
-const CAPABILITIES: u64 = 0;
+/// The bits of each [`Capability`].
+pub(super) const CAPABILITIES: u64 = Capability::LastingCalls as u64 | Capability::CallTypes as u64;
 /// Maximum size of an unauthenticated peer's opening, normally about 100 bytes. A larger one closes
 /// the connection with `ProtocolViolation`.
 const OPENING_LIMIT: usize = 4 * 1024;
@@ -60,6 +60,15 @@ impl NetworkKey {
         hasher.update(binding).update(&[role as u8]).update(from.as_bytes()).update(to.as_bytes());
         hasher.finalize()
     }
+}
+
+/// An optional part of the protocol, as a bit of the hello.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Capability {
+    /// A call whose request the node has read does not count against the quota of its kind.
+    LastingCalls = 1,
+    /// The node reads a handler's types as the response to a call with other types.
+    CallTypes = 2,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -147,6 +156,7 @@ impl LaneSignal {
 pub(super) struct HelloClaim {
     pub(super) peer: PeerId,
     pub(super) version: u32,
+    pub(super) capabilities: u64,
     pub(super) tag: ConnectionTag,
     pub(super) start: u64,
     pub(super) holds: Option<ConnectionTag>,
@@ -318,6 +328,7 @@ impl HelloExchange<'_> {
         HelloClaim {
             peer: self.conn.remote_id(),
             version: opening.version,
+            capabilities: opening.capabilities,
             tag: tag_of(self.conn),
             start: opening.start,
             holds: opening.holds,

@@ -5,7 +5,7 @@ use std::{
     net::IpAddr,
     pin::pin,
     sync::{
-        Arc, OnceLock,
+        Arc, Mutex, OnceLock,
         atomic::{AtomicU64, AtomicUsize, Ordering},
     },
     time::Duration,
@@ -21,10 +21,12 @@ use tokio::{
 use super::{
     StreamKind, StreamQuotas,
     batcher::PacketBatcher,
+    calls::OpenCalls,
     close::CloseReason,
     connection::{Binding, Connection, SideLaneKind},
     error::OpenError,
-    hello::{ConnectionTag, HelloClaim, LaneSignal},
+    hello::{Capability, ConnectionTag, HelloClaim, LaneSignal},
+    lock,
     side::SideLane,
     stream::{RecvStream, SendStream},
     tokens::Tokens,
@@ -61,6 +63,7 @@ pub(super) struct LinkState {
     pub(super) batcher: PacketBatcher,
     /// The quotas for streams that this side opens.
     pub(super) shares: StreamQuotas,
+    pub(super) calls: OpenCalls,
     open_timeout: Duration,
 }
 
@@ -94,6 +97,7 @@ impl Link {
             uses: Arc::new(LinkUsage::new()),
             batcher: PacketBatcher::default(),
             shares: StreamQuotas::new(),
+            calls: OpenCalls::default(),
             open_timeout,
         }))
     }
@@ -105,6 +109,11 @@ impl Link {
     /// The version of the wire protocol that the peer speaks.
     pub(crate) fn version(&self) -> u32 {
         self.0.claim.version
+    }
+
+    /// Returns true if the peer has announced this capability.
+    pub(crate) fn supports(&self, capability: Capability) -> bool {
+        self.0.claim.capabilities & capability as u64 != 0
     }
 
     /// The wall clocks of both ends during the hello.
@@ -159,17 +168,20 @@ impl Link {
         &self,
         kind: StreamKind,
     ) -> Result<(SendStream, RecvStream), OpenError> {
+        let mut has_permit = false;
         let opening = async {
             // The semaphore is never closed.
             let permit = self.0.shares.of(kind).clone().acquire_owned().await.ok();
+            has_permit = true;
             let hold = self.hold_with(permit);
             let (send, recv) = self.0.connection.open_bi().await?;
             Ok((send.holding(hold.clone()), recv.holding(hold)))
         };
-        match timeout(self.0.open_timeout, pin!(opening)).await {
-            Ok(opened) => opened,
-            Err(_) => Err(OpenError::Lost(CloseReason::Timeout)),
-        }
+        let opened = timeout(self.0.open_timeout, pin!(opening)).await;
+        opened.unwrap_or(Err(match has_permit {
+            true => OpenError::Lost(CloseReason::Timeout),
+            false => OpenError::NoCapacity,
+        }))
     }
 
     /// Closes the link and all its lanes at once; the first reason given counts.
@@ -198,7 +210,7 @@ impl Link {
 
     pub(super) fn hold_with(&self, permit: Option<OwnedSemaphorePermit>) -> LinkGuard {
         self.0.uses.count.fetch_add(1, Ordering::Relaxed);
-        LinkGuard(Arc::new(LinkUse { uses: self.0.uses.clone(), _permit: permit }))
+        LinkGuard(Arc::new(LinkUse { uses: self.0.uses.clone(), permit: Mutex::new(permit) }))
     }
 
     /// The time at which the link became unused; `None` while it is in use.
@@ -236,12 +248,19 @@ impl fmt::Debug for Link {
 
 /// Marks a link as in use until its last clone is dropped.
 #[derive(Clone, Debug)]
-pub(crate) struct LinkGuard(#[expect(dead_code, reason = "held for its Drop")] Arc<LinkUse>);
+pub(crate) struct LinkGuard(Arc<LinkUse>);
+
+impl LinkGuard {
+    /// Replaces the permit of the stream's quota, which is released with the last clone.
+    pub(super) fn set_permit(&self, permit: Option<OwnedSemaphorePermit>) {
+        *lock(&self.0.permit) = permit;
+    }
+}
 
 #[derive(Debug)]
 struct LinkUse {
     uses: Arc<LinkUsage>,
-    _permit: Option<OwnedSemaphorePermit>,
+    permit: Mutex<Option<OwnedSemaphorePermit>>,
 }
 
 impl Drop for LinkUse {

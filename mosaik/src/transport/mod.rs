@@ -30,6 +30,7 @@ mod accept;
 mod address_change;
 mod batcher;
 mod bulk;
+mod calls;
 mod close;
 mod config;
 mod connection;
@@ -43,6 +44,7 @@ mod hello;
 mod iroh;
 mod link;
 mod log;
+mod loopback;
 mod message;
 mod meter;
 mod peers;
@@ -63,7 +65,7 @@ pub(crate) use self::{
     bulk::BulkSlot,
     connection::Binding,
     error::{MessageError, OpenError, StreamError},
-    hello::VERSION,
+    hello::{Capability, VERSION},
     iroh::{EndpointOptions, Internet},
     link::{Clocks, LEAST_UNUSED, Link},
     log::LogSlot,
@@ -151,6 +153,7 @@ impl StreamKind {
             Self::Ask => 16,
             Self::Inspect => 32,
             Self::Subscribe => 4096,
+            // A call that lasts gives its place back; see `calls.rs`.
             Self::Call | Self::Group => 1024,
             // One per group, and a second during a simultaneous open or a reopen.
             Self::Bond => 4096,
@@ -253,6 +256,7 @@ struct TransportState {
     lookup: OnceLock<Arc<Lookup>>,
     events: broadcast::Sender<LinkEvent>,
     tokens: Arc<Tokens>,
+    loopback: OnceLock<Link>,
 }
 
 impl Transport {
@@ -290,6 +294,7 @@ impl Transport {
             lookup: OnceLock::new(),
             events: broadcast::Sender::new(EVENTS_BACKLOG),
             tokens: Arc::new(Tokens::new(parts.random)),
+            loopback: OnceLock::new(),
         }))
     }
 

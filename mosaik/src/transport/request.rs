@@ -15,6 +15,7 @@ use super::{
     BulkSlot, Link, StreamKind,
     close::CloseReason,
     error::{MessageError, OpenError, StreamError},
+    link::LinkGuard,
     message::{MessageHead, MessageReader, MessageWriter, put_length},
     stream::{RecvStream, SendStream},
 };
@@ -22,6 +23,9 @@ use crate::tasks::{timeout, timeout_at};
 
 /// Maximum message size on the control lane, in bytes. Longer messages use the bulk lane.
 const SHORT_BYTES: usize = 64 * 1024;
+/// Divided by a peer's open calls, it gives the batch size of its next response stream. So the batches
+/// that wait for a peer that does not read take about 100 MiB at most.
+const BATCHES_BYTES: usize = 16 << 20;
 /// The initial buffer capacity, enough for a small request.
 const FIRST_BYTES: usize = 256;
 /// Maximum size of a message that carries a slot id. A longer one fails the request.
@@ -117,17 +121,14 @@ impl Link {
         head: Option<&[u8]>,
         request: Bytes,
     ) -> Result<Exchange, RequestError> {
-        let streams = self.open_unsaid(kind).await?;
-        let mut exchange = Exchange::new(kind, self.clone(), streams);
-        exchange.unsent.reserve(FIRST_BYTES);
-        exchange.unsent.extend_from_slice(&[kind as u8]);
-        head.into_iter().for_each(|head| exchange.push_short(head));
-        exchange.push(request).await?;
-        exchange.flush().await?;
-        if self.0.shares.are_others_open(kind) {
-            self.0.batcher.let_others_write();
-        }
+        let mut exchange = self.open_exchange(kind).await?;
+        exchange.send_request(kind, head, request).await?;
         Ok(exchange)
+    }
+
+    /// Opens the stream of a request, of which nothing is sent yet.
+    pub(crate) async fn open_exchange(&self, kind: StreamKind) -> Result<Exchange, OpenError> {
+        Ok(Exchange::new(kind, self.clone(), self.open_unsaid(kind).await?))
     }
 }
 
@@ -154,6 +155,32 @@ impl Exchange {
         let short_bytes = if kind == StreamKind::Ask { usize::MAX } else { SHORT_BYTES };
         let (reader, unsent) = (MessageReader::new(recv, 0), BytesMut::new());
         Self { link, short_bytes, send, reader, unsent }
+    }
+
+    pub(crate) fn link(&self) -> &Link {
+        &self.link
+    }
+
+    pub(super) fn quota_guard(&self) -> Option<&LinkGuard> {
+        self.send.hold()
+    }
+
+    /// The second step of [`Link::send_request`].
+    pub(crate) async fn send_request(
+        &mut self,
+        kind: StreamKind,
+        head: Option<&[u8]>,
+        request: Bytes,
+    ) -> Result<(), RequestError> {
+        self.unsent.reserve(FIRST_BYTES);
+        self.unsent.extend_from_slice(&[kind as u8]);
+        head.into_iter().for_each(|head| self.push_short(head));
+        self.push(request).await?;
+        self.flush().await?;
+        if self.link.0.shares.are_others_open(kind) {
+            self.link.0.batcher.let_others_write();
+        }
+        Ok(())
     }
 
     /// Receives the next message, of at most `limit` bytes; `None` if the peer has finished.
@@ -205,7 +232,8 @@ impl Exchange {
     /// Opens a stream of messages on the bulk lane, once the peer [accepts](Self::receive_stream)
     /// it.
     pub(crate) async fn send_stream(&mut self) -> Result<MessageSender, RequestError> {
-        Ok(MessageSender(MessageWriter::new(self.open_bulk().await?)))
+        let batch_bytes = SHORT_BYTES.min(BATCHES_BYTES / self.link.0.calls.served().max(1));
+        Ok(MessageSender { writer: MessageWriter::new(self.open_bulk().await?), batch_bytes })
     }
 
     /// As [`Exchange::receive`], with a timeout.
@@ -321,26 +349,29 @@ impl Messages {
 
 /// Sends messages over the bulk lane. Dropping it unfinished resets the stream.
 #[derive(Debug)]
-pub(crate) struct MessageSender(MessageWriter);
+pub(crate) struct MessageSender {
+    writer: MessageWriter,
+    batch_bytes: usize,
+}
 
 impl MessageSender {
     /// Sends a message, at the latest with the next [`flush`](Self::flush).
     pub(crate) async fn push(&mut self, message: Bytes) -> Result<(), RequestError> {
-        self.0.push(message)?;
-        if self.0.queued_bytes() < SHORT_BYTES { Ok(()) } else { self.flush().await }
+        self.writer.push(message)?;
+        if self.writer.queued_bytes() < self.batch_bytes { Ok(()) } else { self.flush().await }
     }
 
     pub(crate) async fn flush(&mut self) -> Result<(), RequestError> {
-        Ok(self.0.flush().await?)
+        Ok(self.writer.flush().await?)
     }
 
     /// Ends the stream: the flushed messages are all.
     pub(crate) fn finish(mut self) {
-        self.0.finish();
+        self.writer.finish();
     }
 
     pub(crate) fn reset(mut self, reason: CloseReason) {
-        self.0.reset(reason);
+        self.writer.reset(reason);
     }
 }
 
@@ -357,6 +388,6 @@ async fn given_up(reader: &mut MessageReader) -> RequestError {
 fn lost(error: OpenError) -> RequestError {
     match error {
         OpenError::Lost(reason) => RequestError::Lost(reason),
-        OpenError::NoLane(_) => RequestError::Lost(CloseReason::Timeout),
+        OpenError::NoLane(_) | OpenError::NoCapacity => RequestError::Lost(CloseReason::Timeout),
     }
 }

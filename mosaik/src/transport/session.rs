@@ -1,6 +1,6 @@
 //! Serves an admitted control connection: its streams, its side lanes and its close.
 
-use std::{pin::pin, time::Duration};
+use std::{pin::pin, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use ::iroh::EndpointAddr;
 use bytes::Buf;
@@ -181,8 +181,16 @@ impl Transport {
     /// Sets the peer's stream limit from the quotas of the stream kinds that are served.
     pub(super) fn allow_streams(&self, link: &Link) {
         let shares: usize = lock(&self.0.handlers).keys().map(|kind| kind.share()).sum();
-        link.0.connection.allow(FlowLimits {
-            bi_streams: u32::try_from(shares).unwrap_or(u32::MAX / 2) + SPARE_STREAMS,
+        link.0.calls.quotas.fetch_max(u32::try_from(shares).unwrap_or(u32::MAX / 4), Relaxed);
+        link.allow_streams();
+    }
+}
+
+impl Link {
+    /// Sets the peer's stream limit to its quotas and its calls that last.
+    pub(super) fn allow_streams(&self) {
+        self.0.connection.allow(FlowLimits {
+            bi_streams: self.0.calls.allowed_streams() + SPARE_STREAMS,
             uni_streams: 0,
             window_bytes: Some(UNREAD_BYTES),
         });
@@ -222,7 +230,7 @@ impl ControlSession {
 }
 
 /// Serves the streams that the peer opens, until the connection ends.
-async fn accept_streams(transport: Transport, link: Link) {
+pub(super) async fn accept_streams(transport: Transport, link: Link) {
     let shares = StreamQuotas::new();
     let tasks = transport.0.tasks.for_peer(&link.peer());
     let mut begun = 0;
@@ -255,12 +263,14 @@ async fn serve_stream(
         recv.stop(CloseReason::ProtocolViolation);
         return transport.0.counts.stream_refused(CloseReason::ProtocolViolation);
     };
-    let Ok(_share) = shares.of(kind).try_acquire() else {
+    let Ok(share) = shares.of(kind).clone().try_acquire_owned() else {
         send.reset(CloseReason::NoCapacity);
         recv.stop(CloseReason::NoCapacity);
         return transport.0.counts.stream_refused(CloseReason::NoCapacity);
     };
-    handler(link, send.holding(hold.clone()), recv.holding(hold)).await;
+    hold.set_permit(Some(share));
+    handler(link, send.holding(hold.clone()), recv.holding(hold.clone())).await;
+    hold.set_permit(None);
 }
 
 async fn read_kind(recv: &mut RecvStream) -> Option<StreamKind> {

@@ -48,6 +48,10 @@ impl SendStream {
         self
     }
 
+    pub(super) fn hold(&self) -> Option<&LinkGuard> {
+        self.hold.as_ref()
+    }
+
     /// Writes as much of `bufs` as fits and advances them; nothing was written when pending.
     pub(crate) fn poll_write_chunks(
         &mut self,

@@ -1,5 +1,7 @@
 //! Functions: each call is answered by one of those who serve it, whoever is lost.
 
+mod lasting;
+mod local;
 mod long;
 mod preferences;
 mod streamed;
@@ -17,10 +19,11 @@ use mosaik::{
     Network,
     functions::{CallContext, CallError, Caller, Handler, handler::BuilderError},
     futures::future::join_all,
+    network::CloseReason,
     testing::LinkQuality,
     tickets::{ChronoDuration, Expiration, SharedKey, TicketValidator},
 };
-use mosaik_tests::{eventually, secs, within};
+use mosaik_tests::{eventually, node_log::NodeLog, secs, within};
 use tokio::time::{Instant, sleep};
 
 type Count = Caller<u64, u64, String>;
@@ -326,4 +329,35 @@ async fn callers_and_handlers_choose_each_other(nodes: [Network; 3]) {
         nodes[2].functions().caller::<u64, String, String>().with_function_id("tests.count");
     let other = other.build().call_with_timeout(2, secs(5)).await;
     assert!(matches!(other, Err(CallError::Rejected(_))), "its answer is another type: {other:?}");
+}
+
+#[mosaik::network_test(sim)]
+async fn schema_mismatch_names_the_difference_in_its_error_and_once_in_the_log(
+    [a, b]: [Network; 2],
+) {
+    let (_handler, log) = (serve(&a, 0), NodeLog::listen());
+    let difference = "is a string here and u64 at the handler";
+    for _ in 0..2 {
+        let other = b.functions().caller::<u64, String, String>().with_function_id("tests.count");
+        let Err(CallError::Rejected(close)) = other.build().call(2).await else { panic!() };
+        assert!(close.to_string().contains(difference), "{close}");
+        assert_eq!(CloseReason::from(close), CloseReason::SchemaMismatch);
+    }
+    assert_eq!(log.count(difference), 1, "{}", log.lines());
+}
+
+#[mosaik::function("tests.parse", errors = "text")]
+async fn parse(text: String) -> anyhow::Result<u8>;
+
+#[mosaik::network_test(sim)]
+async fn closure_with_errors_as_text_uses_the_question_mark([a, b]: [Network; 2]) {
+    use anyhow::Context;
+    let decrement = |text: String, _| async move {
+        Ok(text.parse::<u8>()?.checked_sub(1).context("too small")?)
+    };
+    let _handler = parse::serve_with(&a, decrement).unwrap();
+    for (text, expected) in [("x", "invalid digit found in string"), ("0", "too small")] {
+        let error = parse::caller(&b).call(text.into()).await.unwrap_err();
+        assert!(matches!(&error, CallError::Application(it) if it.as_str() == expected), "{error}");
+    }
 }

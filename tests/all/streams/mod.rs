@@ -4,6 +4,7 @@ mod admission;
 mod conditions;
 mod contracts;
 mod delivery;
+mod local;
 mod panics;
 mod preferences;
 mod snippets;

@@ -4,6 +4,7 @@ mod peers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures::future::OptionFuture;
 use imbl::ordmap::DiffItem;
 use tokio::sync::watch;
 
@@ -48,7 +49,8 @@ impl PeerIndex {
             having.for_each(|entry| peers.insert(*entry.id(), IndexedRecord::new(entry.clone())));
             watch::Sender::new(peers)
         });
-        PeerDeltas { receiver: sender.subscribe(), seen: IndexedPeers::default(), begun: false }
+        let (receiver, seen) = (sender.subscribe(), IndexedPeers::default());
+        PeerDeltas { receiver, seen, begun: false, thing, things: self.things, local: None }
     }
 
     pub(crate) fn apply(&mut self, change: &CatalogChange) {
@@ -101,7 +103,8 @@ pub(crate) enum PeerDelta {
     Removed(PeerId),
 }
 
-/// Reports changes to the producers of one stream or the members of one group, excluding this node.
+/// Reports changes to the producers of one stream or the members of one group. This node is
+/// left out, unless [`PeerDeltas::with_local`] adds it.
 ///
 /// A slow reader gets the net change since its last read; nothing queues up.
 #[derive(Debug)]
@@ -109,21 +112,48 @@ pub(crate) struct PeerDeltas {
     receiver: watch::Receiver<IndexedPeers>,
     seen: IndexedPeers,
     begun: bool,
+    thing: UniqueId,
+    things: fn(&PeerEntry) -> &BTreeSet<UniqueId>,
+    /// This node's record, and the version that was last reported as in the set.
+    local: Option<(watch::Receiver<PeerEntry>, Option<PeerEntry>)>,
 }
 
 impl PeerDeltas {
+    /// Reports this node too, whose record is in `local`.
+    pub(crate) fn with_local(self, local: watch::Receiver<PeerEntry>) -> Self {
+        Self { local: Some((local, None)), ..self }
+    }
+
     /// Waits for changes: the first call answers at once with all peers known so far, even
     /// if there are none. `None` once the node has shut down. Cancel safe.
     pub(crate) async fn next(&mut self) -> Option<Vec<PeerDelta>> {
         loop {
             if self.begun {
-                self.receiver.changed().await.ok()?;
+                let local = OptionFuture::from(self.local.as_mut().map(|it| it.0.changed()));
+                tokio::select! {
+                    biased;
+                    changed = self.receiver.changed() => changed.ok()?,
+                    Some(changed) = local => changed.ok()?,
+                }
             }
             let first = !std::mem::replace(&mut self.begun, true);
-            let deltas = self.catch_up();
+            let mut deltas = self.catch_up();
+            deltas.extend(self.local_delta());
             if first || !deltas.is_empty() {
                 return Some(deltas);
             }
+        }
+    }
+
+    fn local_delta(&mut self) -> Option<PeerDelta> {
+        let (record, listed) = self.local.as_mut()?;
+        let record = record.borrow_and_update().clone();
+        let now = Some(record).filter(|it| (self.things)(it).contains(&self.thing));
+        match (std::mem::replace(listed, now.clone()), now) {
+            (None, Some(now)) => Some(PeerDelta::Added(now)),
+            (Some(before), Some(now)) if before != now => Some(PeerDelta::Updated(now)),
+            (Some(before), None) => Some(PeerDelta::Removed(*before.id())),
+            _ => None,
         }
     }
 

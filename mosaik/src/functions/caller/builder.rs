@@ -94,7 +94,7 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
         self
     }
 
-    /// Chooses among several handlers. Default: the nearest. May be called more than once, see
+    /// Chooses among several handlers. Default: the nearest peer, or else this node. May be called more than once, see
     /// [`Preference`]. Another handler is called if the preferred ones refuse or cannot be reached.
     pub fn prefer(mut self, preference: Preference) -> Self {
         self.preferences.add(preference);
@@ -153,7 +153,7 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
                 name: name.clone(),
                 require,
                 validators: of_handlers.clone(),
-                preferences: self.preferences,
+                preferences: self.preferences.at(inner.transport.id()),
             },
             discovery: inner.discovery.clone(),
             tasks: inner.tasks.clone(),

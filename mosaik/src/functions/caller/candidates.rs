@@ -43,8 +43,10 @@ const UNKNOWN: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug)]
 pub(super) struct HandlerCandidate {
     pub(super) entry: PeerEntry,
-    /// The peer's rank by preferred tags; lower is better.
+    /// The peer's rank by preferences; lower is better.
     rank: usize,
+    /// False for this node while it is only the last of several choices.
+    pub(super) is_listed: bool,
     /// The least latency of a response; with `Spread`, the same for all.
     distance: Duration,
     state: Arc<HandlerLoad>,
@@ -189,7 +191,8 @@ impl HandlerTracker {
             self.measure(&fit);
             // Publish the candidates first, so that a task woken by the roster finds them.
             self.publish(&fit);
-            self.roster.publish(fit);
+            self.roster
+                .publish(fit.iter().filter(|it| self.is_listed(it, &fit)).cloned().collect());
         }
     }
 
@@ -210,6 +213,11 @@ impl HandlerTracker {
         }
     }
 
+    /// A program that counts its handlers counts peers, so this node stands in only for none.
+    fn is_listed(&self, entry: &PeerEntry, all: &[PeerEntry]) -> bool {
+        all.len() == 1 || !self.conditions.preferences.is_last_choice(entry.id())
+    }
+
     fn publish(&self, entries: &[PeerEntry]) {
         let states: BTreeMap<PeerId, _> = {
             let known = self.candidates.borrow();
@@ -219,6 +227,7 @@ impl HandlerTracker {
         let candidate = |entry: &PeerEntry| HandlerCandidate {
             entry: entry.clone(),
             rank: preferences.rank(entry),
+            is_listed: self.is_listed(entry, entries),
             distance: match preferences.is_spread() {
                 true => NOISE,
                 false => self.discovery.told_rtt(entry.id()).unwrap_or(UNKNOWN) + NOISE,
@@ -260,6 +269,7 @@ mod tests {
             HandlerCandidate {
                 entry: PeerEntry::new("net", SecretKey::from_bytes(&[seed; 32]).public()),
                 rank: 0,
+                is_listed: true,
                 distance: Duration::from_millis(distance_ms),
                 state: Arc::default(),
             }

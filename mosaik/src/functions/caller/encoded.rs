@@ -32,10 +32,10 @@ impl Functions {
         }
         let builder = Builder::<(), (), ()>::new(self, Some(function.declaration.id));
         let caller = builder.build_with(function.fingerprint);
-        let (exchange, response, access) = caller.core.call(request, timeout).await?;
+        let (call, response) = caller.core.call(request, timeout).await?;
         let value = match CallResponseKind::split(&response) {
             Some((CallResponseKind::Streamed, _)) => {
-                let beginning = Responses::<(), ()>::of(exchange, access, None);
+                let beginning = Responses::<(), ()>::of(call, None);
                 let responses = tokio::time::timeout(timeout, beginning).await;
                 let messages = responses.unwrap_or(Err(Failure::Timeout))?.into_messages();
                 return Ok(messages.map(|it| it.map_err(|it| Failure::from(it).into())).boxed());
@@ -44,9 +44,9 @@ impl Functions {
             Some((CallResponseKind::Failed, error)) => {
                 Err(CallError::Application(response.slice_ref(error)))
             }
-            None => Err(Failure::from(RequestError::Message(MessageError::Malformed)).into()),
+            _ => Err(Failure::from(RequestError::Message(MessageError::Malformed)).into()),
         };
-        exchange.conclude();
+        call.exchange.conclude();
         Ok(futures::stream::iter([Ok(value?)]).boxed())
     }
 }

@@ -3,6 +3,7 @@
 mod builder;
 mod candidates;
 mod encoded;
+mod mismatch;
 mod responses;
 mod search;
 
@@ -11,8 +12,8 @@ use std::{fmt, marker::PhantomData, sync::Arc, time::Duration};
 use bytes::Bytes;
 use tokio::time::Instant;
 
-pub(super) use self::search::CallerState;
 pub use self::{builder::Builder, responses::Responses};
+pub(super) use self::{mismatch::MismatchLog, search::CallerState};
 use super::{
     CallError, Streamed,
     error::Failure,
@@ -27,8 +28,8 @@ use crate::{
     transport::{MessageError, RequestError},
 };
 
-/// Calls a function at whichever peer serves it: the nearest, or one that is about as near. Clones
-/// share what they know.
+/// Calls a function at whichever peer serves it: the nearest, or one that is about as near. This
+/// node's own handler responds if no other can. Clones share what they know.
 pub struct Caller<Req, Res, E = ()> {
     core: Arc<CallerState>,
     when: When,
@@ -57,8 +58,8 @@ impl<Req: Sent, Res: Sent, E: Sent> Caller<Req, Res, E> {
         request: Req,
         timeout: Duration,
     ) -> Result<Res, CallError<E>> {
-        let (exchange, response, _) = self.core.call(self.core.encode(&request)?, timeout).await?;
-        exchange.conclude();
+        let (call, response) = self.core.call(self.core.encode(&request)?, timeout).await?;
+        call.exchange.conclude();
         match CallResponseKind::split(&response) {
             Some((CallResponseKind::Done, value)) => {
                 self.core.decode(value).map_err(CallError::Decode)
@@ -76,18 +77,16 @@ impl<Req: Sent, T: Sent, E: Sent> Caller<Req, Streamed<T>, E> {
     /// See [`CallError`].
     pub async fn stream(&self, request: Req) -> Result<Responses<T, E>, CallError<E>> {
         let (begun, timeout) = (Instant::now(), self.core.call_timeout);
-        let (exchange, response, access) =
-            self.core.call(self.core.encode(&request)?, timeout).await?;
+        let (call, response) = self.core.call(self.core.encode(&request)?, timeout).await?;
         match CallResponseKind::split(&response) {
             Some((CallResponseKind::Streamed, _)) => {
                 let left = timeout.saturating_sub(begun.elapsed());
                 let beginning =
-                    tokio::time::timeout(left, Responses::of(exchange, access, self.core.zone))
-                        .await;
+                    tokio::time::timeout(left, Responses::of(call, self.core.zone)).await;
                 Ok(beginning.unwrap_or(Err(Failure::Timeout))?)
             }
             other => {
-                exchange.conclude();
+                call.exchange.conclude();
                 Err(self.core.error_of(other))
             }
         }
@@ -100,7 +99,8 @@ impl CallerState {
     }
 
     pub(super) fn handlers(&self) -> Vec<PeerId> {
-        self.candidates.borrow().iter().map(|it| *it.entry.id()).collect()
+        let candidates = self.candidates.borrow();
+        candidates.iter().filter(|it| it.is_listed).map(|it| *it.entry.id()).collect()
     }
 
     fn encode<Req: Sent, E>(&self, request: &Req) -> Result<Bytes, CallError<E>> {
@@ -140,7 +140,8 @@ impl<Req, Res, E> Caller<Req, Res, E> {
         &self.when
     }
 
-    /// The peers that serve the function and satisfy the caller's conditions.
+    /// The peers that serve the function and satisfy the caller's conditions. This node is among them
+    /// only if no other is, or if it is [preferred](crate::functions::Preference::Local).
     #[must_use]
     pub fn candidates(&self) -> Vec<PeerId> {
         self.core.handlers()

@@ -10,11 +10,12 @@ use std::{
 use bytes::Bytes;
 use futures::{Stream, StreamExt, stream, stream::BoxStream};
 
+use super::search::OpenCall;
 use crate::{
-    functions::{CallError, access::HandlerAccess, error::Failure, protocol::MAX_BYTES},
+    functions::{CallError, error::Failure, protocol::MAX_BYTES},
     schema::{self, Sent},
     sealed::{self, ZoneLabel},
-    transport::{Exchange, RequestError},
+    transport::RequestError,
 };
 
 /// The items of a streamed response. The handler waits while they are not read, and is cancelled
@@ -30,24 +31,23 @@ pub struct Responses<T, E = ()> {
 }
 
 impl<T, E> Responses<T, E> {
-    /// Receives the items of this exchange from the bulk lane.
+    /// Receives the items of this call from the bulk lane.
     pub(super) async fn of(
-        mut exchange: Exchange,
-        access: HandlerAccess,
+        mut call: OpenCall,
         zone: Option<&'static ZoneLabel>,
     ) -> Result<Self, Failure> {
-        let reader = exchange.receive_stream(MAX_BYTES).await?;
-        let messages = stream::unfold(Some((exchange, reader, access)), async |state| {
-            let (exchange, mut reader, mut access) = state?;
+        let reader = call.exchange.receive_stream(MAX_BYTES).await?;
+        let messages = stream::unfold(Some((call, reader)), async |state| {
+            let (mut call, mut reader) = state?;
             let next = tokio::select! {
                 biased;
-                error = access.ended() => Err(error),
+                error = call.access.ended() => Err(error),
                 next = reader.next_bytes() => next,
             };
             match next {
-                Ok(Some(message)) => Some((Ok(message), Some((exchange, reader, access)))),
+                Ok(Some(message)) => Some((Ok(message), Some((call, reader)))),
                 Ok(None) => {
-                    exchange.conclude();
+                    call.exchange.conclude();
                     None
                 }
                 Err(error) => Some((Err(error), None)),

@@ -4,7 +4,7 @@ use std::{error::Error as StdError, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use tokio::{
-    sync::watch,
+    sync::{OwnedSemaphorePermit, watch},
     time::{Instant, sleep, timeout, timeout_at},
 };
 use tracing::Instrument;
@@ -17,7 +17,7 @@ use crate::{
         contract::Validators,
         error::Failure,
         meter::CallerMeter,
-        protocol::{CallHeader, MAX_BYTES, prefix},
+        protocol::{CallHeader, CallResponseKind, MAX_BYTES, prefix},
         report::FunctionProfile,
     },
     id::{FunctionId, PeerId},
@@ -25,7 +25,9 @@ use crate::{
     sealed::ZoneLabel,
     spans,
     trace::{self, TraceContext},
-    transport::{CloseReason, DialError, Exchange, LEAST_UNUSED, RequestError, StreamKind},
+    transport::{
+        CloseReason, DialError, Exchange, LEAST_UNUSED, OpenError, RequestError, StreamKind,
+    },
 };
 
 /// The first pause after all handlers have refused or were unreachable. It doubles each round.
@@ -56,18 +58,25 @@ pub(in crate::functions) struct CallerState {
     pub(super) meter: Arc<CallerMeter>,
 }
 
+/// A call whose handler has begun to respond.
+pub(super) struct OpenCall {
+    pub(super) exchange: Exchange,
+    pub(super) access: HandlerAccess,
+    _permit: OwnedSemaphorePermit,
+}
+
 /// The attempts of one call so far.
 #[derive(Default)]
 struct Search {
     /// The peers tried in this round.
     asked: Vec<PeerId>,
-    /// The number of those that refused with a schema mismatch.
-    mismatched: usize,
+    /// The number of those at which the call is not to be tried again.
+    hopeless: usize,
     /// The latest reason why a handler was not called.
     missed: Option<HandlerSkipReason>,
     /// The error of an attempt that may have run the function, and whose response was lost.
     lost: Option<RequestError>,
-    /// True while an attempt is in flight.
+    /// True while an attempt is in flight, unless it waits behind other calls.
     is_asking: bool,
     /// The peer of the latest attempt.
     peer: Option<PeerId>,
@@ -86,6 +95,10 @@ enum CallAttemptError {
 /// The reason why a handler was not called.
 enum HandlerSkipReason {
     Refused(CloseReason),
+    /// The text names the first difference.
+    OtherTypes(String),
+    /// The most calls are open at that peer.
+    Full,
     Unreachable(Box<dyn StdError + Send + Sync>),
 }
 
@@ -93,19 +106,20 @@ impl From<HandlerSkipReason> for Failure {
     fn from(missed: HandlerSkipReason) -> Self {
         match missed {
             HandlerSkipReason::Refused(reason) => Self::Rejected(reason),
+            HandlerSkipReason::OtherTypes(difference) => Self::OtherTypes(difference),
+            HandlerSkipReason::Full => Self::Rejected(CloseReason::NoCapacity),
             HandlerSkipReason::Unreachable(error) => Self::Transport(error),
         }
     }
 }
 
 impl CallerState {
-    /// Runs a call. Returns the exchange with the responding handler, its first message, and the
-    /// watch on its access.
+    /// Runs a call. Returns it with the first message of its response.
     pub(super) async fn call(
         &self,
         request: Bytes,
         time: Duration,
-    ) -> Result<(Exchange, Bytes, HandlerAccess), Failure> {
+    ) -> Result<(OpenCall, Bytes), Failure> {
         let deadline = Instant::now() + time.min(LONGEST_CALL);
         let span = spans::call(&self.name, self.functions.0.tasks.ids());
         let mut search = Search { trace: trace::context_for(&span), ..Search::default() };
@@ -122,7 +136,10 @@ impl CallerState {
         };
         let outcome = match (outcome, search.lost) {
             // These errors would wrongly promise that the function was not called.
-            (Err(Failure::Unavailable | Failure::Rejected(_)), Some(lost)) => Err(lost.into()),
+            (
+                Err(Failure::Unavailable | Failure::Rejected(_) | Failure::OtherTypes(_)),
+                Some(lost),
+            ) => Err(lost.into()),
             (outcome, _) => outcome,
         };
         if outcome.is_ok() {
@@ -136,7 +153,7 @@ impl CallerState {
         search: &mut Search,
         request: &Bytes,
         deadline: Instant,
-    ) -> Result<(Exchange, Bytes, HandlerAccess), Failure> {
+    ) -> Result<(OpenCall, Bytes), Failure> {
         let mut candidates = self.candidates.clone();
         let mut pause = PAUSE;
         loop {
@@ -147,9 +164,9 @@ impl CallerState {
                 (choose(fresh, &self.functions.0.random).cloned(), is_last)
             };
             let Some(candidate) = next else {
-                if search.mismatched > 0 && search.mismatched == search.asked.len() {
-                    // A retry cannot help until one side runs another version.
-                    return Err(Failure::Rejected(CloseReason::SchemaMismatch));
+                let is_hopeless = search.hopeless > 0 && search.hopeless == search.asked.len();
+                if let Some(why) = search.missed.take_if(|_| is_hopeless) {
+                    return Err(why.into());
                 }
                 let is_anybody_there = !search.asked.is_empty();
                 tokio::select! {
@@ -160,7 +177,7 @@ impl CallerState {
                 }
                 pause = (pause * 2).min(LONGEST_PAUSE);
                 search.asked.clear();
-                search.mismatched = 0;
+                search.hopeless = 0;
                 continue;
             };
             (search.is_asking, search.peer) = (true, Some(*candidate.entry.id()));
@@ -172,13 +189,12 @@ impl CallerState {
             let outcome = tokio::select! {
                 biased;
                 error = access.ended() => Err(CallAttemptError::Lost(error)),
-                outcome = self.ask(&candidate, request, search.trace.as_ref(), deadline, is_last)
-                    => outcome,
+                outcome = self.ask(&candidate, request, search, deadline, is_last) => outcome,
             };
             let vain = match outcome {
-                Ok((exchange, response)) => {
+                Ok((exchange, _permit, response)) => {
                     candidate.trust();
-                    return Ok((exchange, response, access));
+                    return Ok((OpenCall { exchange, access, _permit }, response));
                 }
                 Err(vain) => vain,
             };
@@ -193,9 +209,10 @@ impl CallerState {
             search.asked.push(*candidate.entry.id());
             match vain {
                 CallAttemptError::Passed(why) => {
-                    let is_mismatch =
-                        matches!(why, HandlerSkipReason::Refused(CloseReason::SchemaMismatch));
-                    search.mismatched += usize::from(is_mismatch);
+                    search.hopeless += usize::from(matches!(
+                        why,
+                        HandlerSkipReason::OtherTypes(_) | HandlerSkipReason::Full
+                    ));
                     search.missed = Some(why);
                 }
                 // Its handler has ended, or its node.
@@ -211,10 +228,10 @@ impl CallerState {
         &self,
         candidate: &HandlerCandidate,
         request: &Bytes,
-        trace: Option<&TraceContext>,
+        search: &mut Search,
         deadline: Instant,
         is_last: bool,
-    ) -> Result<(Exchange, Bytes), CallAttemptError> {
+    ) -> Result<(Exchange, OwnedSemaphorePermit, Bytes), CallAttemptError> {
         let _under_way = candidate.begin();
         self.meter.attempt();
         let (inner, peer) = (&self.functions.0, &candidate.entry);
@@ -223,7 +240,7 @@ impl CallerState {
             // Boxed, like the retries below: these futures are rare and large.
             None => {
                 let patience = if is_last { LONGEST_CALL } else { PATIENCE };
-                let connecting = inner.transport.connect(peer.address().clone());
+                let connecting = inner.transport.reach(peer.address().clone());
                 match Box::pin(timeout(patience, connecting))
                     .await
                     .unwrap_or(Err(DialError::TimedOut))
@@ -239,17 +256,35 @@ impl CallerState {
         };
         let mut is_first = true;
         loop {
+            let Some(permit) = link.reserve_call() else {
+                return Err(CallAttemptError::Passed(HandlerSkipReason::Full));
+            };
+            // If the time runs out before the stream is open, the call was not sent.
+            (search.is_asking, search.missed) = (false, Some(HandlerSkipReason::Full));
+            let opened = link.open_exchange(StreamKind::Call).await;
+            search.is_asking = true;
             let sent = Instant::now();
-            let head =
-                self.head(request, trace, deadline.saturating_duration_since(sent)).to_bytes();
+            let left = deadline.saturating_duration_since(sent);
+            let head = self.head(request, search.trace.as_ref(), left).to_bytes();
             let exchange = async {
-                let sending = link.send_request(StreamKind::Call, Some(&head), request.clone());
-                let mut exchange = sending.await?;
-                let response = exchange.receive(MAX_BYTES + 1).await?;
-                Ok((exchange, response.ok_or(RequestError::NoResponse)?))
+                let mut exchange = opened?;
+                exchange.send_request(StreamKind::Call, Some(&head), request.clone()).await?;
+                let response = exchange.receive_response(MAX_BYTES + 1).await?;
+                Ok((exchange, response))
+            };
+            let other_types = |theirs: &[u8]| {
+                let difference = self.explain_mismatch(*peer.id(), theirs);
+                CallAttemptError::Passed(HandlerSkipReason::OtherTypes(difference))
             };
             return Err(match exchange.await {
-                Ok(answered) => return Ok(answered),
+                Ok((exchange, response)) => match CallResponseKind::split(&response) {
+                    Some((CallResponseKind::OtherTypes, theirs)) => other_types(theirs),
+                    _ => return Ok((exchange, permit, response)),
+                },
+                Err(RequestError::Refused(CloseReason::SchemaMismatch)) => other_types(&[]),
+                Err(RequestError::Open(OpenError::NoCapacity)) => {
+                    CallAttemptError::Passed(HandlerSkipReason::Refused(CloseReason::NoCapacity))
+                }
                 // The peer does not know this node yet: sync catalogs and retry once.
                 Err(RequestError::Refused(CloseReason::UnknownPeer)) if is_first => {
                     is_first = false;
@@ -302,7 +337,6 @@ fn is_refusal(reason: CloseReason) -> bool {
             | CloseReason::FunctionNotFound
             | CloseReason::CallNotAllowed
             | CloseReason::TicketsPending
-            | CloseReason::SchemaMismatch
             | CloseReason::HandlerBusy
             | CloseReason::NoCapacity
             | CloseReason::ProtocolViolation

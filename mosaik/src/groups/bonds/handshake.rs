@@ -19,14 +19,13 @@ use super::protocol::{PROTOCOL, VERSION};
 use crate::groups::storage::Testimony;
 use crate::{
     declaration::TypeReport,
+    fmt::shown,
     id::{GroupId, PeerId, UniqueId},
     transport::{Binding, CloseReason, Link, decode_message, decode_opening},
 };
 
 /// The context string for deriving the proof key from the group's key.
 const PROOF: &str = "mosaik 2026-01 proof of a group's key";
-/// The most characters reported of a value that differs; the rest is cut.
-const SHOWN_CHARS: usize = 200;
 
 /// The settings that must be equal on all members of a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -100,15 +99,6 @@ impl Display for Mismatch {
             }
             _ => "; configure it alike, and run the same version of its types",
         })
-    }
-}
-
-/// Truncates a value for display and keeps it on one line, since a peer can send any text.
-fn shown(text: String) -> String {
-    let text = text.replace(char::is_control, " ");
-    match text.char_indices().nth(SHOWN_CHARS) {
-        Some((end, _)) => format!("{}...", &text[..end]),
-        None => text,
     }
 }
 
@@ -249,7 +239,7 @@ mod tests {
         let theirs = Agreement { quorum: quorum.clone(), machine_version: 9, ..ours.clone() };
         let mismatch = ours.differs_from(&theirs).unwrap();
         assert_eq!((mismatch.field, &mismatch.ours[..]), ("quorum", "strict 3"));
-        assert_eq!(mismatch.theirs, format!("{}...", &quorum[..SHOWN_CHARS]));
+        assert_eq!(mismatch.theirs, format!("{}...", &quorum[..crate::fmt::SHOWN_CHARS]));
         let theirs = Agreement { validators: vec!["paid".into(), "prod".into()], ..ours.clone() };
         assert_eq!(ours.differs_from(&theirs).unwrap().field, "validators");
         for theirs in [

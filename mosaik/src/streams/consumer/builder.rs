@@ -162,6 +162,14 @@ impl<D, S> Builder<'_, D, S> {
     /// [`Event::Gap`](super::Event::Gap).
     pub fn prefer(mut self, preference: Preference) -> Self {
         self.options.config.preferences.get_or_insert_default().add(preference);
+        self.options.config.includes_local |= preference == Preference::Local;
+        self
+    }
+
+    /// Receives from this node's own producer too, which then counts this consumer like any other.
+    /// Default: only from other nodes, unless [`Preference::Local`] is given.
+    pub fn include_local(mut self) -> Self {
+        self.options.config.includes_local = true;
         self
     }
 

@@ -35,6 +35,8 @@ pub struct ConsumerConfig {
     pub ticket_validators: Vec<Arc<dyn TicketValidator>>,
     /// Selects a single producer; with `None` all eligible producers are followed.
     pub(in crate::streams) preferences: Option<Preferences>,
+    /// True if this node's own producer is followed too.
+    pub(in crate::streams) includes_local: bool,
     /// The share group that it is a member of, if it is.
     pub group: Option<UniqueId>,
     /// The pauses between attempts; `None` is the default of [`Config`](crate::streams::Config).
@@ -59,6 +61,7 @@ impl ConsumerConfig {
             zone: None,
             entered_zone: None,
             preferences: None,
+            includes_local: false,
             group: None,
             backoff,
             online_when: Arc::new(|condition| condition.minimum_of(0)),

@@ -150,7 +150,7 @@ impl Subscription {
 
     /// Runs one subscription to its end. Returns when to retry, and why it ended.
     async fn attempt(&mut self, entry: PeerEntry) -> (ResubscribeTrigger, SubscribeError) {
-        let connecting = self.means.transport.connect(entry.address().clone());
+        let connecting = self.means.transport.reach(entry.address().clone());
         let link = tokio::select! {
             link = connecting => link,
             () = self.other_preferred(*entry.id()) => {
@@ -196,6 +196,7 @@ impl Subscription {
         let opened = link.open(StreamKind::Subscribe).await;
         let (send, recv) = opened.map_err(|error| match error {
             OpenError::Lost(reason) => SubscribeError::Lost(reason),
+            OpenError::NoCapacity => SubscribeError::Lost(CloseReason::NoCapacity),
             OpenError::NoLane(_) => SubscribeError::Lost(CloseReason::Timeout),
         })?;
         let mut control = SubscriptionControl::new(send, recv, self.core.meter.clone());

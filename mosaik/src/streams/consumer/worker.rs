@@ -148,7 +148,8 @@ impl Worker {
         let alone = PeerAbsenceLog::new(core.config.name.clone(), "producer");
         let local = means.transport.id();
         let preferences = core.config.preferences.clone();
-        let choice = preferences.map(|it| Choice::new(it, UniqueId::hash(local.as_bytes())));
+        let choice =
+            preferences.map(|it| Choice::new(it.at(local), UniqueId::hash(local.as_bytes())));
         Self {
             core,
             means,
@@ -179,6 +180,9 @@ impl Worker {
 
     async fn follow_producers(mut self) {
         let mut peers: PeerDeltas = self.means.discovery.stream_peers(self.core.config.stream_id);
+        if self.core.config.includes_local {
+            peers = peers.with_local(self.means.discovery.record_watch());
+        }
         let mut catalog = self.means.discovery.catalog_watch();
         let mut reviews = eligible::ReviewTimer::default();
         let has_validators = !self.core.config.ticket_validators.is_empty();
@@ -338,7 +342,9 @@ impl Worker {
     fn look_again(&mut self) {
         self.next_look = None;
         let (catalog, stream) = (self.means.discovery.catalog(), self.core.config.stream_id);
-        for entry in catalog.peers().filter(|entry| entry.streams().contains(&stream)) {
+        let local = self.core.config.includes_local.then(|| catalog.local().entry());
+        for entry in catalog.peers().chain(local).filter(|entry| entry.streams().contains(&stream))
+        {
             if !self.subscriptions.contains_key(entry.id()) {
                 self.apply(PeerDelta::Updated(entry.clone()));
             }

@@ -55,8 +55,15 @@ async fn dial_as_newer(from: &Transport, to: &Transport) -> (Connection, Complet
     let tag = tag_of(&connection);
     let clocks = Clocks { ours_ms: 0, theirs_ms: answer.clock_ms };
     let version = answer.version;
-    let claim =
-        HelloClaim { peer: to.id(), version, tag, start: answer.start, holds: None, clocks };
+    let claim = HelloClaim {
+        peer: to.id(),
+        version,
+        capabilities: 0,
+        tag,
+        start: answer.start,
+        holds: None,
+        clocks,
+    };
     (connection, CompletedHello { claim, reader, writer })
 }
 

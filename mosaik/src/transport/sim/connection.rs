@@ -198,7 +198,7 @@ impl Drop for ConnectionEndGuard {
 }
 
 impl SimConnection {
-    pub(super) fn pair(net: &SimNet, near: PeerId, far: PeerId) -> (Self, Self) {
+    pub(in crate::transport) fn pair(net: &SimNet, near: PeerId, far: PeerId) -> (Self, Self) {
         let shared = Arc::new(SimConnectionState {
             net: net.clone(),
             ids: [near, far],

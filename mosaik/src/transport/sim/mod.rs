@@ -1,4 +1,4 @@
-//! The backend for tests: an in-memory network in tokio's (paused) time.
+//! The backend for tests and for the loopback link: an in-memory network in tokio's (paused) time.
 //!
 //! To upper layers, connections behave like QUIC's. Streams are ordered and flow-controlled. Data
 //! arrives after its direction's latency, drawn from a seed, plus jitter, queueing for bandwidth,

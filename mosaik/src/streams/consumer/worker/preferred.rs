@@ -54,7 +54,7 @@ impl Worker {
             let (address, transport) = (entry.address().clone(), self.means.transport.clone());
             let reports = self.means.reports.clone();
             self.tasks.for_peer(&peer).spawn("streams.consumer.reach", async move {
-                let is_reached = transport.connect(address).await.is_ok();
+                let is_reached = transport.reach(address).await.is_ok();
                 let _ = reports.unbounded_send(Report::Preferred { peer, is_reached });
             });
         }

@@ -29,12 +29,19 @@ impl Worker {
         let producers: Vec<_> =
             catalog.signed_peers().filter(|peer| peer.streams().contains(&stream)).collect();
         let count = producers.len();
+        let is_local =
+            !self.core.config.includes_local && catalog.local().streams().contains(&stream);
         let none_fits = producers.iter().all(|entry| self.accepts(entry.entry()).is_none());
         let refusals = self.core.refusals().clone();
         if refusals.values().any(|error| self.is_told(error)) {
             return self.alone.close();
         }
         let reason = match refusals.first_key_value() {
+            _ if count == 0 && is_local => Some(
+                "its only producer is on this node; build the consumer with `include_local()` to \
+                 receive from it"
+                    .to_owned(),
+            ),
             _ if count == 0 => None,
             _ if none_fits => Some(format!(
                 "{count} in the catalog, and none satisfies this consumer's conditions"
