@@ -53,7 +53,7 @@ async fn sell(network: &Network, orders: &mut mpsc::Receiver<Order>) -> anyhow::
     let fair = Fair::writer(network);
     fair.when().online().await;
     // Whoever comes first brings the apples.
-    fair.apples().compare_exchange(None, Some(APPLES)).await?;
+    fair.apples().try_exchange(None, Some(APPLES)).await?;
     Report::Opened.say();
     wait_for(Order::Sell, orders).await?;
     let me = network.local().id();

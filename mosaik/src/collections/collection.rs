@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
-    CollectionConfig, CollectionEvents, Command, Error, Version, When,
+    CollectionConfig, CollectionEvents, Command, Version, When, Writing,
     store::{
         CollectionKind, FieldKind, FieldSpec, Part, Port, Store, StoreSpec, Transaction, TxCore,
     },
@@ -120,20 +120,20 @@ impl Replicated {
     }
 
     /// Executes a write. `part` returns its field and that field's command.
-    pub fn execute<C: Sent + Send + Sync>(
+    pub fn execute<C: Sent + Clone + Send + Sync>(
         &self,
         command: C,
         part: fn(&C) -> Part<'_>,
-    ) -> impl Future<Output = Result<Version, Error<C>>> + Send + Sync + 'static + use<C> {
+    ) -> Writing<Version, C> {
         self.0.execute(command, part)
     }
 
     /// Executes several writes atomically.
-    pub fn execute_many<C: Sent + Send + Sync>(
+    pub fn execute_many<C: Sent + Clone + Send + Sync>(
         &self,
         commands: Vec<C>,
         part: fn(&C) -> Part<'_>,
-    ) -> impl Future<Output = Result<Version, Error<Vec<C>>>> + Send + Sync + 'static + use<C> {
+    ) -> Writing<Version, Vec<C>> {
         self.0.execute_many(commands, part)
     }
 

@@ -4,6 +4,7 @@ use std::fmt;
 
 use thiserror::Error;
 
+use super::version::Version;
 use crate::schema::EncodeError;
 
 /// A write failed, or its outcome is unknown. `T` returns the data to the caller; for `extend`,
@@ -29,9 +30,14 @@ pub enum Error<T> {
         /// The maximum length, in bytes.
         limit: usize,
     },
-    /// The write was submitted but got no response in time. It is applied at most once.
+    /// The write was submitted but got no response in time. It is applied at most once: to learn its
+    /// outcome, [await it again](super::Writing).
     #[error("the collection did not answer in time; it may still be written")]
     Timeout(T),
+    /// The write is committed, at or before this version, but this node has not applied it in time or
+    /// has skipped it by a snapshot. Its result is unknown. Do not repeat it.
+    #[error("it was written by version {0}, and this node lags behind")]
+    Lagging(Version),
     /// The outcome of the write is unknown: the group dropped this node's client session before the
     /// response arrived.
     #[error("the collection has forgotten this node; whether it was written is not known")]
@@ -43,6 +49,9 @@ pub enum Error<T> {
     /// The index was beyond the end. Nothing was changed: check the length again.
     #[error("the index is out of range; nothing was written")]
     OutOfRange(T),
+    /// The value was not the expected one. Nothing was changed.
+    #[error("the value is not the expected one; nothing was written")]
+    Mismatch(T),
     /// Concurrent writes changed the value during each of 8 attempts. Nothing was written.
     #[error("others changed it each of 8 times; nothing was written")]
     Conflict(T),
@@ -63,6 +72,8 @@ impl<T> fmt::Debug for Error<T> {
                 write!(f, "TooLarge {{ size: {size}, limit: {limit} }}")
             }
             Self::Timeout(_) => f.write_str("Timeout"),
+            Self::Lagging(version) => write!(f, "Lagging({version})"),
+            Self::Mismatch(_) => f.write_str("Mismatch"),
             Self::Lost(_) => f.write_str("Lost"),
             Self::Refused(_) => f.write_str("Refused"),
             Self::OutOfRange(_) => f.write_str("OutOfRange"),
@@ -82,6 +93,8 @@ impl<T> Error<T> {
                 Error::TooLarge { value: map(value), size, limit }
             }
             Self::Timeout(value) => Error::Timeout(map(value)),
+            Self::Lagging(version) => Error::Lagging(version),
+            Self::Mismatch(value) => Error::Mismatch(map(value)),
             Self::Lost(value) => Error::Lost(map(value)),
             Self::Refused(value) => Error::Refused(map(value)),
             Self::OutOfRange(value) => Error::OutOfRange(map(value)),

@@ -1,19 +1,15 @@
 //! Bulk writes, split into batches if they are large.
 
-use std::{
-    fmt,
-    pin::Pin,
-    sync::{Mutex, PoisonError},
-    task::{Context, Poll},
-};
+use std::vec::IntoIter;
 
 use bytes::{BufMut, BytesMut};
-use futures::{FutureExt, future::BoxFuture};
 
 use super::{
     error::Error,
     store::{CollectionKind, Port},
+    value::Value,
     version::Version,
+    writing::Writing,
 };
 use crate::{
     groups::MAX_COMMAND_BYTES,
@@ -30,8 +26,7 @@ const FRAME_BYTES: usize = 64;
 ///
 /// The first write is submitted before the future is polled. Dropping the future discards the
 /// responses and cancels the writes that have not been submitted.
-#[must_use = "futures do nothing unless polled"]
-pub struct Extending<T>(Mutex<BoxFuture<'static, Result<Version, Error<Vec<T>>>>>);
+pub type Extending<T> = Writing<Version, Vec<T>>;
 
 /// The encoded command of one write, and the number of elements in it.
 struct ExtendBatch {
@@ -47,7 +42,7 @@ pub(super) fn extend<K: CollectionKind, T, I>(
     encode: impl Fn(&mut BytesMut, &T) -> Result<(), EncodeError>,
 ) -> Extending<T>
 where
-    T: Sent + Send + Sync,
+    T: Value,
     I: IntoIterator<Item = T>,
 {
     extend_with(port, |out| out.put_u8(op), elements, encode)
@@ -61,15 +56,19 @@ pub(super) fn extend_with<K: CollectionKind, T, I>(
     encode: impl Fn(&mut BytesMut, &T) -> Result<(), EncodeError>,
 ) -> Extending<T>
 where
-    T: Sent + Send + Sync,
+    T: Value,
     I: IntoIterator<Item = T>,
 {
     let elements: Vec<T> = elements.into_iter().collect();
-    let future = match port.store().within_zone(|| parts(begin, &elements, encode)) {
-        Ok(parts) => all(port, parts, elements),
-        Err(error) => async move { Err(Error::Encoding(elements, error)) }.boxed(),
-    };
-    Extending(Mutex::new(future))
+    match port.store().within_zone(|| parts(begin, &elements, encode)) {
+        Ok(parts) => {
+            let mut rest = parts.into_iter();
+            let Some(first) = rest.next() else { return Writing::ready(Ok(port.version())) };
+            let (count, write) = first.submit(port);
+            Extension { port: port.clone(), elements, count, write, rest }.wait()
+        }
+        Err(error) => Writing::ready(Err(Error::Encoding(elements, error))),
+    }
 }
 
 fn parts<T: Sent>(
@@ -102,53 +101,42 @@ fn parts<T: Sent>(
     Ok(parts)
 }
 
-fn all<K: CollectionKind, T: Send + Sync + 'static>(
-    port: &Port<K>,
-    parts: Vec<ExtendBatch>,
-    mut elements: Vec<T>,
-) -> BoxFuture<'static, Result<Version, Error<Vec<T>>>> {
-    let send = |port: &Port<K>, part: ExtendBatch| {
+impl ExtendBatch {
+    /// Returns the number of elements and their write.
+    fn submit<K: CollectionKind>(self, port: &Port<K>) -> (usize, Writing<Version, ()>) {
         let command = port.encode(|out| {
-            out.extend_from_slice(&part.command);
+            out.extend_from_slice(&self.command);
             Ok(())
         });
-        port.write((), command)
-    };
-    let mut parts = parts.into_iter();
-    let Some(first) = parts.next() else {
-        let version = port.version();
-        return async move { Ok(version) }.boxed();
-    };
-    let mut count = first.elements;
-    let mut writing = send(port, first);
-    let port = port.clone();
-    async move {
-        loop {
-            match writing.await {
-                Ok(_) if parts.len() > 0 => drop(elements.drain(..count)),
-                Ok(version) => return Ok(version),
-                Err(error) => return Err(error.map(|()| elements)),
+        (self.elements, port.write((), command))
+    }
+}
+
+/// An `extend` in progress.
+struct Extension<K: CollectionKind, T> {
+    port: Port<K>,
+    /// The elements that are not written yet. The first `count` are in `write`.
+    elements: Vec<T>,
+    count: usize,
+    write: Writing<Version, ()>,
+    rest: IntoIter<ExtendBatch>,
+}
+
+impl<K: CollectionKind, T: Value> Extension<K, T> {
+    fn wait(mut self) -> Extending<T> {
+        Writing::new(async move {
+            loop {
+                let outcome = (&mut self.write).await;
+                if let Err(Error::Timeout(())) = outcome {
+                    return (Err(Error::Timeout(self.elements.clone())), Some(self.wait()));
+                }
+                let is_written = matches!(outcome, Ok(_) | Err(Error::Lagging(_)));
+                let Some(next) = self.rest.next().filter(|_| is_written) else {
+                    return (outcome.map_err(|error| error.map(|()| self.elements)), None);
+                };
+                self.elements.drain(..self.count);
+                (self.count, self.write) = next.submit(&self.port);
             }
-            let Some(next) = parts.next() else { return Err(Error::NetworkDown) };
-            count = next.elements;
-            writing = send(&port, next);
-        }
-    }
-    .boxed()
-}
-
-impl<T> Future for Extending<T> {
-    type Output = Result<Version, Error<Vec<T>>>;
-
-    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        // Polling has exclusive access, so the mutex is never locked.
-        let future = self.get_mut().0.get_mut().unwrap_or_else(PoisonError::into_inner);
-        future.as_mut().poll(cx)
-    }
-}
-
-impl<T> fmt::Debug for Extending<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Extending").finish_non_exhaustive()
+        })
     }
 }

@@ -71,9 +71,7 @@ macro_rules! handle {
             pub fn execute(
                 &self,
                 command: $command,
-            ) -> impl Future<
-                Output = Result<crate::collections::Version, crate::collections::Error<$command>>,
-            > + Send + Sync + 'static + use<$($args),*> {
+            ) -> crate::collections::Writing<crate::collections::Version, $command> {
                 self.port.execute(command)
             }
 
@@ -85,12 +83,7 @@ macro_rules! handle {
             pub fn execute_many(
                 &self,
                 commands: std::vec::Vec<$command>,
-            ) -> impl Future<
-                Output = Result<
-                    crate::collections::Version,
-                    crate::collections::Error<std::vec::Vec<$command>>,
-                >,
-            > + Send + Sync + 'static + use<$($args),*> {
+            ) -> crate::collections::Writing<crate::collections::Version, std::vec::Vec<$command>> {
                 self.port.execute_many(commands)
             }
         }

@@ -44,6 +44,7 @@ mod version;
 mod when;
 mod wire;
 mod work;
+mod writing;
 
 #[doc(hidden)]
 pub use self::{
@@ -85,5 +86,6 @@ pub use self::{
         Job, JobOptions, WorkChange, WorkCommand, WorkCounts, WorkQueue, WorkQueueReader,
         WorkQueueWriter, WorkState, WorkTx,
     },
+    writing::Writing,
 };
 pub use crate::id::UniqueId as StoreId;

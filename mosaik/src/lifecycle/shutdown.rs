@@ -31,6 +31,9 @@ struct ShutdownState {
     started: CancellationToken,
     drained: CancellationToken,
     work: TaskTracker,
+    leaving: CancellationToken,
+    /// The work that is done after the drain, while the node is still in its groups.
+    last_work: TaskTracker,
     readiness: Readiness,
 }
 
@@ -47,6 +50,8 @@ impl Shutdown {
             started: CancellationToken::new(),
             drained: CancellationToken::new(),
             work: TaskTracker::new(),
+            leaving: CancellationToken::new(),
+            last_work: TaskTracker::new(),
             readiness: readiness.clone(),
         }))
     }
@@ -59,9 +64,23 @@ impl Shutdown {
         self.0.started.cancel();
     }
 
-    /// Begins the step after the drain, which gets a third of the limit however late it begins.
-    pub(crate) fn leave(&self) {
-        self.0.leaves_at.get_or_init(Instant::now);
+    /// Begins the step after the drain, which gets a third of the limit however late it begins. Waits
+    /// for the guards of [`Shutdown::leaving`].
+    pub(crate) async fn leave(&self) {
+        let now = *self.0.leaves_at.get_or_init(Instant::now);
+        self.0.leaving.cancel();
+        self.0.last_work.close();
+        // A group without a quorum cannot do that work, and must not use up the time of the others.
+        let _ = timeout_at(now + CLOSING.min(self.0.limit / 9), self.0.last_work.wait()).await;
+    }
+
+    /// Waits until the node begins to leave. It stays in its groups while the guard is held.
+    pub(crate) fn leaving(&self) -> impl Future<Output = WorkGuard> + use<> {
+        let (leaving, work) = (self.0.leaving.clone(), self.0.last_work.token());
+        async move {
+            leaving.cancelled().await;
+            work
+        }
     }
 
     pub(crate) fn has_started(&self) -> bool {

@@ -81,7 +81,7 @@ impl Goodbye {
 
     /// Leaves groups and ends streams while the connections are still open, then notifies the peers.
     async fn depart(&self, has_served: bool) {
-        self.shutdown.leave();
+        self.shutdown.leave().await;
         let window = self.transport.departure_window(self.discovery.departure_window());
         let groups = timeout_at(self.shutdown.end(), self.groups.depart());
         let streams = timeout_at(self.shutdown.leave_by(), self.streams.depart(window));

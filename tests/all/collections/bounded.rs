@@ -1,5 +1,7 @@
 //! Priority queues with a bound.
 
+#![expect(deprecated, reason = "the released `compare_exchange` keeps working")]
+
 use mosaik::{
     Network,
     collections::{

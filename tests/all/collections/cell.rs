@@ -1,5 +1,7 @@
 //! Cells.
 
+#![expect(deprecated, reason = "the released `compare_exchange` keeps working")]
+
 use mosaik::{
     Network,
     collections::{Cell, CellChange, CellReader, CellWriter, CollectionFromDef, Error},
@@ -100,6 +102,24 @@ async fn compare_exchange_fills_replaces_and_empties(nodes: [Network; 4]) {
     everywhere!(version, [one, two, reader, late], |cell: &dyn Reads| {
         assert_eq!(cell.value(), None);
     });
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn compare_and_set_fails_unless_it_sets([node]: [Network; 1]) {
+    use mosaik::collections::{Cell, Error::Mismatch, Map, PriorityQueue};
+    let (cell, map) = (Cell::<u8>::new(&node, "cell"), Map::<u8, u8>::new(&node, "map"));
+    let queue = PriorityQueue::<u8, u8, u8>::new(&node, "queue");
+    for when in [cell.when(), map.when(), queue.when()] {
+        super::online(when).await;
+    }
+    done(cell.compare_and_set(None, Some(1))).await;
+    assert_eq!(cell.compare_and_set(None, Some(2)).await, Err(Mismatch((None, Some(2)))));
+    done(map.compare_and_set(0, None, Some(1))).await;
+    assert_eq!(map.compare_and_set(0, None, Some(2)).await, Err(Mismatch((0, None, Some(2)))));
+    done(queue.insert(9, 0, 7)).await;
+    done(queue.compare_and_set_value(&0, 7, Some(1))).await;
+    assert_eq!(queue.compare_and_set_value(&0, 7, None).await, Err(Mismatch(0)));
+    assert_eq!([cell.read(), map.get(&0), queue.get(&0)], [Some(1); 3]);
 }
 
 #[mosaik::network_test(sim, seed = 1)]

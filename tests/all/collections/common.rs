@@ -1,5 +1,7 @@
 //! What is the same for all collections: what can be awaited, what is refused, who gets in.
 
+#![expect(deprecated, reason = "the released `compare_exchange` keeps working")]
+
 use std::collections::HashMap;
 
 use mosaik::{

@@ -1,5 +1,7 @@
 //! Maps.
 
+#![expect(deprecated, reason = "the released `compare_exchange` keeps working")]
+
 use std::time::Duration;
 
 use mosaik::{

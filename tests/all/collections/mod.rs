@@ -27,8 +27,10 @@ mod queue;
 mod renewals;
 mod replicated;
 mod set;
+mod timeouts;
 mod vec;
 mod work;
+mod workers;
 
 /// What is opened with the times of tests.
 fn config() -> CollectionConfig {

@@ -1,5 +1,7 @@
 //! Priority queues without a bound.
 
+#![expect(deprecated, reason = "the released `compare_exchange` keeps working")]
+
 use std::ops::{Bound, RangeBounds};
 
 use mosaik::{

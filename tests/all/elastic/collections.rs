@@ -1,5 +1,7 @@
 //! The replay of each kind of write. Node 0 is the minority, whose writes are replayed.
 
+#![expect(deprecated, reason = "the released `compare_exchange` keeps working")]
+
 use mosaik::{
     collections::{
         CollectionConfig, CollectionEvent, CollectionEvents, Map, Vec as List, WorkQueue,

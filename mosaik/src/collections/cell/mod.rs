@@ -21,7 +21,7 @@ use super::{handle::handle, store::Port, value::Value, version::Version};
 /// Reads are local and never wait: they return this node's replica, even during a partition. The
 /// writers agree on each write. When its future resolves, it is visible on this node and on any
 /// node that has waited for its [`Version`]. The last write wins;
-/// [`compare_exchange`](Cell::compare_exchange) and [`update`](Cell::update) never overwrite a
+/// [`compare_and_set`](Cell::compare_and_set) and [`update`](Cell::update) never overwrite a
 /// value they have not seen.
 ///
 /// ```

@@ -2,13 +2,14 @@
 
 use super::{Cell, CellCommand, CellState, command::put_exchange};
 use crate::{
-    collections::{error::Error, value::Value, version::Version},
+    collections::{
+        error::Error,
+        value::Value,
+        version::Version,
+        writing::{Writing, update},
+    },
     schema::check_sent,
 };
-
-/// The maximum number of attempts while concurrent writes change the value. Beyond it, the call
-/// fails with [`Error::Conflict`].
-const TRIES: u32 = 8;
 
 /// The value that is expected, and the new one.
 type CellExchange<T> = (Option<T>, Option<T>);
@@ -22,10 +23,7 @@ impl<T: Value> Cell<T, true> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn write(
-        &self,
-        value: T,
-    ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T> {
+    pub fn write(&self, value: T) -> Writing<Version, T> {
         let command = self.port.command(&CellCommand::Write(&value));
         self.port.write(value, command)
     }
@@ -34,10 +32,7 @@ impl<T: Value> Cell<T, true> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn set(
-        &self,
-        value: T,
-    ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T> {
+    pub fn set(&self, value: T) -> Writing<Version, T> {
         self.write(value)
     }
 
@@ -45,11 +40,7 @@ impl<T: Value> Cell<T, true> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn write_and_get(
-        &self,
-        value: T,
-    ) -> impl Future<Output = Result<(Version, Option<T>), Error<T>>> + Send + Sync + 'static + use<T>
-    {
+    pub fn write_and_get(&self, value: T) -> Writing<(Version, Option<T>), T> {
         let command = self.port.asking(&CellCommand::Write(&value));
         self.port.ask(value, command)
     }
@@ -58,9 +49,7 @@ impl<T: Value> Cell<T, true> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn clear(
-        &self,
-    ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<T> {
+    pub fn clear(&self) -> Writing<Version, ()> {
         let command = self.port.command(&CellCommand::<T>::Clear);
         self.port.write((), command)
     }
@@ -69,31 +58,37 @@ impl<T: Value> Cell<T, true> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn clear_and_get(
-        &self,
-    ) -> impl Future<Output = Result<(Version, Option<T>), Error<()>>> + Send + Sync + 'static + use<T>
-    {
+    pub fn clear_and_get(&self) -> Writing<(Version, Option<T>), ()> {
         let command = self.port.asking(&CellCommand::<T>::Clear);
         self.port.ask((), command)
     }
 
     /// Sets the cell to `new` if it holds `current`; `None` means an empty cell. Values are
-    /// compared by their encodings. To learn whether the exchange happened, use
-    /// [`Cell::try_exchange`].
+    /// compared by their encodings.
     ///
     /// # Errors
-    /// See [`Error`].
+    /// [`Error::Mismatch`] if it holds something else; otherwise see [`Error`].
+    pub fn compare_and_set(
+        &self,
+        current: Option<T>,
+        new: Option<T>,
+    ) -> Writing<Version, CellExchange<T>> {
+        let command =
+            self.port.command(&CellCommand::CompareExchange(current.as_ref(), new.as_ref()));
+        self.port.write_if((current, new), command, Error::Mismatch)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "succeeds even if nothing was exchanged: use `compare_and_set`")]
     pub fn compare_exchange(
         &self,
         current: Option<T>,
         new: Option<T>,
-    ) -> impl Future<Output = Result<Version, Error<CellExchange<T>>>> + Send + Sync + 'static + use<T>
-    {
-        let exchanged = self.try_exchange(current, new);
-        async move { exchanged.await.map(|(version, _)| version) }
+    ) -> Writing<Version, CellExchange<T>> {
+        self.try_exchange(current, new).map(|(version, _)| version)
     }
 
-    /// Like [`Cell::compare_exchange`], and returns true if the exchange happened.
+    /// Like [`Cell::compare_and_set`], and returns false instead of a mismatch.
     ///
     /// # Errors
     /// See [`Error`].
@@ -101,11 +96,7 @@ impl<T: Value> Cell<T, true> {
         &self,
         current: Option<T>,
         new: Option<T>,
-    ) -> impl Future<Output = Result<(Version, bool), Error<CellExchange<T>>>>
-    + Send
-    + Sync
-    + 'static
-    + use<T> {
+    ) -> Writing<(Version, bool), CellExchange<T>> {
         let command =
             self.port.command(&CellCommand::CompareExchange(current.as_ref(), new.as_ref()));
         self.port.ask((current, new), command)
@@ -117,7 +108,8 @@ impl<T: Value> Cell<T, true> {
     /// `change` receives the local value. If the value has changed by the time the write is
     /// applied, `change` is called again with the new one, for up to 8 attempts.
     ///
-    /// Dropping the future does not cancel an attempt that has been submitted.
+    /// Dropping the future does not cancel an attempt that has been submitted. After a timeout,
+    /// [await it again](Writing).
     ///
     /// # Errors
     /// [`Error::Conflict`] if every attempt conflicted with another write; otherwise see [`Error`].
@@ -136,21 +128,18 @@ impl<T: Value> Cell<T, true> {
     /// # Ok(())
     /// # }
     /// ```
-    pub async fn update(
+    pub fn update(
         &self,
         change: impl Fn(Option<T>) -> Option<T>,
-    ) -> Result<(Version, Option<T>), Error<()>> {
-        for _ in 0..TRIES {
+    ) -> impl Future<Output = Result<(Version, Option<T>), Error<()>>> + Unpin {
+        update(move || {
             // Compare the stored bytes: encoding a hash map again could change its order.
             let (before, kept) = self.port.read(CellState::keep).unzip();
             let after = change(before);
             let command =
                 self.port.encode(|out| put_exchange(out, kept.as_deref(), after.as_ref()));
             let command = check_sent(&after).and(command);
-            if let (version, true) = self.port.ask((), command).await? {
-                return Ok((version, after));
-            }
-        }
-        Err(Error::Conflict(()))
+            (after, self.port.write_if((), command, Error::Mismatch))
+        })
     }
 }

@@ -8,13 +8,10 @@ use crate::{
         error::Error,
         value::{Key, Value},
         version::Version,
+        writing::update,
     },
     schema::check_sent,
 };
-
-/// The maximum number of attempts while concurrent writes change the value. Beyond it, the call
-/// fails with [`Error::Conflict`].
-const TRIES: u32 = 8;
 
 /// A key of a map; see [`Map::entry`].
 pub struct MapEntry<'m, K: Key, V: Value> {
@@ -53,23 +50,20 @@ impl<'m, K: Key, V: Value> MapEntry<'m, K, V> {
     /// # Ok(())
     /// # }
     /// ```
-    pub async fn update(
+    pub fn update(
         self,
         change: impl Fn(Option<V>) -> Option<V>,
-    ) -> Result<(Version, Option<V>), Error<K>> {
+    ) -> impl Future<Output = Result<(Version, Option<V>), Error<K>>> + Unpin {
         let Self { map, key } = self;
-        for _ in 0..TRIES {
+        update(move || {
             // Compare the stored bytes: encoding a hash map again could change its order.
             let (before, kept) = map.port.read(|state| state.keep(&key)).unzip();
             let after = change(before);
             let command =
                 map.port.encode(|out| put_exchange(out, &key, kept.as_deref(), after.as_ref()));
             let command = check_sent(&after).and(command);
-            if let (version, true) = map.port.ask(key.clone(), command).await? {
-                return Ok((version, after));
-            }
-        }
-        Err(Error::Conflict(key))
+            (after, map.port.write_if(key.clone(), command, Error::Mismatch))
+        })
     }
 }
 

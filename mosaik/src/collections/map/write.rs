@@ -11,6 +11,7 @@ use crate::collections::{
     value::{Key, Value},
     version::Version,
     wire::put_value,
+    writing::Writing,
 };
 
 /// The future of a write resolves when the write is committed and visible on this node. Writes are
@@ -22,12 +23,7 @@ impl<K: Key, V: Value> Map<K, V, true> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn insert(
-        &self,
-        key: K,
-        value: V,
-    ) -> impl Future<Output = Result<Version, Error<(K, V)>>> + Send + Sync + 'static + use<K, V>
-    {
+    pub fn insert(&self, key: K, value: V) -> Writing<Version, (K, V)> {
         let command = self.port.command(&MapCommand::Insert(&key, &value));
         self.port.write((key, value), command)
     }
@@ -36,15 +32,7 @@ impl<K: Key, V: Value> Map<K, V, true> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn insert_and_get(
-        &self,
-        key: K,
-        value: V,
-    ) -> impl Future<Output = Result<(Version, Option<V>), Error<(K, V)>>>
-    + Send
-    + Sync
-    + 'static
-    + use<K, V> {
+    pub fn insert_and_get(&self, key: K, value: V) -> Writing<(Version, Option<V>), (K, V)> {
         let command = self.port.asking(&MapCommand::Insert(&key, &value));
         self.port.ask((key, value), command)
     }
@@ -55,13 +43,7 @@ impl<K: Key, V: Value> Map<K, V, true> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn insert_for(
-        &self,
-        key: K,
-        value: V,
-        ttl: Duration,
-    ) -> impl Future<Output = Result<Version, Error<(K, V)>>> + Send + Sync + 'static + use<K, V>
-    {
+    pub fn insert_for(&self, key: K, value: V, ttl: Duration) -> Writing<Version, (K, V)> {
         let command = self.port.command(&MapCommand::InsertFor(&key, &value, ttl));
         self.port.write((key, value), command)
     }
@@ -107,12 +89,7 @@ impl<K: Key, V: Value> Map<K, V, true> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn insert_while_member(
-        &self,
-        key: K,
-        value: V,
-    ) -> impl Future<Output = Result<Version, Error<(K, V)>>> + Send + Sync + 'static + use<K, V>
-    {
+    pub fn insert_while_member(&self, key: K, value: V) -> Writing<Version, (K, V)> {
         let command = self.port.command(&MapCommand::InsertWhileMember(&key, &value));
         self.port.write((key, value), command)
     }
@@ -133,26 +110,33 @@ impl<K: Key, V: Value> Map<K, V, true> {
     }
 
     /// Sets `key` to `new` if its value is `expected`; `None` means the key is absent. Values are
-    /// compared by their encodings. To learn whether the exchange happened, use
-    /// [`Map::try_exchange`].
+    /// compared by their encodings.
     ///
     /// # Errors
-    /// See [`Error`].
+    /// [`Error::Mismatch`] if it has another value; otherwise see [`Error`].
+    pub fn compare_and_set(
+        &self,
+        key: K,
+        expected: Option<V>,
+        new: Option<V>,
+    ) -> Writing<Version, (K, Option<V>, Option<V>)> {
+        let command =
+            self.port.command(&MapCommand::CompareExchange(&key, expected.as_ref(), new.as_ref()));
+        self.port.write_if((key, expected, new), command, Error::Mismatch)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "succeeds even if nothing was exchanged: use `compare_and_set`")]
     pub fn compare_exchange(
         &self,
         key: K,
         expected: Option<V>,
         new: Option<V>,
-    ) -> impl Future<Output = Result<Version, Error<(K, Option<V>, Option<V>)>>>
-    + Send
-    + Sync
-    + 'static
-    + use<K, V> {
-        let exchanged = self.try_exchange(key, expected, new);
-        async move { exchanged.await.map(|(version, _)| version) }
+    ) -> Writing<Version, (K, Option<V>, Option<V>)> {
+        self.try_exchange(key, expected, new).map(|(version, _)| version)
     }
 
-    /// Like [`Map::compare_exchange`], and returns true if the exchange happened.
+    /// Like [`Map::compare_and_set`], and returns false instead of a mismatch.
     ///
     /// # Errors
     /// See [`Error`].
@@ -161,11 +145,7 @@ impl<K: Key, V: Value> Map<K, V, true> {
         key: K,
         expected: Option<V>,
         new: Option<V>,
-    ) -> impl Future<Output = Result<(Version, bool), Error<(K, Option<V>, Option<V>)>>>
-    + Send
-    + Sync
-    + 'static
-    + use<K, V> {
+    ) -> Writing<(Version, bool), (K, Option<V>, Option<V>)> {
         let command =
             self.port.command(&MapCommand::CompareExchange(&key, expected.as_ref(), new.as_ref()));
         self.port.ask((key, expected, new), command)
@@ -175,10 +155,7 @@ impl<K: Key, V: Value> Map<K, V, true> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn remove(
-        &self,
-        key: &K,
-    ) -> impl Future<Output = Result<Version, Error<K>>> + Send + Sync + 'static + use<K, V> {
+    pub fn remove(&self, key: &K) -> Writing<Version, K> {
         let command = self.port.command(&MapCommand::<_, V>::Remove(key));
         self.port.write(key.clone(), command)
     }
@@ -187,11 +164,7 @@ impl<K: Key, V: Value> Map<K, V, true> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn remove_and_get(
-        &self,
-        key: &K,
-    ) -> impl Future<Output = Result<(Version, Option<V>), Error<K>>> + Send + Sync + 'static + use<K, V>
-    {
+    pub fn remove_and_get(&self, key: &K) -> Writing<(Version, Option<V>), K> {
         let command = self.port.asking(&MapCommand::<_, V>::Remove(key));
         self.port.ask(key.clone(), command)
     }
@@ -211,9 +184,7 @@ impl<K: Key, V: Value> Map<K, V, true> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn clear(
-        &self,
-    ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<K, V> {
+    pub fn clear(&self) -> Writing<Version, ()> {
         let command = self.port.command(&MapCommand::<K, V>::Clear);
         self.port.write((), command)
     }

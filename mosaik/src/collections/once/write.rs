@@ -1,7 +1,7 @@
 //! Writing the value.
 
 use super::{Once, OnceCommand};
-use crate::collections::{error::Error, value::Value, version::Version};
+use crate::collections::{value::Value, version::Version, writing::Writing};
 
 /// The future of a write resolves when the write is committed and visible on this node. Writes are
 /// submitted when the method is called, in call order; dropping the future discards the response
@@ -12,35 +12,24 @@ impl<T: Value> Once<T, true> {
     /// whether this write was the first, use [`Once::try_write`].
     ///
     /// # Errors
-    /// See [`Error`].
-    pub fn write(
-        &self,
-        value: T,
-    ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T> {
-        let written = self.try_write(value);
-        async move { written.await.map(|(version, _)| version) }
+    /// See [`Error`](crate::collections::Error).
+    pub fn write(&self, value: T) -> Writing<Version, T> {
+        self.try_write(value).map(|(version, _)| version)
     }
 
     /// The same as [`Once::write`].
     ///
     /// # Errors
-    /// See [`Error`].
-    pub fn set(
-        &self,
-        value: T,
-    ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T> {
+    /// See [`Error`](crate::collections::Error).
+    pub fn set(&self, value: T) -> Writing<Version, T> {
         self.write(value)
     }
 
     /// Like [`Once::write`], and returns true if this write was the first and so set the value.
     ///
     /// # Errors
-    /// See [`Error`].
-    pub fn try_write(
-        &self,
-        value: T,
-    ) -> impl Future<Output = Result<(Version, bool), Error<T>>> + Send + Sync + 'static + use<T>
-    {
+    /// See [`Error`](crate::collections::Error).
+    pub fn try_write(&self, value: T) -> Writing<(Version, bool), T> {
         let command = self.port.command(&OnceCommand::Write(&value));
         self.port.ask(value, command)
     }
@@ -49,12 +38,8 @@ impl<T: Value> Once<T, true> {
     /// was the first.
     ///
     /// # Errors
-    /// See [`Error`].
-    pub fn write_and_get(
-        &self,
-        value: T,
-    ) -> impl Future<Output = Result<(Version, Option<T>), Error<T>>> + Send + Sync + 'static + use<T>
-    {
+    /// See [`Error`](crate::collections::Error).
+    pub fn write_and_get(&self, value: T) -> Writing<(Version, Option<T>), T> {
         let command = self.port.asking(&OnceCommand::Write(&value));
         self.port.ask(value, command)
     }

@@ -10,6 +10,7 @@ use crate::{
         value::{Key, OrderedKey, Value},
         version::Version,
         wire::put_value,
+        writing::Writing,
     },
     schema::check_sent,
 };
@@ -24,16 +25,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn insert(
-        &self,
-        priority: P,
-        key: K,
-        value: V,
-    ) -> impl Future<Output = Result<Version, Error<(P, K, V)>>>
-    + Send
-    + Sync
-    + 'static
-    + use<P, K, V, CAP> {
+    pub fn insert(&self, priority: P, key: K, value: V) -> Writing<Version, (P, K, V)> {
         let command = self.port.command(&QueueCommand::Insert(&priority, &key, &value));
         self.port.write((priority, key, value), command)
     }
@@ -60,12 +52,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn update_priority(
-        &self,
-        key: &K,
-        priority: P,
-    ) -> impl Future<Output = Result<Version, Error<K>>> + Send + Sync + 'static + use<P, K, V, CAP>
-    {
+    pub fn update_priority(&self, key: &K, priority: P) -> Writing<Version, K> {
         let command = self.port.command(&QueueCommand::<_, _, V>::UpdatePriority(key, &priority));
         self.port.write(key.clone(), check_sent(&priority).and(command))
     }
@@ -74,34 +61,39 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn update_value(
-        &self,
-        key: &K,
-        value: V,
-    ) -> impl Future<Output = Result<Version, Error<K>>> + Send + Sync + 'static + use<P, K, V, CAP>
-    {
+    pub fn update_value(&self, key: &K, value: V) -> Writing<Version, K> {
         let command = self.port.command(&QueueCommand::<P, _, _>::UpdateValue(key, &value));
         self.port.write(key.clone(), check_sent(&value).and(command))
     }
 
     /// Sets `key` to `new` if its value is `expected`; `None` removes the key. Values are compared
-    /// by their encodings. To learn whether the exchange happened, use
-    /// [`PriorityQueue::try_exchange_value`].
+    /// by their encodings.
     ///
     /// # Errors
-    /// See [`Error`].
+    /// [`Error::Mismatch`] if the key is absent or has another value; otherwise see [`Error`].
+    pub fn compare_and_set_value(
+        &self,
+        key: &K,
+        expected: V,
+        new: Option<V>,
+    ) -> Writing<Version, K> {
+        let command = QueueCommand::<P, _, _>::CompareExchangeValue(key, &expected, new.as_ref());
+        let command = check_sent(&new).and(self.port.command(&command));
+        self.port.write_if(key.clone(), command, Error::Mismatch)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "succeeds even if nothing was exchanged: use `compare_and_set_value`")]
     pub fn compare_exchange_value(
         &self,
         key: &K,
         expected: V,
         new: Option<V>,
-    ) -> impl Future<Output = Result<Version, Error<K>>> + Send + Sync + 'static + use<P, K, V, CAP>
-    {
-        let exchanged = self.try_exchange_value(key, expected, new);
-        async move { exchanged.await.map(|(version, _)| version) }
+    ) -> Writing<Version, K> {
+        self.try_exchange_value(key, expected, new).map(|(version, _)| version)
     }
 
-    /// Like [`PriorityQueue::compare_exchange_value`], and returns true if the exchange happened.
+    /// Like [`PriorityQueue::compare_and_set_value`], and returns false instead of a mismatch.
     ///
     /// # Errors
     /// See [`Error`].
@@ -110,11 +102,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         key: &K,
         expected: V,
         new: Option<V>,
-    ) -> impl Future<Output = Result<(Version, bool), Error<K>>>
-    + Send
-    + Sync
-    + 'static
-    + use<P, K, V, CAP> {
+    ) -> Writing<(Version, bool), K> {
         let command = self.port.command(&QueueCommand::<P, _, _>::CompareExchangeValue(
             key,
             &expected,
@@ -129,13 +117,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     /// # Errors
     /// See [`Error`]. After [`Error::Timeout`] or [`Error::Lost`], an entry may have been removed
     /// without reaching any caller.
-    pub fn pop_min_and_get(
-        &self,
-    ) -> impl Future<Output = Result<(Version, Option<(P, K, V)>), Error<()>>>
-    + Send
-    + Sync
-    + 'static
-    + use<P, K, V, CAP> {
+    pub fn pop_min_and_get(&self) -> Writing<(Version, Option<(P, K, V)>), ()> {
         let command = self.port.command(&QueueCommand::<P, K, V>::PopMin);
         self.port.ask((), command)
     }
@@ -145,13 +127,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     ///
     /// # Errors
     /// As [`PriorityQueue::pop_min_and_get`].
-    pub fn pop_max_and_get(
-        &self,
-    ) -> impl Future<Output = Result<(Version, Option<(P, K, V)>), Error<()>>>
-    + Send
-    + Sync
-    + 'static
-    + use<P, K, V, CAP> {
+    pub fn pop_max_and_get(&self) -> Writing<(Version, Option<(P, K, V)>), ()> {
         let command = self.port.command(&QueueCommand::<P, K, V>::PopMax);
         self.port.ask((), command)
     }
@@ -160,11 +136,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn remove(
-        &self,
-        key: &K,
-    ) -> impl Future<Output = Result<Version, Error<K>>> + Send + Sync + 'static + use<P, K, V, CAP>
-    {
+    pub fn remove(&self, key: &K) -> Writing<Version, K> {
         let command = self.port.command(&QueueCommand::<P, _, V>::Remove(key));
         self.port.write(key.clone(), command)
     }
@@ -173,14 +145,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn remove_and_get(
-        &self,
-        key: &K,
-    ) -> impl Future<Output = Result<(Version, Option<(P, V)>), Error<K>>>
-    + Send
-    + Sync
-    + 'static
-    + use<P, K, V, CAP> {
+    pub fn remove_and_get(&self, key: &K) -> Writing<(Version, Option<(P, V)>), K> {
         let command = self.port.asking(&QueueCommand::<P, _, V>::Remove(key));
         self.port.ask(key.clone(), command)
     }
@@ -201,11 +166,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn remove_range<R: RangeBounds<P>>(
-        &self,
-        priorities: R,
-    ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<P, K, V, CAP, R>
-    {
+    pub fn remove_range<R: RangeBounds<P>>(&self, priorities: R) -> Writing<Version, ()> {
         let command = self.port.command(&QueueCommand::<_, K, V>::RemoveRange(
             priorities.start_bound(),
             priorities.end_bound(),
@@ -217,10 +178,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn clear(
-        &self,
-    ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<P, K, V, CAP>
-    {
+    pub fn clear(&self) -> Writing<Version, ()> {
         let command = self.port.command(&QueueCommand::<P, K, V>::Clear);
         self.port.write((), command)
     }

@@ -11,6 +11,7 @@ use crate::collections::{
     value::Key,
     version::Version,
     wire::put_value,
+    writing::Writing,
 };
 
 /// The future of a write resolves when the write is committed and visible on this node. Writes are
@@ -22,10 +23,7 @@ impl<T: Key> Set<T, true> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn insert(
-        &self,
-        value: T,
-    ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T> {
+    pub fn insert(&self, value: T) -> Writing<Version, T> {
         let command = self.port.command(&SetCommand::Insert(&value));
         self.port.write(value, command)
     }
@@ -35,14 +33,11 @@ impl<T: Key> Set<T, true> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn try_insert(
-        &self,
-        value: T,
-    ) -> impl Future<Output = Result<(Version, bool), Error<T>>> + Send + Sync + 'static + use<T>
-    {
+    pub fn try_insert(&self, value: T) -> Writing<(Version, bool), T> {
         let command = self.port.asking(&SetCommand::Insert(&value));
-        let asked = self.port.ask::<_, Option<()>>(value, command);
-        async move { asked.await.map(|(version, before)| (version, before.is_none())) }
+        self.port
+            .ask::<_, Option<()>>(value, command)
+            .map(|(version, before)| (version, before.is_none()))
     }
 
     /// Adds a value that expires after `ttl`, by the leader's clock. The leader removes it shortly
@@ -51,11 +46,7 @@ impl<T: Key> Set<T, true> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn insert_for(
-        &self,
-        value: T,
-        ttl: Duration,
-    ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T> {
+    pub fn insert_for(&self, value: T, ttl: Duration) -> Writing<Version, T> {
         let command = self.port.command(&SetCommand::InsertFor(&value, ttl));
         self.port.write(value, command)
     }
@@ -83,10 +74,7 @@ impl<T: Key> Set<T, true> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn insert_while_member(
-        &self,
-        value: T,
-    ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T> {
+    pub fn insert_while_member(&self, value: T) -> Writing<Version, T> {
         let command = self.port.command(&SetCommand::InsertWhileMember(&value));
         self.port.write(value, command)
     }
@@ -109,10 +97,7 @@ impl<T: Key> Set<T, true> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn remove(
-        &self,
-        value: &T,
-    ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T> {
+    pub fn remove(&self, value: &T) -> Writing<Version, T> {
         let command = self.port.command(&SetCommand::Remove(value));
         self.port.write(value.clone(), command)
     }
@@ -121,14 +106,11 @@ impl<T: Key> Set<T, true> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn try_remove(
-        &self,
-        value: &T,
-    ) -> impl Future<Output = Result<(Version, bool), Error<T>>> + Send + Sync + 'static + use<T>
-    {
+    pub fn try_remove(&self, value: &T) -> Writing<(Version, bool), T> {
         let command = self.port.asking(&SetCommand::Remove(value));
-        let asked = self.port.ask::<_, Option<()>>(value.clone(), command);
-        async move { asked.await.map(|(version, before)| (version, before.is_some())) }
+        self.port
+            .ask::<_, Option<()>>(value.clone(), command)
+            .map(|(version, before)| (version, before.is_some()))
     }
 
     /// Removes the given values, ignoring absent ones. Otherwise as [`Set::extend`].
@@ -146,9 +128,7 @@ impl<T: Key> Set<T, true> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn clear(
-        &self,
-    ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<T> {
+    pub fn clear(&self) -> Writing<Version, ()> {
         let command = self.port.command(&SetCommand::<T>::Clear);
         self.port.write((), command)
     }

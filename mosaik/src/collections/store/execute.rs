@@ -11,7 +11,8 @@ use super::{
     transaction::{self, DONE, RecordedStep},
 };
 use crate::{
-    collections::{command::Command, error::Error, version::Version, wire::put_number},
+    collections::{command::Command, version::Version, wire::put_number, writing::Writing},
+    groups::Kind,
     schema::{EncodeError, Sent, check_sent},
 };
 
@@ -21,25 +22,24 @@ pub type Part<'a> = (u32, &'a dyn Command);
 impl Store {
     /// Executes a command and discards its response. `part` returns its field and that field's
     /// command.
-    pub(crate) fn execute<C: Sent + Send + Sync>(
+    pub(crate) fn execute<C: Sent + Clone + Send + Sync>(
         self: &Arc<Self>,
         command: C,
         part: fn(&C) -> Part<'_>,
-    ) -> impl Future<Output = Result<Version, Error<C>>> + Send + Sync + 'static + use<C> {
+    ) -> Writing<Version, C> {
         let (field, inner) = part(&command);
         let encode = || port::encode(field, |out| inner.put(out, self.life));
         let encoded = self.within_zone(encode);
         let checked = check_sent(&command).and(encoded);
-        let called = self.call(command, checked);
-        async move { called.await.map(|(version, _, _)| version) }
+        self.write(command, checked)
     }
 
     /// Executes commands atomically, as a transaction without reads.
-    pub(crate) fn execute_many<C: Sent + Send + Sync>(
+    pub(crate) fn execute_many<C: Sent + Clone + Send + Sync>(
         self: &Arc<Self>,
         commands: Vec<C>,
         part: fn(&C) -> Part<'_>,
-    ) -> impl Future<Output = Result<Version, Error<Vec<C>>>> + Send + Sync + 'static + use<C> {
+    ) -> Writing<Version, Vec<C>> {
         let steps = commands.iter().map(|command| self.record(part(command))).collect();
         self.together(commands, steps)
     }
@@ -50,11 +50,11 @@ impl Store {
         Ok(RecordedStep { field, command, seen: None })
     }
 
-    fn together<C: Sent + Send + Sync>(
+    fn together<C: Sent + Clone + Send + Sync>(
         self: &Arc<Self>,
         commands: Vec<C>,
         steps: Result<Vec<RecordedStep>, EncodeError>,
-    ) -> impl Future<Output = Result<Version, Error<Vec<C>>>> + Send + Sync + 'static + use<C> {
+    ) -> Writing<Version, Vec<C>> {
         let encoded = commands.iter().try_for_each(check_sent).and(steps).map(|steps| {
             let mut out = BytesMut::new();
             put_number(&mut out, self.fields + TRANSACTION);
@@ -62,23 +62,19 @@ impl Store {
             out.freeze()
         });
         // An empty list creates no log entry and yields the current version.
-        let version = Version(self.published.look().version());
-        let called = (!commands.is_empty()).then(|| self.call(commands, encoded));
-        async move {
-            match called {
-                Some(called) => called.await.map(|(version, _, _)| version),
-                None => Ok(version),
-            }
+        if commands.is_empty() {
+            return Writing::ready(Ok(Version(self.published.look().version())));
         }
+        self.write(commands, encoded)
     }
 }
 
 impl<K: CollectionKind> Port<K> {
     /// Executes a command on this field and discards its response.
-    pub(crate) fn execute<C: Command + Sent + Send + Sync>(
+    pub(crate) fn execute<C: Command + Sent + Clone + Send + Sync>(
         &self,
         command: C,
-    ) -> impl Future<Output = Result<Version, Error<C>>> + Send + Sync + 'static + use<C, K> {
+    ) -> Writing<Version, C> {
         let encoded = self.command(&command);
         self.write(command, encoded)
     }
@@ -88,23 +84,22 @@ impl<K: CollectionKind> Port<K> {
         &self,
         command: BytesMut,
         answer: &[u8],
-    ) -> impl Future<Output = Result<(Version, bool), Error<()>>> + Send + Sync + 'static + use<K>
-    {
+    ) -> Writing<(Version, bool), ()> {
         let (store, field) = (self.store(), self.field());
         let step = RecordedStep { field, command, seen: Some(transaction::digest(answer)) };
         let mut out = BytesMut::new();
         put_number(&mut out, store.fields + TRANSACTION);
         transaction::encode(&mut out, true, &[step]);
-        let called = store.call((), Ok(out.freeze()));
-        async move { called.await.map(|(version, reply, ())| (version, reply.as_bytes() == [DONE])) }
+        store.call((), Ok(out.freeze()), Kind::Answer, |_, version, reply, ()| {
+            Ok((version, reply.as_bytes() == [DONE]))
+        })
     }
 
     /// Executes commands on this field atomically.
-    pub(crate) fn execute_many<C: Command + Sent + Send + Sync>(
+    pub(crate) fn execute_many<C: Command + Sent + Clone + Send + Sync>(
         &self,
         commands: Vec<C>,
-    ) -> impl Future<Output = Result<Version, Error<Vec<C>>>> + Send + Sync + 'static + use<C, K>
-    {
+    ) -> Writing<Version, Vec<C>> {
         let (store, field) = (self.store(), self.field());
         let steps = commands.iter().map(|command| store.record((field, command))).collect();
         store.together(commands, steps)

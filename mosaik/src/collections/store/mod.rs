@@ -29,7 +29,7 @@ use std::{
     fmt,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
@@ -71,6 +71,8 @@ pub(crate) struct Store {
     life: u64,
     /// The number of the next job assignment.
     next_turn: AtomicU64,
+    /// True for each field from which this node has requested a job.
+    has_taken: Box<[AtomicBool]>,
     /// The member leaves when it is dropped.
     _leave: DropGuard,
 }
@@ -92,6 +94,11 @@ impl Store {
     /// Returns a job assignment number that is unique on this node.
     pub(crate) fn next_turn(&self) -> u64 {
         self.next_turn.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// Returns true the first time for a field.
+    pub(crate) fn is_first_take(&self, field: u32) -> bool {
+        self.has_taken.get(field as usize).is_some_and(|it| !it.swap(true, Ordering::Relaxed))
     }
 
     pub(crate) fn when(&self) -> &When {

@@ -219,6 +219,7 @@ impl Store {
         // node.
         let begun = core.discovery().date().timestamp_micros();
         let next_turn = AtomicU64::new(u64::try_from(begun).unwrap_or(0));
-        (Self { core, published, when, fields, life, next_turn, _leave: leave }, make)
+        let has_taken = spec.fields.iter().map(|_| Default::default()).collect();
+        (Self { core, published, when, fields, life, next_turn, has_taken, _leave: leave }, make)
     }
 }

@@ -1,5 +1,5 @@
-//! Calls whose response can still be awaited after a timeout: transactions, and workers' commands
-//! on their jobs.
+//! Calls whose response can still be awaited after a timeout: writes, transactions, and workers'
+//! commands on their jobs.
 
 use std::sync::Arc;
 
@@ -80,9 +80,7 @@ fn answered(
     let failed = |error| Err(StoreCallError::Failed(error));
     match settled {
         Ok((_, CallOutcome::Applied { reply, .. })) => Ok(reply),
-        Ok((id, CallOutcome::Timeout)) => {
-            Err(StoreCallError::Pending(PendingCall { core, id, is_kept: true }))
-        }
+        Ok((id, CallOutcome::Timeout)) => Err(StoreCallError::Pending(PendingCall::new(core, id))),
         Ok((
             _,
             CallOutcome::Lagging { index }
@@ -99,17 +97,24 @@ fn answered(
 }
 
 impl PendingCall {
+    pub(super) fn new(core: Arc<MemberState>, id: u64) -> Self {
+        Self { core, id, is_kept: true }
+    }
+
     /// Waits for the response again, up to the write timeout. Waiting again never applies the call
     /// twice.
-    pub(crate) async fn wait(mut self) -> Result<Reply, StoreCallError> {
+    pub(crate) async fn wait(self) -> Result<Reply, StoreCallError> {
+        answered(self.core.clone(), self.resume(Kind::Answer).await)
+    }
+
+    /// Like [`PendingCall::wait`], with the outcome as the group gives it.
+    pub(super) async fn resume(mut self, kind: Kind) -> Result<(u64, CallOutcome), CallAbort> {
         self.is_kept = false;
-        let core = self.core.clone();
-        let settled = match core.queue().resume(self.id, Kind::Answer, core.limit()) {
+        match self.core.queue().resume(self.id, kind, self.core.limit()) {
             Some(resumed) => resumed.outcome().await.ok_or(CallAbort::Ended),
-            None if core.queue().is_closed() => Err(CallAbort::Ended),
+            None if self.core.queue().is_closed() => Err(CallAbort::Ended),
             None => Ok((self.id, CallOutcome::Lost)),
-        };
-        answered(core, settled)
+        }
     }
 }
 

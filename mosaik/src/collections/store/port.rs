@@ -14,19 +14,22 @@ use super::{
     Store,
     change_buffer::{ChangeBuffer, ChangeLookup},
     kind::CollectionKind,
+    pending::PendingCall,
 };
 use crate::{
     collections::{
         command::{ANSWER, Command},
         error::Error,
+        value::Value,
         version::Version,
         wire::put_number,
+        writing::{WriteOutcome, Writing},
     },
     groups::{
         CallAbort, CallOutcome, EncodedCall, Index, InvalidCall, Kind as CallKind,
         MAX_COMMAND_BYTES, Reply,
     },
-    schema::{EncodeError, Sent, check_sent},
+    schema::{EncodeError, check_sent},
 };
 
 /// The result of encoding a command, including its field number.
@@ -116,59 +119,109 @@ impl<K: CollectionKind> Port<K> {
 
     /// Submits a command now. The future resolves once it is applied on this node. An error returns
     /// `value` to the caller.
-    pub(crate) fn write<T: Sent + Send + Sync>(
-        &self,
-        value: T,
-        command: EncodedWrite,
-    ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T, K> {
+    pub(crate) fn write<T: Value>(&self, value: T, command: EncodedWrite) -> Writing<Version, T> {
         let checked = check_sent(&value).and(command);
-        let called = self.store.call(value, checked);
-        async move { called.await.map(|(version, _, _)| version) }
+        self.store.write(value, checked)
     }
 
     /// Like `write`, and also decodes the response.
-    pub(crate) fn ask<T: Sent + Send + Sync, A: DeserializeOwned>(
+    pub(crate) fn ask<T: Value, A: DeserializeOwned + 'static>(
         &self,
         value: T,
         command: EncodedWrite,
-    ) -> impl Future<Output = Result<(Version, A), Error<T>>> + Send + Sync + 'static + use<T, A, K>
-    {
+    ) -> Writing<(Version, A), T> {
         let checked = check_sent(&value).and(command);
-        let (called, store) = (self.store.call(value, checked), self.store.clone());
-        async move {
-            let (version, reply, value) = called.await?;
+        self.store.call(value, checked, CallKind::Answer, |store, version, reply, value| {
             // This should not fail: members with different element schemas refuse each other.
             let answer = store.within_zone(|| reply.decode()).map_err(|_| Error::Refused(value))?;
             Ok((version, answer))
-        }
+        })
+    }
+
+    /// Like `write`, for a command that responds with whether it had an effect. `unchanged` makes the
+    /// error if it had none.
+    pub(crate) fn write_if<T: Value>(
+        &self,
+        value: T,
+        command: EncodedWrite,
+        unchanged: fn(T) -> Error<T>,
+    ) -> Writing<Version, T> {
+        let checked = check_sent(&value).and(command);
+        self.store.call(value, checked, CallKind::Answer, move |_, version, reply, value| {
+            match reply.decode() {
+                Ok(true) => Ok(version),
+                Ok(false) => Err(unchanged(value)),
+                Err(_) => Err(Error::Refused(value)),
+            }
+        })
     }
 }
 
 impl Store {
-    /// Submits an encoded command that includes its field number.
-    pub(crate) fn call<T: Send + Sync + 'static>(
+    /// Submits an encoded command that includes its field number, and ignores its response.
+    pub(crate) fn write<T: Clone + Send + Sync + 'static>(
         self: &Arc<Self>,
         value: T,
         command: EncodedWrite,
-    ) -> impl Future<Output = Result<(Version, Reply, T), Error<T>>> + Send + Sync + 'static + use<T>
-    {
+    ) -> Writing<Version, T> {
+        self.call(value, command, CallKind::Execute, |_, version, _, _| Ok(version))
+    }
+
+    /// Submits an encoded command that includes its field number. `finish` reads its response.
+    pub(super) fn call<R: 'static, T: Clone + Send + Sync + 'static>(
+        self: &Arc<Self>,
+        value: T,
+        command: EncodedWrite,
+        kind: CallKind,
+        finish: impl FnOnce(&Self, Version, Reply, T) -> Result<R, Error<T>> + Send + Sync + 'static,
+    ) -> Writing<R, T> {
         let made = match command {
-            Ok(command) => self.core.make(EncodedCall::One(command), CallKind::Execute),
+            Ok(command) => self.core.make(EncodedCall::One(command), kind),
             Err(error) => Err(InvalidCall::Encoding(error)),
         };
         // The future of a write keeps the collection open.
         let store = self.clone();
-        async move {
-            let made = match made {
-                Ok(made) => made,
-                Err(unmade) => return Err(refused(unmade, value)),
+        Writing::new(async move {
+            let settled = match made {
+                Ok(made) => store.core.settle(made, kind).await,
+                Err(unmade) => return (Err(refused(unmade, value)), None),
             };
-            match store.core.settle(made, CallKind::Execute).await {
-                Ok((id, settled)) => outcome(settled, value, || store.core.queue().forget(id)),
-                Err(CallAbort::QueueFull) => Err(Error::Offline(value)),
-                Err(CallAbort::Ended) => Err(Error::NetworkDown),
+            store.outcome(settled, kind, value, finish)
+        })
+    }
+
+    fn outcome<R: 'static, T: Clone + Send + Sync + 'static>(
+        self: Arc<Self>,
+        settled: Result<(u64, CallOutcome), CallAbort>,
+        kind: CallKind,
+        value: T,
+        finish: impl FnOnce(&Self, Version, Reply, T) -> Result<R, Error<T>> + Send + Sync + 'static,
+    ) -> WriteOutcome<R, T> {
+        let error = match settled {
+            Ok((_, CallOutcome::Applied { index, reply })) => {
+                return (finish(&self, Version(index), reply, value), None);
             }
-        }
+            Ok((id, CallOutcome::Timeout)) => {
+                let call = PendingCall::new(self.core.clone(), id);
+                let timeout = Error::Timeout(value.clone());
+                let rest =
+                    async move { self.outcome(call.resume(kind).await, kind, value, finish) };
+                return (Err(timeout), Some(Writing::new(rest)));
+            }
+            Ok((_, CallOutcome::Offline)) | Err(CallAbort::QueueFull) => Error::Offline(value),
+            Ok((_, CallOutcome::Rejected { .. } | CallOutcome::Panicked { .. })) => {
+                Error::Refused(value)
+            }
+            Ok((
+                _,
+                CallOutcome::Lagging { index }
+                | CallOutcome::Undecodable { index }
+                | CallOutcome::Appended { index },
+            )) => Error::Lagging(Version(index)),
+            Ok((_, CallOutcome::Lost)) => Error::Lost(value),
+            Err(CallAbort::Ended) => Error::NetworkDown,
+        };
+        (Err(error), None)
     }
 }
 
@@ -177,28 +230,6 @@ pub(super) fn refused<T>(unmade: InvalidCall, value: T) -> Error<T> {
         InvalidCall::Encoding(error) => Error::Encoding(value, error),
         InvalidCall::TooLarge(size) => Error::TooLarge { value, size, limit: MAX_COMMAND_BYTES },
         InvalidCall::Empty | InvalidCall::TooMany => Error::Refused(value),
-    }
-}
-
-fn outcome<T>(
-    settled: CallOutcome,
-    value: T,
-    forget: impl FnOnce(),
-) -> Result<(Version, Reply, T), Error<T>> {
-    match settled {
-        CallOutcome::Applied { index, reply } => Ok((Version(index), reply, value)),
-        CallOutcome::Offline => Err(Error::Offline(value)),
-        CallOutcome::Timeout => {
-            // The caller cannot resume waiting for this call.
-            forget();
-            Err(Error::Timeout(value))
-        }
-        CallOutcome::Rejected { .. } | CallOutcome::Panicked { .. } => Err(Error::Refused(value)),
-        // The command was written but not applied here in time, or its response is unknown.
-        CallOutcome::Lagging { .. }
-        | CallOutcome::Undecodable { .. }
-        | CallOutcome::Appended { .. } => Err(Error::Timeout(value)),
-        CallOutcome::Lost => Err(Error::Lost(value)),
     }
 }
 

@@ -1,15 +1,13 @@
 //! The write methods of a vector.
 
 use super::{Vec, VecCommand, step::op};
-use crate::{
-    collections::{
-        error::Error,
-        extend::{Extending, extend},
-        value::Value,
-        version::Version,
-        wire::put_value,
-    },
-    schema::check_sent,
+use crate::collections::{
+    error::Error,
+    extend::{Extending, extend},
+    value::Value,
+    version::Version,
+    wire::put_value,
+    writing::Writing,
 };
 
 /// The future of a write resolves when the write is committed and visible on this node. Writes are
@@ -21,10 +19,7 @@ impl<T: Value> Vec<T, true> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn push_back(
-        &self,
-        value: T,
-    ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T> {
+    pub fn push_back(&self, value: T) -> Writing<Version, T> {
         let command = self.port.command(&VecCommand::PushBack(&value));
         self.port.write(value, command)
     }
@@ -33,10 +28,7 @@ impl<T: Value> Vec<T, true> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn push_front(
-        &self,
-        value: T,
-    ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T> {
+    pub fn push_front(&self, value: T) -> Writing<Version, T> {
         let command = self.port.command(&VecCommand::PushFront(&value));
         self.port.write(value, command)
     }
@@ -61,22 +53,9 @@ impl<T: Value> Vec<T, true> {
     /// # Errors
     /// [`Error::OutOfRange`] if the index was beyond the length when the write was applied;
     /// otherwise see [`Error`].
-    pub fn insert(
-        &self,
-        index: u64,
-        value: T,
-    ) -> impl Future<Output = Result<Version, Error<T>>> + Send + Sync + 'static + use<T> {
+    pub fn insert(&self, index: u64, value: T) -> Writing<Version, T> {
         let command = self.port.command(&VecCommand::Insert(index, &value));
-        let checked = check_sent(&value).and(command);
-        let called = self.port.store().call(value, checked);
-        async move {
-            let (version, reply, value) = called.await?;
-            match reply.decode() {
-                Ok(true) => Ok(version),
-                Ok(false) => Err(Error::OutOfRange(value)),
-                Err(_) => Err(Error::Refused(value)),
-            }
-        }
+        self.port.write_if(value, command, Error::OutOfRange)
     }
 
     /// Removes the element at a zero-based index, shifting later ones left. Changes nothing if the
@@ -84,10 +63,7 @@ impl<T: Value> Vec<T, true> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn remove(
-        &self,
-        index: u64,
-    ) -> impl Future<Output = Result<Version, Error<u64>>> + Send + Sync + 'static + use<T> {
+    pub fn remove(&self, index: u64) -> Writing<Version, u64> {
         let command = self.port.command(&VecCommand::<T>::Remove(index));
         self.port.write(index, command)
     }
@@ -96,11 +72,7 @@ impl<T: Value> Vec<T, true> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn remove_and_get(
-        &self,
-        index: u64,
-    ) -> impl Future<Output = Result<(Version, Option<T>), Error<u64>>> + Send + Sync + 'static + use<T>
-    {
+    pub fn remove_and_get(&self, index: u64) -> Writing<(Version, Option<T>), u64> {
         let command = self.port.asking(&VecCommand::<T>::Remove(index));
         self.port.ask(index, command)
     }
@@ -109,11 +81,7 @@ impl<T: Value> Vec<T, true> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn swap(
-        &self,
-        one: u64,
-        other: u64,
-    ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<T> {
+    pub fn swap(&self, one: u64, other: u64) -> Writing<Version, ()> {
         let command = self.port.command(&VecCommand::<T>::Swap(one, other));
         self.port.write((), command)
     }
@@ -123,10 +91,7 @@ impl<T: Value> Vec<T, true> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn truncate(
-        &self,
-        len: usize,
-    ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<T> {
+    pub fn truncate(&self, len: usize) -> Writing<Version, ()> {
         let command = self.port.command(&VecCommand::<T>::Truncate(len as u64));
         self.port.write((), command)
     }
@@ -135,9 +100,7 @@ impl<T: Value> Vec<T, true> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn pop_back(
-        &self,
-    ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<T> {
+    pub fn pop_back(&self) -> Writing<Version, ()> {
         self.write_plain(&VecCommand::PopBack)
     }
 
@@ -145,10 +108,7 @@ impl<T: Value> Vec<T, true> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn pop_back_and_get(
-        &self,
-    ) -> impl Future<Output = Result<(Version, Option<T>), Error<()>>> + Send + Sync + 'static + use<T>
-    {
+    pub fn pop_back_and_get(&self) -> Writing<(Version, Option<T>), ()> {
         self.ask_plain(&VecCommand::PopBack)
     }
 
@@ -156,9 +116,7 @@ impl<T: Value> Vec<T, true> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn pop_front(
-        &self,
-    ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<T> {
+    pub fn pop_front(&self) -> Writing<Version, ()> {
         self.write_plain(&VecCommand::PopFront)
     }
 
@@ -166,10 +124,7 @@ impl<T: Value> Vec<T, true> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn pop_front_and_get(
-        &self,
-    ) -> impl Future<Output = Result<(Version, Option<T>), Error<()>>> + Send + Sync + 'static + use<T>
-    {
+    pub fn pop_front_and_get(&self) -> Writing<(Version, Option<T>), ()> {
         self.ask_plain(&VecCommand::PopFront)
     }
 
@@ -177,24 +132,15 @@ impl<T: Value> Vec<T, true> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn clear(
-        &self,
-    ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<T> {
+    pub fn clear(&self) -> Writing<Version, ()> {
         self.write_plain(&VecCommand::Clear)
     }
 
-    fn write_plain(
-        &self,
-        command: &VecCommand<T>,
-    ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<T> {
+    fn write_plain(&self, command: &VecCommand<T>) -> Writing<Version, ()> {
         self.port.write((), self.port.command(command))
     }
 
-    fn ask_plain(
-        &self,
-        command: &VecCommand<T>,
-    ) -> impl Future<Output = Result<(Version, Option<T>), Error<()>>> + Send + Sync + 'static + use<T>
-    {
+    fn ask_plain(&self, command: &VecCommand<T>) -> Writing<(Version, Option<T>), ()> {
         self.port.ask((), self.port.asking(command))
     }
 }

@@ -3,13 +3,17 @@
 //! In `select!`, most calls of `take` are cancelled before a job arrives. The requested job is then
 //! buffered briefly for the next call. A caller that calls `take` repeatedly thus gets jobs as fast
 //! as any other, and takes none that it does not work on.
+//!
+//! Each request is a replicated write. A handle therefore sends no more than there are jobs, and one
+//! whose request came too late lets the others go first, until it gets a job again.
 
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
 };
 
-use tokio::sync::Notify;
+use tokio::{sync::Notify, time::Instant};
 
 use super::Job;
 use crate::collections::{error::Error, value::Value};
@@ -17,8 +21,17 @@ use crate::collections::{error::Error, value::Value};
 pub(super) struct JobInbox<T: Value> {
     /// The waiters for each lease duration, in microseconds.
     lines: Mutex<BTreeMap<u64, LeaseWaiters<T>>>,
+    backoff: Mutex<TakeBackoff>,
     /// Notified when a response arrives.
     pub(super) news: Notify,
+}
+
+#[derive(Default)]
+struct TakeBackoff {
+    /// The time for which jobs must have waited before this handle requests one.
+    pause: Duration,
+    /// The time since which there have been waiting jobs.
+    since: Option<Instant>,
 }
 
 struct LeaseWaiters<T: Value> {
@@ -37,7 +50,7 @@ impl<T: Value> Default for LeaseWaiters<T> {
 
 impl<T: Value> Default for JobInbox<T> {
     fn default() -> Self {
-        Self { lines: Mutex::default(), news: Notify::new() }
+        Self { lines: Mutex::default(), backoff: Mutex::default(), news: Notify::new() }
     }
 }
 
@@ -50,6 +63,25 @@ pub(super) struct JobWaiter<T: Value> {
 impl<T: Value> JobInbox<T> {
     fn lines(&self) -> MutexGuard<'_, BTreeMap<u64, LeaseWaiters<T>>> {
         self.lines.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn backoff(&self) -> MutexGuard<'_, TakeBackoff> {
+        self.backoff.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn set_pause(&self, pause: Duration) {
+        *self.backoff() = TakeBackoff { pause, since: None };
+    }
+
+    /// Returns the end of the pause before a request for one of `jobs` waiting jobs, while it lasts.
+    pub(super) fn paused_until(&self, jobs: usize) -> Option<Instant> {
+        let mut backoff = self.backoff();
+        if jobs == 0 || backoff.pause.is_zero() {
+            backoff.since = None;
+            return None;
+        }
+        let now = Instant::now();
+        Some(*backoff.since.get_or_insert(now) + backoff.pause).filter(|until| *until > now)
     }
 
     /// Updates the waiters for a lease duration, and removes their record once it is empty.
@@ -93,10 +125,11 @@ impl<T: Value> JobWaiter<T> {
         self.inbox.change(self.lease, |line| line.come.pop_front())
     }
 
-    /// Returns true if another job request is needed, and counts it. The caller must then send it.
-    pub(super) fn asks(&self) -> bool {
+    /// Returns true if another request for one of `jobs` waiting jobs is needed, and counts it. The
+    /// caller must then send it.
+    pub(super) fn asks(&self, jobs: usize) -> bool {
         self.inbox.change(self.lease, |line| {
-            let asks = line.asked < line.waiting;
+            let asks = line.asked < line.waiting.min(jobs);
             line.asked += usize::from(asks);
             asks
         })

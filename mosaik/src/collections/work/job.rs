@@ -1,6 +1,8 @@
 //! A job held by a worker.
 
-use std::{fmt, ops::Deref, time::Duration};
+use std::{fmt, ops::Deref, sync::Arc, thread, time::Duration};
+
+use futures::future::join_all;
 
 use super::{
     WorkKind,
@@ -20,8 +22,8 @@ use crate::{
 /// A taken job. No other worker gets it while this value is held, the node is alive, and the lease,
 /// if any, has not expired.
 ///
-/// Dropping it gives the job back, at once or as soon as the group is reachable. It keeps the queue
-/// open.
+/// Dropping it gives the job back, at once or as soon as the group is reachable. That counts as an
+/// attempt, unless the node is shutting down. It keeps the queue open.
 #[must_use = "a job that is dropped is given back"]
 pub struct Job<T: Value> {
     value: T,
@@ -87,13 +89,7 @@ impl<T: Value> Job<T> {
     }
 
     fn command(&self, op: u8, more: Option<Duration>) -> EncodedWrite {
-        self.port.encode(|out| {
-            out.extend_from_slice(&[op]);
-            put_number(out, self.id);
-            put_number(out, self.turn);
-            more.iter().for_each(|span| put_number(out, micros(*span)));
-            Ok(())
-        })
+        command(&self.port, op, self.place(), more)
     }
 
     /// Sends a command for this job. If the same operation timed out before, resumes waiting for it
@@ -138,8 +134,21 @@ impl<T: Value> Job<T> {
     ///
     /// # Errors
     /// See [`Error`]. The error contains the job, so the caller can try again.
-    pub async fn retry_in(mut self, delay: Duration) -> Result<bool, Error<Self>> {
-        match self.say(op::GIVE_BACK, Some(delay)).await {
+    pub async fn retry_in(self, delay: Duration) -> Result<bool, Error<Self>> {
+        self.release(op::GIVE_BACK, Some(delay)).await
+    }
+
+    /// Gives the job back as if it had not been taken: it does not count as an attempt. Returns false
+    /// if this worker no longer held it.
+    ///
+    /// # Errors
+    /// See [`Error`]. The error contains the job, so the caller can try again.
+    pub async fn put_back(self) -> Result<bool, Error<Self>> {
+        self.release(op::PUT_BACK, None).await
+    }
+
+    async fn release(mut self, op: u8, delay: Option<Duration>) -> Result<bool, Error<Self>> {
+        match self.say(op, delay).await {
             Ok(answer) => {
                 self.is_held = false;
                 Ok(answer == said::DONE)
@@ -161,6 +170,41 @@ impl<T: Value> Job<T> {
     }
 }
 
+/// Encodes a worker's command for the job with this id and assignment number.
+fn command<T: Value>(
+    port: &Port<WorkKind<T>>,
+    op: u8,
+    (id, turn): (u64, u64),
+    more: Option<Duration>,
+) -> EncodedWrite {
+    port.encode(|out| {
+        out.extend_from_slice(&[op]);
+        put_number(out, id);
+        put_number(out, turn);
+        more.iter().for_each(|span| put_number(out, micros(*span)));
+        Ok(())
+    })
+}
+
+/// Makes the node put back the jobs of this queue that it still holds when it leaves. The group would
+/// count an attempt for each, as after a crash.
+pub(super) fn put_back_on_leaving<T: Value>(port: &Port<WorkKind<T>>) {
+    let (core, field) = (port.store().core(), port.field());
+    if !port.store().is_first_take(field) {
+        return;
+    }
+    let (store, leaving) = (Arc::downgrade(port.store()), core.shutdown().leaving());
+    core.tasks().spawn("collections.put-back", async move {
+        let _last_work = leaving.await;
+        let Some(store) = store.upgrade() else { return };
+        let port = Port::<WorkKind<T>>::new(store.clone(), field);
+        let held = port.read(|state| state.held_by(store.core().local()));
+        let put_back = |job| port.write((), command(&port, op::PUT_BACK, job, None));
+        // After an error the group frees the job, once this node is gone.
+        join_all(held.into_iter().map(put_back)).await;
+    });
+}
+
 impl<T: Value> Deref for Job<T> {
     type Target = T;
 
@@ -172,7 +216,9 @@ impl<T: Value> Deref for Job<T> {
 impl<T: Value> Drop for Job<T> {
     fn drop(&mut self) {
         if self.is_held {
-            let command = match self.is_seen {
+            let is_interrupted =
+                self.port.store().core().shutdown().has_started() && !thread::panicking();
+            let command = match self.is_seen && !is_interrupted {
                 true => self.command(op::GIVE_BACK, Some(Duration::ZERO)),
                 false => self.command(op::PUT_BACK, None),
             };

@@ -213,8 +213,14 @@ impl<T> WorkState<T> {
         dead.map(|(id, entry)| (*id, &entry.value.value))
     }
 
-    pub(super) fn has_waiting(&self) -> bool {
-        !self.waiting.is_empty()
+    /// Returns the id and the assignment number of each job that node `by` holds.
+    pub(super) fn held_by(&self, by: PeerId) -> Vec<(u64, u64)> {
+        let held = |id| match self.jobs.get(&id)?.phase {
+            JobPhase::Taken(turn) => Some((id, turn.number)),
+            _ => None,
+        };
+        let keys = self.lives.owned_by(by);
+        keys.filter_map(|key| held(u64::from_be_bytes(key.try_into().ok()?))).collect()
     }
 
     /// The next job to be taken.

@@ -31,7 +31,7 @@ pub(super) mod op {
     pub(in crate::collections::work) const CLEAR: u8 = 8;
     /// Read-only.
     pub(in crate::collections::work) const COUNTS: u8 = 9;
-    /// Requeues a job that no caller has received, without counting an attempt.
+    /// Requeues a job without counting an attempt.
     pub(in crate::collections::work) const PUT_BACK: u8 = 10;
 }
 

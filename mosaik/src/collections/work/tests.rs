@@ -259,7 +259,7 @@ impl Twins {
         let (state, model) = (&self.queue.state, &self.model);
         assert_eq!(state.counts(), model.counts());
         assert_eq!(
-            (state.len(), state.has_waiting()),
+            (state.len(), state.counts().waiting > 0),
             (model.jobs.len(), model.counts().waiting > 0)
         );
         let dead = model.jobs.iter().filter(|job| job.at == At::Dead).map(|job| job.id);

@@ -3,22 +3,28 @@
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use bytes::{BufMut, BytesMut};
-use futures::future::join;
-use tokio::{select, time::sleep};
+use futures::future::{OptionFuture, join};
+use tokio::{
+    select,
+    time::{Instant, sleep, sleep_until},
+};
 
 use super::{
-    Job, JobOptions, WorkCommand, WorkKind, WorkQueue, inbox::JobInbox, state::WorkState, step::op,
+    Job, JobOptions, WorkCommand, WorkKind, WorkQueue, inbox::JobInbox, job::put_back_on_leaving,
+    state::WorkState, step::op,
 };
 use crate::{
     collections::{
         error::Error,
         extend::{Extending, extend_with},
+        slot::hash,
         store::{Port, PublishedStore, StoreCallError, ask},
         table::micros,
         value::Value,
         version::Version,
         when::When,
         wire::{put_number, put_value},
+        writing::Writing,
     },
     groups::Reply,
     id::PeerId,
@@ -38,10 +44,7 @@ impl<T: Value> WorkQueue<T, true> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn push(
-        &self,
-        job: T,
-    ) -> impl Future<Output = Result<u64, Error<T>>> + Send + Sync + 'static + use<T> {
+    pub fn push(&self, job: T) -> Writing<u64, T> {
         self.push_with(job, JobOptions::default())
     }
 
@@ -49,14 +52,9 @@ impl<T: Value> WorkQueue<T, true> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn push_with(
-        &self,
-        job: T,
-        options: JobOptions,
-    ) -> impl Future<Output = Result<u64, Error<T>>> + Send + Sync + 'static + use<T> {
+    pub fn push_with(&self, job: T, options: JobOptions) -> Writing<u64, T> {
         let command = self.port.command(&WorkCommand::Push(&job, options));
-        let pushed = self.port.ask(job, command);
-        async move { pushed.await.map(|(_, id)| id) }
+        self.port.ask(job, command).map(|(_, id)| id)
     }
 
     /// Adds jobs in order. Up to 4 MiB form one atomic write. Larger input is split into
@@ -122,14 +120,18 @@ impl<T: Value> WorkQueue<T, true> {
                 Some(Err(error)) => return Err(error),
                 None => {}
             }
-            if self.port.read(WorkState::has_waiting)
+            let jobs = self.port.read(WorkState::counts).waiting;
+            let paused_until = inbox.paused_until(jobs);
+            if jobs > 0
+                && paused_until.is_none()
                 && let Some(work) = store.core().shutdown().admit()
-                && place.asks()
+                && place.asks(jobs)
             {
                 self.ask_for(lease, &inbox, work);
             }
             select! {
                 () = news => {}
+                Some(()) = OptionFuture::from(paused_until.map(sleep_until)) => {}
                 changed = versions.changed() => changed.map_err(|_| Error::NetworkDown)?,
                 () = ended.cancelled() => return Err(Error::NetworkDown),
             }
@@ -140,7 +142,8 @@ impl<T: Value> WorkQueue<T, true> {
     /// losing the job: a separate task takes it, and puts it back if no caller claims it.
     fn ask_for(&self, lease: Duration, inbox: &Arc<JobInbox<T>>, work: WorkGuard) {
         let (store, field) = (self.port.store().clone(), self.port.field());
-        let turn = store.next_turn();
+        let (turn, asked_at) = (store.next_turn(), Instant::now());
+        put_back_on_leaving(&self.port);
         let command = self.port.encode(|out| {
             out.extend_from_slice(&[op::TAKE]);
             put_number(out, store.life());
@@ -171,8 +174,16 @@ impl<T: Value> WorkQueue<T, true> {
             let taken = taken.map(|taken| taken.map(job));
             let id = taken.as_ref().ok().and_then(|job| Some(job.as_ref()?.id()));
             let lease_us = micros(lease);
+            let pause = match taken {
+                Ok(None) => pause_after(asked_at.elapsed(), turn.by, turn.number),
+                _ => Duration::ZERO,
+            };
+            let put = |inbox: Arc<JobInbox<T>>| {
+                inbox.set_pause(pause);
+                inbox.put(lease_us, taken);
+            };
             // If the handle is gone, the job is dropped, which puts it back.
-            let Some(()) = inbox.upgrade().map(|inbox| inbox.put(lease_us, taken)) else { return };
+            let Some(()) = inbox.upgrade().map(put) else { return };
             if let Some(id) = id {
                 sleep(if lease.is_zero() { KEPT } else { KEPT.min(lease / 2) }).await;
                 drop(inbox.upgrade().and_then(|inbox| inbox.unwanted(lease_us, id)));
@@ -184,10 +195,7 @@ impl<T: Value> WorkQueue<T, true> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn push_again(
-        &self,
-        id: u64,
-    ) -> impl Future<Output = Result<bool, Error<()>>> + Send + Sync + 'static + use<T> {
+    pub fn push_again(&self, id: u64) -> Writing<bool, ()> {
         self.ask_of(&WorkCommand::PushAgain(id))
     }
 
@@ -195,10 +203,7 @@ impl<T: Value> WorkQueue<T, true> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn remove(
-        &self,
-        id: u64,
-    ) -> impl Future<Output = Result<bool, Error<()>>> + Send + Sync + 'static + use<T> {
+    pub fn remove(&self, id: u64) -> Writing<bool, ()> {
         self.ask_of(&WorkCommand::Remove(id))
     }
 
@@ -206,19 +211,22 @@ impl<T: Value> WorkQueue<T, true> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn clear(
-        &self,
-    ) -> impl Future<Output = Result<Version, Error<()>>> + Send + Sync + 'static + use<T> {
+    pub fn clear(&self) -> Writing<Version, ()> {
         self.port.write((), self.port.command(&WorkCommand::<T>::Clear))
     }
 
-    fn ask_of(
-        &self,
-        command: &WorkCommand<T>,
-    ) -> impl Future<Output = Result<bool, Error<()>>> + Send + Sync + 'static + use<T> {
-        let asked = self.port.ask((), self.port.command(command));
-        async move { asked.await.map(|(_, answer)| answer) }
+    fn ask_of(&self, command: &WorkCommand<T>) -> Writing<bool, ()> {
+        self.port.ask((), self.port.command(command)).map(|(_, answer)| answer)
     }
+}
+
+/// Returns the pause of a handle whose request got no job after `latency`: long enough to see another
+/// handle's request succeed, and different among the nodes.
+fn pause_after(latency: Duration, node: PeerId, request: u64) -> Duration {
+    let spread = hash(&[&node.as_bytes()[..], &request.to_le_bytes()].concat()) % 256;
+    latency
+        .clamp(Duration::from_millis(1), Duration::from_millis(100))
+        .mul_f64(3.0 + spread as f64 / 32.0)
 }
 
 /// A request by this node to be assigned a job.

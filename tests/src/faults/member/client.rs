@@ -114,7 +114,9 @@ impl WorkloadClient {
         match result {
             Ok(value) => OperationResult::Found(ObjectState::of_entry(value)),
             Err(collections::Error::Offline(_)) => OperationResult::Refused,
-            Err(collections::Error::Timeout(_)) => OperationResult::Unknown,
+            Err(collections::Error::Timeout(_) | collections::Error::Lagging(_)) => {
+                OperationResult::Unknown
+            }
             Err(error) => self.unexpected(error),
         }
     }

@@ -1,0 +1,117 @@
+//! The futures of writes, which can be awaited again after a timeout.
+
+use std::{
+    fmt,
+    future::poll_fn,
+    pin::Pin,
+    task::{Context, Poll, ready},
+};
+
+use futures::FutureExt;
+
+use super::{error::Error, version::Version};
+
+/// The most attempts of an update while concurrent writes change the value. Beyond it, the update
+/// fails with [`Error::Conflict`].
+const TRIES: u32 = 8;
+
+/// The outcome of a write and, after a timeout, the rest of the wait.
+pub(super) type WriteOutcome<R, T> = (Result<R, Error<T>>, Option<Writing<R, T>>);
+
+/// The future of a write that has been submitted. It gives `R`, or returns `T` in its error.
+///
+/// After [`Error::Timeout`] the write may still be applied, so a new one could repeat its effect.
+/// Await the same future again instead: the write is applied only once.
+///
+/// ```
+/// use mosaik::collections::{Error, Vec, Version};
+///
+/// async fn append(lines: &Vec<String>, line: String) -> Result<Version, Error<String>> {
+///     let mut write = lines.push_back(line);
+///     loop {
+///         match (&mut write).await {
+///             Err(Error::Timeout(_)) => eprintln!("no response yet"),
+///             outcome => return outcome,
+///         }
+///     }
+/// }
+/// ```
+///
+/// Dropping it discards the response, and does not cancel the write.
+///
+/// # Panics
+/// If it is awaited again after any other outcome.
+#[must_use = "the outcome of the write is known only if it is awaited"]
+pub struct Writing<R, T>(Pin<Box<dyn Future<Output = WriteOutcome<R, T>> + Send + Sync>>);
+
+impl<R: 'static, T: 'static> Writing<R, T> {
+    pub(super) fn new(
+        future: impl Future<Output = WriteOutcome<R, T>> + Send + Sync + 'static,
+    ) -> Self {
+        Self(Box::pin(future))
+    }
+
+    /// Returns a write that needs no log entry.
+    pub(super) fn ready(outcome: Result<R, Error<T>>) -> Self
+    where
+        R: Send + Sync,
+        T: Send + Sync,
+    {
+        Self::new(async move { (outcome, None) })
+    }
+
+    pub(super) fn map<S: 'static>(self, map: fn(R) -> S) -> Writing<S, T> {
+        Writing::new(async move {
+            let (outcome, rest) = self.0.await;
+            (outcome.map(map), rest.map(|rest| rest.map(map)))
+        })
+    }
+}
+
+impl<R, T> Future for Writing<R, T> {
+    type Output = Result<R, Error<T>>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        let (outcome, rest) = ready!(self.0.as_mut().poll(cx));
+        if let Some(rest) = rest {
+            *self = rest;
+        }
+        Poll::Ready(outcome)
+    }
+}
+
+impl<R, T> fmt::Debug for Writing<R, T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Writing").finish_non_exhaustive()
+    }
+}
+
+/// Repeats an exchange until it succeeds. `attempt` submits one, and returns the value that it
+/// writes. Like a [`Writing`], the future can be awaited again after a timeout.
+pub(super) fn update<V, T>(
+    attempt: impl Fn() -> (V, Writing<Version, T>),
+) -> impl Future<Output = Result<(Version, V), Error<T>>> + Unpin {
+    let (mut tries, mut sent) = (0, None);
+    // Boxed, so that it is `Unpin` whatever the closure holds.
+    Box::pin(poll_fn(move |cx| {
+        loop {
+            let (value, mut write) = sent.take().unwrap_or_else(&attempt);
+            let waiting = match write.poll_unpin(cx) {
+                Poll::Pending => Poll::Pending,
+                Poll::Ready(Err(error @ Error::Timeout(_))) => Poll::Ready(Err(error)),
+                Poll::Ready(Err(Error::Mismatch(key))) => {
+                    tries += 1;
+                    if tries == TRIES {
+                        return Poll::Ready(Err(Error::Conflict(key)));
+                    }
+                    continue;
+                }
+                Poll::Ready(outcome) => {
+                    return Poll::Ready(outcome.map(|version| (version, value)));
+                }
+            };
+            sent = Some((value, write));
+            return waiting;
+        }
+    }))
+}
