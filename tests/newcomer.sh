@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Follows the README in an empty package outside the checkout: two programs that talk, with mosaik by
-# path, and by the URL of a git repository. Compiles everything once: some ten minutes.
+# path, by the URL of a git repository, and from the archives of `cargo package`. Compiles everything once: some ten minutes.
 set -euo pipefail
 checkout=$(git -C "$(dirname "$0")/.." rev-parse --show-toplevel)
 folder=$(mktemp -d)
@@ -19,20 +19,33 @@ sed -i '/^\[dependencies\]$/d' Cargo.toml
 block toml >> Cargo.toml
 block rust > src/main.rs
 cp "$checkout/Cargo.lock" .
-cargo build
-hello=${CARGO_TARGET_DIR:-target}/debug/hello
 
+talk() {
+    cargo build
+    local hello=${CARGO_TARGET_DIR:-target}/debug/hello
+    "$hello" > heard 2> log &
+    "$hello" --say "good morning"
+    for _ in $(seq 100); do
+        [ "$(cat heard)" = "good morning" ] && break
+        sleep 0.1
+    done
+    [ "$(cat heard)" = "good morning" ] || { echo "nothing was heard:"; cat log; exit 1; }
+    kill $!
+    echo "the README's first programs talk, with mosaik $1"
+}
 export MOSAIK_OFFLINE=true
-"$hello" > heard 2> log &
-"$hello" --say "good morning"
-for _ in $(seq 100); do
-    [ "$(cat heard)" = "good morning" ] && break
-    sleep 0.1
-done
-[ "$(cat heard)" = "good morning" ] || { echo "nothing was heard:"; cat log; exit 1; }
+talk "by path"
 
 sed -i "s|{ path = \"../mosaik/mosaik\" }|{ git = \"file://$folder/mosaik\" }|" Cargo.toml
 cargo tree --depth 1 > tree
 grep --quiet "mosaik v.* (file://" tree
-cargo build
-echo "the README's first programs talk"
+talk "from git"
+
+# The build below verifies the archives.
+(cd ../mosaik && cargo package --no-verify -p mosaik-macros -p mosaik --target-dir "$folder")
+for archive in "$folder"/package/*.crate; do tar -xf "$archive" -C "$folder"; done
+rm -rf "$folder/mosaik"
+ls "$folder"/mosaik-{macros-,}[0-9]*/{LICENSE,README.md} > /dev/null
+sed -i "s|{ git = [^}]* }|{ path = \"$(echo "$folder"/mosaik-[0-9]*)\" }|" Cargo.toml
+printf '[patch.crates-io]\nmosaik-macros.path = "%s"\n' "$folder"/mosaik-macros-[0-9]* >> Cargo.toml
+talk "from its archives"
