@@ -203,7 +203,12 @@ impl KeyList {
         let no_array = || JwtKeyError::NoSet("it has no array `keys`".to_owned());
         let place = file.map(|path| format!(" in {}", path.display())).unwrap_or_default();
         let mut list = Self::default();
-        for (number, jwk) in (1_usize..).zip(set["keys"].as_array().ok_or_else(no_array)?) {
+        let keys = match set.get("keys") {
+            // Go writes an empty list so.
+            Some(Value::Null) => &[][..],
+            keys => keys.and_then(Value::as_array).ok_or_else(no_array)?,
+        };
+        for (number, jwk) in (1_usize..).zip(keys) {
             if jwk["use"] == "enc" {
                 continue;
             }

@@ -347,6 +347,10 @@ fn removing_the_last_key_revokes_it() {
     std::fs::write(&file, json_of(&[hmac_jwk(7)])).unwrap();
     set.reload().unwrap();
     assert_eq!(check_signer(&running, SECRET), Ok(()));
+
+    std::fs::write(&file, r#"{"keys":null}"#).unwrap();
+    set.reload().unwrap();
+    assert_eq!(check_signer(&running, SECRET), Err("unknown_key"));
 }
 
 #[test]

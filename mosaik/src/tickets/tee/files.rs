@@ -29,6 +29,7 @@ pub(super) fn objects(content: &[u8]) -> Vec<Vec<u8>> {
 }
 
 /// Returns true if a file's name or content is that of an endorsement of an enabled platform.
+/// Hidden files, such as macOS adds, never do.
 pub(super) fn resembles_endorsement(name: &str, content: &[u8]) -> bool {
     let (name, text) = (name.to_lowercase(), text(content));
     let has_extension = |all: &[&str]| name.rsplit_once('.').is_some_and(|it| all.contains(&it.1));
@@ -37,7 +38,7 @@ pub(super) fn resembles_endorsement(name: &str, content: &[u8]) -> bool {
         || has_extension(&["cer", "crl", "crt", "der", "pem"])
         || matches!(content, [SEQUENCE, 0x81..=0x83, ..])
         || text.contains(PEM_BEGIN);
-    cfg!(feature = "tdx") && is_intel || cfg!(feature = "snp") && is_amd
+    !name.starts_with('.') && (cfg!(feature = "tdx") && is_intel || cfg!(feature = "snp") && is_amd)
 }
 
 /// Returns the self-issued certificate in a file, which may hold a whole chain.
