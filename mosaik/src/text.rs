@@ -100,8 +100,8 @@ pub(crate) fn normalize(
     warn: impl FnOnce(String),
 ) -> String {
     let cleaned = clean(text).replace("\r\n", "\n");
-    if is_exact || cleaned == text || cleaned.is_empty() {
-        return if is_exact { text.to_owned() } else { cleaned };
+    if is_exact || cleaned == text {
+        return text.to_owned();
     }
     let kind = |letter| match letter {
         BYTE_ORDER_MARK => "a byte order mark",
@@ -114,8 +114,8 @@ pub(crate) fn normalize(
     let dropped = text.chars().filter(|letter| kept.next_if_eq(letter).is_none());
     let dropped: BTreeSet<_> = dropped.map(kind).collect();
     warn(format!(
-        "{source} has {}, which is dropped. Earlier releases kept it: to stay with their nodes, \
-         set {EXACT}=true",
+        "{source} has {}, which is dropped. Earlier releases kept it: to stay with their nodes \
+         and data, set {EXACT}=true",
         Vec::from_iter(dropped).join(" and ")
     ));
     cleaned

@@ -30,7 +30,14 @@ pub(super) fn resolve<F: Fn(&str) -> Option<OsString>>(
         Some(ConsoleAddress::At(address)) => Some(address),
     };
     let token = match flags.console_token_file.or(env.path("MOSAIK_CONSOLE_TOKEN_FILE")) {
-        Some(path) => Some(text::clean(&env.secret_file(&path)?).to_owned()),
+        Some(path) => {
+            let path = text::path(&path);
+            let read = text::read_file(&path);
+            Some(
+                text::clean(&read.map_err(|source| SettingsError::ReadSecret { path, source })?)
+                    .into(),
+            )
+        }
         None => env.secret("MOSAIK_CONSOLE_TOKEN", "MOSAIK_CONSOLE_TOKEN_FILE")?,
     };
     let hosts =

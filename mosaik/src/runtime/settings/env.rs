@@ -110,7 +110,7 @@ impl<F: Fn(&str) -> Option<OsString>> Env<F> {
         file: &'static str,
     ) -> Result<Option<String>, SettingsError> {
         let text = self.raw(name)?;
-        if !clean(&text).is_empty() {
+        if !(if self.is_exact { &text } else { clean(&text) }).is_empty() {
             return Ok(Some(self.normalize(name, &text)));
         }
         let empty = [name, file].into_iter().find(|name| (self.look_up)(name).is_some());

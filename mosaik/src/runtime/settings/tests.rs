@@ -217,6 +217,9 @@ fn empty_secret_is_refused_unless_another_is_given() {
             assert!(error.contains(&format!("{name} is empty")), "{error}");
         }
     }
+    let exact = [("MOSAIK_NETWORK_SECRET", "\r"), ("MOSAIK_EXACT_TEXT", "true")];
+    let settings = resolve(MosaikFlags::default(), &exact).unwrap();
+    assert_eq!(settings.networks[0].secret.as_deref(), Some("\r"));
     let env = [("MOSAIK_NETWORK_SECRET_FILE", ""), ("MOSAIK_NETWORK_SECRET", "hush")];
     let settings = resolve(MosaikFlags::default(), &env).unwrap();
     assert_eq!(settings.networks[0].secret.as_deref(), Some("hush"));
