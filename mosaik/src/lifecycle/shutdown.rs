@@ -64,10 +64,17 @@ impl Shutdown {
         self.0.started.cancel();
     }
 
-    /// Begins the step after the drain, which gets a third of the limit however late it begins. Waits
-    /// for the guards of [`Shutdown::leaving`].
+    /// Begins the step after the drain, which gets a third of the limit however late it begins.
+    /// Returns its end.
+    pub(crate) fn start_leaving(&self) -> Instant {
+        self.0.leaves_at.get_or_init(Instant::now);
+        self.end()
+    }
+
+    /// Begins to leave, and waits for the guards of [`Shutdown::leaving`].
     pub(crate) async fn leave(&self) {
-        let now = *self.0.leaves_at.get_or_init(Instant::now);
+        self.start_leaving();
+        let now = Instant::now();
         self.0.leaving.cancel();
         self.0.last_work.close();
         // A group without a quorum cannot do that work, and must not use up the time of the others.

@@ -58,7 +58,7 @@ pub(super) fn leave(networks: &[Network]) -> impl Future<Output = ()> + use<> {
         let (name, left) = (network.name().to_owned(), network.leave());
         let shutdown = network.shutdown_state().clone();
         async move {
-            if timeout_at(shutdown.end(), left).await.is_err() {
+            if timeout_at(shutdown.start_leaving(), left).await.is_err() {
                 tracing::warn!("the node did not leave \"{name}\" within its --shutdown-timeout");
             }
         }
@@ -152,6 +152,18 @@ mod tests {
         let ended = drain(&networks).then(|()| leave(&networks));
         let limit = std::time::Duration::from_secs(30);
         watchdog.block_on(async { tokio::time::timeout(limit, ended).await }).unwrap();
+    }
+
+    #[tokio::test]
+    async fn leaving_has_time_although_the_limit_has_passed_since_the_drain() {
+        let limit = std::time::Duration::from_secs(60);
+        let networks = [node("late").with_shutdown_timeout(limit).build().await.unwrap()];
+        drain(&networks).await;
+        tokio::time::pause();
+        tokio::time::advance(2 * limit).await;
+        tokio::time::resume();
+        leave(&networks).await;
+        assert!(networks[0].closed().now_or_never().is_some());
     }
 
     #[tokio::test]

@@ -109,9 +109,10 @@ impl LocalBondHello {
     }
 }
 
-/// Returns true if the peer has the group's tickets. Each side of a handshake checks the other.
-async fn judge(group: &BondGroup, link: &Link) -> bool {
-    timeout(JUDGEMENT, (group.judge)(link.peer())).await.unwrap_or(false)
+/// Returns true if the peer has the group's tickets; `None` if that is not known in time. Each side of
+/// a handshake checks the other.
+async fn judge(group: &BondGroup, link: &Link) -> Option<bool> {
+    timeout(JUDGEMENT, (group.judge)(link.peer())).await.ok()
 }
 
 /// Earlier releases frame their messages differently, so their version is taken from the hello.
@@ -186,10 +187,11 @@ impl BondHandshake {
         if !proofs.are_right(HandshakeSide::Accepter, greeting.proof) {
             return Err(CloseReason::GroupRefused);
         }
-        if !judge(group, &self.link).await {
+        let has_tickets = judge(group, &self.link).await;
+        if has_tickets != Some(true) {
             let Hello { observer, agreement, .. } = &greeting.hello;
-            self.has_refused_outsider =
-                *observer || agreement.validators == group.agreement.validators;
+            self.has_refused_outsider = *observer
+                || has_tickets.is_some() && agreement.validators == group.agreement.validators;
             return Err(CloseReason::GroupRefused);
         }
         // Checked before the peer counts the bond as established.
@@ -233,7 +235,7 @@ impl BondHandshake {
         if group.prefers_own(&peer) {
             return Err(CloseReason::AlreadyBonded);
         }
-        if !judge(group, &self.link).await {
+        if judge(group, &self.link).await != Some(true) {
             return Err(CloseReason::GroupRefused);
         }
         let ours = LocalBondHello::new(group, &self.link);

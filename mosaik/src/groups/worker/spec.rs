@@ -4,7 +4,6 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::FutureExt;
-use tokio::time::timeout;
 
 use crate::{
     clock::{Clock, to_delta},
@@ -22,9 +21,6 @@ use crate::{
     ticket::Verdict,
     tickets::{self, TicketValidator},
 };
-
-/// The timeout for fetching a peer's missing tickets; beyond it the bond is refused.
-const FETCH: Duration = Duration::from_secs(2);
 
 pub(super) fn strict(config: &GroupConfig) -> Option<usize> {
     match config.quorum() {
@@ -142,21 +138,18 @@ fn judge(validators: Arc<[Arc<dyn TicketValidator>]>, discovery: Discovery) -> B
         let (validators, discovery) = (validators.clone(), discovery.clone());
         async move {
             let mut catalog = discovery.catalog_watch();
-            let judged = async {
-                loop {
-                    match verdict(&validators, &discovery, &peer) {
-                        Some(Verdict::Valid(_)) => return true,
-                        Some(Verdict::Invalid) => return false,
-                        Some(Verdict::Pending) => discovery.want_tickets(peer),
-                        // The peer has connected before its record arrived.
-                        None => {}
-                    }
-                    if catalog.changed().await.is_err() {
-                        return false;
-                    }
+            loop {
+                match verdict(&validators, &discovery, &peer) {
+                    Some(Verdict::Valid(_)) => return true,
+                    Some(Verdict::Invalid) => return false,
+                    Some(Verdict::Pending) => discovery.want_tickets(peer),
+                    // The peer has connected before its record arrived.
+                    None => {}
                 }
-            };
-            timeout(FETCH, judged).await.unwrap_or(false)
+                if catalog.changed().await.is_err() {
+                    return false;
+                }
+            }
         }
         .boxed()
     })
