@@ -30,13 +30,14 @@ pub enum Error<T> {
         /// The maximum length, in bytes.
         limit: usize,
     },
-    /// The write was submitted but got no response in time. It is applied at most once: to learn its
-    /// outcome, [await it again](super::Writing).
+    /// The write was submitted but got no response in time. It is applied at most once: a
+    /// [`Writing`](super::Writing) or an `update` can be awaited again for its outcome.
     #[error("the collection did not answer in time; it may still be written")]
     Timeout(T),
     /// The write is committed, at or before this version, but this node has not applied it in time or
-    /// has skipped it by a snapshot. Its result is unknown. Do not repeat it.
-    #[error("it was written by version {0}, and this node lags behind")]
+    /// has skipped it by a snapshot. Its result is unknown: a conditional write may have changed
+    /// nothing. Wait for the version, and read.
+    #[error("it is committed by version {0}, but this node lags behind and lacks its result")]
     Lagging(Version),
     /// The outcome of the write is unknown: the group dropped this node's client session before the
     /// response arrived.

@@ -3,6 +3,7 @@
 use std::{
     fmt,
     future::poll_fn,
+    panic::{RefUnwindSafe, UnwindSafe},
     pin::Pin,
     task::{Context, Poll, ready},
 };
@@ -79,6 +80,10 @@ impl<R, T> Future for Writing<R, T> {
         Poll::Ready(outcome)
     }
 }
+
+// A panic in a poll leaves no state that another poll could see half changed.
+impl<R, T> UnwindSafe for Writing<R, T> {}
+impl<R, T> RefUnwindSafe for Writing<R, T> {}
 
 impl<R, T> fmt::Debug for Writing<R, T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
