@@ -41,9 +41,8 @@ cargo tree --depth 1 > tree
 grep --quiet "mosaik v.* (file://" tree
 talk "from git"
 
-# The build below verifies the archives.
-(cd ../mosaik && cargo package --no-verify -p mosaik-macros -p mosaik --target-dir "$folder")
-for archive in "$folder"/package/*.crate; do tar -xf "$archive" -C "$folder"; done
+(cd ../mosaik && cargo package -p mosaik-macros -p mosaik)
+for archive in "${CARGO_TARGET_DIR:-../mosaik/target}"/package/*.crate; do tar -xf "$archive" -C "$folder"; done
 rm -rf "$folder/mosaik"
 ls "$folder"/mosaik-{macros-,}[0-9]*/{LICENSE,README.md} > /dev/null
 sed -i "s|{ git = [^}]* }|{ path = \"$(echo "$folder"/mosaik-[0-9]*)\" }|" Cargo.toml
