@@ -121,7 +121,7 @@ pub(crate) fn normalize(
     cleaned
 }
 
-/// Returns a secret as [`normalize`] does.
+/// Returns a secret as `normalize` does.
 ///
 /// # Errors
 /// If it is empty, or looks like UTF-16 without a byte order mark.
