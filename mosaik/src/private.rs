@@ -17,8 +17,7 @@ pub mod collections {
     pub use crate::collections::{
         Abort, Cell, Collection, CollectionConfig, CollectionEvents, CollectionFromDef,
         CollectionReader, CollectionWriter, Error, Map, Once, Part, PriorityQueue, Replicated, Set,
-        Snapshot, StateOf, Transaction, TxCore, TxError, Vec, Version, When, Writing, field,
-        online,
+        Snapshot, StateOf, Transaction, TxCore, TxError, Vec, Version, When, field, online,
     };
 }
 

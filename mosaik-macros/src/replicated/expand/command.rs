@@ -66,7 +66,17 @@ pub(super) fn methods(model: &Model) -> TokenStream {
     let Model { vis, command, .. } = model;
     let private = model.krate.private();
     let [one, many] = ["command", "commands"].map(local);
-    let future = |given: TokenStream| quote!(#private::collections::Writing<#private::collections::Version, #given>);
+    let future = |given: TokenStream| {
+        quote! {
+            impl #private::core::future::Future<
+                Output = #private::core::result::Result<
+                    #private::collections::Version,
+                    #private::collections::Error<#given>,
+                >,
+            > + #private::core::marker::Send + #private::core::marker::Sync
+              + #private::core::marker::Unpin + 'static + use<>
+        }
+    };
     let (executed, executed_many) =
         (future(quote!(#command)), future(quote!(#private::std::vec::Vec<#command>)));
     quote! {
