@@ -5,6 +5,8 @@ mod convert;
 mod recent;
 mod text;
 
+pub(crate) use text::from_hex;
+
 #[cfg(test)]
 mod tests;
 

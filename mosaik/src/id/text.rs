@@ -7,7 +7,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use super::UniqueId;
 
 /// The bytes behind exactly 64 hexadecimal digits of either case.
-pub(super) const fn from_hex(text: &[u8]) -> Option<[u8; 32]> {
+pub(crate) const fn from_hex(text: &[u8]) -> Option<[u8; 32]> {
     if text.len() != 64 {
         return None;
     }

@@ -112,9 +112,13 @@ fn judge_by_folder(folder: impl AsRef<Path>) -> Judgement {
 fn damaged_endorsement_fails_the_opening_and_is_named() {
     let (collateral, list) = (revoking_collateral(), snp::root_revocations(true, Validity::long()));
     let chain = include_bytes!("../../../mosaik/fixtures/snp/cert_chain_milan");
+    let (name_of_list, mut flipped) =
+        (format!("snp-{}", mosaik::UniqueId::hash(&list)), list.clone());
+    *flipped.last_mut().unwrap() ^= 1;
     for (name, content) in [
         ("tdx-00806f050000.json", &[][..]),
         ("snp-0123", &[0; 700]),
+        (&name_of_list, &flipped),
         ("Milan.CRL", b"<html>Too many requests</html>"),
         ("collateral", &collateral[..collateral.len() / 2]),
         ("list", &list[..list.len() - 1]),
@@ -150,6 +154,19 @@ fn older_collateral_of_another_process_replaces_no_file() {
     let [one, other] = [(); 2].map(|()| Endorsements::open(&folder).unwrap());
     one.add(&revoking_collateral()).unwrap();
     other.add(&TcbEvaluation::default().collateral()).unwrap();
+    assert_eq!(judge_by_folder(&folder), Err("revoked"));
+}
+
+#[test]
+fn newer_tcb_info_does_not_bring_an_older_revocation_list_back() {
+    let long = Validity::long();
+    let validity = Validity { from: long.from - chrono::Duration::days(1), ..long };
+    let later = TcbEvaluation { evaluation: 22, validity, ..TcbEvaluation::default() };
+    let folder = tempfile::tempdir().unwrap();
+    let store = Endorsements::open(&folder).unwrap();
+    store.add(&revoking_collateral()).unwrap();
+    store.add(&later.collateral()).unwrap();
+    assert_eq!(judge(&Domain::validator().with_endorsements(store), &bare_quote()), Err("revoked"));
     assert_eq!(judge_by_folder(&folder), Err("revoked"));
 }
 

@@ -86,7 +86,7 @@ impl JwkSet {
     /// [`JwtKeyError::File`] if it cannot be read or is larger than 1 MiB, and
     /// [`JwtKeyError::NoSet`] if it is not a JWK set.
     pub fn from_file(path: impl Into<PathBuf>) -> Result<Self, JwtKeyError> {
-        let path = path.into();
+        let path = text::path(&path.into());
         let text = text_of(&path)?;
         let keys = KeyList::read(&text, Some(&path))?.usable;
         // The keys may change, so they do not count.

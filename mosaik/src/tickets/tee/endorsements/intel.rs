@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use chrono::{DateTime, Utc};
 
 use super::{Addition, EndorsementRequest, Endorsements};
+use crate::id::UniqueId;
 use crate::tickets::tee::{
     hex,
     tdx::{Collateral, CollateralVersion},
@@ -17,13 +18,20 @@ impl IntelEndorsements {
     pub(super) fn insert(&mut self, content: &[u8]) -> Option<Addition> {
         let collateral = Collateral::from_json(content)?;
         let version = collateral.version()?;
-        if let Some((known, known_version)) = self.0.get(&version.fmspc)
-            && (*known == collateral || known_version.supersedes(&version))
-        {
-            return Some(Addition::Redundant);
-        }
-        self.0.insert(version.fmspc, (collateral, version));
-        Some(Addition::New(format!("tdx-{}.json", hex(&version.fmspc))))
+        let newest = match self.0.get(&version.fmspc) {
+            Some((known, of_known)) => {
+                let newest = Collateral::newest([(known, of_known), (&collateral, &version)]);
+                Some(newest).filter(|newest| newest != known)
+            }
+            None => Some(collateral.clone()),
+        };
+        let Some(newest) = newest else { return Some(Addition::Redundant) };
+        // A file that has only some of the newest parts must not replace the one with the others.
+        let part =
+            (newest != collateral).then(|| format!("-{}", UniqueId::hash(content).fmt_short()));
+        let merged = newest.version()?;
+        self.0.insert(version.fmspc, (newest, merged));
+        Some(Addition::New(format!("tdx-{}{}.json", hex(&version.fmspc), part.unwrap_or_default())))
     }
 
     pub(super) fn expiring(&self, by: DateTime<Utc>) -> impl Iterator<Item = EndorsementRequest> {

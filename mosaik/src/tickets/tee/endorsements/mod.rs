@@ -110,7 +110,7 @@ impl Endorsements {
     /// [`EndorsementError::File`] if the directory or one of its files cannot be read, or if a file has the
     /// name or the format of an endorsement and is damaged: that file could be a revocation list.
     pub fn open(folder: impl AsRef<Path>) -> Result<Self, EndorsementError> {
-        let folder = folder.as_ref();
+        let folder = &*crate::text::path(folder.as_ref());
         create_folder(folder).map_err(file_error(folder))?;
         let endorsements = Self { folder: Some(folder.into()), ..Self::default() };
         for entry in fs::read_dir(folder).map_err(file_error(folder))? {
@@ -126,7 +126,11 @@ impl Endorsements {
             return Ok(());
         }
         let content = read_file(path)?;
-        if self.insert(&content).is_some() {
+        // A changed bit in a signature leaves a list that is well-formed, and revokes nothing.
+        let digest = path.file_name().and_then(|name| name.to_str()?.strip_prefix("snp-"));
+        let digest = digest.and_then(|digits| crate::id::from_hex(digits.as_bytes()));
+        let is_intact = digest.is_none_or(|it| it == *crate::UniqueId::hash(&content).as_bytes());
+        if is_intact && self.insert(&content).is_some() {
             return Ok(());
         }
         let unknown = EndorsementError::Unknown;
@@ -213,10 +217,13 @@ fn read_file(path: &Path) -> io::Result<Vec<u8>> {
 /// temporary name, does not fit.
 fn save(path: &Path, content: &[u8]) -> io::Result<()> {
     let stored = Endorsements::new();
-    stored.insert(&read_file(path).unwrap_or_default());
-    if matches!(stored.insert(content), Some(Addition::Redundant)) {
-        return Ok(());
-    }
+    let exists = stored.insert(&read_file(path).unwrap_or_default()).is_some();
+    let path = &match stored.insert(content) {
+        Some(Addition::Redundant) => return Ok(()),
+        // Another process may have stored parts that are newer, which changes the name.
+        Some(Addition::New(name)) if exists => path.with_file_name(name),
+        _ => path.to_owned(),
+    };
     let temporary = path.with_file_name(format!("{}.{TEMPORARY}", UniqueId::random()));
     let written = File::create(&temporary).and_then(|mut file| {
         file.write_all(content)?;

@@ -39,13 +39,6 @@ pub(in crate::tickets::tee) struct CollateralVersion {
     pub(in crate::tickets::tee) expires_at: DateTime<Utc>,
 }
 
-impl CollateralVersion {
-    pub(in crate::tickets::tee) fn supersedes(&self, other: &Self) -> bool {
-        let order = |it: &Self| (it.evaluation, it.issued_at, it.lists_issued_at);
-        order(self) > order(other)
-    }
-}
-
 impl Collateral {
     /// Reads the JSON that `dcap-qvl` writes.
     pub(in crate::tickets::tee) fn from_json(json: &[u8]) -> Option<Self> {
@@ -81,6 +74,24 @@ impl Collateral {
             lists_issued_at: lists.each_ref().map(|list| Some(utc(list.as_ref()?.this_update))),
             expires_at: list_ends.fold(end, Ord::min),
         })
+    }
+
+    /// Combines two versions: the newer statements on firmware, and the newer of each revocation list.
+    pub(in crate::tickets::tee) fn newest(mut both: [(&Self, &CollateralVersion); 2]) -> Self {
+        both.sort_by_key(|(_, it)| (it.evaluation, it.issued_at));
+        let newest_list = |list: usize| {
+            let [older, newer] = both;
+            if older.1.lists_issued_at[list] > newer.1.lists_issued_at[list] {
+                older.0
+            } else {
+                newer.0
+            }
+        };
+        Self {
+            processor_revocations: newest_list(0).processor_revocations.clone(),
+            root_revocations: newest_list(1).root_revocations.clone(),
+            ..both[1].0.clone()
+        }
     }
 
     /// The same for the verifying library.
