@@ -94,3 +94,15 @@ pub(crate) fn write(
     written?;
     path.parent().map_or(Ok(()), sync_dir)
 }
+
+/// Fails for a link whose target is missing: its volume may not be mounted, and a node that took it
+/// for a first start would have another key and no data.
+pub(crate) fn refuse_dangling_link(path: &Path) -> io::Result<()> {
+    match path.read_link() {
+        Ok(target) if matches!(path.try_exists(), Ok(false)) => Err(io::Error::other(format!(
+            "it is a link to {}, which does not exist; mount or create that, or delete the link",
+            target.display()
+        ))),
+        _ => Ok(()),
+    }
+}

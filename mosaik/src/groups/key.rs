@@ -38,7 +38,11 @@ impl GroupKey {
 
     /// Creates a key from a secret text or digest.
     pub fn from_secret(secret: impl Into<Digest>) -> Self {
-        Self(secret.into())
+        let secret = secret.into();
+        if secret == Digest::from("") {
+            tracing::warn!("a group's secret is empty, and keeps nobody out: give it a value");
+        }
+        Self(secret)
     }
 
     /// Reads a key's secret from a file, as the `--key-file` of the `mosaik` command does. The

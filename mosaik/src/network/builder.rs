@@ -162,7 +162,7 @@ impl NetworkBuilder {
     /// its groups on disk. The directory is created if it is missing. Only one running node can use it
     /// at a time.
     pub fn data_dir(mut self, path: impl Into<PathBuf>) -> Self {
-        self.config.data_dir = Some(path.into());
+        self.config.data_dir = Some(crate::text::path(&path.into()));
         self
     }
 
@@ -293,6 +293,9 @@ impl NetworkBuilder {
         let Self { config, name: network_name, secret, sim, is_unsampled } = self;
         let network_name = network_name.unwrap_or_default();
         let is_secret = secret.as_ref().is_some_and(|secret| !secret.is_empty());
+        if secret.is_some() && !is_secret {
+            tracing::warn!("the network's secret is empty, and keeps nobody out: give it a value");
+        }
         let sim = sim.map(SimulatedNode::taken);
         let name = config.network_id.ok_or(Error::MissingNetworkId)?;
         let network_id = secret.map_or(name, |secret| name.derive(secret));

@@ -40,7 +40,12 @@ impl DataDir {
     /// Creates the directory if it is missing (mode 0700), and locks it.
     pub(super) fn open(path: &Path) -> Result<Self, Error> {
         let above = path.ancestors().map(Path::to_owned);
-        above.chain(ENTRIES.map(|name| path.join(name))).try_for_each(refuse_dangling_link)?;
+        let groups = std::fs::read_dir(path.join("groups")).into_iter().flatten().flatten();
+        let entries =
+            ENTRIES.map(|name| path.join(name)).into_iter().chain(groups.map(|it| it.path()));
+        for path in above.chain(entries) {
+            files::refuse_dangling_link(&path).map_err(|reason| Error::DataDir { path, reason })?;
+        }
         let created = files::create_dir(path);
         created.map_err(|reason| Error::DataDir { path: path.to_owned(), reason })?;
         let failed = |reason| Error::DataDir { path: path.join(LOCK_FILE), reason };
@@ -111,21 +116,6 @@ impl DataDir {
     }
 }
 
-/// Fails for a link whose target is missing: its volume may not be mounted, and a node that took it
-/// for a first start would have another key and no data.
-fn refuse_dangling_link(path: PathBuf) -> Result<(), Error> {
-    match path.read_link() {
-        Ok(target) if matches!(path.try_exists(), Ok(false)) => {
-            let reason = io::Error::other(format!(
-                "it is a link to {}, which does not exist; mount or create that, or delete the link",
-                target.display()
-            ));
-            Err(Error::DataDir { path, reason })
-        }
-        _ => Ok(()),
-    }
-}
-
 /// Reads the key in a file that a user has named.
 #[cfg(feature = "main")]
 pub(crate) fn read_key_file(path: &Path) -> Result<SecretKey, Error> {
@@ -152,24 +142,11 @@ pub(crate) fn parse_start(text: &str) -> Option<u64> {
 
 /// The key in the text of a key file.
 pub(crate) fn parse_key(text: &str) -> Option<SecretKey> {
-    Some(SecretKey::from_bytes(&unhex(text::clean(text))?))
+    Some(SecretKey::from_bytes(&crate::id::from_hex(text::clean(text).as_bytes())?))
 }
 
 fn hex(bytes: &[u8; 32]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-fn unhex(text: &str) -> Option<[u8; 32]> {
-    let digits = text.as_bytes();
-    if digits.len() != 64 {
-        return None;
-    }
-    let mut bytes = [0; 32];
-    for (byte, pair) in bytes.iter_mut().zip(digits.chunks_exact(2)) {
-        let digit = |digit: u8| char::from(digit).to_digit(16);
-        *byte = u8::try_from(digit(pair[0])? * 16 + digit(pair[1])?).ok()?;
-    }
-    Some(bytes)
 }
 
 #[cfg(test)]

@@ -59,8 +59,32 @@ pub fn definition<A: MainArgs>() -> Command {
 /// # Errors
 /// The error to print, which may be the help.
 pub fn parse<A: MainArgs>() -> Result<(A, NetworkFlags), clap::Error> {
-    let (flags, matches) = flags::parse(A::command(), NetworkCount::One, env::args_os())?;
+    let (flags, matches) = flags::parse(A::command(), NetworkCount::One, arguments())?;
     Ok((A::from_matches(&matches)?, NetworkFlags(flags)))
+}
+
+/// Returns the arguments without the carriage return that a script from Windows leaves on the last.
+/// A network's name keeps it for the reader that warns of it, and so does the name of a file that
+/// exists.
+fn arguments() -> Vec<OsString> {
+    let mut arguments = Vec::from_iter(env::args_os());
+    if let [.., before, last] = &mut arguments[..]
+        && let Some(text) = last.to_str().and_then(|it| it.strip_suffix('\r'))
+        && *before != "--network"
+        && !text.starts_with("--network=")
+        && !Path::new(last).exists()
+    {
+        *last = text.to_owned().into();
+    }
+    arguments
+}
+
+/// Starts logging the library's warnings, for a command without a node.
+pub fn log_warnings() {
+    logging::start("mosaik=warn");
+    for warning in unknown_variables(&Command::default(), env::vars_os()) {
+        tracing::warn!("{warning}");
+    }
 }
 
 /// The flags of the network, as they were given.

@@ -10,7 +10,7 @@ use mosaik::{
 use mosaik_tests::{lone, private_dir, unique_name};
 use serde_json::Value;
 
-use super::{RunningCommand, as_json, assert_has, fails, mosaik, observing, succeeds};
+use super::{RunningCommand, as_json, assert_has, fails, mosaik, observing, outcome, succeeds};
 
 #[tokio::test]
 async fn a_ticket_is_issued_shown_and_verified() {
@@ -30,6 +30,12 @@ async fn a_ticket_is_issued_shown_and_verified() {
     write("public.key", &SecretKey::from_bytes(&[7; 32]).public().to_string());
     let id = succeeds(&mut run("ticket key node.key")).await;
     assert_eq!(succeeds(&mut run("ticket key node.key")).await, id);
+    assert_eq!(succeeds(run("ticket key").arg("node.key\r")).await, id);
+    let issue = format!("ticket issue {id} --key hs.key --audience shop --issuer");
+    write("ticket", &succeeds(run(&issue).args(["\"office\"", "--expires-in", "1h\r"])).await);
+    let verify = "ticket verify ticket --key hs.key --issuer office";
+    assert_has(&outcome(&mut run(verify)).await.2, &["a validator that names no audience"]);
+    fails(run(verify).arg("--strict-audience\r"), "its audience is not accepted").await;
 
     let ed = "--algorithm eddsa";
     for (signs, verifies, algorithm) in [

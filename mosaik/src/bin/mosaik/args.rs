@@ -4,7 +4,10 @@ use std::{path::PathBuf, time::Duration};
 
 use mosaik::private::command::span;
 
-use crate::ticket::{TicketCommand, TicketRequirement};
+use crate::{
+    files,
+    ticket::{TicketCommand, TicketRequirement},
+};
 
 /// Shows and operates a running mosaik network
 ///
@@ -166,7 +169,7 @@ pub enum Subcommand {
         #[arg(long, default_value = "2s", value_parser = span, value_name = "TIME")]
         span: Duration,
         /// Directory on the disk to measure [default: the current one]
-        #[arg(long, value_name = "DIR", conflicts_with = "peer")]
+        #[arg(long, value_name = "DIR", value_parser = files::path(), conflicts_with = "peer")]
         disk: Option<PathBuf>,
     },
     /// Check this machine and the network, and say what to do about each problem
@@ -226,6 +229,7 @@ pub struct BackupArgs {
     #[arg(required_unless_present = "node")]
     pub group: Option<String>,
     /// The file, or - for standard output or input; without a group, a directory
+    #[arg(value_parser = files::path())]
     pub path: PathBuf,
     /// Use this member; without a group, for all its groups
     #[arg(long, value_name = "PEER")]
@@ -240,7 +244,7 @@ pub struct FieldArgs {
     #[arg(value_name = "COLLECTION")]
     pub name: String,
     /// One field of a replicated struct
-    #[arg(long)]
+    #[arg(long, value_parser = files::name)]
     pub field: Option<String>,
     #[command(flatten)]
     pub keys: KeyArgs,

@@ -1,8 +1,15 @@
 //! Reads secrets, tickets and values from files.
 
-use std::{fmt::Display, fs::File, io, path::Path};
+use std::{
+    convert::Infallible,
+    fmt::Display,
+    fs::File,
+    io,
+    path::{Path, PathBuf},
+};
 
 use anyhow::{Context, ensure};
+use clap::builder::{PathBufValueParser, TypedValueParser};
 use mosaik::private::command::text::{self, KEY_FILE_MIB};
 
 use crate::output::Output;
@@ -13,6 +20,16 @@ const MAX_VALUE_MIB: u64 = 64;
 /// Returns the text of a key or a ticket.
 pub fn read(path: &Path) -> anyhow::Result<String> {
     Ok(text::clean(&read_text(path, KEY_FILE_MIB)?).to_owned())
+}
+
+/// Parses an argument that is a name.
+pub fn name(text: &str) -> Result<String, Infallible> {
+    Ok(text::clean(text).to_owned())
+}
+
+/// Returns the parser of an argument that is a path.
+pub fn path() -> impl TypedValueParser<Value = PathBuf> {
+    PathBufValueParser::new().map(|path| text::path(&path))
 }
 
 /// Returns the secret in a file.

@@ -19,7 +19,10 @@ impl GroupKeys {
     pub fn read(args: &KeyArgs, out: &Output) -> anyhow::Result<Self> {
         let from_files =
             args.key_file.iter().map(|path| files::read_secret(path, out).map(UniqueId::from));
-        let variable = env::var("MOSAIK_GROUP_KEY").ok().filter(|key| !key.is_empty());
+        let variable = env::var_os("MOSAIK_GROUP_KEY").filter(|key| !key.is_empty());
+        let variable = variable.map(|key| key.into_string()).transpose();
+        let variable =
+            variable.map_err(|_| anyhow!("MOSAIK_GROUP_KEY is not text; set it as UTF-8"))?;
         let variable =
             variable.map(|key| files::secret("MOSAIK_GROUP_KEY", &key, out)).transpose()?;
         Ok(Self {

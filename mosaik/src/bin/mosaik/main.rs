@@ -52,7 +52,10 @@ async fn run(args: Args, flags: NetworkFlags, out: &Output) -> anyhow::Result<Ex
         anyhow::Ok(settings)
     };
     match args.command {
-        Subcommand::Ticket(command) => ticket::run(command, out)?,
+        Subcommand::Ticket(command) => {
+            command::log_warnings();
+            ticket::run(command, out)?;
+        }
         Subcommand::Completions { shell } => commands::completions(shell, out)?,
         Subcommand::Bench { peer: None, span, disk } => {
             commands::bench::machine(span, disk, out).await?;

@@ -32,7 +32,10 @@ pub fn one<T>(
     id_and_name: impl Fn(&T) -> (String, Option<String>),
 ) -> anyhow::Result<T> {
     let all: Vec<_> = all.into_iter().map(|item| (id_and_name(&item), item)).collect();
-    let is_name = all.iter().any(|((_, name), _)| name.as_deref() == Some(wanted));
+    let is_name = |wanted| all.iter().any(|((_, name), _)| name.as_deref() == Some(wanted));
+    let wanted =
+        if is_name(wanted) { wanted } else { mosaik::private::command::text::clean(wanted) };
+    let is_name = is_name(wanted);
     // A node that was given only the id reports no name.
     let (digits, hashed) = (wanted.to_ascii_lowercase(), UniqueId::from(wanted).to_string());
     let (mut found, others): (Vec<_>, Vec<_>) =

@@ -35,7 +35,14 @@ impl<F: Fn(&str) -> Option<OsString>> Env<F> {
 
     pub(super) fn path(&self, name: &'static str) -> Option<PathBuf> {
         let path = text::path((self.look_up)(name)?.as_ref());
-        Some(path).filter(|path| !path.as_os_str().is_empty())
+        let is_empty = path.as_os_str().is_empty();
+        // An empty variable of the network's secret is an error instead; see `Env::secret`.
+        if is_empty && matches!(name, "MOSAIK_DATA_DIR" | "MOSAIK_SECRET_KEY_FILE") {
+            let warning =
+                format!("{name} is empty, and is ignored: give it its value, or unset it");
+            self.warnings.borrow_mut().push(warning);
+        }
+        Some(path).filter(|_| !is_empty)
     }
 
     pub(super) fn text(&self, name: &'static str) -> Result<Option<String>, SettingsError> {

@@ -65,7 +65,7 @@ pub(super) fn assign(data_dir: &Path, networks: &[&str]) -> Result<Vec<Folder>, 
 
 fn read_owner(data_dir: &Path) -> Result<Option<String>, SettingsError> {
     let path = data_dir.join(OWNER_FILE);
-    match text::read_file(&path) {
+    match crate::files::refuse_dangling_link(&path).and_then(|()| text::read_file(&path)) {
         Ok(text) => Ok(Some(text::clean(&text).to_owned())),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(source) => Err(SettingsError::Owner { path, source }),

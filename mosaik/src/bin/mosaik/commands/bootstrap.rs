@@ -30,7 +30,7 @@ pub async fn run(
         let directory = data_dir(&network).context("there is no home directory; use --data-dir")?;
         builder = builder.data_dir(directory);
     }
-    if let Some(validator) = gate.validator(out)? {
+    if let Some(validator) = gate.validator(true, out)? {
         builder = builder.require_ticket(validator);
     }
     let node = Observer::start(builder, access, out).await?;
@@ -76,7 +76,9 @@ async fn serve(node: &Observer, settings: &NodeSettings, out: &Output) -> anyhow
 
 /// Returns a directory for this network in the user's state directory, by the XDG convention.
 fn data_dir(network: &NetworkId) -> Option<PathBuf> {
-    let state = env::var_os("XDG_STATE_HOME").map(PathBuf::from).filter(|it| it.is_absolute());
+    let state = env::var_os("XDG_STATE_HOME")
+        .map(|it| mosaik::private::command::text::path(it.as_ref()))
+        .filter(|it| it.is_absolute());
     let state = state.or_else(|| Some(env::home_dir()?.join(".local/state")))?;
     Some(state.join("mosaik/bootstrap").join(format!("{:.16}", network.to_string())))
 }

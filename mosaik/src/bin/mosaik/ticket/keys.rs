@@ -26,10 +26,10 @@ const IN_PEM: [JwtAlgorithm; 9] = {
 pub struct TicketKeyArgs {
     /// File with the key: PEM, hexadecimal digits (HS256, HS384, HS512 or EdDSA), a JWK set to verify
     /// with, or the secret of a SharedKey
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", value_parser = files::path())]
     key: Option<PathBuf>,
     /// A JWT algorithm such as EdDSA or RS256, or `shared` for a SharedKey [default: by the key]
-    #[arg(long, value_name = "NAME", requires = "key")]
+    #[arg(long, value_name = "NAME", value_parser = files::name, requires = "key")]
     algorithm: Option<String>,
 }
 
@@ -39,11 +39,14 @@ pub struct TicketRequirement {
     #[command(flatten)]
     key: TicketKeyArgs,
     /// An accepted issuer; may be repeated
-    #[arg(long, requires = "key")]
+    #[arg(long, value_parser = files::name, requires = "key")]
     issuer: Vec<String>,
     /// An accepted audience; may be repeated
-    #[arg(long, requires = "key")]
+    #[arg(long, value_parser = files::name, requires = "key")]
     audience: Vec<String>,
+    /// Without --audience, refuse a token that names one
+    #[arg(long, requires = "key")]
+    strict_audience: bool,
 }
 
 pub enum IssuerKey {
@@ -122,15 +125,25 @@ impl TicketKeyArgs {
 }
 
 impl TicketRequirement {
-    /// Returns `None` if no key is named.
-    pub fn validator(&self, out: &Output) -> anyhow::Result<Option<Arc<dyn TicketValidator>>> {
+    /// Returns `None` if no key is named. With `reloads`, a JWK set follows the changes of its file.
+    pub fn validator(
+        &self,
+        reloads: bool,
+        out: &Output,
+    ) -> anyhow::Result<Option<Arc<dyn TicketValidator>>> {
         let Some(path) = &self.key.key else { return Ok(None) };
         if self.key.is("shared") {
             let has_claims = self.issuer.len() + self.audience.len() > 0;
             ensure!(!has_claims, "the ticket of a shared key has no issuer or audience");
             return Ok(Some(Arc::new(SharedKey::new(files::read_secret(path, out)?))));
         }
-        let jwt = self.issuer.iter().fold(self.key.jwt(&files::read(path)?)?, Jwt::allow_issuer);
+        let text = files::read(path)?;
+        let jwt = match reloads && text.starts_with('{') && path.is_file() {
+            true => Jwt::with_key_set(JwkSet::from_file(path)?),
+            false => self.key.jwt(&text)?,
+        };
+        let jwt = if self.strict_audience { jwt.strict_audience() } else { jwt };
+        let jwt = self.issuer.iter().fold(jwt, Jwt::allow_issuer);
         Ok(Some(Arc::new(self.audience.iter().fold(jwt, Jwt::allow_audience))))
     }
 }

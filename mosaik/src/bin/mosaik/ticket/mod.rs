@@ -26,7 +26,10 @@ use self::{
     keys::{IssuerKey, TicketKeyArgs},
     text::{TicketContent, read},
 };
-use crate::output::{Output, Styled, Tone};
+use crate::{
+    files,
+    output::{Output, Styled, Tone},
+};
 
 #[derive(Debug, clap::Subcommand)]
 pub enum TicketCommand {
@@ -48,7 +51,10 @@ pub enum TicketCommand {
         requirement: TicketRequirement,
     },
     /// Print the id of the node whose key is in a file; the key is made if there is no such file
-    Key { file: PathBuf },
+    Key {
+        #[arg(value_parser = files::path())]
+        file: PathBuf,
+    },
 }
 
 #[derive(Debug, clap::Args)]
@@ -61,10 +67,10 @@ pub struct IssueArgs {
     #[arg(long, default_value = "24h", value_parser = span, value_name = "TIME")]
     expires_in: Duration,
     /// The claim `iss`
-    #[arg(long)]
+    #[arg(long, value_parser = files::name)]
     issuer: Option<String>,
     /// An audience for the claim `aud`; may be repeated
-    #[arg(long)]
+    #[arg(long, value_parser = files::name)]
     audience: Vec<String>,
     /// Another claim; its value is JSON, or else text; may be repeated
     #[arg(long, value_name = "NAME=VALUE", value_parser = claim)]
@@ -140,7 +146,7 @@ fn verify(
     requirement: &TicketRequirement,
     out: &Output,
 ) -> anyhow::Result<()> {
-    let validator = requirement.validator(out)?.context("name the key with --key")?;
+    let validator = requirement.validator(false, out)?.context("name the key with --key")?;
     let ticket = read(file)?;
     ensure!(
         ticket.class == validator.class(),
