@@ -71,6 +71,7 @@ impl OnLag {
 /// How the consuming end is opened.
 #[derive(Default)]
 pub(crate) struct ConsumerEnd {
+    pub(crate) includes_local: bool,
     pub(crate) criteria: Option<Expr>,
     pub(crate) backoff: Option<Expr>,
     pub(crate) require: Vec<Expr>,
@@ -254,6 +255,7 @@ impl Channel {
         let generics = self.bounded();
         let (impl_generics, type_generics, bounds) = generics.split_for_impl();
         let (network, named) = (network(), self.named());
+        let include_local = end.includes_local.then(|| quote!(.include_local()));
         let (criteria, backoff) = (end.criteria.iter(), end.backoff.iter());
         let (require, require_ticket) = (&end.require, &end.require_ticket);
         let (zone, online_when) = (end.zone.iter(), end.online_when.iter());
@@ -266,6 +268,7 @@ impl Channel {
                 fn consumer(#network: &#private::Network) -> Self::Consumer {
                     #network.streams().consumer::<#datum>()
                         #named
+                        #include_local
                         #(.with_criteria(#criteria))*
                         #(.with_backoff(#backoff))*
                         #(.require(#require))*

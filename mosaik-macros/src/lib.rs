@@ -57,6 +57,7 @@ use proc_macro::TokenStream;
 /// | `on_lag = "block"` | what becomes of one that is further behind: the producer waits for it, it skips (`"drop-oldest"`), or it is cut (`"disconnect"`) |
 /// | `retain = 20` | datums that a late consumer gets first |
 /// | `max_consumers = 8` | a producer refuses more |
+/// | `include_local = true` | a consumer also receives from its own node's producer |
 /// | `online_when = \|c\| c.minimum_of(2)` | when `producer` and `consumer` are online |
 /// | `require = \|peer\| …` | what a peer must satisfy; repeatable, all must hold |
 /// | `require_ticket = validator` | what the tickets of a peer must pass; repeatable, all must be passed |

@@ -33,6 +33,7 @@ const SPEC: Spec = Spec {
         Key::expr("on_lag", ON_LAG),
         Key::expr("retain", "retain = 20"),
         Key::expr("max_consumers", "max_consumers = 8"),
+        Key::expr("include_local", "include_local = true"),
         Key::expr("online_when", ONLINE_WHEN),
         Key::exprs("require", REQUIRE),
         Key::exprs("require_ticket", REQUIRE_TICKET),
@@ -102,8 +103,19 @@ pub(super) fn parse(
     };
     let Side { require, require_ticket, online_when } =
         merge(&both, of_producer.as_ref(), of_consumer.as_ref());
-    let consumer =
-        ConsumerEnd { criteria: None, backoff: None, require, require_ticket, zone, online_when };
+    let includes_local = options.expr("include_local");
+    let includes_local = includes_local
+        .and_then(|expr| values::boolean(expr, "include_local", errors))
+        .unwrap_or(false);
+    let consumer = ConsumerEnd {
+        includes_local,
+        criteria: None,
+        backoff: None,
+        require,
+        require_ticket,
+        zone,
+        online_when,
+    };
     Some(Input {
         krate: CratePath::new(options.crate_path()),
         intent: options.intent.clone(),

@@ -28,3 +28,13 @@ async fn consumer_receives_from_its_own_node_only_if_it_asks(nodes: [Network; 2]
     assert_eq!((both.next().await, plain.next().await), (Some(2), Some(2)));
     assert_eq!(local.next().now_or_never(), None);
 }
+
+#[mosaik::stream("tests.local", include_local = true)]
+struct Echo(u8);
+
+#[mosaik::network_test(sim)]
+async fn declared_stream_includes_the_local_producer([node]: [Network; 1]) {
+    let (producer, mut consumer) = (Echo::producer(&node), Echo::consumer(&node));
+    within(secs(10), "the send", producer.send(Echo(1))).await.unwrap();
+    assert_eq!(consumer.next().await.map(|echo| echo.0), Some(1));
+}
