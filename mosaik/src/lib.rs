@@ -116,6 +116,7 @@ pub use groups::{
     Group, GroupKey,
 };
 pub use id::{Digest, GroupId, NetworkId, PeerId, StreamId, Tag, UniqueId};
+pub use lifecycle::{Ended, Wait};
 #[cfg(feature = "main")]
 pub use mosaik_macros::main;
 #[cfg(feature = "macros")]

@@ -82,15 +82,15 @@ pub fn opened<D>(built: Result<Producer<D>, BuilderError<D>>) -> Producer<D> {
     Producer::opened(built)
 }
 
-/// Waits until a producer is online, and hands it over.
+/// Waits until a producer is online or has ended, and hands it over.
 pub async fn online_producer<D: Send + 'static>(producer: Producer<D>) -> Producer<D> {
-    producer.when().online().await;
+    let _ = producer.when().online().or_ended().await;
     producer
 }
 
-/// Waits until a consumer is online, and hands it over.
+/// Waits until a consumer is online or has ended, and hands it over.
 pub async fn online_consumer<D: Send + 'static>(consumer: Consumer<D>) -> Consumer<D> {
-    consumer.when().online().await;
+    let _ = consumer.when().online().or_ended().await;
     consumer
 }
 

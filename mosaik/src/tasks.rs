@@ -165,6 +165,16 @@ impl Tasks {
         .await
     }
 
+    /// Like [`Tasks::entered`], but returns `None` once the owner is cancelled: the runtime may have
+    /// ended, and its timers would panic.
+    pub(crate) async fn until_cancelled<F: Future>(&self, future: F) -> Option<F::Output> {
+        tokio::select! {
+            biased;
+            () = self.token.cancelled() => None,
+            output = self.entered(future) => Some(output),
+        }
+    }
+
     pub(crate) fn token(&self) -> &CancellationToken {
         &self.token
     }

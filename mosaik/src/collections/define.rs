@@ -46,7 +46,9 @@ pub trait CollectionReader {
     /// Opens the collection for reading.
     fn reader(network: &Network) -> Self::Reader;
 
-    /// Opens the collection for reading and waits until it is online.
+    /// Opens the collection for reading and waits until it is online. One that has ended is never
+    /// returned, since it would read as empty; to get an error, use `reader` and
+    /// [`when().online().or_ended()`](crate::Wait::or_ended).
     fn online_reader(
         network: &Network,
     ) -> impl Future<Output = Self::Reader> + Send + Sync + 'static;
@@ -61,7 +63,8 @@ pub trait CollectionWriter {
     /// Opens the collection for writing.
     fn writer(network: &Network) -> Self::Writer;
 
-    /// Opens the collection for writing and waits until it is online.
+    /// Opens the collection for writing and waits until it is online, as
+    /// [`online_reader`](CollectionReader::online_reader) does.
     fn online_writer(
         network: &Network,
     ) -> impl Future<Output = Self::Writer> + Send + Sync + 'static;

@@ -4,8 +4,8 @@ use std::fmt;
 
 use thiserror::Error;
 
-use super::version::Version;
-use crate::schema::EncodeError;
+use super::{store::TxError, version::Version};
+use crate::{functions::ErrorText, schema::EncodeError};
 
 /// A write failed, or its outcome is unknown. `T` returns the data to the caller; for `extend`,
 /// only the elements that were not written.
@@ -31,7 +31,7 @@ pub enum Error<T> {
         limit: usize,
     },
     /// The write was submitted but got no response in time. It is applied at most once: a
-    /// [`Writing`](super::Writing) or an `update` can be awaited again for its outcome.
+    /// [`Writing`](super::Writing), an `update` or a `renew` can be awaited again for its outcome.
     #[error("the collection did not answer in time; it may still be written")]
     Timeout(T),
     /// The write is committed, at or before this version, but this node has not applied it in time or
@@ -102,5 +102,17 @@ impl<T> Error<T> {
             Self::Conflict(value) => Error::Conflict(map(value)),
             Self::NetworkDown => Error::NetworkDown,
         }
+    }
+}
+
+impl<T> From<Error<T>> for ErrorText {
+    fn from(error: Error<T>) -> Self {
+        Self::of(&error)
+    }
+}
+
+impl From<TxError> for ErrorText {
+    fn from(error: TxError) -> Self {
+        Self::of(&error)
     }
 }

@@ -168,8 +168,8 @@ impl CollectionEvents {
     ///
     /// # Errors
     /// [`RecvError::Lagged`] if the receiver is more than 64 group events behind: the oldest are
-    /// lost, and the next call continues with the rest. [`RecvError::Closed`] once the collection's
-    /// last handle on this node is dropped.
+    /// lost, and the next call continues with the rest. [`RecvError::Closed`] once the collection
+    /// has ended on this node.
     pub async fn recv(&mut self) -> Result<CollectionEvent, RecvError> {
         loop {
             if let Some(event) = CollectionEvent::of(self.0.recv().await?) {

@@ -1,64 +1,55 @@
 //! Conditions of a collection that can be awaited.
 
-use std::{fmt, future::Future, sync::Arc};
+use std::{fmt, sync::Arc};
 
 use tokio::sync::watch;
 
 use super::{store::PublishedStore, version::Version};
-use crate::groups::{GroupFailure, Index, MemberState, When as GroupWhen};
+use crate::{
+    groups::{GroupFailure, Index, MemberState, When as GroupWhen},
+    lifecycle::Wait,
+};
 
 /// Conditions of a collection that can be awaited. All futures are cancel safe and observe from the
 /// time of the call, so they miss nothing that happens before their first poll.
 ///
-/// Once the collection has ended on this node it is offline for ever, and `online`, `updated` and
-/// `reaches` wait for ever; `try_online` says why.
+/// Once the collection has ended on this node it is offline for ever, and [`Wait::or_ended`] of
+/// `online`, `updated` and `reaches` fails with the reason.
 #[derive(Clone)]
 pub struct When {
+    core: Arc<MemberState>,
     group: GroupWhen,
     published: Arc<PublishedStore>,
 }
 
 impl When {
     pub(crate) fn new(core: Arc<MemberState>, published: Arc<PublishedStore>) -> Self {
-        Self { group: GroupWhen::new(core), published }
+        Self { group: GroupWhen::new(core.clone()), core, published }
     }
 
     /// Resolves when this node can write the collection and its replica is kept up to date; at once
     /// if that is already the case.
-    pub fn online(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
+    pub fn online(&self) -> Wait<(), GroupFailure> {
         self.group.online()
     }
 
-    /// Like [`When::online`], but fails once the collection has ended on this node.
-    ///
-    /// # Errors
-    /// The reason why it has ended, such as a stored state of other types.
-    pub fn try_online(
-        &self,
-    ) -> impl Future<Output = Result<(), GroupFailure>> + Send + Sync + 'static + use<> {
-        self.group.try_online()
-    }
-
     /// Resolves when the collection is not online; at once if it is already offline.
-    pub fn offline(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
+    pub fn offline(&self) -> Wait<(), GroupFailure> {
         self.group.offline()
     }
 
     /// Resolves when the next write from any node is visible on this node.
-    pub fn updated(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
+    pub fn updated(&self) -> Wait<(), GroupFailure> {
         let mut version = self.published.watch();
         let before = *version.borrow_and_update();
-        async move { until(&mut version, |now| now != before).await }
+        self.core.wait(async move { until(&mut version, |now| now != before).await })
     }
 
     /// Resolves when all writes up to and including `version` are visible on this node; at once if
     /// they already are.
-    pub fn reaches(
-        &self,
-        version: Version,
-    ) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
+    pub fn reaches(&self, version: Version) -> Wait<(), GroupFailure> {
         let mut watched = self.published.watch();
-        async move { until(&mut watched, |now| now >= version.0).await }
+        self.core.wait(async move { until(&mut watched, |now| now >= version.0).await })
     }
 }
 

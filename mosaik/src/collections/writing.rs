@@ -5,16 +5,17 @@ use std::{
     future::poll_fn,
     panic::{RefUnwindSafe, UnwindSafe},
     pin::Pin,
+    sync::Arc,
     task::{Context, Poll, ready},
 };
 
 use futures::FutureExt;
 
-use super::{error::Error, version::Version};
-
-/// The most attempts of an update while concurrent writes change the value. Beyond it, the update
-/// fails with [`Error::Conflict`].
-const TRIES: u32 = 8;
+use super::{
+    error::Error,
+    store::{ConflictBackoff, ConflictPause, Store},
+    version::Version,
+};
 
 /// The outcome of a write and, after a timeout, the rest of the wait.
 pub(super) type WriteOutcome<R, T> = (Result<R, Error<T>>, Option<Writing<R, T>>);
@@ -92,23 +93,28 @@ impl<R, T> fmt::Debug for Writing<R, T> {
 }
 
 /// Repeats an exchange until it succeeds. `attempt` submits one, and returns the value that it
-/// writes. Like a [`Writing`], the future can be awaited again after a timeout.
+/// writes; `first` is one that was submitted already. Like a [`Writing`], the future can be awaited
+/// again after a timeout.
 pub(super) fn update<V, T>(
+    store: Arc<Store>,
+    first: Option<(V, Writing<Version, T>)>,
     attempt: impl Fn() -> (V, Writing<Version, T>),
 ) -> impl Future<Output = Result<(Version, V), Error<T>>> + Unpin {
-    let (mut tries, mut sent) = (0, None);
+    let (mut sent, mut backoff, mut pause) = (first, None, None::<ConflictPause>);
     // Boxed, so that it is `Unpin` whatever the closure holds.
     Box::pin(poll_fn(move |cx| {
         loop {
+            if let Some(running) = &mut pause {
+                ready!(running.poll_unpin(cx));
+                pause = None;
+            }
+            let backoff = backoff.get_or_insert_with(ConflictBackoff::new);
             let (value, mut write) = sent.take().unwrap_or_else(&attempt);
             let waiting = match write.poll_unpin(cx) {
                 Poll::Pending => Poll::Pending,
                 Poll::Ready(Err(error @ Error::Timeout(_))) => Poll::Ready(Err(error)),
                 Poll::Ready(Err(Error::Mismatch(key))) => {
-                    tries += 1;
-                    if tries == TRIES {
-                        return Poll::Ready(Err(Error::Conflict(key)));
-                    }
+                    pause = Some(backoff.after_conflict(&store).ok_or(Error::Conflict(key))?);
                     continue;
                 }
                 Poll::Ready(outcome) => {

@@ -217,7 +217,7 @@ impl Discovery {
         self.shared().catalog()
     }
 
-    /// Returns a receiver that always holds the latest catalog.
+    /// Returns a receiver that always holds the latest catalog. It closes when the node ends.
     pub fn catalog_watch(&self) -> watch::Receiver<Catalog> {
         self.shared().catalog_watch()
     }
@@ -228,6 +228,11 @@ impl Discovery {
     /// told so; the catalog then has what it missed.
     pub fn events(&self) -> broadcast::Receiver<Event> {
         self.shared().events()
+    }
+
+    /// Closes the channels of the catalog and of events, once the node has ended.
+    pub(crate) fn close(&self) {
+        self.shared().close();
     }
 
     /// Exchanges catalogs with a peer, which is dialled if need be: when this resolves, both

@@ -42,6 +42,7 @@ use super::{
 use crate::{
     clock::Clock,
     id::{FunctionId, GroupId, NetworkId, PeerId, StreamId, UniqueId},
+    lifecycle::{EventSender, StateSender},
 };
 
 /// An event that the worker must handle.
@@ -80,8 +81,8 @@ pub(super) struct DiscoveryState {
     clock: Clock,
     max_time_drift: u64,
     state: Mutex<IndexedCatalog>,
-    catalog: watch::Sender<Catalog>,
-    events: broadcast::Sender<Event>,
+    catalog: StateSender<Catalog>,
+    events: EventSender<Event>,
     refusals: Arc<Refusals>,
     pub(super) counts: DiscoveryCounters,
     pub(super) ticket_refusals: TicketRefusals,
@@ -94,7 +95,7 @@ pub(super) struct DiscoveryState {
     gate: Option<Box<dyn CatalogGate>>,
     on_notice: Box<OnNotice>,
     skews: Mutex<Skews>,
-    skew: watch::Sender<Option<ClockSkew>>,
+    skew: StateSender<Option<ClockSkew>>,
     /// Cancelled when a later node with the same key stops this one.
     superseded: CancellationToken,
     descriptions: Descriptions,
@@ -137,7 +138,7 @@ impl DiscoveryState {
             network_id,
             clock,
             max_time_drift: span_micros(config.max_time_drift),
-            catalog: watch::Sender::new(state.catalog()),
+            catalog: StateSender::new(state.catalog()),
             record: watch::Sender::new(state.local().entry().clone()),
             state: Mutex::new(IndexedCatalog {
                 state,
@@ -146,7 +147,7 @@ impl DiscoveryState {
                 groups: PeerIndex::of_groups(),
                 wanted: PeerFetchRequests::default(),
             }),
-            events: broadcast::Sender::new(config.events_backlog),
+            events: EventSender::new(config.events_backlog),
             refusals: Arc::default(),
             counts: DiscoveryCounters::default(),
             ticket_refusals: TicketRefusals::default(),
@@ -155,7 +156,7 @@ impl DiscoveryState {
             gate: None,
             on_notice: Box::new(on_notice),
             skews: Mutex::default(),
-            skew: watch::Sender::new(None),
+            skew: StateSender::new(None),
             superseded: CancellationToken::new(),
             descriptions: Descriptions::default(),
         })
@@ -200,6 +201,12 @@ impl DiscoveryState {
         self.events.subscribe()
     }
 
+    pub(super) fn close(&self) {
+        self.catalog.close();
+        self.events.close();
+        self.skew.close();
+    }
+
     /// Reads the catalog state under the lock.
     pub(super) fn read<T>(&self, read: impl FnOnce(&CatalogState) -> T) -> T {
         read(&self.lock().state)
@@ -225,14 +232,13 @@ impl DiscoveryState {
                 guard.groups.apply(change);
             }
             if !effects.changes.is_empty() {
-                self.catalog.send_replace(guard.state.catalog());
+                self.catalog.set(guard.state.catalog());
                 guard.want_tickets_of_met(&effects.changes, &self.wanted);
             }
             if events == EventMode::Told {
                 for event in &effects.events {
                     self.counts.told(event);
-                    // Nobody listening is fine.
-                    let _ = self.events.send(event.clone());
+                    self.events.send(event.clone());
                 }
             }
             result
@@ -309,7 +315,7 @@ impl DiscoveryState {
         if skews.is_news(&skew.peer, Instant::now()) {
             drop(skews);
             tracing::warn!("{skew}: set the clock that is wrong");
-            self.skew.send_replace(Some(skew));
+            self.skew.set(Some(skew));
             (self.on_notice)(Notice::Skew(skew));
         }
     }
@@ -484,7 +490,7 @@ impl DiscoveryState {
             let local = edit(old).at_version(version).sign(&self.key)?;
             self.record.send_replace(local.entry().clone());
             state.set_local(local);
-            self.catalog.send_replace(state.catalog());
+            self.catalog.set(state.catalog());
             Ok::<_, Error>(())
         })?;
         self.edited.notify_one();

@@ -124,7 +124,7 @@ pub trait FunctionCaller {
     /// Creates a caller for any peer that serves the function.
     fn caller(network: &Network) -> Self::Caller;
 
-    /// Creates a caller, and waits until a peer serves the function. Cancel safe.
+    /// Creates a caller, and waits until a peer serves the function or the network has ended. Cancel safe.
     fn online_caller(
         network: &Network,
     ) -> impl Future<Output = Self::Caller> + Send + Sync + 'static;

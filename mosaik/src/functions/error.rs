@@ -24,6 +24,9 @@ pub enum CallError<E> {
     /// No peer served the function before the timeout. It was not called.
     #[error("nobody serves the function")]
     Unavailable,
+    /// This node has shut down. The function was not called.
+    #[error("the network has ended on this node")]
+    NetworkDown,
     /// All who serve it have refused; this is the last refusal. With
     /// [`NotAllowed`](crate::network::CloseReason::NotAllowed) the function was called, and ended
     /// when its caller lost the ticket for it.
@@ -57,6 +60,7 @@ pub enum CallError<E> {
 pub(super) enum Failure {
     Timeout,
     Unavailable,
+    NetworkDown,
     Rejected(CloseReason),
     /// The text names the first difference.
     OtherTypes(String),
@@ -69,6 +73,7 @@ impl<E> From<Failure> for CallError<E> {
         match failure {
             Failure::Timeout => Self::Timeout,
             Failure::Unavailable => Self::Unavailable,
+            Failure::NetworkDown => Self::NetworkDown,
             Failure::Rejected(reason) => Self::Rejected(reason.into()),
             Failure::OtherTypes(difference) => Self::Rejected(ApplicationClose {
                 reason: format!("SchemaMismatch: {difference}").into(),
@@ -98,7 +103,7 @@ impl From<RequestError> for Failure {
 /// An error of a function that travels as text, because its type cannot: such as `anyhow::Error`.
 ///
 /// The text is that of the error and of what caused it. In a closure that returns it, `?` converts
-/// `anyhow::Error`, boxed errors, strings, a [`CallError`] and the common errors of `std`. For another
+/// `anyhow::Error`, boxed errors, strings, the errors of calls, commands, writes and JSON, and the common errors of `std`. For another
 /// error, use anyhow's `context`, or `map_err(|error| ErrorText::of(&error))`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, thiserror::Error)]
 #[error("{text}")]
@@ -133,7 +138,7 @@ macro_rules! error_text_from {
 error_text_from! {
     anyhow::Error, Box<dyn StdError>, Box<dyn StdError + Send + Sync>, String, &str,
     std::io::Error, std::num::ParseIntError, std::num::ParseFloatError, std::num::TryFromIntError,
-    std::str::Utf8Error, std::string::FromUtf8Error,
+    std::str::Utf8Error, std::string::FromUtf8Error, serde_json::Error, crate::Ended,
 }
 
 impl<E: fmt::Debug> From<CallError<E>> for ErrorText {

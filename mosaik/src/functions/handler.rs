@@ -6,13 +6,14 @@ use futures::{Stream, StreamExt};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-pub use super::registry::Stats;
+pub use super::served::Stats;
 use super::{
     CallContext, Function, Functions, Streamed,
     contract::Contract,
     protocol::{CallResponseKind, Response},
-    registry::{FunctionOutput, FunctionRegistry, ServedFunction},
+    registry::FunctionRegistry,
     report::FunctionProfile,
+    served::{FunctionOutput, ServedFunction},
 };
 use crate::{
     discovery::{self, Discovery, PeerInfo},
@@ -186,6 +187,7 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
                 .max_concurrent
                 .map(|calls| Semaphore::new(calls.min(Semaphore::MAX_PERMITS))),
             stats: Stats::default(),
+            encoded_types: std::sync::OnceLock::new(),
             closing: CancellationToken::new(),
         });
         let inner = &self.functions.0;

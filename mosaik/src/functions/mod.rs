@@ -25,6 +25,7 @@
 //! ```
 
 mod access;
+mod budget;
 pub mod caller;
 mod config;
 mod context;
@@ -38,6 +39,7 @@ mod meter;
 mod protocol;
 mod registry;
 pub(crate) mod report;
+mod served;
 pub mod status;
 
 use std::{fmt, sync::Arc};

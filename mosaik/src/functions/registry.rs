@@ -1,214 +1,55 @@
 //! The functions that a node serves, and how calls get to them.
 
 use std::{
-    any::Any,
     collections::{BTreeMap, BTreeSet},
     fmt,
-    panic::AssertUnwindSafe,
-    pin::pin,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, AtomicUsize, Ordering},
+        atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
 
 use bytes::Bytes;
-use futures::{
-    FutureExt, StreamExt,
-    future::{BoxFuture, pending},
-    stream::BoxStream,
-};
-use tokio::{
-    sync::{Semaphore, SemaphorePermit},
-    task::coop::consume_budget,
-    time::Instant,
-};
-use tokio_util::sync::CancellationToken;
+use futures::{FutureExt, future::pending};
+use tokio::{sync::Semaphore, time::Instant};
 
 use super::{
     CallContext,
     access::end_of_access,
-    contract::Validators,
+    budget::{RequestBudget, RequestReservation, SHORT_BYTES},
     meter::RejectedCallsMeter,
     protocol::{ARRIVAL, CallHeader, CallResponseKind, HEAD_BYTES, MAX_BYTES, prefix},
-    report::FunctionProfile,
+    served::{CallStatsGuard, FunctionOutput, ServedFunction},
 };
 use crate::{
     discovery::{Discovery, PeerEntry, PeerInfo},
     id::{FunctionId, PeerId},
     lifecycle::{Shutdown, WorkGuard},
-    schema::Fingerprint,
     spans::{self, SpanIds},
-    streams::eligible::{self, Require},
-    tasks::{panic_text, timeout, timeout_at},
-    telemetry::{self, Metered, Sample},
+    streams::eligible,
     ticket::{Denial, Expiration},
     trace::{self, TraceContext},
-    transport::{
-        Capability, CloseReason, Exchange, MessageSender, ReceiveLimits, RequestError,
-        decode_message,
-    },
+    transport::{Capability, CloseReason, Exchange, ReceiveLimits, RequestError, decode_message},
 };
 
 /// The longest time that a handler is given; a caller's longer timeout is capped.
 const LONGEST: Duration = Duration::from_secs(24 * 60 * 60);
 /// The least time that a caller gets to receive its response.
 const LEAST: Duration = Duration::from_secs(1);
-/// The total size of the requests in progress on this node, in KiB. Beyond it calls are refused
-/// with `HandlerBusy`.
-const ROOM: usize = 256 * 1024;
-/// The share of [`ROOM`] for the long requests of one peer, in KiB, and again for its short ones over
-/// 1 KiB. Beyond it a request is refused with `HandlerBusy`, unless it is that peer's only long one.
-const ROOM_OF_PEER: u32 = 64 * 1024;
-/// Requests up to this many bytes are read with their header. Longer ones first need a memory
-/// reservation and a concurrency permit.
-const SHORT_BYTES: usize = 64 * 1024;
 /// The longest transfer of a long request or of a response. After it the call fails with
 /// `CallError::Transport`.
 const LONGEST_TRANSFER: Duration = Duration::from_secs(300);
-
-/// Runs the user's function on an encoded request.
-pub(super) type Serve = dyn Fn(Bytes, CallContext) -> BoxFuture<'static, Result<FunctionOutput, CloseReason>>
-    + Send
-    + Sync;
-
-/// The encoded output of a function.
-pub(super) enum FunctionOutput {
-    /// A message with its [`CallResponseKind`].
-    Response(Bytes),
-    Stream(BoxStream<'static, Result<Bytes, CloseReason>>),
-}
-
-/// A function that is served.
-pub(super) struct ServedFunction {
-    pub(super) id: FunctionId,
-    /// The function's name in logs.
-    pub(super) name: Arc<str>,
-    /// The name, unless it is only the first digits of the id.
-    pub(super) intent: Option<Arc<str>>,
-    pub(super) types: Fingerprint,
-    pub(super) profile: FunctionProfile,
-    pub(super) serve: Box<Serve>,
-    pub(super) require: Vec<Require>,
-    pub(super) validators: Validators,
-    /// Permits for concurrent calls; `None` if unlimited.
-    pub(super) places: Option<Semaphore>,
-    pub(super) stats: Stats,
-    /// Cancelled when the handler is dropped.
-    pub(super) closing: CancellationToken,
-}
-
-/// The call counters of a handler.
-#[derive(Debug, Default)]
-pub struct Stats {
-    accepted: AtomicUsize,
-    served: AtomicUsize,
-    errors: AtomicUsize,
-    failed: AtomicUsize,
-    inflight: AtomicUsize,
-}
-
-impl Stats {
-    /// The number of calls that got a response, including the function's own errors.
-    #[must_use]
-    pub fn served(&self) -> usize {
-        self.served.load(Ordering::Relaxed)
-    }
-
-    /// The number of served calls whose response was the function's own error.
-    #[must_use]
-    pub fn errors(&self) -> usize {
-        self.errors.load(Ordering::Relaxed)
-    }
-
-    /// The number of admitted calls that got no response: the function panicked, its response could
-    /// not be encoded, or the caller stopped waiting.
-    #[must_use]
-    pub fn failed(&self) -> usize {
-        self.failed.load(Ordering::Relaxed)
-    }
-
-    /// Calls that are being worked on.
-    #[must_use]
-    pub fn inflight(&self) -> usize {
-        self.inflight.load(Ordering::Relaxed)
-    }
-}
-
-impl Metered for ServedFunction {
-    fn intent(&self) -> Option<&Arc<str>> {
-        self.intent.as_ref()
-    }
-
-    fn sample(&self, sample: &mut Sample) {
-        let Stats { accepted, served, failed, inflight, .. } = &self.stats;
-        let [accepted, served, failed, inflight] =
-            [accepted, served, failed, inflight].map(|count| count.load(Ordering::Relaxed) as u64);
-        sample.add(&telemetry::FUNCTION_HANDLERS, 1);
-        sample.of(self.id, &telemetry::CALLS_ACCEPTED, accepted);
-        sample.of(self.id, &telemetry::CALLS_COMPLETED, served);
-        sample.of(self.id, &telemetry::CALLS_FAILED, failed);
-        sample.of(self.id, &telemetry::CALLS_INFLIGHT, inflight);
-    }
-}
-
-/// Counts a call in progress. Dropped without a response, it counts as failed.
-struct CallStatsGuard<'a> {
-    stats: &'a Stats,
-    is_served: bool,
-}
-
-impl<'a> CallStatsGuard<'a> {
-    fn begin(stats: &'a Stats) -> Self {
-        stats.accepted.fetch_add(1, Ordering::Relaxed);
-        stats.inflight.fetch_add(1, Ordering::Relaxed);
-        Self { stats, is_served: false }
-    }
-}
-
-impl Drop for CallStatsGuard<'_> {
-    fn drop(&mut self) {
-        self.stats.inflight.fetch_sub(1, Ordering::Relaxed);
-        let counter = if self.is_served { &self.stats.served } else { &self.stats.failed };
-        counter.fetch_add(1, Ordering::Relaxed);
-    }
-}
 
 pub(super) struct FunctionRegistry {
     discovery: Discovery,
     /// By the first bytes of their ids.
     services: Mutex<BTreeMap<u64, Arc<ServedFunction>>>,
-    /// The memory budget for requests, in KiB.
-    room: Semaphore,
-    by_peer: PeerReservations,
+    budget: RequestBudget,
     rejected: Arc<RejectedCallsMeter>,
     ids: SpanIds,
     pub(super) shutdown: Shutdown,
     has_served: AtomicBool,
-}
-
-/// The KiB that each peer has reserved, for long requests (true) and for short ones.
-type PeerReservations = Mutex<BTreeMap<(PeerId, bool), u32>>;
-
-/// The memory reserved for one request, released on drop.
-struct RequestReservation<'a> {
-    _permit: SemaphorePermit<'a>,
-    /// The per-peer totals, the key in them, and the size in KiB.
-    counted: Option<(&'a PeerReservations, (PeerId, bool), u32)>,
-}
-
-impl Drop for RequestReservation<'_> {
-    fn drop(&mut self) {
-        let Some((totals, key, size)) = self.counted.take() else { return };
-        let mut totals = totals.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(taken) = totals.get_mut(&key) {
-            *taken -= size;
-            if *taken == 0 {
-                totals.remove(&key);
-            }
-        }
-    }
 }
 
 /// A call whose header was accepted.
@@ -230,35 +71,15 @@ impl FunctionRegistry {
         ids: SpanIds,
         shutdown: Shutdown,
     ) -> Self {
-        let (services, by_peer, room) = (Mutex::default(), Mutex::default(), Semaphore::new(ROOM));
         Self {
             discovery,
-            services,
-            room,
-            by_peer,
+            services: Mutex::default(),
+            budget: RequestBudget::new(),
             rejected,
             ids,
             shutdown,
             has_served: AtomicBool::new(false),
         }
-    }
-
-    /// Reserves memory for a request of `length` bytes; `None` at the node's or the peer's limit.
-    fn take_room(&self, caller: &PeerId, length: usize) -> Option<RequestReservation<'_>> {
-        let size = u32::try_from(length / 1024 + 1).ok()?;
-        let _permit = self.room.try_acquire_many(size).ok()?;
-        if size == 1 {
-            return Some(RequestReservation { _permit, counted: None });
-        }
-        let key = (*caller, length > SHORT_BYTES);
-        let mut totals = self.by_peer.lock().unwrap_or_else(PoisonError::into_inner);
-        let taken = totals.entry(key).or_default();
-        if *taken > 0 && *taken + size > ROOM_OF_PEER {
-            return None;
-        }
-        *taken += size;
-        drop(totals);
-        Some(RequestReservation { _permit, counted: Some((&self.by_peer, key, size)) })
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<ServedFunction>>> {
@@ -326,13 +147,15 @@ impl FunctionRegistry {
                 return refuse(exchange, CloseReason::SchemaMismatch);
             }
             self.rejected.count(CloseReason::SchemaMismatch);
-            let types = CallResponseKind::OtherTypes.with(&service.profile.types(service.id));
-            let types = types.map_err(|_| CloseReason::SchemaMismatch);
+            let encode =
+                || CallResponseKind::OtherTypes.with(&service.profile.types(service.id)).ok();
+            let types = service.encoded_types.get_or_init(encode).clone();
+            let types = types.ok_or(CloseReason::SchemaMismatch);
             return Box::pin(exchange.respond(types, Instant::now() + ARRIVAL)).await;
         }
         // The permit is held until all is sent, the memory until the function returns.
         let place = service.places.as_ref().map(Semaphore::try_acquire).transpose();
-        let (Ok(_place), Some(room)) = (place, self.take_room(caller, length)) else {
+        let (Ok(_place), Some(room)) = (place, self.budget.reserve(caller, length)) else {
             return refuse(exchange, CloseReason::HandlerBusy);
         };
         if length > SHORT_BYTES {
@@ -341,7 +164,7 @@ impl FunctionRegistry {
             request = Box::pin(exchange.receive_within(limits)).await?;
         }
         let Some(request) = request else { return refuse(exchange, CloseReason::Timeout) };
-        let Some(_open) = exchange.accept_call() else {
+        let Some(_open) = exchange.accept_lasting() else {
             return refuse(exchange, CloseReason::NoCapacity);
         };
         let span = spans::serve(&service.name, &self.ids.with_peer(caller), context.trace.as_ref());
@@ -436,113 +259,6 @@ impl FunctionRegistry {
                 Denial::Invalid => CloseReason::CallNotAllowed,
             },
         )
-    }
-}
-
-impl ServedFunction {
-    /// Returns true if any peer may call.
-    fn is_open(&self) -> bool {
-        self.require.is_empty() && self.validators.is_empty()
-    }
-
-    async fn run(
-        &self,
-        request: Bytes,
-        context: CallContext,
-    ) -> Result<FunctionOutput, CloseReason> {
-        let deadline = context.deadline;
-        // The function is the user's code; so is what makes its future.
-        let run = AssertUnwindSafe(async { (self.serve)(request, context).await }).catch_unwind();
-        let run = pin!(run);
-        let outcome = tokio::select! {
-            biased;
-            outcome = timeout_at(deadline, run) => outcome.map_err(|_| CloseReason::Timeout)?,
-            () = self.closing.cancelled() => return Err(CloseReason::Cancelled),
-        };
-        let served = outcome.unwrap_or_else(|panic| {
-            self.tell_panic(&*panic);
-            Err(CloseReason::HandlerFailure)
-        })?;
-        match &served {
-            FunctionOutput::Response(response) if response.len() > MAX_BYTES => {
-                Err(self.tell_too_long())
-            }
-            _ => Ok(served),
-        }
-    }
-
-    /// Sends what the function yields, for as long as the caller waits and may call.
-    async fn stream(
-        &self,
-        mut exchange: Exchange,
-        items: BoxStream<'static, Result<Bytes, CloseReason>>,
-        end_of_access: impl Future<Output = ()>,
-    ) -> Result<(), RequestError> {
-        exchange.push(Bytes::from_static(&[CallResponseKind::Streamed as u8])).await?;
-        let taken = timeout(ARRIVAL, pin!(exchange.send_stream())).await;
-        let mut sender = taken.map_err(|_| RequestError::TimedOut)??;
-        let ended = tokio::select! {
-            biased;
-            sent = self.send_all(&mut exchange, &mut sender, items) => sent?,
-            () = self.closing.cancelled() => Err(CloseReason::Cancelled),
-            () = end_of_access => Err(CloseReason::NotAllowed),
-        };
-        match ended {
-            Ok(()) => {
-                sender.finish();
-                exchange.finish();
-                Ok(())
-            }
-            Err(reason) => {
-                sender.reset(reason);
-                exchange.refuse(reason);
-                Err(RequestError::Refused(reason))
-            }
-        }
-    }
-
-    /// Sends items until the stream ends or yields one that cannot be sent.
-    async fn send_all(
-        &self,
-        exchange: &mut Exchange,
-        sender: &mut MessageSender,
-        items: BoxStream<'static, Result<Bytes, CloseReason>>,
-    ) -> Result<Result<(), CloseReason>, RequestError> {
-        let mut items = AssertUnwindSafe(items).catch_unwind();
-        loop {
-            // Batch the items that are ready.
-            let next = match items.next().now_or_never() {
-                Some(next) => next,
-                None => {
-                    sender.flush().await?;
-                    exchange.attended(items.next()).await?
-                }
-            };
-            match next {
-                Some(Ok(Ok(item))) if item.len() <= MAX_BYTES => sender.push(item).await?,
-                Some(Ok(Ok(_))) => return Ok(Err(self.tell_too_long())),
-                Some(Ok(Err(reason))) => return Ok(Err(reason)),
-                Some(Err(panic)) => {
-                    self.tell_panic(&*panic);
-                    return Ok(Err(CloseReason::HandlerFailure));
-                }
-                None => {
-                    sender.flush().await?;
-                    return Ok(Ok(()));
-                }
-            }
-            consume_budget().await;
-        }
-    }
-
-    fn tell_panic(&self, panic: &(dyn Any + Send)) {
-        let panic = panic_text(panic);
-        tracing::error!(function = %self.name, panic, "a function panicked");
-    }
-
-    fn tell_too_long(&self) -> CloseReason {
-        tracing::error!(function = %self.name, "a response is longer than 64 MiB");
-        CloseReason::HandlerFailure
     }
 }
 

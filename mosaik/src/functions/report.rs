@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Functions, protocol::Response, registry::ServedFunction};
+use super::{Functions, protocol::Response, served::ServedFunction};
 use crate::{
     declaration::{Declaration, Declarations, TypeReport},
     id::{FunctionId, PeerId},

@@ -19,7 +19,8 @@ impl When {
 
     /// Resolves when the function can be called: when the condition given to `online_when` is met.
     /// At once if it is so already. Cancel safe.
-    pub fn online(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
+    #[must_use]
+    pub fn online(&self) -> HandlerConditions {
         self.0.online()
     }
 

@@ -3,12 +3,14 @@
 use std::{fmt, marker::PhantomData, sync::Arc};
 
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 
 use super::bonds;
 use crate::{
     discovery::{Discovery, SignedPeerEntry},
     fmt::ShortFmtExt,
     id::{Digest, PeerId},
+    lifecycle::{Ended, Wait},
     transport::CloseReason,
 };
 
@@ -27,12 +29,18 @@ type List = Arc<Vec<BondedPeer>>;
 pub struct Bonds<M> {
     list: watch::Receiver<List>,
     discovery: Option<Discovery>,
+    /// Cancelled when the member ends.
+    ended: CancellationToken,
     of: PhantomData<fn() -> M>,
 }
 
 impl<M> Bonds<M> {
-    pub(crate) fn new(list: watch::Receiver<List>, discovery: Discovery) -> Self {
-        Self { list, discovery: Some(discovery), of: PhantomData }
+    pub(crate) fn new(
+        list: watch::Receiver<List>,
+        discovery: Discovery,
+        ended: CancellationToken,
+    ) -> Self {
+        Self { list, discovery: Some(discovery), ended, of: PhantomData }
     }
 
     fn now(&self) -> List {
@@ -76,14 +84,16 @@ impl<M> Bonds<M> {
         self.known().collect::<Vec<_>>().into_iter()
     }
 
-    /// Resolves when a bond is added or ends after this call. Never resolves once the group has
-    /// ended on this node. Cancel safe.
-    pub async fn changed(&self) {
+    /// Resolves when a bond is added or ends after this call.
+    pub fn changed(&self) -> Wait<()> {
         let mut list = self.list.clone();
         list.mark_unchanged();
-        if list.changed().await.is_err() {
-            std::future::pending::<()>().await;
-        }
+        let changed = async move {
+            if list.changed().await.is_err() {
+                std::future::pending::<()>().await;
+            }
+        };
+        Wait::new(changed, self.ended.clone(), || Ended)
     }
 
     fn bond(&self, bonded: &BondedPeer) -> Option<Bond<M>> {
@@ -95,14 +105,19 @@ impl<M> Bonds<M> {
 /// A list that stays empty.
 impl<M> Default for Bonds<M> {
     fn default() -> Self {
-        Self { list: watch::channel(List::default()).1, discovery: None, of: PhantomData }
+        Self {
+            list: watch::channel(List::default()).1,
+            discovery: None,
+            ended: CancellationToken::new(),
+            of: PhantomData,
+        }
     }
 }
 
 impl<M> Clone for Bonds<M> {
     fn clone(&self) -> Self {
         let (list, discovery) = (self.list.clone(), self.discovery.clone());
-        Self { list, discovery, of: PhantomData }
+        Self { list, discovery, ended: self.ended.clone(), of: PhantomData }
     }
 }
 

@@ -5,6 +5,7 @@ use std::fmt;
 use thiserror::Error;
 
 use super::{calls::Pending, index::Index, machine::StateMachine};
+use crate::functions::ErrorText;
 use crate::schema::EncodeError;
 
 /// An error from executing a command. Each variant says whether the command was, or can still be,
@@ -180,3 +181,21 @@ pub enum OperateError {
 /// [`Bond::terminated`](super::Bond::terminated) reports why a bond ended, and
 /// [`JoinError`](super::JoinError) reports why a node cannot join.
 pub type Error = OperateError;
+
+impl<M: StateMachine> From<CommandError<M>> for ErrorText {
+    fn from(error: CommandError<M>) -> Self {
+        Self::of(&error)
+    }
+}
+
+impl<M: StateMachine> From<QueryError<M>> for ErrorText {
+    fn from(error: QueryError<M>) -> Self {
+        Self::of(&error)
+    }
+}
+
+impl From<super::GroupFailure> for ErrorText {
+    fn from(error: super::GroupFailure) -> Self {
+        Self::of(&error)
+    }
+}

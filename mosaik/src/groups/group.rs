@@ -91,7 +91,11 @@ impl<M: StateMachine> Group<M> {
     /// The members that this node is connected with.
     #[must_use]
     pub fn bonds(&self) -> Bonds<M> {
-        Bonds::new(self.core().bonds().subscribe(), self.core().discovery().clone())
+        Bonds::new(
+            self.core().bonds().subscribe(),
+            self.core().discovery().clone(),
+            self.core().tasks().token().clone(),
+        )
     }
 
     /// Returns the conditions of the group that can be awaited.
@@ -133,7 +137,7 @@ impl<M: StateMachine> Group<M> {
     /// with their number.
     #[must_use]
     pub fn events(&self) -> broadcast::Receiver<GroupEvent> {
-        self.core().events().subscribe()
+        self.core().events()
     }
 }
 

@@ -39,7 +39,7 @@ pub enum FailureCause {
     #[error("its worker has panicked; the log has the message")]
     Panicked,
     /// The member has left, or its network has shut down. That is no failure of the node: only
-    /// [`When::try_online`](super::When::try_online) reports it.
+    /// [`Wait::or_ended`](crate::Wait::or_ended) reports it.
     #[error("it has left, or the network has shut down")]
     Stopped,
 }

@@ -286,6 +286,7 @@ impl Registry {
             local: self.local,
             discovery: self.discovery.clone(),
             shutdown: self.shutdown.clone(),
+            random: self.random.clone(),
             tasks,
         });
         (Arc::new(core), operations)
@@ -327,7 +328,11 @@ impl Registry {
         });
         // The span is made inside the task, so that it is no child of the caller's.
         let (name, worker) = (config.title.name, Box::pin(worker));
-        let worker = async move { worker.instrument(spans::group(&name)).await };
+        let end_guard = core.end_on_drop();
+        let worker = async move {
+            let _end_guard = end_guard;
+            worker.instrument(spans::group(&name)).await;
+        };
         let worker = self.members.track_future(worker);
         tasks.spawn_uncancelled("groups.worker", worker);
         Arc::new(handle)

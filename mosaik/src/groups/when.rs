@@ -1,6 +1,6 @@
 //! Futures that wait for conditions of a group.
 
-use std::{fmt, future::Future, sync::Arc};
+use std::{fmt, sync::Arc};
 
 use tokio::sync::watch;
 
@@ -11,12 +11,12 @@ use super::{
     index::{Cursor, Index, IndexRange},
     log_end::LogEndTracker,
 };
-use crate::id::PeerId;
+use crate::{id::PeerId, lifecycle::Wait};
 
 /// The conditions of a group that can be awaited. All futures are cancel safe.
 ///
 /// Once the group has ended on this node there is no leader, and it is offline: `offline` and
-/// `is_follower` resolve then, `try_online` fails, and the others wait for ever.
+/// `is_follower` resolve then, and [`Wait::or_ended`] of the others fails with the reason.
 #[derive(Clone)]
 pub struct When(Arc<MemberState>);
 
@@ -26,79 +26,70 @@ impl When {
     }
 
     /// Resolves with the leader when there is one; at once if there already is.
-    pub fn leader_elected(&self) -> impl Future<Output = PeerId> + Send + Sync + 'static + use<> {
+    pub fn leader_elected(&self) -> Wait<PeerId, GroupFailure> {
         self.find(|seen| seen.leader)
     }
 
     /// Resolves with the new leader when it differs from the leader at the time of this call.
     /// Periods without a leader are ignored.
-    pub fn leader_changed(&self) -> impl Future<Output = PeerId> + Send + Sync + 'static + use<> {
+    pub fn leader_changed(&self) -> Wait<PeerId, GroupFailure> {
         let before = self.0.seen().borrow().leader;
         self.find(move |seen| seen.leader.filter(|leader| Some(*leader) != before))
     }
 
     /// Resolves when this peer leads; at once if it does.
-    pub fn leader_is(
-        &self,
-        peer: PeerId,
-    ) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
+    pub fn leader_is(&self, peer: PeerId) -> Wait<(), GroupFailure> {
         self.find(move |seen| (seen.leader == Some(peer)).then_some(()))
     }
 
     /// Resolves when this node leads; at once if it does.
-    pub fn is_leader(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
+    pub fn is_leader(&self) -> Wait<(), GroupFailure> {
         self.leader_is(self.0.local())
     }
 
     /// Resolves when this node is not the leader, even if there is none; at once if that is already
     /// so.
-    pub fn is_follower(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
+    pub fn is_follower(&self) -> Wait<(), GroupFailure> {
         let local = self.0.local();
         self.find(move |seen| (seen.leader != Some(local)).then_some(()))
     }
 
     /// Resolves when the group accepts commands from this member, which is then part of it, has
     /// caught up and knows the leader; at once if that is already so.
-    pub fn online(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
+    pub fn online(&self) -> Wait<(), GroupFailure> {
         self.find(|seen| seen.online.then_some(()))
     }
 
-    /// Like [`When::online`], but fails once the group has ended on this node.
-    ///
-    /// # Errors
-    /// The reason why it has ended, such as a stored state of other types.
-    pub fn try_online(
-        &self,
-    ) -> impl Future<Output = Result<(), GroupFailure>> + Send + Sync + 'static + use<> {
-        let (core, online) = (self.0.clone(), self.online());
-        async move {
-            let online = core.tasks().token().run_until_cancelled(online).await;
-            online.ok_or_else(|| core.end_reason())
-        }
-    }
-
     /// Resolves when the group accepts no commands from this member; at once if that is already so.
-    pub fn offline(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
+    pub fn offline(&self) -> Wait<(), GroupFailure> {
         self.find(|seen| (!seen.online).then_some(()))
     }
 
     /// Watches the end of this member's log.
     pub fn log(&self) -> CursorWatcher<Cursor> {
-        CursorWatcher::new(self.0.logged_watch().subscribe(), |cursor| cursor)
+        CursorWatcher {
+            core: self.0.clone(),
+            watched: self.0.logged_watch().subscribe(),
+            show: |cursor| cursor,
+        }
     }
 
     /// Watches the index of the last command that is committed and applied here.
     pub fn committed(&self) -> CursorWatcher<Index> {
-        CursorWatcher::new(self.0.applied_watch().subscribe(), |cursor| cursor.index())
+        CursorWatcher {
+            core: self.0.clone(),
+            watched: self.0.applied_watch().subscribe(),
+            show: |cursor| cursor.index(),
+        }
     }
 
-    fn find<T, F>(&self, find: F) -> impl Future<Output = T> + Send + Sync + 'static + use<T, F>
+    fn find<T, F>(&self, find: F) -> Wait<T, GroupFailure>
     where
         F: Fn(&LeaderStatus) -> Option<T> + Send + Sync + 'static,
         T: Send + 'static,
     {
         let mut seen = self.0.seen().subscribe();
-        async move {
+        self.0.wait(async move {
             loop {
                 if let Some(found) = find(&seen.borrow_and_update()) {
                     return found;
@@ -107,7 +98,7 @@ impl When {
                     std::future::pending::<()>().await;
                 }
             }
-        }
+        })
     }
 }
 
@@ -117,57 +108,48 @@ impl fmt::Debug for When {
     }
 }
 
-/// Watches a log position. Its futures are cancel safe, and wait for ever once the group has ended
-/// on this node.
+/// Watches a log position. Its futures are cancel safe.
 #[derive(Clone)]
 pub struct CursorWatcher<T> {
+    core: Arc<MemberState>,
     watched: watch::Receiver<LogEndTracker>,
     show: fn(Cursor) -> T,
 }
 
 impl<T: Send + 'static> CursorWatcher<T> {
-    fn new(watched: watch::Receiver<LogEndTracker>, show: fn(Cursor) -> T) -> Self {
-        Self { watched, show }
-    }
-
     /// Resolves at the next change after this call, with the new position.
-    pub fn changed(&self) -> impl Future<Output = T> + Send + Sync + 'static + use<T> {
+    pub fn changed(&self) -> Wait<T, GroupFailure> {
         self.next(|before, now| now.end() != before.end)
     }
 
     /// Resolves with the new position when the index is higher than at the time of this call.
-    pub fn advanced(&self) -> impl Future<Output = T> + Send + Sync + 'static + use<T> {
+    pub fn advanced(&self) -> Wait<T, GroupFailure> {
         self.next(|before, now| now.end().index() > before.end.index())
     }
 
     /// Resolves with the current position when commands that were present at the time of this call
     /// have been removed: a new leader has overwritten uncommitted entries, or the member has
     /// joined another incarnation. The log may by then be longer than before.
-    pub fn reverted(&self) -> impl Future<Output = T> + Send + Sync + 'static + use<T> {
+    pub fn reverted(&self) -> Wait<T, GroupFailure> {
         self.next(|before, now| now.was_before(before.end.index(), before.cuts))
     }
 
     /// Resolves with the current position when it is at or beyond this index, or the end of this
     /// range; at once if it already is.
-    pub fn reaches<I: Into<Position>>(
-        &self,
-        index: I,
-    ) -> impl Future<Output = T> + Send + Sync + 'static + use<T, I> {
+    pub fn reaches<I: Into<Position>>(&self, index: I) -> Wait<T, GroupFailure> {
         let Position(index) = index.into();
         let (watched, show) = (self.watched.clone(), self.show);
-        async move { show(wait(watched, move |now| now.end().index() >= index).await) }
+        self.core
+            .wait(async move { show(wait(watched, move |now| now.end().index() >= index).await) })
     }
 
-    fn next(
-        &self,
-        is_it: fn(&LogBaseline, &LogEndTracker) -> bool,
-    ) -> impl Future<Output = T> + Send + Sync + 'static + use<T> {
+    fn next(&self, is_it: fn(&LogBaseline, &LogEndTracker) -> bool) -> Wait<T, GroupFailure> {
         let (watched, show) = (self.watched.clone(), self.show);
         let before = {
             let watched = watched.borrow();
             LogBaseline { end: watched.end(), cuts: watched.cuts() }
         };
-        async move { show(wait(watched, move |now| is_it(&before, now)).await) }
+        self.core.wait(async move { show(wait(watched, move |now| is_it(&before, now)).await) })
     }
 }
 

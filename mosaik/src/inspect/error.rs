@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     schema::{DynamicValue, ShapeError},
-    transport::{CloseReason, DialError, RequestError},
+    transport::{CloseReason, DialError, OpenError, RequestError},
 };
 
 /// An operator's request has failed. Only after [`Timeout`](Self::Timeout),
@@ -140,7 +140,9 @@ impl InspectError {
             RequestError::TimedOut => Self::Timeout,
             // A peer refuses a kind of stream that it does not know as a violation.
             RequestError::Refused(ProtocolViolation | UnsupportedVersion) => Self::Unsupported,
-            RequestError::Refused(NoCapacity) => InspectRefusal::Busy.into(),
+            RequestError::Refused(NoCapacity) | RequestError::Open(OpenError::NoCapacity) => {
+                InspectRefusal::Busy.into()
+            }
             RequestError::Lost(NoTicket) => Self::NotAdmitted(NoTicket),
             other => Self::Interrupted(other.to_string()),
         }

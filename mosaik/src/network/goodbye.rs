@@ -35,9 +35,15 @@ pub(super) struct Goodbye {
 }
 
 impl Drop for Goodbye {
-    /// Ends all waits for the node's readiness or shutdown, however the node has ended.
+    /// Ends all waits on the node, however it has ended.
     fn drop(&mut self) {
         self.shutdown.start();
+        if !self.tasks.token().is_cancelled() {
+            // The runtime is being dropped, or this task has panicked.
+            self.tasks.cancel();
+            self.transport.close_links(CloseReason::Cancelled);
+        }
+        self.discovery.close();
     }
 }
 

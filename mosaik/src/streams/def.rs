@@ -123,7 +123,7 @@ pub trait StreamProducer {
     /// Opens the producing end, or hands back the one that is open on this network already.
     fn producer(network: &Network) -> Self::Producer;
 
-    /// Opens the producing end and waits until it is online. Cancel safe: a dropped future gives
+    /// Opens the producing end and waits until it is online or has ended. Cancel safe: a dropped future gives
     /// its handle back.
     fn online_producer(
         network: &Network,
@@ -138,7 +138,7 @@ pub trait StreamConsumer {
     /// Opens a consuming end.
     fn consumer(network: &Network) -> Self::Consumer;
 
-    /// Opens a consuming end and waits until it is online. Cancel safe: a dropped future gives its
+    /// Opens a consuming end and waits until it is online or has ended. Cancel safe: a dropped future gives its
     /// handle back, and with it what had arrived.
     fn online_consumer(
         network: &Network,

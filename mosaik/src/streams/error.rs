@@ -32,10 +32,14 @@ pub enum SubscribeError {
     /// fetches them. Tried again when it says so, when its record changes, or after 30 s.
     #[error("the producer has not got this node's tickets yet")]
     TicketsPending,
-    /// The producer has reached its limit of consumers. Tried again when it reports free capacity,
-    /// and every second.
+    /// The producer has reached its limit of consumers, or has 64 of this node. Tried again when it
+    /// reports free capacity, and every second.
     #[error("the producer has no free place")]
     NoCapacity,
+    /// This node has 4,096 subscriptions at the producer's node. Tried again with growing pauses of
+    /// up to 30 s.
+    #[error("this node has too many subscriptions at the producer's node")]
+    TooManySubscriptions,
     /// The two sides disagree on what the type looks like on the wire: bring them to the same
     /// version. Tried again when the producer's record changes, or after 30 s.
     #[error("the types differ: {}", difference_text(.producer, .consumer, .difference.as_ref()))]

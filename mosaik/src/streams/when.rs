@@ -6,15 +6,21 @@
 
 use std::{
     fmt,
-    future::Future,
+    future::{Future, poll_fn},
     panic::{AssertUnwindSafe, catch_unwind},
     pin::Pin,
     sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
 };
 
 use super::waiters::Waiters;
-use crate::{discovery::PeerEntry, id::Tag, many::IntoIterOrSingle, tasks::panic_text};
+use crate::{
+    discovery::PeerEntry,
+    id::Tag,
+    lifecycle::{Ended, warn_of_endless_wait},
+    many::IntoIterOrSingle,
+    tasks::panic_text,
+};
 
 /// The peers of a roster at one moment.
 #[derive(Debug)]
@@ -225,6 +231,38 @@ impl Conditions {
         self.rule.holds(&now.peers, now.open)
     }
 
+    /// Waits for the condition, or for the end of its producer, consumer or caller, after which the
+    /// condition itself stays pending. Cancel safe.
+    ///
+    /// # Errors
+    /// [`Ended`] if the handle has ended and the condition is not met.
+    pub async fn or_ended(mut self) -> Result<(), Ended> {
+        poll_fn(|cx| self.poll_met(cx)).await
+    }
+
+    fn poll_met(&mut self, cx: &Context<'_>) -> Poll<Result<(), Ended>> {
+        loop {
+            // Filters are the user's code: they run without the lock.
+            if self.catch_up() {
+                return Poll::Ready(Ok(()));
+            }
+            if !self.last.open {
+                return Poll::Ready(Err(Ended));
+            }
+            let mut history = self.roster.lock();
+            if Arc::ptr_eq(&history.current, &self.last) {
+                let key = self.key.unwrap_or(history.next_key);
+                if self.key.is_none() {
+                    history.next_key += 1;
+                }
+                history.waiting.register(key, cx.waker());
+                drop(history);
+                self.key = Some(key);
+                return Poll::Pending;
+            }
+        }
+    }
+
     /// Evaluates all new states. Returns true if the future should resolve.
     fn catch_up(&mut self) -> bool {
         let first = self.met.is_none();
@@ -245,23 +283,14 @@ impl Future for Conditions {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        loop {
-            // Filters are the user's code: they run without the lock.
-            if self.catch_up() {
-                return Poll::Ready(());
-            }
-            let mut history = self.roster.lock();
-            if Arc::ptr_eq(&history.current, &self.last) {
-                let key = self.key.unwrap_or(history.next_key);
-                if self.key.is_none() {
-                    history.next_key += 1;
-                }
-                history.waiting.register(key, cx.waker());
-                drop(history);
-                self.key = Some(key);
-                return Poll::Pending;
-            }
+        let is_first = self.met.is_none();
+        if ready!(self.poll_met(cx)).is_ok() {
+            return Poll::Ready(());
         }
+        if is_first {
+            warn_of_endless_wait();
+        }
+        Poll::Pending
     }
 }
 
@@ -318,7 +347,8 @@ impl When {
 
     /// Resolves when this end is online: when the condition given to `online_when` is met. At once
     /// if it is so already. Cancel safe.
-    pub fn online(&self) -> impl Future<Output = ()> + Send + Sync + 'static + use<> {
+    #[must_use]
+    pub fn online(&self) -> Conditions {
         Conditions::of_rule(self.roster.clone(), self.online.clone())
     }
 
@@ -482,6 +512,7 @@ mod tests {
         roster.publish(vec![]);
         assert!(!when.is_online() && when.online().now_or_never().is_none());
         assert!(when.offline().now_or_never().is_some());
+        assert_eq!(when.online().or_ended().now_or_never(), Some(Err(Ended)));
     }
 
     #[test]

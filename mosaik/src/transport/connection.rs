@@ -71,7 +71,7 @@ pub(crate) struct FlowLimits {
     /// Unidirectional streams that the peer may have open.
     pub(crate) uni_streams: u32,
     /// Unread bytes over all streams; `None` leaves only each stream's own window.
-    pub(crate) window_bytes: Option<u32>,
+    pub(crate) window_bytes: Option<u64>,
 }
 
 impl FlowLimits {

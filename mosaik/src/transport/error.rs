@@ -38,7 +38,7 @@ pub(crate) enum OpenError {
     /// A side lane could not be opened in time.
     #[error("no such lane to the peer: {0}")]
     NoLane(String),
-    /// The quota of the stream's kind stayed used up for the whole timeout.
+    /// The quota of the stream's kind is used up. Nothing was sent.
     #[error("too many streams of this kind are open to the peer")]
     NoCapacity,
 }

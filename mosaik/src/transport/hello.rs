@@ -31,7 +31,8 @@ use crate::id::{NetworkId, PeerId};
 /// take the next number.
 pub(crate) const VERSION: u32 = 4;
 /// The bits of each [`Capability`].
-pub(super) const CAPABILITIES: u64 = Capability::LastingCalls as u64 | Capability::CallTypes as u64;
+pub(super) const CAPABILITIES: u64 =
+    Capability::LastingRequests as u64 | Capability::CallTypes as u64;
 /// Maximum size of an unauthenticated peer's opening, normally about 100 bytes. A larger one closes
 /// the connection with `ProtocolViolation`.
 const OPENING_LIMIT: usize = 4 * 1024;
@@ -65,8 +66,8 @@ impl NetworkKey {
 /// An optional part of the protocol, as a bit of the hello.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Capability {
-    /// A call whose request the node has read does not count against the quota of its kind.
-    LastingCalls = 1,
+    /// A request that the node has read does not count against the quota of its kind.
+    LastingRequests = 1,
     /// The node reads a handler's types as the response to a call with other types.
     CallTypes = 2,
 }

@@ -21,11 +21,11 @@ use tokio::{
 use super::{
     StreamKind, StreamQuotas,
     batcher::PacketBatcher,
-    calls::OpenCalls,
     close::CloseReason,
     connection::{Binding, Connection, SideLaneKind},
     error::OpenError,
     hello::{Capability, ConnectionTag, HelloClaim, LaneSignal},
+    lasting::LastingRequests,
     lock,
     side::SideLane,
     stream::{RecvStream, SendStream},
@@ -63,7 +63,9 @@ pub(super) struct LinkState {
     pub(super) batcher: PacketBatcher,
     /// The quotas for streams that this side opens.
     pub(super) shares: StreamQuotas,
-    pub(super) calls: OpenCalls,
+    pub(super) lasting: LastingRequests,
+    /// One bit for each [`StreamKind`] whose exhausted quota has been logged.
+    logged_quotas: AtomicU64,
     open_timeout: Duration,
 }
 
@@ -97,7 +99,8 @@ impl Link {
             uses: Arc::new(LinkUsage::new()),
             batcher: PacketBatcher::default(),
             shares: StreamQuotas::new(),
-            calls: OpenCalls::default(),
+            lasting: LastingRequests::default(),
+            logged_quotas: AtomicU64::new(0),
             open_timeout,
         }))
     }
@@ -141,8 +144,8 @@ impl Link {
         self.0.connection.accepted_at()
     }
 
-    /// Opens a bidirectional stream on the control lane; waits while the kind's quota is used up.
-    /// Cancel safe: a stream that was opened meanwhile is reset.
+    /// Opens a bidirectional stream on the control lane, within the kind's
+    /// [quota](StreamKind::share). Cancel safe: a stream that was opened meanwhile is reset.
     pub(crate) async fn open(
         &self,
         kind: StreamKind,
@@ -168,10 +171,25 @@ impl Link {
         &self,
         kind: StreamKind,
     ) -> Result<(SendStream, RecvStream), OpenError> {
+        let quota = self.0.shares.of(kind);
+        let mut permit = quota.clone().try_acquire_owned().ok();
+        if let (None, Some(streams)) = (&permit, kind.permanent()) {
+            let bit = 1 << kind as u8;
+            if self.0.logged_quotas.fetch_or(bit, Ordering::Relaxed) & bit == 0 {
+                let (peer, limit) = (self.peer().fmt_short(), kind.share());
+                tracing::warn!(
+                    "the connection to {peer} is at its limit of {limit} {streams}; further ones \
+                     are refused until one ends"
+                );
+            }
+            return Err(OpenError::NoCapacity);
+        }
         let mut has_permit = false;
         let opening = async {
-            // The semaphore is never closed.
-            let permit = self.0.shares.of(kind).clone().acquire_owned().await.ok();
+            if permit.is_none() {
+                // The semaphore is never closed.
+                permit = quota.clone().acquire_owned().await.ok();
+            }
             has_permit = true;
             let hold = self.hold_with(permit);
             let (send, recv) = self.0.connection.open_bi().await?;

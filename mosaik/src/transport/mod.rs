@@ -30,7 +30,6 @@ mod accept;
 mod address_change;
 mod batcher;
 mod bulk;
-mod calls;
 mod close;
 mod config;
 mod connection;
@@ -42,6 +41,7 @@ pub(crate) mod fuzzing;
 mod handshakes;
 mod hello;
 mod iroh;
+mod lasting;
 mod link;
 mod log;
 mod loopback;
@@ -145,20 +145,30 @@ impl StreamKind {
         Self::ALL.into_iter().find(|kind| *kind as u8 == byte)
     }
 
-    /// The maximum number of streams of this kind that a peer may have open; its next one waits.
-    /// QUIC's limit is the sum over the served kinds, so one kind never starves another.
+    /// The maximum number of streams of this kind that a peer may have open. Its next one waits,
+    /// unless the kind is [permanent](Self::permanent). A request that lasts does not count; see
+    /// `lasting.rs`. QUIC's limit is the sum over the served kinds, so one kind never starves another.
     const fn share(self) -> usize {
         match self {
             Self::Gossip | Self::Sync => 8,
             Self::Ask => 16,
             Self::Inspect => 32,
             Self::Subscribe => 4096,
-            // A call that lasts gives its place back; see `calls.rs`.
             Self::Call | Self::Group => 1024,
             // One per group, and a second during a simultaneous open or a reopen.
             Self::Bond => 4096,
             // They overlap where the round trip is longer than their interval.
             Self::Heartbeat => 64,
+        }
+    }
+
+    /// Names the streams of a kind that stay open. Waiting for one to end is useless, so a stream
+    /// beyond the quota is refused at once.
+    const fn permanent(self) -> Option<&'static str> {
+        match self {
+            Self::Subscribe => Some("subscriptions"),
+            Self::Bond => Some("shared groups"),
+            _ => None,
         }
     }
 }

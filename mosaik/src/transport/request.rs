@@ -108,7 +108,7 @@ impl Link {
     ) -> Result<Bytes, RequestError> {
         let mut exchange = self.send_request(kind, header, request).await?;
         exchange.send.finish();
-        let response = exchange.receive(SHORT_BYTES).await?.ok_or(RequestError::NoResponse)?;
+        let response = exchange.receive_response(SHORT_BYTES).await?;
         exchange.conclude();
         Ok(response)
     }
@@ -122,7 +122,7 @@ impl Link {
         request: Bytes,
     ) -> Result<Exchange, RequestError> {
         let mut exchange = self.open_exchange(kind).await?;
-        exchange.send_request(kind, head, request).await?;
+        exchange.send_request(head, request).await?;
         Ok(exchange)
     }
 
@@ -135,6 +135,7 @@ impl Link {
 /// One side of a request and its response.
 #[derive(Debug)]
 pub(crate) struct Exchange {
+    kind: StreamKind,
     link: Link,
     /// Longer messages go over the bulk lane.
     short_bytes: usize,
@@ -154,11 +155,15 @@ impl Exchange {
         // Nodes of the first release also use `Ask`, and expect all of it on the control lane.
         let short_bytes = if kind == StreamKind::Ask { usize::MAX } else { SHORT_BYTES };
         let (reader, unsent) = (MessageReader::new(recv, 0), BytesMut::new());
-        Self { link, short_bytes, send, reader, unsent }
+        Self { kind, link, short_bytes, send, reader, unsent }
     }
 
     pub(crate) fn link(&self) -> &Link {
         &self.link
+    }
+
+    pub(super) fn kind(&self) -> StreamKind {
+        self.kind
     }
 
     pub(super) fn quota_guard(&self) -> Option<&LinkGuard> {
@@ -168,16 +173,15 @@ impl Exchange {
     /// The second step of [`Link::send_request`].
     pub(crate) async fn send_request(
         &mut self,
-        kind: StreamKind,
         head: Option<&[u8]>,
         request: Bytes,
     ) -> Result<(), RequestError> {
         self.unsent.reserve(FIRST_BYTES);
-        self.unsent.extend_from_slice(&[kind as u8]);
+        self.unsent.extend_from_slice(&[self.kind as u8]);
         head.into_iter().for_each(|head| self.push_short(head));
         self.push(request).await?;
         self.flush().await?;
-        if self.link.0.shares.are_others_open(kind) {
+        if self.link.0.shares.are_others_open(self.kind) {
             self.link.0.batcher.let_others_write();
         }
         Ok(())
@@ -232,7 +236,7 @@ impl Exchange {
     /// Opens a stream of messages on the bulk lane, once the peer [accepts](Self::receive_stream)
     /// it.
     pub(crate) async fn send_stream(&mut self) -> Result<MessageSender, RequestError> {
-        let batch_bytes = SHORT_BYTES.min(BATCHES_BYTES / self.link.0.calls.served().max(1));
+        let batch_bytes = SHORT_BYTES.min(BATCHES_BYTES / self.link.0.lasting.served().max(1));
         Ok(MessageSender { writer: MessageWriter::new(self.open_bulk().await?), batch_bytes })
     }
 

@@ -34,7 +34,7 @@ const SIGNAL_LIMIT: usize = 256;
 ///
 /// It guards against streams that withhold their first byte. Full gossip and sync windows take only
 /// half of it, so they never block a subscription request.
-const UNREAD_BYTES: u32 = 8 * 1024 * 1024;
+const UNREAD_BYTES: u64 = 8 * 1024 * 1024;
 /// The number of streams started before yielding, so that their responses go out meanwhile.
 const BEGUN_TOGETHER: usize = 16;
 /// Streams allowed beyond the quotas, so that a closing and an opening stream may overlap.
@@ -181,16 +181,16 @@ impl Transport {
     /// Sets the peer's stream limit from the quotas of the stream kinds that are served.
     pub(super) fn allow_streams(&self, link: &Link) {
         let shares: usize = lock(&self.0.handlers).keys().map(|kind| kind.share()).sum();
-        link.0.calls.quotas.fetch_max(u32::try_from(shares).unwrap_or(u32::MAX / 4), Relaxed);
+        link.0.lasting.quotas.fetch_max(u32::try_from(shares).unwrap_or(u32::MAX / 4), Relaxed);
         link.allow_streams();
     }
 }
 
 impl Link {
-    /// Sets the peer's stream limit to its quotas and its calls that last.
+    /// Sets the peer's stream limit to its quotas and its lasting requests.
     pub(super) fn allow_streams(&self) {
         self.0.connection.allow(FlowLimits {
-            bi_streams: self.0.calls.allowed_streams() + SPARE_STREAMS,
+            bi_streams: self.0.lasting.allowed_streams() + SPARE_STREAMS,
             uni_streams: 0,
             window_bytes: Some(UNREAD_BYTES),
         });

@@ -88,7 +88,7 @@ impl SideLane {
             uni_streams,
             // Each expected stream has a full window, so an unread one blocks no other. Streams
             // without a slot share the rest.
-            window_bytes: Some((expected + SPARE_WINDOWS).saturating_mul(SIDE_WINDOW)),
+            window_bytes: Some(u64::from(expected + SPARE_WINDOWS) * u64::from(SIDE_WINDOW)),
         });
     }
 

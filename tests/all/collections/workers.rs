@@ -1,11 +1,11 @@
-//! What idle workers and their deployments cost a work queue.
+//! What it costs when many wait for one job or value, and what deployments cost a job.
 
 use mosaik::{
     Network,
-    collections::{JobOptions, WorkQueue},
-    futures::future::join_all,
+    collections::{Cell, Error, JobOptions, Once, WorkQueue},
+    futures::{FutureExt, future::join_all},
 };
-use mosaik_tests::{secs, within};
+use mosaik_tests::{eventually, secs, within};
 use tokio::sync::mpsc;
 
 use super::{done, online};
@@ -21,7 +21,8 @@ async fn job_costs_three_writes_beside_a_thousand_idle_workers(nodes: [Network; 
     let queues = join_all(nodes.iter().map(open)).await;
     let (finished, mut finishes) = mpsc::unbounded_channel();
     for at in 0..1000 {
-        let (jobs, finished) = (queues[at % 10].clone(), finished.clone());
+        // Each worker opens the queue itself.
+        let (jobs, finished) = (open(&nodes[at % 10]).await, finished.clone());
         tokio::spawn(async move {
             while let Ok(job) = jobs.take().await {
                 let _ = finished.send(job.done().await.is_ok());
@@ -52,7 +53,33 @@ async fn putting_back_and_shutting_down_use_no_attempt(nodes: [Network; 5]) {
 
     let _held = take(1).await;
     holding.drain().await;
-    let [_dropping, holding, _others @ ..] = nodes;
+    let [_dropping, holding, cancelling, requesting, _last] = nodes;
     holding.shutdown().await;
-    assert_eq!(take(2).await.attempt(), 1);
+
+    drop(take(2).await);
+    cancelling.shutdown().await;
+
+    let is_waiting = || queues[3].counts().waiting == 1;
+    eventually(secs(20), "the job's return", is_waiting).await;
+    assert!(queues[3].take().now_or_never().is_none());
+    requesting.shutdown().await;
+    assert_eq!(take(4).await.attempt(), 1);
+}
+
+#[mosaik::network_test(sim, seed = 1, seeds = 3)]
+async fn concurrent_updates_of_one_value_all_succeed(nodes: [Network; 3]) {
+    let cells = nodes.each_ref().map(|node| Cell::<u64>::new(node, "count"));
+    join_all(cells.iter().map(|cell| online(cell.when()))).await;
+    let increment = |at: usize| cells[at % 3].update(|count| Some(count.unwrap_or(0) + 1));
+    let outcomes = within(secs(30), "the updates", join_all((0..100).map(increment))).await;
+    let counts = outcomes.into_iter().map(|outcome| outcome.unwrap().1);
+    assert_eq!(counts.max(), Some(Some(100)));
+}
+
+#[mosaik::network_test(sim)]
+async fn write_first_succeeds_on_one_node(nodes: [Network; 2]) {
+    let [a, b] = nodes.each_ref().map(|node| Once::<u8>::new(node, "leader"));
+    join_all([&a, &b].map(|once| online(once.when()))).await;
+    done(a.write_first(1)).await;
+    assert_eq!(b.write_first(2).await, Err(Error::Mismatch(2)));
 }

@@ -37,7 +37,7 @@ fn map_with_other_stored_types_fails_visibly_with_advice_that_fits_it() {
         node.shutdown().await;
         let node = on_disk(&simulation, directory.path()).await;
         let map = Map::<u64, String>::new(&node, "shop.stock");
-        let failure = map.when().try_online().await.unwrap_err();
+        let failure = map.when().online().or_ended().await.unwrap_err();
         assert_eq!(map.failure().as_ref(), Some(&failure));
         assert!(matches!(
             failure.cause(),
@@ -63,14 +63,17 @@ fn group_with_a_damaged_snapshot_makes_a_ready_node_unready_and_nothing_spins() 
         let directory = private_dir().unwrap();
         let node = on_disk(&simulation, directory.path()).await;
         let group = counter(&node, "key");
-        within(secs(10), "the group", group.when().try_online()).await.unwrap();
+        within(secs(10), "the group", group.when().online().or_ended()).await.unwrap();
         while files(directory.path(), "snapshot").is_empty() {
             group.execute(1).await.unwrap();
             sleep(secs(1)).await;
         }
         node.shutdown().await;
         assert_eq!(group.failure(), None, "an orderly end is no failure");
-        assert_eq!(group.when().try_online().await.unwrap_err().cause(), &FailureCause::Stopped);
+        assert_eq!(
+            group.when().online().or_ended().await.unwrap_err().cause(),
+            &FailureCause::Stopped
+        );
         files(directory.path(), "snapshot")
             .iter()
             .for_each(|file| fs::write(file, "damaged").unwrap());
@@ -78,7 +81,8 @@ fn group_with_a_damaged_snapshot_makes_a_ready_node_unready_and_nothing_spins() 
         let node = on_disk(&simulation, directory.path()).await;
         ready(&node).await;
         let group = counter(&node, "key");
-        let failure = within(secs(5), "the failure", group.when().try_online()).await.unwrap_err();
+        let failure =
+            within(secs(5), "the failure", group.when().online().or_ended()).await.unwrap_err();
         assert!(matches!(failure.cause(), FailureCause::Storage(StorageError::Damaged { .. })));
         assert_eq!(reasons(&node), failure.to_string());
         let started = Instant::now();

@@ -352,8 +352,14 @@ async fn parse(text: String) -> anyhow::Result<u8>;
 #[mosaik::network_test(sim)]
 async fn closure_with_errors_as_text_uses_the_question_mark([a, b]: [Network; 2]) {
     use anyhow::Context;
-    let decrement = |text: String, _| async move {
-        Ok(text.parse::<u8>()?.checked_sub(1).context("too small")?)
+    let seen = mosaik::collections::Set::<String>::new(&a, "seen");
+    seen.when().online().await;
+    let decrement = move |text: String, _| {
+        let insertion = seen.insert(text.clone());
+        async move {
+            insertion.await?;
+            Ok(text.parse::<u8>()?.checked_sub(1).context("too small")?)
+        }
     };
     let _handler = parse::serve_with(&a, decrement).unwrap();
     for (text, expected) in [("x", "invalid digit found in string"), ("0", "too small")] {

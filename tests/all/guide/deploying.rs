@@ -30,7 +30,7 @@ mod slow_start {
         let catalogue = load_catalogue().await?;
         let stock = Map::<String, u64>::new(&network, "shop.stock");
         drop(starting);
-        stock.when().try_online().await?; // fails if its stored state does not fit
+        stock.when().online().or_ended().await?; // fails if its stored state does not fit
 
         drain.started().await; // SIGTERM
         stock.extend(catalogue).await?; // the node leaves only after this

@@ -166,9 +166,9 @@ async fn taps_are_limited_and_leave_capacity_for_other_requests(nodes: [Network;
         if number == 16 {
             assert_eq!(refused(tap(1, 0).await), InspectRefusal::Busy);
         }
-        taps.push(tap(1 + number % 2, number / 16).await.unwrap());
+        taps.push(tap(1, number / 16).await.unwrap());
     }
-    assert_eq!(refused(tap(1, 3).await), InspectRefusal::Busy);
+    assert_eq!(refused(tap(2, 3).await), InspectRefusal::Busy);
     nodes[1].inspector().describe(peer).await.unwrap();
     drop(taps);
     tokio::time::sleep(secs(1)).await;

@@ -1,6 +1,7 @@
 //! Nodes: how they start, what they are reached by, how they end.
 
 mod addresses;
+mod ended;
 mod first_hour;
 mod identity;
 mod lifetime;

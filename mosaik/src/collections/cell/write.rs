@@ -132,7 +132,7 @@ impl<T: Value> Cell<T, true> {
         &self,
         change: impl Fn(Option<T>) -> Option<T>,
     ) -> impl Future<Output = Result<(Version, Option<T>), Error<()>>> + Unpin {
-        update(move || {
+        update(self.port.store().clone(), None, move || {
             // Compare the stored bytes: encoding a hash map again could change its order.
             let (before, kept) = self.port.read(CellState::keep).unzip();
             let after = change(before);

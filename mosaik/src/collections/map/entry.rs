@@ -55,7 +55,7 @@ impl<'m, K: Key, V: Value> MapEntry<'m, K, V> {
         change: impl Fn(Option<V>) -> Option<V>,
     ) -> impl Future<Output = Result<(Version, Option<V>), Error<K>>> + Unpin {
         let Self { map, key } = self;
-        update(move || {
+        update(self.map.port.store().clone(), None, move || {
             // Compare the stored bytes: encoding a hash map again could change its order.
             let (before, kept) = map.port.read(|state| state.keep(&key)).unzip();
             let after = change(before);

@@ -15,6 +15,7 @@ pub use self::{
     tx::OnceTx,
 };
 use super::{handle::handle, store::Port, value::Value, version::Version};
+use crate::{groups::GroupFailure, lifecycle::Wait};
 
 /// A write-once value shared by all nodes that open it, such as a choice, a genesis, or the result
 /// of work that several nodes do.
@@ -85,15 +86,12 @@ impl<T: Value, const IS_WRITER: bool> Once<T, IS_WRITER> {
 
     /// Resolves to the value when it is visible on this node; at once if it already is.
     ///
-    /// Cancel safe. The future keeps the collection open; if that has ended on this node without a
-    /// value, it waits for ever.
-    pub fn await_value(
-        &self,
-    ) -> impl Future<Output = T> + Send + Sync + 'static + use<T, IS_WRITER> {
+    /// The future keeps the collection open.
+    pub fn await_value(&self) -> Wait<T, GroupFailure> {
         let port = self.port.clone();
         // Subscribe before reading, so that no version is missed.
         let mut versions = port.store().published().watch();
-        async move {
+        self.port.store().core().wait(async move {
             loop {
                 if let Some(value) = port.read(OnceState::get) {
                     return value;
@@ -102,7 +100,7 @@ impl<T: Value, const IS_WRITER: bool> Once<T, IS_WRITER> {
                     std::future::pending::<()>().await;
                 }
             }
-        }
+        })
     }
 
     /// Returns the current state as a plain value, with its version.

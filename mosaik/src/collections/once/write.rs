@@ -1,26 +1,35 @@
 //! Writing the value.
 
 use super::{Once, OnceCommand};
-use crate::collections::{value::Value, version::Version, writing::Writing};
+use crate::collections::{error::Error, value::Value, version::Version, writing::Writing};
 
 /// The future of a write resolves when the write is committed and visible on this node. Writes are
 /// submitted when the method is called, in call order; dropping the future discards the response
 /// and does not cancel the write. The exception is when this node has 65,536 writes or 256 MiB
 /// pending: the next write is then submitted once its future is polled and capacity is free.
 impl<T: Value> Once<T, true> {
-    /// Writes the value. If it was written before, the call succeeds and changes nothing. To learn
-    /// whether this write was the first, use [`Once::try_write`].
+    /// Writes the value. **If it was written before, the call succeeds and changes nothing**: to
+    /// claim something, use [`Once::write_first`].
     ///
     /// # Errors
-    /// See [`Error`](crate::collections::Error).
+    /// See [`Error`].
     pub fn write(&self, value: T) -> Writing<Version, T> {
         self.try_write(value).map(|(version, _)| version)
+    }
+
+    /// Writes the value if none was written before.
+    ///
+    /// # Errors
+    /// [`Error::Mismatch`] if there is a value already; otherwise see [`Error`].
+    pub fn write_first(&self, value: T) -> Writing<Version, T> {
+        let command = self.port.command(&OnceCommand::Write(&value));
+        self.port.write_if(value, command, Error::Mismatch)
     }
 
     /// The same as [`Once::write`].
     ///
     /// # Errors
-    /// See [`Error`](crate::collections::Error).
+    /// See [`Error`].
     pub fn set(&self, value: T) -> Writing<Version, T> {
         self.write(value)
     }
@@ -28,7 +37,7 @@ impl<T: Value> Once<T, true> {
     /// Like [`Once::write`], and returns true if this write was the first and so set the value.
     ///
     /// # Errors
-    /// See [`Error`](crate::collections::Error).
+    /// See [`Error`].
     pub fn try_write(&self, value: T) -> Writing<(Version, bool), T> {
         let command = self.port.command(&OnceCommand::Write(&value));
         self.port.ask(value, command)
@@ -38,7 +47,7 @@ impl<T: Value> Once<T, true> {
     /// was the first.
     ///
     /// # Errors
-    /// See [`Error`](crate::collections::Error).
+    /// See [`Error`].
     pub fn write_and_get(&self, value: T) -> Writing<(Version, Option<T>), T> {
         let command = self.port.asking(&OnceCommand::Write(&value));
         self.port.ask(value, command)

@@ -79,19 +79,24 @@ impl<K: CollectionKind> Port<K> {
         self.write(command, encoded)
     }
 
-    /// Executes a command only if its response equals `answer`, and returns whether it did.
-    pub(crate) fn execute_if(
+    /// Executes a command only if its response equals `answer`; otherwise fails with `Mismatch`.
+    pub(crate) fn execute_if<T: Clone + Send + Sync + 'static>(
         &self,
+        value: T,
         command: BytesMut,
         answer: &[u8],
-    ) -> Writing<(Version, bool), ()> {
+    ) -> Writing<Version, T> {
         let (store, field) = (self.store(), self.field());
         let step = RecordedStep { field, command, seen: Some(transaction::digest(answer)) };
         let mut out = BytesMut::new();
         put_number(&mut out, store.fields + TRANSACTION);
         transaction::encode(&mut out, true, &[step]);
-        store.call((), Ok(out.freeze()), Kind::Answer, |_, version, reply, ()| {
-            Ok((version, reply.as_bytes() == [DONE]))
+        store.call(value, Ok(out.freeze()), Kind::Answer, |_, version, reply, value| {
+            if reply.as_bytes() == [DONE] {
+                Ok(version)
+            } else {
+                Err(crate::collections::Error::Mismatch(value))
+            }
         })
     }
 

@@ -4,6 +4,7 @@
 //! Handles are [ports](port::Port): a store, and the number of a field.
 
 mod change_buffer;
+mod conflict;
 mod execute;
 mod expiry;
 mod expiry_task;
@@ -26,25 +27,18 @@ mod transaction;
 mod tx;
 
 use std::{
+    any::Any,
     fmt,
     sync::{
-        Arc,
+        Arc, Mutex, PoisonError, Weak,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
 use tokio_util::sync::DropGuard;
 
-pub use self::{
-    execute::Part,
-    jobs::WorkCounts,
-    kind::{CollectionKind, CommandContext, ExpiryTrigger, Owner},
-    port::Port,
-    rows::RowChange,
-    transacting::Transaction,
-    tx::{Abort, TxCore, TxError},
-};
 pub(crate) use self::{
+    conflict::{ConflictBackoff, ConflictPause},
     expiry::{EntryExpiry, ExpiryIndex},
     field::FieldKind,
     kind::CommandOrigin,
@@ -56,6 +50,15 @@ pub(crate) use self::{
     root::{PublishedStore, Root},
     rows::{Columns, NO_ENTRY, RowInput, RowSink, cell, row_command, row_removal},
     tx::FieldTx,
+};
+pub use self::{
+    execute::Part,
+    jobs::WorkCounts,
+    kind::{CollectionKind, CommandContext, ExpiryTrigger, Owner},
+    port::Port,
+    rows::RowChange,
+    transacting::Transaction,
+    tx::{Abort, TxCore, TxError},
 };
 use super::{events::CollectionEvents, when::When};
 use crate::{groups::MemberState, id::GroupId, sealed};
@@ -73,6 +76,8 @@ pub(crate) struct Store {
     next_turn: AtomicU64,
     /// True for each field from which this node has requested a job.
     has_taken: Box<[AtomicBool]>,
+    /// The state that the handles of each field share, while one exists.
+    shared: Box<[Mutex<Option<Weak<dyn Any + Send + Sync>>>]>,
     /// The member leaves when it is dropped.
     _leave: DropGuard,
 }
@@ -101,12 +106,22 @@ impl Store {
         self.has_taken.get(field as usize).is_some_and(|it| !it.swap(true, Ordering::Relaxed))
     }
 
+    /// Returns the state that all handles of a field share.
+    fn shared<S: Default + Send + Sync + 'static>(&self, field: u32) -> Arc<S> {
+        let mut known = self.shared[field as usize].lock().unwrap_or_else(PoisonError::into_inner);
+        known.as_ref().and_then(|it| it.upgrade()?.downcast().ok()).unwrap_or_else(|| {
+            let shared = Arc::new(S::default());
+            *known = Some(Arc::downgrade(&shared) as _);
+            shared
+        })
+    }
+
     pub(crate) fn when(&self) -> &When {
         &self.when
     }
 
     pub(crate) fn events(&self) -> CollectionEvents {
-        CollectionEvents::new(self.core.events().subscribe())
+        CollectionEvents::new(self.core.events())
     }
 
     /// Runs `run` in the group's trust zone, to encode for or decode from other members.

@@ -220,6 +220,20 @@ impl Store {
         let begun = core.discovery().date().timestamp_micros();
         let next_turn = AtomicU64::new(u64::try_from(begun).unwrap_or(0));
         let has_taken = spec.fields.iter().map(|_| Default::default()).collect();
-        (Self { core, published, when, fields, life, next_turn, has_taken, _leave: leave }, make)
+        let shared = spec.fields.iter().map(|_| Default::default()).collect();
+        (
+            Self {
+                core,
+                published,
+                when,
+                fields,
+                life,
+                next_turn,
+                has_taken,
+                shared,
+                _leave: leave,
+            },
+            make,
+        )
     }
 }

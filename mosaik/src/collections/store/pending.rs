@@ -64,7 +64,7 @@ pub(crate) fn insist(
             answer = match answer {
                 Err(StoreCallError::Pending(call)) => call.wait().await,
                 Err(StoreCallError::Unknown(_) | StoreCallError::Failed(Error::Offline(()))) => {
-                    when.online().await;
+                    let Ok(()) = when.online().or_ended().await else { return };
                     ask(&core, command.clone()).await
                 }
                 Ok(_) | Err(StoreCallError::Failed(_)) => return,

@@ -50,7 +50,7 @@ pub struct Port<K: CollectionKind> {
     store: Arc<Store>,
     field: u32,
     kind: PhantomData<fn() -> K>,
-    /// State shared between clones, for kinds that need it.
+    /// Keeps the state alive that the field's handles share, for kinds that need it.
     shared: Arc<OnceLock<Arc<dyn Any + Send + Sync>>>,
 }
 
@@ -68,9 +68,9 @@ impl<K: CollectionKind> Port<K> {
         self.field
     }
 
-    /// Returns the state shared between this port's clones. Each kind must use a single type `S`.
+    /// Returns the state that all handles of the field share. Each kind must use a single type `S`.
     pub(crate) fn shared<S: Default + Send + Sync + 'static>(&self) -> Arc<S> {
-        let shared = self.shared.get_or_init(|| Arc::new(S::default()));
+        let shared = self.shared.get_or_init(|| self.store.shared::<S>(self.field));
         shared.clone().downcast().expect("each kind asks for one type")
     }
 

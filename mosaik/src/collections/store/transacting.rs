@@ -10,7 +10,7 @@ use std::{
 use bytes::BytesMut;
 
 use super::{
-    Store,
+    ConflictBackoff, ConflictPause, Store,
     pending::{PendingCall, StoreCallError, ask},
     transaction::{self, DONE},
     tx::{Abort, Trial, TxCore, TxError},
@@ -19,10 +19,6 @@ use crate::{
     collections::{store::machine::TRANSACTION, wire::put_number},
     groups::Reply,
 };
-
-/// The maximum number of runs while concurrent writes change what the transaction reads. Beyond it,
-/// the transaction fails with [`TxError::Conflict`].
-const TRIES: u32 = 8;
 
 /// A transaction of a replicated struct: a future of what its closure returns.
 ///
@@ -61,7 +57,8 @@ const TRIES: u32 = 8;
 pub struct Transaction<R, F> {
     store: Arc<Store>,
     run: F,
-    tries: u32,
+    /// `None` before the first attempt.
+    backoff: Option<ConflictBackoff>,
     phase: TxPhase<R>,
 }
 
@@ -74,21 +71,20 @@ enum TxPhase<R> {
     Sent(Result<R, Abort>, TxResponseFuture),
     /// The response did not arrive in time.
     Late(Result<R, Abort>, PendingCall),
+    /// The last attempt has conflicted.
+    Paused(ConflictPause),
     Over,
 }
 
 impl<R, F: Fn(&TxCore) -> Result<R, Abort>> Transaction<R, F> {
     pub(crate) fn new(store: Arc<Store>, run: F) -> Self {
-        Self { store, run, tries: 0, phase: TxPhase::Ready }
+        Self { store, run, backoff: None, phase: TxPhase::Ready }
     }
 
     /// Runs the closure locally and submits its steps. Returns the outcome if it does not depend on
     /// the group.
     fn attempt(&mut self) -> Option<Result<R, TxError>> {
-        if self.tries == TRIES {
-            return Some(Err(TxError::Conflict));
-        }
-        self.tries += 1;
+        self.backoff.get_or_insert_with(ConflictBackoff::new);
         let Trial { result, steps } = match self.store.trial(&self.run) {
             Ok(trial) => trial,
             Err(error) => return Some(Err(error)),
@@ -120,6 +116,13 @@ impl<R, F: Fn(&TxCore) -> Result<R, Abort>> Future for Transaction<R, F> {
                         return Poll::Ready(outcome);
                     }
                 }
+                TxPhase::Paused(mut pause) => {
+                    if pause.as_mut().poll(cx).is_pending() {
+                        this.phase = TxPhase::Paused(pause);
+                        return Poll::Pending;
+                    }
+                    this.phase = TxPhase::Ready;
+                }
                 TxPhase::Late(result, call) => {
                     this.phase = TxPhase::Sent(result, Box::pin(call.wait()))
                 }
@@ -131,9 +134,14 @@ impl<R, F: Fn(&TxCore) -> Result<R, Abort>> Future for Transaction<R, F> {
                     return Poll::Ready(match answer {
                         Ok(reply) if reply.as_bytes() == [DONE] => result.map_err(TxError::from),
                         Ok(_) => {
-                            // A concurrent write caused a conflict: run again.
-                            this.phase = TxPhase::Ready;
-                            continue;
+                            let backoff = this.backoff.as_mut();
+                            match backoff.and_then(|it| it.after_conflict(&this.store)) {
+                                Some(pause) => {
+                                    this.phase = TxPhase::Paused(pause);
+                                    continue;
+                                }
+                                None => Err(TxError::Conflict),
+                            }
                         }
                         Err(StoreCallError::Pending(call)) => {
                             this.phase = TxPhase::Late(result, call);
@@ -154,6 +162,6 @@ impl<R, F> Unpin for Transaction<R, F> {}
 
 impl<R, F> fmt::Debug for Transaction<R, F> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Transaction").field("tries", &self.tries).finish_non_exhaustive()
+        f.debug_struct("Transaction").finish_non_exhaustive()
     }
 }

@@ -1,10 +1,10 @@
-//! Tracks the callers that wait for jobs on one handle, and the jobs that have arrived for them.
+//! Tracks the callers that wait for jobs of one queue on this node, and the jobs that have arrived for them.
 //!
 //! In `select!`, most calls of `take` are cancelled before a job arrives. The requested job is then
 //! buffered briefly for the next call. A caller that calls `take` repeatedly thus gets jobs as fast
 //! as any other, and takes none that it does not work on.
 //!
-//! Each request is a replicated write. A handle therefore sends no more than there are jobs, and one
+//! Each request is a replicated write. A node therefore sends no more than there are jobs, and one
 //! whose request came too late lets the others go first, until it gets a job again.
 
 use std::{
@@ -28,7 +28,7 @@ pub(super) struct JobInbox<T: Value> {
 
 #[derive(Default)]
 struct TakeBackoff {
-    /// The time for which jobs must have waited before this handle requests one.
+    /// The time for which jobs must have waited before this node requests one.
     pause: Duration,
     /// The time since which there have been waiting jobs.
     since: Option<Instant>,
@@ -95,6 +95,11 @@ impl<T: Value> JobInbox<T> {
         done
     }
 
+    /// Returns the number of job requests that await a response.
+    pub(super) fn requests(&self) -> usize {
+        self.lines().values().map(|line| line.asked).sum()
+    }
+
     pub(super) fn wait(self: &Arc<Self>, lease: u64) -> JobWaiter<T> {
         self.change(lease, |line| line.waiting += 1);
         JobWaiter { inbox: self.clone(), lease }
@@ -128,8 +133,9 @@ impl<T: Value> JobWaiter<T> {
     /// Returns true if another request for one of `jobs` waiting jobs is needed, and counts it. The
     /// caller must then send it.
     pub(super) fn asks(&self, jobs: usize) -> bool {
+        let asked = self.inbox.requests();
         self.inbox.change(self.lease, |line| {
-            let asks = line.asked < line.waiting.min(jobs);
+            let asks = line.asked < line.waiting && asked < jobs;
             line.asked += usize::from(asks);
             asks
         })

@@ -3,9 +3,11 @@
 use std::{fmt, ops::Deref, sync::Arc, thread, time::Duration};
 
 use futures::future::join_all;
+use tokio::time::timeout;
 
 use super::{
     WorkKind,
+    inbox::JobInbox,
     step::{op, said},
 };
 use crate::{
@@ -19,11 +21,15 @@ use crate::{
     lifecycle::WorkGuard,
 };
 
+/// The time for which a dropped job waits for a shutdown to start. Programs often cancel their
+/// workers first, and then shut the network down.
+const GRACE: Duration = Duration::from_millis(20);
+
 /// A taken job. No other worker gets it while this value is held, the node is alive, and the lease,
 /// if any, has not expired.
 ///
-/// Dropping it gives the job back, at once or as soon as the group is reachable. That counts as an
-/// attempt, unless the node is shutting down. It keeps the queue open.
+/// Dropping it gives the job back, as soon as the group is reachable. That counts as an attempt,
+/// unless the node is shutting down or starts to within 20 ms. It keeps the queue open.
 #[must_use = "a job that is dropped is given back"]
 pub struct Job<T: Value> {
     value: T,
@@ -198,8 +204,12 @@ pub(super) fn put_back_on_leaving<T: Value>(port: &Port<WorkKind<T>>) {
         let _last_work = leaving.await;
         let Some(store) = store.upgrade() else { return };
         let port = Port::<WorkKind<T>>::new(store.clone(), field);
-        let held = port.read(|state| state.held_by(store.core().local()));
         let put_back = |job| port.write((), command(&port, op::PUT_BACK, job, None));
+        if port.shared::<JobInbox<T>>().requests() > 0 {
+            // This changes nothing, and is applied after the requests that are under way.
+            let _ = put_back((u64::MAX, u64::MAX)).await;
+        }
+        let held = port.read(|state| state.held_by(store.core().local()));
         // After an error the group frees the job, once this node is gone.
         join_all(held.into_iter().map(put_back)).await;
     });
@@ -215,22 +225,22 @@ impl<T: Value> Deref for Job<T> {
 
 impl<T: Value> Drop for Job<T> {
     fn drop(&mut self) {
-        if self.is_held {
-            let is_interrupted =
-                self.port.store().core().shutdown().has_started() && !thread::panicking();
-            let command = match self.is_seen && !is_interrupted {
-                true => self.command(op::GIVE_BACK, Some(Duration::ZERO)),
-                false => self.command(op::PUT_BACK, None),
-            };
+        if !self.is_held {
+            return;
+        }
+        let (store, work) = (self.port.store().clone(), self.work.clone());
+        let (is_seen, has_panicked) = (self.is_seen, thread::panicking());
+        let put_back = self.command(op::PUT_BACK, None);
+        let give_back = self.command(op::GIVE_BACK, Some(Duration::ZERO));
+        self.port.store().core().tasks().spawn("collections.give-back", async move {
+            let shutdown = store.core().shutdown();
+            let is_attempt =
+                is_seen && (has_panicked || timeout(GRACE, shutdown.started()).await.is_err());
             // Retry until it is applied: while this node is alive, no other worker gets the job
             // before that.
-            let given_back = insist(self.port.store().clone(), command);
-            let work = self.work.clone();
-            self.port.store().core().tasks().spawn("collections.give-back", async move {
-                given_back.await;
-                drop(work);
-            });
-        }
+            insist(store, if is_attempt { give_back } else { put_back }).await;
+            drop(work);
+        });
     }
 }
 

@@ -3,7 +3,7 @@
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use bytes::{BufMut, BytesMut};
-use futures::future::{OptionFuture, join};
+use futures::future::{OptionFuture, try_join};
 use tokio::{
     select,
     time::{Instant, sleep, sleep_until},
@@ -17,7 +17,6 @@ use crate::{
     collections::{
         error::Error,
         extend::{Extending, extend_with},
-        slot::hash,
         store::{Port, PublishedStore, StoreCallError, ask},
         table::micros,
         value::Value,
@@ -29,6 +28,7 @@ use crate::{
     groups::Reply,
     id::PeerId,
     lifecycle::WorkGuard,
+    random::Random,
     sealed::{self, ZoneLabel},
 };
 
@@ -113,10 +113,10 @@ impl<T: Value> WorkQueue<T, true> {
             }
             match place.next() {
                 Some(Ok(job)) => return Ok(job.seen()),
-                Some(Err(Error::Offline(()))) => select! {
-                    () = self.when().online() => continue,
-                    () = ended.cancelled() => return Err(Error::NetworkDown),
-                },
+                Some(Err(Error::Offline(()))) => {
+                    self.when().online().or_ended().await.map_err(|_| Error::NetworkDown)?;
+                    continue;
+                }
                 Some(Err(error)) => return Err(error),
                 None => {}
             }
@@ -169,20 +169,21 @@ impl<T: Value> WorkQueue<T, true> {
             let kept = answer.is_ok().then_some(store);
             let taken = turn.taken(answer).await;
             let Some(store) = kept.or_else(|| weak_store.upgrade()) else { return };
+            let random = store.core().random().clone();
             let job =
                 |taken: (u64, u32, T)| Job::new(Port::new(store, field), turn.number, taken, work);
             let taken = taken.map(|taken| taken.map(job));
             let id = taken.as_ref().ok().and_then(|job| Some(job.as_ref()?.id()));
             let lease_us = micros(lease);
             let pause = match taken {
-                Ok(None) => pause_after(asked_at.elapsed(), turn.by, turn.number),
+                Ok(None) => pause_after(asked_at.elapsed(), &random),
                 _ => Duration::ZERO,
             };
             let put = |inbox: Arc<JobInbox<T>>| {
                 inbox.set_pause(pause);
                 inbox.put(lease_us, taken);
             };
-            // If the handle is gone, the job is dropped, which puts it back.
+            // If the handles are gone, the job is dropped, which puts it back.
             let Some(()) = inbox.upgrade().map(put) else { return };
             if let Some(id) = id {
                 sleep(if lease.is_zero() { KEPT } else { KEPT.min(lease / 2) }).await;
@@ -220,13 +221,10 @@ impl<T: Value> WorkQueue<T, true> {
     }
 }
 
-/// Returns the pause of a handle whose request got no job after `latency`: long enough to see another
-/// handle's request succeed, and different among the nodes.
-fn pause_after(latency: Duration, node: PeerId, request: u64) -> Duration {
-    let spread = hash(&[&node.as_bytes()[..], &request.to_le_bytes()].concat()) % 256;
-    latency
-        .clamp(Duration::from_millis(1), Duration::from_millis(100))
-        .mul_f64(3.0 + spread as f64 / 32.0)
+/// Returns the pause of a node whose request got no job after `latency`: long enough to see another
+/// node's request succeed, and different among the nodes.
+fn pause_after(latency: Duration, random: &Random) -> Duration {
+    random.jittered(latency.clamp(Duration::from_millis(1), Duration::from_millis(100)) * 7, 0.55)
 }
 
 /// A request by this node to be assigned a job.
@@ -255,7 +253,9 @@ impl JobRequest {
                 Err(StoreCallError::Pending(call)) => answer = call.wait().await,
                 Err(StoreCallError::Unknown(by)) => {
                     // Once the local state has caught up with the group, it shows the assignment.
-                    join(self.when.reaches(Version(by)), self.when.online()).await;
+                    let (reached, online) = (self.when.reaches(Version(by)), self.when.online());
+                    let caught_up = try_join(reached.or_ended(), online.or_ended()).await;
+                    caught_up.map_err(|_| Error::NetworkDown)?;
                     let root = self.published.look();
                     let found =
                         root.state::<WorkKind<T>>(self.field).find_turn(self.by, self.number);

@@ -148,14 +148,14 @@ impl<Req, Res, E> Caller<Req, Res, E> {
     }
 }
 
-/// Returns the caller once it is online.
+/// Returns the caller once it is online or has ended.
 #[doc(hidden)]
 #[expect(clippy::manual_async_fn, reason = "that would not say that the future is `Sync`")]
 pub fn online<Req: 'static, Res: 'static, E: 'static>(
     caller: Caller<Req, Res, E>,
 ) -> impl Future<Output = Caller<Req, Res, E>> + Send + Sync + 'static {
     async move {
-        caller.when.online().await;
+        let _ = caller.when.online().or_ended().await;
         caller
     }
 }

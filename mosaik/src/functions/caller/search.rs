@@ -123,21 +123,28 @@ impl CallerState {
         let deadline = Instant::now() + time.min(LONGEST_CALL);
         let span = spans::call(&self.name, self.functions.0.tasks.ids());
         let mut search = Search { trace: trace::context_for(&span), ..Search::default() };
-        let found = timeout_at(deadline, self.find(&mut search, &request, deadline))
-            .instrument(span.clone())
-            .await;
+        let found = timeout_at(deadline, self.find(&mut search, &request, deadline));
+        let ended = self.functions.0.tasks.token();
+        let found = ended.run_until_cancelled(found).instrument(span.clone()).await;
         if let Some(peer) = &search.peer {
             spans::record_peer(&span, peer);
         }
         let outcome = match found {
-            Ok(outcome) => outcome,
-            Err(_) if search.is_asking => Err(Failure::Timeout),
-            Err(_) => Err(search.missed.map_or(Failure::Unavailable, Failure::from)),
+            Some(Ok(outcome)) => outcome,
+            Some(Err(_)) if search.is_asking => Err(Failure::Timeout),
+            Some(Err(_)) => Err(search.missed.map_or(Failure::Unavailable, Failure::from)),
+            None if search.is_asking => Err(RequestError::Lost(CloseReason::Cancelled).into()),
+            None => Err(Failure::NetworkDown),
         };
         let outcome = match (outcome, search.lost) {
             // These errors would wrongly promise that the function was not called.
             (
-                Err(Failure::Unavailable | Failure::Rejected(_) | Failure::OtherTypes(_)),
+                Err(
+                    Failure::Unavailable
+                    | Failure::NetworkDown
+                    | Failure::Rejected(_)
+                    | Failure::OtherTypes(_),
+                ),
                 Some(lost),
             ) => Err(lost.into()),
             (outcome, _) => outcome,
@@ -171,7 +178,7 @@ impl CallerState {
                 let is_anybody_there = !search.asked.is_empty();
                 tokio::select! {
                     changed = candidates.changed() => if changed.is_err() {
-                        return Err(Failure::Unavailable);
+                        return Err(Failure::NetworkDown);
                     },
                     () = sleep(pause), if is_anybody_there => {}
                 }
@@ -268,7 +275,7 @@ impl CallerState {
             let head = self.head(request, search.trace.as_ref(), left).to_bytes();
             let exchange = async {
                 let mut exchange = opened?;
-                exchange.send_request(StreamKind::Call, Some(&head), request.clone()).await?;
+                exchange.send_request(Some(&head), request.clone()).await?;
                 let response = exchange.receive_response(MAX_BYTES + 1).await?;
                 Ok((exchange, response))
             };

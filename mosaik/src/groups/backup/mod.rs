@@ -81,9 +81,11 @@ impl MemberState {
         self: &Arc<Self>,
         consistency: Consistency,
     ) -> Result<(Index, [Bytes; 3]), BackupError> {
-        let node = self.tasks().entered(self.node_with(consistency)).await?;
+        let encoded = async {
+            self.node_with(consistency).await?.encode_state().await.ok_or(BackupError::Offline)
+        };
         let snapshot =
-            self.tasks().entered(node.encode_state()).await.ok_or(BackupError::Offline)?;
+            self.tasks().until_cancelled(encoded).await.ok_or(BackupError::GroupTerminated)??;
         let snapshot = snapshot
             .map_err(|error| BackupError::State(format!("the state cannot be encoded: {error}")))?;
         let (index, version, state) = state::machine_state(&snapshot)
@@ -109,7 +111,8 @@ impl MemberState {
             limited(state?).map(|state| StartState::of_backup(state, version, index))
         });
         let backup = prepared.await.ok_or(BackupError::GroupTerminated)??;
-        self.tasks().entered(self.replicate(&backup, progress)).await
+        let restored = self.tasks().until_cancelled(self.replicate(&backup, progress)).await;
+        restored.ok_or(BackupError::GroupTerminated)?
     }
 
     async fn replicate(
@@ -167,8 +170,7 @@ impl MemberState {
             applied()
         };
         let found = timeout(self.config().consensus().query_timeout, found);
-        let found = self.tasks().token().run_until_cancelled(found).await;
-        found.ok_or(BackupError::GroupTerminated)?.ok().flatten().ok_or(BackupError::Offline)
+        found.await.ok().flatten().ok_or(BackupError::Offline)
     }
 }
 

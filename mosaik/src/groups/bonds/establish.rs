@@ -28,8 +28,8 @@ use crate::{
     id::{PeerId, UniqueId},
     schema,
     transport::{
-        CloseReason, Link, LogSlot, MessageReader, MessageWriter, RecvStream, SendStream,
-        StreamKind, tell_refused,
+        CloseReason, Link, LogSlot, MessageReader, MessageWriter, OpenError, RecvStream,
+        SendStream, StreamKind, tell_refused,
     },
 };
 
@@ -131,7 +131,10 @@ pub(super) async fn open(group: &Arc<BondGroup>, link: Link) -> Result<BondStrea
     }
     let _opening = group.opening(link.peer());
     let opened = link.open(StreamKind::Bond).await;
-    let (send, recv) = opened.map_err(|_| CloseReason::UnexpectedClose)?;
+    let (send, recv) = opened.map_err(|error| match error {
+        OpenError::NoCapacity => CloseReason::NoCapacity,
+        OpenError::Lost(_) | OpenError::NoLane(_) => CloseReason::UnexpectedClose,
+    })?;
     let mut meeting = BondHandshake::new(link, send, recv, group.shared.handshake_timeout);
     let made = meeting.open(group).await;
     if let Err(reason) = &made {

@@ -90,6 +90,7 @@ pub(super) async fn send_snapshot(
     let request = line.link.send_request(StreamKind::Group, Some(&header), head);
     let mut exchange = step(line, progress, request).await?;
     let mut parts = step(line, progress, exchange.send_stream()).await?;
+    exchange.release_quota();
     line.traffic.sent.add(body.len());
     while !body.is_empty() {
         let length = body.len().min(PART_BYTES);
@@ -143,6 +144,7 @@ async fn respond(
     let _permits = bond.line().permits.try_acquire_many(permits).ok()?;
     let request = exchange.receive_within(limits).await.ok()??;
     group.traffic.received.add(request.len());
+    let _lasting = exchange.accept_lasting()?;
     match kind {
         RequestKind::Raft => {
             timeout(STALL, pin!(group.served()?.answer(bond.member(), request))).await.ok()?.ok()

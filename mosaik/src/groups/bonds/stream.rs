@@ -36,7 +36,7 @@ impl BondStream {
         let Self { group, bond, mut reader, mut writer, mut frames, log_slot } = self;
         let (line, from) = (bond.line().clone(), bond.member());
         let tasks = group.tasks.for_peer(&bond.peer()).child();
-        let _ending = tasks.cancel_on_drop();
+        let _ending = (tasks.cancel_on_drop(), line.ended.clone().drop_guard());
         let reason = tokio::select! {
             reason = read(&group, bond, &mut reader) => Some(reason),
             Err(error) = write(&mut frames, &mut writer) => Some(reason_of(&error)),

@@ -167,5 +167,5 @@ async fn strong<M: StateMachine>(
     };
     let limit = shared.core().config().consensus().query_timeout;
     let in_time = async { timeout(limit, answered).await.ok().flatten() };
-    shared.core().tasks().entered(in_time).await
+    shared.core().tasks().until_cancelled(in_time).await.flatten()
 }

@@ -67,7 +67,7 @@ impl MemberState {
             StartedCall::Queued(submitted) => Some(submitted),
             StartedCall::Waiting(call) => {
                 let submitted = self.queue().submit_later(call, kind, self.limit());
-                self.tasks().entered(submitted).await
+                self.tasks().until_cancelled(submitted).await.ok_or(CallAbort::Ended)?
             }
         };
         submitted.ok_or(CallAbort::QueueFull)?.outcome().await.ok_or(CallAbort::Ended)

@@ -36,7 +36,8 @@ use crate::{
         when::When,
     },
     id::PeerId,
-    lifecycle::Shutdown,
+    lifecycle::{EventSender, Shutdown, Wait},
+    random::Random,
     tasks::Tasks,
     telemetry::Metered,
 };
@@ -80,6 +81,7 @@ pub(crate) struct MemberStateParts {
     pub(crate) discovery: Discovery,
     pub(crate) health: MemberHealth,
     pub(crate) shutdown: Shutdown,
+    pub(crate) random: Random,
     /// The member's tasks, which end with it.
     pub(crate) tasks: Tasks,
 }
@@ -99,7 +101,7 @@ pub(crate) struct MemberState {
     /// The last command that was applied, and the last in the log.
     applied: watch::Sender<LogEndTracker>,
     logged: watch::Sender<LogEndTracker>,
-    events: broadcast::Sender<GroupEvent>,
+    events: EventSender<GroupEvent>,
     counts: MemberCounters,
     /// The source of metrics about the replicated state.
     content: OnceLock<Arc<dyn Metered>>,
@@ -118,12 +120,13 @@ pub(crate) struct MemberState {
     pub(in crate::groups) barred: ArcSwap<BTreeSet<MemberId>>,
     health: MemberHealth,
     shutdown: Shutdown,
+    random: Random,
     tasks: Tasks,
 }
 
 impl MemberState {
     pub(crate) fn new(parts: MemberStateParts) -> (Self, mpsc::Receiver<OperationRequest>) {
-        let MemberStateParts { config, local, discovery, health, shutdown, tasks } = parts;
+        let MemberStateParts { config, local, discovery, health, shutdown, random, tasks } = parts;
         let (operations, asked) = mpsc::channel(OPERATIONS);
         let observer = config.preference == LeadershipPreference::Observer;
         let core = Self {
@@ -137,7 +140,7 @@ impl MemberState {
             seen: watch::Sender::default(),
             applied: watch::Sender::default(),
             logged: watch::Sender::default(),
-            events: broadcast::Sender::new(EVENTS),
+            events: EventSender::new(EVENTS),
             counts: MemberCounters::default(),
             content: OnceLock::new(),
             collection: OnceLock::new(),
@@ -150,6 +153,7 @@ impl MemberState {
             barred: ArcSwap::default(),
             health,
             shutdown,
+            random,
             tasks,
         };
         (core, asked)
@@ -216,6 +220,10 @@ impl MemberState {
 
     pub(crate) fn tasks(&self) -> &Tasks {
         &self.tasks
+    }
+
+    pub(crate) fn random(&self) -> &Random {
+        &self.random
     }
 
     pub(crate) fn set_leaving(&self) {
@@ -312,8 +320,8 @@ impl MemberState {
         self.node().map_or_else(Cursor::default, |node| node.last())
     }
 
-    pub(crate) fn events(&self) -> &broadcast::Sender<GroupEvent> {
-        &self.events
+    pub(crate) fn events(&self) -> broadcast::Receiver<GroupEvent> {
+        self.events.subscribe()
     }
 
     pub(crate) fn origin(&self) -> StateOrigin {
@@ -370,14 +378,29 @@ impl MemberState {
         self.set_node(None);
         self.queue.end();
         self.seen.send_replace(LeaderStatus::default());
+        self.events.close();
         self.tasks.cancel();
+    }
+
+    /// Returns a guard that ends the member when the task that holds it is dropped: after a panic, or
+    /// with its runtime.
+    pub(crate) fn end_on_drop(self: &Arc<Self>) -> MemberEndGuard {
+        MemberEndGuard(self.clone())
+    }
+
+    /// Returns the future of a condition of this member.
+    pub(crate) fn wait<T>(
+        self: &Arc<Self>,
+        met: impl Future<Output = T> + Send + Sync + 'static,
+    ) -> Wait<T, GroupFailure> {
+        let core = self.clone();
+        Wait::new(met, self.tasks.token().clone(), move || core.end_reason())
     }
 
     /// Emits an event to all subscribers.
     pub(crate) fn tell(&self, event: GroupEvent) {
         tracing::debug!(group = %self.config.group_id().fmt_short(), ?event, "group event");
-        // Sending fails only if there is no subscriber.
-        let _ = self.events.send(event);
+        self.events.send(event);
     }
 
     /// Sends an operation to the worker and waits for the result.
@@ -386,6 +409,17 @@ impl MemberState {
         let sent = self.operations.send((operation, done)).await;
         sent.map_err(|_| Error::GroupTerminated)?;
         outcome.await.map_err(|_| Error::GroupTerminated)?
+    }
+}
+
+pub(crate) struct MemberEndGuard(Arc<MemberState>);
+
+impl Drop for MemberEndGuard {
+    fn drop(&mut self) {
+        if !self.0.queue.is_closed() {
+            let has_panicked = std::thread::panicking();
+            self.0.end(if has_panicked { FailureCause::Panicked } else { FailureCause::Stopped });
+        }
     }
 }
 

@@ -59,6 +59,8 @@ pub(super) struct Proposer {
 impl Proposer {
     /// Runs until it is cancelled.
     pub(super) async fn run(self) {
+        // Without this task no call would be sent, or time out.
+        let _end_guard = self.core.end_on_drop();
         tokio::join!(self.follow_leaders(), self.expire_calls());
     }
 

@@ -210,6 +210,7 @@ async fn request_at(
         exchange.conclude();
         return Ok((first, stream::empty().boxed()));
     }
+    exchange.release_quota();
     let messages = exchange.receive_stream(request.response_limit()).await;
     let state = (exchange, messages.map_err(InspectError::of_request)?);
     let later = stream::try_unfold(state, |(exchange, mut messages)| async move {

@@ -128,7 +128,8 @@ impl InspectServer {
             InspectRequest::Operate { operation: GroupOperation::Write, .. } => Some(&self.writes),
             _ => None,
         };
-        let Ok(_share) = share.map(Semaphore::try_acquire).transpose() else {
+        let share = share.map(Semaphore::try_acquire).transpose();
+        let (Ok(_share), Some(_lasting)) = (share, exchange.accept_lasting()) else {
             return exchange.respond(Err(CloseReason::NoCapacity), Instant::now()).await;
         };
         let is_upload = request == InspectRequest::Upload;

@@ -1,12 +1,10 @@
 //! Events about a consumer's channels.
 
-use std::sync::{
-    OnceLock,
-    atomic::{AtomicU64, Ordering},
-};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::sync::broadcast;
 
+use crate::lifecycle::EventSender;
 use crate::{
     id::PeerId,
     streams::{CodecError, SubscribeError},
@@ -75,16 +73,25 @@ pub struct Delivery<D> {
 }
 
 /// Publishes events and counts what is missing.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct ConsumerEvents {
-    /// Made for the first listener: its backlog takes more memory than all the rest of a consumer.
-    sender: OnceLock<broadcast::Sender<Event>>,
+    sender: EventSender<Event>,
     missed: AtomicU64,
 }
 
+impl Default for ConsumerEvents {
+    fn default() -> Self {
+        Self { sender: EventSender::new(BACKLOG), missed: AtomicU64::new(0) }
+    }
+}
+
 impl ConsumerEvents {
+    pub(super) fn close(&self) {
+        self.sender.close();
+    }
+
     pub(super) fn subscribe(&self) -> broadcast::Receiver<Event> {
-        self.sender.get_or_init(|| broadcast::Sender::new(BACKLOG)).subscribe()
+        self.sender.subscribe()
     }
 
     pub(super) fn missed(&self) -> u64 {
@@ -92,10 +99,7 @@ impl ConsumerEvents {
     }
 
     pub(super) fn tell(&self, event: Event) {
-        if let Some(sender) = self.sender.get() {
-            // Nobody listening any more is fine.
-            let _ = sender.send(event);
-        }
+        self.sender.send(event);
     }
 
     fn count_missed(&self, missed: u64) {

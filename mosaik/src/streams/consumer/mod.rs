@@ -136,6 +136,7 @@ impl ConsumerState {
         self.reader().close();
         self.channels.set(Vec::new());
         self.roster.close();
+        self.events.close();
     }
 }
 
@@ -214,7 +215,7 @@ impl<D> Consumer<D> {
     }
 
     /// Subscribes to future events: connections, disconnections and missing datums. A listener that
-    /// falls 256 events behind gets a lag error from the receiver.
+    /// falls 256 events behind gets a lag error from the receiver. It closes when the consumer ends.
     pub fn events(&self) -> broadcast::Receiver<Event> {
         self.core.events.subscribe()
     }

@@ -196,7 +196,7 @@ impl Subscription {
         let opened = link.open(StreamKind::Subscribe).await;
         let (send, recv) = opened.map_err(|error| match error {
             OpenError::Lost(reason) => SubscribeError::Lost(reason),
-            OpenError::NoCapacity => SubscribeError::Lost(CloseReason::NoCapacity),
+            OpenError::NoCapacity => SubscribeError::TooManySubscriptions,
             OpenError::NoLane(_) => SubscribeError::Lost(CloseReason::Timeout),
         })?;
         let mut control = SubscriptionControl::new(send, recv, self.core.meter.clone());

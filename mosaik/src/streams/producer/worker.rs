@@ -447,6 +447,7 @@ impl Worker {
 
 impl Drop for Worker {
     fn drop(&mut self) {
+        self.core.end();
         self.core.close();
         self.core.clear();
         self.core.channels.set(Vec::new());

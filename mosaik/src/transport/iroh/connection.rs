@@ -112,7 +112,7 @@ impl IrohConnection {
     pub(in crate::transport) fn allow(&self, allowance: FlowLimits) {
         self.inner.set_max_concurrent_bi_streams(VarInt::from_u32(allowance.bi_streams));
         self.inner.set_max_concurrent_uni_streams(VarInt::from_u32(allowance.uni_streams));
-        self.inner.set_receive_window(allowance.window_bytes.map_or(VarInt::MAX, VarInt::from_u32));
+        self.inner.set_receive_window(receive_window(allowance));
     }
 
     pub(in crate::transport) fn rtt(&self) -> Option<Duration> {
@@ -242,4 +242,9 @@ pub(super) fn reason_of(error: ConnectionError) -> CloseReason {
             CloseReason::Failed
         }
     }
+}
+
+/// Converts the limit on unread bytes for QUIC.
+pub(super) fn receive_window(limits: FlowLimits) -> VarInt {
+    limits.window_bytes.and_then(|bytes| VarInt::from_u64(bytes).ok()).unwrap_or(VarInt::MAX)
 }

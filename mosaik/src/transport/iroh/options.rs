@@ -114,7 +114,7 @@ pub(super) fn quic_config(config: &Config, lane: LaneKind) -> QuicTransportConfi
     QuicTransportConfig::builder()
         .max_concurrent_bidi_streams(VarInt::from_u32(stranger.bi_streams))
         .max_concurrent_uni_streams(VarInt::from_u32(stranger.uni_streams))
-        .receive_window(stranger.window_bytes.map_or(VarInt::MAX, VarInt::from_u32))
+        .receive_window(super::connection::receive_window(stranger))
         .stream_receive_window(VarInt::from_u32(lane.stream_window()))
         .send_window(SEND_WINDOW)
         .max_idle_timeout(idle)

@@ -38,7 +38,7 @@ impl Worker {
         }
         let reason = match refusals.first_key_value() {
             _ if count == 0 && is_local => Some(
-                "its only producer is on this node; build the consumer with `include_local()` to \
+                "its only producer is on this node; build the consumer with `include_local` to \
                  receive from it"
                     .to_owned(),
             ),
@@ -66,7 +66,9 @@ fn way_out(error: &SubscribeError) -> Option<&'static str> {
         SubscribeError::NotAllowed => {
             Some("see the conditions and tickets that the producer was built with")
         }
-        SubscribeError::NoCapacity => Some("retrying; raise `with_max_consumers` at the producer"),
+        SubscribeError::NoCapacity => Some(
+            "retrying; raise `with_max_consumers` at the producer, which takes at most 64 consumers of one node",
+        ),
         _ => None,
     }
 }

@@ -1,0 +1,247 @@
+//! A served function: runs the user's code for one call, and counts the calls.
+
+use std::{
+    any::Any,
+    panic::AssertUnwindSafe,
+    pin::pin,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicUsize, Ordering},
+    },
+};
+
+use bytes::Bytes;
+use futures::{FutureExt, StreamExt, future::BoxFuture, stream::BoxStream};
+use tokio::{sync::Semaphore, task::coop::consume_budget};
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    CallContext,
+    contract::Validators,
+    protocol::{ARRIVAL, CallResponseKind, MAX_BYTES},
+    report::FunctionProfile,
+};
+use crate::{
+    id::FunctionId,
+    schema::Fingerprint,
+    streams::eligible::Require,
+    tasks::{panic_text, timeout, timeout_at},
+    telemetry::{self, Metered, Sample},
+    transport::{CloseReason, Exchange, MessageSender, RequestError},
+};
+
+/// Runs the user's function on an encoded request.
+pub(super) type Serve = dyn Fn(Bytes, CallContext) -> BoxFuture<'static, Result<FunctionOutput, CloseReason>>
+    + Send
+    + Sync;
+
+/// The encoded output of a function.
+pub(super) enum FunctionOutput {
+    /// A message with its [`CallResponseKind`].
+    Response(Bytes),
+    Stream(BoxStream<'static, Result<Bytes, CloseReason>>),
+}
+
+/// A function that is served.
+pub(super) struct ServedFunction {
+    pub(super) id: FunctionId,
+    /// The function's name in logs.
+    pub(super) name: Arc<str>,
+    /// The name, unless it is only the first digits of the id.
+    pub(super) intent: Option<Arc<str>>,
+    pub(super) types: Fingerprint,
+    pub(super) profile: FunctionProfile,
+    /// The response to a call with other types, encoded at the first one.
+    pub(super) encoded_types: OnceLock<Option<Bytes>>,
+    pub(super) serve: Box<Serve>,
+    pub(super) require: Vec<Require>,
+    pub(super) validators: Validators,
+    /// Permits for concurrent calls; `None` if unlimited.
+    pub(super) places: Option<Semaphore>,
+    pub(super) stats: Stats,
+    /// Cancelled when the handler is dropped.
+    pub(super) closing: CancellationToken,
+}
+
+/// The call counters of a handler.
+#[derive(Debug, Default)]
+pub struct Stats {
+    accepted: AtomicUsize,
+    served: AtomicUsize,
+    pub(super) errors: AtomicUsize,
+    failed: AtomicUsize,
+    inflight: AtomicUsize,
+}
+
+impl Stats {
+    /// The number of calls that got a response, including the function's own errors.
+    #[must_use]
+    pub fn served(&self) -> usize {
+        self.served.load(Ordering::Relaxed)
+    }
+
+    /// The number of served calls whose response was the function's own error.
+    #[must_use]
+    pub fn errors(&self) -> usize {
+        self.errors.load(Ordering::Relaxed)
+    }
+
+    /// The number of admitted calls that got no response: the function panicked, its response could
+    /// not be encoded, or the caller stopped waiting.
+    #[must_use]
+    pub fn failed(&self) -> usize {
+        self.failed.load(Ordering::Relaxed)
+    }
+
+    /// Calls that are being worked on.
+    #[must_use]
+    pub fn inflight(&self) -> usize {
+        self.inflight.load(Ordering::Relaxed)
+    }
+}
+
+impl ServedFunction {
+    /// Returns true if any peer may call.
+    pub(super) fn is_open(&self) -> bool {
+        self.require.is_empty() && self.validators.is_empty()
+    }
+
+    pub(super) async fn run(
+        &self,
+        request: Bytes,
+        context: CallContext,
+    ) -> Result<FunctionOutput, CloseReason> {
+        let deadline = context.deadline;
+        // The function is the user's code; so is what makes its future.
+        let run = AssertUnwindSafe(async { (self.serve)(request, context).await }).catch_unwind();
+        let run = pin!(run);
+        let outcome = tokio::select! {
+            biased;
+            outcome = timeout_at(deadline, run) => outcome.map_err(|_| CloseReason::Timeout)?,
+            () = self.closing.cancelled() => return Err(CloseReason::Cancelled),
+        };
+        let served = outcome.unwrap_or_else(|panic| {
+            self.log_panic(&*panic);
+            Err(CloseReason::HandlerFailure)
+        })?;
+        match &served {
+            FunctionOutput::Response(response) if response.len() > MAX_BYTES => {
+                Err(self.log_too_long())
+            }
+            _ => Ok(served),
+        }
+    }
+
+    /// Sends what the function yields, for as long as the caller waits and may call.
+    pub(super) async fn stream(
+        &self,
+        mut exchange: Exchange,
+        items: BoxStream<'static, Result<Bytes, CloseReason>>,
+        end_of_access: impl Future<Output = ()>,
+    ) -> Result<(), RequestError> {
+        exchange.push(Bytes::from_static(&[CallResponseKind::Streamed as u8])).await?;
+        let taken = timeout(ARRIVAL, pin!(exchange.send_stream())).await;
+        let mut sender = taken.map_err(|_| RequestError::TimedOut)??;
+        let ended = tokio::select! {
+            biased;
+            sent = self.send_all(&mut exchange, &mut sender, items) => sent?,
+            () = self.closing.cancelled() => Err(CloseReason::Cancelled),
+            () = end_of_access => Err(CloseReason::NotAllowed),
+        };
+        match ended {
+            Ok(()) => {
+                sender.finish();
+                exchange.finish();
+                Ok(())
+            }
+            Err(reason) => {
+                sender.reset(reason);
+                exchange.refuse(reason);
+                Err(RequestError::Refused(reason))
+            }
+        }
+    }
+
+    /// Sends items until the stream ends or yields one that cannot be sent.
+    async fn send_all(
+        &self,
+        exchange: &mut Exchange,
+        sender: &mut MessageSender,
+        items: BoxStream<'static, Result<Bytes, CloseReason>>,
+    ) -> Result<Result<(), CloseReason>, RequestError> {
+        let mut items = AssertUnwindSafe(items).catch_unwind();
+        loop {
+            // Batch the items that are ready.
+            let next = match items.next().now_or_never() {
+                Some(next) => next,
+                None => {
+                    sender.flush().await?;
+                    exchange.attended(items.next()).await?
+                }
+            };
+            match next {
+                Some(Ok(Ok(item))) if item.len() <= MAX_BYTES => sender.push(item).await?,
+                Some(Ok(Ok(_))) => return Ok(Err(self.log_too_long())),
+                Some(Ok(Err(reason))) => return Ok(Err(reason)),
+                Some(Err(panic)) => {
+                    self.log_panic(&*panic);
+                    return Ok(Err(CloseReason::HandlerFailure));
+                }
+                None => {
+                    sender.flush().await?;
+                    return Ok(Ok(()));
+                }
+            }
+            consume_budget().await;
+        }
+    }
+
+    fn log_panic(&self, panic: &(dyn Any + Send)) {
+        let panic = panic_text(panic);
+        tracing::error!(function = %self.name, panic, "a function panicked");
+    }
+
+    fn log_too_long(&self) -> CloseReason {
+        tracing::error!(function = %self.name, "a response is longer than 64 MiB");
+        CloseReason::HandlerFailure
+    }
+}
+
+impl Metered for ServedFunction {
+    fn intent(&self) -> Option<&Arc<str>> {
+        self.intent.as_ref()
+    }
+
+    fn sample(&self, sample: &mut Sample) {
+        let Stats { accepted, served, failed, inflight, .. } = &self.stats;
+        let [accepted, served, failed, inflight] =
+            [accepted, served, failed, inflight].map(|count| count.load(Ordering::Relaxed) as u64);
+        sample.add(&telemetry::FUNCTION_HANDLERS, 1);
+        sample.of(self.id, &telemetry::CALLS_ACCEPTED, accepted);
+        sample.of(self.id, &telemetry::CALLS_COMPLETED, served);
+        sample.of(self.id, &telemetry::CALLS_FAILED, failed);
+        sample.of(self.id, &telemetry::CALLS_INFLIGHT, inflight);
+    }
+}
+
+/// Counts a call in progress. Dropped without a response, it counts as failed.
+pub(super) struct CallStatsGuard<'a> {
+    stats: &'a Stats,
+    pub(super) is_served: bool,
+}
+
+impl<'a> CallStatsGuard<'a> {
+    pub(super) fn begin(stats: &'a Stats) -> Self {
+        stats.accepted.fetch_add(1, Ordering::Relaxed);
+        stats.inflight.fetch_add(1, Ordering::Relaxed);
+        Self { stats, is_served: false }
+    }
+}
+
+impl Drop for CallStatsGuard<'_> {
+    fn drop(&mut self) {
+        self.stats.inflight.fetch_sub(1, Ordering::Relaxed);
+        let counter = if self.is_served { &self.stats.served } else { &self.stats.failed };
+        counter.fetch_add(1, Ordering::Relaxed);
+    }
+}
