@@ -47,55 +47,29 @@
 // Labels each item with the features that it needs.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-mod clock;
+mod api;
 pub mod collections;
 #[cfg(feature = "console")]
 pub mod console;
-mod declaration;
-#[cfg(feature = "macros")]
-pub mod declare;
-#[cfg(any(test, feature = "fuzzing"))]
-mod decoder;
 pub mod discovery;
-#[cfg(any(test, feature = "faults"))]
-#[cfg_attr(not(feature = "faults"), allow(dead_code, reason = "unit tests use a part"))]
-mod faults;
-mod files;
-mod fmt;
 pub mod functions;
 #[cfg(any(test, feature = "fuzzing"))]
 mod fuzzing;
 pub mod groups;
-#[cfg(all(doc, not(doctest)))]
-pub mod guide;
 mod id;
 pub mod inspect;
 mod lifecycle;
-#[cfg(feature = "macros")]
-mod macros;
-mod many;
 pub mod network;
-pub mod primitives;
-#[doc(hidden)]
-pub mod private;
-mod random;
 mod runtime;
 mod schema;
-mod sealed;
-mod spans;
 pub mod streams;
-mod tasks;
-#[cfg(feature = "tee")]
-pub mod tee;
+mod system;
 mod telemetry;
-pub mod testing;
-mod text;
-mod ticket;
+mod test_hooks;
 pub mod tickets;
 pub mod trace;
 mod transport;
-mod watching;
-mod weak_list;
+mod util;
 
 pub use bytes::{Bytes, BytesMut};
 #[cfg(feature = "main")]
@@ -104,6 +78,7 @@ pub use futures;
 pub use iroh;
 pub use iroh::{SecretKey, Signature};
 
+pub use api::*;
 pub use collections::{
     CollectionConfig, CollectionReader, CollectionWriter, ReaderOf, StoreId, WriterOf,
 };

@@ -14,7 +14,7 @@ use crate::{
     id::{GroupId, UniqueId},
     network::Network,
     schema::Sent,
-    watching::{Watching, changes},
+    util::watching::{Watching, changes},
 };
 
 /// A field of a replicated struct: a collection, or any value, which is kept in a cell.

@@ -18,7 +18,7 @@ use super::{
     wire::{CommandReader, Malformed},
     work::WorkKind,
 };
-use crate::{decoder::Decoder, id::PeerId};
+use crate::{id::PeerId, test_hooks::decoder::Decoder};
 
 /// A collection kind that provides sample commands.
 pub(super) trait CommandSamples: CollectionKind {

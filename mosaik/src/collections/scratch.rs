@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use bytes::BytesMut;
 
 use super::value::Key;
-use crate::{schema, sealed};
+use crate::schema::{self, sealed};
 
 /// Calls `look` with the encoding of `key`. Returns `None` if the key cannot be encoded.
 pub(super) fn with_encoded<K: Key, R>(key: &K, look: impl FnOnce(&[u8]) -> R) -> Option<R> {

@@ -247,7 +247,7 @@ fn own_member(view: &NetworkView, group: &GroupOverview) -> Option<PeerId> {
 }
 
 fn datum(producer: PeerId, value: &DynamicValue) -> Value {
-    let time_ms = crate::clock::now().timestamp_millis();
+    let time_ms = crate::system::clock::now().timestamp_millis();
     json!({ "producer": producer, "time_ms": time_ms, "text": text(value) })
 }
 

@@ -24,7 +24,7 @@ use super::{
     feeds::{ConsoleFeeds, KEEP_ALIVE},
     guard::{RequestGuard, RequestVerdict, parameter},
 };
-use crate::{id::UniqueId, tasks::Tasks};
+use crate::{id::UniqueId, system::tasks::Tasks};
 
 /// The most concurrent connections; a page has up to two while it is visible. Further ones are
 /// closed.

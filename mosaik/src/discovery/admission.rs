@@ -14,9 +14,9 @@ use super::{
     version::PeerEntryVersion,
 };
 use crate::{
+    discovery::ticket::{Denial, Ticket},
     id::{PeerId, UniqueId},
     schema,
-    ticket::{Denial, Ticket},
     transport::CloseReason,
 };
 
@@ -174,17 +174,17 @@ mod tests {
 
     use super::*;
     use crate::{
-        clock::Clock,
         discovery::{
             beat::Raw,
             catalog::{CatalogMergeOutcome, News},
             config::Config,
             entry::PeerEntry,
             gate::CatalogGate,
+            ticket::{Expiration, Verdict},
             ticket_refusals::TicketRefusals,
         },
         id::Tag,
-        ticket::{Expiration, Verdict},
+        system::clock::Clock,
     };
 
     fn hello(node: &Arc<DiscoveryState>) -> HelloSections {

@@ -17,9 +17,9 @@ use super::{
     version::{PeerEntryVersion, date},
 };
 use crate::{
+    discovery::ticket::Ticket,
     id::{PeerId, UniqueId},
     schema,
-    ticket::Ticket,
     transport::{
         CloseReason, Exchange, Link, MessageError, OpenError, ReceiveLimits, RecvStream,
         RequestError, SendStream, StreamKind, decode_message,

@@ -10,9 +10,9 @@ use super::{
     label::{self, Label},
 };
 use crate::{
+    discovery::ticket::Ticket,
     id::{PeerId, Tag},
-    many::IntoIterOrSingle,
-    ticket::Ticket,
+    util::many::IntoIterOrSingle,
 };
 
 /// The longest configurable duration: a year. A longer one fails validation.

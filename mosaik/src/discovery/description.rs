@@ -2,12 +2,12 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, MutexGuard},
 };
 
 use serde::{Deserialize, Serialize};
 
-use crate::{id::UniqueId, schema::Schema};
+use crate::{id::UniqueId, schema::Schema, util::sync::Mutex};
 
 /// The largest encoded description, in bytes. A larger one is sent without its schema.
 const MAX_BYTES: usize = 60 * 1024;
@@ -70,7 +70,7 @@ impl Descriptions {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<UniqueId, Description>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

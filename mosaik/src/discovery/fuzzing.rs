@@ -21,10 +21,10 @@ use super::{
     version::PeerEntryVersion,
 };
 use crate::{
-    decoder::{Decoder, parses},
+    discovery::ticket::Ticket,
     id::NetworkId,
     schema::{self, fuzzing::encoded, schema_of},
-    ticket::Ticket,
+    test_hooks::decoder::{Decoder, parses},
 };
 
 const VERSION: PeerEntryVersion = PeerEntryVersion::new(1, 2);

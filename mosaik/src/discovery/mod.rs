@@ -39,6 +39,7 @@ mod sources;
 mod sync;
 #[cfg(test)]
 mod tests;
+pub(crate) mod ticket;
 mod ticket_refusals;
 mod version;
 mod worker;
@@ -76,14 +77,12 @@ pub(crate) use ticket_refusals::TicketRefusals;
 pub use version::PeerEntryVersion;
 
 use crate::{
-    clock::Clock,
+    discovery::ticket::{Denial, Ticket, TicketClass},
     id::{FunctionId, GroupId, NetworkId, PeerId, StreamId, Tag, UniqueId},
-    many::IntoIterOrSingle,
-    random::Random,
-    tasks::Tasks,
+    system::{clock::Clock, random::Random, tasks::Tasks},
     telemetry::Metered,
-    ticket::{Denial, Ticket, TicketClass},
     transport::{StreamKind, Transport},
+    util::many::IntoIterOrSingle,
 };
 use gossip::{Gossip, Neighbors};
 use reach::{AddressBook, PeerConnector};

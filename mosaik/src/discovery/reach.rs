@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     id::PeerId,
-    tasks::Tasks,
+    system::tasks::Tasks,
     transport::{CloseReason, DialError, Link, Transport},
 };
 

@@ -12,7 +12,7 @@ use super::{
     config::Config,
     reach::PeerConnector,
 };
-use crate::{id::PeerId, random::Random};
+use crate::{id::PeerId, system::random::Random};
 
 /// The fraction by which probe intervals vary at random.
 const JITTER: f64 = 0.5;

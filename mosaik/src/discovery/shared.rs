@@ -6,7 +6,7 @@ mod tickets;
 use std::{
     collections::BTreeSet,
     fmt,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, MutexGuard},
     time::Duration,
 };
 
@@ -40,9 +40,10 @@ use super::{
     version::{PeerEntryVersion, date, micros, span_micros},
 };
 use crate::{
-    clock::Clock,
     id::{FunctionId, GroupId, NetworkId, PeerId, StreamId, UniqueId},
     lifecycle::{EventSender, StateSender},
+    system::clock::Clock,
+    util::sync::Mutex,
 };
 
 /// An event that the worker must handle.
@@ -311,7 +312,7 @@ impl DiscoveryState {
     }
 
     fn notice_skew(&self, skew: ClockSkew) {
-        let mut skews = self.skews.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut skews = self.skews.lock();
         if skews.is_news(&skew.peer, Instant::now()) {
             drop(skews);
             tracing::warn!("{skew}: set the clock that is wrong");
@@ -544,7 +545,7 @@ impl DiscoveryState {
     }
 
     fn lock(&self) -> MutexGuard<'_, IndexedCatalog> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -1,13 +1,11 @@
 //! Logs and metrics for refused tickets.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Mutex, PoisonError},
-};
+use std::collections::BTreeSet;
 
 use crate::{
     id::PeerId,
     telemetry::{self, Metered, Reasons, Sample},
+    util::sync::Mutex,
 };
 
 /// The most refusals remembered to avoid repeated log lines. Beyond it, the set is cleared.
@@ -24,7 +22,7 @@ impl TicketRefusals {
     /// Counts a refusal. The log has it once for each peer and reason.
     pub(crate) fn add(&self, peer: &PeerId, validator: &str, reason: &'static str) {
         self.counts.count(reason);
-        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut told = self.told.lock();
         if told.len() >= MAX_TOLD {
             told.clear();
         }

@@ -33,8 +33,7 @@ use super::{
 };
 use crate::{
     id::PeerId,
-    random::Random,
-    tasks::Tasks,
+    system::{random::Random, tasks::Tasks},
     transport::{CloseReason, Link, LinkEvent},
 };
 

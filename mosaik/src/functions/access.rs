@@ -6,10 +6,12 @@ use tokio::time::sleep;
 
 use super::contract::Validators;
 use crate::{
-    discovery::{Discovery, PeerInfo},
+    discovery::{
+        Discovery, PeerInfo,
+        ticket::{Expiration, REVIEW_INTERVAL},
+    },
     id::PeerId,
     streams::eligible,
-    ticket::{Expiration, REVIEW_INTERVAL},
     tickets,
     transport::{CloseReason, RequestError},
 };

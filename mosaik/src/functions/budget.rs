@@ -1,13 +1,10 @@
 //! Limits the memory that the requests of calls in progress take.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, PoisonError},
-};
+use std::collections::BTreeMap;
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use crate::id::PeerId;
+use crate::{id::PeerId, util::sync::Mutex};
 
 /// The total size of the requests in progress on this node. Beyond it calls are refused with
 /// `HandlerBusy`.
@@ -40,7 +37,7 @@ impl RequestBudget {
             return Some(RequestReservation { _permit, counted: None });
         }
         let key = (*caller, length > SHORT_BYTES);
-        let mut totals = self.by_peer.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut totals = self.by_peer.lock();
         let taken = totals.entry(key).or_default();
         if *taken > 0 && *taken + size > PEER_KIB {
             return None;
@@ -61,7 +58,7 @@ pub(super) struct RequestReservation<'a> {
 impl Drop for RequestReservation<'_> {
     fn drop(&mut self) {
         let Some((totals, key, size)) = self.counted.take() else { return };
-        let mut totals = totals.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut totals = totals.lock();
         if let Some(taken) = totals.get_mut(&key) {
             *taken -= size;
             if *taken == 0 {

@@ -5,7 +5,7 @@ use std::{any::type_name, fmt, sync::Arc};
 use crate::{
     discovery::PeerInfo,
     id::{FunctionId, UniqueId},
-    sealed::ZoneLabel,
+    schema::sealed::ZoneLabel,
     streams::eligible::Require,
     tickets::{TicketValidator, ZoneRef, Zones},
 };

@@ -5,8 +5,11 @@ use super::{
     report::FunctionProfile,
 };
 use crate::{
-    declaration::TypeReport, decoder::Decoder, id::FunctionId, schema::fuzzing::encoded,
-    trace::TraceContext, transport::decode_message,
+    id::FunctionId,
+    schema::{declaration::TypeReport, fuzzing::encoded},
+    test_hooks::decoder::Decoder,
+    trace::TraceContext,
+    transport::decode_message,
 };
 
 const PARENT: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";

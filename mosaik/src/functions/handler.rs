@@ -18,8 +18,10 @@ use super::{
 use crate::{
     discovery::{self, Discovery, PeerInfo},
     id::FunctionId,
-    schema::{self, EncodeError, Sent, encode_sent},
-    sealed::{self, ZoneLabel},
+    schema::{
+        self, EncodeError, Sent, encode_sent,
+        sealed::{self, ZoneLabel},
+    },
     tickets::{self, TicketValidator, ZoneRef},
     transport::CloseReason,
 };

@@ -62,12 +62,11 @@ use self::{
 use crate::{
     discovery::Discovery,
     lifecycle::Shutdown,
-    random::Random,
-    tasks::Tasks,
+    system::{random::Random, tasks::Tasks},
     telemetry::Meters,
     tickets::Zones,
     transport::{Exchange, StreamKind, Transport},
-    weak_list::WeakList,
+    util::weak_list::WeakList,
 };
 pub use crate::{id::FunctionId, streams::Preference, trace::TraceContext};
 

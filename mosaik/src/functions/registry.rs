@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, MutexGuard,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -23,14 +23,17 @@ use super::{
     served::{CallStatsGuard, FunctionOutput, ServedFunction},
 };
 use crate::{
-    discovery::{Discovery, PeerEntry, PeerInfo},
+    discovery::{
+        Discovery, PeerEntry, PeerInfo,
+        ticket::{Denial, Expiration},
+    },
     id::{FunctionId, PeerId},
     lifecycle::{Shutdown, WorkGuard},
-    spans::{self, SpanIds},
     streams::eligible,
-    ticket::{Denial, Expiration},
+    system::spans::{self, SpanIds},
     trace::{self, TraceContext},
     transport::{Capability, CloseReason, Exchange, ReceiveLimits, RequestError, decode_message},
+    util::sync::Mutex,
 };
 
 /// The longest time that a handler is given; a caller's longer timeout is capped.
@@ -83,7 +86,7 @@ impl FunctionRegistry {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<ServedFunction>>> {
-        self.services.lock().unwrap_or_else(PoisonError::into_inner)
+        self.services.lock()
     }
 
     pub(super) fn served(&self) -> BTreeSet<FunctionId> {

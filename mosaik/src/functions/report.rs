@@ -6,10 +6,12 @@ use serde::{Deserialize, Serialize};
 
 use super::{Functions, protocol::Response, served::ServedFunction};
 use crate::{
-    declaration::{Declaration, Declarations, TypeReport},
     id::{FunctionId, PeerId},
-    schema::{Fingerprint, Schema},
-    sealed::ZoneLabel,
+    schema::{
+        Fingerprint, Schema,
+        declaration::{Declaration, Declarations, TypeReport},
+        sealed::ZoneLabel,
+    },
 };
 
 /// The declaration and the state of a handler.
@@ -29,7 +31,7 @@ pub struct HandlerReport {
     pub inflight: u64,
     /// The number of served calls whose response was the function's own error; `None` from a node of
     /// a release that does not report it.
-    #[serde(default, with = "crate::declaration::text_only")]
+    #[serde(default, with = "crate::schema::declaration::text_only")]
     pub errors: Option<u64>,
 }
 

@@ -25,7 +25,7 @@ use crate::{
     id::FunctionId,
     schema::Fingerprint,
     streams::eligible::Require,
-    tasks::{panic_text, timeout, timeout_at},
+    system::tasks::{panic_text, timeout, timeout_at},
     telemetry::{self, Metered, Sample},
     transport::{CloseReason, Exchange, MessageSender, RequestError},
 };

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
 
-use crate::decoder::Decoder;
+use crate::test_hooks::decoder::Decoder;
 pub use mutator::Mutator;
 
 /// Returns the CPU time of this thread, which does not depend on the machine's load.

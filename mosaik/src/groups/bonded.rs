@@ -8,10 +8,10 @@ use tokio_util::sync::CancellationToken;
 use super::bonds;
 use crate::{
     discovery::{Discovery, SignedPeerEntry},
-    fmt::ShortFmtExt,
     id::{Digest, PeerId},
     lifecycle::{Ended, Wait},
     transport::CloseReason,
+    util::fmt::ShortFmtExt,
 };
 
 /// A bond together with the peer's record.

@@ -6,9 +6,11 @@ use tokio::sync::watch;
 
 use super::Index;
 use crate::{
-    declaration::{Declarations, TypeReport},
     id::GroupId,
-    schema,
+    schema::{
+        self,
+        declaration::{Declarations, TypeReport},
+    },
 };
 
 /// A collection, or one field of a replicated struct.

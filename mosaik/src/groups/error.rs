@@ -5,8 +5,7 @@ use std::fmt;
 use thiserror::Error;
 
 use super::{calls::Pending, index::Index, machine::StateMachine};
-use crate::functions::ErrorText;
-use crate::schema::EncodeError;
+use crate::{functions::ErrorText, schema::EncodeError};
 
 /// An error from executing a command. Each variant says whether the command was, or can still be,
 /// applied.

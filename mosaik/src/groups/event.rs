@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::index::{Index, Term};
-use crate::{fmt::Short, id::PeerId};
+use crate::{id::PeerId, util::fmt::Short};
 
 /// The reason for a membership change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

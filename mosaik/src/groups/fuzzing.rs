@@ -1,7 +1,7 @@
 //! The decoders of groups.
 
 use super::{bonds, raft, state, storage, worker};
-use crate::decoder::Decoder;
+use crate::test_hooks::decoder::Decoder;
 
 pub(crate) fn decoders() -> Vec<Decoder> {
     let parts = [

@@ -28,8 +28,8 @@ use super::{
     when::When,
 };
 use crate::{
-    fmt::ShortFmtExt,
     id::{GroupId, PeerId},
+    util::fmt::ShortFmtExt,
 };
 
 /// A member of a consensus group: the handle by which a node takes part.

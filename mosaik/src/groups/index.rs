@@ -8,7 +8,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use crate::fmt::Pretty;
+use crate::util::fmt::Pretty;
 
 /// A Raft term. Each newly elected leader has a higher term than the one before.
 ///
@@ -304,7 +304,7 @@ impl Debug for Cursor {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fmt::PrettyFmtExt;
+    use crate::util::fmt::PrettyFmtExt;
 
     #[test]
     #[allow(clippy::op_ref, reason = "references are what is tested")]

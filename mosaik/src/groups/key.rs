@@ -6,8 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     id::{Digest, GroupId, UniqueId},
-    random::Random,
-    text,
+    system::{random::Random, text},
     tickets::TicketValidator,
 };
 

@@ -5,8 +5,8 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    fmt::ShortFmtExt,
     id::{PeerId, UniqueId},
+    util::fmt::ShortFmtExt,
 };
 
 /// A Raft node id: a peer id, and a random session number that identifies its log.

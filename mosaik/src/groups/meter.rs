@@ -3,7 +3,7 @@
 use std::{
     fmt,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
 };
@@ -16,6 +16,7 @@ use super::{
 use crate::{
     id::PeerId,
     telemetry::{self, Metered, Reasons, Sample},
+    util::sync::Mutex,
 };
 
 /// Counts elections, leader changes, membership changes and snapshots since the group was joined.
@@ -47,7 +48,7 @@ impl MemberCounters {
         let first = u64::from(before.term.is_zero() && !now.term.is_zero());
         let more = if before.term.is_zero() { first } else { (now.term - before.term).0 };
         self.elections.fetch_add(more, Ordering::Relaxed);
-        let mut led = self.led.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut led = self.led.lock();
         if now.leader.is_some() && now.leader != *led {
             *led = now.leader;
             self.leader_changes.fetch_add(1, Ordering::Relaxed);

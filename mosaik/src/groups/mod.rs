@@ -92,17 +92,15 @@ pub(crate) use self::{
     storage::DiskStore,
 };
 use crate::{
-    clock::Clock,
     discovery::Discovery,
     id::{NetworkId, PeerId},
     lifecycle::{Readiness, Shutdown},
-    random::Random,
-    tasks::Tasks,
+    system::{clock::Clock, random::Random, tasks::Tasks},
     telemetry::Meters,
     tickets::Zones,
     transport::Transport,
 };
-pub use crate::{id::GroupId, watching::Watching};
+pub use crate::{id::GroupId, util::watching::Watching};
 
 /// The dependencies of [`Groups`].
 #[derive(Debug)]

@@ -4,7 +4,7 @@ use std::{
     any::Any,
     collections::{BTreeMap, BTreeSet, HashMap},
     fmt,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, MutexGuard, Weak},
 };
 
 use tokio::sync::mpsc;
@@ -26,15 +26,13 @@ use super::{
     worker::{self, WorkerParts, WorkerSuccession},
 };
 use crate::{
-    clock::Clock,
     discovery::{Discovery, PeerEntry},
     id::{GroupId, NetworkId, PeerId},
     lifecycle::{Readiness, Shutdown},
-    random::Random,
-    spans,
-    tasks::Tasks,
+    system::{clock::Clock, random::Random, spans, tasks::Tasks},
     telemetry::Meters,
     tickets::Zones,
+    util::sync::Mutex,
 };
 
 /// A type-erased member handle: a `MemberHandle<M>`, or the handle of a collection.
@@ -136,7 +134,7 @@ impl Registry {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<GroupId, JoinedGroup>> {
-        self.groups.lock().unwrap_or_else(PoisonError::into_inner)
+        self.groups.lock()
     }
 
     /// Returns the known leader of each group that this node is in.

@@ -13,9 +13,11 @@ use super::{
     worker::agreement,
 };
 use crate::{
-    declaration::{Declaration, Declarations},
     id::{GroupId, PeerId},
-    schema::Schema,
+    schema::{
+        Schema,
+        declaration::{Declaration, Declarations},
+    },
 };
 
 /// The declaration and the state of a member of a group or collection.
@@ -48,7 +50,7 @@ pub struct MemberReport {
     /// True if this member cannot use its disk. Its log says why.
     pub has_storage_failed: bool,
     /// Its health; `None` from a node of a release that does not report it.
-    #[serde(default, with = "crate::declaration::text_only")]
+    #[serde(default, with = "crate::schema::declaration::text_only")]
     pub health: Option<MemberHealthReport>,
 }
 

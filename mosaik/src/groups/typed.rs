@@ -12,7 +12,7 @@ pub use super::{
     key::GroupKey,
     machine::{ApplyContext, Migration, StateMachine, decode_state, digest_state, encode_state},
 };
-pub use crate::watching::Watching;
+pub use crate::util::watching::Watching;
 use crate::{
     id::{Digest, UniqueId},
     schema::{DecodeError, EncodeError, Schema},

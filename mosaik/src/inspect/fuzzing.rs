@@ -11,11 +11,14 @@ use super::{
     report::ReportExtension,
 };
 use crate::{
-    declaration::{Declarations, SchemaChoice},
-    decoder::Decoder,
     groups::{EncodedChange, EncodedField, GroupChange, GroupKey, RowFilter, content::RowWrite},
     id::UniqueId,
-    schema::{self, schema_of},
+    schema::{
+        self,
+        declaration::{Declarations, SchemaChoice},
+        schema_of,
+    },
+    test_hooks::decoder::Decoder,
 };
 
 type Sample = (Option<u8>, BTreeMap<String, Result<i64, [u8; 16]>>, Vec<f32>);

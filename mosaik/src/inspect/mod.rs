@@ -45,13 +45,15 @@ pub use self::{
     survey::Survey,
 };
 pub use crate::{
-    declaration::{Declaration, TypeReport},
     functions::report::{CallerReport, HandlerReport},
     groups::{
         content::FieldReport,
         report::{MemberHealthReport, MemberReport},
     },
-    schema::{DynamicValue, Schema, ShapeError},
+    schema::{
+        DynamicValue, Schema, ShapeError,
+        declaration::{Declaration, TypeReport},
+    },
     streams::{
         consumer::report::ConsumerReport,
         producer::report::{ProducerReport, SubscriptionReport},

@@ -14,10 +14,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{InspectRefusal, NodeReport, report::ReportExtension};
 use crate::{
-    declaration::SchemaChoice,
     groups::{EncodedChange, EncodedField, GroupChange, GroupKey, RowFilter},
     id::{GroupId, PeerId, StreamId},
-    schema::{self, Schema},
+    schema::{self, Schema, declaration::SchemaChoice},
     transport::{self, CloseReason, decode_opening},
 };
 

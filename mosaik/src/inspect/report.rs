@@ -30,7 +30,7 @@ pub struct NodeReport {
     pub members: Vec<MemberReport>,
     /// Its health; `None` from a node of a release that does not report it. Such a node also serves
     /// no backup, restore, recovery or write.
-    #[serde(default, with = "crate::declaration::text_only")]
+    #[serde(default, with = "crate::schema::declaration::text_only")]
     pub health: Option<NodeHealthReport>,
 }
 

@@ -1,12 +1,8 @@
 //! Channels that close when their subject ends, although handles still hold the subject's state.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use tokio::sync::{broadcast, watch};
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
+use crate::util::sync::Mutex;
 
 /// The sender of a broadcast channel. The channel is made for the first receiver, since its backlog
 /// is allocated at once.
@@ -26,7 +22,7 @@ impl<T: Clone> EventSender<T> {
     }
 
     pub(crate) fn subscribe(&self) -> broadcast::Receiver<T> {
-        let mut channel = lock(&self.0);
+        let mut channel = self.0.lock();
         match &*channel {
             EventChannel::Unused { backlog } => {
                 let (sender, receiver) = broadcast::channel(*backlog);
@@ -39,7 +35,7 @@ impl<T: Clone> EventSender<T> {
     }
 
     pub(crate) fn send(&self, event: T) {
-        if let EventChannel::Open(sender) = &*lock(&self.0) {
+        if let EventChannel::Open(sender) = &*self.0.lock() {
             // It fails only if there is no receiver.
             let _ = sender.send(event);
         }
@@ -47,7 +43,7 @@ impl<T: Clone> EventSender<T> {
 
     /// Receivers get the events that were sent, and then `Closed`.
     pub(crate) fn close(&self) {
-        *lock(&self.0) = EventChannel::Closed;
+        *self.0.lock() = EventChannel::Closed;
     }
 }
 
@@ -75,10 +71,10 @@ impl<T> StateSender<T> {
     }
 
     pub(crate) fn set(&self, state: T) {
-        lock(&self.sender).as_ref().map(|sender| sender.send_replace(state));
+        self.sender.lock().as_ref().map(|sender| sender.send_replace(state));
     }
 
     pub(crate) fn close(&self) {
-        lock(&self.sender).take();
+        self.sender.lock().take();
     }
 }

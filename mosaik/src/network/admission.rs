@@ -3,18 +3,21 @@
 #[cfg(test)]
 mod tests;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use chrono::{DateTime, Utc};
 
 use crate::{
-    discovery::{self, Discovery, HelloSections, PeerEntry, TicketRefusals},
+    discovery::{
+        self, Discovery, HelloSections, PeerEntry, TicketRefusals,
+        ticket::{Denial, Verdict},
+    },
     id::PeerId,
-    tasks::Tasks,
-    ticket::{Denial, Verdict},
+    system::tasks::Tasks,
     tickets::{self, TicketValidator},
     transport::{Admission, CloseReason, Transport},
+    util::sync::Mutex,
 };
 
 /// Admits a peer that proves that it belongs to this network and passes discovery's gate, and adds
@@ -33,7 +36,7 @@ impl NetworkAdmission {
 
     /// Returns the peer that requires a ticket of this node, and has not admitted it since.
     pub(super) fn refused_by(&self) -> Option<PeerId> {
-        *self.closed.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.closed.lock()
     }
 }
 
@@ -61,7 +64,7 @@ impl Admission for NetworkAdmission {
     /// Logs a refusal for lack of a ticket once. Another is logged only after that peer has
     /// admitted this node.
     fn judged(&self, by: PeerId, outcome: Result<(), CloseReason>) {
-        let mut closed = self.closed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut closed = self.closed.lock();
         match outcome {
             Ok(()) if *closed == Some(by) => *closed = None,
             Err(CloseReason::NoTicket) if closed.is_none() => {

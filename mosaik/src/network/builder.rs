@@ -19,16 +19,14 @@ use super::{
 #[cfg(feature = "prometheus")]
 use crate::telemetry::Exporter;
 use crate::{
-    clock::Clock,
     discovery::{self, Discovery, DiscoveryParts},
     functions::{self, Functions, FunctionsParts},
     groups::{self, DiskStore, Groups, GroupsParts, Storage, StorageError},
     id::{NetworkId, PeerId},
     inspect::{InspectParts, Inspector},
     lifecycle::{Readiness, Shutdown},
-    random::Random,
     streams::{self, Streams, StreamsParts},
-    tasks::Tasks,
+    system::{clock::Clock, random::Random, tasks::Tasks},
     telemetry::Sampler,
     tickets::{self, TicketValidator, Zones},
     transport::{
@@ -162,7 +160,7 @@ impl NetworkBuilder {
     /// its groups on disk. The directory is created if it is missing. Only one running node can use it
     /// at a time.
     pub fn data_dir(mut self, path: impl Into<PathBuf>) -> Self {
-        self.config.data_dir = Some(crate::text::path(&path.into()));
+        self.config.data_dir = Some(crate::system::text::path(&path.into()));
         self
     }
 

@@ -13,7 +13,7 @@ use crate::{
     groups::Groups,
     lifecycle::Shutdown,
     streams::Streams,
-    tasks::Tasks,
+    system::tasks::Tasks,
     transport::{CloseReason, Transport},
 };
 

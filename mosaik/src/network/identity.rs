@@ -11,7 +11,7 @@ use iroh::SecretKey;
 use tokio::time::{Instant, sleep};
 
 use super::error::Error;
-use crate::{files, text};
+use crate::system::{files, text};
 
 const KEY_FILE: &str = "node.key";
 const START_FILE: &str = "node.start";

@@ -6,9 +6,9 @@ use iroh::{EndpointAddr, SecretKey};
 
 use crate::{
     discovery::NodeTicket,
-    fmt::Short,
     id::{NetworkId, PeerId},
     transport::Transport,
+    util::fmt::Short,
 };
 
 /// The id, addresses and key of this node.

@@ -42,7 +42,7 @@ pub use iroh::RelayMode;
 
 use crate::{
     discovery::Discovery, functions::Functions, groups::Groups, inspect::Inspector,
-    lifecycle::Shutdown, streams::Streams, tasks::Tasks, tickets::Zones,
+    lifecycle::Shutdown, streams::Streams, system::tasks::Tasks, tickets::Zones,
 };
 
 /// A node's membership in one network.

@@ -6,7 +6,7 @@ use std::{
 };
 
 use super::NetworkBuilder;
-use crate::{clock::Clock, id::PeerId, transport::sim::SimNet};
+use crate::{id::PeerId, system::clock::Clock, transport::sim::SimNet};
 
 /// The simulation state of one node, which survives its restarts.
 #[derive(Clone)]

@@ -7,7 +7,7 @@ use super::{
     tee::{Tee, TeeError},
 };
 use crate::{
-    ticket::{Expiration, Ticket},
+    discovery::ticket::{Expiration, Ticket},
     tickets::tee::{
         Platform,
         tdx::{Measurement, Measurements, NetworkTdxError, Quote},

@@ -2,7 +2,7 @@
 
 use std::{
     fmt,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, MutexGuard},
     time::Duration,
 };
 
@@ -11,13 +11,15 @@ use tokio::time::{sleep, timeout};
 
 use super::Network;
 use crate::{
-    clock::to_delta,
-    discovery::{self, Discovery},
-    tasks::Tasks,
-    ticket::{Expiration, Ticket},
+    discovery::{
+        self, Discovery,
+        ticket::{Expiration, Ticket},
+    },
+    system::{clock::to_delta, tasks::Tasks},
     tickets::tee::{
         self, Endorsements, EvidenceError, EvidenceSource, MeasurementListing, Platform,
     },
+    util::sync::Mutex,
 };
 
 /// The default lifetime of a ticket.
@@ -159,7 +161,7 @@ impl Tee {
     }
 
     fn inputs(&self) -> MutexGuard<'_, TicketInputs> {
-        self.inputs.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inputs.lock()
     }
 
     pub(super) fn source(&self) -> Arc<dyn EvidenceSource> {

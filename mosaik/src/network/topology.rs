@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::Network;
 use crate::{
     discovery::Catalog,
-    fmt::Short,
     id::{GroupId, PeerId, StreamId},
+    util::fmt::Short,
 };
 
 /// The data-flow graph of a network as one node infers it. Its sources are the catalog (each peer's

@@ -31,7 +31,7 @@ use crate::{
 
 /// The reader of files and variables.
 pub mod text {
-    pub use crate::text::{KEY_FILE_MIB, clean, content, is_exact, path, read, secret};
+    pub use crate::system::text::{KEY_FILE_MIB, clean, content, is_exact, path, read, secret};
 }
 
 /// Variables that describe one particular node. An observer ignores them: with a service's key it

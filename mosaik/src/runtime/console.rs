@@ -8,7 +8,7 @@ use super::values;
 use crate::{
     Network,
     console::{Config, Console, ConsoleError},
-    text,
+    system::text,
 };
 
 // A doc comment on the struct would replace what the program says about itself in `--help`.

@@ -1,8 +1,8 @@
 //! The process-wide network of a program whose body does not take ownership of it.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
-use crate::Network;
+use crate::{Network, util::sync::Mutex};
 
 static CURRENT: Mutex<Option<Arc<Network>>> = Mutex::new(None);
 
@@ -53,5 +53,5 @@ impl Network {
 }
 
 fn lock() -> MutexGuard<'static, Option<Arc<Network>>> {
-    CURRENT.lock().unwrap_or_else(PoisonError::into_inner)
+    CURRENT.lock()
 }

@@ -17,7 +17,7 @@ use crate::{
     discovery::{Bootstrap, Label},
     groups::Storage,
     network::AddressServer,
-    text::switch,
+    system::text::switch,
 };
 
 // A doc comment on the struct would replace what the program says about itself in `--help`.

@@ -154,7 +154,7 @@ async fn serve<N: MainNetwork, Fut: Future>(
     #[cfg(unix)]
     if let Some(notifier) = super::systemd::Notifier::from_env() {
         // It outlives each node, and ends with the runtime.
-        crate::tasks::Tasks::new().spawn("runtime.systemd", notifier.follow(&networks));
+        crate::system::tasks::Tasks::new().spawn("runtime.systemd", notifier.follow(&networks));
     }
     let networks = N::from_networks(networks);
     let current = networks.shared().map(CurrentNetworkGuard::set);

@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, str::FromStr, time::Duration};
 
-use crate::text::clean;
+use crate::system::text::clean;
 
 /// Parses the [clean] form of a value.
 pub(super) fn parsed<T: FromStr>(text: &str) -> Result<T, T::Err> {

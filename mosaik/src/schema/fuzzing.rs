@@ -16,8 +16,8 @@ use super::{
     shape::{Content, Leaf, NamedType, Parts, Shape},
 };
 use crate::{
-    decoder::{Decoder, parses},
     id::UniqueId,
+    test_hooks::decoder::{Decoder, parses},
 };
 
 /// A type whose nesting depth the input controls.

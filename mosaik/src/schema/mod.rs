@@ -3,6 +3,7 @@
 mod canonical;
 mod codec;
 mod datum;
+pub(crate) mod declaration;
 mod decode;
 mod difference;
 mod dynamic;
@@ -11,11 +12,12 @@ mod fingerprint;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 mod identity;
+mod reflect;
+pub(crate) mod sealed;
 mod shape;
 mod std_types;
 mod symmetry;
 mod text;
-mod trace;
 pub(crate) mod varint;
 
 #[cfg(test)]
@@ -31,7 +33,7 @@ pub(crate) use dynamic::ValueBudget;
 pub use dynamic::{DynamicValue, ShapeError};
 pub use encoded::Encoded;
 pub use identity::Identity;
+pub use reflect::schema_of;
 pub use shape::{Fingerprint, Schema};
 pub(crate) use symmetry::{Sent, check_sent};
 pub use symmetry::{checked_schema_of, encode_sent, encode_sent_into};
-pub use trace::schema_of;

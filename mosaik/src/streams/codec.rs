@@ -13,9 +13,11 @@ use bytes::BytesMut;
 use crate::{
     discovery::Description,
     id::StreamId,
-    schema::{self, Datum, Payload, Schema, checked_schema_of},
-    sealed::{self, ZoneLabel},
-    tasks::panic_text,
+    schema::{
+        self, Datum, Payload, Schema, checked_schema_of,
+        sealed::{self, ZoneLabel},
+    },
+    system::tasks::panic_text,
 };
 
 /// A failure to encode or decode a datum. Cheap to clone; compared by its text.

@@ -9,7 +9,7 @@ use std::{
 
 use backon::{Backoff, BackoffBuilder};
 
-use crate::random::Random;
+use crate::system::random::Random;
 
 /// Makes the pauses between one consumer's attempts to reach one producer, anew after each success.
 pub type BackoffFactory = Arc<dyn Fn() -> Box<dyn Backoff> + Send + Sync>;

@@ -7,8 +7,10 @@ use tokio::time::Instant;
 
 use super::when::guarded;
 use crate::{
-    discovery::{Discovery, PeerInfo},
-    ticket::{Denial, Expiration, REVIEW_INTERVAL},
+    discovery::{
+        Discovery, PeerInfo,
+        ticket::{Denial, Expiration, REVIEW_INTERVAL},
+    },
     tickets::{self, TicketValidator},
     transport::CloseReason,
 };

@@ -12,9 +12,9 @@ use super::{
     },
 };
 use crate::{
-    decoder::Decoder,
     id::StreamId,
     schema::{self, fuzzing::encoded},
+    test_hooks::decoder::Decoder,
 };
 
 pub(crate) fn decoders() -> Vec<Decoder> {

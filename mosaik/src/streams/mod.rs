@@ -94,13 +94,10 @@ pub use self::{
     status::{ChannelConditions, ChannelInfo, State, Stats, When},
 };
 use crate::{
-    declaration::Declarations,
     discovery::Discovery,
     id::{NetworkId, PeerId},
-    random::Random,
-    schema::Datum,
-    sealed::ZoneLabel,
-    tasks::Tasks,
+    schema::{Datum, declaration::Declarations, sealed::ZoneLabel},
+    system::{random::Random, tasks::Tasks},
     telemetry::Meters,
     tickets::{TicketValidator, ZoneRef, Zones},
     transport::{StreamKind, Transport},

@@ -5,7 +5,7 @@ use std::{
     collections::BTreeMap,
     fmt,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, Weak,
+        Arc, MutexGuard, Weak,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -23,9 +23,9 @@ use super::{
 use crate::{
     discovery::{Discovery, PeerInfo},
     id::{PeerId, StreamId},
-    random::Random,
-    tasks::Tasks,
+    system::{random::Random, tasks::Tasks},
     telemetry::Meters,
+    util::sync::Mutex,
 };
 
 pub(super) struct ProducerRegistry {
@@ -149,7 +149,7 @@ impl ProducerRegistry {
     }
 
     fn lock(&self) -> MutexGuard<'_, Producers> {
-        self.producers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.producers.lock()
     }
 
     /// The producer of a stream, as its subscribers see it.

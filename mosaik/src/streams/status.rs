@@ -16,8 +16,8 @@ use super::Criteria;
 pub use super::when::{Conditions as ChannelConditions, When};
 use crate::{
     discovery::PeerEntry,
-    fmt::Short,
     id::{Digest, PeerId, StreamId},
+    util::fmt::Short,
 };
 
 /// The state of a channel.

@@ -9,7 +9,7 @@ use std::{
     future::{Future, poll_fn},
     panic::{AssertUnwindSafe, catch_unwind},
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{Arc, MutexGuard, OnceLock},
     task::{Context, Poll, ready},
 };
 
@@ -18,8 +18,8 @@ use crate::{
     discovery::PeerEntry,
     id::Tag,
     lifecycle::{Ended, warn_of_endless_wait},
-    many::IntoIterOrSingle,
-    tasks::panic_text,
+    system::tasks::panic_text,
+    util::{many::IntoIterOrSingle, sync::Mutex},
 };
 
 /// The peers of a roster at one moment.
@@ -73,7 +73,7 @@ impl Roster {
     }
 
     fn lock(&self) -> MutexGuard<'_, History> {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner)
+        self.history.lock()
     }
 
     fn current(&self) -> Arc<RosterSnapshot> {

@@ -4,11 +4,14 @@ use std::{
     borrow::Cow,
     collections::BTreeMap,
     fmt,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, MutexGuard},
 };
 
 use super::Metric;
-use crate::id::{StreamId, UniqueId};
+use crate::{
+    id::{StreamId, UniqueId},
+    util::sync::Mutex,
+};
 
 /// A source of metrics. Its counters never decrease.
 pub(crate) trait Metered: Send + Sync {
@@ -91,7 +94,7 @@ impl Reasons {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<&'static str, u64>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -3,7 +3,7 @@
 use std::{
     collections::HashMap,
     fmt,
-    sync::{Arc, LazyLock, Mutex, PoisonError},
+    sync::{Arc, LazyLock},
     time::Duration,
 };
 
@@ -17,7 +17,10 @@ use super::{
     ALL, MetricType,
     sample::{Metered, Sample, Series},
 };
-use crate::{fmt::ShortFmtExt, id::NetworkId};
+use crate::{
+    id::NetworkId,
+    util::{fmt::ShortFmtExt, sync::Mutex},
+};
 
 /// The interval between sampling rounds.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -197,7 +200,7 @@ impl PublishedSeries {
                 to_recorders(&|to| to.register_counter(key, &METADATA).increment(more));
             }
             MetricType::Gauge => {
-                let mut gauges = GAUGES.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut gauges = GAUGES.lock();
                 let total = gauges.entry(key.clone()).or_default();
                 total.sources += usize::from(is_new);
                 total.value = total.value.saturating_sub(self.value) + value;
@@ -209,7 +212,7 @@ impl PublishedSeries {
 }
 
 fn take_from_total(key: &Key, value: u64) {
-    let mut gauges = GAUGES.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut gauges = GAUGES.lock();
     let Some(total) = gauges.get_mut(key) else { return };
     total.sources -= 1;
     total.value = total.value.saturating_sub(value);

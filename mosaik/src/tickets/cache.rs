@@ -1,11 +1,9 @@
 //! The cache of verified ticket contents. Peers are validated repeatedly, and a signature check
 //! takes as long as a thousand comparisons.
 
-use std::{
-    collections::HashMap,
-    fmt, mem,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::HashMap, fmt, mem, sync::Arc};
+
+use crate::util::sync::Mutex;
 
 /// The size of one generation of the cache, in bytes. Beyond it, the least recently used tickets
 /// are evicted, and verified again at their next use.
@@ -50,7 +48,7 @@ impl<T> Cache<T> {
     }
 
     fn with<R>(&self, changes: u64, f: impl FnOnce(&mut Generations<T>) -> R) -> R {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.lock();
         if known.changes != changes {
             *known = Generations { changes, ..Generations::default() };
         }
@@ -122,7 +120,7 @@ mod tests {
             cache.read(&ticket(number), 0, |()| true, || ());
             cache.read(&ticket(0), 0, |()| true, || panic!("it is known"));
         }
-        let known = cache.0.lock().unwrap();
+        let known = cache.0.lock();
         assert!(known.recent.len() + known.earlier.len() < 2100);
     }
 }

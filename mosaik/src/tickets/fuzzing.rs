@@ -6,7 +6,7 @@ use iroh::SecretKey;
 use super::{
     EdDsaSigningKey, Expiration, JwkSet, Jwt, JwtTicketBuilder, SharedKey, TicketValidator,
 };
-use crate::{decoder::Decoder, discovery::PeerEntry};
+use crate::{discovery::PeerEntry, test_hooks::decoder::Decoder};
 
 /// One key of each kind that a set can have, and one that is passed over.
 const KEYS: &str = r#"{"keys":[

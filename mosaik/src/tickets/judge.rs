@@ -9,9 +9,11 @@ use chrono::{DateTime, Utc};
 
 use super::{InvalidTicket, TicketValidator};
 use crate::{
-    clock::Clock,
-    discovery::{PeerEntry, TicketRefusals},
-    ticket::{Expiration, Verdict},
+    discovery::{
+        PeerEntry, TicketRefusals,
+        ticket::{Expiration, Verdict},
+    },
+    system::clock::Clock,
 };
 
 /// Checks a peer's tickets at the date `now`. All validators must pass, and the verdict holds until

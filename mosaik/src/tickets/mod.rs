@@ -45,6 +45,6 @@ pub use self::{
     zone::{TrustZone, ZoneRef, Zones},
 };
 pub use crate::{
-    sealed::Sealed,
-    ticket::{Expiration, Ticket, TicketClass},
+    discovery::ticket::{Expiration, Ticket, TicketClass},
+    schema::sealed::Sealed,
 };

@@ -8,7 +8,7 @@ use super::{Expiration, InvalidTicket, Ticket, TicketClass, TicketValidator};
 use crate::{
     discovery::PeerEntry,
     id::{PeerId, UniqueId},
-    text,
+    system::text,
 };
 
 const CLASS: TicketClass = UniqueId::hash_str("mosaik shared key");

@@ -7,10 +7,8 @@ use iroh::SecretKey;
 
 use super::{Expiration, InvalidTicket, Ticket, TicketClass, TicketValidator, are_lacking};
 use crate::{
-    discovery::TicketRefusals,
-    discovery::{PeerEntry, SignedPeerEntry},
+    discovery::{PeerEntry, SignedPeerEntry, TicketRefusals, ticket::Verdict},
     id::UniqueId,
-    ticket::Verdict,
 };
 
 /// Passes tickets that hold their expiry in seconds since 1970, or `never`.

@@ -3,10 +3,12 @@
 use std::{borrow::Cow, fmt, sync::Arc};
 
 use crate::{
-    discovery::PeerEntry,
-    fmt::ShortFmtExt,
+    discovery::{
+        PeerEntry,
+        ticket::{Expiration, TicketClass},
+    },
     id::UniqueId,
-    ticket::{Expiration, TicketClass},
+    util::fmt::ShortFmtExt,
 };
 
 /// The ticket does not pass. Nothing changed; the peer may show another one.

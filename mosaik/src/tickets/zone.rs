@@ -4,17 +4,22 @@ use std::{
     borrow::Cow,
     collections::BTreeMap,
     fmt,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{Arc, MutexGuard, OnceLock},
 };
 
 use super::{InvalidTicket, TicketValidator, required};
 use crate::{
-    discovery::PeerEntry,
+    discovery::{
+        PeerEntry,
+        ticket::{Expiration, TicketClass},
+    },
     id::UniqueId,
-    schema::Datum,
-    sealed::{Sealed, ZoneLabel},
+    schema::{
+        Datum,
+        sealed::{Sealed, ZoneLabel},
+    },
     telemetry::{self, Metered, Sample},
-    ticket::{Expiration, TicketClass},
+    util::sync::Mutex,
 };
 
 /// A zone that only certain peers can enter.
@@ -233,7 +238,7 @@ impl Zones {
     }
 
     fn table(&self) -> MutexGuard<'_, ZoneTable> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// The zone of this name.
@@ -270,7 +275,7 @@ impl Zones {
 
 impl Metered for Mutex<ZoneTable> {
     fn sample(&self, sample: &mut Sample) {
-        let known = self.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = self.lock();
         let declassified = known.labels.values().map(|label| label.declassified()).sum();
         sample.add(&telemetry::DECLASSIFIED, declassified);
     }

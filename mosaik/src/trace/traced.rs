@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use tracing::Span;
 
 use super::{TraceContext, continue_in, set_parent};
-use crate::spans;
+use crate::system::spans;
 
 /// A value with the [current](TraceContext::current) trace context of its producer.
 ///

@@ -9,7 +9,6 @@ use super::{
     connection::{Connection, LaneKind, SideLaneKind},
     handshakes::{HandshakeLimiter, HandshakePermit},
     hello::{ConnectionTag, HelloRole},
-    lock,
     stream::SendStream,
 };
 use crate::id::PeerId;
@@ -81,7 +80,7 @@ impl Transport {
     /// start at once would wait until the first links reach [`Config::unused_after`].
     fn make_room_for(&self, peer: &PeerId) -> bool {
         let Config { max_peers, unused_after, .. } = self.0.config;
-        let peers = lock(&self.0.peers);
+        let peers = self.0.peers.lock();
         if peers.len() < max_peers || peers.link(peer).is_some() {
             return true;
         }

@@ -13,7 +13,6 @@ use super::{
     error::DialError,
     hello::HelloRole,
     link::Link,
-    lock,
 };
 use crate::id::PeerId;
 
@@ -66,7 +65,7 @@ impl Transport {
 
     /// Joins the dial in progress to this peer, or starts one. The flag is true for a new dial.
     fn dialling(&self, to: &EndpointAddr) -> (PendingDial, bool) {
-        let mut dials = lock(&self.0.dials);
+        let mut dials = self.0.dials.lock();
         if let Some(dialling) = dials.get(&to.id) {
             return (dialling.clone(), false);
         }
@@ -77,7 +76,7 @@ impl Transport {
         self.0.tasks.for_peer(&to.id).spawn("transport.dial", async move {
             let peer = to.id;
             let result = transport.dial(to).await;
-            lock(&transport.0.dials).remove(&peer);
+            transport.0.dials.lock().remove(&peer);
             outcome.send_replace(Some(result));
         });
         (dialling, true)

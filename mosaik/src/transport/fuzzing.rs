@@ -4,8 +4,8 @@ use bytes::{Bytes, BytesMut};
 
 use super::{connection::SideLaneKind, hello, message, slots};
 use crate::{
-    decoder::Decoder,
     schema::{self, fuzzing::encoded},
+    test_hooks::decoder::Decoder,
 };
 
 /// A message limit chosen so that mutated lengths fall both below and above it.

@@ -8,12 +8,14 @@
 use std::{
     collections::{BTreeMap, HashMap},
     net::{IpAddr, Ipv6Addr},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, MutexGuard},
     time::Duration,
 };
 
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+
+use crate::util::sync::Mutex;
 
 /// The time for which a handshake keeps its permit against others from the same address. After it,
 /// the handshake is cancelled if another needs the permit.
@@ -76,7 +78,7 @@ impl HandshakeLimiter {
     }
 
     fn lock(&self) -> MutexGuard<'_, HandshakeTable> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

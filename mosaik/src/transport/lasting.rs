@@ -17,7 +17,7 @@ use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::{Capability, Exchange, Link, RequestError, StreamKind};
-use crate::tasks::timeout;
+use crate::system::tasks::timeout;
 
 /// The most calls and response streams that one node has open at another. A further call is refused
 /// with `NoCapacity`. The requests of groups and operators are counted apart, up to the same limit.

@@ -5,7 +5,7 @@ use std::{
     net::IpAddr,
     pin::pin,
     sync::{
-        Arc, Mutex, OnceLock,
+        Arc, OnceLock,
         atomic::{AtomicU64, AtomicUsize, Ordering},
     },
     time::Duration,
@@ -26,12 +26,11 @@ use super::{
     error::OpenError,
     hello::{Capability, ConnectionTag, HelloClaim, LaneSignal},
     lasting::LastingRequests,
-    lock,
     side::SideLane,
     stream::{RecvStream, SendStream},
     tokens::Tokens,
 };
-use crate::{id::PeerId, tasks::timeout};
+use crate::{id::PeerId, system::tasks::timeout, util::sync::Mutex};
 
 /// The minimum time that a link stays unused before it is closed, whatever the configuration. It
 /// exceeds the time for which a thread may be descheduled between two instructions.
@@ -271,7 +270,7 @@ pub(crate) struct LinkGuard(Arc<LinkUse>);
 impl LinkGuard {
     /// Replaces the permit of the stream's quota, which is released with the last clone.
     pub(super) fn set_permit(&self, permit: Option<OwnedSemaphorePermit>) {
-        *lock(&self.0.permit) = permit;
+        *self.0.permit.lock() = permit;
     }
 }
 

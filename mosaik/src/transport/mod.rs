@@ -6,7 +6,7 @@
 use std::{
     collections::HashMap,
     fmt,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -19,11 +19,10 @@ use tokio::{
 };
 
 use crate::{
-    clock::Clock,
     id::{NetworkId, PeerId},
-    random::Random,
-    tasks::Tasks,
+    system::{clock::Clock, random::Random, tasks::Tasks},
     telemetry::Metered,
+    util::sync::Mutex,
 };
 
 mod accept;
@@ -327,7 +326,7 @@ impl Transport {
     {
         let handler: ControlStreamHandler =
             Arc::new(move |link, send, recv| Box::pin(handler(link, send, recv)));
-        lock(&self.0.handlers).insert(kind, handler);
+        self.0.handlers.lock().insert(kind, handler);
         for link in self.links() {
             self.allow_streams(&link);
         }
@@ -355,7 +354,7 @@ impl Transport {
 
     /// Closes all links at once.
     pub(crate) fn close_links(&self, reason: CloseReason) {
-        lock(&self.0.peers).close_all(reason);
+        self.0.peers.lock().close_all(reason);
     }
 
     /// The node's own addresses, as they change.
@@ -378,12 +377,12 @@ impl Transport {
 
     /// The link to a peer, if one is up.
     pub(crate) fn link(&self, peer: &PeerId) -> Option<Link> {
-        lock(&self.0.peers).link(peer).filter(|link| !link.is_closed())
+        self.0.peers.lock().link(peer).filter(|link| !link.is_closed())
     }
 
     /// All links that are up.
     pub(crate) fn links(&self) -> Vec<Link> {
-        lock(&self.0.peers).links()
+        self.0.peers.lock().links()
     }
 
     /// The timeout of one departure step: `window`, extended if round trips are long.
@@ -400,7 +399,7 @@ impl Transport {
     /// Closes connections to runs of the peer older than `start`. While one is open, the new run
     /// cannot be dialled under the same id.
     pub(crate) fn saw_incarnation(&self, peer: &PeerId, start: u64) {
-        lock(&self.0.peers).supersede(peer, start);
+        self.0.peers.lock().supersede(peer, start);
     }
 
     /// Refuses new peers from now on and waits for the hellos in progress, so that there is a link
@@ -417,7 +416,7 @@ impl Transport {
     /// QUIC keeps a closed connection while it drains, especially an unanswered one. This does not
     /// wait for draining; the sockets are freed when it ends.
     pub(crate) async fn close(&self) {
-        let connections = lock(&self.0.peers).connections();
+        let connections = self.0.peers.lock().connections();
         self.close_links(CloseReason::GracefulShutdown);
         let heard = async {
             for connection in &connections {
@@ -433,7 +432,7 @@ impl Transport {
     }
 
     fn holds(&self, peer: &PeerId) -> Option<ConnectionTag> {
-        lock(&self.0.peers).holds(peer)
+        self.0.peers.lock().holds(peer)
     }
 }
 
@@ -441,8 +440,4 @@ impl fmt::Debug for Transport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Transport").field("id", &self.0.id).finish_non_exhaustive()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

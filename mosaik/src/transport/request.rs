@@ -19,7 +19,7 @@ use super::{
     message::{MessageHead, MessageReader, MessageWriter, put_length},
     stream::{RecvStream, SendStream},
 };
-use crate::tasks::{timeout, timeout_at};
+use crate::system::tasks::{timeout, timeout_at};
 
 /// Maximum message size on the control lane, in bytes. Longer messages use the bulk lane.
 const SHORT_BYTES: usize = 64 * 1024;

@@ -16,11 +16,10 @@ use super::{
         HelloContext, HelloRole, LaneSignal,
     },
     link::Link,
-    lock,
     message::{MessageReader, MessageWriter},
     stream::{RecvStream, SendStream},
 };
-use crate::{id::PeerId, tasks::timeout};
+use crate::{id::PeerId, system::tasks::timeout};
 
 /// Timeout for a stream's kind byte. After it the stream is refused with `ProtocolViolation` and
 /// counted.
@@ -62,11 +61,11 @@ impl ConnectionRegistry for CandidateConnection<'_> {
     }
 
     fn decide(&self, claim: &HelloClaim) -> ConnectionVerdict {
-        lock(&self.transport.0.peers).decide(claim, self.connection, self.begun)
+        self.transport.0.peers.lock().decide(claim, self.connection, self.begun)
     }
 
     fn obey(&self, claim: &HelloClaim) -> ConnectionVerdict {
-        lock(&self.transport.0.peers).obey(claim, self.connection)
+        self.transport.0.peers.lock().obey(claim, self.connection)
     }
 }
 
@@ -87,7 +86,7 @@ impl Drop for ConnectionTableGuard<'_> {
     fn drop(&mut self) {
         if !self.kept {
             let peer = self.connection.remote_id();
-            lock(&self.transport.0.peers).vacate(&peer, hello::tag_of(self.connection));
+            self.transport.0.peers.lock().vacate(&peer, hello::tag_of(self.connection));
         }
     }
 }
@@ -169,7 +168,7 @@ impl Transport {
             self.0.tokens.clone(),
             self.0.config.dial_timeout,
         );
-        if !lock(&self.0.peers).admit(&claim, link.clone()) {
+        if !self.0.peers.lock().admit(&claim, link.clone()) {
             return Err(CloseReason::Duplicate);
         }
         self.allow_streams(&link);
@@ -180,7 +179,7 @@ impl Transport {
 
     /// Sets the peer's stream limit from the quotas of the stream kinds that are served.
     pub(super) fn allow_streams(&self, link: &Link) {
-        let shares: usize = lock(&self.0.handlers).keys().map(|kind| kind.share()).sum();
+        let shares: usize = self.0.handlers.lock().keys().map(|kind| kind.share()).sum();
         link.0.lasting.quotas.fetch_max(u32::try_from(shares).unwrap_or(u32::MAX / 4), Relaxed);
         link.allow_streams();
     }
@@ -224,7 +223,7 @@ impl ControlSession {
         // Whatever ended it: a link without its signals or streams is of no use.
         link.close(CloseReason::UnexpectedClose);
         let reason = link.closed().await;
-        lock(&transport.0.peers).vacate(&link.peer(), link.tag());
+        transport.0.peers.lock().vacate(&link.peer(), link.tag());
         let _ = transport.0.events.send(LinkEvent::Down { peer: link.peer(), reason });
     }
 }
@@ -256,7 +255,7 @@ async fn serve_stream(
 ) {
     let hold = link.hold();
     let kind = timeout(KIND_TIMEOUT, pin!(read_kind(&mut recv))).await.ok().flatten();
-    let handler = kind.and_then(|kind| lock(&transport.0.handlers).get(&kind).cloned());
+    let handler = kind.and_then(|kind| transport.0.handlers.lock().get(&kind).cloned());
     let (Some(kind), Some(handler)) = (kind, handler) else {
         // A newer peer may know more stream kinds: refuse the stream but keep the link.
         send.reset(CloseReason::ProtocolViolation);

@@ -3,10 +3,7 @@
 //! It is dialled by the side that dialled the control connection, with a token that the other
 //! side gave out on the control connection: used once, bound to lane, peer and connection.
 
-use std::{
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::time::Duration;
 
 use ::iroh::EndpointAddr;
 use bytes::Bytes;
@@ -26,6 +23,7 @@ use super::{
     meter::TransportCounters,
     slots::{SideLaneStream, Slots},
 };
+use crate::util::sync::Mutex;
 
 /// Timeout for opening the lane. After it the operation that needed the lane is retried.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -110,7 +108,7 @@ impl SideLane {
     /// Returns true, and records the time, if a request for the lane is due.
     fn is_time_to_ask(&self) -> bool {
         let now = Instant::now();
-        let mut asked = self.asked.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut asked = self.asked.lock();
         let is_time = asked.is_none_or(|last| now >= last + ASK_AGAIN);
         if is_time {
             *asked = Some(now);

@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, MutexGuard,
         atomic::{AtomicU32, AtomicU64, Ordering},
     },
 };
@@ -18,6 +18,7 @@ use super::{
     link::{Link, LinkGuard},
     stream::{RecvStream, SendStream},
 };
+use crate::util::sync::Mutex;
 
 /// First byte of a stream that is for a slot.
 const DATA: u8 = 1;
@@ -44,7 +45,7 @@ pub(super) struct SlotQueue {
 
 impl SlotQueue {
     fn lock(&self) -> MutexGuard<'_, VecDeque<(SendStream, RecvStream)>> {
-        self.streams.lock().unwrap_or_else(PoisonError::into_inner)
+        self.streams.lock()
     }
 
     fn push(&self, streams: (SendStream, RecvStream)) {
@@ -88,7 +89,7 @@ impl Slots {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, SlotTarget>> {
-        self.expected.lock().unwrap_or_else(PoisonError::into_inner)
+        self.expected.lock()
     }
 
     /// Delivers a stream to its slot, or refuses it with `StreamNotFound`.

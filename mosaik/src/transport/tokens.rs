@@ -3,7 +3,7 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, MutexGuard, Weak},
 };
 
 use super::{
@@ -11,7 +11,7 @@ use super::{
     hello::ConnectionTag,
     link::{Link, LinkState},
 };
-use crate::{id::PeerId, random::Random};
+use crate::{id::PeerId, system::random::Random, util::sync::Mutex};
 
 /// Tokens that were given out and not yet used.
 #[derive(Debug)]
@@ -32,7 +32,7 @@ impl Tokens {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<ConnectionTag, IssuedLaneToken>> {
-        self.given.lock().unwrap_or_else(PoisonError::into_inner)
+        self.given.lock()
     }
 
     /// Issues the link's token for a lane, or returns the outstanding one. Repeated requests

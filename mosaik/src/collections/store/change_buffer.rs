@@ -1,11 +1,8 @@
 //! Buffers the recent changes of a collection for its listeners.
 
-use std::{
-    collections::VecDeque,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::VecDeque, sync::MutexGuard};
 
-use crate::groups::Index;
+use crate::{groups::Index, util::sync::Mutex};
 
 /// The maximum number of buffered changes. Beyond it the oldest is dropped, and a listener that has
 /// not received it gets `Lagged`.
@@ -44,7 +41,7 @@ impl<E> Default for ChangeBuffer<E> {
 
 impl<E: Clone> ChangeBuffer<E> {
     fn lock(&self) -> MutexGuard<'_, ChangeRing<E>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Adds changes, each with its version and its size in memory.

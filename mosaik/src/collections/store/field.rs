@@ -25,7 +25,7 @@ use crate::{
     },
     groups::{ChangeCursor, Index, content::RowCommand},
     schema::{DecodeError, Schema},
-    tasks::panic_text,
+    system::tasks::panic_text,
 };
 
 /// The type-erased kind of a field, used to open a store.

@@ -23,13 +23,13 @@ use crate::{
         vec::VecKind,
         wire::put_number,
     },
-    decoder::Decoder,
     groups::{
         ApplyContext, Cursor, EncodedRun, ErasedMachine, Index, MachineResponse, RunBuilder,
         SessionId, Term,
     },
     id::{GroupId, NetworkId},
-    tasks::Tasks,
+    system::tasks::Tasks,
+    test_hooks::decoder::Decoder,
 };
 
 type Texts = MapKind<String, u16>;

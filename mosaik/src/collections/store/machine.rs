@@ -27,9 +27,11 @@ use crate::{
         MachinePanic, MachineResponse, Reply, ResponseSink,
     },
     id::{Digest, PeerId},
-    schema::{DecodeError, EncodeError},
-    sealed::{self, ZoneLabel},
-    tasks::{Tasks, panic_text},
+    schema::{
+        DecodeError, EncodeError,
+        sealed::{self, ZoneLabel},
+    },
+    system::tasks::{Tasks, panic_text},
 };
 
 /// Store-wide commands, numbered from the end of the fields.

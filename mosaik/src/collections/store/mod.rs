@@ -30,7 +30,7 @@ use std::{
     any::Any,
     fmt,
     sync::{
-        Arc, Mutex, PoisonError, Weak,
+        Arc, Weak,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
@@ -61,7 +61,7 @@ pub use self::{
     tx::{Abort, TxCore, TxError},
 };
 use super::{events::CollectionEvents, when::When};
-use crate::{groups::MemberState, id::GroupId, sealed};
+use crate::{groups::MemberState, id::GroupId, schema::sealed, util::sync::Mutex};
 
 /// A member, shared by all handles of a collection on this node.
 pub(crate) struct Store {
@@ -108,7 +108,7 @@ impl Store {
 
     /// Returns the state that all handles of a field share.
     fn shared<S: Default + Send + Sync + 'static>(&self, field: u32) -> Arc<S> {
-        let mut known = self.shared[field as usize].lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.shared[field as usize].lock();
         known.as_ref().and_then(|it| it.upgrade()?.downcast().ok()).unwrap_or_else(|| {
             let shared = Arc::new(S::default());
             *known = Some(Arc::downgrade(&shared) as _);

@@ -20,7 +20,7 @@ use crate::{
     id::{Digest, UniqueId},
     network::Network,
     schema::Schema,
-    tasks::Tasks,
+    system::tasks::Tasks,
 };
 
 const KEY_CONTEXT: &str = "mosaik 2026 collection";

@@ -17,14 +17,13 @@ use crate::{
         command::{ANSWER, Command},
         wire::{put_bytes, put_number},
     },
-    declaration::Declarations,
     groups::{
         ChangeCursor, CollectionContent, EncodedChange, EncodedField, FieldReport, Index,
         RowFilter,
         content::{RowCommand, RowWrite},
     },
     id::GroupId,
-    schema::{self, Schema},
+    schema::{self, Schema, declaration::Declarations},
 };
 
 /// The size from which an entry that does not fit is passed over, in bytes.

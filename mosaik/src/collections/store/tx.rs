@@ -23,8 +23,10 @@ use crate::{
         error::Error as WriteError,
         wire::CommandReader,
     },
-    schema::{self, EncodeError, Sent, check_sent},
-    sealed::{self, ZoneLabel},
+    schema::{
+        self, EncodeError, Sent, check_sent,
+        sealed::{self, ZoneLabel},
+    },
 };
 
 /// Aborts a transaction, with a reason. Created by `require` or from a string.

@@ -9,14 +9,17 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, MutexGuard},
     time::Duration,
 };
 
 use tokio::{sync::Notify, time::Instant};
 
 use super::Job;
-use crate::collections::{error::Error, value::Value};
+use crate::{
+    collections::{error::Error, value::Value},
+    util::sync::Mutex,
+};
 
 pub(super) struct JobInbox<T: Value> {
     /// The waiters for each lease duration, in microseconds.
@@ -62,11 +65,11 @@ pub(super) struct JobWaiter<T: Value> {
 
 impl<T: Value> JobInbox<T> {
     fn lines(&self) -> MutexGuard<'_, BTreeMap<u64, LeaseWaiters<T>>> {
-        self.lines.lock().unwrap_or_else(PoisonError::into_inner)
+        self.lines.lock()
     }
 
     fn backoff(&self) -> MutexGuard<'_, TakeBackoff> {
-        self.backoff.lock().unwrap_or_else(PoisonError::into_inner)
+        self.backoff.lock()
     }
 
     pub(super) fn set_pause(&self, pause: Duration) {

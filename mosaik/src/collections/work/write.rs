@@ -28,8 +28,8 @@ use crate::{
     groups::Reply,
     id::PeerId,
     lifecycle::WorkGuard,
-    random::Random,
-    sealed::{self, ZoneLabel},
+    schema::sealed::{self, ZoneLabel},
+    system::random::Random,
 };
 
 /// The time for which a taken job that no caller waits for is kept for the next `take`. After that,

@@ -8,9 +8,13 @@ use super::{
     known::{CatalogPeer, GateStatus},
 };
 use crate::{
-    discovery::{entry::SignedPeerEntry, refusal::Refusal, version::micros},
+    discovery::{
+        entry::SignedPeerEntry,
+        refusal::Refusal,
+        ticket::{Denial, Expiration, REVIEW_INTERVAL, Ticket, Verdict},
+        version::micros,
+    },
     id::PeerId,
-    ticket::{Denial, Expiration, REVIEW_INTERVAL, Ticket, Verdict},
 };
 
 impl CatalogState {

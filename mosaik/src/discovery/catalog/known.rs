@@ -3,13 +3,11 @@
 use std::cmp::max;
 
 use super::rules::{Rules, TOLD_AT_ONCE, has_outgrown};
-use crate::{
-    discovery::{
-        beat::{Beat, Departure},
-        entry::SignedPeerEntry,
-        version::PeerEntryVersion,
-    },
+use crate::discovery::{
+    beat::{Beat, Departure},
+    entry::SignedPeerEntry,
     ticket::{Denial, Expiration, Ticket},
+    version::PeerEntryVersion,
 };
 
 /// The newest record, heartbeat and departure of one peer. A departure removes the records and

@@ -24,8 +24,8 @@ pub(crate) use state::{
 
 use super::entry::{PeerEntry, SignedPeerEntry};
 use crate::{
-    fmt::Short,
     id::{NetworkId, PeerId},
+    util::fmt::Short,
 };
 
 /// An immutable snapshot of the peers that a node knows. It is cheap to clone.

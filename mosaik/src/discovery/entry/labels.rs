@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::PeerEntry;
 use crate::{
     discovery::label::{Label, tag_of},
-    many::IntoIterOrSingle,
+    util::many::IntoIterOrSingle,
 };
 
 impl PeerEntry {

@@ -4,7 +4,7 @@ mod labels;
 mod signed;
 #[cfg(test)]
 mod tests;
-mod tickets;
+mod ticket_list;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,11 +24,10 @@ pub use signed::SignedPeerEntry;
 
 use super::{derived::NetworkTag, error::Error, version::PeerEntryVersion};
 use crate::{
-    clock,
-    fmt::Short,
+    discovery::ticket::{Ticket, TicketDigest},
     id::{FunctionId, GroupId, NetworkId, PeerId, StreamId, Tag, UniqueId},
-    many::IntoIterOrSingle,
-    ticket::{Ticket, TicketDigest},
+    system::clock,
+    util::{fmt::Short, many::IntoIterOrSingle},
 };
 
 /// The largest encoded record, in bytes. An edit beyond it fails with [`Error::TooLarge`].

@@ -14,10 +14,10 @@ use crate::{
         error::Error,
         label,
         refusal::Refusal,
+        ticket::{MAX_TICKETS_BYTES, Ticket},
     },
     id::{NetworkId, PeerId},
     schema,
-    ticket::{MAX_TICKETS_BYTES, Ticket},
 };
 
 /// The largest encoded record that is gossiped, in bytes. For a larger one only the heartbeat is

@@ -3,9 +3,8 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::{
-    clock::Clock,
-    discovery::{beat::Beat, refusal::Refusal, version::micros},
-    ticket::MAX_TICKETS_BYTES,
+    discovery::{beat::Beat, refusal::Refusal, ticket::MAX_TICKETS_BYTES, version::micros},
+    system::clock::Clock,
 };
 
 fn key(seed: u8) -> SecretKey {

@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, MutexGuard},
     time::Duration,
 };
 
@@ -12,7 +12,7 @@ use super::{
     outbox::Outbox,
     shares::{GossipQuotaStatus, GossipQuotas},
 };
-use crate::{discovery::catalog::News, id::PeerId, transport::CloseReason};
+use crate::{discovery::catalog::News, id::PeerId, transport::CloseReason, util::sync::Mutex};
 
 /// The most neighbours that a node has. Further peers choose somebody else.
 const MAX_NEIGHBORS: usize = 12;
@@ -137,7 +137,7 @@ impl Neighbors {
     }
 
     fn lock(&self) -> MutexGuard<'_, NeighborTable> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        self.table.lock()
     }
 }
 

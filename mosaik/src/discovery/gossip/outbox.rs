@@ -1,17 +1,13 @@
 //! The updates waiting to be sent to one neighbour.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeSet, sync::MutexGuard, time::Duration};
 
 use tokio::{
     sync::Notify,
     time::{Instant, sleep_until},
 };
 
-use crate::{discovery::catalog::News, id::PeerId};
+use crate::{discovery::catalog::News, id::PeerId, util::sync::Mutex};
 
 /// The shortest interval between batches of records. The first record is sent at once; simultaneous
 /// changes of many peers share a message.
@@ -58,7 +54,7 @@ impl Outbox {
     }
 
     fn lock(&self) -> MutexGuard<'_, PendingGossip> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pending.lock()
     }
 }
 

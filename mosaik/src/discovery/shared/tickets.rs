@@ -1,6 +1,6 @@
 //! Validates the tickets of peers and tracks the ones to fetch.
 
-use std::{collections::BTreeSet, sync::PoisonError};
+use std::collections::BTreeSet;
 
 use tokio::sync::Notify;
 
@@ -11,10 +11,10 @@ use crate::{
         entry::{PeerEntry, SignedPeerEntry},
         gate::CatalogGate,
         refusal::Refusal,
+        ticket::{Denial, Ticket},
         version::PeerEntryVersion,
     },
     id::{PeerId, UniqueId},
-    ticket::{Denial, Ticket},
 };
 
 /// The records and tickets to fetch directly from their peers.
@@ -45,7 +45,7 @@ impl IndexedCatalog {
 impl DiscoveryState {
     /// Admits only peers that pass this gate, if there is one.
     pub(in crate::discovery) fn with_gate(mut self, gate: Option<Box<dyn CatalogGate>>) -> Self {
-        let guarded = self.state.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let guarded = self.state.get_mut();
         guarded.state.set_gated(gate.is_some());
         Self { gate, ..self }
     }

@@ -17,7 +17,7 @@ use crate::{
         config::Config,
     },
     id::PeerId,
-    random::Random,
+    system::random::Random,
     transport::{CloseReason, DialError, Link},
 };
 

@@ -9,7 +9,7 @@ use super::{PeerConnector, PeerSource};
 use crate::{
     discovery::{entry::SignedPeerEntry, shared::DiscoveryState},
     id::{NetworkId, PeerId},
-    random::Random,
+    system::random::Random,
 };
 
 #[derive(Debug)]

@@ -1,14 +1,12 @@
 //! Nodes that have nothing in common but the network's name and a DHT.
 
-use std::{
-    collections::HashMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::HashMap, sync::MutexGuard};
 
 use super::{
     super::sources::{DhtClient, DhtError, DhtSource, PeerSource, StoredValue},
     *,
 };
+use crate::util::sync::Mutex;
 
 /// The duration of a lookup on the internet.
 const LOOKUP: Duration = Duration::from_secs(2);
@@ -40,7 +38,7 @@ impl Table {
     }
 
     fn lock(&self) -> MutexGuard<'_, Stored> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Lets a node look for others here.

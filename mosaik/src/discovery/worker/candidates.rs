@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use iroh::EndpointAddr;
 
-use crate::{id::PeerId, random::Random};
+use crate::{id::PeerId, system::random::Random};
 
 pub(in crate::discovery) type SourceName = &'static str;
 

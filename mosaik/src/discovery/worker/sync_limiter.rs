@@ -1,11 +1,7 @@
 //! Rate limits for incoming syncs: one at a time and about one a second for each peer, and a few at
 //! once in total. The others wait.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
@@ -13,7 +9,7 @@ use tokio::{
 };
 
 use super::syncs::PAUSE;
-use crate::id::PeerId;
+use crate::{id::PeerId, util::sync::Mutex};
 
 /// The most incoming syncs served at once, one for each peer. The others wait.
 const MAX_AT_ONCE: usize = 8;
@@ -80,7 +76,7 @@ impl CatalogSyncLimiter {
     }
 
     fn with<T>(&self, f: impl FnOnce(&mut HashMap<PeerId, CatalogSyncQuota>) -> T) -> T {
-        f(&mut self.peers.lock().unwrap_or_else(PoisonError::into_inner))
+        f(&mut self.peers.lock())
     }
 }
 

@@ -12,7 +12,7 @@ use crate::{
         entry::SignedPeerEntry,
     },
     id::PeerId,
-    random::Random,
+    system::random::Random,
 };
 
 /// The neighbour count below which healing dials the peers that sources found.

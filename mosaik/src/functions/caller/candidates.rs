@@ -13,17 +13,15 @@ use futures::stream::{self, StreamExt};
 use tokio::{sync::watch, time::Instant};
 
 use crate::{
-    discovery::{Discovery, PeerDelta, PeerDeltas, PeerEntry, PeerInfo},
+    discovery::{Discovery, PeerDelta, PeerDeltas, PeerEntry, PeerInfo, ticket::Expiration},
     functions::contract::Validators,
     id::PeerId,
-    random::Random,
     streams::{
         eligible::{self, Require},
         preference::Preferences,
         when::Roster,
     },
-    tasks::Tasks,
-    ticket::Expiration,
+    system::{random::Random, tasks::Tasks},
 };
 
 /// A handler counts as equal to the quickest if its expected latency is within this factor.

@@ -1,16 +1,13 @@
 //! Explains to a caller how a handler's types differ from its own.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Mutex, PoisonError},
-};
+use std::collections::BTreeSet;
 
 use super::CallerState;
 use crate::{
-    declaration::TypeReport,
-    fmt::shown,
     id::{FunctionId, PeerId},
+    schema::declaration::TypeReport,
     transport::decode_message,
+    util::{fmt::shown, sync::Mutex},
 };
 
 /// The most mismatches that are remembered. Beyond it, an earlier one may be logged again.
@@ -24,7 +21,7 @@ pub(in crate::functions) struct MismatchLog(Mutex<BTreeSet<(FunctionId, PeerId)>
 impl MismatchLog {
     /// Returns true the first time.
     fn insert(&self, function: FunctionId, peer: PeerId) -> bool {
-        let mut logged = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged = self.0.lock();
         if logged.len() > MAX_LOGGED {
             logged.clear();
         }

@@ -22,8 +22,7 @@ use super::{
 };
 use crate::{
     id::{FunctionId, PeerId},
-    schema::{self, DecodeError, Sent},
-    sealed,
+    schema::{self, DecodeError, Sent, sealed},
     telemetry::Metered,
     transport::{MessageError, RequestError},
 };

@@ -13,8 +13,10 @@ use futures::{Stream, StreamExt, stream, stream::BoxStream};
 use super::search::OpenCall;
 use crate::{
     functions::{CallError, error::Failure, protocol::MAX_BYTES},
-    schema::{self, Sent},
-    sealed::{self, ZoneLabel},
+    schema::{
+        self, Sent,
+        sealed::{self, ZoneLabel},
+    },
     transport::RequestError,
 };
 

@@ -21,9 +21,8 @@ use crate::{
         report::FunctionProfile,
     },
     id::{FunctionId, PeerId},
-    schema::Fingerprint,
-    sealed::ZoneLabel,
-    spans,
+    schema::{Fingerprint, sealed::ZoneLabel},
+    system::spans,
     trace::{self, TraceContext},
     transport::{
         CloseReason, DialError, Exchange, LEAST_UNUSED, OpenError, RequestError, StreamKind,

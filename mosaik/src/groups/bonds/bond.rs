@@ -2,7 +2,7 @@
 
 use std::{
     fmt,
-    sync::{Arc, Mutex, OnceLock},
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -24,6 +24,7 @@ use crate::{
     groups::{member::MemberId, raft::WireError},
     id::{PeerId, UniqueId},
     transport::{CloseReason, Link},
+    util::sync::Mutex,
 };
 
 /// An event that the bonds of a group send to its worker.

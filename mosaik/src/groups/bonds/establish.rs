@@ -23,10 +23,9 @@ use super::{
     traffic::Traffic,
 };
 use crate::{
-    declaration::TypeReport,
     groups::member::MemberId,
     id::{PeerId, UniqueId},
-    schema,
+    schema::{self, declaration::TypeReport},
     transport::{
         CloseReason, Link, LogSlot, MessageReader, MessageWriter, OpenError, RecvStream,
         SendStream, StreamKind, tell_refused,

@@ -9,12 +9,14 @@ use super::{
     samples,
 };
 use crate::{
-    declaration::{Declarations, TypeReport},
-    decoder::Decoder,
     groups::raft::Heartbeat,
     id::GroupId,
-    schema::fuzzing::encoded,
-    schema::schema_of,
+    schema::{
+        declaration::{Declarations, TypeReport},
+        fuzzing::encoded,
+        schema_of,
+    },
+    test_hooks::decoder::Decoder,
 };
 
 fn types() -> Vec<TypeReport> {

@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
 };
@@ -22,16 +22,17 @@ use super::{
     registry::{BondNumber, BondRegistryState},
     traffic::Traffic,
 };
-use crate::groups::storage::Testimony;
 use crate::{
-    declaration::TypeReport,
     groups::{
         config::{MAX_MEMBERS, MAX_OBSERVERS},
         member::MemberId,
+        storage::Testimony,
     },
     id::{GroupId, PeerId, UniqueId},
-    tasks::Tasks,
+    schema::declaration::TypeReport,
+    system::tasks::Tasks,
     transport::CloseReason,
+    util::sync::Mutex,
 };
 
 /// Returns true if a peer has the tickets that the group requires. It may fetch missing tickets; if
@@ -157,7 +158,7 @@ impl BondGroup {
     }
 
     pub(super) fn me(&self) -> LocalMemberIdentity {
-        lock(&self.me).clone()
+        self.me.lock().clone()
     }
 
     /// Returns the current Raft node.
@@ -177,20 +178,20 @@ impl BondGroup {
 
     /// Returns the member id of a bonded peer.
     pub(super) fn member_of(&self, peer: &PeerId) -> Option<MemberId> {
-        lock(&self.bonds).get(peer).map(BondHandle::member)
+        self.bonds.lock().get(peer).map(BondHandle::member)
     }
 
     pub(super) fn bonds(&self) -> Vec<BondHandle> {
-        lock(&self.bonds).values().cloned().collect()
+        self.bonds.lock().values().cloned().collect()
     }
 
     /// The bond with a peer, unless it is about to end.
     pub(super) fn bond(&self, peer: &PeerId) -> Option<BondHandle> {
-        lock(&self.bonds).get(peer).filter(|bond| !bond.is_over()).cloned()
+        self.bonds.lock().get(peer).filter(|bond| !bond.is_over()).cloned()
     }
 
     pub(super) fn line_of(&self, member: &MemberId) -> Option<Arc<BondState>> {
-        let bonds = lock(&self.bonds);
+        let bonds = self.bonds.lock();
         let bond = bonds.values().find(|bond| bond.member() == *member && !bond.is_over())?;
         Some(bond.line().clone())
     }
@@ -215,18 +216,18 @@ impl BondGroup {
     pub(super) fn prefers_own(&self, peer: &PeerId) -> bool {
         let opened_here = |bond: BondHandle| bond.line().opener == self.local;
         self.local < *peer
-            && (lock(&self.opening).contains(peer) || self.bond(peer).is_some_and(opened_here))
+            && (self.opening.lock().contains(peer) || self.bond(peer).is_some_and(opened_here))
     }
 
     /// Records an outgoing handshake until the guard is dropped.
     pub(super) fn opening(&self, peer: PeerId) -> OutgoingHandshakeGuard<'_> {
-        lock(&self.opening).insert(peer);
+        self.opening.lock().insert(peer);
         OutgoingHandshakeGuard { group: self, peer }
     }
 
     /// Returns true if [`Self::join`] would find capacity for a bond with this peer.
     pub(super) fn has_capacity(&self, peer: &PeerId, is_observer: bool) -> bool {
-        let bonds = lock(&self.bonds);
+        let bonds = self.bonds.lock();
         bonds.contains_key(peer) || !is_full(&bonds, is_observer)
     }
 
@@ -235,7 +236,7 @@ impl BondGroup {
     pub(super) async fn join(&self, bond: &BondHandle, told: u64) -> Result<(), CloseReason> {
         let room = self.events.reserve_many(2).await;
         let mut room = room.map_err(|_| CloseReason::GracefulShutdown)?;
-        let mut bonds = lock(&self.bonds);
+        let mut bonds = self.bonds.lock();
         let (peer, line) = (bond.peer(), bond.line());
         let smaller = self.local.min(peer);
         match bonds.get(&peer).map(BondHandle::line) {
@@ -273,7 +274,7 @@ impl BondGroup {
         let mut room = self.events.reserve_many(2).await.map_err(|_| HandlerGone)?;
         let (peer, line) = (bond.peer(), bond.line().clone());
         let renamed = BondHandle::new(MemberId::new(&peer, session), observer, status, line);
-        let mut bonds = lock(&self.bonds);
+        let mut bonds = self.bonds.lock();
         if let Some(current) = bonds.get_mut(&peer).filter(|current| current.is_same(bond)) {
             let bond = std::mem::replace(current, renamed.clone());
             tell(&mut room, BondEvent::Down { bond, reason: CloseReason::Superseded });
@@ -289,7 +290,7 @@ impl BondGroup {
     pub(super) async fn part(&self, bond: &BondState) {
         // Fails only if the worker has ended.
         let room = self.events.reserve().await.ok();
-        let mut bonds = lock(&self.bonds);
+        let mut bonds = self.bonds.lock();
         let current = bonds.get(&bond.peer()).is_some_and(|it| std::ptr::eq(&**it.line(), bond));
         if current
             && let Some(gone) = bonds.remove(&bond.peer())
@@ -311,7 +312,7 @@ impl BondGroup {
     /// Changes the local identity, and announces it over all bonds.
     pub(super) fn rename(&self, session: u64, observer: bool, status: Bytes) {
         let me = {
-            let mut me = lock(&self.me);
+            let mut me = self.me.lock();
             *me = LocalMemberIdentity { session, observer, status, version: me.version + 1 };
             me.clone()
         };
@@ -320,7 +321,7 @@ impl BondGroup {
 
     pub(super) fn tell_status(&self, status: Bytes) {
         {
-            let mut me = lock(&self.me);
+            let mut me = self.me.lock();
             me.status = status.clone();
             me.version += 1;
         }
@@ -358,10 +359,6 @@ pub(super) struct OutgoingHandshakeGuard<'a> {
 
 impl Drop for OutgoingHandshakeGuard<'_> {
     fn drop(&mut self) {
-        lock(&self.group.opening).remove(&self.peer);
+        self.group.opening.lock().remove(&self.peer);
     }
-}
-
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

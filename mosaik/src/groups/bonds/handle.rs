@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
-    sync::{Arc, Mutex},
+    sync::Arc,
 };
 
 use bytes::Bytes;
@@ -11,12 +11,12 @@ use bytes::Bytes;
 use super::{
     bond::BondHandle,
     dialer::{self, BondDialerHandle},
-    group::{BondGroup, lock},
+    group::BondGroup,
     raft_handler::RaftHandler,
     traffic::Traffic,
     wire::GroupWire,
 };
-use crate::{groups::member::MemberId, id::PeerId};
+use crate::{groups::member::MemberId, id::PeerId, util::sync::Mutex};
 
 /// All bonds of one group. Dropping it closes them gracefully and unregisters the group.
 pub(crate) struct GroupBonds {
@@ -37,7 +37,7 @@ impl GroupBonds {
     /// Sets the peers to dial, and to dial again whenever their bond ends. Existing bonds with
     /// other peers stay. This node's own id is ignored.
     pub(crate) fn seek(&self, peers: &BTreeSet<PeerId>) {
-        let mut sought = lock(&self.sought);
+        let mut sought = self.sought.lock();
         sought.retain(|peer, _| peers.contains(peer));
         for peer in peers.iter().filter(|peer| **peer != self.group.local) {
             if !sought.contains_key(peer) {
@@ -48,7 +48,7 @@ impl GroupBonds {
 
     /// Skips the backoff of a peer that is being dialed, for example because it has a new ticket.
     pub(crate) fn nudge(&self, peer: &PeerId) {
-        if let Some(sought) = lock(&self.sought).get(peer) {
+        if let Some(sought) = self.sought.lock().get(peer) {
             sought.nudge();
         }
     }
@@ -56,7 +56,7 @@ impl GroupBonds {
     /// Returns true if the last attempt to bond with a peer was refused. Unless both are observers,
     /// the cause is a missing ticket on either side, or that the peer is just opening the group.
     pub(crate) fn was_refused_by(&self, peer: &PeerId) -> bool {
-        lock(&self.sought).get(peer).is_some_and(BondDialerHandle::was_refused)
+        self.sought.lock().get(peer).is_some_and(BondDialerHandle::was_refused)
     }
 
     /// Returns the traffic counters of the group.

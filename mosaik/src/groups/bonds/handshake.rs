@@ -16,12 +16,12 @@ use std::fmt::{self, Display};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::protocol::{PROTOCOL, VERSION};
-use crate::groups::storage::Testimony;
 use crate::{
-    declaration::TypeReport,
-    fmt::shown,
+    groups::storage::Testimony,
     id::{GroupId, PeerId, UniqueId},
+    schema::declaration::TypeReport,
     transport::{Binding, CloseReason, Link, decode_message, decode_opening},
+    util::fmt::shown,
 };
 
 /// The context string for deriving the proof key from the group's key.
@@ -239,7 +239,7 @@ mod tests {
         let theirs = Agreement { quorum: quorum.clone(), machine_version: 9, ..ours.clone() };
         let mismatch = ours.differs_from(&theirs).unwrap();
         assert_eq!((mismatch.field, &mismatch.ours[..]), ("quorum", "strict 3"));
-        assert_eq!(mismatch.theirs, format!("{}...", &quorum[..crate::fmt::SHOWN_CHARS]));
+        assert_eq!(mismatch.theirs, format!("{}...", &quorum[..crate::util::fmt::SHOWN_CHARS]));
         let theirs = Agreement { validators: vec!["paid".into(), "prod".into()], ..ours.clone() };
         assert_eq!(ours.differs_from(&theirs).unwrap().field, "validators");
         for theirs in [

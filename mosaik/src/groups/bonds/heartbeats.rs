@@ -8,16 +8,14 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     pin::pin,
-    sync::{Arc, Mutex, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::{
-    group::lock, protocol::encode, raft_handler::RaftHandler, registry::BondRegistryState,
-};
+use super::{protocol::encode, raft_handler::RaftHandler, registry::BondRegistryState};
 use crate::{
     groups::{
         member::MemberId,
@@ -28,6 +26,7 @@ use crate::{
         CloseReason, Exchange, Link, ReceiveLimits, RecvStream, SendStream, StreamKind,
         decode_message,
     },
+    util::sync::Mutex,
 };
 
 /// The limits of a request, sized for a heartbeat for each bond of two nodes. A larger or slower
@@ -164,12 +163,12 @@ impl HeartbeatRound {
 
     /// While the node `is_quiet`, the groups are told only of a response that differs from the last.
     async fn send(&self, shared: &BondRegistryState, sent: Instant, is_quiet: bool) -> Option<()> {
-        let is_known = lock(&self.refused).is_some();
+        let is_known = self.refused.lock().is_some();
         let mut response = self.exchange(!is_known).await?;
         if response.count != self.heartbeats.len() {
             response = self.exchange(true).await?;
         }
-        let mut refused = lock(&self.refused);
+        let mut refused = self.refused.lock();
         let is_news = refused.as_ref() != Some(&response.refused);
         let tell = |accepted: Option<&LeaseStamp>| {
             for ((bond, heartbeat), (leader, member)) in self.heartbeats.iter().zip(&self.members) {
@@ -230,7 +229,7 @@ fn accept(
 ) -> HeartbeatResponse {
     let (mut refused, bonds) = (BTreeSet::new(), (peer, 0)..=(peer, u64::MAX));
     let (mut quiet, is_repeated) = (QuietState::new(shared), request.heartbeats.is_empty());
-    let mut numbers = lock(&shared.numbers);
+    let mut numbers = shared.numbers.lock();
     let mut lists = numbers.range(bonds.clone()).filter_map(|(_, known)| known.heartbeat.as_ref());
     let list = match lists.find(|(list, _)| list.number == request.list) {
         Some((list, _)) => list.clone(),
@@ -240,7 +239,7 @@ fn accept(
             accepted: Mutex::default(),
         }),
     };
-    if let Some((quiet, count)) = &*lock(&list.accepted)
+    if let Some((quiet, count)) = &*list.accepted.lock()
         && is_repeated
         && quiet.holds(shared)
     {
@@ -272,7 +271,7 @@ fn accept(
         }
     }
     list.stamp.advance(Instant::now());
-    *lock(&list.accepted) = refused.is_empty().then_some((quiet, count));
+    *list.accepted.lock() = refused.is_empty().then_some((quiet, count));
     if !is_repeated {
         // It may have taken groups from another list.
         shared.count_change();

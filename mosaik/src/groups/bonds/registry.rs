@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
     sync::{
-        Arc, Mutex, Weak,
+        Arc, Weak,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use super::{
     bond::BondEvent,
     establish,
-    group::{BondGroup, GroupSpec, lock},
+    group::{BondGroup, GroupSpec},
     handle::GroupBonds,
     heartbeats::{self, ReceivedList},
     raft_handler::RaftHandler,
@@ -24,9 +24,9 @@ use super::{
 use crate::{
     groups::raft::Heartbeat,
     id::{GroupId, PeerId},
-    random::Random,
-    tasks::Tasks,
+    system::{random::Random, tasks::Tasks},
     transport::{StreamKind, Transport},
+    util::sync::Mutex,
 };
 
 /// The most events queued for a group's worker; beyond it the streams of its bonds are not read.
@@ -114,7 +114,7 @@ impl BondRegistry {
         &self,
         spec: GroupSpec,
     ) -> Result<(GroupBonds, mpsc::Receiver<BondEvent>), AlreadyJoined> {
-        let mut groups = lock(&self.0.groups);
+        let mut groups = self.0.groups.lock();
         if groups.get(&spec.id).is_some_and(|group| group.strong_count() > 0) {
             return Err(AlreadyJoined);
         }
@@ -128,12 +128,12 @@ impl BondRegistry {
 
 impl BondRegistryState {
     pub(super) fn group(&self, id: &GroupId) -> Option<Arc<BondGroup>> {
-        lock(&self.groups).get(id)?.upgrade()
+        self.groups.lock().get(id)?.upgrade()
     }
 
     /// Unregisters a group that the node leaves.
     pub(super) fn forget(&self, group: &BondGroup) {
-        let mut groups = lock(&self.groups);
+        let mut groups = self.groups.lock();
         if groups.get(&group.id).is_some_and(|it| std::ptr::eq(it.as_ptr(), group)) {
             groups.remove(&group.id);
         }
@@ -141,7 +141,7 @@ impl BondRegistryState {
 
     pub(super) fn number(self: &Arc<Self>, peer: PeerId, group: Weak<BondGroup>) -> BondNumber {
         let number = self.next_number();
-        lock(&self.numbers).insert((peer, number), NumberedBond { group, heartbeat: None });
+        self.numbers.lock().insert((peer, number), NumberedBond { group, heartbeat: None });
         BondNumber { peer, number, shared: Arc::downgrade(self) }
     }
 
@@ -161,14 +161,14 @@ impl BondRegistryState {
 
     /// Returns the group that this peer names by `number`.
     pub(super) fn numbered(&self, number: u64, peer: &PeerId) -> Option<Arc<BondGroup>> {
-        lock(&self.numbers).get(&(*peer, number))?.group.upgrade()
+        self.numbers.lock().get(&(*peer, number))?.group.upgrade()
     }
 
     /// Starts the heartbeat task for a group's interval, if the group needs one and none runs.
     pub(super) fn start_heartbeats(self: &Arc<Self>, group: &BondGroup) {
         self.count_change();
         if let Some(interval) = group.ticked().map(|served| served.timing().heartbeat)
-            && lock(&self.intervals).insert(interval)
+            && self.intervals.lock().insert(interval)
         {
             self.tasks.spawn("groups.heartbeats", heartbeats::run(self.clone(), interval));
         }
@@ -177,8 +177,8 @@ impl BondRegistryState {
     /// Returns the groups that have this heartbeat interval. On `None`, the interval's task must
     /// end.
     pub(super) fn groups_with(&self, interval: Duration) -> Option<Vec<ServedGroup>> {
-        let mut intervals = lock(&self.intervals);
-        let groups: Vec<_> = lock(&self.groups).values().filter_map(Weak::upgrade).collect();
+        let mut intervals = self.intervals.lock();
+        let groups: Vec<_> = self.groups.lock().values().filter_map(Weak::upgrade).collect();
         let served =
             groups.into_iter().filter_map(|group| group.ticked().map(|served| (group, served)));
         let found: Vec<_> =
@@ -194,7 +194,7 @@ impl BondRegistryState {
 impl fmt::Debug for BondRegistry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("BondRegistry")
-            .field("groups", &lock(&self.0.groups).len())
+            .field("groups", &self.0.groups.lock().len())
             .finish_non_exhaustive()
     }
 }
@@ -215,7 +215,7 @@ impl BondNumber {
 impl Drop for BondNumber {
     fn drop(&mut self) {
         if let Some(shared) = self.shared.upgrade() {
-            lock(&shared.numbers).remove(&(self.peer, self.number));
+            shared.numbers.lock().remove(&(self.peer, self.number));
         }
     }
 }

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::{
     bond::{BondHandle, BondState},
-    group::{BondGroup, lock},
+    group::BondGroup,
     protocol::{RequestHeader, RequestKind, encode},
     registry::BondRegistryState,
 };
@@ -16,7 +16,7 @@ use crate::{
         config::MAX_COMMAND_BYTES,
         raft::{SNAPSHOT_LIMIT, WireError, transmission_limit},
     },
-    tasks::timeout,
+    system::tasks::timeout,
     transport::{
         CloseReason, Exchange, Link, ReceiveLimits, RecvStream, RequestError, SendStream,
         StreamKind, decode_message,
@@ -171,7 +171,7 @@ async fn receive_snapshot(
         return None;
     }
     let replaced = line.ended.child_token();
-    lock(&line.snapshot).replace(replaced.clone()).inspect(|earlier| earlier.cancel());
+    line.snapshot.lock().replace(replaced.clone()).inspect(|earlier| earlier.cancel());
     let receive = async {
         let mut parts = step(line, STALL, exchange.receive_stream(PART_BYTES)).await.ok()?;
         let mut body = BytesMut::new();

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     groups::member::MemberId,
-    tasks::Tasks,
+    system::tasks::Tasks,
     transport::{CloseReason, LogSlot, MessageError, MessageReader, MessageWriter, decode_message},
 };
 

@@ -3,7 +3,7 @@
 use std::{
     fmt,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, MutexGuard,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
@@ -18,7 +18,10 @@ use super::{
     call::{Batch, CallOutcome, EncodedCall, Kind},
     unanswered::{CallNotifications, CallTable, ResumeError},
 };
-use crate::groups::{index::Index, state::SessionId};
+use crate::{
+    groups::{index::Index, state::SessionId},
+    util::sync::Mutex,
+};
 
 /// The most unanswered calls of this node in one group. Beyond it, the next call waits.
 pub(crate) const MAX_CALLS: usize = 65_536;
@@ -90,7 +93,7 @@ impl Queue {
     }
 
     fn lock(&self) -> MutexGuard<'_, CallTable<Waiter>> {
-        self.calls.lock().unwrap_or_else(PoisonError::into_inner)
+        self.calls.lock()
     }
 
     /// Enqueues a call. Returns it as the error if the queue is full or others wait for capacity.

@@ -4,7 +4,6 @@ use std::{fmt, sync::Arc};
 
 use super::{ConsensusConfig, OnRivals, Quorum, Storage};
 use crate::{
-    declaration::{Declarations, TypeReport},
     discovery::{PeerEntry, SignedPeerEntry},
     groups::{
         key::GroupKey,
@@ -14,7 +13,10 @@ use crate::{
         storage::{MachineFormat, StorageError},
     },
     id::{GroupId, UniqueId},
-    sealed::ZoneLabel,
+    schema::{
+        declaration::{Declarations, TypeReport},
+        sealed::ZoneLabel,
+    },
     tickets::TicketValidator,
 };
 

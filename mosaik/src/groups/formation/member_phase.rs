@@ -304,7 +304,7 @@ impl Formation {
     /// is not bonded with the leader.
     fn forgets(&self, view: &FormationView) -> bool {
         let is_seen = |leader| self.peers.bonded().any(|(_, status)| status.member == leader);
-        crate::faults::is_present(crate::faults::Fault::ForgetsGrants)
+        crate::test_hooks::faults::is_present(crate::test_hooks::faults::Fault::ForgetsGrants)
             && view.leader.is_some_and(|leader| leader != self.me && !is_seen(leader))
     }
 }

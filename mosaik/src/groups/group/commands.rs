@@ -12,7 +12,7 @@ use crate::{
         index::{Index, IndexRange},
         machine::{Reply, Response, StateMachine},
     },
-    schema, sealed,
+    schema::{self, sealed},
 };
 
 impl<M: StateMachine> Group<M> {

@@ -14,7 +14,7 @@ use crate::{
         machine::StateMachine,
         worker::{ReadBarrier, catch_up},
     },
-    watching::{Watching, changes},
+    util::watching::{Watching, changes},
 };
 
 /// The delay before a strong query is retried after the member's state was reset.

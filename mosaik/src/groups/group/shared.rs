@@ -37,9 +37,9 @@ use crate::{
     },
     id::PeerId,
     lifecycle::{EventSender, Shutdown, Wait},
-    random::Random,
-    tasks::Tasks,
+    system::{random::Random, tasks::Tasks},
     telemetry::Metered,
+    util::sync::Mutex,
 };
 
 /// The number of events that a receiver may fall behind. Beyond it, the receiver loses the oldest
@@ -114,7 +114,7 @@ pub(crate) struct MemberState {
     observer: AtomicBool,
     origin: ArcSwap<StateOrigin>,
     /// The recent replays that this member has emitted.
-    pub(in crate::groups) reported: std::sync::Mutex<BTreeSet<ReportId>>,
+    pub(in crate::groups) reported: Mutex<BTreeSet<ReportId>>,
     storage_error: ArcSwapOption<StorageError>,
     /// The voters that the leader has barred, for reports.
     pub(in crate::groups) barred: ArcSwap<BTreeSet<MemberId>>,

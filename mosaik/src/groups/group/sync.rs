@@ -3,11 +3,12 @@
 use std::{
     fmt,
     pin::Pin,
-    sync::{Mutex, PoisonError},
     task::{Context, Poll},
 };
 
 use futures::future::BoxFuture;
+
+use crate::util::sync::Mutex;
 
 /// Makes any `Send` future `Sync`. Polling needs a mutable reference, so the lock is never taken.
 pub(super) struct SyncFuture<T>(Mutex<BoxFuture<'static, T>>);
@@ -22,7 +23,7 @@ impl<T> Future for SyncFuture<T> {
     type Output = T;
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<T> {
-        let future = self.get_mut().0.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let future = self.get_mut().0.get_mut();
         future.as_mut().poll(cx)
     }
 }

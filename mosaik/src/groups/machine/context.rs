@@ -10,8 +10,10 @@ use serde::{Serialize, de::DeserializeOwned};
 use crate::{
     groups::index::{Cursor, Index, Term},
     id::{GroupId, NetworkId, PeerId},
-    schema,
-    sealed::{self, ZoneLabel},
+    schema::{
+        self,
+        sealed::{self, ZoneLabel},
+    },
 };
 
 /// The metadata passed to a state machine with each command. It is the same on every member,

@@ -3,7 +3,7 @@
 use std::{
     fmt,
     panic::{AssertUnwindSafe, catch_unwind},
-    sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
+    sync::{Arc, OnceLock, RwLockReadGuard, RwLockWriteGuard},
 };
 
 use bytes::{Bytes, BytesMut};
@@ -19,9 +19,13 @@ use crate::{
         state::{CallReader, CallsReader, MachineResponse},
     },
     id::Digest,
-    schema::{self, DecodeError, EncodeError, varint},
-    sealed::{self, ZoneLabel},
-    tasks::panic_text,
+    schema::{
+        self, DecodeError, EncodeError,
+        sealed::{self, ZoneLabel},
+        varint,
+    },
+    system::tasks::panic_text,
+    util::sync::RwLock,
 };
 
 /// The number of commands after which the write lock is released for readers. A batch is never
@@ -77,11 +81,11 @@ impl<M> PublishedState<M> {
     }
 
     fn view(&self) -> RwLockReadGuard<'_, IndexedState<M>> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner)
+        self.0.read()
     }
 
     fn change(&self) -> RwLockWriteGuard<'_, IndexedState<M>> {
-        self.0.write().unwrap_or_else(PoisonError::into_inner)
+        self.0.write()
     }
 }
 

@@ -13,8 +13,7 @@ use super::{
     messages::{AppendHeader, WireMembership, decode, encode},
     type_config::{AppendRequest, Entry, EntryData, RaftMembership, RaftPayload, entry_id},
 };
-use crate::groups::state::LogPayload;
-use crate::schema;
+use crate::{groups::state::LogPayload, schema};
 
 const ENTRY_HEAD: usize = 8 + 1 + 4;
 /// An upper bound on the size of an encoded header.

@@ -5,11 +5,7 @@
 //! (`election_max`). Leases decide only who is online and when elections start: neither commits nor
 //! linearizable reads depend on them.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::MutexGuard, time::Duration};
 
 use openraft::{Instant as _, async_runtime::WatchReceiver};
 use serde::{Deserialize, Serialize};
@@ -24,7 +20,7 @@ use super::{
     type_config::{Types, Vote},
     view::{RaftView, Role},
 };
-use crate::groups::member::MemberId;
+use crate::{groups::member::MemberId, util::sync::Mutex};
 
 /// Beyond this many followers, former members are forgotten.
 const MAX_FOLLOWERS: usize = 128;
@@ -98,7 +94,7 @@ impl Contact {
     }
 
     fn lock(&self) -> MutexGuard<'_, ContactState> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         state.heard = state.stamp.iter().map(LeaseStamp::get).fold(state.heard, Instant::max);
         state
     }

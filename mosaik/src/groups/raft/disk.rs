@@ -59,7 +59,9 @@ pub(super) fn load(
     // Never a committed vote: a former leader would serve reads from its stale commit index.
     let vote = member.vote.map(|(term, candidate)| Vote::new(term, candidate));
     #[cfg(any(test, feature = "faults"))]
-    let vote = vote.filter(|_| !crate::faults::is_present(crate::faults::Fault::ForgetsVotes));
+    let vote = vote.filter(|_| {
+        !crate::test_hooks::faults::is_present(crate::test_hooks::faults::Fault::ForgetsVotes)
+    });
     log.resume(Some(disk), vote, purged, entries, member.committed);
     Ok((log, latest))
 }

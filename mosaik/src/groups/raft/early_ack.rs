@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use super::type_config::{AppendRequest, AppendResult, EntryId};
-use crate::faults::{Fault, is_present};
+use crate::test_hooks::faults::{Fault, is_present};
 
 /// Acknowledges the appends of one stream before the follower does.
 #[derive(Default)]

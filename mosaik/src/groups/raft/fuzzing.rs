@@ -14,12 +14,12 @@ use super::{
     type_config::{AppendRequest, Entry, EntryData, RaftMembership, Vote, entry_id},
 };
 use crate::{
-    decoder::Decoder,
     groups::{
         index::Index,
         member::{IncarnationId, MemberId},
         state::LogPayload,
     },
+    test_hooks::decoder::Decoder,
 };
 
 pub(crate) fn decoders() -> Vec<Decoder> {

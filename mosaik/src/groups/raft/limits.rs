@@ -137,8 +137,10 @@ pub(super) fn config(timing: &Timing, limits: &RaftLimits) -> Config {
         enable_leader_restore: Some(false),
         // Otherwise openraft would detect the injected fault before it has an effect.
         #[cfg(any(test, feature = "faults"))]
-        allow_log_reversion: crate::faults::is_present(crate::faults::Fault::AcknowledgesEarly)
-            .then_some(true),
+        allow_log_reversion: crate::test_hooks::faults::is_present(
+            crate::test_hooks::faults::Fault::AcknowledgesEarly,
+        )
+        .then_some(true),
         ..Config::default()
     }
 }

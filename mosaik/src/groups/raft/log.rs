@@ -7,7 +7,7 @@ mod storage;
 use std::{
     collections::{BTreeSet, VecDeque},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, MutexGuard,
         atomic::{AtomicU64, Ordering},
     },
 };
@@ -17,11 +17,14 @@ use openraft::EntryPayload;
 use tokio::sync::watch;
 
 use super::type_config::{Entry, EntryId, Vote, term_of};
-use crate::groups::{
-    index::{Cursor, Index, Term},
-    log_end::LogEndTracker,
-    member::MemberId,
-    storage::MemberDisk,
+use crate::{
+    groups::{
+        index::{Cursor, Index, Term},
+        log_end::LogEndTracker,
+        member::MemberId,
+        storage::MemberDisk,
+    },
+    util::sync::Mutex,
 };
 
 /// The memory that an entry takes in addition to its content.
@@ -135,7 +138,7 @@ impl RaftLog {
     }
 
     fn lock(&self) -> MutexGuard<'_, RaftLogState> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 
     pub(super) fn vote(&self) -> Option<Vote> {

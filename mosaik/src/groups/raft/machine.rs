@@ -3,7 +3,6 @@
 use std::{
     io,
     panic::{AssertUnwindSafe, catch_unwind},
-    sync::Mutex,
     time::Duration,
 };
 
@@ -31,7 +30,8 @@ use crate::{
         machine::MachinePanic,
         state::{LogPayload, Step},
     },
-    tasks::Tasks,
+    system::tasks::Tasks,
+    util::sync::Mutex,
 };
 
 /// After this many commands, the applying task publishes its results and yields.

@@ -8,7 +8,7 @@
 use std::{
     collections::BTreeSet,
     future::Future,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, MutexGuard},
     time::Duration,
 };
 
@@ -46,7 +46,10 @@ use super::{
     view::RaftView,
     wire::{Wire, WireError},
 };
-use crate::groups::member::{IncarnationId, MemberId};
+use crate::{
+    groups::member::{IncarnationId, MemberId},
+    util::sync::Mutex,
+};
 
 /// Returns the delays between attempts to reach a member. They double from half a heartbeat
 /// interval up to the longest election timeout.
@@ -120,7 +123,7 @@ impl RaftSender {
     }
 
     fn pre_votes(&self) -> MutexGuard<'_, BTreeSet<MemberId>> {
-        self.pre_votes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pre_votes.lock()
     }
 
     pub(super) fn awaits_pre_vote(&self, member: &MemberId) -> bool {
@@ -207,7 +210,7 @@ impl Client {
 
     /// Returns the idle append stream of the last session, or opens a new one.
     async fn lane(&mut self, limit: Duration) -> Result<AppendStream, WireError> {
-        let kept = self.lane.get_mut().unwrap_or_else(PoisonError::into_inner).take();
+        let kept = self.lane.get_mut().take();
         if let Some(lane) = kept {
             return Ok(lane);
         }
@@ -246,7 +249,7 @@ impl Client {
             let probe = AppendRequest { prev_log_id: Some(prev_log_id?), ..vote_alone(vote) };
             let session = self.session(vote);
             let lane = self.lane(session.limit).await.ok()?;
-            let slot = self.lane.get_mut().unwrap_or_else(PoisonError::into_inner);
+            let slot = self.lane.get_mut();
             let responses: Vec<_> =
                 Replication::new(stream::iter([probe]), lane, slot, session).collect().await;
             if !matches!(responses[..], [Ok(Err(StreamAppendError::Conflict(_)))]) {
@@ -259,7 +262,7 @@ impl Client {
     /// Returns an append with the commit index, after a pause, if the last stream broke and the member
     /// has the whole log. Openraft sends each commit index once, and it may have been lost.
     async fn lost_commit(&mut self) -> Option<AppendRequest> {
-        let idle = self.lane.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let idle = self.lane.get_mut();
         if let Some(stream) = idle {
             stream.ended().await;
             *idle = None;
@@ -346,7 +349,7 @@ impl NetStreamAppend<Types> for Client {
             };
             let session = self.session(first.vote);
             let input = stream::iter([first]).chain(input);
-            let slot = self.lane.get_mut().unwrap_or_else(PoisonError::into_inner);
+            let slot = self.lane.get_mut();
             let answers = Replication::new(input, lane, slot, session);
             let answers: BoxStream<'s, _> =
                 Box::pin(answers.map(move |answer| answer.map_err(error)));

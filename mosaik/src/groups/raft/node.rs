@@ -36,8 +36,7 @@ use crate::{
         storage::StoredLog,
     },
     id::PeerId,
-    random::Random,
-    tasks::Tasks,
+    system::{random::Random, tasks::Tasks},
 };
 
 pub(super) type Raft = openraft::Raft<Types, Machine>;

@@ -4,11 +4,7 @@
 //! vote after the read began: no later leader can have committed anything before that. The member
 //! that reads is one of this majority, so in a group of three a read takes one round trip anywhere.
 
-use std::{
-    pin::pin,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{pin::pin, time::Duration};
 
 use futures::{
     FutureExt, StreamExt,
@@ -27,7 +23,8 @@ use super::{
 };
 use crate::{
     groups::{index::Cursor, member::MemberId},
-    tasks::timeout,
+    system::tasks::timeout,
+    util::sync::Mutex,
 };
 
 /// The other voters are asked once the fastest ones take twice their usual time plus this margin.
@@ -45,15 +42,11 @@ pub(super) struct ReadIndexRounds {
     fastest: Mutex<(Vec<MemberId>, Duration)>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl RaftNode {
     /// Returns a log index that covers every command completed before this call, or `None` if no
     /// leader is confirmed within a lease.
     pub(crate) fn read_index(&self) -> Shared<ReadRound> {
-        let mut next = lock(&self.rounds().next);
+        let mut next = self.rounds().next.lock();
         if let Some(round) = next.as_ref().and_then(WeakShared::upgrade) {
             return round;
         }
@@ -65,7 +58,7 @@ impl RaftNode {
     async fn read_round(self) -> Option<u64> {
         // The round before may belong to a future that its owner does not poll.
         let _running = timeout(self.timing().heartbeat, pin!(self.rounds().running.lock())).await;
-        lock(&self.rounds().next).take();
+        self.rounds().next.lock().take();
         let vote = self.log().vote().filter(|vote| vote.committed)?;
         let (leader, reader) = (vote.leader_id.voted_for, self.me());
         if leader == reader {
@@ -88,7 +81,7 @@ impl RaftNode {
         let committed =
             self.log().committed_id().filter(|id| leads && term_of(id).0 == vote.leader_id.term)?;
         #[cfg(any(test, feature = "faults"))]
-        if crate::faults::is_present(crate::faults::Fault::ReadsUnchecked) {
+        if crate::test_hooks::faults::is_present(crate::test_hooks::faults::Fault::ReadsUnchecked) {
             return Some(committed.index);
         }
         self.confirm(vote, reader).await.then_some(committed.index)
@@ -107,7 +100,7 @@ impl RaftNode {
         if completes(&[]) {
             return true;
         }
-        let (fastest, usual) = lock(&self.rounds().fastest).clone();
+        let (fastest, usual) = self.rounds().fastest.lock().clone();
         let request = |voter: MemberId| {
             let is_spare = !fastest.contains(&voter) && completes(&fastest);
             async move {
@@ -130,7 +123,7 @@ impl RaftNode {
             let Some((voter, round_trip)) = response else { continue };
             confirmed.push(voter);
             if completes(&confirmed) {
-                *lock(&self.rounds().fastest) = (confirmed, round_trip);
+                *self.rounds().fastest.lock() = (confirmed, round_trip);
                 return true;
             }
         }

@@ -5,7 +5,7 @@ use std::{
     future::{Future, poll_fn},
     pin::{Pin, pin},
     sync::{
-        Arc, PoisonError, RwLock,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     task::Poll,
@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{Dispatch, dispatcher};
 
 use super::{errors::Stopped, node::Raft};
+use crate::util::sync::RwLock;
 
 /// The longest wait for openraft's core, which stops between two messages.
 const SHUTDOWN: Duration = Duration::from_secs(2);
@@ -43,7 +44,7 @@ impl RaftShutdown {
     ) -> Result<F::Output, Stopped> {
         let mut ended = pin!(self.token.cancelled());
         poll_fn(|cx| {
-            let _calling = self.calling.read().unwrap_or_else(PoisonError::into_inner);
+            let _calling = self.calling.read();
             match ended.as_mut().poll(cx) {
                 Poll::Ready(()) => Poll::Ready(Err(Stopped)),
                 Poll::Pending => call.as_mut().poll(cx).map(Ok),
@@ -61,7 +62,7 @@ impl RaftShutdown {
     pub(super) async fn end(&self, raft: &Raft) {
         self.token.cancel();
         // Waits for polls that began before the cancellation.
-        drop(self.calling.write().unwrap_or_else(PoisonError::into_inner));
+        drop(self.calling.write());
         self.silence.begin();
         timeout(SHUTDOWN, raft.shutdown()).await.ok();
     }

@@ -1,9 +1,6 @@
 //! Builds snapshots, and stores the latest one.
 
-use std::{
-    io,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{io, sync::Arc};
 
 use bytes::Bytes;
 use openraft::RaftSnapshotBuilder;
@@ -14,7 +11,8 @@ use super::{
 };
 use crate::{
     groups::{index::Index, member::MemberId},
-    tasks::Tasks,
+    system::tasks::Tasks,
+    util::sync::Mutex,
 };
 
 /// The content of a snapshot. It is kept encoded, for members that need it.
@@ -35,12 +33,12 @@ pub(super) struct LatestSnapshot(Arc<Mutex<Option<RaftSnapshot>>>);
 
 impl LatestSnapshot {
     pub(super) fn get(&self) -> Option<RaftSnapshot> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.lock().clone()
     }
 
     /// Keeps a snapshot, unless there is a later one.
     pub(super) fn offer(&self, snapshot: RaftSnapshot) {
-        let mut current = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.0.lock();
         if current.as_ref().is_none_or(|kept| kept.meta.last_log_id <= snapshot.meta.last_log_id) {
             *current = Some(snapshot);
         }
@@ -58,7 +56,7 @@ pub(super) struct Draft {
 impl Draft {
     /// Encodes and hashes the state. Call it on a blocking thread.
     pub(super) fn encode(self) -> Result<RaftSnapshot, StateError> {
-        let bytes = self.state.into_inner().unwrap_or_else(PoisonError::into_inner).encode()?;
+        let bytes = self.state.into_inner().encode()?;
         let hash = *blake3::hash(&bytes).as_bytes();
         let snapshot = SnapshotBody { bytes, hash, index: self.index };
         Ok(RaftSnapshot { meta: self.meta, snapshot })

@@ -1,8 +1,10 @@
 //! The time of a heartbeat that many groups share.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use tokio::time::Instant;
+
+use crate::util::sync::Mutex;
 
 /// The start of the leases of all groups in one heartbeat. Advancing it renews them without
 /// touching a group. Clones share the time, and are equal.
@@ -15,11 +17,11 @@ impl LeaseStamp {
     }
 
     pub(crate) fn get(&self) -> Instant {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.0.lock()
     }
 
     pub(crate) fn advance(&self, to: Instant) {
-        let mut time = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut time = self.0.lock();
         *time = to.max(*time);
     }
 }

@@ -21,7 +21,10 @@ use super::{
     view::{RaftView, Role},
     wire::Wire,
 };
-use crate::{groups::member::MemberId, random::Random, tasks::Tasks};
+use crate::{
+    groups::member::MemberId,
+    system::{random::Random, tasks::Tasks},
+};
 
 /// The longest wait for openraft to register a snapshot, which queues behind entries to apply.
 /// After it, the purge is left to the next snapshot.

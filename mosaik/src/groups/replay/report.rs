@@ -8,8 +8,10 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use crate::{
     groups::index::Index,
     id::PeerId,
-    schema::{self, DecodeError},
-    sealed::{self, ZoneLabel},
+    schema::{
+        self, DecodeError,
+        sealed::{self, ZoneLabel},
+    },
 };
 
 /// The most bytes of new responses in the report of one batch. Later ones are left out.

@@ -9,7 +9,6 @@ use super::{
     ApplyOutcome, Control, EncodedRun, LogPayload, Replica, RunBuilder, SessionId, StartState, Step,
 };
 use crate::{
-    decoder::Decoder,
     groups::{
         index::Term,
         machine::{
@@ -21,6 +20,7 @@ use crate::{
     },
     id::{Digest, GroupId, NetworkId, PeerId, UniqueId},
     schema::{self, DecodeError, EncodeError},
+    test_hooks::decoder::Decoder,
     trace::TraceContext,
 };
 

@@ -24,8 +24,8 @@ use crate::{
         member::IncarnationId,
     },
     id::{GroupId, NetworkId, PeerId},
-    sealed::ZoneLabel,
-    spans::SpanIds,
+    schema::sealed::ZoneLabel,
+    system::spans::SpanIds,
     trace,
 };
 

@@ -9,10 +9,9 @@ use super::{
     writer::{decode_batch, replay},
 };
 use crate::{
-    declaration::Declarations,
-    decoder::Decoder,
     id::{GroupId, PeerId, UniqueId},
-    schema,
+    schema::{self, declaration::Declarations},
+    test_hooks::decoder::Decoder,
 };
 
 pub(super) fn owner() -> PeerId {

@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, MutexGuard},
 };
 
 use arc_swap::ArcSwapOption;
@@ -14,7 +14,7 @@ use super::{
     change::StoredSnapshot,
     store::{OnDurable, QUEUED_BYTES, notification},
 };
-use crate::{groups::member::MemberId, id::GroupId};
+use crate::{groups::member::MemberId, id::GroupId, util::sync::Mutex};
 
 /// All that a Raft node on disk starts from.
 pub(crate) struct StoredLog {
@@ -79,7 +79,7 @@ impl DiskStore {
 
 impl MemberDisk {
     fn lock(&self) -> MutexGuard<'_, DeferredChanges> {
-        self.deferred.lock().unwrap_or_else(PoisonError::into_inner)
+        self.deferred.lock()
     }
 
     /// Reads the member as it is on disk.

@@ -29,7 +29,7 @@ pub(crate) use self::{
     store::DiskStore,
 };
 #[cfg(any(test, feature = "faults"))]
-use crate::faults::disk_step;
+use crate::test_hooks::faults::disk_step;
 
 /// Names a point at which tests crash the process or fail the disk.
 #[cfg(not(any(test, feature = "faults")))]

@@ -7,7 +7,7 @@ use std::{
     collections::BTreeMap,
     fs,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, MutexGuard},
 };
 
 use super::{
@@ -15,7 +15,12 @@ use super::{
     change::StoredMembers,
     wal::{numbered_file, numbered_files},
 };
-use crate::{declaration::TypeReport, files, id::GroupId, schema};
+use crate::{
+    id::GroupId,
+    schema::{self, declaration::TypeReport},
+    system::files,
+    util::sync::Mutex,
+};
 
 const NAME: &str = "name";
 const TYPES: &str = "types";
@@ -51,7 +56,7 @@ impl StoredNames {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, String>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -1,11 +1,8 @@
 //! Reads on all cores when a node starts. Most of that time is the kernel's, mapping fresh memory.
 
-use std::{
-    num::NonZero,
-    panic::resume_unwind,
-    sync::{Mutex, PoisonError},
-    thread,
-};
+use std::{num::NonZero, panic::resume_unwind, thread};
+
+use crate::util::sync::Mutex;
 
 /// Returns the results of `work` on all items, in their order. One item needs no other thread.
 pub(super) fn map<T, R: Send>(
@@ -14,7 +11,7 @@ pub(super) fn map<T, R: Send>(
 ) -> Vec<R> {
     let threads = thread::available_parallelism().map_or(1, NonZero::get).min(items.len());
     let items = Mutex::new(items.enumerate());
-    let next = || items.lock().unwrap_or_else(PoisonError::into_inner).next();
+    let next = || items.lock().next();
     let run = || std::iter::from_fn(next).map(|(at, item)| (at, work(item))).collect::<Vec<_>>();
     let mut results = thread::scope(|scope| {
         let spawn = |_| thread::Builder::new().spawn_scoped(scope, run).ok();

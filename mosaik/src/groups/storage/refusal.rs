@@ -10,7 +10,7 @@ use super::{
     change::StoredMembers,
     wal::{numbered_file, numbered_files},
 };
-use crate::{files, groups::member::MemberId};
+use crate::{groups::member::MemberId, system::files};
 
 const REFUSED: &str = "refused";
 

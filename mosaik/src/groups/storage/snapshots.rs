@@ -15,7 +15,7 @@ use super::{
     disk_step, parallel,
     wal::{is_absent, numbered_file, numbered_files},
 };
-use crate::files;
+use crate::system::files;
 
 pub(super) const SNAPSHOT: &str = "snapshot";
 /// The bytes of a snapshot that one thread reads at a time.

@@ -20,8 +20,7 @@ use super::{
 };
 use crate::{
     id::{GroupId, PeerId},
-    random::Random,
-    tasks::Tasks,
+    system::{random::Random, tasks::Tasks},
 };
 
 /// The name of the store's folder in the data directory.

@@ -18,7 +18,10 @@ use super::{
     wal::SEGMENT_BYTES,
     writer::DiskWriter,
 };
-use crate::{id::GroupId, random::Random, tasks::Tasks};
+use crate::{
+    id::GroupId,
+    system::{random::Random, tasks::Tasks},
+};
 
 fn open(folder: &Path) -> DiskWriter {
     DiskWriter::open(folder, owner()).unwrap()

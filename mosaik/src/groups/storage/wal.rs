@@ -15,7 +15,7 @@ use super::{
     head::{CHECKSUM_BYTES, WalHead, checksum},
     parallel,
 };
-use crate::{files, id::PeerId};
+use crate::{id::PeerId, system::files};
 
 /// The size from which a segment takes no further batch.
 pub(super) const SEGMENT_BYTES: u64 = if cfg!(test) { 4 << 10 } else { 8 << 20 };

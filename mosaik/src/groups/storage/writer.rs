@@ -3,7 +3,7 @@
 use std::{
     mem,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, MutexGuard},
 };
 
 use bytes::BytesMut;
@@ -18,6 +18,7 @@ use super::{
 use crate::{
     id::{GroupId, PeerId},
     schema,
+    util::sync::Mutex,
 };
 
 pub(super) type GroupChange = (GroupId, StoredChange);
@@ -28,7 +29,7 @@ pub(super) struct DurableMembers(Arc<Mutex<StoredMembers>>);
 
 impl DurableMembers {
     pub(super) fn lock(&self) -> MutexGuard<'_, StoredMembers> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

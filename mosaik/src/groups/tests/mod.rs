@@ -17,7 +17,7 @@ use self::sum::Sum;
 use super::*;
 use crate::{
     Network,
-    clock::Clock,
+    system::clock::Clock,
     transport::sim::{SimConfig, SimNet},
 };
 

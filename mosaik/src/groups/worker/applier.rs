@@ -22,7 +22,7 @@ use crate::{
         worker::messages::CheckpointId,
     },
     id::{Digest, PeerId},
-    random::Random,
+    system::random::Random,
 };
 
 /// The state of the incarnation according to the applied log.
@@ -231,7 +231,8 @@ impl ReplicatedState for ReplicaApplier {
 
     fn freeze(&self) -> Box<dyn SnapshotSource> {
         #[cfg(any(test, feature = "faults"))]
-        if crate::faults::is_present(crate::faults::Fault::ForgetsSessions) {
+        if crate::test_hooks::faults::is_present(crate::test_hooks::faults::Fault::ForgetsSessions)
+        {
             return Box::new(ReplicaSnapshotEncoder(self.replica.freeze().without_sessions()));
         }
         Box::new(ReplicaSnapshotEncoder(self.replica.freeze()))

@@ -12,7 +12,7 @@ use super::{
 use crate::{
     groups::{event::GroupEvent, index::Index, member::IncarnationId, raft::Role, state::Control},
     id::{Digest, PeerId},
-    tasks::Tasks,
+    system::tasks::Tasks,
 };
 
 /// The shortest time between two checkpoints.

@@ -4,7 +4,6 @@ use bytes::Bytes;
 
 use super::messages::{CheckpointId, MemberRequest, WorkerNotice, decode, encode};
 use crate::{
-    decoder::Decoder,
     groups::{
         formation::{FormationStatus, FoundingQuorum, Message, Stage},
         index::{Index, Term},
@@ -13,6 +12,7 @@ use crate::{
         state::SessionId,
     },
     id::Digest,
+    test_hooks::decoder::Decoder,
 };
 
 pub(crate) fn decoders() -> Vec<Decoder> {

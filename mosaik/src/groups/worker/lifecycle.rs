@@ -9,7 +9,6 @@ use super::{
     spec,
 };
 use crate::{
-    declaration::{Declarations, SchemaChoice},
     groups::{
         bonds::{BondEvent, BondHandle},
         error::Error,
@@ -19,6 +18,7 @@ use crate::{
         raft::{RaftNode, Role},
     },
     lifecycle::STARTUP_LIMIT,
+    schema::declaration::{Declarations, SchemaChoice},
 };
 
 impl Worker {

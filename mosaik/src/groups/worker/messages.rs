@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::dead_peers::DeadPeerStartTimes;
 use crate::{
-    clock::Clock,
     groups::{
         formation,
         index::{Index, Term},
@@ -16,6 +15,7 @@ use crate::{
     },
     id::Digest,
     schema,
+    system::clock::Clock,
     transport::decode_message,
 };
 

@@ -78,10 +78,9 @@ use super::{
     storage::{DiskMark, DiskStore, MemberDisk, StorageError},
 };
 use crate::{
-    clock::Clock,
     discovery::{Discovery, PeerDelta, PeerDeltas},
     id::{Digest, PeerId},
-    random::Random,
+    system::{clock::Clock, random::Random},
 };
 
 /// The tick interval of a group that is not quiet. At each tick the leader checks the membership,

@@ -10,14 +10,13 @@ use tokio::sync::Semaphore;
 
 use super::{ActiveIncarnation, Worker, messages::now_us};
 use crate::{
-    clock::Clock,
     groups::{
         machine::FrozenMachine,
         raft::RaftNode,
         state::{Control, LogPayload, StartState},
     },
     id::GroupId,
-    tasks::Tasks,
+    system::{clock::Clock, tasks::Tasks},
 };
 
 /// The initial state that this member logs if it opens the group.

@@ -3,13 +3,15 @@
 use tokio::time::Instant;
 
 use super::{ActiveIncarnation, Worker, spec};
-use crate::groups::{
-    formation::{FormationStatus, FoundingQuorum, Input, NO_CAPACITY, Stage},
-    outage::Outage,
-    raft::RaftView,
-    redundancy::RedundancyChange,
+use crate::{
+    groups::{
+        formation::{FormationStatus, FoundingQuorum, Input, NO_CAPACITY, Stage},
+        outage::Outage,
+        raft::RaftView,
+        redundancy::RedundancyChange,
+    },
+    id::PeerId,
 };
-use crate::id::PeerId;
 
 impl Worker {
     /// Reports the current outage, if a report is due. Returns its warning for as long as it lasts.

@@ -11,7 +11,6 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::messages::{MemberRequest, decode, encode, now_us};
 use crate::{
-    clock::Clock,
     groups::{
         Storage,
         bonds::BondHandle,
@@ -20,6 +19,7 @@ use crate::{
         raft::{RaftNode, Role, transmission_limit},
         state::{Control, LogPayload},
     },
+    system::clock::Clock,
 };
 
 /// The most uncommitted log entries with the leader's own calls; further calls wait in the queue.

@@ -1,7 +1,5 @@
 //! Emits the reports of replays, each once on a member.
 
-use std::sync::PoisonError;
-
 use crate::groups::{
     ChangedCommand, DroppedCalls, GroupEvent,
     group::MemberState,
@@ -15,7 +13,7 @@ pub(super) fn emit(core: &MemberState, history: &CallHistory) {
         report => report,
     };
     #[cfg(any(test, feature = "faults"))]
-    if crate::faults::is_present(crate::faults::Fault::HidesChanges) {
+    if crate::test_hooks::faults::is_present(crate::test_hooks::faults::Fault::HidesChanges) {
         changed.clear();
     }
     let (group, name) = (core.config().group_id().fmt_short(), &core.config().title.name);
@@ -36,7 +34,7 @@ fn take_new(core: &MemberState, history: &CallHistory) -> ReplayReport {
     // An idle group never drops its reports, since its time stands still.
     let now_us = u64::try_from(core.discovery().date().timestamp_micros()).unwrap_or(0);
     let oldest_us = now_us.saturating_sub(REPORT_LIFE_US);
-    let mut reported = core.reported.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut reported = core.reported.lock();
     reported.retain(|id| id.time_us >= oldest_us);
     let mut sum = ReplayReport::default();
     for report in

@@ -13,7 +13,7 @@ use crate::{
         state::Control,
         storage::{StorageError, StoredChange, StoredLog, StoredMember},
     },
-    random::Random,
+    system::random::Random,
 };
 
 /// The first pause between the early elections of a resumed member; it doubles each time.

@@ -13,7 +13,6 @@ use super::{
     proposer::MAX_CALLS,
 };
 use crate::{
-    clock::Clock,
     groups::{
         bonds::RequestHandler,
         config::{MAX_COMMAND_BYTES, MAX_COMMANDS},
@@ -23,6 +22,7 @@ use crate::{
         replay::ReplayBatch,
         state::{CallReader, Control, EncodedRun, LogPayload, trace_bytes},
     },
+    system::clock::Clock,
 };
 
 /// The most uncommitted log entries with calls of other members; further requests wait.

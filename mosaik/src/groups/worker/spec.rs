@@ -6,8 +6,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 
 use crate::{
-    clock::{Clock, to_delta},
-    discovery::Discovery,
+    discovery::{Discovery, ticket::Verdict},
     groups::{
         autopilot,
         bonds::{Agreement, BondTicketCheck, GroupSpec, RequestHandler},
@@ -18,7 +17,7 @@ use crate::{
         raft::{RaftLimits, Timing},
     },
     id::PeerId,
-    ticket::Verdict,
+    system::clock::{Clock, to_delta},
     tickets::{self, TicketValidator},
 };
 
@@ -162,7 +161,7 @@ pub(super) fn verdict(
     peer: &PeerId,
 ) -> Option<Verdict> {
     if validators.is_empty() {
-        return Some(Verdict::Valid(crate::ticket::Expiration::Never));
+        return Some(Verdict::Valid(crate::discovery::ticket::Expiration::Never));
     }
     let catalog = discovery.catalog();
     Some(tickets::judge(

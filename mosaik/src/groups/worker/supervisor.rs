@@ -30,7 +30,6 @@ use super::{
     spec,
 };
 use crate::{
-    clock::Clock,
     discovery::Discovery,
     groups::{
         OperateError,
@@ -45,8 +44,7 @@ use crate::{
         outage::OutageWatch,
         storage::{DiskStore, StorageError},
     },
-    random::Random,
-    tasks::panic_text,
+    system::{clock::Clock, random::Random, tasks::panic_text},
     telemetry::Meters,
 };
 

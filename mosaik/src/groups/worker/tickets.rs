@@ -17,11 +17,10 @@ use tokio::{sync::watch, time::Instant};
 
 use super::{Worker, spec};
 use crate::{
-    clock::to_delta,
-    discovery::{Catalog, SignedPeerEntry},
+    discovery::{Catalog, SignedPeerEntry, ticket::Verdict},
     groups::{MemberState, event::GroupEvent, formation::Input, member::MemberId, raft::Role},
     id::PeerId,
-    ticket::Verdict,
+    system::clock::to_delta,
     transport::CloseReason,
 };
 

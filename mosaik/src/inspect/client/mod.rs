@@ -27,10 +27,9 @@ use super::{
     protocol::{InspectRequest, InspectResponse, KeyProof, SINCE, TIMEOUT},
 };
 use crate::{
-    declaration::SchemaChoice,
     groups::{GroupChange, GroupKey},
     id::{GroupId, PeerId, UniqueId},
-    schema,
+    schema::{self, declaration::SchemaChoice},
     transport::{Exchange, Link, StreamKind},
 };
 

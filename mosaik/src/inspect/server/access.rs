@@ -7,7 +7,10 @@ use tokio::time::sleep;
 
 use super::{Feed, InspectServer};
 use crate::{
-    discovery::{Discovery, PeerInfo},
+    discovery::{
+        Discovery, PeerInfo,
+        ticket::{Denial, Expiration},
+    },
     groups::MemberState,
     id::{GroupId, PeerId},
     inspect::{
@@ -15,7 +18,6 @@ use crate::{
         protocol::{InspectResponse, KeyProof},
     },
     streams::eligible,
-    ticket::{Denial, Expiration},
 };
 
 /// The time between two judgements of an operator with a tap or a watch.

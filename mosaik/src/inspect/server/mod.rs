@@ -23,13 +23,13 @@ use super::{
     report::ReportExtension,
 };
 use crate::{
-    declaration::{Declarations, SchemaChoice},
     discovery::Discovery,
     functions::Functions,
     groups::Groups,
     id::PeerId,
+    schema::declaration::{Declarations, SchemaChoice},
     streams::Streams,
-    tasks::Tasks,
+    system::tasks::Tasks,
     transport::{CloseReason, Exchange, ReceiveLimits, RequestError, StreamKind, Transport},
 };
 

@@ -10,9 +10,11 @@ use tokio::time::{Instant, sleep, timeout};
 use super::*;
 use crate::{
     Network, UniqueId,
-    clock::Clock,
-    discovery::{Config, Error, Event},
-    ticket::{Expiration, Ticket, TicketClass},
+    discovery::{
+        Config, Error, Event,
+        ticket::{Expiration, Ticket, TicketClass},
+    },
+    system::clock::Clock,
     tickets::InvalidTicket,
     transport::{
         DialError,

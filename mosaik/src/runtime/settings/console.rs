@@ -12,7 +12,7 @@ use crate::{
         console::{ConsoleAddress, ConsoleFlags},
         values::parsed,
     },
-    text,
+    system::text,
 };
 
 /// Returns `None` if no console is wanted.

@@ -10,7 +10,7 @@ use std::{
 use super::error::SettingsError;
 use crate::{
     runtime::parameters::NetworkCount,
-    text::{self, clean},
+    system::text::{self, clean},
 };
 
 /// Looks variables up and reads their values. A variable that is set to nothing counts as not set.

@@ -10,7 +10,11 @@ use std::{
 };
 
 use super::error::SettingsError;
-use crate::{files::write_line, id::NetworkId, network::NetworkError, text};
+use crate::{
+    id::NetworkId,
+    network::NetworkError,
+    system::{files::write_line, text},
+};
 
 const OWNER_FILE: &str = "network.name";
 const OTHERS: &str = "networks";
@@ -65,7 +69,7 @@ pub(super) fn assign(data_dir: &Path, networks: &[&str]) -> Result<Vec<Folder>, 
 
 fn read_owner(data_dir: &Path) -> Result<Option<String>, SettingsError> {
     let path = data_dir.join(OWNER_FILE);
-    match crate::files::refuse_dangling_link(&path).and_then(|()| text::read_file(&path)) {
+    match crate::system::files::refuse_dangling_link(&path).and_then(|()| text::read_file(&path)) {
         Ok(text) => Ok(Some(text::clean(&text).to_owned())),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(source) => Err(SettingsError::Owner { path, source }),

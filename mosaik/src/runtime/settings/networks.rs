@@ -16,7 +16,7 @@ use crate::{
     id::NetworkId,
     network::{NetworkBuilder, read_key_file},
     runtime::{flags::MosaikFlags, parameters::NetworkCount, program::Program, values::address},
-    text,
+    system::text,
 };
 
 /// A network to join, and the settings of the program's node in it.

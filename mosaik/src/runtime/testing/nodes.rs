@@ -5,7 +5,9 @@ use std::{net::Ipv4Addr, vec};
 use futures::future::{join_all, try_join_all};
 
 use super::simulation::Simulation;
-use crate::{Network, clock::ClockScope, discovery, id::NetworkId, network::NetworkBuilder};
+use crate::{
+    Network, discovery, id::NetworkId, network::NetworkBuilder, system::clock::ClockScope,
+};
 
 /// The nodes that have not been handed to a parameter yet; all know each other.
 #[derive(Debug)]

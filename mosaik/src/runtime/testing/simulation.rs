@@ -11,9 +11,9 @@ use tokio::{
 use super::nodes::connected;
 use crate::{
     Network,
-    clock::{Clock, ClockScope},
     id::NetworkId,
     network::NetworkBuilder,
+    system::clock::{Clock, ClockScope},
     transport::sim::{SimConfig, SimNet, Traffic},
 };
 

@@ -25,7 +25,7 @@ use std::{
     any::TypeId,
     collections::HashMap,
     panic::{AssertUnwindSafe, catch_unwind},
-    sync::{Arc, LazyLock, PoisonError, RwLock},
+    sync::{Arc, LazyLock},
 };
 
 use bytes::BytesMut;
@@ -35,12 +35,13 @@ use super::{
     Schema,
     canonical::encode_canonical_into,
     codec::{EncodeError, decode},
-    schema_of,
+    reflect, schema_of,
     shape::Parts,
-    trace,
 };
 use checker::ShapeChecker;
 use sent::SendTimeCheck;
+
+use crate::util::sync::RwLock;
 pub(crate) use sent::check_sent;
 pub use sent::{Sent, encode_sent, encode_sent_into};
 
@@ -66,13 +67,13 @@ pub fn checked_schema_of<T: Sent>() -> Arc<Schema> {
 
 fn checked<T: Sent>() -> CheckedType {
     let id = TypeId::of::<T>();
-    if let Some(checked) = CHECKED.read().unwrap_or_else(PoisonError::into_inner).get(&id) {
+    if let Some(checked) = CHECKED.read().get(&id) {
         return checked.clone();
     }
     let schema = schema_of::<T>();
     let read = match schema.is_complete() {
         true => schema.clone(),
-        false => Arc::new(trace::schema_by_all_samples::<T>()),
+        false => Arc::new(reflect::schema_by_all_samples::<T>()),
     };
     let new = match fault_of::<T>(read.parts()) {
         Ok(()) => CheckedType { schema, unseen: None },
@@ -83,7 +84,7 @@ fn checked<T: Sent>() -> CheckedType {
             CheckedType { schema, unseen: Some(SendTimeCheck::new(read)) }
         }
     };
-    let mut known = CHECKED.write().unwrap_or_else(PoisonError::into_inner);
+    let mut known = CHECKED.write();
     known.entry(id).or_insert(new).clone()
 }
 
@@ -97,7 +98,7 @@ enum SymmetryFailure {
 
 fn fault_of<T: Sent>(parts: &Parts) -> Result<(), SymmetryFailure> {
     let mut found = None;
-    let is_all = trace::each_value::<T>(&mut |value| {
+    let is_all = reflect::each_value::<T>(&mut |value| {
         // This runs the type's own code, which may panic on sample values.
         let examine = AssertUnwindSafe(|| examine(&value, parts));
         found = catch_unwind(examine).unwrap_or_default();

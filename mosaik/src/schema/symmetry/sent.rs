@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
 };
@@ -17,8 +17,9 @@ use crate::{
     schema::{
         Schema,
         codec::{self, EncodeError},
+        sealed,
     },
-    sealed,
+    util::sync::Mutex,
 };
 
 /// Maximum mismatches cached per type. Further ones are rechecked on every send.
@@ -51,7 +52,7 @@ impl SendTimeCheck {
         let Some(difference) = ShapeChecker::examine(value, self.schema.parts()) else {
             return Ok(());
         };
-        let known = || self.differences.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = || self.differences.lock();
         let before = known().get(&difference).copied();
         let is_harmless = before.unwrap_or_else(|| {
             // This runs the type's own code, which may panic on mutated values.

@@ -1,7 +1,7 @@
 //! Limits the memory that partially received frames take at one consumer.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, MutexGuard},
     task::Waker,
     time::Duration,
 };
@@ -12,7 +12,7 @@ use tokio::{
 };
 
 use super::ConsumerState;
-use crate::streams::frames::MAX_DATUM_BYTES;
+use crate::{streams::frames::MAX_DATUM_BYTES, util::sync::Mutex};
 
 /// The bytes of partial frames that one consumer holds: two of the largest. Beyond it, other
 /// producers with a datum over 256 KiB wait.
@@ -55,7 +55,7 @@ impl Budget {
     }
 
     fn lock(&self) -> MutexGuard<'_, FrameBudgetState> {
-        self.0.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.inner.lock()
     }
 
     /// Reserves `bytes` for a frame. On failure `waker` is woken when a reservation is released.

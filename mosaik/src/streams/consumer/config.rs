@@ -3,9 +3,12 @@
 use std::{fmt, sync::Arc};
 
 use crate::{
-    discovery::{Discovery, PeerInfo},
+    discovery::{
+        Discovery, PeerInfo,
+        ticket::{Denial, Expiration},
+    },
     id::{StreamId, UniqueId},
-    sealed::ZoneLabel,
+    schema::sealed::ZoneLabel,
     streams::{
         Criteria,
         config::BackoffFactory,
@@ -13,7 +16,6 @@ use crate::{
         preference::Preferences,
         producer::OnlineWhen,
     },
-    ticket::{Denial, Expiration},
     tickets::{TicketValidator, ZoneRef},
 };
 

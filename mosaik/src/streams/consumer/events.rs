@@ -4,9 +4,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::sync::broadcast;
 
-use crate::lifecycle::EventSender;
 use crate::{
     id::PeerId,
+    lifecycle::EventSender,
     streams::{CodecError, SubscribeError},
 };
 

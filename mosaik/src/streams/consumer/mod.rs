@@ -17,7 +17,7 @@ use std::{
     fmt,
     future::poll_fn,
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, MutexGuard},
     task::{Context, Poll, Waker},
 };
 
@@ -48,11 +48,11 @@ use super::{
 use crate::{
     discovery::Discovery,
     id::{PeerId, StreamId},
-    random::Random,
     schema::Schema,
-    tasks::Tasks,
+    system::{random::Random, tasks::Tasks},
     telemetry::Meters,
     transport::Transport,
+    util::sync::Mutex,
 };
 
 /// The receiving end of a stream. It yields the datums of all eligible producers, each producer's
@@ -109,7 +109,7 @@ impl ConsumerState {
     }
 
     fn reader(&self) -> MutexGuard<'_, Reader> {
-        self.reader.lock().unwrap_or_else(PoisonError::into_inner)
+        self.reader.lock()
     }
 
     fn add_source(&self, number: u64, source: DatumSource) {
@@ -122,7 +122,7 @@ impl ConsumerState {
     }
 
     fn refusals(&self) -> MutexGuard<'_, ProducerRefusals> {
-        self.refusals.lock().unwrap_or_else(PoisonError::into_inner)
+        self.refusals.lock()
     }
 
     fn set_refusal(&self, peer: PeerId, error: Option<SubscribeError>) {

@@ -7,7 +7,7 @@
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, MutexGuard,
         atomic::{AtomicBool, Ordering},
     },
     task::{Context, Poll, Wake, Waker},
@@ -21,13 +21,16 @@ use super::{
     inflow::{BufferingStatus, HeldBytes},
     source::{DatumSource, SourceEnd, TakenSignal},
 };
-use crate::streams::{
-    codec::CodecError,
-    frames::{DataFrame, FrameError},
-    meter::ConsumerMeter,
-    protocol::StreamOffset,
-    status::Stats,
-    waiters::Waiters,
+use crate::{
+    streams::{
+        codec::CodecError,
+        frames::{DataFrame, FrameError},
+        meter::ConsumerMeter,
+        protocol::StreamOffset,
+        status::Stats,
+        waiters::Waiters,
+    },
+    util::sync::Mutex,
 };
 
 /// The queue of one producer's sources, called a lane in this module. The data of an earlier
@@ -404,7 +407,7 @@ struct ReadySourcesState {
 
 impl ReadySources {
     fn lock(&self) -> MutexGuard<'_, ReadySourcesState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     fn next_ready(&self, waiter: Option<(u64, &Waker)>) -> Option<u64> {

@@ -4,10 +4,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{Consumer, ConsumerState};
 use crate::{
-    declaration::{Declaration, Declarations},
     id::PeerId,
+    schema::declaration::{Declaration, Declarations},
     streams::{ChannelInfo, SubscribeError},
-    weak_list::WeakList,
+    util::weak_list::WeakList,
 };
 
 /// The declaration and the state of a consumer.

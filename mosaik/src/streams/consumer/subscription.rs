@@ -19,14 +19,13 @@ use super::{
 use crate::{
     discovery::{Discovery, PeerEntry, PeerEntryVersion},
     id::PeerId,
-    random::Random,
     streams::{
         config::{LONGEST_PAUSE, Pauses},
         error::SubscribeError,
         protocol::{From, PROTOCOL, ProducerMessage, StreamOffset, Subscribe, VERSION},
         status::{Channel, ChannelInfo, State, Stats},
     },
-    tasks::Tasks,
+    system::{random::Random, tasks::Tasks},
     transport::{
         BulkSlot, CloseReason, Link, LinkEvent, MessageError, OpenError, StreamKind, Transport,
         tell_refused,

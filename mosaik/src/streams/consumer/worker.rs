@@ -26,11 +26,10 @@ use super::{
     subscription::{Subscription, SubscriptionContext},
 };
 use crate::{
-    discovery::{PeerDelta, PeerDeltas, PeerEntry, PeerInfo},
+    discovery::{PeerDelta, PeerDeltas, PeerEntry, PeerInfo, ticket::Expiration},
     id::{PeerId, UniqueId},
     streams::{absence::PeerAbsenceLog, eligible, error::SubscribeError, status::ChannelInfo},
-    tasks::Tasks,
-    ticket::Expiration,
+    system::tasks::Tasks,
     transport::CloseReason,
 };
 

@@ -4,14 +4,16 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use super::ring::{RingConfig, Window};
 use crate::{
-    discovery::{Discovery, PeerInfo},
+    discovery::{
+        Discovery, PeerInfo,
+        ticket::{Denial, Expiration},
+    },
     id::{NetworkId, StreamId, UniqueId},
-    sealed::ZoneLabel,
+    schema::sealed::ZoneLabel,
     streams::{
         eligible::{Require, admits, want_tickets},
         when::Conditions,
     },
-    ticket::{Denial, Expiration},
     tickets::{TicketValidator, ZoneRef},
 };
 

@@ -7,7 +7,7 @@ mod tests;
 use std::{
     collections::BTreeSet,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, MutexGuard,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
@@ -36,6 +36,7 @@ use crate::{
         waiters::{Waiters, WakerBatch},
         when::{Roster, When},
     },
+    util::sync::Mutex,
 };
 
 /// A frame of this length or more is kept as it is instead of being copied behind others.
@@ -198,12 +199,12 @@ impl ProducerState {
 
     /// Returns true if a schema mismatch was logged.
     pub(super) fn has_mismatch(&self) -> bool {
-        !self.strange.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
+        !self.strange.lock().is_empty()
     }
 
     /// Logs a schema mismatch, once for each type. Only the consumer knows which field differs.
     pub(super) fn tell_mismatch(&self, consumer: &PeerId, theirs: Fingerprint) {
-        let mut strange = self.strange.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut strange = self.strange.lock();
         if strange.len() < MAX_STRANGE && strange.insert(theirs) {
             let (stream, consumer) = (&self.config.name, consumer.fmt_short());
             tracing::warn!(
@@ -214,7 +215,7 @@ impl ProducerState {
     }
 
     fn lock(&self) -> MutexGuard<'_, SendState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Appends a frame whose body follows [`MAX_PREFIX`] free bytes in `frame`. A long frame is

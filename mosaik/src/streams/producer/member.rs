@@ -9,13 +9,12 @@ use super::{
     ring::CursorStart,
 };
 use crate::{
-    discovery::{Discovery, PeerInfo},
+    discovery::{Discovery, PeerInfo, ticket::Expiration},
     id::UniqueId,
     streams::{
         eligible,
         status::{Channel, ChannelInfo, State},
     },
-    ticket::Expiration,
     transport::CloseReason,
 };
 

@@ -8,7 +8,7 @@
 use std::{
     pin::pin,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, TryLockError,
+        Arc, MutexGuard,
         atomic::{AtomicBool, Ordering},
     },
     task::{Context, Poll, Waker},
@@ -23,6 +23,7 @@ use super::{core::ProducerState, ring::CursorId};
 use crate::{
     streams::status::Channel,
     transport::{CloseReason, SendStream, StreamError},
+    util::sync::Mutex,
 };
 
 /// The number of batches written before yielding to other tasks.
@@ -93,7 +94,7 @@ impl SubscriberOutlet {
     }
 
     fn lock(&self) -> MutexGuard<'_, OutletWriter> {
-        self.half.lock().unwrap_or_else(PoisonError::into_inner)
+        self.half.lock()
     }
 
     /// Writes new frames inline, or wakes the task to do so.
@@ -106,11 +107,7 @@ impl SubscriberOutlet {
 
     /// Writes in the sender's task. Returns true if everything was written.
     fn write_inline(&self, core: &ProducerState, enough: bool) -> bool {
-        let mut half = match self.half.try_lock() {
-            Ok(half) => half,
-            Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
-            Err(TryLockError::WouldBlock) => return false,
-        };
+        let Some(mut half) = self.half.try_lock() else { return false };
         if !enough {
             let now = Instant::now();
             if half.last_inline.is_some_and(|last| now - last < INLINE_SPACING) {

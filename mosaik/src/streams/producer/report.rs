@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use super::core::ProducerState;
 use crate::{
-    declaration::{Declaration, Declarations},
     id::PeerId,
+    schema::declaration::{Declaration, Declarations},
 };
 
 /// The declaration and the state of a producer.

@@ -1,16 +1,19 @@
 //! Taps: copies of what a producer sends, for operators. The producer never waits for a tap, and
 //! does not count it as a consumer.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, Weak};
 
 use bytes::Bytes;
 use tokio::sync::Notify;
 
 use super::core::ProducerState;
 use crate::{
-    discovery::{Discovery, PeerInfo},
+    discovery::{
+        Discovery, PeerInfo,
+        ticket::{Denial, Expiration},
+    },
     schema::Schema,
-    ticket::{Denial, Expiration},
+    util::sync::Mutex,
 };
 
 /// The most bytes that wait in one tap. Further datums, and longer ones, are counted as missed.
@@ -38,7 +41,7 @@ struct TapBuffer {
 
 impl TapBuffer {
     fn lock(&self) -> MutexGuard<'_, TapBatch> {
-        self.batch.lock().unwrap_or_else(PoisonError::into_inner)
+        self.batch.lock()
     }
 }
 

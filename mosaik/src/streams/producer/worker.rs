@@ -21,7 +21,7 @@ use super::{
     slow::SlowPeers,
 };
 use crate::{
-    discovery::{Discovery, PeerInfo},
+    discovery::{Discovery, PeerInfo, ticket::Expiration},
     id::{PeerId, UniqueId},
     streams::{
         absence::PeerAbsenceLog,
@@ -29,7 +29,6 @@ use crate::{
         protocol::{From, Subscribe},
         status::{Channel, ChannelInfo, State, Stats},
     },
-    ticket::Expiration,
     transport::{CloseReason, SendStream},
 };
 

@@ -3,9 +3,11 @@
 use chrono::{DateTime, Utc};
 
 use crate::{
-    discovery::PeerEntry,
+    discovery::{
+        PeerEntry,
+        ticket::{Expiration, Ticket, TicketClass},
+    },
     id::UniqueId,
-    ticket::{Expiration, Ticket, TicketClass},
     tickets::{InvalidTicket, TicketValidator},
 };
 

@@ -30,10 +30,10 @@ use super::{
     *,
 };
 use crate::{
-    clock::Clock,
     discovery,
     id::{StreamId, Tag},
     network::Network,
+    system::clock::Clock,
     transport::sim::{LinkQuality, SimConfig, SimNet},
 };
 

@@ -11,7 +11,7 @@ use std::{
     collections::{BTreeMap, HashMap},
     fmt, io,
     net::{SocketAddr, TcpListener as StdTcpListener},
-    sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, LazyLock, MutexGuard},
 };
 
 use futures::future::join_all;
@@ -20,7 +20,7 @@ use tokio::net::TcpListener;
 pub(super) use self::recorders::{publish, tidy};
 use self::{recorders::ExporterGuard, server::ExporterLimits};
 use super::sampler::network_label;
-use crate::{id::NetworkId, lifecycle::Readiness, tasks::Tasks};
+use crate::{id::NetworkId, lifecycle::Readiness, system::tasks::Tasks, util::sync::Mutex};
 
 /// The exporter sockets of this process, by address.
 static SITES: LazyLock<Mutex<HashMap<SocketAddr, Arc<ExporterSocket>>>> =
@@ -44,7 +44,7 @@ struct NetworkReadiness {
 
 impl ExporterSocket {
     fn networks(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<NetworkReadiness>>> {
-        self.networks.lock().unwrap_or_else(PoisonError::into_inner)
+        self.networks.lock()
     }
 
     /// Returns one line for each reason why a network is not ready; nothing if all are.
@@ -130,5 +130,5 @@ impl fmt::Debug for Exporter {
 }
 
 fn sites() -> MutexGuard<'static, HashMap<SocketAddr, Arc<ExporterSocket>>> {
-    SITES.lock().unwrap_or_else(PoisonError::into_inner)
+    SITES.lock()
 }

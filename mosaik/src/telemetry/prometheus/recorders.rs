@@ -3,7 +3,7 @@
 
 use std::{
     sync::{
-        Arc, Mutex, OnceLock, PoisonError,
+        Arc, OnceLock,
         atomic::{AtomicUsize, Ordering},
     },
     time::Duration,
@@ -17,7 +17,7 @@ use metrics_util::MetricKindMask;
 use tokio::time::Instant;
 
 use super::suffix::SuffixRecorder;
-use crate::telemetry::sampler::TARGET;
+use crate::{telemetry::sampler::TARGET, util::sync::Mutex};
 
 /// The time for which a series of mosaik is still exported after its last update, for example that
 /// of a closed stream. After it, the next scrape or cleanup drops the series.
@@ -67,7 +67,7 @@ pub(in crate::telemetry) fn publish(publish: &dyn Fn(&dyn Recorder)) {
 pub(in crate::telemetry) fn tidy() {
     static LAST: Mutex<Option<Instant>> = Mutex::new(None);
     let Some(recorders) = RECORDERS.get() else { return };
-    if is_due(&mut LAST.lock().unwrap_or_else(PoisonError::into_inner), Instant::now()) {
+    if is_due(&mut LAST.lock(), Instant::now()) {
         forget_idle(&recorders.own.0);
         upkeep();
     }

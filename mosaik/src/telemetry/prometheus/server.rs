@@ -19,7 +19,7 @@ use tokio::{
 };
 
 use super::{ExporterSocket, recorders};
-use crate::tasks::Tasks;
+use crate::system::tasks::Tasks;
 
 /// The maximum number of concurrent clients. Further ones are disconnected.
 const MAX_CLIENTS: usize = 32;

@@ -6,9 +6,9 @@ use serde_json::{Map, Value, json};
 
 use super::{Jwt, keys::SigningKey};
 use crate::{
-    clock,
+    discovery::ticket::{Expiration, Ticket},
     id::PeerId,
-    ticket::{Expiration, Ticket},
+    system::clock,
 };
 
 /// Issues tickets for a [`Jwt`] validator. One builder can serve any number of peers.

@@ -6,7 +6,7 @@ use std::{
     fmt,
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, PoisonError, Weak,
+        Arc, Weak,
         atomic::{AtomicU64, Ordering},
     },
     thread,
@@ -21,7 +21,7 @@ use jsonwebtoken::{
 use serde_json::Value;
 
 use super::keys::{ED25519, JwtAlgorithm, JwtKeyError, VerifyingKey};
-use crate::{id::UniqueId, text};
+use crate::{id::UniqueId, system::text, util::sync::Mutex};
 
 /// The interval at which a key file is checked for changes.
 const LOOK: Duration = Duration::from_secs(2);
@@ -135,7 +135,7 @@ impl JwkSetState {
     /// Reads the file again, and returns true if it has changed.
     fn reload(&self) -> Result<bool, JwtKeyError> {
         let Some(path) = &self.file else { return Ok(false) };
-        let mut known = self.text.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.text.lock();
         let text = text_of(path)?;
         if text == *known {
             return Ok(false);

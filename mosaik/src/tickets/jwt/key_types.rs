@@ -6,7 +6,7 @@ use iroh::SecretKey;
 use jsonwebtoken::{DecodingKey, EncodingKey, crypto::rust_crypto::DEFAULT_PROVIDER as CRYPTO};
 
 use super::keys::{JwtAlgorithm, JwtKeyError, SigningKey, VerifyingKey};
-use crate::random::Random;
+use crate::system::random::Random;
 
 /// The bytes that an even number of hexadecimal digits stand for.
 pub(super) const fn from_hex<const N: usize>(text: &str) -> [u8; N] {

@@ -8,7 +8,7 @@ use jsonwebtoken::{
 };
 
 use super::key_types::from_hex;
-use crate::{id::UniqueId, text};
+use crate::{id::UniqueId, system::text};
 
 /// The sizes of an RSA modulus, in bits: from the minimum of RFC 7518, section 3.3, to the maximum
 /// of the `rsa` crate. Another key fails with `JwtKeyError::Unusable`.

@@ -30,7 +30,7 @@ pub use self::{
     keys::{JwtAlgorithm, JwtKeyError, SigningKey, VerifyingKey},
 };
 use super::{Expiration, InvalidTicket, TicketClass, TicketValidator, cache::Cache};
-use crate::{clock, discovery::PeerEntry, id::UniqueId};
+use crate::{discovery::PeerEntry, id::UniqueId, system::clock};
 
 /// The time by which an issuer's clock may be ahead of this node's. Beyond it, a token is refused
 /// as `not_yet_valid`.

@@ -11,8 +11,8 @@ use serde_json::json;
 
 use super::*;
 use crate::{
-    clock::Clock,
     discovery::TicketRefusals,
+    system::clock::Clock,
     tickets::{Ticket, judge},
 };
 

@@ -7,13 +7,13 @@ use std::{
     fs::{self, File},
     io::{self, Read},
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, OnceLock, PoisonError},
+    sync::{Arc, OnceLock},
     thread,
     time::{Duration, Instant},
 };
 
 use super::{Evidence, EvidenceError, EvidenceSource, Platform};
-use crate::id::UniqueId;
+use crate::{id::UniqueId, util::sync::Mutex};
 
 /// The directory of the interface.
 const ROOT: &str = "/sys/kernel/config/tsm/report";
@@ -149,7 +149,7 @@ impl EvidenceSource for ConfigFs {
     }
 
     fn evidence(&self, report_data: &[u8; 64]) -> Result<Evidence, EvidenceError> {
-        let _one = self.one.lock().unwrap_or_else(PoisonError::into_inner);
+        let _one = self.one.lock();
         let begun = Instant::now();
         loop {
             let error = match self.attempt(report_data) {
@@ -252,7 +252,7 @@ mod tests {
 
     impl FakeKernel {
         fn with(self, change: impl FnOnce(&mut KernelState)) -> Self {
-            change(&mut self.0.lock().unwrap());
+            change(&mut self.0.lock());
             self
         }
 
@@ -261,7 +261,7 @@ mod tests {
         }
 
         fn fail(&self, file: &str) -> io::Result<()> {
-            let failures = &mut self.0.lock().unwrap().failures;
+            let failures = &mut self.0.lock().failures;
             match failures.front() {
                 Some((failing, _)) if *failing == file => Err(failures.pop_front().unwrap().1),
                 _ => Ok(()),
@@ -276,14 +276,14 @@ mod tests {
     impl ReportFiles for FakeKernel {
         fn create(&self, _: &Path) -> io::Result<()> {
             self.fail("create")?;
-            self.0.lock().unwrap().requests += 1;
+            self.0.lock().requests += 1;
             Ok(())
         }
 
         fn write(&self, file: &Path, content: &[u8]) -> io::Result<()> {
             assert!(file.ends_with("inblob"));
             self.fail("inblob")?;
-            let mut state = self.0.lock().unwrap();
+            let mut state = self.0.lock();
             state.input = content.to_vec();
             state.generation += state.step;
             Ok(())
@@ -292,7 +292,7 @@ mod tests {
         fn read(&self, file: &Path, _: usize) -> io::Result<Vec<u8>> {
             let name = file.file_name().unwrap().to_str().unwrap();
             self.fail(name)?;
-            let state = self.0.lock().unwrap();
+            let state = self.0.lock();
             match name {
                 "provider" => Ok(format!("{}\n", state.provider).into()),
                 "generation" => Ok(format!("{}\n", state.generation).into()),
@@ -302,7 +302,7 @@ mod tests {
         }
 
         fn remove(&self, _: &Path) -> io::Result<()> {
-            self.0.lock().unwrap().requests -= 1;
+            self.0.lock().requests -= 1;
             Ok(())
         }
     }
@@ -317,7 +317,7 @@ mod tests {
             let evidence = source.evidence(&[5; 64]).unwrap();
             assert_eq!((evidence.platform, &evidence.report[..]), (platform, &[5; 64][..]));
             assert_eq!(&evidence.certificates[..], b"table");
-            assert_eq!(kernel.0.lock().unwrap().requests, 0, "each request is removed");
+            assert_eq!(kernel.0.lock().requests, 0, "each request is removed");
         }
         assert!(fake("tdx_guest").source().evidence(&[0; 64]).unwrap().certificates.is_empty());
     }
@@ -346,7 +346,7 @@ mod tests {
                 error.contains("/tsm") && error.contains("CAP_DAC_OVERRIDE"),
                 "{step}: {error}"
             );
-            assert_eq!(kernel.0.lock().unwrap().requests, 0);
+            assert_eq!(kernel.0.lock().requests, 0);
         }
     }
 

@@ -4,7 +4,7 @@ use std::io;
 
 use x509_cert::{Certificate, der::Decode};
 
-use crate::text;
+use crate::system::text;
 
 /// The first byte of a DER sequence.
 const SEQUENCE: u8 = 0x30;

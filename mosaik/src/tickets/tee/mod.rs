@@ -41,8 +41,8 @@ pub use self::{
     measurement::{IntoMeasurement, Measurement, MeasurementError},
     platform::Platform,
 };
-use crate::{
-    discovery::PeerEntry,
+use crate::discovery::{
+    PeerEntry,
     ticket::{Expiration, Ticket},
 };
 

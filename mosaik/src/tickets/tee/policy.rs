@@ -13,10 +13,9 @@ use super::{
     statement::{Statement, TicketBody, date},
 };
 use crate::{
-    clock::{self, to_delta},
-    discovery::PeerEntry,
+    discovery::{PeerEntry, ticket::Expiration},
     id::UniqueId,
-    ticket::Expiration,
+    system::clock::{self, to_delta},
     tickets::cache::Cache,
 };
 
@@ -199,7 +198,7 @@ pub(super) use age_setters;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::clock::Clock;
+    use crate::system::clock::Clock;
 
     #[test]
     fn evidence_is_verified_again_only_at_its_expiry_or_with_new_endorsements() {

@@ -6,10 +6,12 @@ use serde::{Deserialize, Serialize};
 
 use super::{Platform, refusal::TeeRefusal};
 use crate::{
-    discovery::PeerEntry,
+    discovery::{
+        PeerEntry,
+        ticket::{Expiration, MAX_TICKETS_BYTES, Ticket},
+    },
     id::{PeerId, Tag},
     schema,
-    ticket::{Expiration, MAX_TICKETS_BYTES, Ticket},
 };
 
 /// The first byte of each ticket: how the rest is written.

@@ -10,7 +10,10 @@ use super::{
     },
     *,
 };
-use crate::{clock::Clock, random::Random, schema, tasks::Tasks};
+use crate::{
+    schema,
+    system::{clock::Clock, random::Random, tasks::Tasks},
+};
 
 /// A message as a later version might send it: with more behind the fields that we know.
 async fn say_newer<T: Serialize>(writer: &mut MessageWriter, message: &T) {

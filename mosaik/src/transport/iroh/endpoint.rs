@@ -19,7 +19,7 @@ use super::{
     sockets::sockets,
 };
 use crate::{
-    tasks::Tasks,
+    system::tasks::Tasks,
     transport::{
         config::Config,
         connection::{LaneKind, SideLaneKind},

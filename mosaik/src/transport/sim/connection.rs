@@ -1,7 +1,7 @@
 //! A simulated connection and its two ends.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, MutexGuard, Weak},
     time::Duration,
 };
 
@@ -26,6 +26,7 @@ use crate::{
         connection::Binding,
         stream::{self, RecvHalf, SendHalf},
     },
+    util::sync::Mutex,
 };
 
 /// The state shared by both ends. Side 0 is the dialler.
@@ -123,7 +124,7 @@ impl SimConnectionState {
     }
 
     fn pipes(&self, side: usize) -> MutexGuard<'_, Vec<Weak<Pipe>>> {
-        self.pipes[side].lock().unwrap_or_else(PoisonError::into_inner)
+        self.pipes[side].lock()
     }
 
     fn pipe(&self, sender: usize) -> Arc<Pipe> {

@@ -1,13 +1,10 @@
 //! A node's endpoint on the simulated network.
 
-use std::{
-    sync::{Arc, Mutex as StdMutex},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use iroh::EndpointAddr;
 use tokio::{
-    sync::{Mutex, mpsc, watch},
+    sync::{Mutex as AsyncMutex, mpsc, watch},
     time::{Instant, sleep, sleep_until, timeout},
 };
 
@@ -15,6 +12,7 @@ use super::{connection::SimConnection, faults::with, net::SimNet, path::Path};
 use crate::{
     id::PeerId,
     transport::{connection::LaneKind, error::DialError},
+    util::sync::Mutex,
 };
 
 /// The retransmission interval of a handshake packet while the path is cut or the peer absent.
@@ -28,13 +26,13 @@ pub(in crate::transport) struct SimEndpoint {
     net: SimNet,
     number: u64,
     addr: watch::Sender<EndpointAddr>,
-    incoming: Mutex<mpsc::UnboundedReceiver<(LaneKind, SimConnection)>>,
+    incoming: AsyncMutex<mpsc::UnboundedReceiver<(LaneKind, SimConnection)>>,
 }
 
 impl SimEndpoint {
     pub(in crate::transport) fn bind(id: PeerId, net: SimNet) -> Self {
         let (number, incoming) = net.join(id);
-        let incoming = Mutex::new(incoming);
+        let incoming = AsyncMutex::new(incoming);
         Self { id, net, number, addr: watch::Sender::new(EndpointAddr::new(id)), incoming }
     }
 
@@ -77,7 +75,7 @@ impl SimEndpoint {
 }
 
 /// Waits until a handshake packet has crossed the path.
-async fn travel(path: &Arc<StdMutex<Path>>) {
+async fn travel(path: &Arc<Mutex<Path>>) {
     loop {
         let now = Instant::now();
         let arrival = with(path, |path| {

@@ -1,9 +1,6 @@
 //! Fault injection for the simulated network.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use tokio::time::{Instant, sleep};
 
@@ -14,7 +11,7 @@ use super::{
     quality::LinkQuality,
     traffic::Event,
 };
-use crate::id::PeerId;
+use crate::{id::PeerId, util::sync::Mutex};
 
 impl SimNet {
     /// Cuts every link between nodes of different groups, both ways; a node in no group keeps all
@@ -135,5 +132,5 @@ impl SimNet {
 }
 
 pub(super) fn with<T>(path: &Mutex<Path>, f: impl FnOnce(&mut Path) -> T) -> T {
-    f(&mut path.lock().unwrap_or_else(PoisonError::into_inner))
+    f(&mut path.lock())
 }

@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeMap, HashMap},
     fmt,
     ops::RangeInclusive,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, MutexGuard, Weak},
     time::Duration,
 };
 
@@ -16,7 +16,12 @@ use super::{
     quality::LinkQuality,
     traffic::{Event, EventDigest, Traffic, TrafficCounters},
 };
-use crate::{id::PeerId, random::Random, tasks::Tasks, transport::connection::LaneKind};
+use crate::{
+    id::PeerId,
+    system::{random::Random, tasks::Tasks},
+    transport::connection::LaneKind,
+    util::sync::Mutex,
+};
 
 /// The configuration of the simulated network.
 #[derive(Clone, Debug)]
@@ -126,11 +131,11 @@ impl SimNet {
 
     /// A hash of everything that happened so far, and when.
     pub(crate) fn digest(&self) -> u64 {
-        self.digest.lock().unwrap_or_else(PoisonError::into_inner).value()
+        self.digest.lock().value()
     }
 
     pub(super) fn record(&self, from: &PeerId, to: &PeerId, event: Event) {
-        let mut digest = self.digest.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut digest = self.digest.lock();
         digest.add(self.begun.elapsed(), from, to, event);
     }
 
@@ -225,7 +230,7 @@ impl SimNet {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, SimNetState> {
-        self.world.lock().unwrap_or_else(PoisonError::into_inner)
+        self.world.lock()
     }
 }
 

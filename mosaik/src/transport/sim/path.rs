@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 
 use super::{quality::LinkQuality, traffic::TrafficCounters};
-use crate::random::Random;
+use crate::system::random::Random;
 
 /// The payload size of one packet.
 const PACKET_BYTES: usize = 1200;

@@ -4,7 +4,7 @@ use std::{
     collections::VecDeque,
     future::Future,
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, MutexGuard},
     task::{Context, Poll, Waker},
 };
 
@@ -12,7 +12,10 @@ use bytes::Bytes;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::connection::ConnectionEnd;
-use crate::transport::{close::CloseReason, error::StreamError};
+use crate::{
+    transport::{close::CloseReason, error::StreamError},
+    util::sync::Mutex,
+};
 
 /// Bytes that a stream holds unread before its writer waits.
 const WINDOW: usize = 896 * 1024;
@@ -41,7 +44,7 @@ impl PipeState {
 
 impl Pipe {
     fn lock(&self) -> MutexGuard<'_, PipeState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Wakes the reader and the writer after a change of state.

@@ -1,9 +1,6 @@
 //! Streams that the other end has opened and nobody has accepted yet.
 
-use std::{
-    collections::VecDeque,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::VecDeque, sync::MutexGuard};
 
 use tokio::{
     sync::Notify,
@@ -11,6 +8,7 @@ use tokio::{
 };
 
 use super::path::Path;
+use crate::util::sync::Mutex;
 
 /// A queue with the times at which its items arrive, which are in order.
 #[derive(Debug)]
@@ -25,7 +23,7 @@ impl<T> Arrivals<T> {
     }
 
     fn lock(&self) -> MutexGuard<'_, VecDeque<(Instant, T)>> {
-        self.items.lock().unwrap_or_else(PoisonError::into_inner)
+        self.items.lock()
     }
 
     pub(super) fn push(&self, at: Instant, item: T) {
@@ -45,7 +43,7 @@ impl<T> Arrivals<T> {
         loop {
             let next = {
                 let mut items = self.lock();
-                let path = path.lock().unwrap_or_else(PoisonError::into_inner);
+                let path = path.lock();
                 let at = items.front().map(|(at, _)| *at);
                 match at {
                     Some(at) if path.is_through(at, Instant::now()) => {

@@ -25,7 +25,10 @@ use self::{
     slot::{DhtRecord, DhtSlot, SLOTS, has_room, merge},
 };
 use super::{PeerConnector, PeerSource};
-use crate::{discovery::catalog::Catalog, random::Random, tasks::panic_text};
+use crate::{
+    discovery::catalog::Catalog,
+    system::{random::Random, tasks::panic_text},
+};
 
 /// Looks up a random key through these nodes, or the public ones. The error says why none answered.
 #[cfg(feature = "cli")]

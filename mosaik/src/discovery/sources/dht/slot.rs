@@ -25,7 +25,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     id::{NetworkId, PeerId},
-    random::Random,
+    system::random::Random,
     transport::AddressScope,
 };
 

@@ -8,7 +8,7 @@ use std::{
     env, io,
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, MutexGuard,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
 };
@@ -19,6 +19,7 @@ use super::registration::{LocalRegistration, RegistrationStatus};
 use crate::{
     discovery::{derived::directory_name, entry::SignedPeerEntry, shared::DiscoveryState},
     id::{NetworkId, PeerId},
+    util::sync::Mutex,
 };
 
 /// This node's registrations in the local directories of its network.
@@ -59,7 +60,7 @@ impl LocalDirectory {
     ///
     /// Fails if no directory holds the record.
     pub(in crate::discovery) fn keep(&self, entry: &SignedPeerEntry) -> io::Result<()> {
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writing = self.writing.lock();
         let held = {
             let places = self.places();
             if places.has_left {
@@ -149,13 +150,13 @@ impl LocalDirectory {
     /// Removes this node's files and prevents further registrations.
     pub(in crate::discovery) fn leave(&self) {
         self.places().has_left = true;
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writing = self.writing.lock();
         let held = self.places().held.clone();
         held.iter().flatten().for_each(|place| place.leave());
     }
 
     fn places(&self) -> MutexGuard<'_, LocalRegistrations> {
-        self.places.lock().unwrap_or_else(PoisonError::into_inner)
+        self.places.lock()
     }
 }
 

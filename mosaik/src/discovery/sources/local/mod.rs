@@ -21,7 +21,7 @@ pub(in crate::discovery) use self::directory::LocalDirectory;
 pub(in crate::discovery) use self::registration::peer_of_entry;
 use self::watcher::DirectoryWatcher;
 use super::{PeerConnector, PeerSource};
-use crate::{discovery::entry::SignedPeerEntry, id::PeerId, random::Random};
+use crate::{discovery::entry::SignedPeerEntry, id::PeerId, system::random::Random};
 
 const NAME: &str = "discovery.local";
 /// The interval between scans of a directory that cannot be watched.

@@ -11,7 +11,7 @@ use std::{
     io::{self, Read, Write},
     os::fd::OwnedFd,
     path::{Path, PathBuf},
-    sync::{Mutex, OnceLock, PoisonError},
+    sync::OnceLock,
     thread,
     time::{Duration, SystemTime},
 };
@@ -33,10 +33,11 @@ use crate::{
         entry::{MAX_ENTRY_BYTES, RawEntry, SignedPeerEntry},
         refusal::Refusal,
         shared::DiscoveryState,
+        ticket::MAX_TICKETS_BYTES,
     },
     id::PeerId,
     schema,
-    ticket::MAX_TICKETS_BYTES,
+    util::sync::Mutex,
 };
 
 /// The largest file that is read, in bytes: a record with its signature, heartbeat and tickets. A
@@ -128,7 +129,7 @@ impl LocalRegistration {
             return Ok(RegistrationStatus::Gone);
         }
         let is_published = {
-            let published = self.published.lock().unwrap_or_else(PoisonError::into_inner);
+            let published = self.published.lock();
             published.as_ref() == Some(entry.address())
         };
         match self.open_file(&entry_name(&self.me), OFlags::RDONLY) {
@@ -172,7 +173,7 @@ impl LocalRegistration {
         if written.is_err() {
             self.remove(&temporary);
         }
-        let mut published = self.published.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut published = self.published.lock();
         *published = written.is_ok().then(|| entry.address().clone());
         written
     }

@@ -16,12 +16,12 @@ use super::{
     *,
 };
 use crate::{
-    clock::Clock,
     discovery::{
         config::Config, derived::directory_name, refusal::Refusal, shared::DiscoveryState,
         version::micros,
     },
     id::NetworkId,
+    system::clock::Clock,
 };
 
 fn node(seed: u8, base: &Path) -> (Arc<DiscoveryState>, LocalRegistration) {

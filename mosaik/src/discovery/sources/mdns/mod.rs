@@ -22,7 +22,7 @@ use self::{
     sockets::Sockets,
 };
 use super::{PeerConnector, PeerSource};
-use crate::{discovery::derived::mdns_label, random::Random};
+use crate::{discovery::derived::mdns_label, system::random::Random};
 
 const NAME: &str = "discovery.mdns";
 /// The interval between retries on interfaces where multicast was unavailable.

@@ -27,14 +27,12 @@ use tokio::{
 
 use super::{samples::agreement, *};
 use crate::{
-    clock::Clock,
     groups::{
         member::MemberId,
         raft::{Heartbeat, LeaseStamp, Timing, Wire, WireError},
     },
     id::{GroupId, NetworkId, PeerId, UniqueId},
-    random::Random,
-    tasks::Tasks,
+    system::{clock::Clock, random::Random, tasks::Tasks},
     transport::{
         Admission, CloseReason, Config, Link, Transport, TransportSetup,
         sim::{SimConfig, SimNet},

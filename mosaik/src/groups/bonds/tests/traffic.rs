@@ -84,7 +84,7 @@ async fn all_groups_of_two_nodes_share_one_short_heartbeat() {
     // One group refuses, and the receiver has lost a part of the list.
     groups[7].1.bonds.serve(Some(Arc::new(Toy { gone: true, ..Toy::default() })));
     let numbers = &groups[0].1.bonds.group().shared.numbers;
-    numbers.lock().unwrap().values_mut().next().unwrap().heartbeat = None;
+    numbers.lock().values_mut().next().unwrap().heartbeat = None;
     sleep(LIMIT * 5).await;
     assert_eq!(without_lease(), [7]);
     assert_eq!(net.traffic(&nodes[0].id).messages - after.messages, 6);

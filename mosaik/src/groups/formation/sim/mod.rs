@@ -19,7 +19,7 @@ mod world;
 use std::collections::BTreeMap;
 
 use self::{plan::Plan, world::World};
-use crate::faults::Fault;
+use crate::test_hooks::faults::Fault;
 
 /// Runs so many seeds from the given one, or what the environment says.
 fn seeds(runs: u64) -> impl Iterator<Item = u64> {

@@ -15,7 +15,7 @@ use crate::{
         raft::{NodeParts, ProposeError, RaftLimits, RaftNode, RaftView, Timing},
         state::LogPayload,
     },
-    tasks::Tasks,
+    system::tasks::Tasks,
 };
 
 pub(super) fn fast() -> Timing {

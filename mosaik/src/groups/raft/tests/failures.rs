@@ -22,7 +22,7 @@ use crate::{
         },
         state::{LogPayload, Step},
     },
-    tasks::Tasks,
+    system::tasks::Tasks,
 };
 
 /// Cannot even be rebuilt.

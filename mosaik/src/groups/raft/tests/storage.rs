@@ -10,15 +10,17 @@ use tokio::sync::{mpsc, watch};
 
 use super::Sums;
 use crate::{
-    groups::raft::{
-        RaftLimits, disk,
-        log::RaftLog,
-        machine::{ApplyChannels, Machine},
-        type_config::Types,
-        view::AppliedPosition,
+    groups::{
+        raft::{
+            RaftLimits, disk,
+            log::RaftLog,
+            machine::{ApplyChannels, Machine},
+            type_config::Types,
+            view::AppliedPosition,
+        },
+        storage::tests::{new_log, read_member},
     },
-    groups::storage::tests::{new_log, read_member},
-    tasks::Tasks,
+    system::tasks::Tasks,
 };
 
 struct Builder {

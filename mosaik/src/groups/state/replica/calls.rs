@@ -13,7 +13,7 @@ use crate::{
             TracesReader, snapshot::ReplicaStatus,
         },
     },
-    spans::{self, SpanIds},
+    system::spans::{self, SpanIds},
     trace::{self, TraceContext},
 };
 

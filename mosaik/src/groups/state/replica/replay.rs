@@ -74,7 +74,8 @@ impl Replica {
         for (call, caller) in batch.calls().filter_map(|it| Some((it, caller(it.session)?))) {
             let Some(commands) = CallsReader::one(call.commands) else { continue };
             #[cfg(any(test, feature = "faults"))]
-            if crate::faults::is_present(crate::faults::Fault::SkipsReplay) {
+            if crate::test_hooks::faults::is_present(crate::test_hooks::faults::Fault::SkipsReplay)
+            {
                 let (session, sequences) = (call.session, call.sequence..call.sequence + 1);
                 self.skip_gap(&CallGap { session, sequences, is_rebuilt: false }, caller);
             }

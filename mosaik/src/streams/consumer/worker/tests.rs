@@ -7,6 +7,7 @@ use tokio::time::sleep;
 
 use super::*;
 use crate::{
+    discovery::ticket::Ticket,
     streams::{
         consumer::ConsumerConfig,
         tests::{
@@ -14,7 +15,6 @@ use crate::{
             nodes, until,
         },
     },
-    ticket::Ticket,
 };
 
 fn worker(network: &crate::Network, config: ConsumerConfig) -> Worker {
@@ -24,7 +24,7 @@ fn worker(network: &crate::Network, config: ConsumerConfig) -> Worker {
     let means = SubscriptionContext {
         transport: network.streams().0.transport.clone(),
         discovery: network.discovery().clone(),
-        random: crate::random::Random::from_seed(1),
+        random: crate::system::random::Random::from_seed(1),
         reports,
         tasks: tasks.clone(),
     };

@@ -6,6 +6,7 @@ use tokio::{sync::oneshot::error::TryRecvError, time::sleep};
 
 use super::{super::ProducerConfig, *};
 use crate::{
+    discovery::ticket::Ticket,
     streams::{
         criteria::Criteria,
         protocol::VERSION,
@@ -14,7 +15,6 @@ use crate::{
             nodes, until,
         },
     },
-    ticket::Ticket,
 };
 
 #[tokio::test(start_paused = true)]

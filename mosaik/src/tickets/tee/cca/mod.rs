@@ -16,9 +16,11 @@ use super::{
     refusal::TeeRefusal,
 };
 use crate::{
-    discovery::PeerEntry,
+    discovery::{
+        PeerEntry,
+        ticket::{Expiration, TicketClass},
+    },
     id::UniqueId,
-    ticket::{Expiration, TicketClass},
     tickets::{InvalidTicket, TicketValidator},
 };
 

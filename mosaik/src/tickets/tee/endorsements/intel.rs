@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 use chrono::{DateTime, Utc};
 
 use super::{Addition, EndorsementRequest, Endorsements};
-use crate::id::UniqueId;
-use crate::tickets::tee::{
-    hex,
-    tdx::{Collateral, CollateralVersion},
+use crate::{
+    id::UniqueId,
+    tickets::tee::{
+        hex,
+        tdx::{Collateral, CollateralVersion},
+    },
 };
 
 #[derive(Default)]

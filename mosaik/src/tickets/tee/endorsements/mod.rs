@@ -13,13 +13,14 @@ use std::{
     fs::{self, File},
     io::{self, Read, Write},
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
+    sync::{Arc, RwLockReadGuard, RwLockWriteGuard},
 };
 
 pub use self::refresh::{EndorsementRequest, EndorsementSource};
 use crate::{
-    files::{TEMPORARY, sync_dir},
     id::UniqueId,
+    system::files::{TEMPORARY, sync_dir},
+    util::sync::{Mutex, RwLock},
 };
 
 /// The largest endorsement, in bytes.
@@ -110,7 +111,7 @@ impl Endorsements {
     /// [`EndorsementError::File`] if the directory or one of its files cannot be read, or if a file has the
     /// name or the format of an endorsement and is damaged: that file could be a revocation list.
     pub fn open(folder: impl AsRef<Path>) -> Result<Self, EndorsementError> {
-        let folder = &*crate::text::path(folder.as_ref());
+        let folder = &*crate::system::text::path(folder.as_ref());
         create_folder(folder).map_err(file_error(folder))?;
         let endorsements = Self { folder: Some(folder.into()), ..Self::default() };
         for entry in fs::read_dir(folder).map_err(file_error(folder))? {
@@ -154,7 +155,7 @@ impl Endorsements {
     /// [`EndorsementError::Unknown`] for any other content; [`EndorsementError::File`] if it cannot be written
     /// to the cache directory, in which case it is used, and each later call tries to write it again.
     pub fn add(&self, content: &[u8]) -> Result<(), EndorsementError> {
-        let mut unsaved = self.unsaved.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut unsaved = self.unsaved.lock();
         let addition = self.insert(content).ok_or(EndorsementError::Unknown)?;
         let Some(folder) = &self.folder else { return Ok(()) };
         if let Addition::New(name) = addition {
@@ -188,11 +189,11 @@ impl Endorsements {
     }
 
     fn read(&self) -> RwLockReadGuard<'_, EndorsementTable> {
-        self.table.read().unwrap_or_else(PoisonError::into_inner)
+        self.table.read()
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, EndorsementTable> {
-        self.table.write().unwrap_or_else(PoisonError::into_inner)
+        self.table.write()
     }
 }
 

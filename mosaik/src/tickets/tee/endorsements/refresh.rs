@@ -5,7 +5,7 @@ use std::{error::Error, fmt};
 use chrono::TimeDelta;
 
 use super::{EndorsementError, Endorsements};
-use crate::{clock, tickets::tee::hex};
+use crate::{system::clock, tickets::tee::hex};
 
 /// The most requests that wait for a refresh. Peers can cause them with made-up evidence.
 /// Further ones are dropped, and recorded when the endorsement is next found missing.

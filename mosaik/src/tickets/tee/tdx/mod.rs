@@ -35,9 +35,11 @@ use super::{
 };
 pub use super::{IntoMeasurement, Measurement};
 use crate::{
-    discovery::PeerEntry,
+    discovery::{
+        PeerEntry,
+        ticket::{Expiration, TicketClass},
+    },
     id::UniqueId,
-    ticket::{Expiration, TicketClass},
     tickets::{InvalidTicket, TicketValidator},
 };
 

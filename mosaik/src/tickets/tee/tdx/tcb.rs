@@ -6,8 +6,8 @@ use chrono::{DateTime, Utc};
 
 use super::verify::VerifiedQuote;
 use crate::{
-    clock::to_delta,
-    ticket::Expiration,
+    discovery::ticket::Expiration,
+    system::clock::to_delta,
     tickets::tee::{hex, refusal::TeeRefusal},
 };
 

@@ -7,16 +7,18 @@ use serde::{Deserialize, Serialize};
 
 use super::{Measurements, Quote, TICKET_CLASS, verify::TdxEvidence};
 use crate::{
-    clock,
-    discovery::PeerEntry,
-    fmt::Pretty,
+    discovery::{
+        PeerEntry,
+        ticket::{Expiration, Ticket},
+    },
     id::{NetworkId, PeerId},
-    ticket::{Expiration, Ticket},
+    system::clock,
     tickets::tee::{
         Platform,
         refusal::TeeRefusal,
         statement::{Statement, TicketBody, date, decode_strictly},
     },
+    util::fmt::Pretty,
 };
 
 /// A ticket or a quote that cannot be read.

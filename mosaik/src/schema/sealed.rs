@@ -10,14 +10,14 @@ use std::{
     hash::{Hash, Hasher},
     marker::PhantomData,
     sync::{
-        LazyLock, Mutex, PoisonError,
+        LazyLock,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
 };
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser, ser::SerializeTupleStruct};
 
-use crate::id::UniqueId;
+use crate::{id::UniqueId, util::sync::Mutex};
 
 /// The identity of a zone, shared by all its sealed values in this process. One label is leaked for
 /// each digest: zones are defined in the program, and there are few.
@@ -41,7 +41,7 @@ impl Eq for ZoneLabel {}
 
 impl ZoneLabel {
     pub(crate) fn of(name: &str, digest: UniqueId) -> &'static Self {
-        let mut labels = LABELS.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut labels = LABELS.lock();
         labels.entry(digest).or_insert_with(|| {
             let name = name.to_owned();
             Box::leak(Box::new(Self { name, digest, declassified: AtomicU64::new(0) }))

@@ -1,6 +1,8 @@
 //! A list of shared values that keeps none of them alive.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, Weak};
+
+use crate::util::sync::Mutex;
 
 /// The values of one kind that a node has open, such as its consumers.
 #[derive(derive_more::Debug)]
@@ -9,7 +11,7 @@ pub(crate) struct WeakList<T>(Mutex<Vec<Weak<T>>>);
 
 impl<T> WeakList<T> {
     fn lock(&self) -> MutexGuard<'_, Vec<Weak<T>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(crate) fn add(&self, value: &Arc<T>) {

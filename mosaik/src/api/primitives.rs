@@ -3,12 +3,12 @@
 pub use bytes::{self, Bytes, BytesMut};
 
 pub use crate::{
-    fmt::{
-        Abbreviated, FmtIter, Pretty, PrettyFmtExt, Redacted, RedactedFmtExt, Short, ShortFmtExt,
-    },
     id::{Digest, Tag, UniqueId},
     schema::{Datum, Encoded},
     streams::BackoffFactory,
+    util::fmt::{
+        Abbreviated, FmtIter, Pretty, PrettyFmtExt, Redacted, RedactedFmtExt, Short, ShortFmtExt,
+    },
 };
 
 /// The types that can be sent between nodes, and their wire schemas.

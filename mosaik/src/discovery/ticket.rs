@@ -7,9 +7,9 @@ use chrono::{DateTime, TimeDelta, Utc};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    clock,
-    fmt::{Short, ShortFmtExt},
     id::UniqueId,
+    system::clock,
+    util::fmt::{Short, ShortFmtExt},
 };
 
 /// The kind of a ticket: a validator looks at tickets of its own class only.
@@ -266,7 +266,7 @@ impl Verdict {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::clock::Clock;
+    use crate::system::clock::Clock;
 
     fn at(seconds: i64) -> DateTime<Utc> {
         DateTime::from_timestamp(seconds, 0).unwrap()

@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use super::PeerEntry;
 use crate::{
+    discovery::ticket::{MAX_TICKETS_BYTES, Ticket, TicketClass, TicketDigest},
     id::UniqueId,
-    ticket::{MAX_TICKETS_BYTES, Ticket, TicketClass, TicketDigest},
 };
 
 impl PeerEntry {

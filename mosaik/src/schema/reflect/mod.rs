@@ -29,13 +29,13 @@ use std::{
     cell::RefCell,
     collections::HashMap,
     panic::{AssertUnwindSafe, catch_unwind},
-    sync::{Arc, LazyLock, PoisonError, RwLock},
+    sync::{Arc, LazyLock},
 };
 
 use serde::de::DeserializeOwned;
 
 use super::Schema;
-use crate::sealed;
+use crate::{schema::sealed, util::sync::RwLock};
 use plan::Plan;
 use stop::TraceError;
 use tracer::Tracer;
@@ -49,13 +49,13 @@ static TRACED: LazyLock<RwLock<HashMap<TypeId, Arc<Schema>>>> = LazyLock::new(Rw
 /// and treated as a refusal.
 pub fn schema_of<T: DeserializeOwned + 'static>() -> Arc<Schema> {
     let id = TypeId::of::<T>();
-    if let Some(schema) = TRACED.read().unwrap_or_else(PoisonError::into_inner).get(&id) {
+    if let Some(schema) = TRACED.read().get(&id) {
         return Arc::clone(schema);
     }
     // Traced without the lock, since this runs user code. Two threads may trace at once; they get
     // the same result.
     let schema = Arc::new(trace::<T>());
-    let mut traced = TRACED.write().unwrap_or_else(PoisonError::into_inner);
+    let mut traced = TRACED.write();
     Arc::clone(traced.entry(id).or_insert(schema))
 }
 

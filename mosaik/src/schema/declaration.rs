@@ -6,8 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     id::UniqueId,
-    schema::{Fingerprint, Schema},
-    sealed::ZoneLabel,
+    schema::{Fingerprint, Schema, sealed::ZoneLabel},
 };
 
 /// The most bytes of schemas in one report. Further types are reported by their fingerprints alone.

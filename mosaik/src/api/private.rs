@@ -42,7 +42,7 @@ pub mod groups {
     pub use crate::groups::typed::*;
 }
 #[cfg(feature = "faults")]
-pub use crate::faults::{DISK_STEPS, Fault as DeliberateFault, set_disk_hook};
+pub use crate::test_hooks::faults::{DISK_STEPS, Fault as DeliberateFault, set_disk_hook};
 pub use crate::{
     Bytes, BytesMut, Digest, Network, StreamId, UniqueId,
     runtime::testing,
@@ -58,8 +58,8 @@ pub use crate::{
 };
 #[cfg(feature = "fuzzing")]
 pub use crate::{
-    decoder::Decoder,
     fuzzing::{Mutator, decoders, thread_time},
+    test_hooks::decoder::Decoder,
 };
 
 /// Refuses to deserialize a skipped variant. It replaces serde's `skip`, which counts the variant

@@ -16,7 +16,7 @@ use std::{
     ops::Deref,
 };
 
-use crate::{fmt::Short, random::Random};
+use crate::{system::random::Random, util::fmt::Short};
 
 /// A 32-byte blake3 digest that names something: a network, a stream, a tag, an application's own
 /// thing.

@@ -9,8 +9,8 @@ use tracing::{
 };
 
 use crate::{
-    fmt::Short,
     id::{GroupId, NetworkId, PeerId, StreamId},
+    util::fmt::Short,
 };
 
 /// The target of the spans around tasks, which may last as long as their node.

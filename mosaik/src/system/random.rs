@@ -1,12 +1,10 @@
 //! The node's source of randomness: one seed, from the system or from a test.
 
-use std::{
-    fmt,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{fmt, sync::Arc, time::Duration};
 
 use rand::{Rng, RngExt, SeedableRng, rngs::StdRng};
+
+use crate::util::sync::Mutex;
 
 /// A shared, seedable generator (ChaCha, cryptographically strong when the seed is).
 #[derive(Clone)]
@@ -28,7 +26,7 @@ impl Random {
     }
 
     fn with<T>(&self, f: impl FnOnce(&mut StdRng) -> T) -> T {
-        f(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        f(&mut self.0.lock())
     }
 
     /// Returns an independent generator for a component that draws many numbers.

@@ -22,7 +22,7 @@ use tracing::Instrument;
 
 use crate::{
     id::{GroupId, NetworkId, PeerId, StreamId},
-    spans::{self, SpanIds},
+    system::spans::{self, SpanIds},
 };
 
 /// The tasks of one owner: they end when it is cancelled, and can be waited for.

@@ -1,0 +1,14 @@
+//! The public modules that only re-export or document what the subsystems implement.
+
+#[cfg(feature = "macros")]
+pub mod declare;
+#[cfg(all(doc, not(doctest)))]
+pub mod guide;
+#[cfg(feature = "macros")]
+mod macros;
+pub mod primitives;
+#[doc(hidden)]
+pub mod private;
+#[cfg(feature = "tee")]
+pub mod tee;
+pub mod testing;

@@ -1,0 +1,7 @@
+//! What the subsystems offer to test campaigns. Applications compile none of it.
+
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) mod decoder;
+#[cfg(any(test, feature = "faults"))]
+#[cfg_attr(not(feature = "faults"), allow(dead_code, reason = "unit tests use a part"))]
+pub(crate) mod faults;

@@ -1,0 +1,8 @@
+//! Small general types that know nothing of nodes.
+
+pub(crate) mod backoff;
+pub(crate) mod fmt;
+pub(crate) mod many;
+pub(crate) mod sync;
+pub(crate) mod watching;
+pub(crate) mod weak_list;
