@@ -9,12 +9,12 @@ use super::Store;
 /// The most attempts. Beyond it, the write fails with `Conflict`.
 const TRIES: u32 = 8;
 /// The longest mean pause between two attempts.
-const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
 pub(crate) type ConflictPause = Pin<Box<dyn Future<Output = ()> + Send + Sync>>;
 
 /// Of many writers of one value only one succeeds in each round trip. So the second attempt follows
-/// at once, and later ones after a random pause that quadruples, from two round trips on average.
+/// at once, and later ones after a random pause that quadruples, from four round trips on average.
 pub(crate) struct ConflictBackoff {
     conflicts: u32,
     begun_at: Instant,
@@ -39,7 +39,7 @@ impl ConflictBackoff {
             }
             TRIES.. => None,
             conflicts => {
-                let mean = LONGEST_PAUSE.min(self.latency * 2 * 4_u32.pow(conflicts - 2));
+                let mean = LONGEST_PAUSE.min(self.latency * 4_u32.pow(conflicts.min(5) - 1));
                 let (tasks, pause) =
                     (store.core.tasks().clone(), store.core.random().jittered(mean, 1.0));
                 Some(Box::pin(async move { tasks.pause(pause).await }))
