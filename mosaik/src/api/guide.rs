@@ -1,7 +1,17 @@
 //! The user guide, with one module for each chapter. It exists only in the documentation.
+//!
+//! Begin with [getting started](crate::guide::getting_started).
 
 // The chapters are also read as plain files, where their links point to files. Here `links.md`
 // comes first and redirects them to items. Their examples are tested in `tests/all/guide`.
+
+#[doc = include_str!("../../docs/links.md")]
+#[doc = include_str!("../../docs/getting-started.md")]
+pub mod getting_started {}
+
+#[doc = include_str!("../../docs/links.md")]
+#[doc = include_str!("../../docs/glossary.md")]
+pub mod glossary {}
 
 #[doc = include_str!("../../docs/links.md")]
 #[doc = include_str!("../../docs/networks.md")]
@@ -95,3 +105,11 @@ pub mod limits {}
 #[doc = include_str!("../../docs/links.md")]
 #[doc = include_str!("../../docs/alerts.md")]
 pub mod alerts {}
+
+#[doc = include_str!("../../docs/links.md")]
+#[doc = include_str!("../../docs/upgrading.md")]
+pub mod upgrading {}
+
+#[doc = include_str!("../../docs/links.md")]
+#[doc = include_str!("../../docs/porting.md")]
+pub mod porting {}
