@@ -1,24 +1,34 @@
 #!/usr/bin/env bash
 # Follows the README in an empty package outside the checkout: two programs that talk, with mosaik by
-# path, by the URL of a git repository, and from the archives of `cargo package`. Compiles everything once: some ten minutes.
+# path, by the URL of a git repository, and from the archives of `cargo package`. It also builds the
+# program of "Getting started". Compiles everything once: some ten minutes.
 set -euo pipefail
 checkout=$(git -C "$(dirname "$0")/.." rev-parse --show-toplevel)
 folder=$(mktemp -d)
 trap 'kill $(jobs -p) 2>/dev/null || true; rm -rf "$folder"' EXIT
 
-# The first block of the README in this language.
+# Prints the block of the page $1 that contains the text $2.
 block() {
-    awk -v fence="^\`\`\`$1\$" '$0 ~ fence { inside = 1; next } /^```$/ { if (inside) exit } inside' \
-        "$checkout/README.md"
+    awk -v text="$2" '/^```/ { if (index(block, text)) { printf "%s", block; exit }
+                               block = ""; inside = !inside; next }
+                      inside { block = block $0 "\n" }' "$checkout/$1"
+}
+
+# Writes the manifest and the program of the page $1 into the package.
+follow() {
+    sed -i '/^\[dependencies\]$/,$d' Cargo.toml
+    block "$1" '[dependencies]' >> Cargo.toml
+    block "$1" '#[mosaik::main' > src/main.rs
 }
 
 git clone --quiet "$checkout" "$folder/mosaik"
 cd "$folder"
 cargo new --quiet hello && cd hello
-sed -i '/^\[dependencies\]$/d' Cargo.toml
-block toml >> Cargo.toml
-block rust > src/main.rs
 cp "$checkout/Cargo.lock" .
+
+follow mosaik/docs/getting-started.md
+cargo build
+follow README.md
 
 talk() {
     cargo build

@@ -37,13 +37,24 @@ fn read(path: &Path) -> String {
     fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// The README and the chapters of the guide.
+/// The documents outside the guide.
+const DOCUMENTS: [&str; 7] = [
+    "README.md",
+    "CHANGELOG.md",
+    "CONTRIBUTING.md",
+    "examples/README.md",
+    "tests/README.md",
+    "tests/reach/README.md",
+    "tests/src/faults/README.md",
+];
+
+/// The chapters of the guide, and the other documents.
 fn pages() -> Vec<PathBuf> {
     let chapters = fs::read_dir(root().join("mosaik/docs")).unwrap();
     let chapters = chapters.map(|entry| entry.unwrap().path());
     let chapters = chapters.filter(|path| path.extension() == Some("md".as_ref()));
     let chapters = chapters.filter(|path| path.file_stem() != Some("links".as_ref()));
-    chapters.chain([root().join("README.md")]).collect()
+    chapters.chain(DOCUMENTS.map(|file| root().join(file))).collect()
 }
 
 /// Code without what depends on how far it is indented.
@@ -71,14 +82,14 @@ fn each_example_is_a_part_of_a_test() {
         if blocks.peek().is_none() {
             continue;
         }
-        let mut tests = read(&root().join("tests/all/guide").join(&name).with_extension("rs"));
-        for (page, example) in [("readme", "examples/hello.rs"), ("tracing", "examples/traced.rs")]
-        {
-            if name == page {
-                tests.insert_str(0, &read(&root().join(example)));
-            }
-        }
-        let tests = plain(&tests);
+        let test = format!("tests/all/guide/{name}.rs");
+        let sources = match name.as_str() {
+            "getting-started" => vec!["examples/getting-started.rs"],
+            "readme" => vec!["examples/hello.rs", test.as_str()],
+            "tracing" => vec!["examples/traced.rs", test.as_str()],
+            _ => vec![test.as_str()],
+        };
+        let tests: String = sources.iter().map(|file| plain(&read(&root().join(file)))).collect();
         for block in blocks {
             // What a test has between two paragraphs is not shown.
             let mut rest = &tests[..];

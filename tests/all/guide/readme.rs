@@ -1,4 +1,4 @@
-//! The examples of the README, but for the first one, which is `examples/hello.rs`.
+//! The examples of the README, except the whole program, which is `examples/hello.rs`.
 
 mod scores {
     use mosaik::Network;
@@ -22,59 +22,35 @@ mod scores {
     }
 }
 
-mod ledger {
-    use mosaik::Network;
+mod counter {
+    use mosaik::{Network, groups::GroupKey};
 
-    use mosaik::groups::GroupKey;
-    use std::collections::BTreeMap;
-
-    #[mosaik::group_state("bank.ledger", quorum = 3)]
+    #[mosaik::group_state("shop.counter", quorum = 3)] // replicated with Raft
     #[derive(Default, Clone)]
-    pub struct Ledger {
-        accounts: BTreeMap<String, u64>,
+    pub struct Counter {
+        count: u64,
     }
 
     #[mosaik::group_state]
-    impl Ledger {
-        pub fn deposit(&mut self, account: String, amount: u64) -> u64 {
-            let balance = self.accounts.entry(account).or_default();
-            *balance = balance.saturating_add(amount);
-            *balance
-        }
-
-        pub fn balance(&self, account: String) -> Option<u64> {
-            self.accounts.get(&account).copied()
+    impl Counter {
+        pub fn increment(&mut self) -> u64 {
+            self.count += 1;
+            self.count
         }
     }
 
     #[tokio::test]
     async fn runs() -> anyhow::Result<()> {
-        let build = || Network::builder("readme-ledger").offline().build();
+        let build = || Network::builder("readme-counter").offline().build();
         let (network, second, third) = (build().await?, build().await?, build().await?);
         let _others =
-            [&second, &third].map(|node| Ledger::join(node, GroupKey::from_secret("open sesame")));
+            [&second, &third].map(|node| Counter::join(node, GroupKey::from_secret("open sesame")));
 
         // On three machines or more:
-        let ledger = Ledger::join(&network, GroupKey::from_secret("open sesame"));
-        let balance = ledger.deposit("ann".into(), 5).await?; // applied once, whoever crashes meanwhile
-        let seen = ledger.balance("ann".into()).await?; // as if there were one copy only
+        let counter = Counter::join(&network, GroupKey::from_secret("open sesame"));
+        let count = counter.increment().await?; // applied once, even if the leader crashes
 
-        assert_eq!((balance, seen), (5, Some(5)));
+        assert_eq!(count, 1);
         Ok(())
-    }
-}
-
-mod partition {
-    use mosaik::{Network, futures::StreamExt};
-
-    #[mosaik::network_test(sim, seed = 7)]
-    async fn a_message_survives_a_partition(nodes: [Network; 2]) {
-        let producer = nodes[0].streams().produce::<String>();
-        let mut consumer = nodes[1].streams().consume::<String>();
-        producer.when().subscribed().minimum_of(1).await;
-        nodes.partition(&[&[0], &[1]]);
-        producer.send("hello".to_string()).await.unwrap();
-        nodes.heal();
-        assert_eq!(consumer.next().await.as_deref(), Some("hello"));
     }
 }
