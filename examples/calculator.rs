@@ -1,6 +1,6 @@
-//! A function that three processes serve, and a caller that does not notice when one of them is killed.
+//! Three processes serve a function, and the caller keeps going when one of them is killed.
 //!
-//! `cargo run --release --example calculator` says at the end how many calls were lost.
+//! `cargo run --release --example calculator` reports how many calls were lost.
 
 use std::{env, process::Stdio, time::Duration};
 
@@ -11,7 +11,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-/// The squares of numbers; too large ones have none here.
+/// Returns the square of a number, or an error on overflow.
 #[mosaik::function("calculator.square", timeout = "10s")]
 async fn square(number: u64) -> Result<u64, String> {
     number.checked_mul(number).ok_or_else(|| format!("the square of {number} is too large"))
@@ -19,10 +19,10 @@ async fn square(number: u64) -> Result<u64, String> {
 
 #[derive(clap::Parser)]
 struct Args {
-    /// How many calls are made.
+    /// The number of calls to make.
     #[arg(long, default_value_t = 10_000)]
     calls: u64,
-    /// Serves the function, in the place of calling it.
+    /// Serves the function instead of calling it.
     #[arg(long, hide = true)]
     serve: bool,
 }
@@ -40,41 +40,44 @@ async fn main(network: Network, args: Args) -> anyhow::Result<()> {
             sleep(Duration::from_millis(10)).await;
         }
     };
-    timeout(Duration::from_secs(30), all).await.context("three processes serve the function")?;
+    timeout(Duration::from_secs(30), all).await.context("timed out waiting for three handlers")?;
     println!("three processes serve the function");
     let error = square.call(u64::MAX).await;
-    println!("its own error comes as it is: {error:?}");
+    println!("a handler's error reaches the caller: {error:?}");
 
-    let begun = Instant::now();
+    let started = Instant::now();
     let calls = stream::iter(0..args.calls).map(|number| {
         let square = &square;
         async move { (number, square.call(number).await) }
     });
     let mut calls = calls.buffer_unordered(32);
-    let (mut answered, mut lost) = (0, 0);
-    while let Some((number, answer)) = calls.next().await {
-        match answer {
+    let (mut succeeded, mut lost) = (0, 0);
+    while let Some((number, result)) = calls.next().await {
+        match result {
             Ok(square) => {
                 ensure!(square == number * number, "{square} is not the square of {number}");
-                answered += 1;
+                succeeded += 1;
             }
-            // It was sent to the process that was killed.
+            // The call was in flight to the killed process.
             Err(CallError::Transport(_) | CallError::Timeout) => lost += 1,
             Err(error) => return Err(error.into()),
         }
-        if answered == args.calls / 3 {
+        if succeeded == args.calls / 3 {
             handlers[0].start_kill()?;
-            println!("one of them is killed after {answered} calls");
+            println!("killed one handler after {succeeded} calls");
         }
     }
-    println!("{answered} calls were answered in {:?}, {lost} were lost", begun.elapsed());
-    ensure!(answered + lost == args.calls && lost <= 32, "more than were under way are lost");
+    println!("{succeeded} calls succeeded in {:?}, {lost} were lost", started.elapsed());
+    ensure!(
+        succeeded + lost == args.calls && lost <= 32,
+        "more calls were lost than were in flight"
+    );
     Ok(())
 }
 
 /// Starts this program as a handler in the same network.
 fn start(network: &Network) -> anyhow::Result<Child> {
-    // An id is a name as well.
+    // `--network` accepts an id as well as a name.
     let id = network.network_id().to_string();
     let mut command = Command::new(env::current_exe()?);
     command.args(["--network", &id, "--serve"]).stdout(Stdio::null());

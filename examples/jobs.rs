@@ -1,6 +1,6 @@
-//! A work queue with workers in processes of their own, one of which is killed while it has a job.
+//! A work queue with worker processes, one of which is killed while it holds a job.
 //!
-//! `cargo run --example jobs` ends well if each job was done once; otherwise it says which were not.
+//! `cargo run --example jobs` succeeds if every job ran exactly once, and lists the others if not.
 
 use std::{env, process::Stdio, time::Duration};
 
@@ -16,7 +16,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-/// Jobs, and which of them are done.
+/// The job queue and the results of finished jobs.
 #[mosaik::replicated("jobs.office", member_timeout = Duration::from_secs(2))]
 struct Office {
     jobs: WorkQueue<u64>,
@@ -25,13 +25,13 @@ struct Office {
 
 #[derive(clap::Parser)]
 struct Args {
-    /// How many jobs there are.
+    /// The number of jobs.
     #[arg(long, default_value_t = 100)]
     jobs: u64,
-    /// Works, in the place of starting workers.
+    /// Runs as a worker instead of starting workers.
     #[arg(long, hide = true)]
     work: bool,
-    /// Never ends its first job.
+    /// Hangs on the first job.
     #[arg(long, hide = true)]
     hang: bool,
 }
@@ -55,15 +55,15 @@ async fn work(office: &OfficeWriter, hang: bool) -> anyhow::Result<()> {
             std::future::pending::<()>().await;
         }
         sleep(Duration::from_millis(20)).await;
-        // The result and the end of the job are one step: a job that was handed to somebody else
-        // meanwhile leaves no result here.
+        // Record the result and finish the job atomically. If the job was reassigned in the
+        // meantime, the transaction aborts and leaves no result.
         let finished = office.transaction(|tx| {
-            tx.require(tx.jobs().done(&job), "somebody else has it")?;
+            tx.require(tx.jobs().done(&job), "the job was reassigned")?;
             tx.results().push_back(*job);
             Ok(())
         });
         match finished.await {
-            // What was not carried out is handed out again, when the job is dropped.
+            // Dropping an unfinished job returns it to the queue.
             Ok(()) | Err(TxError::Aborted(_) | TxError::Timeout | TxError::Offline) => {}
             Err(error) => return Err(error.into()),
         }
@@ -72,36 +72,40 @@ async fn work(office: &OfficeWriter, hang: bool) -> anyhow::Result<()> {
 
 async fn manage(network: &Network, office: &OfficeWriter, jobs: u64) -> anyhow::Result<()> {
     office.jobs().extend(0..jobs).await?;
-    println!("{jobs} jobs are waiting");
+    println!("queued {jobs} jobs");
 
     let mut doomed = start(network, &["--hang"])?;
-    let lines = doomed.stdout.take().context("its output is read")?;
-    let job = BufReader::new(lines).lines().next_line().await?.context("it takes a job")?;
-    println!("one worker has job {job}");
+    let lines = doomed.stdout.take().context("stdout is not piped")?;
+    let job = BufReader::new(lines)
+        .lines()
+        .next_line()
+        .await?
+        .context("the worker exited without taking a job")?;
+    println!("one worker holds job {job}");
     let _workers = [start(network, &[])?, start(network, &[])?];
     doomed.kill().await?;
-    println!("its process was killed, and two others are at work");
+    println!("killed that worker and started two others");
 
-    // A minute without a job done is too long.
-    let mut left = office.watch(|office| office.jobs.len());
-    while let Ok(left) = timeout(Duration::from_secs(60), left.next()).await {
-        if left.context("the office is open")? == 0 {
+    // Give up after a minute without progress.
+    let mut remaining = office.watch(|office| office.jobs.len());
+    while let Ok(remaining) = timeout(Duration::from_secs(60), remaining.next()).await {
+        if remaining.context("the queue was closed")? == 0 {
             break;
         }
     }
     let mut results: Vec<u64> = office.results().iter().collect();
     results.sort_unstable();
     let lost: Vec<u64> = (0..jobs).filter(|job| results.binary_search(job).is_err()).collect();
-    let doubled: Vec<u64> =
+    let duplicated: Vec<u64> =
         results.windows(2).filter(|pair| pair[0] == pair[1]).map(|pair| pair[0]).collect();
-    ensure!(lost.is_empty() && doubled.is_empty(), "lost: {lost:?}, doubled: {doubled:?}");
+    ensure!(lost.is_empty() && duplicated.is_empty(), "lost: {lost:?}, duplicated: {duplicated:?}");
     println!("{jobs} jobs done, each once");
     Ok(())
 }
 
 /// Starts this program as a worker in the same network.
 fn start(network: &Network, arguments: &[&str]) -> anyhow::Result<Child> {
-    // An id is a name as well.
+    // `--network` accepts an id as well as a name.
     let id = network.network_id().to_string();
     let mut command = Command::new(env::current_exe()?);
     command.args(["--network", &id, "--work"]).args(arguments);

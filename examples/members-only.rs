@@ -1,7 +1,7 @@
-//! News and a notice board for members only: an office issues tickets, which are JSON Web Tokens, and each
-//! decision about them is told.
+//! A news stream and a notice board that require a ticket. An office issues the tickets as JSON Web
+//! Tokens, and the program prints each change of access.
 //!
-//! `cargo run --example members-only` ends by itself, in some ten seconds.
+//! `cargo run --example members-only` exits after about ten seconds.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ struct News(String);
 
 #[mosaik::main("members-only", offline = true, log = "error")]
 async fn main(network: Network) -> anyhow::Result<()> {
-    // The office keeps the signing key. Whoever judges tickets knows the other half of it.
+    // The office keeps the signing key. Validators need only the verifying key.
     let key = EdDsaSigningKey::random();
     let members = Jwt::with_key(key.verifying_key()).allow_issuer("office");
     let office = JwtTicketBuilder::new(key).issuer("office");
@@ -30,7 +30,7 @@ async fn main(network: Network) -> anyhow::Result<()> {
         office.clone().expires_in(ChronoDuration::seconds(seconds)).build(&node.local().id())
     };
 
-    // All members of a collection judge each other: the editor needs a ticket as well.
+    // The members of a collection validate each other, so the writer needs a ticket too.
     network.discovery().add_ticket(ticket(&network, 3600))?;
     let news = network.streams().producer::<News>().require_ticket(members.clone()).build()?;
     let config = CollectionConfig::default().require_ticket(members);
@@ -38,55 +38,55 @@ async fn main(network: Network) -> anyhow::Result<()> {
     board.when().online().await;
     board.insert("opening".into(), "monday to friday".into()).await?;
 
-    // In a program of its own this would be another node of the same network.
+    // A second node of the same network. It would normally run in another process.
     let ann = Network::builder(*network.network_id()).offline().build().await?;
-    let mut heard = ann.streams().consume::<News>();
-    let read = Map::<String, String>::reader_with_config(&ann, "board", config);
-    let came = timeout(Duration::from_secs(2), news.when().subscribed()).await;
-    ensure!(came.is_err() && read.is_empty(), "ann was let in without a ticket");
-    println!("ann has no ticket: she hears no news, and does not see the board");
+    let mut consumer = ann.streams().consume::<News>();
+    let replica = Map::<String, String>::reader_with_config(&ann, "board", config);
+    let admitted = timeout(Duration::from_secs(2), news.when().subscribed()).await;
+    ensure!(admitted.is_err() && replica.is_empty(), "ann was admitted without a ticket");
+    println!("without a ticket: ann receives no news and cannot read the board");
 
-    show(&ann, ticket(&ann, 3))?;
+    set_ticket(&ann, ticket(&ann, 3))?;
     news.when().subscribed().await;
     news.send(News("the board is open".into())).await?;
-    let first = heard.next().await;
-    read.when().online().await;
-    println!("ann has a ticket for 3 s: she hears {first:?}, and sees {} notice", read.len());
+    let first = consumer.next().await;
+    replica.when().online().await;
+    println!("with a ticket for 3 s: ann receives {first:?} and reads {} notice", replica.len());
 
     sleep(Duration::from_secs(2)).await;
-    show(&ann, ticket(&ann, 4))?;
+    set_ticket(&ann, ticket(&ann, 4))?;
     sleep(Duration::from_secs(2)).await;
-    ensure!(news.consumers().count() == 1, "a refresh has interrupted ann");
-    println!("it was refreshed after 2 s: nothing was interrupted");
+    ensure!(news.consumers().count() == 1, "the refresh interrupted ann's subscription");
+    println!("ticket refreshed after 2 s: the subscription was not interrupted");
 
     news.when().unsubscribed().await;
-    println!("the second one has expired: ann hears no more");
+    println!("ticket expired: ann's subscription has ended");
 
     let last = ticket(&ann, 3600);
-    show(&ann, last.clone())?;
+    set_ticket(&ann, last.clone())?;
     news.when().subscribed().await;
-    println!("a ticket for an hour: ann is back");
+    println!("with a ticket for an hour: ann is subscribed again");
     println!(
-        "it is taken away: ann is out after {:?}",
+        "ticket removed: ann is unsubscribed after {:?}",
         revoke(&news, ann.discovery(), &last).await
     );
     sleep(Duration::from_secs(1)).await;
     board.insert("closing".into(), "for the summer".into()).await?;
     sleep(Duration::from_secs(1)).await;
-    ensure!(read.len() == 1, "ann sees what came after her ticket");
-    println!("what is new on the board she does not see either");
+    ensure!(replica.len() == 1, "ann read a notice written after her ticket was removed");
+    println!("ann does not see new notices on the board either");
     Ok(())
 }
 
-/// Shows a ticket in the place of the one before.
-fn show(node: &Network, ticket: Ticket) -> anyhow::Result<()> {
+/// Replaces the node's ticket.
+fn set_ticket(node: &Network, ticket: Ticket) -> anyhow::Result<()> {
     Ok(node.discovery().replace_ticket(ticket)?)
 }
 
-/// How long it takes until a peer that shows a ticket no more is not served.
+/// Removes a peer's ticket, and returns the time until its subscription ends.
 async fn revoke(news: &Producer<News>, peer: &Discovery, ticket: &Ticket) -> Duration {
-    let begun = Instant::now();
+    let started = Instant::now();
     peer.remove_ticket(ticket.id());
     news.when().unsubscribed().await;
-    begun.elapsed()
+    started.elapsed()
 }

@@ -1,4 +1,4 @@
-//! Sensors that send what they measure, and a watcher that sums it up.
+//! Sensors that stream measurements, and a watcher that summarizes them.
 //!
 //! In as many terminals as you like:
 //!
@@ -9,8 +9,8 @@
 //! cargo run --example sensors -- watch --room kitchen
 //! ```
 //!
-//! A sensor labels its node with its room; the watcher subscribes only to producers in the room that it
-//! wants. What it does not want is not sent to it.
+//! A sensor labels its node with its room. The watcher subscribes only to producers with a matching
+//! label, so other measurements are never sent to it.
 
 use std::{
     collections::BTreeMap,
@@ -22,7 +22,7 @@ use futures::StreamExt;
 use mosaik::{Network, PeerId, clap, primitives::ShortFmtExt, streams::producer::SendError};
 use tokio::time::{Instant, interval, interval_at};
 
-/// Sensors that send what they measure, and a watcher that sums it up
+/// Sensors that stream measurements, and a watcher that summarizes them
 #[derive(Debug, clap::Parser)]
 struct Args {
     #[command(subcommand)]
@@ -31,18 +31,18 @@ struct Args {
 
 #[derive(Debug, clap::Subcommand)]
 enum Role {
-    /// Measure, and send what was measured
+    /// Stream measurements
     Produce {
         /// The room that the sensor is in
         #[arg(long)]
         room: String,
-        /// Measurements a second
+        /// Measurements per second
         #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=1000))]
         rate: u32,
     },
-    /// Show what the sensors have measured, each second
+    /// Print a summary of the measurements every second
     Watch {
-        /// Only those in this room
+        /// Watch only the sensors in this room
         #[arg(long)]
         room: Option<String>,
     },
@@ -68,29 +68,29 @@ async fn main(network: Network, args: Args) -> anyhow::Result<()> {
 }
 
 async fn produce(network: &Network, room: String, rate: u32) -> anyhow::Result<()> {
-    // Before the stream: who finds the stream then finds the label as well.
+    // Add the label first, so that a peer that discovers the stream also sees the label.
     network.discovery().add_labels(("room", &room))?;
     let producer = Measurement::producer(network);
     let sensor = network.local().id();
     println!("Sensor {} in `{room}` measures {rate} times a second.", sensor.short());
 
     let mut clock = interval(Duration::from_secs(1) / rate);
-    let begun = Instant::now();
+    let started = Instant::now();
     loop {
         clock.tick().await;
-        let measurement = Measurement { sensor, room: room.clone(), celsius: measure(begun) };
+        let measurement = Measurement { sensor, room: room.clone(), celsius: measure(started) };
         match producer.try_send(measurement) {
-            // While nobody listens, or somebody is too slow, this one is dropped: the next is more
-            // interesting. `send` would wait instead.
+            // Drop the measurement if there is no consumer or one is too slow: the next one
+            // supersedes it. `send` would wait instead.
             Ok(()) | Err(SendError::Offline(_) | SendError::Full(_)) => {}
             Err(error) => return Err(error.into()),
         }
     }
 }
 
-/// It gets warmer and colder every minute, with a little noise.
-fn measure(begun: Instant) -> f64 {
-    let seconds = begun.elapsed().as_secs_f64();
+/// Simulates a temperature that oscillates once a minute, with some noise.
+fn measure(started: Instant) -> f64 {
+    let seconds = started.elapsed().as_secs_f64();
     20.0 + 2.0 * (seconds / 60.0 * std::f64::consts::TAU).sin() + 0.2 * (seconds * 97.0).sin()
 }
 
@@ -114,11 +114,11 @@ async fn watch(network: &Network, room: Option<String>) {
     }
 }
 
-/// What was measured in the last second, by room and sensor.
+/// The last second's measurements, by room and sensor.
 #[derive(Debug, Default)]
 struct Table {
     rows: BTreeMap<(String, PeerId), Summary>,
-    /// How many lines are on the screen that the next table replaces.
+    /// The number of printed lines that the next table overwrites.
     shown: usize,
 }
 
@@ -140,7 +140,7 @@ impl Table {
         row.sum += celsius;
     }
 
-    /// Shows the table in the place of the last one, and begins the next.
+    /// Prints the table over the previous one, and resets it.
     fn show(&mut self, sensors: usize) {
         let mut lines = vec![
             format!("Sensors: {sensors}"),
@@ -155,7 +155,7 @@ impl Table {
             lines.push(format!("{room:<12} {sensor} {count:>5} {min:>6.2} {mean:>6.2} {max:>6.2}"));
         }
         if stdout().is_terminal() && self.shown > 0 {
-            // Up to the first line of the last table, and clear from there on.
+            // Move the cursor to the top of the previous table and clear from there.
             print!("\x1b[{}A\x1b[J", self.shown);
         }
         self.shown = lines.len();

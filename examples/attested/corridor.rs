@@ -1,4 +1,4 @@
-//! The three hops, and the outsider. None of them depends on the kind of hardware.
+//! The three hops and the outsider, independent of the hardware platform.
 
 use std::time::Duration;
 
@@ -26,13 +26,13 @@ struct Order(Sealed<Payment>);
 #[derive(Debug)]
 struct Decision(Sealed<(Payment, bool)>);
 
-/// Defines the zone that the attributes name, and shows the ticket that it requires.
+/// Defines the zone named in the stream attributes and installs the ticket that it requires.
 async fn enter(network: &Network, args: &Args, hop: &str) -> anyhow::Result<TrustZone> {
     let zone = args.zone(network).await?;
     network.zones().define(zone.clone());
     network.tee().install_own_ticket().await?;
-    let platform = network.tee().platform().context("it has just made a ticket")?;
-    args.say(format!("{hop}: attested by {platform}"));
+    let platform = network.tee().platform().context("no platform was detected for the ticket")?;
+    args.print(format!("{hop}: attested by {platform}"));
     Ok(zone)
 }
 
@@ -53,7 +53,7 @@ pub async fn risk(network: &Network, args: &Args) -> anyhow::Result<()> {
     decisions.when().subscribed().await;
     let mut orders = Order::consumer(network);
     while let Some(order) = orders.recv().await {
-        args.say(format!("risk: checks {order:?}"));
+        args.print(format!("risk: checks {order:?}"));
         let decision = order.0.map(|payment| {
             let is_approved = payment.cents <= 100_000;
             (payment, is_approved)
@@ -73,7 +73,7 @@ pub async fn bank(network: &Network, args: &Args) -> anyhow::Result<()> {
             let result = if is_approved { "paid" } else { "declined" };
             format!("{cents} cents {result}, card ending in {last}")
         });
-        args.say(format!("bank: {}", receipt.declassify("the customer's receipt")));
+        args.print(format!("bank: {}", receipt.declassify("the customer's receipt")));
     }
     Ok(())
 }
@@ -84,7 +84,7 @@ pub async fn outsider(network: &Network, args: &Args) -> anyhow::Result<()> {
     while orders.refusals().next().is_none() || decisions.refusals().next().is_none() {
         sleep(Duration::from_millis(20)).await;
     }
-    args.say("outsider: refused by the shop and by the risk check");
+    args.print("outsider: refused by the shop and by the risk check");
     tokio::select! {
         order = orders.recv() => bail!("the outsider received {order:?}"),
         decision = decisions.recv() => bail!("the outsider received {decision:?}"),

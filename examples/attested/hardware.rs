@@ -32,14 +32,15 @@ impl HardwareArgs {
             Platform::Tdx => zone.require(Tdx::from_local()?.with_endorsements(endorsements)),
             Platform::Snp => zone.require(Snp::from_local()?.with_endorsements(endorsements)),
             Platform::Cca => zone.require(self.cca()?),
-            other => bail!("this example does not know {other}"),
+            other => bail!("unsupported platform: {other}"),
         })
     }
 
     fn cca(&self) -> anyhow::Result<Cca> {
         self.cca_platform.iter().try_fold(Cca::from_local()?, |cca, file| {
             let content = fs::read(file).with_context(|| file.display().to_string())?;
-            let (id, key) = content.split_first_chunk().context("a platform's id has 33 bytes")?;
+            let (id, key) =
+                content.split_first_chunk().context("a platform id must be 33 bytes long")?;
             Ok(cca.accept_platform(*id, key))
         })
     }

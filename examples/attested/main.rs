@@ -1,4 +1,4 @@
-//! A corridor of three hops that only attested peers can join: card payments go from a shop over a
+//! A three-hop pipeline that only attested peers can join. Card payments go from a shop through a
 //! risk check to a bank, and never leave the trust zone.
 //!
 //! - `cargo run --example attested -- --simulate` starts the hops and an outsider as processes.
@@ -30,7 +30,7 @@ use tokio::{
 };
 
 const SIMULATED: &str = "/* SIMULATED, NOT SECURE */";
-/// Larger files are no tickets.
+/// The maximum size of a ticket file.
 const MAX_FILE_BYTES: u64 = 128 * 1024;
 
 #[derive(clap::Parser)]
@@ -40,7 +40,7 @@ struct Args {
     simulate: bool,
     #[command(flatten)]
     hardware: hardware::HardwareArgs,
-    /// Without one, all hops and an outsider run on this machine.
+    /// Without a subcommand, all hops and an outsider run on this machine.
     #[command(subcommand)]
     task: Option<Task>,
 }
@@ -51,9 +51,9 @@ enum Task {
     Shop,
     /// The second hop: checks them.
     Risk,
-    /// The third hop: settles three of them, and ends.
+    /// The third hop: settles three of them and exits.
     Bank,
-    /// Knows the zone, has no ticket, and tries to listen.
+    /// Knows the zone but has no ticket, and tries to subscribe.
     Outsider,
     /// Prints the measurements of this machine or of a ticket file, as the code of a validator.
     Measure { file: Option<PathBuf> },
@@ -62,13 +62,13 @@ enum Task {
 }
 
 impl Args {
-    fn say(&self, text: impl Display) {
+    fn print(&self, text: impl Display) {
         for line in text.to_string().lines() {
             if self.simulate { println!("{SIMULATED} {line}") } else { println!("{line}") }
         }
     }
 
-    /// Connects the node with its hardware.
+    /// Configures the node for real or simulated hardware.
     fn prepare(&self, network: &Network) -> anyhow::Result<()> {
         #[cfg(any(debug_assertions, feature = "simulate"))]
         if self.simulate {
@@ -97,13 +97,13 @@ async fn main(network: Network, args: Args) -> anyhow::Result<()> {
     args.prepare(&network)?;
     match &args.task {
         Some(Task::Measure { file: Some(file) }) => {
-            args.say(measure(file).with_context(|| file.display().to_string())?);
+            args.print(measure(file).with_context(|| file.display().to_string())?);
         }
-        Some(Task::Measure { file: None }) => args.say(network.tee().measurements().await?),
+        Some(Task::Measure { file: None }) => args.print(network.tee().measurements().await?),
         Some(Task::Ticket { file }) => {
             let ticket = network.tee().ticket().await?;
             fs::write(file, ticket.data()).with_context(|| file.display().to_string())?;
-            args.say(format!("wrote {} bytes to {}", ticket.data().len(), file.display()));
+            args.print(format!("wrote {} bytes to {}", ticket.data().len(), file.display()));
         }
         Some(Task::Shop) => corridor::shop(&network, &args).await?,
         Some(Task::Risk) => corridor::risk(&network, &args).await?,
@@ -122,9 +122,9 @@ fn measure(file: &Path) -> anyhow::Result<MeasurementListing> {
     Ok(MeasurementListing::of_ticket(&ticket)?)
 }
 
-/// Runs the corridor with an outsider that listens from before the first payment until after the last.
+/// Runs the pipeline while an outsider tries to subscribe to it.
 async fn demonstrate(network: &Network, args: &Args) -> anyhow::Result<()> {
-    // Without hardware this fails once, and not in each process.
+    // Without hardware, fail once here instead of in every child process.
     args.zone(network).await?;
     let program = env::current_exe()?;
     let start = |task: &str, output: Stdio| {
@@ -133,10 +133,10 @@ async fn demonstrate(network: &Network, args: &Args) -> anyhow::Result<()> {
     };
     let _hops = [start("shop", Stdio::inherit())?, start("risk", Stdio::inherit())?];
     let mut outsider = start("outsider", Stdio::piped())?;
-    let mut lines = BufReader::new(outsider.stdout.take().context("its output is piped")?).lines();
-    println!("{}", lines.next_line().await?.context("the outsider has failed")?);
-    ensure!(start("bank", Stdio::inherit())?.wait().await?.success(), "the bank has failed");
-    ensure!(outsider.try_wait()?.is_none(), "the outsider has received a payment");
-    args.say("three payments went through the corridor; the outsider received nothing");
+    let mut lines = BufReader::new(outsider.stdout.take().context("stdout is not piped")?).lines();
+    println!("{}", lines.next_line().await?.context("the outsider failed")?);
+    ensure!(start("bank", Stdio::inherit())?.wait().await?.success(), "the bank failed");
+    ensure!(outsider.try_wait()?.is_none(), "the outsider received a payment");
+    args.print("three payments went through the pipeline; the outsider received nothing");
     Ok(())
 }

@@ -1,19 +1,18 @@
 //! A chat in the terminal.
 //!
-//! Start it twice on one machine, and both are in the same room:
+//! Start it twice on one machine, and both instances join the same room:
 //!
 //! ```sh
 //! cargo run --example group-chat -- --nickname Alice
 //! cargo run --example group-chat -- --nickname Bob
 //! ```
 //!
-//! Elsewhere, give it any node to meet first: `--bootstrap`, with the ticket that `/ticket` shows
-//! here (or with that of `cargo run --example bootstrap`).
+//! On another machine, pass `--bootstrap` with the ticket of any node: the one that `/ticket`
+//! prints, or that of `cargo run --example bootstrap`.
 //!
-//! Everybody produces a stream of posts, and consumes everybody else's. Each room is a stream of
-//! its own. Each node retains its last posts, so that whoever comes late reads what was said last.
-//! Who is here is who is connected; the names come with the posts, the first of which says only the
-//! name.
+//! Each room is a stream that every member both produces and consumes. A node retains its last
+//! posts, so late joiners see recent history. The member list is the set of connected producers.
+//! Nicknames travel with the posts, and a member's first post carries only its nickname.
 
 mod room;
 
@@ -26,36 +25,39 @@ use mosaik_examples::{
 
 use room::Room;
 
-/// A chat in the terminal. /who shows who is here, /ticket how others get here, /quit leaves
+/// A chat in the terminal. /who lists the members, /ticket prints the bootstrap ticket, /quit exits
 #[derive(Debug, clap::Parser)]
 struct Args {
-    /// What the others know you by
+    /// The name shown to other members
     #[arg(long)]
     nickname: String,
 
-    /// Which room to enter
+    /// The room to join
     #[arg(long, default_value = "lobby")]
     room: String,
 }
 
-// Nothing is logged that would disturb the talk.
+// Log only warnings, to keep the chat readable.
 #[mosaik::main("mosaik-examples", offline = true, log = "warn")]
 async fn main(network: Network, args: Args) -> anyhow::Result<()> {
     let nickname = screen::printable(args.nickname.trim());
-    ensure!((1..=32).contains(&nickname.chars().count()), "a nickname has 1 to 32 characters");
+    ensure!(
+        (1..=32).contains(&nickname.chars().count()),
+        "a nickname must have 1 to 32 characters"
+    );
     let screen = Screen::new(format!("{nickname}> "));
     screen.print(format!("* You are in `{}`. /who, /ticket, /quit", args.room));
     let room = Room::enter(&network, &screen, nickname, &args.room)?;
     room.greet().await?;
     tokio::select! {
-        left = typing(&network, &screen, &room) => left?,
+        result = read_input(&network, &screen, &room) => result?,
         () = room.listen() => {}
     }
     room.leave().await
 }
 
-/// Says what is typed, and obeys what begins with a slash. Ends with `/quit` or the input.
-async fn typing(network: &Network, screen: &Screen, room: &Room<'_>) -> anyhow::Result<()> {
+/// Sends each input line, or runs it if it is a slash command. Returns on `/quit` or end of input.
+async fn read_input(network: &Network, screen: &Screen, room: &Room<'_>) -> anyhow::Result<()> {
     let mut input = input::lines();
     loop {
         screen.prompt();
@@ -66,10 +68,10 @@ async fn typing(network: &Network, screen: &Screen, room: &Room<'_>) -> anyhow::
         match line.trim() {
             "" => {}
             "/quit" => return Ok(()),
-            "/who" => screen.print(format!("* Here are {}", room.who().join(", "))),
+            "/who" => screen.print(format!("* Members: {}", room.nicknames().join(", "))),
             "/ticket" => screen.print(format!("* --bootstrap {}", network.local().ticket())),
-            other if other.starts_with('/') => screen.print("* There are /who, /ticket, /quit"),
-            text => room.say(text).await?,
+            other if other.starts_with('/') => screen.print("* Commands: /who, /ticket, /quit"),
+            text => room.send_message(text).await?,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A room: a stream that all who are in it both produce and consume.
+//! A chat room: one stream that every member both produces and consumes.
 
 use std::{
     collections::BTreeMap,
@@ -16,7 +16,7 @@ use mosaik_examples::{
     screen::{Screen, printable},
 };
 
-/// What travels.
+/// The item type of a room's stream.
 #[mosaik::stream("examples.group-chat")]
 #[derive(Debug, Clone)]
 struct Post {
@@ -28,16 +28,16 @@ struct Post {
 #[mosaik::data]
 #[derive(Debug, Clone)]
 enum Content {
-    /// Somebody who is new shall know the author's name.
+    /// Announces the author's nickname.
     Greeting,
-    /// Said to all.
+    /// A chat message.
     Line(String),
 }
 
-/// How many of its last posts each member keeps for those who come late.
-const KEPT: usize = 20;
+/// The number of posts that each member retains for late joiners.
+const RETAINED_POSTS: usize = 20;
 
-/// A room, as one who is in it sees it.
+/// This node's view of a room.
 #[derive(Debug)]
 pub struct Room<'a> {
     screen: &'a Screen,
@@ -50,9 +50,9 @@ pub struct Room<'a> {
 
 #[derive(Debug, Default)]
 struct Members {
-    /// Whose posts come here at present.
+    /// The producers that are currently connected.
     connected: BTreeMap<PeerId, PeerEntry>,
-    /// Kept when they leave: they may come back.
+    /// Nicknames, kept after a peer leaves in case it reconnects.
     names: BTreeMap<PeerId, String>,
 }
 
@@ -68,8 +68,8 @@ impl<'a> Room<'a> {
         let producer = streams
             .producer::<Post>()
             .with_stream_id(stream)
-            .retain(KEPT)
-            // What is said to an empty room is kept for who comes next.
+            .retain(RETAINED_POSTS)
+            // Accept posts in an empty room: they are retained for the next member.
             .online_when(|readers| readers.minimum_of(0));
         Ok(Self {
             screen,
@@ -81,67 +81,66 @@ impl<'a> Room<'a> {
         })
     }
 
-    /// Says something to all who are here, and to those who come soon.
-    pub async fn say(&self, text: &str) -> anyhow::Result<()> {
+    /// Sends a message to the current members, and retains it for late joiners.
+    pub async fn send_message(&self, text: &str) -> anyhow::Result<()> {
         if !self.screen.is_interactive() {
-            // What comes through a pipe waits until somebody hears it.
+            // Piped input waits for a subscriber, so that none of it is lost.
             self.producer.when().subscribed().await;
         }
         self.producer.send(self.post(Content::Line(printable(text)))).await?;
         if self.screen.is_interactive() && self.producer.consumers().next().is_none() {
-            self.screen.print("* Nobody else is here: whoever comes next will read that");
+            self.screen.print("* The room is empty: the next member to join will see this");
         }
         Ok(())
     }
 
-    /// Tells this node's name, now and to everybody who comes: until something is said, this is
-    /// the post that they get first.
+    /// Announces this node's nickname. The post is retained, so late joiners get it too.
     pub async fn greet(&self) -> anyhow::Result<()> {
         Ok(self.producer.send(self.post(Content::Greeting)).await?)
     }
 
-    /// Prints what is said, and who comes and goes. Ends with the network.
+    /// Prints messages, joins and leaves until the network shuts down.
     pub async fn listen(&self) {
-        // A second handle to the same subscriptions; only this one is read.
+        // The clone shares the subscriptions. Only this handle is read.
         let mut posts = self.consumer.clone();
-        let mut authors = Peers::heard_by(&self.consumer);
+        let mut authors = Peers::of_consumer(&self.consumer);
         loop {
             tokio::select! {
-                // The last words of somebody come before the notice that he has left.
+                // Print a peer's last messages before the notice that it left.
                 biased;
                 post = posts.next() => match post {
-                    Some(post) => self.read(post),
+                    Some(post) => self.on_post(post),
                     None => return,
                 },
                 change = authors.next() => match change {
-                    Change::Came(peer) => self.came(peer),
-                    Change::Left(peer) => self.left(peer),
+                    Change::Joined(peer) => self.on_joined(peer),
+                    Change::Left(peer) => self.on_left(peer),
                 },
             }
         }
     }
 
-    fn read(&self, Post { author, nickname, content }: Post) {
+    fn on_post(&self, Post { author, nickname, content }: Post) {
         let nickname = printable(&nickname);
         let mut members = self.members();
         let is_new = members.names.insert(author, nickname.clone()).is_none();
         if is_new && let Some(peer) = members.connected.get(&author) {
-            self.welcome(peer, &nickname);
+            self.print_joined(peer, &nickname);
         }
         if let Content::Line(text) = content {
             self.screen.print(format!("{nickname}> {}", printable(&text)));
         }
     }
 
-    fn came(&self, peer: PeerEntry) {
+    fn on_joined(&self, peer: PeerEntry) {
         let mut members = self.members();
         if let Some(nickname) = members.names.get(peer.id()) {
-            self.welcome(&peer, nickname);
+            self.print_joined(&peer, nickname);
         }
         members.connected.insert(*peer.id(), peer);
     }
 
-    fn left(&self, peer: PeerId) {
+    fn on_left(&self, peer: PeerId) {
         let mut members = self.members();
         if members.connected.remove(&peer).is_some()
             && let Some(nickname) = members.names.get(&peer)
@@ -150,23 +149,23 @@ impl<'a> Room<'a> {
         }
     }
 
-    fn welcome(&self, peer: &PeerEntry, nickname: &str) {
+    fn print_joined(&self, peer: &PeerEntry, nickname: &str) {
         let was_first = peer.started_at() < self.me.started_at();
-        let what = if was_first { "is here" } else { "has come" };
+        let what = if was_first { "is here" } else { "has joined" };
         self.screen.print(format!("* {nickname} {what}"));
     }
 
-    /// The names of all who are here.
-    pub fn who(&self) -> Vec<String> {
+    /// Returns the nicknames of all connected members.
+    pub fn nicknames(&self) -> Vec<String> {
         let members = self.members();
         let others = members.connected.keys().map(|peer| match members.names.get(peer) {
             Some(nickname) => nickname.clone(),
-            None => format!("somebody at {}", peer.fmt_short()),
+            None => format!("unknown peer {}", peer.fmt_short()),
         });
         std::iter::once(format!("{} (you)", self.nickname)).chain(others).collect()
     }
 
-    /// Leaves, once all that was said is on its way.
+    /// Flushes pending posts and leaves the room.
     pub async fn leave(self) -> anyhow::Result<()> {
         let mut producer = self.producer;
         producer.close().await?;

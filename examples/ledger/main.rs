@@ -1,4 +1,4 @@
-//! A bank that three processes run together: each has all accounts, and they agree on every change.
+//! A bank replicated across three processes, which agree on every change.
 //!
 //! In three terminals:
 //!
@@ -9,14 +9,16 @@
 //! The three find each other, found the bank and elect a leader. Then type at any of them:
 //! `deposit ann 5`, `transfer ann bob 2`, `balance ann`, `accounts`, `who`, `help`, `quit`.
 //!
-//! Kill the one that leads (`who` says which), with `kill -9` or by closing its terminal: the two
-//! others elect another leader within some two seconds, and nothing is lost. Start another process,
-//! and it gets all accounts and, ten seconds after the dead one was last heard of, its vote. Until
-//! then both that are left are needed: two votes of three. The accounts are kept in memory. When
-//! two of the three are gone at once, what the last one has cannot be changed any more; stop it, and
-//! start anew. With `--storage disk` and a `--data-dir` for each, all three may stop and resume.
+//! Kill the leader (`who` shows it) with `kill -9` or by closing its terminal. The other two elect
+//! a new leader in about two seconds, and nothing is lost. Start another process: it receives all
+//! accounts, and replaces the dead member as a voter once that has been silent for ten seconds.
+//! Until then, the quorum needs both survivors.
 //!
-//! `bank.rs` is the bank, and the part to copy: a struct and its methods.
+//! The accounts are kept in memory. If two of the three fail at once, the last one cannot commit
+//! changes: stop it and start over. With `--storage disk` and a `--data-dir` for each process, all
+//! three can stop and resume.
+//!
+//! `bank.rs` is the part to copy: a struct and its methods.
 
 mod bank;
 
@@ -36,139 +38,142 @@ use bank::{Ledger, LedgerHandle, Refusal};
 const HELP: &str = "deposit ACCOUNT AMOUNT, transfer FROM TO AMOUNT, balance ACCOUNT, accounts, \
                     who, help, quit";
 
-// Nothing is logged that would disturb the screen; openraft warns of each heartbeat in vain.
+// Keep the screen readable: openraft would warn about every failed heartbeat.
 #[mosaik::main("mosaik-examples", offline = true, log = "mosaik=warn")]
 async fn main(network: Network) {
     let screen = Screen::new("ledger> ".into());
     let me = network.local().id();
-    // Whoever knows the key is a member. Here everybody may; in earnest it is a secret.
+    // Any node with the key can join. In production, keep it secret.
     let ledger = Ledger::join(&network, GroupKey::from_secret("examples.ledger"));
     let events = ledger.events();
-    screen.print(format!("* You are {}. The bank opens once there are three.", me.short()));
+    screen.print(format!("* You are {}. The bank opens once three members are up.", me.short()));
     tokio::select! {
-        () = typing(&screen, &ledger, me) => {}
-        () = tell(&screen, events, me) => {}
+        () = read_input(&screen, &ledger, me) => {}
+        () = print_events(&screen, events, me) => {}
     }
-    // In good order: a leader hands on, and the others need not find out by its silence. That it
-    // was not heard matters to nobody here.
+    // Leave gracefully, so that a leader hands over without an election timeout. It does not matter
+    // here whether the group acknowledges it.
     let _ = ledger.leave().await;
 }
 
-/// Does what is typed. Ends with `quit` or the input.
-async fn typing(screen: &Screen, ledger: &LedgerHandle, me: PeerId) {
+/// Runs the commands read from standard input. Returns on `quit` or end of input.
+async fn read_input(screen: &Screen, ledger: &LedgerHandle, me: PeerId) {
     let mut input = input::lines();
     loop {
         screen.prompt();
         let Some(line) = input.recv().await else { return screen.end_prompt() };
         let line = printable(&line);
         let words: Vec<&str> = line.split_whitespace().collect();
-        let answer = match words[..] {
+        let output = match words[..] {
             [] => continue,
             ["quit"] => return,
             ["help"] => HELP.into(),
-            ["who"] => who(ledger, me),
+            ["who"] => format_members(ledger, me),
             ["deposit", account, amount] => match amount.parse() {
                 Ok(amount) => deposit(ledger, account, amount).await,
-                Err(_) => not_an_amount(amount),
+                Err(_) => invalid_amount(amount),
             },
             ["transfer", from, to, amount] => match amount.parse() {
                 Ok(amount) => transfer(ledger, from, to, amount).await,
-                Err(_) => not_an_amount(amount),
+                Err(_) => invalid_amount(amount),
             },
             ["balance", account] => balance(ledger, account).await,
             ["accounts"] => accounts(ledger).await,
             _ => format!("? {HELP}"),
         };
-        screen.print(answer);
+        screen.print(output);
     }
 }
 
 async fn deposit(ledger: &LedgerHandle, account: &str, amount: u64) -> String {
-    // The group's answer, and in it that of the method: resolved when two of three have it, and
-    // this member as well.
-    changed(account, ledger.deposit(account.into(), amount).await)
+    // The outer result is the group's, the inner one the method's. The call resolves once two of
+    // three members have stored the command and this member has applied it.
+    format_result(account, ledger.deposit(account.into(), amount).await)
 }
 
 async fn transfer(ledger: &LedgerHandle, from: &str, to: &str, amount: u64) -> String {
-    changed(from, ledger.transfer(from.into(), to.into(), amount).await)
+    format_result(from, ledger.transfer(from.into(), to.into(), amount).await)
 }
 
-/// What became of a command.
-fn changed(account: &str, done: Result<Result<u64, Refusal>, CommandError<Ledger>>) -> String {
+/// Formats the result of a command.
+fn format_result(
+    account: &str,
+    done: Result<Result<u64, Refusal>, CommandError<Ledger>>,
+) -> String {
     match done {
         Ok(Ok(balance)) => format!("{account} has {balance}"),
         Ok(Err(refusal)) => format!("refused: {refusal}"),
-        // Each says whether the command was applied, or may still be.
+        // The error states whether the command was applied or may still be.
         Err(error) => format!("failed: {error}"),
     }
 }
 
 async fn balance(ledger: &LedgerHandle, account: &str) -> String {
-    // Reflects all that was answered before, to whomever; the leader is asked for that.
+    // A query goes through the leader, so it sees every acknowledged command.
     match ledger.balance(account.into()).await {
         Ok(Some(balance)) => format!("{account} has {balance}"),
-        Ok(None) => format!("there is no account {account}"),
-        Err(error) => unanswered(ledger, &error),
+        Ok(None) => format!("no such account: {account}"),
+        Err(error) => format_query_error(ledger, &error),
     }
 }
 
 async fn accounts(ledger: &LedgerHandle) -> String {
     match ledger.accounts().await {
-        Ok(accounts) if accounts.is_empty() => "there are no accounts".into(),
+        Ok(accounts) if accounts.is_empty() => "no accounts".into(),
         Ok(accounts) => {
             let each = accounts.iter().map(|(account, balance)| format!("{account} {balance}"));
             each.collect::<Vec<_>>().join(", ")
         }
-        Err(error) => unanswered(ledger, &error),
+        Err(error) => format_query_error(ledger, &error),
     }
 }
 
-/// Without a leader nobody knows what is true; what this member knows is still here.
-fn unanswered(ledger: &LedgerHandle, error: &QueryError<Ledger>) -> String {
+/// Formats a failed query. A local read needs no leader, but may be stale.
+fn format_query_error(ledger: &LedgerHandle, error: &QueryError<Ledger>) -> String {
     let known = ledger.read(|ledger| ledger.accounts().len());
-    format!("failed: {error}; this member knew {known} accounts when it last heard")
+    format!("failed: {error}; the local copy has {known} accounts and may be stale")
 }
 
-fn not_an_amount(text: &str) -> String {
-    format!("`{text}` is no amount")
+fn invalid_amount(text: &str) -> String {
+    format!("invalid amount: `{text}`")
 }
 
-fn who(ledger: &LedgerHandle, me: PeerId) -> String {
+fn format_members(ledger: &LedgerHandle, me: PeerId) -> String {
     let leader = ledger.leader();
     let mut members = vec![me];
     members.extend(ledger.bonds().iter().map(|bond| bond.peer_id()));
     let name = |peer: &PeerId| {
         let you = if *peer == me { " (you)" } else { "" };
-        let leads = if Some(*peer) == leader { " (leads)" } else { "" };
+        let leads = if Some(*peer) == leader { " (leader)" } else { "" };
         format!("{}{you}{leads}", peer.short())
     };
-    format!("* Here are {}", members.iter().map(name).collect::<Vec<_>>().join(", "))
+    format!("* Members: {}", members.iter().map(name).collect::<Vec<_>>().join(", "))
 }
 
-/// Tells what happens in the group. Ends with it.
-async fn tell(screen: &Screen, mut events: Receiver<GroupEvent>, me: PeerId) {
+/// Prints the group's events until the group ends.
+async fn print_events(screen: &Screen, mut events: Receiver<GroupEvent>, me: PeerId) {
     loop {
         let line = match events.recv().await {
             Ok(GroupEvent::Online) => "* The bank is open".into(),
-            Ok(GroupEvent::Offline) => "* The bank is closed for now".into(),
+            Ok(GroupEvent::Offline) => "* The bank is offline".into(),
             Ok(GroupEvent::LeaderChanged { leader: Some(leader), .. }) if leader == me => {
-                "* You lead".into()
+                "* You are the leader".into()
             }
             Ok(GroupEvent::LeaderChanged { leader: Some(leader), .. }) => {
-                format!("* {} leads", leader.short())
+                format!("* {} is the leader", leader.short())
             }
-            // The leader decides who votes, and tells.
+            // The leader makes these membership changes and reports them.
             Ok(GroupEvent::VoterAdded(peer, why)) => {
-                format!("* {} votes from now on: {why}", peer.short())
+                format!("* {} became a voter: {why}", peer.short())
             }
             Ok(GroupEvent::VoterRemoved(peer, why)) => {
-                format!("* {} votes no more: {why}", peer.short())
+                format!("* {} is no longer a voter: {why}", peer.short())
             }
             Ok(GroupEvent::TooManyFounders { founders, limit }) => {
-                format!("* {founders} want to found the bank, and {limit} may at most")
+                format!("* Too many founders: {founders}, the limit is {limit}")
             }
             Ok(GroupEvent::QuorumUnrecoverable { dead, voters }) => {
-                format!("* {dead} of {voters} are gone for good: stop, and start anew")
+                format!("* {dead} of {voters} voters are permanently lost: stop and start over")
             }
             Ok(_) | Err(RecvError::Lagged(_)) => continue,
             Err(RecvError::Closed) => return,

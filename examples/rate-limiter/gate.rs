@@ -1,8 +1,7 @@
-//! The limiter: what all processes share, and how one of them decides.
+//! The limiter: the shared state, and each process's admission logic.
 //!
-//! Who would ask the others about each request would wait each time. So a process takes tokens ahead,
-//! for all of its clients by one transaction, as many as were lately asked for; what it has taken it
-//! gives out by itself.
+//! A transaction per request would add a round trip to each. Instead, a process prefetches tokens
+//! for all its clients in one transaction, sized by recent demand, and hands them out locally.
 
 use std::{
     collections::BTreeMap,
@@ -22,23 +21,23 @@ use tokio::{
 
 use crate::bucket::{Bucket, Limit};
 
-/// Between two takings, and as long may a request have to wait, besides the taking itself.
-const TAKE_EVERY: Duration = Duration::from_millis(20);
+/// The interval between token fetches. A request waits at most this long, plus the fetch itself.
+const FETCH_INTERVAL: Duration = Duration::from_millis(20);
 
-/// What all processes share. Three of them found it, and a majority agrees on each change: a process
-/// that is cut off gets no more tokens.
+/// The state shared by all processes. Three of them found it and a majority commits each change, so
+/// a partitioned process gets no more tokens.
 #[mosaik::replicated("examples.rate-limiter", quorum = 3)]
 #[derive(Debug)]
 pub struct Shared {
-    /// The first process says it, for all.
+    /// The limit for all processes. The first write wins.
     pub limit: Once<Limit>,
-    /// By the client's name.
+    /// The buckets, by client name.
     pub buckets: Map<String, Bucket>,
-    /// What each process has decided about each client so far.
+    /// The decision counts, by client and process.
     pub decided: Map<(String, PeerId), Decided>,
 }
 
-/// Decisions.
+/// Counts of admitted and refused requests.
 #[mosaik::data]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Decided {
@@ -51,37 +50,37 @@ pub struct Decided {
 pub struct Gate {
     shared: SharedWriter,
     limit: Limit,
-    /// All that have ever asked: who has very many drops those that have not for long, and loses no
-    /// more than their tokens at hand.
+    /// Every client seen so far. With many clients, evict the idle ones: that loses only their
+    /// prefetched tokens.
     clients: Mutex<BTreeMap<String, Client>>,
 }
 
-/// A client, as this process sees it.
+/// This process's state for one client.
 #[derive(Debug, Default)]
 struct Client {
-    /// Tokens that were taken, and not given out yet.
-    at_hand: u64,
-    /// Requests since the last taking.
-    asked: u64,
-    /// Requests for which there was no token at hand.
+    /// Tokens that were fetched and are still unused.
+    prefetched: u64,
+    /// The number of requests since the last fetch.
+    requests: u64,
+    /// Requests that are waiting for the next fetch.
     waiting: Vec<oneshot::Sender<bool>>,
     decided: Decided,
 }
 
 impl Gate {
-    /// For as long as it is used, [`Gate::take_tokens`] must run.
+    /// Creates a gate. [`Gate::take_tokens`] must run for as long as it is in use.
     pub fn new(shared: SharedWriter, limit: Limit) -> Self {
         Self { shared, limit, clients: Mutex::default() }
     }
 
-    /// Whether a request of this client may be served.
+    /// Returns true if a request of this client is within the limit.
     pub async fn admits(&self, client: &str) -> bool {
-        let answer = {
+        let decision = {
             let mut clients = self.clients();
             let own = clients.entry(client.to_owned()).or_default();
-            own.asked += 1;
-            if own.at_hand > 0 {
-                own.at_hand -= 1;
+            own.requests += 1;
+            if own.prefetched > 0 {
+                own.prefetched -= 1;
                 own.decided.admitted += 1;
                 return true;
             }
@@ -89,24 +88,24 @@ impl Gate {
                 own.decided.refused += 1;
                 return false;
             }
-            let (sender, answer) = oneshot::channel();
+            let (sender, decision) = oneshot::channel();
             own.waiting.push(sender);
-            answer
+            decision
         };
-        // If there is none, the process ends.
-        answer.await.unwrap_or(false)
+        // The sender is only dropped when the process shuts down.
+        decision.await.unwrap_or(false)
     }
 
-    /// How many tokens there are, as far as is known here: others may have taken some of them, but
-    /// nobody puts any back.
+    /// Returns the available tokens according to the local replica. This is an upper bound: other
+    /// processes may have taken some, and none are ever returned.
     fn tokens(&self, client: &str) -> u64 {
         let bucket = self.shared.buckets().get(&client.to_owned());
         bucket.map_or(self.limit.burst.into(), |bucket| bucket.tokens(self.limit, now()))
     }
 
-    /// Takes tokens when there is need of them, for as long as the limiter is there.
+    /// Fetches tokens on demand until the network shuts down.
     pub async fn take_tokens(&self) -> Result<(), TxError> {
-        let mut clock = interval(TAKE_EVERY);
+        let mut clock = interval(FETCH_INTERVAL);
         clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             clock.tick().await;
@@ -115,11 +114,11 @@ impl Gate {
                 continue;
             }
             match self.take(&wanted).await {
-                Ok(taken) => self.give_out(taken),
+                Ok(taken) => self.distribute(taken),
                 Err(TxError::NetworkDown) => return Err(TxError::NetworkDown),
-                // Whether something was taken or not, nothing has come: who waits is refused, which
-                // is always within the limit.
-                Err(_) => self.give_out(wanted.into_keys().map(|client| (client, 0)).collect()),
+                // The outcome is unknown, so assume no tokens. Refusing the waiting requests never
+                // exceeds the limit.
+                Err(_) => self.distribute(wanted.into_keys().map(|client| (client, 0)).collect()),
             }
         }
     }
@@ -127,15 +126,15 @@ impl Gate {
     fn wanted(&self) -> BTreeMap<String, u64> {
         let mut clients = self.clients();
         let wanted = clients.iter_mut().map(|(name, client)| {
-            // For those who wait, and for as many more as came lately: the next need not wait.
-            let ahead = mem::take(&mut client.asked).saturating_sub(client.at_hand);
+            // Fetch for the waiting requests, and prefetch as many as arrived since the last fetch.
+            let ahead = mem::take(&mut client.requests).saturating_sub(client.prefetched);
             (name.clone(), client.waiting.len() as u64 + ahead)
         });
         wanted.filter(|(_, wanted)| *wanted > 0).collect()
     }
 
-    /// If another process takes from the same buckets at the same moment, the closure runs again,
-    /// and sees what is left.
+    /// Takes tokens from the shared buckets. On a conflict with another process, the closure runs
+    /// again with the new state.
     async fn take(&self, wanted: &BTreeMap<String, u64>) -> Result<BTreeMap<String, u64>, TxError> {
         let taken = self.shared.transaction(|tx| {
             let now = now();
@@ -154,20 +153,20 @@ impl Gate {
         taken.await
     }
 
-    /// First to those who wait, in their order; the rest is kept at hand.
-    fn give_out(&self, taken: BTreeMap<String, u64>) {
+    /// Hands tokens to the waiting requests in order, and keeps the rest.
+    fn distribute(&self, taken: BTreeMap<String, u64>) {
         let mut clients = self.clients();
         for (name, tokens) in taken {
             let Some(client) = clients.get_mut(&name) else { continue };
-            client.at_hand += tokens;
+            client.prefetched += tokens;
             for waiting in client.waiting.drain(..) {
-                let admitted = client.at_hand > 0;
-                // Who does not wait any more leaves its token to the next.
+                let admitted = client.prefetched > 0;
+                // A cancelled request leaves its token to the next one.
                 if waiting.send(admitted).is_err() {
                     continue;
                 }
                 if admitted {
-                    client.at_hand -= 1;
+                    client.prefetched -= 1;
                     client.decided.admitted += 1;
                 } else {
                     client.decided.refused += 1;
@@ -176,7 +175,7 @@ impl Gate {
         }
     }
 
-    /// Lets the others know what was decided here; they do when they have got to this version.
+    /// Publishes this process's decision counts, and returns the version that contains them.
     pub async fn publish(&self, me: PeerId) -> anyhow::Result<Version> {
         let decided: Vec<_> = {
             let clients = self.clients();
@@ -190,7 +189,7 @@ impl Gate {
     }
 }
 
-/// The time since 1970.
+/// Returns the time since the Unix epoch.
 pub fn now() -> Duration {
     SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default()
 }

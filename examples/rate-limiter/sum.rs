@@ -1,4 +1,4 @@
-//! What all processes have decided together, and whether that is within the limit.
+//! Totals the decisions of all processes and checks them against the limit.
 
 use std::{collections::BTreeSet, fmt::Display, time::Duration};
 
@@ -11,9 +11,9 @@ use crate::gate::{Decided, Shared, now};
 pub struct Sum {
     pub processes: usize,
     pub decided: Decided,
-    /// How many requests could have been admitted by now.
+    /// The number of requests that the limit has allowed so far.
     pub allowed: u64,
-    /// Whether no client was admitted more often than it may.
+    /// True if no client exceeded its limit.
     pub holds: bool,
 }
 
@@ -21,7 +21,7 @@ impl Sum {
     pub fn of(shared: &Shared) -> Self {
         let mut sum = Self { holds: true, ..Self::default() };
         let Some(limit) = shared.limit.get() else { return sum };
-        // After what was decided: there is no decision later than this.
+        // Read the clock after the state, so that no decision is later than `now`.
         let now = now();
         let mut processes = BTreeSet::new();
         for (client, bucket) in shared.buckets.iter() {
@@ -42,7 +42,7 @@ impl Sum {
     }
 }
 
-/// Shows the sum each second; `read` looks at what this process knows.
+/// Prints the totals every second. `read` runs a function on the local replica.
 pub async fn show(read: impl Fn(fn(&Shared) -> Sum) -> Sum) {
     let mut clock = interval(Duration::from_secs(1));
     let mut before = Sum::default();
@@ -54,14 +54,14 @@ pub async fn show(read: impl Fn(fn(&Shared) -> Sum) -> Sum) {
         }
         if before.processes == 0 {
             row(["", "decisions", "", "", "admitted", "allowed"]);
-            row(["processes", "a second", "admitted", "refused", "in all", "in all"]);
+            row(["processes", "a second", "admitted", "refused", "in total", "in total"]);
         }
         let admitted = sum.decided.admitted - before.decided.admitted;
         let refused = sum.decided.refused - before.decided.refused;
         let (all, allowed) = (sum.decided.admitted, sum.allowed);
         row([sum.processes as u64, admitted + refused, admitted, refused, all, allowed]);
         if !sum.holds {
-            println!("too many were admitted!");
+            println!("too many requests were admitted!");
         }
         before = sum;
     }

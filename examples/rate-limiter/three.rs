@@ -1,4 +1,4 @@
-//! Three processes at once: what the plain command shows.
+//! The default mode: runs three child processes and checks the combined limit.
 
 use std::{
     env,
@@ -16,49 +16,53 @@ use tokio::{
 };
 
 use crate::{
-    Args, CLIENTS, PATIENCE, decide,
+    Args, CLIENTS, TIMEOUT, decide,
     gate::{Decided, Shared},
     sum::{self, Sum},
 };
 
-/// Starts them, watches them, and says whether the limit held.
+/// Starts the processes, prints their progress, and reports whether the limit held.
 pub async fn run(network: &Network, args: &Args) -> anyhow::Result<ExitCode> {
     let Args { limit, burst, demand, seconds, .. } = args;
     println!(
-        "Three processes share token buckets, one for each client. However many of them it asks,\n\
-         a client may make {limit} requests a second, and {burst} more at once after a pause.\n\
-         {}, {} and {} make {demand} a second each, at each of the three.\n",
+        "Three processes share one token bucket per client. Across all of them,\n\
+         a client may make {limit} requests per second, with bursts of {burst}.\n\
+         {}, {} and {} each send {demand} per second to each process.\n",
         CLIENTS[0], CLIENTS[1], CLIENTS[2],
     );
-    // A reader has all that the three know, and no say.
+    // A reader replicates the state but does not vote.
     let shared = Shared::reader(network);
     let mut three = [Member::start()?, Member::start()?, Member::start()?];
-    timeout(PATIENCE, shared.limit().await_value()).await.context("the three do not begin")?;
+    timeout(TIMEOUT, shared.limit().await_value())
+        .await
+        .context("timed out waiting for the processes to start")?;
     tokio::select! {
-        () = sum::show(|look| shared.read(look)) => {}
+        () = sum::show(|view| shared.read(view)) => {}
         () = sleep(Duration::from_secs(*seconds)) => {}
     }
     for member in &mut three {
         let version =
-            timeout(PATIENCE, member.stop()).await.context("a process does not stop")??;
-        let known = timeout(PATIENCE, shared.when().reaches(version)).await;
-        known.context("what a process has decided is not heard of")?;
+            timeout(TIMEOUT, member.stop()).await.context("timed out stopping a process")??;
+        let known = timeout(TIMEOUT, shared.when().reaches(version)).await;
+        known.context("timed out waiting for a process's decisions")?;
     }
     let Sum { processes, decided, allowed, holds } = shared.read(Sum::of);
     for member in three {
-        timeout(PATIENCE, member.leave()).await.context("a process does not end")??;
+        timeout(TIMEOUT, member.leave())
+            .await
+            .context("timed out waiting for a process to exit")??;
     }
     let Decided { admitted, refused } = decided;
     println!("\n{processes} processes made {} decisions.", admitted + refused);
     if !holds {
-        println!("✘ The limit did not hold: {admitted} were admitted, {allowed} allowed in all.");
+        println!("✘ The limit did not hold: {admitted} were admitted, {allowed} allowed.");
         return Ok(ExitCode::FAILURE);
     }
     println!("✔ The limit held: together they admitted {admitted} requests of {allowed} allowed.");
     Ok(ExitCode::SUCCESS)
 }
 
-/// One of the three, as the process that has started it sees it. Dropping it ends it.
+/// A handle to a child process. Dropping it kills the process.
 struct Member {
     process: Child,
     input: ChildStdin,
@@ -68,42 +72,42 @@ struct Member {
 impl Member {
     fn start() -> anyhow::Result<Self> {
         let mut process = Command::new(env::current_exe()?)
-            // The same network, the same limit.
+            // Pass on the network and the limit.
             .args(env::args_os().skip(1))
             .arg("--one-of-three")
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .kill_on_drop(true)
             .spawn()
-            .context("a process cannot be started")?;
-        let input = process.stdin.take().context("the process has no input")?;
-        let output = process.stdout.take().context("the process has no output")?;
+            .context("failed to start a process")?;
+        let input = process.stdin.take().context("stdin is not piped")?;
+        let output = process.stdout.take().context("stdout is not piped")?;
         Ok(Self { process, input, output: BufReader::new(output).lines() })
     }
 
-    /// Has it decide no more. Who knows the version knows all that it has decided.
+    /// Stops the load, and returns the version that contains all of the process's decisions.
     async fn stop(&mut self) -> anyhow::Result<Version> {
         self.input.write_all(b"enough\n").await?;
-        let line = self.output.next_line().await?.context("a process has ended early")?;
+        let line = self.output.next_line().await?.context("a process exited early")?;
         Ok(Version(Index(line.parse()?)))
     }
 
     async fn leave(mut self) -> anyhow::Result<()> {
         drop(self.input);
         let status = self.process.wait().await?;
-        ensure!(status.success(), "a process ended with {status}");
+        ensure!(status.success(), "a process exited with {status}");
         Ok(())
     }
 }
 
-/// Is one of the three: decides until it is told that it is enough, and ends with its input.
-pub async fn be_one(network: &Network, args: &Args) -> anyhow::Result<()> {
+/// Runs as a child process: generates load until the first input line, and exits at end of input.
+pub async fn run_child(network: &Network, args: &Args) -> anyhow::Result<()> {
     let mut orders = input::lines();
     let shared = Shared::writer(network);
-    let enough = async {
+    let stop = async {
         orders.recv().await;
     };
-    println!("{}", decide(network, &shared, args, enough).await?);
+    println!("{}", decide(network, &shared, args, stop).await?);
     orders.recv().await;
     Ok(())
 }

@@ -4,10 +4,10 @@ use std::{io, thread};
 
 use tokio::sync::mpsc;
 
-/// The lines of standard input as they come; the channel closes at the end of input.
+/// Returns a channel of the lines of standard input. It closes at end of input.
 ///
-/// A thread of its own reads them: a read from a terminal cannot be cancelled, and would keep the
-/// runtime from ending if it were one of its tasks.
+/// A dedicated thread reads them: a terminal read cannot be cancelled, so on a runtime task it
+/// would block shutdown.
 pub fn lines() -> mpsc::Receiver<String> {
     let (sender, receiver) = mpsc::channel(1);
     thread::spawn(move || {

@@ -1,4 +1,4 @@
-//! What several of the examples need, and a program of its own would have in a module.
+//! Helpers shared by the examples.
 
 pub mod input;
 pub mod peers;

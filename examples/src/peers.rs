@@ -1,4 +1,4 @@
-//! Who is connected to a consumer, as it changes.
+//! Tracks the producers that are connected to a consumer.
 
 use std::{
     collections::{HashSet, VecDeque},
@@ -12,16 +12,16 @@ use mosaik::{
     streams::{ChannelInfo, Consumer, When},
 };
 
-/// A peer's coming or going.
+/// A change in the set of connected producers.
 #[derive(Debug, Clone)]
 pub enum Change {
-    /// The peer is connected: data flow.
-    Came(PeerEntry),
-    /// The connection has ended: the peer has left, or cannot be reached.
+    /// The peer has connected.
+    Joined(PeerEntry),
+    /// The peer has left or is unreachable.
     Left(PeerId),
 }
 
-/// Follows the producers of a stream.
+/// Watches the producers of a stream.
 pub struct Peers {
     when: When,
     channels: Box<dyn Fn() -> Vec<ChannelInfo> + Send>,
@@ -31,8 +31,8 @@ pub struct Peers {
 }
 
 impl Peers {
-    /// Follows those that this consumer hears.
-    pub fn heard_by<D: 'static>(consumer: &Consumer<D>) -> Self {
+    /// Watches the producers that are connected to `consumer`.
+    pub fn of_consumer<D: 'static>(consumer: &Consumer<D>) -> Self {
         let consumer = consumer.clone();
         Self::new(consumer.when().clone(), move || consumer.producers().collect())
     }
@@ -47,7 +47,7 @@ impl Peers {
         }
     }
 
-    /// The next change; those that are connected at the start come first. Cancel safe.
+    /// Returns the next change, starting with the peers that are already connected. Cancel safe.
     pub async fn next(&mut self) -> Change {
         loop {
             if let Some(change) = self.changes.pop_front() {
@@ -56,7 +56,7 @@ impl Peers {
             let connected = self.connected.clone();
             let new = move |peer: &PeerEntry| !connected.contains(peer.id());
             tokio::select! {
-                () = self.when.subscribed().with_predicate(new) => self.look(),
+                () = self.when.subscribed().with_predicate(new) => self.add_new_channels(),
                 Some(peer) = self.ends.next() => {
                     self.connected.remove(&peer);
                     self.changes.push_back(Change::Left(peer));
@@ -65,13 +65,13 @@ impl Peers {
         }
     }
 
-    /// Notes the channels that are not known yet.
-    fn look(&mut self) {
+    /// Queues a change for each newly connected channel.
+    fn add_new_channels(&mut self) {
         for channel in (self.channels)() {
             let peer = *channel.peer().id();
             if channel.is_connected() && self.connected.insert(peer) {
                 self.ends.push(channel.disconnected().map(move |()| peer).boxed());
-                self.changes.push_back(Change::Came(channel.peer().clone()));
+                self.changes.push_back(Change::Joined(channel.peer().clone()));
             }
         }
     }

@@ -1,4 +1,4 @@
-//! The terminal: what comes in is printed above the line that is being typed.
+//! Terminal output that is printed above the line being typed.
 
 use std::io::{self, IsTerminal, Write};
 
@@ -10,25 +10,25 @@ pub struct Screen {
 }
 
 impl Screen {
-    /// The terminal that this program was started in, with this text before what is typed.
+    /// Creates a screen on standard output with the given prompt.
     pub fn new(prompt: String) -> Self {
         let interactive = io::stdin().is_terminal() && io::stdout().is_terminal();
         Self { prompt, interactive }
     }
 
-    /// Whether somebody sits there and types.
+    /// Returns true if both standard input and standard output are terminals.
     pub fn is_interactive(&self) -> bool {
         self.interactive
     }
 
-    /// Asks for the next line.
+    /// Prints the prompt.
     pub fn prompt(&self) {
         if self.interactive {
             self.write(&format!("\r\x1b[K{}", self.prompt));
         }
     }
 
-    /// Leaves the line that nothing more will be typed on.
+    /// Ends the prompt line.
     pub fn end_prompt(&self) {
         if self.interactive {
             self.write("\n");
@@ -37,8 +37,8 @@ impl Screen {
 
     /// Prints a line.
     ///
-    /// The terminal keeps what is being typed until Enter is pressed, and does not tell it. So it
-    /// is left where it is: the line is inserted above it.
+    /// The terminal buffers the current input until Enter is pressed, so it cannot be redrawn. The
+    /// line is inserted above it instead.
     pub fn print(&self, line: impl AsRef<str>) {
         let line = line.as_ref();
         if !self.interactive {
@@ -46,7 +46,7 @@ impl Screen {
         }
         let rows = self.rows(line);
         let text = format!(
-            // Scroll if need be, until there is room below for as many rows.
+            // Scroll if needed, so that `rows` rows fit below the cursor.
             "{down}\x1b[{rows}A\
              \x1b7\r\x1b[{rows}L{line}\x1b8\
              \x1b[{rows}B",
@@ -55,22 +55,22 @@ impl Screen {
         self.write(&text);
     }
 
-    /// How many rows a line takes, at most.
+    /// Returns an upper bound on the rows that a line occupies.
     fn rows(&self, line: &str) -> usize {
         let width = width().unwrap_or(80).max(1);
-        // Characters of East Asian scripts, and most pictures, are two columns wide.
+        // East Asian characters and most emoji are two columns wide.
         let columns: usize = line.chars().map(|c| if c < '\u{1100}' { 1 } else { 2 }).sum();
         columns.div_ceil(width).max(1)
     }
 
     fn write(&self, text: &str) {
         let mut out = io::stdout().lock();
-        // Who has closed the terminal does not read it.
+        // Ignore errors: the terminal may have been closed.
         let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());
     }
 }
 
-/// How many columns the terminal has, if it says so.
+/// Returns the width of the terminal in columns, if known.
 #[cfg(unix)]
 fn width() -> Option<usize> {
     let size = rustix::termios::tcgetwinsize(rustix::stdio::stdout()).ok()?;
@@ -82,7 +82,7 @@ fn width() -> Option<usize> {
     None
 }
 
-/// A text without the control characters with which somebody could take over a terminal.
+/// Strips control characters, with which a peer could take over the terminal.
 pub fn printable(text: &str) -> String {
     text.chars().filter(|c| !c.is_control()).collect()
 }

@@ -1,47 +1,49 @@
-//! Chapter: something is only for those who have a ticket.
+//! Chapter: a function that requires a ticket.
 
 use std::time::Instant;
 
 use crate::{
-    cast::{Actor, Cast, PATIENCE},
+    cluster::{Cluster, NodeHandle, TIMEOUT},
     report::Order,
     story::Story,
 };
 
-pub async fn tell(story: &mut Story, cast: &mut Cast) -> anyhow::Result<()> {
+pub async fn run(story: &mut Story, cluster: &mut Cluster) -> anyhow::Result<()> {
     story.chapter("A safe opens for tickets only");
     story.text(
-        "Ada has a safe. It is a function as well, but one that requires a ticket of its callers: a JSON Web \
-         Token that names who may show it. Ben asks for what is in it: as he is, with a ticket, and \
-         when that was taken away again.",
+        "Ada has a safe: a function that requires a ticket from its callers. The ticket is a JSON \
+         Web Token bound to one node. Ben calls it three times: without a ticket, with one, and \
+         after the ticket is removed.",
     );
-    let [ada, ben, ..] = &mut cast.actors[..] else { anyhow::bail!("nobody is left") };
-    ada.order(Order::Guard).await?;
-    ada.until("has a safe", |diary| (diary.serves > 1).then_some(())).await?;
+    let [ada, ben, ..] = &mut cluster.nodes[..] else {
+        anyhow::bail!("not enough nodes are running")
+    };
+    ada.order(Order::ServeSafe).await?;
+    ada.until("serve the safe", |state| (state.serves > 1).then_some(())).await?;
     let mut opened = Vec::new();
     for (order, with) in [
         (None, "without a ticket"),
-        (Some(Order::Admit), "with a ticket"),
-        (Some(Order::Dismiss), "after it was taken away"),
+        (Some(Order::AddTicket), "with a ticket"),
+        (Some(Order::RemoveTicket), "after the ticket is removed"),
     ] {
         if let Some(order) = order {
             ben.order(order).await?;
         }
-        let (begun, mut is_open) = (Instant::now(), knock(ben).await?);
-        // A change of Ben's tickets takes a moment to reach Ada.
-        while opened.last() == Some(&is_open) && begun.elapsed() < PATIENCE {
-            is_open = knock(ben).await?;
+        let (started, mut is_open) = (Instant::now(), call_safe(ben).await?);
+        // A ticket change takes a moment to propagate from Ben to Ada.
+        while opened.last() == Some(&is_open) && started.elapsed() < TIMEOUT {
+            is_open = call_safe(ben).await?;
         }
         let outcome = if is_open { "the safe opens" } else { "the safe stays shut" };
-        story.says(ben, format!("asks {with}: {outcome}"));
+        story.event(ben, format!("calls {with}: {outcome}"));
         opened.push(is_open);
     }
-    story.claim(opened == [false, true, false], "the ticket was all that counted")
+    story.claim(opened == [false, true, false], "the safe opened only with the ticket")
 }
 
-/// Has a node ask for what is in the safe. Returns true if it opens.
-async fn knock(actor: &mut Actor) -> anyhow::Result<bool> {
-    let before = actor.diary().knocked.len();
-    actor.order(Order::Knock).await?;
-    actor.until("has knocked", |diary| diary.knocked.get(before).copied()).await
+/// Makes a node call the safe. Returns true if it opens.
+async fn call_safe(node: &mut NodeHandle) -> anyhow::Result<bool> {
+    let before = node.state().safe_calls.len();
+    node.order(Order::CallSafe).await?;
+    node.until("call the safe", |state| state.safe_calls.get(before).copied()).await
 }

@@ -1,4 +1,4 @@
-//! Chapter: three agree, and go on agreeing when their leader is killed.
+//! Chapter: a group keeps committing commands after its leader is killed.
 
 use std::{collections::BTreeMap, time::Instant};
 
@@ -7,96 +7,97 @@ use mosaik::{PeerId, primitives::ShortFmtExt};
 use tokio::time::sleep;
 
 use crate::{
-    cast::{Cast, PATIENCE},
+    cluster::{Cluster, TIMEOUT},
     report::Order,
     story::{Story, human},
 };
 
-/// How far each counts before the leader is killed, and how far further those who are left.
-const ENOUGH: u64 = 50;
+/// The number of commands that each node commits before the kill, and each survivor after it.
+const TARGET: u64 = 50;
 
-pub async fn tell(story: &mut Story, cast: &mut Cast) -> anyhow::Result<()> {
-    story.chapter("They agree, and their leader is killed");
+pub async fn run(story: &mut Story, cluster: &mut Cluster) -> anyhow::Result<()> {
+    story.chapter("A group survives the loss of its leader");
     story.text(
-        "Beneath such a struct is a group: a state that each of them holds, and that changes when most \
-         of them agree, by Raft. Now the three found one by themselves, of a type of their own. Nobody \
-         is told who is to lead. Each counts in it, as fast as the group agrees.",
+        "A replicated struct is built on a group: a state machine that every member holds, kept \
+         consistent by Raft. The three nodes now found a group with a custom state and elect a \
+         leader, without configuration. Each increments its own counter in it.",
     );
-    let begun = Instant::now();
-    cast.order(Order::Join).await?;
-    let (_, name) = leader(cast).await?;
-    let took = human(begun.elapsed());
-    story.claim(true, format!("they have elected {name}, {took} after they were told to begin"))?;
+    let started = Instant::now();
+    cluster.order(Order::Join).await?;
+    let (_, name) = leader(cluster).await?;
+    let took = human(started.elapsed());
+    story.claim(true, format!("they elected {name}, {took} after joining"))?;
 
-    cast.order(Order::Count).await?;
-    for actor in &cast.actors {
-        actor.until("counts", |diary| (diary.counted >= ENOUGH).then_some(())).await?;
-        story.says(actor, format!("has counted to {ENOUGH}"));
+    cluster.order(Order::Count).await?;
+    for node in &cluster.nodes {
+        node.until("count", |state| (state.counted >= TARGET).then_some(())).await?;
+        story.event(node, format!("has counted to {TARGET}"));
     }
     // On a busy machine there may have been another election.
-    let (leader, name) = leader(cast).await?;
-    story.text(&format!("In the middle of that {name} is killed, with SIGKILL."));
-    let at = cast.actors.iter().position(|actor| actor.id() == leader);
-    let lost = cast.actors.remove(at.context("the leader is gone")?);
-    story.says(&lost, "is killed");
+    let (leader, name) = leader(cluster).await?;
+    story.text(&format!("While they count, the leader {name} is killed with SIGKILL."));
+    let at = cluster.nodes.iter().position(|node| node.id() == leader);
+    let lost = cluster.nodes.remove(at.context("the leader is gone")?);
+    story.event(&lost, "is killed");
     let killed = Instant::now();
     lost.kill().await?;
     let mut last = killed;
-    for actor in &cast.actors {
-        let other = actor
-            .until("follows another leader", |diary| diary.leader.filter(|(it, _)| *it != leader));
+    for node in &cluster.nodes {
+        let other =
+            node.until("follow a new leader", |state| state.leader.filter(|(it, _)| *it != leader));
         let (other, at) = other.await?;
         last = last.max(at);
-        story.says(actor, format!("follows {}", other.short()));
+        story.event(node, format!("follows {}", other.short()));
     }
     let took = human(last.saturating_duration_since(killed));
-    story.claim(true, format!("the two have elected another leader, {took} after the kill"))?;
+    story.claim(true, format!("the other two elected a new leader, {took} after the kill"))?;
 
-    for actor in &cast.actors {
-        let further = actor.diary().counted + ENOUGH;
-        actor.until("counts on", |diary| (diary.counted >= further).then_some(())).await?;
+    for node in &cluster.nodes {
+        let further = node.state().counted + TARGET;
+        node.until("keep counting", |state| (state.counted >= further).then_some(())).await?;
     }
-    cast.order(Order::Halt).await?;
+    cluster.order(Order::Halt).await?;
     let mut counted = BTreeMap::new();
-    for actor in &cast.actors {
-        counted.insert(actor.id(), actor.until("halts", |diary| diary.halted).await?);
+    for node in &cluster.nodes {
+        counted.insert(node.id(), node.until("stop counting", |state| state.halted).await?);
     }
-    cast.order(Order::Read).await?;
+    cluster.order(Order::Read).await?;
     let mut read = Vec::new();
-    for actor in &cast.actors {
-        read.push(actor.until("reads the state", |diary| diary.read.clone()).await?);
+    for node in &cluster.nodes {
+        read.push(node.until("read the state", |state| state.read.clone()).await?);
     }
-    let held = |actor: PeerId| read.iter().all(|counts| counts.get(&actor) == counted.get(&actor));
+    let held = |node: PeerId| read.iter().all(|counts| counts.get(&node) == counted.get(&node));
     let total: u64 = counted.values().sum();
     story.claim(
-        counted.keys().all(|actor| held(*actor)),
-        format!(
-            "each of their {total} commands was applied exactly once, the kill notwithstanding"
-        ),
+        counted.keys().all(|node| held(*node)),
+        format!("each of their {total} commands was applied exactly once, despite the kill"),
     )?;
     let of_lost = read[0].get(&leader).copied().unwrap_or_default();
     story.claim(
-        read.iter().all(|counts| *counts == read[0]) && of_lost >= ENOUGH,
+        read.iter().all(|counts| *counts == read[0]) && of_lost >= TARGET,
         format!(
-            "both hold the same, and nothing that {name} was answered is lost: {of_lost} counts"
+            "both have the same state, with all of {name}'s acknowledged commands: {of_lost} counts"
         ),
     )
 }
 
-/// Returns the id and the name of the node that all follow.
-async fn leader(cast: &Cast) -> anyhow::Result<(PeerId, &'static str)> {
-    let begun = Instant::now();
-    while begun.elapsed() < PATIENCE {
+/// Returns the id and name of the leader, once all nodes agree on it.
+async fn leader(cluster: &Cluster) -> anyhow::Result<(PeerId, &'static str)> {
+    let started = Instant::now();
+    while started.elapsed() < TIMEOUT {
         let mut leaders = Vec::new();
-        for actor in &cast.actors {
-            leaders.push(actor.until("knows a leader", |diary| diary.leader).await?.0);
+        for node in &cluster.nodes {
+            leaders.push(node.until("report a leader", |state| state.leader).await?.0);
         }
         if leaders.iter().all(|leader| *leader == leaders[0]) {
-            let leader = cast.actors.iter().find(|actor| actor.id() == leaders[0]);
-            return Ok((leaders[0], leader.context("a stranger leads")?.name()));
+            let leader = cluster.nodes.iter().find(|node| node.id() == leaders[0]);
+            return Ok((
+                leaders[0],
+                leader.context("the leader is not a node of the tour")?.name(),
+            ));
         }
-        // One has not heard yet, or there was another election.
+        // A node has not seen the result yet, or there was another election.
         sleep(std::time::Duration::from_millis(20)).await;
     }
-    bail!("they follow different leaders for {PATIENCE:?}")
+    bail!("the nodes did not agree on a leader within {TIMEOUT:?}")
 }

@@ -1,34 +1,34 @@
-//! Chapter: a node has its work done by the others.
+//! Chapter: a node calls a function that the others serve.
 
 use std::time::Instant;
 
 use crate::{
-    cast::Cast,
+    cluster::Cluster,
     report::Order,
     story::{Story, human},
     work::CALLS,
 };
 
-pub async fn tell(story: &mut Story, cast: &mut Cast) -> anyhow::Result<()> {
-    story.chapter("They work for each other");
+pub async fn run(story: &mut Story, cluster: &mut Cluster) -> anyhow::Result<()> {
+    story.chapter("They call each other's functions");
     story.text(&format!(
-        "All of them serve the same function. Ada needs {CALLS} squares, and calls it by its name, one \
-         after the other: the calls are spread over the two others.",
+        "All nodes serve the same function. Ada calls it by name {CALLS} times in sequence, and \
+         the calls are spread over the other two nodes.",
     ));
-    cast.order(Order::Serve).await?;
-    for actor in &cast.actors {
-        actor.until("serves a function", |diary| (diary.serves > 0).then_some(())).await?;
+    cluster.order(Order::Serve).await?;
+    for node in &cluster.nodes {
+        node.until("serve the function", |state| (state.serves > 0).then_some(())).await?;
     }
-    let begun = Instant::now();
-    cast.actors[0].order(Order::Call).await?;
-    let called = cast.actors[0].until("has called", |diary| diary.called.clone()).await?;
-    let took = begun.elapsed();
-    for actor in &cast.actors[1..] {
-        let served = called.get(&actor.id()).copied().unwrap_or_default();
-        story.says(actor, format!("has worked out {served}"));
+    let started = Instant::now();
+    cluster.nodes[0].order(Order::Call).await?;
+    let called = cluster.nodes[0].until("finish its calls", |state| state.called.clone()).await?;
+    let took = started.elapsed();
+    for node in &cluster.nodes[1..] {
+        let served = called.get(&node.id()).copied().unwrap_or_default();
+        story.event(node, format!("served {served} calls"));
     }
     let is_shared = called.len() == 2 && called.values().all(|served| *served > CALLS / 10);
     let is_done = called.values().sum::<u64>() == CALLS;
-    let what = format!("{CALLS} calls were answered within {}, by both", human(took));
+    let what = format!("{CALLS} calls completed in {}, spread over both handlers", human(took));
     story.claim(is_done && is_shared, what)
 }

@@ -1,4 +1,4 @@
-//! What the nodes of the tour agree upon, and how they count in it.
+//! The tour's group: a replicated state machine with one counter per node.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -14,10 +14,10 @@ use tokio::{
 
 use crate::report::{Order, Report};
 
-/// Between two commands of a node.
+/// The interval between a node's commands.
 const PACE: Duration = Duration::from_millis(4);
 
-/// Who has counted how far: a state that every member has, and none can change alone.
+/// One counter per node, replicated on every member.
 #[mosaik::group_state("tour.counts", quorum = 3)]
 #[derive(Debug, Clone, Default)]
 pub struct Counts {
@@ -26,66 +26,69 @@ pub struct Counts {
 
 #[mosaik::group_state]
 impl Counts {
-    /// A command: counts one for whoever calls, and returns how many that makes.
+    /// A command: increments the caller's counter and returns the new value.
     pub fn count(&mut self, ctx: &ApplyContext) -> u64 {
         let count = self.of.entry(ctx.caller()).or_default();
         *count += 1;
         *count
     }
 
-    /// A query.
+    /// A query: returns all counters.
     pub fn all(&self) -> BTreeMap<PeerId, u64> {
         self.of.clone()
     }
 }
 
-/// Joins the group when it is told to, and counts as the parent orders.
+/// Joins the group on [`Order::Join`], then counts and reads as ordered.
 pub async fn run(network: &Network, mut orders: mpsc::Receiver<Order>) -> anyhow::Result<()> {
-    while orders.recv().await.context("nobody gives orders")? != Order::Join {}
+    while orders.recv().await.context("the order channel closed")? != Order::Join {}
     let group = Counts::join(network, GroupKey::new(*network.network_id()));
     let mut events = group.events();
-    let (counting, told) = watch::channel(false);
+    let (counting, is_enabled) = watch::channel(false);
     let leaders = async {
         loop {
             match events.recv().await {
                 Ok(GroupEvent::LeaderChanged { leader: Some(leader), .. }) => {
-                    Report::Leads(leader).say();
+                    Report::Leads(leader).send();
                 }
                 Ok(_) => {}
-                Err(error) => return Err(error).context("the group is gone"),
+                Err(error) => return Err(error).context("the group has ended"),
             }
         }
     };
-    let obey = async {
+    let handle_orders = async {
         loop {
-            match orders.recv().await.context("nobody gives orders")? {
+            match orders.recv().await.context("the order channel closed")? {
                 Order::Count => drop(counting.send_replace(true)),
                 Order::Halt => drop(counting.send_replace(false)),
-                Order::Read => Report::Read(read(&group).await?).say(),
+                Order::Read => Report::Read(read(&group).await?).send(),
                 _ => {}
             }
         }
     };
     tokio::select! {
         ended = leaders => ended,
-        ended = obey => ended,
-        ended = count(&group, told) => ended,
+        ended = handle_orders => ended,
+        ended = count(&group, is_enabled) => ended,
     }
 }
 
-/// Counts for as long as it shall. A command that is under way is always waited for.
-async fn count(group: &CountsHandle, mut shall: watch::Receiver<bool>) -> anyhow::Result<()> {
+/// Counts while `enabled` is true. A command in flight always runs to completion.
+async fn count(group: &CountsHandle, mut enabled: watch::Receiver<bool>) -> anyhow::Result<()> {
     let mut counted = 0;
     loop {
-        shall.wait_for(|shall| *shall).await?;
-        while *shall.borrow() {
+        enabled.wait_for(|enabled| *enabled).await?;
+        while *enabled.borrow() {
             let count = count_one(group).await?;
             counted += 1;
-            ensure!(count == counted, "a command was lost or doubled: {count} for {counted}");
-            Report::Counted(counted).say();
+            ensure!(
+                count == counted,
+                "a command was lost or duplicated: got {count}, expected {counted}"
+            );
+            Report::Counted(counted).send();
             sleep(PACE).await;
         }
-        Report::Halted(counted).say();
+        Report::Halted(counted).send();
     }
 }
 
@@ -93,17 +96,17 @@ async fn count_one(group: &CountsHandle) -> anyhow::Result<u64> {
     loop {
         match group.count().await {
             Ok(count) => return Ok(count),
-            // There was no leader, and it certainly was not applied: another one, then.
+            // There was no leader and the command was not applied, so it is safe to resubmit.
             Err(CommandError::Offline(_)) => {}
-            // It may have been applied. Another one would be one too many.
-            Err(CommandError::Timeout(pending)) => return wait_on(pending).await,
+            // The command may have been applied. Resubmitting it could count twice.
+            Err(CommandError::Timeout(pending)) => return retry_pending(pending).await,
             Err(error) => return Err(error).context("a command failed"),
         }
     }
 }
 
-/// Waits for the answer to the same command.
-async fn wait_on(mut pending: Pending<Counts>) -> anyhow::Result<u64> {
+/// Retries a timed-out command, which the group applies at most once.
+async fn retry_pending(mut pending: Pending<Counts>) -> anyhow::Result<u64> {
     loop {
         match pending.retry().await {
             Ok(mut done) => {

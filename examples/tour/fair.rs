@@ -1,4 +1,4 @@
-//! What the nodes of the tour share: a struct of collections, which two of them write and one reads.
+//! The tour's replicated struct, with two writers and one reader.
 
 use std::time::Duration;
 
@@ -8,28 +8,27 @@ use tokio::{sync::mpsc, time::sleep};
 
 use crate::report::{Order, Report};
 
-/// How many apples there are, and how many each of the two sellers sells.
+/// The initial stock. Each of the two sellers sells half of it.
 pub const APPLES: u64 = 60;
 const EACH: u64 = APPLES / 2;
-/// Between two sales of a node.
+/// The interval between a node's sales.
 const PACE: Duration = Duration::from_millis(4);
 
-/// Every field is a collection that all who open the struct have; one that is none, such as a number,
-/// is kept in a cell.
+/// Every field is a replicated collection. A plain value, such as a number, is stored in a cell.
 #[mosaik::replicated("tour.fair")]
 #[derive(Debug)]
 pub struct Fair {
-    /// How many apples are left.
+    /// The number of apples in stock.
     pub apples: u64,
-    /// Who has sold each of the others.
+    /// The seller of each sold apple.
     pub sold: Vec<PeerId>,
 }
 
-/// Opens the fair when it is told to, and does as the parent orders.
+/// Opens the fair as a writer or a reader, as ordered.
 pub async fn run(network: &Network, mut orders: mpsc::Receiver<Order>) -> anyhow::Result<()> {
     loop {
-        // Who drops the last handle leaves: not before all others have seen the end, too.
-        match orders.recv().await.context("nobody gives orders")? {
+        // Dropping the last handle leaves the group, so keep it until all nodes have finished.
+        match orders.recv().await.context("the order channel closed")? {
             Order::Open => {
                 let _open = sell(network, &mut orders).await?;
                 wait_for(Order::Close, &mut orders).await?;
@@ -44,17 +43,17 @@ pub async fn run(network: &Network, mut orders: mpsc::Receiver<Order>) -> anyhow
 }
 
 async fn wait_for(order: Order, orders: &mut mpsc::Receiver<Order>) -> anyhow::Result<()> {
-    while orders.recv().await.context("nobody gives orders")? != order {}
+    while orders.recv().await.context("the order channel closed")? != order {}
     Ok(())
 }
 
-/// Writes.
+/// Opens the fair as a writer, and sells this node's share.
 async fn sell(network: &Network, orders: &mut mpsc::Receiver<Order>) -> anyhow::Result<FairWriter> {
     let fair = Fair::writer(network);
     fair.when().online().await;
-    // Whoever comes first brings the apples.
+    // The first writer sets the stock.
     fair.apples().try_exchange(None, Some(APPLES)).await?;
-    Report::Opened.say();
+    Report::Opened.send();
     wait_for(Order::Sell, orders).await?;
     let me = network.local().id();
     for _ in 0..EACH {
@@ -63,16 +62,16 @@ async fn sell(network: &Network, orders: &mut mpsc::Receiver<Order>) -> anyhow::
     }
     loop {
         let changed = fair.when().updated();
-        let (left, sold) = fair.read(look);
+        let (left, sold) = fair.read(snapshot);
         if left == Some(0) {
-            Report::Sold(sold).say();
+            Report::Sold(sold).send();
             return Ok(fair);
         }
         changed.await;
     }
 }
 
-/// Both fields change, or none does; `false` if it is to be tried again.
+/// Sells one apple, updating both fields atomically. Returns false if it should be retried.
 async fn sell_one(fair: &FairWriter, me: PeerId) -> anyhow::Result<bool> {
     let sold = fair.transaction(|tx| {
         let left = tx.apples().get().unwrap_or(0);
@@ -83,28 +82,28 @@ async fn sell_one(fair: &FairWriter, me: PeerId) -> anyhow::Result<bool> {
     });
     match sold.await {
         Ok(()) | Err(TxError::Aborted(_)) => Ok(true),
-        // The other one was faster each time, or there was no leader. With `Timeout` the apple may be
-        // sold: then another one is, and the last that the other wants is not there.
+        // Every attempt conflicted, or there was no leader. After `Timeout` the sale may have
+        // committed: the retry then sells one more, and a later sale aborts as sold out.
         Err(TxError::Conflict | TxError::Offline | TxError::Timeout) => Ok(false),
-        Err(error) => Err(error).context("an apple could not be sold"),
+        Err(error) => Err(error).context("failed to sell an apple"),
     }
 }
 
-/// Reads only, and looks whenever something has changed.
+/// Opens the fair as a reader, and checks its consistency after every change.
 async fn follow(network: &Network) -> FairReader {
     let fair = Fair::reader(network);
-    let (mut looks, mut torn) = (0, 0);
+    let (mut reads, mut torn) = (0, 0);
     loop {
         let changed = fair.when().updated();
-        if let (Some(left), sold) = fair.read(look) {
-            if looks == 0 {
-                Report::Opened.say();
+        if let (Some(left), sold) = fair.read(snapshot) {
+            if reads == 0 {
+                Report::Opened.send();
             }
-            looks += 1;
+            reads += 1;
             torn += u64::from(left + sold.len() as u64 != APPLES);
             if left == 0 {
-                Report::Followed { looks, torn }.say();
-                Report::Sold(sold).say();
+                Report::Followed { reads, torn }.send();
+                Report::Sold(sold).send();
                 return fair;
             }
         }
@@ -112,7 +111,7 @@ async fn follow(network: &Network) -> FairReader {
     }
 }
 
-/// Both fields, at one moment.
-fn look(fair: &Fair) -> (Option<u64>, Vec<PeerId>) {
+/// Returns both fields from one consistent state.
+fn snapshot(fair: &Fair) -> (Option<u64>, Vec<PeerId>) {
     (fair.apples.get(), fair.sold.iter().copied().collect())
 }

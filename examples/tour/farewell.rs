@@ -1,34 +1,34 @@
-//! Chapter: they leave, one after the other.
+//! Chapter: the nodes leave gracefully, one at a time.
 
 use std::time::{Duration, Instant};
 
 use crate::{
-    cast::{Cast, PATIENCE},
+    cluster::{Cluster, TIMEOUT},
     story::{Story, human},
 };
 
-pub async fn tell(story: &mut Story, cast: &mut Cast) -> anyhow::Result<()> {
+pub async fn run(story: &mut Story, cluster: &mut Cluster) -> anyhow::Result<()> {
     story.chapter("They leave");
     story.text(
-        "Those who are left leave one after the other, this time in an orderly way. Who leaves says goodbye, \
-         so that nobody has to wait for silence.",
+        "The remaining nodes shut down gracefully, one at a time. A departing node notifies its \
+         peers, so they do not have to wait for a timeout.",
     );
-    let count = cast.actors.len();
+    let count = cluster.nodes.len();
     let mut slowest = Duration::ZERO;
-    while let Some(leaver) = cast.actors.pop() {
+    while let Some(leaver) = cluster.nodes.pop() {
         let (id, name) = (leaver.id(), leaver.name());
-        story.says(&leaver, "leaves");
-        let begun = Instant::now();
+        story.event(&leaver, "leaves");
+        let started = Instant::now();
         leaver.leave().await?;
-        for other in &cast.actors {
-            let what = format!("hears that {name} has left");
-            let at = other.until(&what, |diary| diary.departed.get(&id).copied()).await?;
-            slowest = slowest.max(at.saturating_duration_since(begun));
+        for other in &cluster.nodes {
+            let what = format!("see {name} leave");
+            let at = other.until(&what, |state| state.departed.get(&id).copied()).await?;
+            slowest = slowest.max(at.saturating_duration_since(started));
         }
     }
     story.claim(
-        slowest < PATIENCE,
-        format!("each goodbye was heard by all who were left, within {}", human(slowest)),
+        slowest < TIMEOUT,
+        format!("each departure reached all remaining nodes within {}", human(slowest)),
     )?;
-    story.claim(cast.actors.is_empty(), format!("all {count} have ended with exit code 0"))
+    story.claim(cluster.nodes.is_empty(), format!("all {count} exited with code 0"))
 }

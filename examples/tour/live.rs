@@ -1,4 +1,4 @@
-//! `--console`: the tour's nodes at work, shown in a browser until the tour is ended.
+//! `--console`: keeps the tour's nodes running and shows them in a browser.
 
 use std::{env, process::Stdio, time::Duration};
 
@@ -8,34 +8,34 @@ use mosaik::{
 };
 use tokio::{process::Command, time::interval};
 
-use crate::{cast::Cast, report::Order, story::Story, work::square};
+use crate::{cluster::Cluster, report::Order, story::Story, work::square};
 
-/// Between two calls of the function.
+/// The interval between calls of the function.
 const PACE: Duration = Duration::from_millis(100);
 
-pub async fn show(story: &mut Story, cast: &mut Cast) -> anyhow::Result<()> {
+pub async fn show(story: &mut Story, cluster: &mut Cluster) -> anyhow::Result<()> {
     story.chapter("A network, live");
     for name in ["ada", "ben", "cleo"] {
-        cast.start(name).await?;
+        cluster.start(name).await?;
     }
     for order in [Order::Steady, Order::Serve, Order::Join] {
-        cast.order(order).await?;
+        cluster.order(order).await?;
     }
-    for (actor, order) in cast.actors.iter_mut().zip([Order::Open, Order::Open, Order::Follow]) {
-        actor.order(order).await?;
+    for (node, order) in cluster.nodes.iter_mut().zip([Order::Open, Order::Open, Order::Follow]) {
+        node.order(order).await?;
     }
-    for actor in &mut cast.actors[..2] {
-        actor.until("opens the fair", |diary| diary.opened.then_some(())).await?;
-        actor.order(Order::Sell).await?;
+    for node in &mut cluster.nodes[..2] {
+        node.until("open the fair", |state| state.opened.then_some(())).await?;
+        node.order(Order::Sell).await?;
     }
-    cast.actors[2].until("knows a leader", |diary| diary.leader).await?;
-    cast.actors[2].order(Order::Count).await?;
-    for actor in &cast.actors {
-        story.says(actor, format!("is process {}", actor.process()));
+    cluster.nodes[2].until("report a leader", |state| state.leader).await?;
+    cluster.nodes[2].order(Order::Count).await?;
+    for node in &cluster.nodes {
+        story.event(node, format!("is process {}", node.process()));
     }
 
-    // The console is served by a node like the others. This one also calls their function.
-    let network = Network::builder(cast.network()).offline().build().await?;
+    // An ordinary node serves the console. This one also calls the function.
+    let network = Network::builder(cluster.network()).offline().build().await?;
     network.discovery().add_labels(("name", "tour"))?;
     let console = Console::serve(&network, Config::default())?;
     story.text(&format!(
@@ -43,10 +43,10 @@ pub async fn show(story: &mut Story, cast: &mut Cast) -> anyhow::Result<()> {
          The console shows them at {}",
         console.url()
     ));
-    story.text("Kill one of the processes, and watch the others go on. Ctrl-C ends the tour.");
-    story.aside(format_args!("mosaik --network {} --offline topology", cast.network()));
+    story.text("Kill one of the processes and watch the others continue. Ctrl-C ends the tour.");
+    story.progress(format_args!("mosaik --network {} --offline topology", cluster.network()));
     if open(&console.url()).is_err() {
-        story.aside("no browser could be started: open the address yourself");
+        story.progress("failed to start a browser: open the address manually");
     }
     let (square, mut clock) = (square::caller(&network), interval(PACE));
     loop {
@@ -56,11 +56,11 @@ pub async fn show(story: &mut Story, cast: &mut Cast) -> anyhow::Result<()> {
     }
 }
 
-/// Starts the program in `BROWSER`, or else the one that opens addresses on this system.
+/// Opens `url` with `BROWSER`, or with the system's default opener.
 fn open(url: &str) -> std::io::Result<()> {
     let opener = if cfg!(target_os = "macos") { "open" } else { "xdg-open" };
     let mut browser = Command::new(env::var_os("BROWSER").unwrap_or_else(|| opener.into()));
-    // In a group of its own, so that Ctrl-C leaves it open.
+    // Use a separate process group, so that Ctrl-C leaves the browser open.
     browser.arg(url).stdin(Stdio::null()).stderr(Stdio::null()).process_group(0);
     browser.spawn().map(drop)
 }

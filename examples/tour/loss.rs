@@ -1,4 +1,4 @@
-//! Chapter: one is killed, and the others go on.
+//! Chapter: one node is killed, and the others continue.
 
 use std::time::{Duration, Instant};
 
@@ -7,69 +7,68 @@ use mosaik::PeerId;
 use tokio::time::sleep;
 
 use crate::{
-    cast::{Cast, PATIENCE},
+    cluster::{Cluster, TIMEOUT},
     report::Order,
     story::{Story, human},
 };
 
-/// How often the audience is told how it goes.
-const ASIDE_EVERY: Duration = Duration::from_secs(1);
-/// How many readings must come after the loss.
+/// The interval between progress lines.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+/// The number of readings that must arrive after the kill.
 const AFTERWARDS: u64 = 50;
 
-pub async fn tell(story: &mut Story, cast: &mut Cast) -> anyhow::Result<()> {
-    story.chapter("One is killed, two go on");
+pub async fn run(story: &mut Story, cluster: &mut Cluster) -> anyhow::Result<()> {
+    story.chapter("One is killed, two continue");
     story.text(
-        "All send on, 50 readings a second. In the middle of that cleo's process is killed, with \
-         SIGKILL: it cannot say goodbye, and no connection is closed. Only its silence tells.",
+        "Each node keeps sending 50 readings per second. Then cleo's process is killed with \
+         SIGKILL: it notifies no peer and closes no connection, so only a timeout reveals it.",
     );
-    cast.order(Order::Steady).await?;
-    for (one, other) in cast.pairs() {
-        let before = one.diary().heard.get(&other.id()).map_or(0, |tally| tally.last);
-        one.until_heard(other, |tally| tally.last >= before + 10).await?;
+    cluster.order(Order::Steady).await?;
+    for (one, other) in cluster.pairs() {
+        let before = one.state().received.get(&other.id()).map_or(0, |tally| tally.last);
+        one.until_received(other, |tally| tally.last >= before + 10).await?;
     }
-    let cleo = cast.actors.pop().context("nobody is left")?;
+    let cleo = cluster.nodes.pop().context("no node is running")?;
     let (lost, name) = (cleo.id(), cleo.name());
-    story.says(&cleo, "is killed");
+    story.event(&cleo, "is killed");
     let killed = Instant::now();
     cleo.kill().await?;
-    let heard_before = cast.exchanged();
+    let received_before = cluster.exchanged();
 
-    let slowest = wait_until_noticed(story, cast, lost, killed).await?;
+    let slowest = wait_until_noticed(story, cluster, lost, killed).await?;
     story.claim(
-        slowest < PATIENCE,
-        format!("both have noticed that {name} is gone, {} after the kill", human(slowest)),
+        slowest < TIMEOUT,
+        format!("both detected the loss of {name}, {} after the kill", human(slowest)),
     )?;
-    let meanwhile = cast.exchanged() - heard_before;
+    let meanwhile = cluster.exchanged() - received_before;
     story.claim(
         meanwhile > 0,
-        format!("they did not wait for {name}: they exchanged {meanwhile} readings meanwhile"),
+        format!("{name} did not block them: they exchanged {meanwhile} readings in the meantime"),
     )?;
 
-    for (one, other) in cast.pairs() {
-        let now = one.until_heard(other, |_| true).await?.last;
-        one.until_heard(other, |tally| tally.last >= now + AFTERWARDS).await?;
+    for (one, other) in cluster.pairs() {
+        let now = one.until_received(other, |_| true).await?.last;
+        one.until_received(other, |tally| tally.last >= now + AFTERWARDS).await?;
     }
-    let heard = cast.pause().await?;
-    let total: u64 = heard.iter().map(|heard| heard.tally.count).sum();
+    let received = cluster.pause().await?;
+    let total: u64 = received.iter().map(|received| received.tally.count).sum();
     story.claim(
-        heard.iter().all(|heard| heard.tally.is_complete(1, heard.sent)),
-        format!("nothing is missing between the two: {total} readings by now, all in order"),
+        received.iter().all(|received| received.tally.is_complete(1, received.sent)),
+        format!("no reading between the two was lost: {total} so far, all in order"),
     )
 }
 
-/// Waits until both others have noticed; says how long the slower one took.
+/// Waits until both survivors have detected the loss, and returns the longer delay.
 async fn wait_until_noticed(
     story: &Story,
-    cast: &Cast,
+    cluster: &Cluster,
     lost: PeerId,
     killed: Instant,
 ) -> anyhow::Result<Duration> {
     let noticing = async {
         let mut slowest = Duration::ZERO;
-        for actor in &cast.actors {
-            let at =
-                actor.until("notices the loss", |diary| diary.lost.get(&lost).copied()).await?;
+        for node in &cluster.nodes {
+            let at = node.until("detect the loss", |state| state.lost.get(&lost).copied()).await?;
             slowest = slowest.max(at.saturating_duration_since(killed));
         }
         Ok(slowest)
@@ -78,10 +77,10 @@ async fn wait_until_noticed(
     loop {
         tokio::select! {
             noticed = &mut noticing => return noticed,
-            () = sleep(ASIDE_EVERY) => story.aside(format!(
-                "{} later: ada and ben have heard {} readings of each other",
+            () = sleep(PROGRESS_INTERVAL) => story.progress(format!(
+                "{} later: ada and ben have exchanged {} readings",
                 human(killed.elapsed()),
-                cast.exchanged(),
+                cluster.exchanged(),
             )),
         }
     }

@@ -1,24 +1,23 @@
-//! The tour: what mosaik does, told and proven in some thirty seconds.
+//! A self-checking tour of mosaik that takes about thirty seconds.
 //!
 //! ```sh
 //! cargo run --example tour
 //! ```
 //!
-//! It starts three nodes as processes of their own, lets them find each other, exchange data, share a
-//! struct, work for each other and agree, kills one and then another, restarts a group from its
-//! disks, cuts a network in two, and checks that all it says is so.
-//! A claim that fails ends it with exit code 1.
+//! It starts three nodes as child processes. They discover each other, stream data, share a struct,
+//! call functions and form a group. The tour then kills nodes, restarts a group from disk and
+//! partitions a network. It checks every claim that it prints, and exits with code 1 if one fails.
 //!
-//! With `-- --console` it tells no story: it keeps three nodes at work, and shows them in a browser.
+//! With `-- --console`, it keeps three nodes running and shows them in a browser instead.
 //!
-//! What a node does stands in `node.rs`, `fair.rs`, `work.rs` and `counting.rs`; those are the parts to read and
-//! to copy.
-//! The rest tells the story: a file for each chapter, `cast.rs` for the processes, `story.rs` for the printing.
+//! The nodes' code is in `node.rs`, `fair.rs`, `work.rs` and `counting.rs`: read and copy those.
+//! The rest drives the tour: one file per chapter, `cluster.rs` for the processes and `story.rs` for
+//! the output.
 
 mod admission;
 mod agreement;
 mod calling;
-mod cast;
+mod cluster;
 mod counting;
 mod fair;
 mod farewell;
@@ -39,18 +38,17 @@ use std::{env, io, process::ExitCode};
 
 use mosaik::{UniqueId, primitives::ShortFmtExt};
 
-use cast::Cast;
+use cluster::Cluster;
 use story::Story;
 
-/// With this argument, the name of a network, that of the node and perhaps a data directory,
-/// the program is one of the tour's nodes.
+/// Runs the program as one node: `--node NETWORK NAME [DATA_DIR]`.
 const NODE: &str = "--node";
 
 #[tokio::main]
 async fn main() -> anyhow::Result<ExitCode> {
     let arguments: Vec<String> = env::args().skip(1).collect();
     match &arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        [] => tour(tell).await,
+        [] => tour(run).await,
         ["--console"] => tour(live::show).await,
         [NODE, network, name, data_dir @ ..] => {
             node::run(network, name, data_dir.first().copied()).await?;
@@ -63,31 +61,31 @@ async fn main() -> anyhow::Result<ExitCode> {
     }
 }
 
-/// Runs the tour. However it ends, no process is left behind: those of the cast die with it.
+/// Runs the tour. The child processes are killed however it ends.
 async fn tour(
-    tell: impl AsyncFnOnce(&mut Story, &mut Cast) -> anyhow::Result<()>,
+    run: impl AsyncFnOnce(&mut Story, &mut Cluster) -> anyhow::Result<()>,
 ) -> anyhow::Result<ExitCode> {
     let mut story = Story::new();
-    // A name that nobody else uses: whoever knows the name of a network can take part in it.
-    let mut cast = Cast::new(format!("tour-{}", UniqueId::random().short()));
-    let told = tokio::select! {
-        told = tell(&mut story, &mut cast) => told,
+    // Use a random name: any node that knows a network's name can join it.
+    let mut cluster = Cluster::new(format!("tour-{}", UniqueId::random().short()));
+    let result = tokio::select! {
+        result = run(&mut story, &mut cluster) => result,
         _ = tokio::signal::ctrl_c() => return Ok(ExitCode::from(130)),
         ended = terminated() => return ended.map(|()| ExitCode::from(143)).map_err(Into::into),
     };
-    Ok(match told {
+    Ok(match result {
         Ok(()) => {
-            story.happy_end();
+            story.print_success();
             ExitCode::SUCCESS
         }
         Err(error) => {
-            story.bad_end(&error);
+            story.print_failure(&error);
             ExitCode::FAILURE
         }
     })
 }
 
-/// Waits for SIGTERM, with which Unix asks a program to end.
+/// Waits for SIGTERM.
 #[cfg(unix)]
 async fn terminated() -> io::Result<()> {
     use tokio::signal::unix::{SignalKind, signal};
@@ -100,17 +98,17 @@ async fn terminated() -> io::Result<()> {
     std::future::pending().await
 }
 
-/// Tells all chapters.
-async fn tell(story: &mut Story, cast: &mut Cast) -> anyhow::Result<()> {
-    meeting::tell(story, cast).await?;
-    streaming::tell(story, cast).await?;
-    loss::tell(story, cast).await?;
-    newcomer::tell(story, cast).await?;
-    sharing::tell(story, cast).await?;
-    calling::tell(story, cast).await?;
-    admission::tell(story, cast).await?;
-    agreement::tell(story, cast).await?;
-    farewell::tell(story, cast).await?;
-    restart::tell(story, cast.network()).await?;
-    split::tell(story)
+/// Runs all chapters.
+async fn run(story: &mut Story, cluster: &mut Cluster) -> anyhow::Result<()> {
+    meeting::run(story, cluster).await?;
+    streaming::run(story, cluster).await?;
+    loss::run(story, cluster).await?;
+    newcomer::run(story, cluster).await?;
+    sharing::run(story, cluster).await?;
+    calling::run(story, cluster).await?;
+    admission::run(story, cluster).await?;
+    agreement::run(story, cluster).await?;
+    farewell::run(story, cluster).await?;
+    restart::run(story, cluster.network()).await?;
+    split::run(story)
 }

@@ -1,46 +1,48 @@
-//! Chapter: a new node comes, while the others are at it.
+//! Chapter: a new node joins while the others are streaming.
 
 use std::time::Instant;
 
 use mosaik::primitives::ShortFmtExt;
 
 use crate::{
-    cast::Cast,
+    cluster::Cluster,
     report::Order,
     story::{Story, human},
 };
 
-/// How many readings a newcomer hears of each of the others, and they of it.
-const ENOUGH: u64 = 50;
+/// The number of readings that each node must receive from each other node.
+const TARGET: u64 = 50;
 
-pub async fn tell(story: &mut Story, cast: &mut Cast) -> anyhow::Result<()> {
-    story.chapter("A new one comes");
+pub async fn run(story: &mut Story, cluster: &mut Cluster) -> anyhow::Result<()> {
+    story.chapter("A new node joins");
     story.text(
-        "Ada and ben go on sending. A new process starts, with a new identity, and is told no more \
-         than the others were.",
+        "Ada and ben keep sending. A new process starts with a new identity. Like the others, it \
+         knows only the name of the network.",
     );
-    cast.order(Order::Steady).await?;
-    let begun = Instant::now();
-    cast.start("dora").await?;
-    let (dora, others) = cast.actors.split_last_mut().expect("dora has just come");
-    story.says(dora, format!("is process {} and node {}", dora.process(), dora.id().short()));
+    cluster.order(Order::Steady).await?;
+    let started = Instant::now();
+    cluster.start("dora").await?;
+    let (dora, others) = cluster.nodes.split_last_mut().expect("dora was just started");
+    story.event(dora, format!("is process {} and node {}", dora.process(), dora.id().short()));
     for other in &*others {
-        let what = format!("hears {}", other.name());
-        let heard = |tally: &crate::report::Tally| tally.count >= 1;
-        dora.until(&what, |diary| diary.hears.get(&other.id()).copied()).await?;
-        dora.until_heard(other, heard).await?;
-        story.says(
+        let what = format!("subscribe to {}", other.name());
+        let received = |tally: &crate::report::Tally| tally.count >= 1;
+        dora.until(&what, |state| state.connected.get(&other.id()).copied()).await?;
+        dora.until_received(other, received).await?;
+        story.event(
             dora,
-            format!("hears {}, {} after its start", other.name(), human(begun.elapsed())),
+            format!("receives from {}, {} after starting", other.name(), human(started.elapsed())),
         );
     }
     dora.order(Order::Steady).await?;
-    for (one, other) in cast.pairs() {
-        one.until_heard(other, |tally| tally.count >= ENOUGH).await?;
+    for (one, other) in cluster.pairs() {
+        one.until_received(other, |tally| tally.count >= TARGET).await?;
     }
-    let heard = cast.pause().await?;
+    let received = cluster.pause().await?;
     story.claim(
-        heard.iter().all(|heard| heard.tally.is_complete(heard.tally.first, heard.sent)),
-        "the newcomer is part of it: each of the three hears the two others, without a gap",
+        received
+            .iter()
+            .all(|received| received.tally.is_complete(received.tally.first, received.sent)),
+        "the new node has joined: each of the three receives from the other two, without gaps",
     )
 }

@@ -1,7 +1,7 @@
-//! One of the tour's nodes: it sends readings, and hears those of all others.
+//! One node of the tour: it produces readings and consumes those of all other nodes.
 //!
-//! Nothing here says where the others are. The parent gives orders on standard input, a line each,
-//! and reads reports on standard output.
+//! No peer address appears here. The parent sends orders on standard input, one per line, and reads
+//! reports from standard output.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -30,16 +30,16 @@ use crate::{
     work,
 };
 
-/// How many readings a node sends in a burst.
+/// The number of readings in a burst.
 pub const BURST: u64 = 2_000;
-/// How many others there are when a burst is sent.
+/// The number of consumers to wait for before a burst.
 const OTHERS: usize = 2;
-/// Between two readings when a node sends steadily.
+/// The interval between readings at the steady rate.
 pub const PACE: Duration = Duration::from_millis(20);
-/// Between two reports of what was heard.
-const REPORT_EVERY: Duration = Duration::from_millis(50);
+/// The interval between reports of received readings.
+const REPORT_INTERVAL: Duration = Duration::from_millis(50);
 
-/// What travels. The attribute gives it a name in the network, and a way to be sent.
+/// The stream's item type. The attribute names the stream and derives the serialization.
 #[mosaik::stream("tour.readings")]
 #[derive(Debug, Clone)]
 struct Reading {
@@ -48,7 +48,7 @@ struct Reading {
     celsius: f64,
 }
 
-/// Runs until it is told to leave, or nobody is left to tell.
+/// Runs until the parent orders it to leave or closes standard input.
 pub async fn run(network: &str, name: &str, data_dir: Option<&str>) -> anyhow::Result<()> {
     let named = discovery::Config::builder().with_labels(("name", name));
     let mut builder = Network::builder(network).offline().with_discovery(named);
@@ -56,31 +56,31 @@ pub async fn run(network: &str, name: &str, data_dir: Option<&str>) -> anyhow::R
         builder = builder.data_dir(data_dir).with_storage(Storage::Disk);
     }
     let network = builder.build().await?;
-    Report::Up(network.local().id()).say();
+    Report::Up(network.local().id()).send();
 
     let producer = Reading::producer(&network);
     let consumer = Reading::consumer(&network);
-    let (agree, to_agree) = mpsc::channel(8);
-    let (share, to_share) = mpsc::channel(8);
-    let (employ, to_employ) = mpsc::channel(8);
+    let (group_tx, group_rx) = mpsc::channel(8);
+    let (fair_tx, fair_rx) = mpsc::channel(8);
+    let (work_tx, work_rx) = mpsc::channel(8);
     tokio::select! {
-        ended = obey(network.local().id(), producer, [share, employ, agree]) => ended?,
-        ended = fair::run(&network, to_share) => ended?,
-        ended = work::run(&network, to_employ) => ended?,
-        ended = counting::run(&network, to_agree) => ended?,
+        ended = handle_orders(network.local().id(), producer, [fair_tx, work_tx, group_tx]) => ended?,
+        ended = fair::run(&network, fair_rx) => ended?,
+        ended = work::run(&network, work_rx) => ended?,
+        ended = counting::run(&network, group_rx) => ended?,
         ended = watch_catalog(&network) => ended?,
-        () = watch_channels(Peers::heard_by(&consumer)) => {}
-        () = listen(consumer) => {}
+        () = watch_channels(Peers::of_consumer(&consumer)) => {}
+        () = consume(consumer) => {}
     }
     network.shutdown().await;
     Ok(())
 }
 
-/// Sends readings as the parent orders, and passes on the other orders.
-async fn obey(
+/// Sends readings as ordered, and forwards all other orders to their tasks.
+async fn handle_orders(
     me: PeerId,
     producer: Producer<Reading>,
-    [share, employ, agree]: [mpsc::Sender<Order>; 3],
+    [fair_tx, work_tx, group_tx]: [mpsc::Sender<Order>; 3],
 ) -> anyhow::Result<()> {
     let mut orders = input::lines();
     let mut clock = interval(PACE);
@@ -104,23 +104,23 @@ async fn obey(
                 }
                 Some(Order::Leave) | None => return Ok(()),
                 Some(order @ (Order::Open | Order::Follow | Order::Sell | Order::Close)) => {
-                    share.send(order).await?;
+                    fair_tx.send(order).await?;
                     continue;
                 }
                 Some(
                     order @ (Order::Serve
                     | Order::Call
-                    | Order::Guard
-                    | Order::Knock
-                    | Order::Admit
-                    | Order::Dismiss),
+                    | Order::ServeSafe
+                    | Order::CallSafe
+                    | Order::AddTicket
+                    | Order::RemoveTicket),
                 ) => {
-                    employ.send(order).await?;
+                    work_tx.send(order).await?;
                     continue;
                 }
-                // About what they agree upon.
+                // The remaining orders are for the group.
                 Some(order) => {
-                    agree.send(order).await?;
+                    group_tx.send(order).await?;
                     continue;
                 }
             },
@@ -128,58 +128,58 @@ async fn obey(
         };
         for _ in 0..burst {
             sent += 1;
-            // It gets warmer and colder again.
+            // Simulate an oscillating temperature.
             let celsius = 20.0 + (sent as f64 / 100.0).sin();
-            // Waits while the slowest of those who listen is too far behind.
+            // Waits while the slowest consumer is too far behind.
             producer.send(Reading { sensor: me, number: sent, celsius }).await?;
         }
         if !steady {
-            Report::Sent(sent).say();
+            Report::Sent(sent).send();
         }
     }
 }
 
-/// Hears everybody's readings and reports how many came, and whether any was missing.
-async fn listen(mut consumer: Consumer<Reading>) {
+/// Consumes all readings, and reports their count and any gaps per producer.
+async fn consume(mut consumer: Consumer<Reading>) {
     let mut tallies = BTreeMap::<PeerId, Tally>::new();
-    let mut news = BTreeSet::new();
-    let mut clock = interval(REPORT_EVERY);
+    let mut updated = BTreeSet::new();
+    let mut clock = interval(REPORT_INTERVAL);
     loop {
         tokio::select! {
             reading = consumer.next() => {
                 let Some(reading) = reading else { return };
                 tallies.entry(reading.sensor).or_default().count(reading.number, reading.celsius);
-                news.insert(reading.sensor);
+                updated.insert(reading.sensor);
             }
             _ = clock.tick() => {
-                for sensor in std::mem::take(&mut news) {
-                    Report::Heard(sensor, tallies[&sensor].clone()).say();
+                for sensor in std::mem::take(&mut updated) {
+                    Report::Received(sensor, tallies[&sensor].clone()).send();
                 }
             }
         }
     }
 }
 
-/// Reports who is in the network, as far as this node knows.
+/// Reports peers as they enter and leave the catalog.
 async fn watch_catalog(network: &Network) -> anyhow::Result<()> {
     let mut catalog = network.discovery().catalog_watch();
     let mut known = BTreeSet::new();
     loop {
         let now: BTreeSet<PeerId> =
             catalog.borrow_and_update().peers().map(|peer| *peer.id()).collect();
-        now.difference(&known).for_each(|peer| Report::Met(*peer).say());
-        known.difference(&now).for_each(|peer| Report::Departed(*peer).say());
+        now.difference(&known).for_each(|peer| Report::Discovered(*peer).send());
+        known.difference(&now).for_each(|peer| Report::Departed(*peer).send());
         known = now;
-        catalog.changed().await.context("the network is gone")?;
+        catalog.changed().await.context("the network has shut down")?;
     }
 }
 
-/// Reports from whom readings can come at present.
+/// Reports producers as they connect and disconnect.
 async fn watch_channels(mut producers: Peers) {
     loop {
         match producers.next().await {
-            Change::Came(peer) => Report::Hears(*peer.id()).say(),
-            Change::Left(peer) => Report::Lost(peer).say(),
+            Change::Joined(peer) => Report::Connected(*peer.id()).send(),
+            Change::Left(peer) => Report::Lost(peer).send(),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What the parent and the nodes say to each other: a line of plain text for each order or report.
+//! The protocol between the parent and its nodes: one line of text per order or report.
 
 use std::{
     collections::BTreeMap,
@@ -10,44 +10,44 @@ use std::{
 use anyhow::{Context, bail};
 use mosaik::PeerId;
 
-/// From the parent to a node.
+/// A message from the parent to a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Order {
-    /// Send a burst of readings, as fast as they are taken.
+    /// Send a burst of readings at full speed.
     Burst,
-    /// Send at a steady pace, from now on.
+    /// Start sending at a steady rate.
     Steady,
-    /// Send no more.
+    /// Stop sending.
     Pause,
-    /// Open the shared struct, to write it.
+    /// Open the shared struct as a writer.
     Open,
-    /// Open it to read.
+    /// Open the shared struct as a reader.
     Follow,
-    /// Sell what is in it.
+    /// Sell apples.
     Sell,
-    /// Close it.
+    /// Close the shared struct.
     Close,
-    /// Serve the function that all of them do.
+    /// Serve the `square` function.
     Serve,
-    /// Have the others work.
+    /// Call `square` on the other nodes.
     Call,
-    /// Serve what needs a ticket.
-    Guard,
-    /// Ask for that.
-    Knock,
-    /// Take a ticket.
-    Admit,
-    /// Have none any more.
-    Dismiss,
+    /// Serve the safe, which requires a ticket.
+    ServeSafe,
+    /// Call the safe.
+    CallSafe,
+    /// Install a ticket.
+    AddTicket,
+    /// Remove the ticket.
+    RemoveTicket,
     /// Join the group.
     Join,
-    /// Count in it, from now on.
+    /// Start counting.
     Count,
-    /// Count no more.
+    /// Stop counting.
     Halt,
-    /// Say what the group's state is.
+    /// Report the group's state.
     Read,
-    /// Say goodbye, and end.
+    /// Shut down gracefully.
     Leave,
 }
 
@@ -63,16 +63,16 @@ impl Order {
             "close" => Self::Close,
             "serve" => Self::Serve,
             "call" => Self::Call,
-            "guard" => Self::Guard,
-            "knock" => Self::Knock,
-            "admit" => Self::Admit,
-            "dismiss" => Self::Dismiss,
+            "serve-safe" => Self::ServeSafe,
+            "call-safe" => Self::CallSafe,
+            "add-ticket" => Self::AddTicket,
+            "remove-ticket" => Self::RemoveTicket,
             "join" => Self::Join,
             "count" => Self::Count,
             "halt" => Self::Halt,
             "read" => Self::Read,
             "leave" => Self::Leave,
-            other => bail!("`{other}` is no order"),
+            other => bail!("unknown order `{other}`"),
         })
     }
 }
@@ -89,10 +89,10 @@ impl fmt::Display for Order {
             Self::Close => "close",
             Self::Serve => "serve",
             Self::Call => "call",
-            Self::Guard => "guard",
-            Self::Knock => "knock",
-            Self::Admit => "admit",
-            Self::Dismiss => "dismiss",
+            Self::ServeSafe => "serve-safe",
+            Self::CallSafe => "call-safe",
+            Self::AddTicket => "add-ticket",
+            Self::RemoveTicket => "remove-ticket",
             Self::Join => "join",
             Self::Count => "count",
             Self::Halt => "halt",
@@ -102,55 +102,55 @@ impl fmt::Display for Order {
     }
 }
 
-/// From a node to its parent.
+/// A message from a node to the parent.
 #[derive(Debug)]
 pub enum Report {
-    /// The node is up, under this id.
+    /// The node has started with this id.
     Up(PeerId),
-    /// Somebody was discovered.
-    Met(PeerId),
-    /// Somebody has left the catalog.
+    /// A peer was discovered.
+    Discovered(PeerId),
+    /// A peer has left the catalog.
     Departed(PeerId),
-    /// The readings of this node come here from now on.
-    Hears(PeerId),
-    /// They come no more.
+    /// A producer has connected.
+    Connected(PeerId),
+    /// A producer has disconnected.
     Lost(PeerId),
-    /// As many readings were sent, in all.
+    /// The total number of readings sent.
     Sent(u64),
-    /// So many came from this node so far.
-    Heard(PeerId, Tally),
-    /// The node sees the shared struct.
+    /// The readings received from one producer so far.
+    Received(PeerId, Tally),
+    /// The shared struct is readable.
     Opened,
-    /// All is sold, by these in this order.
+    /// The stock is sold out, by these sellers in this order.
     Sold(Vec<PeerId>),
-    /// The node has looked at the struct so often, and `torn` times its fields did not fit.
-    Followed { looks: u64, torn: u64 },
+    /// The node read the struct `reads` times, and `torn` of the reads were inconsistent.
+    Followed { reads: u64, torn: u64 },
     /// The node serves one more function.
     Serves,
-    /// These have worked for it, so often.
+    /// The number of calls that each handler served.
     Called(BTreeMap<PeerId, u64>),
-    /// It has asked for what needs a ticket, and got it or not.
-    Knocked(bool),
-    /// This node leads the group.
+    /// The node called the safe, and was admitted or refused.
+    CalledSafe(bool),
+    /// The group has this leader.
     Leads(PeerId),
-    /// The node has counted so far, and the group has agreed.
+    /// The node's committed count.
     Counted(u64),
-    /// The same, and it counts no further.
+    /// The node's final count, after it stopped counting.
     Halted(u64),
-    /// The group's state: how far each has counted.
+    /// The group's state: the count of each node.
     Read(BTreeMap<PeerId, u64>),
 }
 
-/// The readings that came from one node.
+/// Statistics of the readings received from one producer.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Tally {
-    /// How many.
+    /// The number of readings.
     pub count: u64,
-    /// The number of the first.
+    /// The sequence number of the first reading.
     pub first: u64,
-    /// The number of the last.
+    /// The sequence number of the last reading.
     pub last: u64,
-    /// How many did not have the number after that of the one before: lost, doubled or disordered.
+    /// The number of readings that were out of sequence, through loss, duplication or reordering.
     pub gaps: u64,
     /// The last temperature.
     pub celsius: f64,
@@ -168,7 +168,7 @@ impl Tally {
         self.celsius = celsius;
     }
 
-    /// Whether all that was sent since the first has come, once and in order, up to this number.
+    /// Returns true if exactly the readings `first..=last` arrived, in order.
     pub fn is_complete(&self, first: u64, last: u64) -> bool {
         let expected = Self { count: last + 1 - first, first, last, gaps: 0, ..self.clone() };
         *self == expected
@@ -176,8 +176,8 @@ impl Tally {
 }
 
 impl Report {
-    pub fn say(&self) {
-        // A parent that is gone closes the node's input as well, which ends it.
+    pub fn send(&self) {
+        // Ignore errors: if the parent is gone, standard input closes too and the node exits.
         let _ = writeln!(io::stdout(), "{self}");
     }
 }
@@ -186,9 +186,9 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Up(id) => write!(f, "up {id}"),
-            Self::Met(id) => write!(f, "met {id}"),
+            Self::Discovered(id) => write!(f, "discovered {id}"),
             Self::Departed(id) => write!(f, "departed {id}"),
-            Self::Hears(id) => write!(f, "hears {id}"),
+            Self::Connected(id) => write!(f, "connected {id}"),
             Self::Lost(id) => write!(f, "lost {id}"),
             Self::Sent(total) => write!(f, "sent {total}"),
             Self::Opened => f.write_str("opened"),
@@ -196,13 +196,13 @@ impl fmt::Display for Report {
                 f.write_str("sold")?;
                 sellers.iter().try_for_each(|id| write!(f, " {id}"))
             }
-            Self::Followed { looks, torn } => write!(f, "followed {looks} {torn}"),
+            Self::Followed { reads, torn } => write!(f, "followed {reads} {torn}"),
             Self::Serves => f.write_str("serves"),
             Self::Called(served) => {
                 f.write_str("called")?;
                 served.iter().try_for_each(|(id, count)| write!(f, " {id} {count}"))
             }
-            Self::Knocked(is_open) => write!(f, "knocked {is_open}"),
+            Self::CalledSafe(is_open) => write!(f, "called-safe {is_open}"),
             Self::Leads(id) => write!(f, "leads {id}"),
             Self::Counted(count) => write!(f, "counted {count}"),
             Self::Halted(count) => write!(f, "halted {count}"),
@@ -210,8 +210,8 @@ impl fmt::Display for Report {
                 f.write_str("read")?;
                 counts.iter().try_for_each(|(id, count)| write!(f, " {id} {count}"))
             }
-            Self::Heard(id, Tally { count, first, last, gaps, celsius }) => {
-                write!(f, "heard {id} {count} {first} {last} {gaps} {celsius}")
+            Self::Received(id, Tally { count, first, last, gaps, celsius }) => {
+                write!(f, "received {id} {count} {first} {last} {gaps} {celsius}")
             }
         }
     }
@@ -222,36 +222,36 @@ impl FromStr for Report {
 
     fn from_str(line: &str) -> anyhow::Result<Self> {
         let mut words = line.split_whitespace();
-        Ok(match words.next().context("an empty report")? {
+        Ok(match words.next().context("empty report")? {
             "up" => Self::Up(next(&mut words)?),
-            "met" => Self::Met(next(&mut words)?),
+            "discovered" => Self::Discovered(next(&mut words)?),
             "departed" => Self::Departed(next(&mut words)?),
-            "hears" => Self::Hears(next(&mut words)?),
+            "connected" => Self::Connected(next(&mut words)?),
             "lost" => Self::Lost(next(&mut words)?),
             "sent" => Self::Sent(next(&mut words)?),
             "opened" => Self::Opened,
             "sold" => Self::Sold(words.map(str::parse).collect::<Result<_, _>>()?),
-            "followed" => Self::Followed { looks: next(&mut words)?, torn: next(&mut words)? },
+            "followed" => Self::Followed { reads: next(&mut words)?, torn: next(&mut words)? },
             "serves" => Self::Serves,
             "called" => Self::Called(counts(words)?),
-            "knocked" => Self::Knocked(next(&mut words)?),
+            "called-safe" => Self::CalledSafe(next(&mut words)?),
             "leads" => Self::Leads(next(&mut words)?),
             "counted" => Self::Counted(next(&mut words)?),
             "halted" => Self::Halted(next(&mut words)?),
             "read" => Self::Read(counts(words)?),
-            "heard" => {
+            "received" => {
                 let id = next(&mut words)?;
                 let (count, first) = (next(&mut words)?, next(&mut words)?);
                 let (last, gaps, celsius) =
                     (next(&mut words)?, next(&mut words)?, next(&mut words)?);
-                Self::Heard(id, Tally { count, first, last, gaps, celsius })
+                Self::Received(id, Tally { count, first, last, gaps, celsius })
             }
-            other => bail!("`{other}` is no report"),
+            other => bail!("unknown report `{other}`"),
         })
     }
 }
 
-/// Pairs of an id and a number.
+/// Parses pairs of a peer id and a count.
 fn counts(mut words: SplitWhitespace<'_>) -> anyhow::Result<BTreeMap<PeerId, u64>> {
     let mut counts = BTreeMap::new();
     while let Some(id) = words.next() {
@@ -264,5 +264,5 @@ fn next<T>(words: &mut SplitWhitespace<'_>) -> anyhow::Result<T>
 where
     T: FromStr<Err: std::error::Error + Send + Sync + 'static>,
 {
-    Ok(words.next().context("a report is too short")?.parse()?)
+    Ok(words.next().context("truncated report")?.parse()?)
 }

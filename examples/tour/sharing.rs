@@ -1,40 +1,40 @@
-//! Chapter: two write one struct, and a third follows.
+//! Chapter: two nodes write one struct, and a third reads it.
 
 use anyhow::Context;
 
-use crate::{cast::Cast, fair::APPLES, report::Order, story::Story};
+use crate::{cluster::Cluster, fair::APPLES, report::Order, story::Story};
 
-pub async fn tell(story: &mut Story, cast: &mut Cast) -> anyhow::Result<()> {
+pub async fn run(story: &mut Story, cluster: &mut Cluster) -> anyhow::Result<()> {
     story.chapter("They share a struct");
     story.text(&format!(
-        "Now they hold a fair. How many apples are left, and who has sold the others, are two fields \
-         of one struct. Ada opens it alone, with {APPLES} apples. Ben comes to it and sells as well, \
-         and dora only reads. Nobody may sell what the other has sold: a sale is a transaction, which \
-         changes both fields or none.",
+        "The nodes now run a fair: one struct with two fields, the stock of apples and the list \
+         of sales. Ada opens it with {APPLES} apples, ben joins as a second seller, and dora only \
+         reads. Each sale is a transaction that updates both fields atomically, so no apple is \
+         sold twice.",
     ));
-    for (actor, order) in cast.actors.iter_mut().zip([Order::Open, Order::Open, Order::Follow]) {
-        actor.order(order).await?;
-        actor.until("sees the fair", |diary| diary.opened.then_some(())).await?;
+    for (node, order) in cluster.nodes.iter_mut().zip([Order::Open, Order::Open, Order::Follow]) {
+        node.order(order).await?;
+        node.until("open the fair", |state| state.opened.then_some(())).await?;
     }
-    cast.order(Order::Sell).await?;
+    cluster.order(Order::Sell).await?;
     let mut seen = Vec::new();
-    for actor in &cast.actors {
-        seen.push(actor.until("sees the last sale", |diary| diary.sold.clone()).await?);
+    for node in &cluster.nodes {
+        seen.push(node.until("see the last sale", |state| state.sold.clone()).await?);
     }
-    let (reader, sellers) = cast.actors.split_last().context("nobody is left")?;
+    let (reader, sellers) = cluster.nodes.split_last().context("no node is running")?;
     for seller in sellers {
         let count = seen[0].iter().filter(|it| **it == seller.id()).count();
-        story.says(seller, format!("has sold {count} apples"));
+        story.event(seller, format!("sold {count} apples"));
     }
     story.claim(
         seen[0].len() as u64 == APPLES,
         format!("{APPLES} apples were sold, and none of them twice"),
     )?;
-    let (looks, torn) = reader.until("has followed", |diary| diary.followed).await?;
+    let (reads, torn) = reader.until("finish reading", |state| state.followed).await?;
     story.claim(
         torn == 0,
         format!(
-            "{} looked {looks} times: each apple was either there or sold, never both or neither",
+            "{} read it {reads} times: every apple was always either in stock or sold",
             reader.name()
         ),
     )?;
@@ -42,5 +42,5 @@ pub async fn tell(story: &mut Story, cast: &mut Cast) -> anyhow::Result<()> {
         seen.iter().all(|sold| *sold == seen[0]),
         "all three have the same sales, in the same order",
     )?;
-    cast.order(Order::Close).await
+    cluster.order(Order::Close).await
 }

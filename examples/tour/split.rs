@@ -1,4 +1,5 @@
-//! Chapter: both sides of a split go on, and the writes of one are replayed on the other.
+//! Chapter: both sides of a partition keep writing, and one side's writes are replayed on the
+//! other.
 
 use std::{thread, time::Duration};
 
@@ -14,17 +15,20 @@ use crate::story::{Story, human};
 
 type Seats = Map<u8, String>;
 
-pub fn tell(story: &mut Story) -> anyhow::Result<()> {
-    story.chapter("The network is cut in two, and both sides go on");
+pub fn run(story: &mut Story) -> anyhow::Result<()> {
+    story.chapter("The network is partitioned, and both sides continue");
     story.text(
-        "Two nodes, ida and jon, share a map of seats. Cutting a real network takes privileges, so \
-         these two run on mosaik's simulated one, where waiting takes no time.",
+        "Two nodes, ida and jon, share a map of seats. Partitioning a real network takes \
+         privileges, so these two run on mosaik's simulated network, in virtual time.",
     );
     let limit = Duration::from_secs(300);
-    let run = || simulate(1, async |simulation| timeout(limit, split(story, simulation)).await);
-    // A simulation has a runtime of its own.
-    let told = thread::scope(|scope| scope.spawn(run).join());
-    told.map_err(|_| anyhow!("the simulation panicked"))?.context("the halves did not meet")?
+    let simulate_split =
+        || simulate(1, async |simulation| timeout(limit, split(story, simulation)).await);
+    // A simulation starts its own runtime, so it needs its own thread.
+    let result = thread::scope(|scope| scope.spawn(simulate_split).join());
+    result
+        .map_err(|_| anyhow!("the simulation panicked"))?
+        .context("the two sides did not merge")?
 }
 
 async fn split(story: &mut Story, simulation: Simulation) -> anyhow::Result<()> {
@@ -39,29 +43,33 @@ async fn split(story: &mut Story, simulation: Simulation) -> anyhow::Result<()> 
     for mut events in events {
         while events.recv().await? != CollectionEvent::Reformed {}
     }
-    story.aside(format!("{} after the cut, each goes on alone", human(cut.elapsed())));
+    story.progress(format!(
+        "{} after the partition, each side continues alone",
+        human(cut.elapsed())
+    ));
     let mut bookings = Vec::new();
     for (seats, name, node, own) in [(&ida, "ida", &nodes[0], 2), (&jon, "jon", &nodes[1], 3)] {
         for seat in [own, 7] {
             let (version, _) = seats.try_exchange(seat, None, Some(name.to_owned())).await?;
-            story.aside(format!("{name} books seat {seat}"));
+            story.progress(format!("{name} books seat {seat}"));
             bookings.push(((node.local().id(), *version), name, seat));
         }
     }
 
-    story
-        .text("The network heals. One side stays, and the writes of the other are replayed on it.");
+    story.text("The network heals. One side wins, and the writes of the other are replayed on it.");
     nodes.heal();
     let ((same, changed), _) = tokio::try_join!(replay(ida.events()), replay(jon.events()))?;
-    story.aside(format!("{same} write has the same result as before"));
+    story.progress(format!("{same} write has the same result as before"));
     for change in &changed {
         let booking = bookings.iter().find(|it| it.0 == (change.caller, change.index));
         let (_, name, seat) = booking.context("an unknown write was replayed")?;
         let (before, after): (bool, bool) = (change.before()?, change.after()?);
-        story.aside(format!("{name}'s booking of seat {seat} returned {before}, and now {after}"));
+        story.progress(format!(
+            "{name}'s booking of seat {seat} returned {before}, and now {after}"
+        ));
     }
     story.claim(ida.len() == 4 && ida.iter().eq(jon.iter()), "both have the same four seats")?;
-    story.claim((same, changed.len()) == (1, 1), "the seat that both had booked is reported")
+    story.claim((same, changed.len()) == (1, 1), "the double booking is reported")
 }
 
 /// Waits for a replay, and returns the number of unchanged writes and the changed ones.

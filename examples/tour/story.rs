@@ -1,4 +1,4 @@
-//! The storyteller: readable on a terminal, in a pipe, and without colours.
+//! The tour's output, formatted for a terminal or a pipe, with or without colours.
 
 use std::{
     env, fmt,
@@ -8,9 +8,9 @@ use std::{
 
 use anyhow::bail;
 
-use crate::cast::Actor;
+use crate::cluster::NodeHandle;
 
-/// Text is broken before this column.
+/// The column at which text wraps.
 const WIDTH: usize = 84;
 const INDENT: &str = "   ";
 
@@ -19,21 +19,21 @@ const BOLD: &str = "1";
 const DIM: &str = "2";
 const RED: &str = "1;31";
 const GREEN: &str = "32";
-/// One for each actor, in turn.
-const ACTORS: [&str; 4] = ["1;36", "1;33", "1;35", "1;34"];
+/// The nodes' colours, assigned in start order.
+const NODE_COLOURS: [&str; 4] = ["1;36", "1;33", "1;35", "1;34"];
 
-/// Prints a line. Who has stopped reading gets no more, and the tour ends as it would have.
-macro_rules! say {
+/// Prints a line, ignoring errors so that a closed pipe does not abort the tour.
+macro_rules! print_line {
     ($($text:tt)*) => {{
         let _ = writeln!(stdout(), $($text)*);
     }};
 }
 
-/// Tells a story, and counts what was proven in it.
+/// Prints the tour and counts its verified claims.
 #[derive(Debug)]
 pub struct Story {
     coloured: bool,
-    begun: Instant,
+    started: Instant,
     chapters: usize,
     claims: usize,
 }
@@ -43,7 +43,7 @@ impl Story {
         let unwanted = env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty())
             || env::var_os("TERM").is_some_and(|value| value == "dumb");
         let coloured = stdout().is_terminal() && !unwanted;
-        Self { coloured, begun: Instant::now(), chapters: 0, claims: 0 }
+        Self { coloured, started: Instant::now(), chapters: 0, claims: 0 }
     }
 
     fn paint(&self, style: &str, text: impl fmt::Display) -> String {
@@ -54,18 +54,18 @@ impl Story {
         }
     }
 
-    /// Begins a chapter.
+    /// Prints a chapter heading.
     pub fn chapter(&mut self, title: &str) {
         self.chapters += 1;
-        say!("\n{}", self.paint(BOLD, format!("{}. {title}", self.chapters)));
+        print_line!("\n{}", self.paint(BOLD, format!("{}. {title}", self.chapters)));
     }
 
-    /// A paragraph.
+    /// Prints a wrapped paragraph.
     pub fn text(&self, text: &str) {
         let mut line = String::new();
         for word in text.split_whitespace() {
             if INDENT.len() + line.chars().count() + 1 + word.chars().count() > WIDTH {
-                say!("{INDENT}{line}");
+                print_line!("{INDENT}{line}");
                 line.clear();
             }
             if !line.is_empty() {
@@ -73,45 +73,45 @@ impl Story {
             }
             line.push_str(word);
         }
-        say!("{INDENT}{line}");
+        print_line!("{INDENT}{line}");
     }
 
-    /// What happens to an actor.
-    pub fn says(&self, actor: &Actor, text: impl fmt::Display) {
-        let style = ACTORS[actor.number() % ACTORS.len()];
-        // Padded before it is painted: colours take no room.
-        let name = self.paint(style, format!("{:<5}", actor.name()));
-        say!("{INDENT}  {name} {text}");
+    /// Prints an event of one node.
+    pub fn event(&self, node: &NodeHandle, text: impl fmt::Display) {
+        let style = NODE_COLOURS[node.number() % NODE_COLOURS.len()];
+        // Pad before painting: escape codes would count towards the width.
+        let name = self.paint(style, format!("{:<5}", node.name()));
+        print_line!("{INDENT}  {name} {text}");
     }
 
-    /// Something beside the story, while it goes on.
-    pub fn aside(&self, text: impl fmt::Display) {
-        say!("{INDENT}  {}", self.paint(DIM, text));
+    /// Prints a dimmed progress line.
+    pub fn progress(&self, text: impl fmt::Display) {
+        print_line!("{INDENT}  {}", self.paint(DIM, text));
     }
 
-    /// Something that the tour says is so; it ends here if it is not.
+    /// Prints a claim if it holds, and returns an error otherwise.
     pub fn claim(&mut self, holds: bool, text: impl fmt::Display) -> anyhow::Result<()> {
         if !holds {
-            bail!("this does not hold: {text}");
+            bail!("claim failed: {text}");
         }
         self.claims += 1;
-        say!("{INDENT}{} {text}", self.paint(GREEN, "✔"));
+        print_line!("{INDENT}{} {text}", self.paint(GREEN, "✔"));
         Ok(())
     }
 
-    pub fn happy_end(&self) {
-        let (claims, took) = (self.claims, self.begun.elapsed());
-        let end = format!("The end: {claims} claims, all of them true, in {}.", human(took));
-        say!("\n{}", self.paint(BOLD, end));
-        say!("Next: cargo run --example ledger, in three terminals.");
+    pub fn print_success(&self) {
+        let (claims, took) = (self.claims, self.started.elapsed());
+        let end = format!("Done: {claims} claims verified in {}.", human(took));
+        print_line!("\n{}", self.paint(BOLD, end));
+        print_line!("Next: cargo run --example ledger, in three terminals.");
     }
 
-    pub fn bad_end(&self, error: &anyhow::Error) {
-        say!("\n{} {error:#}", self.paint(RED, "✘ The tour failed:"));
+    pub fn print_failure(&self, error: &anyhow::Error) {
+        print_line!("\n{} {error:#}", self.paint(RED, "✘ The tour failed:"));
     }
 }
 
-/// A duration as people say it.
+/// Formats a duration with a suitable unit.
 pub fn human(duration: Duration) -> String {
     match duration.as_secs_f64() {
         seconds if seconds < 0.001 => format!("{:.0} µs", seconds * 1e6),

@@ -1,47 +1,47 @@
-//! Chapter: readings stream from everybody to everybody.
+//! Chapter: every node streams readings to every other node.
 
 use std::time::Instant;
 
 use crate::{
-    cast::Cast,
+    cluster::Cluster,
     node::BURST,
     report::Order,
     story::{Story, human},
 };
 
-pub async fn tell(story: &mut Story, cast: &mut Cast) -> anyhow::Result<()> {
-    story.chapter("Their readings stream");
+pub async fn run(story: &mut Story, cluster: &mut Cluster) -> anyhow::Result<()> {
+    story.chapter("They stream readings");
     story.text(&format!(
-        "Each node produces a stream of readings, and consumes everybody else's. The consumers \
-         have found the producers by the stream's name. Now each node sends {BURST} numbered \
-         readings, as fast as the two others take them.",
+        "Each node produces a stream of readings and consumes those of the others. Consumers find \
+         producers by the stream's name. Each node now sends {BURST} numbered readings, as fast \
+         as the other two accept them.",
     ));
-    for (one, other) in cast.pairs() {
-        let what = format!("hears {}", other.name());
-        one.until(&what, |diary| diary.hears.get(&other.id()).copied()).await?;
+    for (one, other) in cluster.pairs() {
+        let what = format!("subscribe to {}", other.name());
+        one.until(&what, |state| state.connected.get(&other.id()).copied()).await?;
     }
-    let begun = Instant::now();
-    cast.order(Order::Burst).await?;
+    let started = Instant::now();
+    cluster.order(Order::Burst).await?;
     let mut complete = true;
     let mut total = 0;
-    for (one, other) in cast.pairs() {
-        let tally = one.until_heard(other, |tally| tally.last >= BURST).await?;
+    for (one, other) in cluster.pairs() {
+        let tally = one.until_received(other, |tally| tally.last >= BURST).await?;
         complete &= tally.is_complete(1, BURST);
         total += tally.count;
     }
-    let took = begun.elapsed();
-    for actor in &cast.actors {
-        let others = cast.pairs().filter(|(one, _)| one.number() == actor.number());
-        let heard = others.filter_map(|(_, other)| {
-            let tally = actor.diary().heard.get(&other.id())?.clone();
+    let took = started.elapsed();
+    for node in &cluster.nodes {
+        let others = cluster.pairs().filter(|(one, _)| one.number() == node.number());
+        let received = others.filter_map(|(_, other)| {
+            let tally = node.state().received.get(&other.id())?.clone();
             Some(format!("{} from {}", tally.count, other.name()))
         });
-        story.says(actor, format!("heard {}", heard.collect::<Vec<_>>().join(", ")));
+        story.event(node, format!("received {}", received.collect::<Vec<_>>().join(", ")));
     }
     story.claim(
         complete,
         format!(
-            "{total} readings were heard within {}: none lost, none doubled, all in order",
+            "{total} readings arrived in {}: none lost, none duplicated, all in order",
             human(took)
         ),
     )

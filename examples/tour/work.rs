@@ -1,5 +1,4 @@
-//! What the nodes of the tour do for each other: a function that all of them serve, and one for those who have a
-//! ticket.
+//! The tour's functions: one that every node serves, and one that requires a ticket.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -13,49 +12,49 @@ use tokio::sync::mpsc;
 
 use crate::report::{Order, Report};
 
-/// How many squares a node has worked out by others.
+/// The number of calls to `square`.
 pub const CALLS: u64 = 1_000;
-/// How long a node asks for what it may not have.
-const INSISTS: Duration = Duration::from_secs(1);
+/// The timeout of one call to the safe.
+const SAFE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A number's square, and who has worked it out.
+/// Returns the id of the handler and the square of a number.
 ///
 /// Without `Spread`, calls go to the nearest handler: on a busy machine, either may seem nearer.
 #[mosaik::function("tour.square", prefer = Preference::Spread)]
 pub async fn square(number: u64) -> (PeerId, u64);
 
-/// What is in the safe. Who has no ticket does not get to know.
+/// Returns the safe's contents. Calling it requires a ticket.
 #[mosaik::function("tour.safe", require_ticket = Jwt::with_key(key()))]
 async fn open_safe() -> String;
 
-/// With this tickets are signed and judged. A program reads it from a file.
+/// The key that signs and validates tickets. A real program would load it from a file.
 const fn key() -> Hs256 {
     Hs256::new([7; 32])
 }
 
-/// Does as the parent orders.
+/// Serves and calls the functions as ordered.
 pub async fn run(network: &Network, mut orders: mpsc::Receiver<Order>) -> anyhow::Result<()> {
     let me = network.local().id();
     let (mut square, mut safe) = (None, None);
     loop {
-        match orders.recv().await.context("nobody gives orders")? {
+        match orders.recv().await.context("the order channel closed")? {
             Order::Serve => {
-                // Served until the handle is dropped.
+                // The function is served until the handle is dropped.
                 square = Some(serve(network, me)?);
-                Report::Serves.say();
+                Report::Serves.send();
             }
-            Order::Call => Report::Called(call(network).await?).say(),
-            Order::Guard => {
+            Order::Call => Report::Called(call(network).await?).send(),
+            Order::ServeSafe => {
                 let serve = |(), _| std::future::ready(Ok("a map of the island".to_owned()));
                 safe = Some(open_safe::serve_with(network, serve)?);
-                Report::Serves.say();
+                Report::Serves.send();
             }
-            Order::Knock => Report::Knocked(knock(network).await?).say(),
-            Order::Admit => {
+            Order::CallSafe => Report::CalledSafe(call_safe(network).await?).send(),
+            Order::AddTicket => {
                 let office = JwtTicketBuilder::new(key()).expires_in(ChronoDuration::minutes(5));
                 network.discovery().replace_ticket(office.build(&me))?;
             }
-            Order::Dismiss => network.discovery().remove_tickets_of(Jwt::CLASS),
+            Order::RemoveTicket => network.discovery().remove_tickets_of(Jwt::CLASS),
             _ => drop((square.take(), safe.take())),
         }
     }
@@ -66,7 +65,7 @@ fn serve(network: &Network, me: PeerId) -> anyhow::Result<Handler<u64, (PeerId, 
     Ok(square::serve_with(network, serve)?)
 }
 
-/// Has all squares worked out, and counts who did how many.
+/// Makes [`CALLS`] calls, and returns how many each handler served.
 async fn call(network: &Network) -> anyhow::Result<BTreeMap<PeerId, u64>> {
     let square = square::caller(network);
     square.when().available().minimum_of(2).await;
@@ -79,15 +78,15 @@ async fn call(network: &Network) -> anyhow::Result<BTreeMap<PeerId, u64>> {
     Ok(served)
 }
 
-/// Asks until the safe responds. Returns true if it opens.
-async fn knock(network: &Network) -> anyhow::Result<bool> {
+/// Calls the safe until it responds. Returns true if it opens.
+async fn call_safe(network: &Network) -> anyhow::Result<bool> {
     let safe = open_safe::caller(network);
     loop {
-        match safe.call_with_timeout((), INSISTS).await {
+        match safe.call_with_timeout((), SAFE_TIMEOUT).await {
             Ok(_) => return Ok(true),
             Err(CallError::Rejected(_)) => return Ok(false),
             Err(CallError::Timeout | CallError::Unavailable) => {}
-            Err(error) => return Err(error).context("the safe cannot be asked"),
+            Err(error) => return Err(error).context("failed to call the safe"),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What a trader knows of its own orders.
+//! A trader's record of its own orders.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use mosaik::UniqueId;
 
 use crate::orders::{Fill, Order, OrderId, Outcome, Side};
 
-/// A trader's own books, kept from what it was told. Whoever audits the market gets them as a stream.
+/// A trader's own books, built from receipts and fills. The auditor receives them as a stream.
 #[mosaik::stream(
     "examples.orderbook.accounts",
     retain = 1,
@@ -15,28 +15,28 @@ use crate::orders::{Fill, Order, OrderId, Outcome, Side};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Account {
     pub trader: UniqueId,
-    /// By their numbers.
+    /// The orders, by number.
     pub orders: BTreeMap<u64, Entry>,
-    /// What it has bought, less what it has sold.
+    /// The quantity bought minus the quantity sold.
     pub stock: i64,
-    /// What it was paid, less what it has paid.
+    /// The money received minus the money paid.
     pub cash: i128,
-    /// How many instructions it has given, each counted once.
+    /// The number of distinct instructions submitted.
     pub instructions: u64,
-    /// How many of them it had to send again, each counted once.
+    /// The number of distinct instructions that were resent.
     pub resent: u64,
-    /// The last fill of the market that it has heard of.
+    /// The number of the last fill received.
     pub last_fill: u64,
 }
 
-/// One order.
+/// The state of one order.
 #[mosaik::data]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
-    /// As it was placed.
+    /// The order as placed.
     pub order: Order,
     pub filled: u64,
-    /// What was taken back, or refused.
+    /// The quantity that was cancelled or refused.
     pub cancelled: u64,
 }
 
@@ -57,18 +57,18 @@ impl Account {
         self.orders.insert(number, Entry { order, filled: 0, cancelled: 0 });
     }
 
-    /// The outcome of placing this order, or of cancelling it.
-    pub fn answered(&mut self, number: u64, outcome: Outcome) {
+    /// Records the outcome of placing or cancelling an order.
+    pub fn on_receipt(&mut self, number: u64, outcome: Outcome) {
         let Some(entry) = self.orders.get_mut(&number) else { return };
         match outcome {
-            // The fills come by themselves.
+            // Fills arrive on their own stream.
             Outcome::Placed { .. } => {}
             Outcome::Cancelled { quantity } => entry.cancelled += u64::from(quantity),
             Outcome::Refused => entry.cancelled += u64::from(entry.order.quantity),
         }
     }
 
-    /// Any fill of the market; says whether it concerns this trader.
+    /// Records a fill. Returns true if it involves this trader.
     pub fn filled(&mut self, fill: &Fill) -> bool {
         self.last_fill = fill.number;
         let (quantity, value) = (i64::from(fill.quantity), i128::from(fill.value()));
@@ -85,7 +85,7 @@ impl Account {
         bought || sold
     }
 
-    /// Adds to what was filled of an order, if it is one of this trader's.
+    /// Adds to an order's filled quantity. Returns false if the order is not this trader's.
     fn count(&mut self, id: OrderId, side: Side, quantity: u32) -> bool {
         let own = (id.trader == self.trader).then(|| self.orders.get_mut(&id.number)).flatten();
         let Some(entry) = own.filter(|entry| entry.order.side == side) else { return false };

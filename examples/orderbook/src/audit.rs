@@ -1,4 +1,4 @@
-//! Checks that nothing was lost and nothing filled twice, from what can be seen from outside.
+//! Checks from outside the matchers that no order was lost or filled twice.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,20 +9,20 @@ use crate::{
     orders::{Fill, Order, OrderId, Side},
 };
 
-/// What different parties say of a market in which nothing moves any more.
+/// The state of a settled market, as reported by independent sources.
 #[derive(Debug, Clone, Default)]
 pub struct Evidence {
-    /// What each trader has sent, and was told of it.
+    /// Each trader's own books.
     pub accounts: BTreeMap<UniqueId, Account>,
     /// All fills, as they were streamed.
     pub fills: Vec<Fill>,
-    /// What is left in the book.
+    /// The orders that remain in the book.
     pub open: BTreeMap<OrderId, Order>,
-    /// How many instructions the engine has carried out.
+    /// The number of instructions that the engine has executed.
     pub revision: u64,
 }
 
-/// Where the quantity of all orders went.
+/// The total ordered quantity, broken down by outcome.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub struct Sums {
     pub ordered: u64,
@@ -32,42 +32,45 @@ pub struct Sums {
 }
 
 impl Evidence {
-    /// All that does not fit together.
-    pub fn mistakes(&self) -> Vec<String> {
-        let mut mistakes = Vec::new();
+    /// Returns a description of each inconsistency.
+    pub fn errors(&self) -> Vec<String> {
+        let mut errors = Vec::new();
         let mut check = |holds: bool, otherwise: String| {
             if !holds {
-                mistakes.push(otherwise);
+                errors.push(otherwise);
             }
         };
-        let given: u64 = self.accounts.values().map(|account| account.instructions).sum();
+        let submitted: u64 = self.accounts.values().map(|account| account.instructions).sum();
         let revision = self.revision;
         check(
-            given == revision,
-            format!("{given} instructions were given, {revision} carried out"),
+            submitted == revision,
+            format!("{submitted} instructions were submitted, {revision} executed"),
         );
         self.check_fills(&mut check);
         self.check_orders(&mut check);
         let stock: i64 = self.accounts.values().map(|account| account.stock).sum();
-        check(stock == 0, format!("the traders have {stock} pieces that nobody sold"));
+        check(stock == 0, format!("the traders' stock sums to {stock}, not 0"));
         let cash: i128 = self.accounts.values().map(|account| account.cash).sum();
-        check(cash == 0, format!("the traders have {cash} that nobody paid"));
-        mistakes
+        check(cash == 0, format!("the traders' cash sums to {cash}, not 0"));
+        errors
     }
 
     fn check_fills(&self, check: &mut impl FnMut(bool, String)) {
         for (fill, number) in self.fills.iter().zip(1..) {
-            check(fill.number == number, format!("fill {} came as number {number}", fill.number));
+            check(
+                fill.number == number,
+                format!("fill {} arrived at position {number}", fill.number),
+            );
             for (id, side) in [(fill.buy, Side::Buy), (fill.sell, Side::Sell)] {
                 let fits = self.order(id).is_some_and(|order| {
                     order.side == side && order.accepts(fill.price) && fill.quantity > 0
                 });
-                check(fits, format!("nobody has ordered what fill {number} says: {fill:?}"));
+                check(fits, format!("fill {number} matches no order: {fill:?}"));
             }
         }
     }
 
-    /// For each order: what was ordered is filled, open or cancelled.
+    /// Checks that each order's quantity equals its filled, open and cancelled parts.
     fn check_orders(&self, check: &mut impl FnMut(bool, String)) {
         let mut filled = BTreeMap::<OrderId, u64>::new();
         for fill in &self.fills {
@@ -91,20 +94,20 @@ impl Evidence {
                 );
                 check(
                     filled == entry.filled,
-                    format!("{name} has {filled} filled, and its trader heard of {}", entry.filled),
+                    format!("{name} has {filled} filled, but its trader recorded {}", entry.filled),
                 );
             }
         }
-        let strange = self.open.keys().filter(|id| !known.contains(id)).count();
-        check(strange == 0, format!("{strange} orders are in the book that nobody has placed"));
+        let unknown = self.open.keys().filter(|id| !known.contains(id)).count();
+        check(unknown == 0, format!("the book has {unknown} orders that no trader placed"));
     }
 
-    /// An order as its trader has placed it.
+    /// Returns an order as its trader placed it.
     fn order(&self, id: OrderId) -> Option<Order> {
         Some(self.accounts.get(&id.trader)?.orders.get(&id.number)?.order)
     }
 
-    /// Where the quantity of all orders went.
+    /// Returns the total ordered quantity, broken down by outcome.
     pub fn sums(&self) -> Sums {
         let entries = self.accounts.values().flat_map(|account| account.orders.values());
         let mut sums = Sums::default();
@@ -112,7 +115,7 @@ impl Evidence {
             sums.ordered += u64::from(entry.order.quantity);
             sums.cancelled += entry.cancelled;
         }
-        // Each counts for the buyer's order, and for the seller's.
+        // Each fill counts for both the buy order and the sell order.
         sums.filled = 2 * self.fills.iter().map(|fill| u64::from(fill.quantity)).sum::<u64>();
         sums.open = self.open.values().map(|order| u64::from(order.quantity)).sum();
         sums

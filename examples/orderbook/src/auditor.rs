@@ -1,4 +1,4 @@
-//! Follows a market from outside, and gathers evidence.
+//! Observes a market from outside and collects evidence for the audit.
 
 use anyhow::Context;
 use futures::StreamExt;
@@ -15,7 +15,7 @@ use crate::{
     fills::Fills,
 };
 
-/// Hears all fills and what the traders say, and reads the book.
+/// Consumes all fills and the traders' accounts, and reads the book.
 #[derive(Debug)]
 pub struct Auditor {
     fills: Fills,
@@ -28,7 +28,7 @@ pub struct Auditor {
 impl Auditor {
     pub fn watch(network: &Network) -> Self {
         Self {
-            fills: Fills::hear(network),
+            fills: Fills::subscribe(network),
             accounts: Account::consumer(network),
             book: Book::reader(network),
             bell: ClosingBell::producer(network),
@@ -36,11 +36,11 @@ impl Auditor {
         }
     }
 
-    /// Waits until something is so.
-    pub async fn until(&mut self, is_so: impl Fn(&Self) -> bool) -> anyhow::Result<()> {
+    /// Collects evidence until `condition` holds.
+    pub async fn until(&mut self, condition: impl Fn(&Self) -> bool) -> anyhow::Result<()> {
         loop {
             let written = self.book.when().updated();
-            if is_so(self) {
+            if condition(self) {
                 return Ok(());
             }
             tokio::select! {
@@ -56,40 +56,40 @@ impl Auditor {
         }
     }
 
-    /// Has the traders stop, and show their accounts.
+    /// Signals the traders to stop and publish their accounts.
     pub async fn close_market(&self) -> anyhow::Result<()> {
         Ok(self.bell.send(ClosingBell).await?)
     }
 
-    /// The process that matches, once there is one.
+    /// Returns the process id of the leading matcher, if there is one.
     pub fn matching(&self) -> Option<u32> {
         self.book.read(|book: &Book| book.edition.get()).map(|edition| edition.process)
     }
 
-    /// How many fills were heard.
+    /// Returns the number of distinct fills received.
     pub fn filled(&self) -> usize {
         self.evidence.fills.len()
     }
 
-    /// How many fills were heard again, and not counted.
+    /// Returns the number of duplicate fills dropped.
     pub fn repeated(&self) -> u64 {
         self.fills.repeated()
     }
 
-    /// Whether so many traders have stopped, and everybody has heard everything: nothing moves any more.
+    /// Returns true once `traders` traders have stopped and every party has received all fills.
     pub fn is_settled(&self, traders: usize) -> bool {
         let accounts = &self.evidence.accounts;
-        let given: u64 = accounts.values().map(|account| account.instructions).sum();
+        let submitted: u64 = accounts.values().map(|account| account.instructions).sum();
         let (revision, last_fill) = self
             .book
             .read(|book: &Book| (revision(book), book.trades.back().map_or(0, |fill| fill.number)));
         accounts.len() == traders
-            && revision >= given
+            && revision >= submitted
             && self.fills.last() >= last_fill
             && accounts.values().all(|account| account.last_fill >= last_fill)
     }
 
-    /// What is known by now.
+    /// Returns the evidence collected so far.
     pub fn evidence(&self) -> Evidence {
         self.book.read(|book: &Book| Evidence {
             open: book.orders.iter().map(|(id, order)| (*id, *order)).collect(),
@@ -99,7 +99,7 @@ impl Auditor {
     }
 }
 
-/// How many instructions the engine had carried out that the book shows.
+/// Returns the engine revision that the book shows.
 fn revision(book: &Book) -> u64 {
     book.edition.get().map_or(0, |edition| edition.revision)
 }

@@ -1,4 +1,4 @@
-//! The book that everybody can read.
+//! The public order book.
 
 use std::{collections::BTreeMap, process};
 
@@ -9,34 +9,33 @@ use crate::{
     orders::{Fill, Order, OrderId},
 };
 
-/// How many of the last trades are shown.
+/// The number of recent trades in the book.
 const TRADES_SHOWN: u64 = 5;
 
-/// What the engine holds, for those who only look: the matchers write it, and readers take no part
-/// in any vote.
+/// A public view of the engine. The matchers write it, and readers do not vote.
 #[mosaik::replicated("examples.orderbook.book", quorum = 3)]
 #[derive(Debug)]
 pub struct Book {
-    /// What is left of the orders that wait.
+    /// The open orders, with their remaining quantities.
     pub orders: Map<OrderId, Order>,
-    /// The last fills.
+    /// The most recent fills.
     pub trades: Vec<Fill>,
     pub edition: Edition,
 }
 
-/// Which state of the engine the book shows, and who wrote that. Later ones are larger.
+/// Identifies the engine state that the book shows, and its writer. Later editions compare greater.
 #[mosaik::data]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Edition {
-    /// How many instructions the engine had carried out.
+    /// The number of instructions that the engine had executed.
     pub revision: u64,
     /// The leader's fencing token.
     pub token: u64,
-    /// The leader's process, on its machine.
+    /// The leader's process id.
     pub process: u32,
 }
 
-/// All that the book is to show.
+/// The full contents of one edition of the book.
 #[derive(Debug)]
 pub struct Page {
     edition: Edition,
@@ -45,7 +44,7 @@ pub struct Page {
 }
 
 impl Page {
-    /// What the leader with this token sees in the engine.
+    /// Captures the engine's state for the leader that holds `token`.
     pub fn of(engine: &Engine, token: FencingToken) -> Self {
         let (revision, token) = (engine.revision(), token.get());
         Self {
@@ -55,8 +54,8 @@ impl Page {
         }
     }
 
-    /// Makes the book show this page, whatever it shows. One that shows a later one stays: a leader
-    /// that was replaced may still be writing.
+    /// Replaces the book's contents with this page, unless the book has a later edition: a deposed
+    /// leader may still be writing.
     pub async fn write(&self, book: &BookWriter) -> Result<(), TxError> {
         book.transaction(|tx| {
             if tx.edition().get().is_some_and(|shown| shown >= self.edition) {

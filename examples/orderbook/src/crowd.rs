@@ -1,4 +1,4 @@
-//! A trader that does not think.
+//! A trader that places random orders.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -13,10 +13,10 @@ use crate::{
     trader::Trader,
 };
 
-/// How many of its orders it leaves in the book before it cancels the oldest.
+/// The number of orders that a trader leaves open before it cancels the oldest.
 const LEFT_OPEN: usize = 8;
 
-/// The market closes. Whoever audits it rings, and late comers hear it too.
+/// Signals that the market is closing. The auditor sends it, and it is retained for late joiners.
 #[mosaik::stream(
     "examples.orderbook.bell",
     retain = 1,
@@ -25,8 +25,8 @@ const LEFT_OPEN: usize = 8;
 #[derive(Debug, Clone)]
 pub struct ClosingBell;
 
-/// Places orders at random, so many a second, and cancels those that wait for too long. When the market
-/// closes, it shows its account. Ends with the network.
+/// Submits `rate` instructions per second, placing random orders and cancelling old ones. Publishes
+/// its account when the market closes, and returns when the network shuts down.
 pub async fn trade(network: &Network, rate: u32) {
     let mut trader = Trader::enter(network);
     trader.market_opens().await;
@@ -38,24 +38,23 @@ pub async fn trade(network: &Network, rate: u32) {
     let mut placed = VecDeque::new();
     loop {
         tokio::select! {
-            news = trader.next() => if news.is_none() { return },
+            event = trader.next() => if event.is_none() { return },
             Some(ClosingBell) = bell.next() => closed = true,
-            _ = clock.tick(), if !closed && trader.may_give() => {
+            _ = clock.tick(), if !closed && trader.can_submit() => {
                 if placed.len() < LEFT_OPEN {
-                    placed.push_back(trader.give(Action::Place(any_order())));
+                    placed.push_back(trader.submit(Action::Place(any_order())));
                 } else if let Some(oldest) = placed.pop_front() {
-                    trader.give(Action::Cancel(oldest));
+                    trader.submit(Action::Cancel(oldest));
                 }
             }
         }
-        if closed && trader.is_answered() && accounts.send(trader.account().clone()).await.is_err()
-        {
+        if closed && trader.is_idle() && accounts.send(trader.account().clone()).await.is_err() {
             return;
         }
     }
 }
 
-/// Somewhere about 100.
+/// Returns a random order with a price near 100.
 fn any_order() -> Order {
     let mut random = rand::rng();
     let side = if random.random() { Side::Buy } else { Side::Sell };

@@ -1,17 +1,17 @@
-//! Trading by hand.
+//! Interactive trading.
 
 use mosaik::Network;
 use mosaik_examples::{input, screen::Screen};
 
 use crate::{
     orders::{Action, Instruction, Order, Outcome, Side},
-    trader::{News, Trader},
+    trader::{Event, Trader},
 };
 
 const HELP: &str = "buy QUANTITY PRICE, sell QUANTITY PRICE, cancel NUMBER, quit";
 
-/// Does what is typed, and tells what comes of it. Ends with `quit`, or with the input once everything
-/// is answered.
+/// Submits the orders read from standard input and prints their outcomes. Returns on `quit`, or at
+/// end of input once every instruction has a receipt.
 pub async fn trade(network: &Network) {
     let screen = Screen::new("order> ".into());
     let mut trader = Trader::enter(network);
@@ -19,9 +19,9 @@ pub async fn trade(network: &Network) {
     let mut open = true;
     screen.print(format!("* {HELP}"));
     screen.prompt();
-    while open || !trader.is_answered() {
+    while open || !trader.is_idle() {
         tokio::select! {
-            line = input.recv(), if open && trader.may_give() => {
+            line = input.recv(), if open && trader.can_submit() => {
                 let Some(line) = line else {
                     open = false;
                     screen.end_prompt();
@@ -32,14 +32,14 @@ pub async fn trade(network: &Network) {
                     [] => {}
                     ["quit"] => return,
                     _ => match parse(&words) {
-                        Some(action) => drop(trader.give(action)),
+                        Some(action) => drop(trader.submit(action)),
                         None => screen.print(format!("? {HELP}")),
                     },
                 }
                 screen.prompt();
             }
-            news = trader.next() => match news {
-                Some(news) => tell(&screen, &trader, &news),
+            event = trader.next() => match event {
+                Some(event) => print_event(&screen, &trader, &event),
                 None => return,
             },
         }
@@ -59,30 +59,31 @@ fn parse(words: &[&str]) -> Option<Action> {
     }
 }
 
-fn tell(screen: &Screen, trader: &Trader, news: &News) {
-    let line = match news {
-        News::Answered(Instruction { id, action: Action::Place(order) }, outcome) => {
+fn print_event(screen: &Screen, trader: &Trader, event: &Event) {
+    let line = match event {
+        Event::Acknowledged(Instruction { id, action: Action::Place(order) }, outcome) => {
             match outcome {
                 Outcome::Placed { filled } => {
-                    format!("#{} {order}: {filled} filled at once", id.number)
+                    format!("#{} {order}: {filled} filled immediately", id.number)
                 }
                 _ => format!("#{} {order}: refused", id.number),
             }
         }
-        News::Answered(Instruction { action: Action::Cancel(order), .. }, outcome) => match outcome
-        {
-            Outcome::Cancelled { quantity } => format!("#{order}: {quantity} cancelled"),
-            _ => format!("#{order}: refused"),
-        },
-        News::Filled(fill) => {
+        Event::Acknowledged(Instruction { action: Action::Cancel(order), .. }, outcome) => {
+            match outcome {
+                Outcome::Cancelled { quantity } => format!("#{order}: {quantity} cancelled"),
+                _ => format!("#{order}: refused"),
+            }
+        }
+        Event::Filled(fill) => {
             let account = trader.account();
             let (stock, cash) = (account.stock, account.cash);
             format!(
-                "* {} traded at {}: you have {stock} pieces and {cash} in cash",
+                "* {} traded at {}: you have {stock} units and {cash} in cash",
                 fill.quantity, fill.price
             )
         }
-        News::Elsewhere => return,
+        Event::OtherFill => return,
     };
     screen.print(line);
 }

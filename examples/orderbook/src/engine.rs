@@ -1,4 +1,4 @@
-//! The matching engine: a plain type, of which every matcher has a copy.
+//! The matching engine: a plain type that is replicated on every matcher.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -8,23 +8,23 @@ use crate::orders::{
     Action, FILLS_KEPT, Fill, Instruction, Order, OrderId, Outcome, Receipt, Side, WINDOW,
 };
 
-/// Three matchers found it, and two of them must agree to each command from then on.
+/// Three matchers found the group. After that, each command needs two of them to commit.
 #[mosaik::group_state("examples.orderbook.engine", quorum = 3)]
 #[derive(Debug, Clone, Default)]
 pub struct Engine {
     buys: BTreeMap<Place, Waiting>,
     sells: BTreeMap<Place, Waiting>,
-    /// Where the orders are that wait.
+    /// The queue position of each open order.
     places: BTreeMap<OrderId, (Side, Place)>,
-    /// The last receipts of each trader.
+    /// The most recent receipts of each trader.
     receipts: BTreeMap<UniqueId, VecDeque<Receipt>>,
-    /// The last fills.
+    /// The most recent fills.
     fills: VecDeque<Fill>,
     filled: u64,
     revision: u64,
 }
 
-/// Where an order stands in its queue: the best price comes first, and at one price the oldest.
+/// An order's position in its queue: best price first, then oldest first.
 #[mosaik::data]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Place {
@@ -32,7 +32,7 @@ struct Place {
     arrival: u64,
 }
 
-/// An order with the quantity that is left of it.
+/// An open order, with its remaining quantity.
 #[mosaik::data]
 #[derive(Debug, Clone)]
 struct Waiting {
@@ -42,12 +42,10 @@ struct Waiting {
 
 #[mosaik::group_state]
 impl Engine {
-    /// Carries out what a trader wants, once, however often it is submitted: a repeated instruction
-    /// is answered with the receipt of the first time.
+    /// Executes an instruction exactly once. A duplicate gets the original receipt.
     ///
-    /// The instructions of a trader are carried out in the order of their numbers. There is no
-    /// receipt for one that comes before its predecessor, which was lost on its way, nor for one that
-    /// is older than the trader's last [`WINDOW`] ones.
+    /// Each trader's instructions execute in sequence. Returns `None` for an instruction whose
+    /// predecessor is missing, and for one older than the trader's last [`WINDOW`] instructions.
     pub fn submit(&mut self, instruction: Instruction) -> Option<Receipt> {
         let Instruction { id, action } = instruction;
         let known = self.receipts.get(&id.trader);
@@ -65,7 +63,7 @@ impl Engine {
         Some(receipt)
     }
 
-    /// Fills what can be filled, at the prices of those who were there before; the rest waits.
+    /// Matches an order against resting orders, at their prices, and queues the remainder.
     fn place(&mut self, id: OrderId, mut order: Order) -> Outcome {
         if order.quantity == 0 || order.price == 0 {
             return Outcome::Refused;
@@ -116,24 +114,24 @@ impl Engine {
     }
 }
 
-/// What is read from the copy at hand. In the block above these would be queries to the group.
+/// Reads of the local replica. In the block above, these methods would be queries to the group.
 impl Engine {
-    /// How many instructions were carried out.
+    /// Returns the number of instructions executed.
     pub fn revision(&self) -> u64 {
         self.revision
     }
 
-    /// How many fills there were.
+    /// Returns the total number of fills.
     pub fn filled(&self) -> u64 {
         self.filled
     }
 
-    /// The orders that wait, with the quantities that are left of them.
+    /// Returns the open orders, with their remaining quantities.
     pub fn open(&self) -> impl Iterator<Item = (OrderId, Order)> {
         self.buys.values().chain(self.sells.values()).map(|waiting| (waiting.id, waiting.order))
     }
 
-    /// The fills from this number on, as far as they are kept.
+    /// Returns the retained fills, starting at `number`.
     pub fn fills_from(&self, number: u64) -> impl Iterator<Item = Fill> {
         let first = self.fills.front().map_or(0, |fill| fill.number);
         let skipped = usize::try_from(number.saturating_sub(first)).unwrap_or(usize::MAX);
@@ -141,7 +139,7 @@ impl Engine {
     }
 }
 
-/// Appends to a queue that holds at most so much.
+/// Appends to a bounded queue, dropping the oldest item if it is full.
 fn push<T>(queue: &mut VecDeque<T>, item: T, most: usize) {
     if queue.len() >= most {
         queue.pop_front();

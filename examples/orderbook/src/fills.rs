@@ -1,11 +1,11 @@
-//! The fills as whoever listens wants them: each once.
+//! Deduplicates the stream of fills.
 
 use futures::StreamExt;
 use mosaik::{Network, streams::Consumer};
 
 use crate::orders::Fill;
 
-/// Hears the fills of all leaders.
+/// Consumes the fills of all leaders, and yields each once.
 #[derive(Debug)]
 pub struct Fills {
     consumer: Consumer<Fill>,
@@ -14,14 +14,14 @@ pub struct Fills {
 }
 
 impl Fills {
-    pub fn hear(network: &Network) -> Self {
+    pub fn subscribe(network: &Network) -> Self {
         Self { consumer: Fill::consumer(network), last: 0, repeated: 0 }
     }
 
-    /// The next one. Cancel safe.
+    /// Returns the next new fill. Cancel safe.
     ///
-    /// Each leader sends them in their order, without gaps, beginning with what is kept. So what is
-    /// not new has been heard.
+    /// Each leader sends fills in order and without gaps, starting with the oldest retained one. So
+    /// any fill at or below the last number is a duplicate.
     pub async fn next(&mut self) -> Option<Fill> {
         loop {
             let fill = self.consumer.next().await?;
@@ -36,12 +36,12 @@ impl Fills {
         }
     }
 
-    /// The number of the last one.
+    /// Returns the number of the last fill.
     pub fn last(&self) -> u64 {
         self.last
     }
 
-    /// How many were heard again.
+    /// Returns the number of duplicates dropped.
     pub fn repeated(&self) -> u64 {
         self.repeated
     }

@@ -1,4 +1,4 @@
-//! A market of processes on this machine: each runs this program.
+//! A market of child processes on this machine, each running this program.
 
 use std::{env, process::Stdio};
 
@@ -6,16 +6,16 @@ use anyhow::Context;
 use mosaik::Network;
 use tokio::process::{Child, Command};
 
-/// Processes that end when this is dropped.
+/// The child processes. Dropping the market kills them.
 #[derive(Debug)]
 pub struct Market {
-    /// What tells each of them where the others are.
+    /// The flags with which each process joins the network.
     network: Vec<String>,
     processes: Vec<Child>,
 }
 
 impl Market {
-    /// A market in the network of this node; `flags` are given to each process as well.
+    /// Creates a market in this node's network. `flags` are passed to every process.
     pub fn new(network: &Network, flags: &[&str]) -> Self {
         let (id, ticket) = (network.network_id().to_string(), network.local().ticket().to_string());
         let mut network = ["--network", &id, "--bootstrap", &ticket].map(String::from).to_vec();
@@ -23,36 +23,37 @@ impl Market {
         Self { network, processes: Vec::new() }
     }
 
-    /// Starts a process, in the role that these arguments name.
+    /// Starts a process with the arguments in `role`.
     pub fn start(&mut self, role: &[&str]) -> anyhow::Result<()> {
         let process = Command::new(env::current_exe()?)
             .args(role)
             .args(&self.network)
-            // Should this process be killed, their input ends.
+            // If this process is killed, the child's input closes and it exits.
             .arg("--until-eof")
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
-            // In a group of its own, so that Ctrl-C reaches this process only.
+            // Use a separate process group, so that Ctrl-C reaches only this process.
             .process_group(0)
             .kill_on_drop(true)
             .spawn()
-            .context("a process cannot be started")?;
+            .context("failed to start a process")?;
         self.processes.push(process);
         Ok(())
     }
 
-    /// Ends the process with this number, by SIGKILL: it says no goodbye, and cleans nothing up.
+    /// Kills a process with SIGKILL, so that it cannot notify peers or clean up.
     pub async fn kill(&mut self, process: u32) -> anyhow::Result<()> {
         let found = self.processes.iter().position(|child| child.id() == Some(process));
-        let found = found.with_context(|| format!("process {process} is none of this market"))?;
+        let found =
+            found.with_context(|| format!("process {process} is not part of this market"))?;
         let mut killed = self.processes.swap_remove(found);
-        killed.kill().await.with_context(|| format!("process {process} cannot be killed"))
+        killed.kill().await.with_context(|| format!("failed to kill process {process}"))
     }
 
-    /// Ends all of them, and waits until they are gone. Dropping the market does not wait.
+    /// Kills all processes and waits for them to exit. Dropping the market does not wait.
     pub async fn end(mut self) {
         for process in &mut self.processes {
-            // It may have ended by itself.
+            // The process may have exited already.
             let _ = process.kill().await;
         }
     }

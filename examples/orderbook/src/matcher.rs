@@ -1,5 +1,4 @@
-//! A matcher: a member of the group that holds the engine. One of them leads, and deals with the
-//! traders.
+//! A matcher: a member of the group that replicates the engine. The leader serves the traders.
 
 use std::time::Duration;
 
@@ -17,33 +16,33 @@ use crate::{
     orders::{FILLS_KEPT, Fill, Instruction, Receipt},
 };
 
-/// Whoever knows it is a member. Here everybody may; in earnest it is a secret.
+/// The group's key. Any node that knows it can join, so in production keep it secret.
 pub const KEY: &str = "examples.orderbook";
 
-/// How many instructions the leader has the group agree on at the same time.
-const AT_ONCE: usize = 256;
+/// The maximum number of instructions in flight to the group.
+const MAX_IN_FLIGHT: usize = 256;
 
-/// Between two writes of the book: nobody reads faster.
-const PAGE_EVERY: Duration = Duration::from_millis(50);
+/// The minimum interval between writes of the book.
+const PAGE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Runs until the network ends.
 pub async fn run(network: &Network) -> anyhow::Result<()> {
-    // Nobody can ask for a fill that was lost, so this stream waits for those who are slow.
+    // Consumers cannot request a lost fill, so this stream applies backpressure.
     let fills = network
         .streams()
         .producer::<Fill>()
-        // It does not wait for somebody to come: who comes late gets the last ones.
+        // Do not wait for a first consumer: late joiners get the retained fills.
         .online_when(|consumers| consumers.minimum_of(0))
         .retain(FILLS_KEPT)
-        // Nor for somebody to come back: what was missed meanwhile is retained as well.
+        // Do not wait for a disconnected consumer either: the fills that it misses are retained.
         .with_resume_window(Duration::ZERO)
         .build()?;
     let matcher = Matcher {
         network,
         engine: Engine::join(network, GroupKey::from_secret(KEY)),
         book: Book::writer(network),
-        // Open from the start, though only the leader sends: when another one leads, all are
-        // subscribed already.
+        // Every matcher opens the producers, although only the leader sends. That way, consumers
+        // are already subscribed when leadership changes.
         receipts: Receipt::producer(network),
         fills,
     };
@@ -60,32 +59,32 @@ struct Matcher<'n> {
 }
 
 impl Matcher<'_> {
-    /// Runs while this matcher leads, and is dropped in the middle of whatever it does when it does
-    /// not any more. The next leader needs nothing from here: all is in the engine.
+    /// Runs while this matcher is the leader, and is cancelled when it loses leadership. All state
+    /// is in the engine, so the next leader needs nothing from here.
     async fn lead(&self, token: FencingToken) {
         tokio::join!(self.match_orders(), self.send_fills(), self.write_book(token));
     }
 
-    /// Takes instructions from the traders, and sends receipts for them.
+    /// Submits the traders' instructions to the engine, and sends their receipts.
     async fn match_orders(&self) {
         let instructions = Instruction::consumer(self.network);
-        // The group takes a command when the method is called, and keeps to the order of the calls.
+        // A command is submitted when the method is called, and applied in call order.
         let submitted = instructions.map(|instruction| self.engine.submit(instruction));
-        let mut answers = submitted.buffered(AT_ONCE);
-        while let Some(answer) = answers.next().await {
-            match answer {
-                // Nor is it a loss if a receipt cannot be sent.
+        let mut results = submitted.buffered(MAX_IN_FLIGHT);
+        while let Some(result) = results.next().await {
+            match result {
+                // A lost receipt is harmless: the trader resends the instruction.
                 Ok(Some(receipt)) => drop(self.receipts.try_send(receipt)),
                 Ok(None) => {}
-                // Was it carried out, or will it be? It does not matter: there is no receipt, so the
-                // trader sends it again.
-                Err(error) => tracing::debug!(%error, "an instruction was not answered"),
+                // The command may or may not have been applied. Either way the trader gets no
+                // receipt and resends it.
+                Err(error) => tracing::debug!(%error, "failed to submit an instruction"),
             }
         }
     }
 
-    /// Sends the fills that the engine keeps, and then each new one. Nobody knows how far the leader
-    /// before has come, so those who listen hear some of them again, and tell by the numbers.
+    /// Sends the retained fills, then each new one. The previous leader's progress is unknown, so
+    /// consumers may get duplicates, which they detect by number.
     async fn send_fills(&self) {
         let mut next = 1;
         loop {
@@ -101,17 +100,17 @@ impl Matcher<'_> {
         }
     }
 
-    /// Keeps the book as the engine is.
+    /// Keeps the book in sync with the engine.
     async fn write_book(&self, token: FencingToken) {
         loop {
             let more = self.engine.when().committed().advanced();
             let page = self.engine.read(|engine| Page::of(engine, token));
             match page.write(&self.book).await {
                 Ok(()) => drop(more.await),
-                // There was no leader, or somebody else has written: try again.
-                Err(error) => tracing::debug!(%error, "the book was not written"),
+                // There was no leader, or the write conflicted. Retry.
+                Err(error) => tracing::debug!(%error, "failed to write the book"),
             }
-            sleep(PAGE_EVERY).await;
+            sleep(PAGE_INTERVAL).await;
         }
     }
 }

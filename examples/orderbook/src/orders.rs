@@ -1,28 +1,28 @@
-//! What travels: instructions of traders, receipts for them, and fills.
+//! The messages: traders' instructions, their receipts, and fills.
 
 use std::fmt;
 
 use mosaik::UniqueId;
 
-/// How many instructions a trader may give before the first of them has its receipt. For as many
-/// the engine remembers its receipts.
+/// The maximum number of a trader's instructions in flight. The engine retains as many receipts per
+/// trader.
 pub const WINDOW: usize = 64;
 
-/// How many of the last fills are kept, for those who come late and for the next leader.
+/// The number of fills retained for late joiners and for the next leader.
 pub const FILLS_KEPT: usize = 10_000;
 
-/// An order, or another instruction: whose it is, and which of theirs.
+/// Identifies an instruction, and the order that it places, by trader and sequence number.
 #[mosaik::data]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct OrderId {
-    /// Chosen at random whenever a trader starts: one that starts anew begins at 1 again, and must
-    /// not be taken for the one before.
+    /// Chosen at random on each start. A restarted trader counts from 1 again, so it must not be
+    /// confused with its previous run.
     pub trader: UniqueId,
     /// Counted from 1, without gaps.
     pub number: u64,
 }
 
-/// Which side of the book an order is on.
+/// The side of the book that an order is on.
 #[mosaik::data]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Side {
@@ -30,8 +30,8 @@ pub enum Side {
     Sell,
 }
 
-/// A limit order: so much, at this price or a better one. Both are whole numbers, of the smallest
-/// units that are traded: replicas that round are replicas that differ.
+/// A limit order: a quantity, at this price or better. Both are integers in the smallest traded
+/// unit, because rounding could make replicas diverge.
 #[mosaik::data]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Order {
@@ -40,8 +40,8 @@ pub struct Order {
     pub price: u32,
 }
 
-/// From a trader to the leading matcher. Traders send again what was lost, so none waits for a matcher
-/// that is slow, or for one that was killed and might come back.
+/// A request from a trader to the leading matcher. Traders resend lost instructions, so the stream
+/// never waits for a slow or dead matcher.
 #[mosaik::stream("examples.orderbook.instructions", on_lag = "drop-oldest")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Instruction {
@@ -49,17 +49,17 @@ pub struct Instruction {
     pub action: Action,
 }
 
-/// What a trader wants.
+/// The operation that an instruction requests.
 #[mosaik::data]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Action {
-    /// The order is known by the instruction's id.
+    /// Places an order, which takes the instruction's id.
     Place(Order),
-    /// Takes back what is left of the trader's order with this number.
+    /// Cancels the remainder of the trader's order with this number.
     Cancel(u64),
 }
 
-/// From the leading matcher to the traders, which ask again for what was lost.
+/// The leading matcher's response. A trader that misses it resends the instruction.
 #[mosaik::stream("examples.orderbook.receipts", on_lag = "drop-oldest")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Receipt {
@@ -67,19 +67,19 @@ pub struct Receipt {
     pub outcome: Outcome,
 }
 
-/// What became of an instruction.
+/// The result of an instruction.
 #[mosaik::data]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
-    /// So much was filled at once; the rest waits in the book.
+    /// This quantity was filled immediately. The remainder rests in the book.
     Placed { filled: u32 },
-    /// So much was taken back: nothing if the order was filled, or never was.
+    /// This quantity was cancelled: zero if the order was already filled or does not exist.
     Cancelled { quantity: u32 },
-    /// An order needs a quantity and a price.
+    /// The order's quantity or price was zero.
     Refused,
 }
 
-/// Two orders have met. From the leading matcher to everybody.
+/// A trade between two orders, broadcast by the leading matcher.
 #[mosaik::stream("examples.orderbook.fills")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Fill {
@@ -92,7 +92,7 @@ pub struct Fill {
 }
 
 impl Order {
-    /// Whether the order may be filled at this price.
+    /// Returns true if the order may be filled at this price.
     pub fn accepts(&self, price: u32) -> bool {
         match self.side {
             Side::Buy => price <= self.price,
@@ -102,7 +102,7 @@ impl Order {
 }
 
 impl Fill {
-    /// How much money changed hands. It fits: both factors have 32 bits.
+    /// Returns the value of the trade. Both factors have 32 bits, so it cannot overflow.
     pub fn value(&self) -> u64 {
         u64::from(self.quantity) * u64::from(self.price)
     }

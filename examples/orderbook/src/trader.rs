@@ -1,4 +1,4 @@
-//! A trader: gives instructions, and sees to it that each is carried out.
+//! A trader: submits instructions, and resends each until it has a receipt.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -15,32 +15,32 @@ use crate::{
     orders::{Action, Fill, Instruction, OrderId, Outcome, Receipt, WINDOW},
 };
 
-/// How long there may be no receipt before a trader sends again what has none.
-const PATIENCE: Duration = Duration::from_millis(500);
+/// The time without a receipt after which a trader resends its pending instructions.
+const RESEND_AFTER: Duration = Duration::from_millis(500);
 
-/// A trader's connection with the market.
+/// A trader's connection to the market.
 #[derive(Debug)]
 pub struct Trader {
     instructions: Producer<Instruction>,
     receipts: Consumer<Receipt>,
     fills: Fills,
-    /// What has no receipt yet, by number.
-    unanswered: BTreeMap<u64, Instruction>,
-    /// Since when nothing was answered or sent again.
+    /// The instructions without a receipt, by number.
+    pending: BTreeMap<u64, Instruction>,
+    /// The time of the last receipt or resend.
     quiet_since: Instant,
-    /// The last instruction that was sent again.
+    /// The number of the last instruction that was resent.
     last_resent: u64,
     account: Account,
 }
 
-/// What a trader is told.
+/// An event that a trader receives from the market.
 #[derive(Debug)]
-pub enum News {
-    Answered(Instruction, Outcome),
+pub enum Event {
+    Acknowledged(Instruction, Outcome),
     /// One of its orders was filled, at least in part.
     Filled(Fill),
-    /// A trade of others.
-    Elsewhere,
+    /// A trade between other traders.
+    OtherFill,
 }
 
 impl Trader {
@@ -48,38 +48,38 @@ impl Trader {
         Self {
             instructions: Instruction::producer(network),
             receipts: Receipt::consumer(network),
-            fills: Fills::hear(network),
-            unanswered: BTreeMap::new(),
+            fills: Fills::subscribe(network),
+            pending: BTreeMap::new(),
             quiet_since: Instant::now(),
             last_resent: 0,
             account: Account::new(UniqueId::random()),
         }
     }
 
-    /// Waits until there is a matcher that takes instructions. They can be given before, too.
+    /// Waits until a matcher is subscribed. Instructions may also be submitted before that.
     pub async fn market_opens(&self) {
         self.instructions.when().subscribed().await;
     }
 
-    /// What the trader knows of its orders.
+    /// Returns the trader's record of its orders.
     pub fn account(&self) -> &Account {
         &self.account
     }
 
-    /// Whether everything has its receipt.
-    pub fn is_answered(&self) -> bool {
-        self.unanswered.is_empty()
+    /// Returns true if every instruction has a receipt.
+    pub fn is_idle(&self) -> bool {
+        self.pending.is_empty()
     }
 
-    /// Whether another instruction may be given: the engine remembers the receipts of so many.
-    pub fn may_give(&self) -> bool {
-        let first = self.unanswered.keys().next().copied();
+    /// Returns true if another instruction fits into the engine's [`WINDOW`] of receipts.
+    pub fn can_submit(&self) -> bool {
+        let first = self.pending.keys().next().copied();
         first.is_none_or(|first| self.account.instructions + 1 < first + WINDOW as u64)
     }
 
-    /// Gives an instruction, and returns its number. Waits for nothing.
-    pub fn give(&mut self, action: Action) -> u64 {
-        if self.unanswered.is_empty() {
+    /// Submits an instruction without waiting, and returns its number.
+    pub fn submit(&mut self, action: Action) -> u64 {
+        if self.pending.is_empty() {
             self.quiet_since = Instant::now();
         }
         self.account.instructions += 1;
@@ -89,41 +89,41 @@ impl Trader {
         }
         let instruction =
             Instruction { id: OrderId { trader: self.account.trader, number }, action };
-        self.unanswered.insert(number, instruction);
+        self.pending.insert(number, instruction);
         self.send(instruction);
         number
     }
 
-    /// What cannot be sent now, because nobody leads, has no receipt later and is sent again.
+    /// Sends an instruction. If that fails because there is no leader, it is resent later.
     fn send(&self, instruction: Instruction) {
         drop(self.instructions.try_send(instruction));
     }
 
-    /// Waits for the next thing to be told, and meanwhile sends again what was not answered. `None`
-    /// when the network has ended. Cancel safe.
-    pub async fn next(&mut self) -> Option<News> {
+    /// Returns the next event, and resends pending instructions while it waits. Returns `None` once
+    /// the network has shut down. Cancel safe.
+    pub async fn next(&mut self) -> Option<Event> {
         loop {
             tokio::select! {
                 receipt = self.receipts.next() => {
-                    if let Some(news) = self.answered(receipt?) {
-                        return Some(news);
+                    if let Some(event) = self.on_receipt(receipt?) {
+                        return Some(event);
                     }
                 }
                 fill = self.fills.next() => {
                     let fill = fill?;
                     let own = self.account.filled(&fill);
-                    return Some(if own { News::Filled(fill) } else { News::Elsewhere });
+                    return Some(if own { Event::Filled(fill) } else { Event::OtherFill });
                 }
-                () = sleep_until(self.quiet_since + PATIENCE), if !self.is_answered() => {
-                    self.send_again();
+                () = sleep_until(self.quiet_since + RESEND_AFTER), if !self.is_idle() => {
+                    self.resend();
                 }
             }
         }
     }
 
-    /// Sends all that has no receipt. It may have been carried out: the engine knows.
-    fn send_again(&mut self) {
-        for (&number, instruction) in &self.unanswered {
+    /// Resends all pending instructions. The engine deduplicates those that it has executed.
+    fn resend(&mut self) {
+        for (&number, instruction) in &self.pending {
             self.send(*instruction);
             if number > self.last_resent {
                 self.last_resent = number;
@@ -133,16 +133,16 @@ impl Trader {
         self.quiet_since = Instant::now();
     }
 
-    /// Receipts of all traders come here, and some come twice.
-    fn answered(&mut self, receipt: Receipt) -> Option<News> {
+    /// Handles a receipt, ignoring duplicates and those of other traders.
+    fn on_receipt(&mut self, receipt: Receipt) -> Option<Event> {
         let own = receipt.id.trader == self.account.trader;
-        let instruction = own.then(|| self.unanswered.remove(&receipt.id.number)).flatten()?;
+        let instruction = own.then(|| self.pending.remove(&receipt.id.number)).flatten()?;
         self.quiet_since = Instant::now();
         let order = match instruction.action {
             Action::Place(_) => receipt.id.number,
             Action::Cancel(order) => order,
         };
-        self.account.answered(order, receipt.outcome);
-        Some(News::Answered(instruction, receipt.outcome))
+        self.account.on_receipt(order, receipt.outcome);
+        Some(Event::Acknowledged(instruction, receipt.outcome))
     }
 }

@@ -1,4 +1,4 @@
-//! The book in the terminal.
+//! Renders the book in the terminal.
 
 use std::{
     collections::BTreeMap,
@@ -14,14 +14,14 @@ use crate::{
     orders::{Fill, Side},
 };
 
-/// How many prices are shown on each side.
+/// The number of price levels shown on each side.
 const DEPTH: usize = 8;
 
-/// Shows the book whenever it has changed, until nobody reads that any more.
+/// Prints the book after each change, until standard output closes.
 pub async fn show(network: &Network) {
     let reader = Book::reader(network);
     let in_place = stdout().is_terminal();
-    // Whoever reads a file or a pipe later wants fewer.
+    // Print less often to a file or a pipe.
     let pause = Duration::from_millis(if in_place { 100 } else { 1_000 });
     let mut shown = 0;
     loop {
@@ -29,7 +29,7 @@ pub async fn show(network: &Network) {
         let lines = reader.read(lines);
         let before = match shown {
             0 => String::new(),
-            // Up to the first line of the last one, and clear from there on.
+            // Move the cursor to the top of the previous output and clear from there.
             _ if in_place => format!("\x1b[{shown}A\x1b[J"),
             _ => "\n".into(),
         };
@@ -42,10 +42,10 @@ pub async fn show(network: &Network) {
     }
 }
 
-/// The best prices of both sides, the dearest first.
+/// Renders the best price levels of both sides, highest price first.
 pub fn lines(book: &Book) -> Vec<String> {
     let Some(Edition { revision, process, .. }) = book.edition.get() else {
-        return vec!["The book is not open yet: there must be three matchers.".into()];
+        return vec!["The book is not open yet: it needs three matchers.".into()];
     };
     let mut buys = BTreeMap::<u32, u64>::new();
     let mut sells = BTreeMap::<u32, u64>::new();
@@ -60,8 +60,8 @@ pub fn lines(book: &Book) -> Vec<String> {
         format!("After {revision} instructions, matched by process {process}:"),
         format!("{:>8} {:>8} {:>8}", "buy", "price", "sell"),
     ];
-    let asked = sells.iter().take(DEPTH).rev();
-    lines.extend(asked.map(|(price, quantity)| format!("{:>8} {price:>8} {quantity:>8}", "")));
+    let asks = sells.iter().take(DEPTH).rev();
+    lines.extend(asks.map(|(price, quantity)| format!("{:>8} {price:>8} {quantity:>8}", "")));
     let bid = buys.iter().rev().take(DEPTH);
     lines.extend(bid.map(|(price, quantity)| format!("{quantity:>8} {price:>8}")));
     let trades = book.trades.iter().rev();

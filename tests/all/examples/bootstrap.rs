@@ -68,7 +68,8 @@ async fn it_serves_two_networks_under_the_same_tickets_after_a_restart() {
             let (log, peer) = (log(), node.id().short().to_string());
             log.lines().any(|line| [event, network, &peer].iter().all(|part| line.contains(part)))
         };
-        eventually(secs(20), "a line that it came", || is_logged(" came ", leaves.local())).await;
+        eventually(secs(20), "a line that it joined", || is_logged(" joined ", leaves.local()))
+            .await;
         let left = leaves.local().clone();
         within(secs(10), "the shutdown", leaves.shutdown()).await;
         eventually(secs(20), "a line that it left", || is_logged(" left ", &left)).await;

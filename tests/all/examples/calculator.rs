@@ -15,5 +15,5 @@ fn calls_are_answered_although_a_handler_is_killed() {
     }
     let status = process.end_within(secs(10)).unwrap();
     assert!(status.is_some_and(|status| status.success()), "{status:?}: {lines:?}");
-    assert!(lines.last().is_some_and(|line| line.contains("calls were answered")), "{lines:?}");
+    assert!(lines.last().is_some_and(|line| line.contains("calls succeeded")), "{lines:?}");
 }

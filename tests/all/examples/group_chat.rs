@@ -75,7 +75,7 @@ fn whoever_comes_late_is_shown_the_last_lines_of_everybody() {
     let heard = carol.hears_all(last);
     let of_alice: Vec<_> = heard.iter().filter_map(|line| line.strip_prefix("Alice> ")).collect();
     assert_eq!(of_alice, said[said.len() - KEPT..], "the last {KEPT}, in their order");
-    alice.hears("* Carol has come");
+    alice.hears("* Carol has joined");
     alice.say("hello Carol");
     assert_eq!(carol.hears("Alice> "), "hello Carol");
     [carol, bob, alice].into_iter().for_each(Member::leaves);

@@ -55,11 +55,11 @@ impl Teller {
     /// Everybody who is here, as this one sees it.
     fn who(&mut self) -> String {
         self.say("who");
-        self.hears("list of members", |line| line.starts_with("* Here are "))
+        self.hears("list of members", |line| line.starts_with("* Members: "))
     }
 
     fn leads(&mut self) -> bool {
-        self.who().contains(" (you) (leads)")
+        self.who().contains(" (you) (leader)")
     }
 
     fn quits(mut self) {
@@ -76,17 +76,19 @@ fn a_bank_forms_by_itself_and_outlives_its_leader() {
     tellers.iter().for_each(|teller| teller.hears_line("* The bank is open"));
     assert_eq!(tellers[0].ask("deposit ann 5"), "ann has 5");
     assert_eq!(tellers[1].ask("transfer ann bob 2"), "ann has 3");
-    assert_eq!(tellers[2].ask("transfer ann bob 4"), "refused: there is only 3");
+    assert_eq!(tellers[2].ask("transfer ann bob 4"), "refused: the balance is only 3");
     assert_eq!(tellers[2].ask("balance bob"), "bob has 2");
-    assert_eq!(tellers[0].ask("balance eve"), "there is no account eve");
-    assert_eq!(tellers[0].ask("deposit ann much"), "`much` is no amount");
+    assert_eq!(tellers[0].ask("balance eve"), "no such account: eve");
+    assert_eq!(tellers[0].ask("deposit ann much"), "invalid amount: `much`");
 
     let leaders: Vec<bool> = tellers.iter_mut().map(Teller::leads).collect();
     let leader = leaders.iter().position(|leads| *leads).expect("somebody leads");
     assert_eq!(leaders.iter().filter(|leads| **leads).count(), 1);
     tellers.remove(leader).0.kill();
     tellers.iter().for_each(|teller| {
-        teller.hears("new leader", |line| line.ends_with(" leads") || line == "* You lead");
+        teller.hears("new leader", |line| {
+            line.ends_with(" is the leader") || line == "* You are the leader"
+        });
     });
     assert_eq!(tellers[0].ask_patiently("deposit ann 4"), "ann has 7");
     assert_eq!(tellers[1].ask_patiently("accounts"), "ann 7, bob 2");
@@ -98,7 +100,7 @@ fn a_bank_forms_by_itself_and_outlives_its_leader() {
     // Ten seconds of silence, and the new one has the vote of the dead.
     let told: Vec<_> = tellers.iter_mut().map(|teller| (teller.leads(), teller)).collect();
     let (_, leader) = told.into_iter().find(|(leads, _)| *leads).expect("one of the two leads");
-    leader.hears("removal", |line| line.ends_with("votes no more: silent for too long"));
+    leader.hears("removal", |line| line.ends_with("is no longer a voter: silent for too long"));
     // So another may go.
     tellers.remove(0).quits();
     assert_eq!(late.ask_patiently("accounts"), "ann 9, bob 0");

@@ -4,13 +4,13 @@ use crate::{
     orders::{Action, Instruction},
 };
 
-/// Two traders who deal with each other; something of everything is left.
+/// Returns consistent evidence of two traders, with filled, open and cancelled quantities.
 fn honest() -> Evidence {
     let mut engine = Engine::default();
     let traders = [1, 2].map(|number| UniqueId::from_bytes([number; 32]));
     let mut accounts = traders.map(Account::new);
     let order = |side, quantity, price| Action::Place(Order { side, quantity, price });
-    let given = [
+    let submitted = [
         (0, order(Side::Buy, 10, 100)),
         (1, order(Side::Sell, 4, 99)),
         (1, order(Side::Sell, 5, 101)),
@@ -18,7 +18,7 @@ fn honest() -> Evidence {
         (0, order(Side::Buy, 2, 101)),
         (0, order(Side::Buy, 0, 101)),
     ];
-    for (by, action) in given {
+    for (by, action) in submitted {
         let account = &mut accounts[by];
         account.instructions += 1;
         let id = OrderId { trader: account.trader, number: account.instructions };
@@ -30,7 +30,7 @@ fn honest() -> Evidence {
             Action::Cancel(number) => number,
         };
         let receipt = engine.submit(Instruction { id, action }).unwrap();
-        account.answered(number, receipt.outcome);
+        account.on_receipt(number, receipt.outcome);
     }
     let fills: Vec<_> = engine.fills_from(1).collect();
     for account in &mut accounts {
@@ -45,27 +45,27 @@ fn honest() -> Evidence {
 }
 
 #[test]
-fn an_honest_market_has_no_mistakes() {
+fn consistent_market_passes_the_audit() {
     let evidence = honest();
-    assert_eq!(evidence.mistakes(), [""; 0]);
+    assert_eq!(evidence.errors(), [""; 0]);
     assert_eq!(evidence.sums(), Sums { ordered: 21, filled: 12, open: 3, cancelled: 6 });
     let accounts: Vec<_> = evidence.accounts.values().map(|a| (a.stock, a.cash)).collect();
     assert_eq!(accounts, [(6, -602), (-6, 602)]);
 }
 
 #[test]
-fn whatever_does_not_fit_is_found() {
+fn audit_detects_each_inconsistency() {
     type Fraud = fn(&mut Evidence);
     let frauds: [(&str, Fraud); 9] = [
         ("a fill is missing", |e| e.fills.truncate(1)),
         ("a fill came twice", |e| e.fills.push(e.fills[1])),
         ("a fill came twice, as a new one", |e| e.fills.push(Fill { number: 3, ..e.fills[1] })),
         ("a price is too high", |e| e.fills[0].price = 1_000),
-        ("the sides are exchanged", |e| e.fills[0].buy = e.fills[0].sell),
-        ("an order has gone", |e| e.open.clear()),
+        ("the sides are swapped", |e| e.fills[0].buy = e.fills[0].sell),
+        ("an order is missing", |e| e.open.clear()),
         ("an order is larger", |e| e.open.values_mut().for_each(|order| order.quantity += 1)),
-        ("an instruction was carried out twice", |e| e.revision += 1),
-        ("a trader has not heard of a fill", |e| {
+        ("an instruction was executed twice", |e| e.revision += 1),
+        ("a trader missed a fill", |e| {
             let account = e.accounts.values_mut().next().unwrap();
             account.orders.values_mut().for_each(|entry| entry.filled = 0);
         }),
@@ -73,6 +73,6 @@ fn whatever_does_not_fit_is_found() {
     for (what, commit) in frauds {
         let mut evidence = honest();
         commit(&mut evidence);
-        assert!(!evidence.mistakes().is_empty(), "{what}");
+        assert!(!evidence.errors().is_empty(), "{what}");
     }
 }

@@ -9,9 +9,9 @@ use crate::{crowd, engine::Engine, matcher};
 const MATCHERS: usize = 3;
 const TRADERS: usize = 2;
 
-/// Lets traders trade, and something happen to the leading matcher, which is the node of that number;
-/// then audits the market. The last node is the auditor's.
-async fn survives(nodes: &[Network], befall: impl AsyncFnOnce(usize, &mut Auditor)) {
+/// Runs a market, calls `fault` with the index of the leading matcher's node, and audits the
+/// result. The last node is the auditor.
+async fn survives(nodes: &[Network], fault: impl AsyncFnOnce(usize, &mut Auditor)) {
     let (matchers, others) = nodes.split_at(MATCHERS);
     let mut auditor = Auditor::watch(&others[TRADERS]);
     let market = async {
@@ -26,11 +26,11 @@ async fn survives(nodes: &[Network], befall: impl AsyncFnOnce(usize, &mut Audito
         let member = Engine::join(&matchers[0], GroupKey::from_secret(matcher::KEY));
         let leader = member.when().leader_elected().await;
         let leading = nodes.iter().position(|node| node.local().id() == leader).unwrap();
-        befall(leading, &mut auditor).await;
+        fault(leading, &mut auditor).await;
         trades(&mut auditor, 30).await;
         auditor.close_market().await.unwrap();
         auditor.until(|auditor| auditor.is_settled(TRADERS)).await.unwrap();
-        assert_eq!(auditor.evidence().mistakes(), [""; 0]);
+        assert_eq!(auditor.evidence().errors(), [""; 0]);
     };
     tokio::select! {
         ended = market => panic!("the market has ended: {ended:?}"),
@@ -38,7 +38,7 @@ async fn survives(nodes: &[Network], befall: impl AsyncFnOnce(usize, &mut Audito
     }
 }
 
-/// Waits for so many more.
+/// Waits for `more` further trades.
 async fn trades(auditor: &mut Auditor, more: usize) {
     let before = auditor.filled();
     auditor.until(|auditor| auditor.filled() >= before + more).await.unwrap();
@@ -50,8 +50,8 @@ async fn every_order_is_accounted_for_when_the_leader_crashes(nodes: [Network; 6
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 2)]
-async fn every_order_is_accounted_for_when_there_seem_to_be_two_leaders(nodes: [Network; 6]) {
-    // The traders reach the old one as well as the new one.
+async fn every_order_is_accounted_for_when_the_leader_is_partitioned(nodes: [Network; 6]) {
+    // The traders can reach both the old and the new leader.
     let others = |leading| (0..MATCHERS).filter(move |matcher| *matcher != leading);
     survives(&nodes, async |leading, auditor| {
         for other in others(leading) {

@@ -19,14 +19,14 @@ fn page(edition: (u64, u64), orders: &[(u64, Side, u32, u32)], trades: &[(u32, u
     }
 }
 
-/// The book as it is shown once this version is there.
+/// Waits for `version`, and returns the rendered book.
 async fn shown(reader: &BookReader, version: Version) -> Vec<String> {
     reader.when().reaches(version).await;
     reader.read(view::lines)
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn the_book_shows_the_latest_page_whoever_wrote_it(nodes: [Network; 4]) {
+async fn book_keeps_the_latest_edition(nodes: [Network; 4]) {
     let [one, two, _three] = [0, 1, 2].map(|node| Book::writer(&nodes[node]));
     let reader = Book::reader(&nodes[3]);
     let first = [(1, Side::Buy, 5, 99), (2, Side::Buy, 2, 99), (3, Side::Sell, 4, 101)];
@@ -45,7 +45,7 @@ async fn the_book_shows_the_latest_page_whoever_wrote_it(nodes: [Network; 4]) {
 
     let second = [(2, Side::Buy, 1, 99), (4, Side::Sell, 3, 102)];
     page((5, 2), &second, &[(1, 99), (4, 101)]).write(&two).await.unwrap();
-    // Another leader was at it before, and is late.
+    // A late write from the previous leader.
     page((4, 1), &first, &[]).write(&one).await.unwrap();
     let lines = shown(&reader, one.version().max(two.version())).await;
     assert_eq!(lines[0], "After 5 instructions, matched by process 7:");

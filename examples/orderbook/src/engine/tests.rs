@@ -10,29 +10,30 @@ fn id(by: u8, number: u64) -> OrderId {
     OrderId { trader: trader(by), number }
 }
 
-/// An engine, and traders that number what they give.
+/// An engine, with a sequence number for each trader.
 #[derive(Default)]
 struct Floor {
     engine: Engine,
-    given: BTreeMap<u8, u64>,
+    submitted: BTreeMap<u8, u64>,
 }
 
 impl Floor {
-    fn give(&mut self, by: u8, action: Action) -> Outcome {
-        let number = self.given.entry(by).or_default();
+    fn submit(&mut self, by: u8, action: Action) -> Outcome {
+        let number = self.submitted.entry(by).or_default();
         *number += 1;
         let id = id(by, *number);
-        let receipt = self.engine.submit(Instruction { id, action }).expect("it is the next one");
+        let receipt =
+            self.engine.submit(Instruction { id, action }).expect("the instruction is in sequence");
         assert_eq!(receipt.id, id);
         receipt.outcome
     }
 
     fn buy(&mut self, by: u8, quantity: u32, price: u32) -> Outcome {
-        self.give(by, Action::Place(Order { side: Side::Buy, quantity, price }))
+        self.submit(by, Action::Place(Order { side: Side::Buy, quantity, price }))
     }
 
     fn sell(&mut self, by: u8, quantity: u32, price: u32) -> Outcome {
-        self.give(by, Action::Place(Order { side: Side::Sell, quantity, price }))
+        self.submit(by, Action::Place(Order { side: Side::Sell, quantity, price }))
     }
 
     /// Buyer, seller, quantity and price of all fills.
@@ -52,13 +53,13 @@ const fn filled(filled: u32) -> Outcome {
 }
 
 #[test]
-fn the_best_price_comes_first_and_then_the_oldest() {
+fn orders_match_by_price_then_time() {
     let mut floor = Floor::default();
     assert_eq!(floor.sell(1, 5, 12), filled(0));
     assert_eq!(floor.sell(2, 5, 11), filled(0));
     assert_eq!(floor.sell(3, 5, 11), filled(0));
     assert_eq!(floor.sell(4, 5, 10), filled(0));
-    // What waited sets the price.
+    // The resting order sets the price.
     assert_eq!(floor.buy(5, 13, 11), filled(13));
     let buy = id(5, 1);
     assert_eq!(
@@ -69,7 +70,7 @@ fn the_best_price_comes_first_and_then_the_oldest() {
 }
 
 #[test]
-fn what_is_not_filled_waits_at_its_own_price() {
+fn remainder_rests_at_its_own_price() {
     let mut floor = Floor::default();
     assert_eq!(floor.buy(1, 5, 10), filled(0));
     assert_eq!(floor.sell(2, 8, 9), filled(5));
@@ -80,7 +81,7 @@ fn what_is_not_filled_waits_at_its_own_price() {
 }
 
 #[test]
-fn a_repeated_instruction_gets_its_receipt_again_and_changes_nothing() {
+fn duplicate_instruction_returns_the_original_receipt() {
     let mut floor = Floor::default();
     floor.sell(1, 5, 10);
     assert_eq!(floor.buy(2, 3, 10), filled(3));
@@ -94,7 +95,7 @@ fn a_repeated_instruction_gets_its_receipt_again_and_changes_nothing() {
 }
 
 #[test]
-fn an_instruction_waits_for_the_one_before_it() {
+fn instructions_execute_in_sequence() {
     let mut engine = Engine::default();
     let action = Action::Cancel(1);
     assert_eq!(engine.submit(Instruction { id: id(1, 2), action }), None);
@@ -105,7 +106,7 @@ fn an_instruction_waits_for_the_one_before_it() {
 }
 
 #[test]
-fn receipts_are_kept_for_as_many_as_may_be_unanswered() {
+fn receipts_are_retained_for_one_window() {
     let mut floor = Floor::default();
     let last = WINDOW as u64 + 1;
     assert!((0..last).all(|_| floor.buy(1, 1, 1) == filled(0)));
@@ -115,29 +116,29 @@ fn receipts_are_kept_for_as_many_as_may_be_unanswered() {
 }
 
 #[test]
-fn what_is_left_can_be_cancelled_once_and_by_its_trader_only() {
+fn remainder_is_cancelled_once_and_only_by_its_trader() {
     let mut floor = Floor::default();
     floor.buy(1, 5, 10);
     floor.sell(2, 2, 10);
-    assert_eq!(floor.give(2, Action::Cancel(1)), Outcome::Cancelled { quantity: 0 });
-    assert_eq!(floor.give(1, Action::Cancel(1)), Outcome::Cancelled { quantity: 3 });
-    assert_eq!(floor.give(1, Action::Cancel(1)), Outcome::Cancelled { quantity: 0 });
+    assert_eq!(floor.submit(2, Action::Cancel(1)), Outcome::Cancelled { quantity: 0 });
+    assert_eq!(floor.submit(1, Action::Cancel(1)), Outcome::Cancelled { quantity: 3 });
+    assert_eq!(floor.submit(1, Action::Cancel(1)), Outcome::Cancelled { quantity: 0 });
     assert_eq!(floor.sell(2, 2, 10), filled(0));
 }
 
 #[test]
-fn an_order_needs_a_quantity_and_a_price() {
+fn zero_quantity_or_price_is_refused() {
     let mut floor = Floor::default();
     assert_eq!(floor.buy(1, 0, 10), Outcome::Refused);
     assert_eq!(floor.sell(1, 10, 0), Outcome::Refused);
     assert_eq!(floor.engine.open().count(), 0);
-    // Anything else will do.
+    // All other values are valid.
     assert_eq!(floor.buy(1, u32::MAX, u32::MAX), filled(0));
     assert_eq!(floor.sell(1, u32::MAX, 1), filled(u32::MAX));
 }
 
 #[test]
-fn the_last_fills_are_kept() {
+fn recent_fills_are_retained() {
     let mut floor = Floor::default();
     for _ in 0..=FILLS_KEPT {
         floor.buy(1, 1, 1);
@@ -150,7 +151,7 @@ fn the_last_fills_are_kept() {
     assert_eq!((numbers(last + 1).next(), floor.engine.filled()), (None, last));
 }
 
-/// The same market, so simple that it must be right: it looks at all orders each time.
+/// A reference model that scans all orders for each match.
 #[derive(Default)]
 struct Simple {
     open: Vec<(OrderId, Order)>,
@@ -163,7 +164,7 @@ impl Simple {
             let meets = |(_, other): &&mut (OrderId, Order)| {
                 other.side != order.side && other.quantity > 0 && order.accepts(other.price)
             };
-            // Of equal ones `min_by_key` takes the first: the oldest.
+            // On a tie, `min_by_key` returns the first, which is the oldest.
             let best =
                 self.open.iter_mut().filter(meets).min_by_key(|(_, other)| match other.side {
                     Side::Sell => i64::from(other.price),
@@ -189,16 +190,16 @@ fn any_action() -> impl Strategy<Value = Action> {
 
 proptest! {
     #[test]
-    fn any_market_does_what_the_simple_one_does(
-        // Who gives it, and how often it arrives.
-        given in prop::collection::vec((0..4_u8, any_action(), 1..3_u8), 1..120),
+    fn engine_matches_reference_model(
+        // The trader, the action, and how often it is delivered.
+        submitted in prop::collection::vec((0..4_u8, any_action(), 1..3_u8), 1..120),
     ) {
         let mut floor = Floor::default();
         let mut simple = Simple::default();
         let (mut ordered, mut cancelled) = (0, 0);
-        for (by, action, times) in given {
-            let outcome = floor.give(by, action);
-            let id = id(by, floor.given[&by]);
+        for (by, action, times) in submitted {
+            let outcome = floor.submit(by, action);
+            let id = id(by, floor.submitted[&by]);
             for _ in 1..times {
                 let again = floor.engine.submit(Instruction { id, action });
                 prop_assert_eq!(again, Some(Receipt { id, outcome }));
