@@ -44,7 +44,7 @@ fn start_in(dir: &Path) -> u64 {
 }
 
 #[tokio::test]
-async fn a_data_directory_of_an_earlier_release_opens() {
+async fn data_directory_of_an_earlier_release_opens() {
     let dir = private_dir().unwrap();
     for (name, content) in FILES {
         let path = dir.path().join(name);
@@ -61,7 +61,7 @@ async fn a_data_directory_of_an_earlier_release_opens() {
 
 #[test]
 #[ignore = "needs a node of the first release: tests/released.sh --of 97981d3 nodes"]
-fn they_find_each_other_on_one_machine() {
+fn old_and_new_nodes_discover_each_other_locally() {
     let (name, dir) = (unique_name(), private_dir().unwrap());
     let arguments = [&name, "watch", dir.path().to_str().expect("a path of ASCII characters")];
     let theirs = released(&arguments);
@@ -101,7 +101,7 @@ async fn streams_flow_both_ways() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs a node of the first release: tests/released.sh --of 97981d3 nodes"]
-async fn its_nodes_are_listed_without_a_report() {
+async fn old_nodes_are_listed_without_a_report() {
     let name = unique_name();
     let (node, producer) = (lone(&name).build().await.unwrap(), released(&[&name, "produce"]));
     meet(&node, producer.ticket()).await;
@@ -126,7 +126,7 @@ fn join(node: &Network) -> Group<Counter> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs a node of the first release: tests/released.sh --of 97981d3 nodes"]
-async fn its_members_of_groups_are_refused_with_both_versions() {
+async fn old_group_members_are_refused_with_both_versions_named() {
     let name = unique_name();
     let node = lone(&name).build().await.unwrap();
     let group = join(&node);

@@ -10,14 +10,14 @@ use simulated_tee::{cca::Realm, snp::Guest, tdx::Domain};
 
 use super::*;
 
-fn the_right_machine_passes_until_its_ticket_expires<M: SimulatedMachine>() {
+fn matching_machine_passes_until_its_ticket_expires<M: SimulatedMachine>() {
     let (validator, shown) = (M::validator(), M::default().peer(DAY));
     assert_eq!(judge_after(DAY - secs(1), &validator, &shown), until_day(1));
     assert_eq!(judge_after(DAY, &validator, &shown), Err("expired"));
     assert_eq!(validator.fault(), None);
 }
 
-fn a_stolen_ticket_is_refused<M: SimulatedMachine>() {
+fn stolen_ticket_is_refused<M: SimulatedMachine>() {
     let (owner, ticket) = M::default().peer(DAY);
     let thief = SecretKey::from_bytes(&[9; 32]).public();
     let stolen = (PeerEntry::new(*owner.network_id(), thief), ticket);
@@ -26,7 +26,7 @@ fn a_stolen_ticket_is_refused<M: SimulatedMachine>() {
     assert_eq!(judge(&M::validator(), &renamed), Err("report_data"));
 }
 
-fn a_ticket_of_another_network_is_refused<M: SimulatedMachine>() {
+fn ticket_of_another_network_is_refused<M: SimulatedMachine>() {
     let (owner, ticket) = M::default().peer(DAY);
     let shown = (PeerEntry::new("another network", *owner.id()), ticket);
     assert_eq!(judge(&M::validator(), &shown), Err("issued_for_another_network"));
@@ -71,7 +71,7 @@ fn other_report_data_are_refused<M: SimulatedMachine>() {
     }
 }
 
-fn a_ticket_from_the_future_is_refused_beyond_the_leeway<M: SimulatedMachine>() {
+fn ticket_from_the_future_is_refused_beyond_the_leeway<M: SimulatedMachine>() {
     assert!(judge(&M::validator(), &issue::<M>(secs(5), |_| ())).is_ok());
     assert_eq!(judge(&M::validator(), &issue::<M>(secs(6), |_| ())), Err("not_yet_valid"));
 }
@@ -89,7 +89,7 @@ fn truncated_extended_and_oversized_tickets_are_refused<M: SimulatedMachine>() {
     });
 }
 
-fn a_flipped_bit_in_any_byte_is_refused<M: SimulatedMachine>() {
+fn flipped_bit_in_any_byte_is_refused<M: SimulatedMachine>() {
     let (validator, shown) = (M::validator(), M::default().peer(DAY));
     simulate(0, async |_| {
         assert_eq!(judge_now(&validator, &shown), until_day(1));
@@ -101,7 +101,7 @@ fn a_flipped_bit_in_any_byte_is_refused<M: SimulatedMachine>() {
     });
 }
 
-fn a_peer_with_many_tickets_is_refused<M: SimulatedMachine>() {
+fn peer_with_many_tickets_is_refused<M: SimulatedMachine>() {
     let (peer, ticket) = M::default().peer(DAY);
     let add =
         |peer: PeerEntry, byte: u8| peer.add_ticket(Ticket::new(ticket.class, vec![byte].into()));
@@ -110,7 +110,7 @@ fn a_peer_with_many_tickets_is_refused<M: SimulatedMachine>() {
     assert_eq!(judge(&M::validator(), &showing(5)), Err("too_many_tickets"));
 }
 
-fn a_ticket_has_the_measurements_of_its_machine<M: SimulatedMachine>() {
+fn ticket_has_the_measurements_of_its_machine<M: SimulatedMachine>() {
     let evidence = M::default().configfs().evidence(&[0; 64]).unwrap();
     let listing = MeasurementListing::of_ticket(M::default().peer(DAY).1.data()).unwrap();
     assert_eq!(listing, MeasurementListing::of_evidence(&evidence).unwrap());
@@ -133,15 +133,15 @@ macro_rules! platform {
 
             instantiate! {
                 $machine:
-                the_right_machine_passes_until_its_ticket_expires
-                a_stolen_ticket_is_refused
-                a_ticket_of_another_network_is_refused
+                matching_machine_passes_until_its_ticket_expires
+                stolen_ticket_is_refused
+                ticket_of_another_network_is_refused
                 other_report_data_are_refused
-                a_ticket_from_the_future_is_refused_beyond_the_leeway
+                ticket_from_the_future_is_refused_beyond_the_leeway
                 truncated_extended_and_oversized_tickets_are_refused
-                a_flipped_bit_in_any_byte_is_refused
-                a_peer_with_many_tickets_is_refused
-                a_ticket_has_the_measurements_of_its_machine
+                flipped_bit_in_any_byte_is_refused
+                peer_with_many_tickets_is_refused
+                ticket_has_the_measurements_of_its_machine
             }
 
             #[test]
@@ -157,14 +157,14 @@ macro_rules! platform {
             }
 
             #[test]
-            fn a_validator_without_a_measurement_refuses_all() {
+            fn validator_without_a_measurement_refuses_all() {
                 let (validator, shown) = (<$validator>::new(), <$machine>::default().peer(DAY));
                 assert_eq!(judge(&validator, &shown), Err("no_measurement_required"));
                 assert!(validator.fault().unwrap().contains("call `require_"));
             }
 
             #[test]
-            fn a_ticket_of_another_platform_is_refused() {
+            fn ticket_of_another_platform_is_refused() {
                 let shown = <$other>::default().peer(DAY);
                 assert_eq!(judge(&<$machine>::validator(), &shown), Err("other_platform"));
             }

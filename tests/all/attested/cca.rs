@@ -6,7 +6,7 @@ use simulated_tee::cca::Realm;
 use super::*;
 
 #[test]
-fn the_platform_must_be_listed_secured_and_of_a_known_profile() {
+fn platform_must_be_listed_secured_and_of_a_known_profile() {
     assert_eq!(
         judge_machine(Realm { instance: [2; 33], ..Realm::default() }),
         Err("untrusted_root")

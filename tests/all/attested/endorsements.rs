@@ -60,7 +60,7 @@ fn missing_and_expiring_collateral_is_fetched() {
 }
 
 #[test]
-fn certificates_and_lists_of_amd_are_fetched_and_cached() {
+fn amd_certificates_and_revocation_lists_are_fetched_and_cached() {
     let folder = tempfile::tempdir().unwrap();
     let shown = Guest { has_table: false, ..Guest::default() }.peer(90 * DAY);
     let validator = |store| Guest::validator().with_endorsements(store).require_revocation_lists();
@@ -109,7 +109,7 @@ fn judge_by_folder(folder: impl AsRef<Path>) -> Judgement {
 }
 
 #[test]
-fn damaged_endorsement_fails_the_opening_and_is_named() {
+fn damaged_endorsement_fails_open_and_is_named_in_the_error() {
     let (collateral, list) = (revoking_collateral(), snp::root_revocations(true, Validity::long()));
     let chain = include_bytes!("../../../mosaik/fixtures/snp/cert_chain_milan");
     let (name_of_list, mut flipped) =
@@ -201,7 +201,7 @@ fn revocation_list_with_a_wrong_signature_is_logged_once() {
 }
 
 #[test]
-fn files_are_read_as_windows_saves_them() {
+fn files_in_windows_encodings_are_read() {
     let json: serde_json::Value =
         serde_json::from_slice(&TcbEvaluation::default().collateral()).unwrap();
     let texts = [format!("{json:#}"), json["tcb_info_issuer_chain"].as_str().unwrap().to_owned()];

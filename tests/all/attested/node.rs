@@ -21,7 +21,7 @@ fn is_attested(node: &Network) -> bool {
 }
 
 #[mosaik::network_test(sim)]
-async fn a_machine_without_the_interface_says_so(node: Network) {
+async fn missing_tee_interface_is_reported(node: Network) {
     node.tee().set_evidence_source(ConfigFs::at("/nowhere"));
     assert!(!node.tee().available() && !node.tdx().available());
     let error = node.tee().install_own_ticket().await.unwrap_err();
@@ -31,7 +31,7 @@ async fn a_machine_without_the_interface_says_so(node: Network) {
 }
 
 #[mosaik::network_test(sim)]
-async fn the_interface_for_tdx_issues_tickets_that_can_be_read(node: Network) {
+async fn tdx_interface_issues_readable_tickets(node: Network) {
     Domain::default().host(&node);
     let tdx = node.tdx();
     assert_eq!(tdx.mrtd().unwrap(), Domain::default().mrtd.into());
@@ -63,7 +63,7 @@ async fn renewal_interrupts_no_stream(here: Network, there: Network) {
 }
 
 #[mosaik::network_test(sim)]
-async fn a_failed_renewal_is_logged_and_repeated(node: Network) {
+async fn failed_renewal_is_logged_and_repeated(node: Network) {
     let log = NodeLog::listen();
     Domain::default().host(&node).with_lifetime(secs(30)).install_own_ticket().await.unwrap();
     node.tee().set_evidence_source(ConfigFs::at("/nowhere"));
@@ -75,7 +75,7 @@ async fn a_failed_renewal_is_logged_and_repeated(node: Network) {
 }
 
 #[mosaik::network_test(sim)]
-async fn a_removed_ticket_is_not_renewed(node: Network) {
+async fn removed_ticket_is_not_renewed(node: Network) {
     Domain::default().host(&node).with_lifetime(secs(30)).install_own_ticket().await.unwrap();
     node.discovery().remove_tickets_of(Tdx::CLASS);
     sleep(secs(60)).await;
@@ -94,7 +94,7 @@ async fn new_collateral_gets_into_the_ticket(node: Network) {
 }
 
 #[mosaik::network_test(sim)]
-async fn a_revocation_cuts_a_connected_peer_off(here: Network, there: Network) {
+async fn revocation_cuts_a_connected_peer_off(here: Network, there: Network) {
     let store = Endorsements::new();
     let validator = Domain::validator().with_endorsements(store.clone());
     let producer = here.streams().producer::<u64>().require_ticket(validator).build().unwrap();
@@ -130,7 +130,7 @@ async fn hardware_that_hangs_times_out(node: Network) {
 }
 
 #[test]
-fn a_whole_network_can_require_attestation() {
+fn whole_network_can_require_attestation() {
     simulate(0, async |simulation| {
         let builder = simulation.builder().require_ticket(Domain::validator());
         let first = builder.clone().build().await.unwrap();

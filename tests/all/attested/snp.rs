@@ -18,7 +18,7 @@ fn knowing(files: &[Vec<u8>]) -> Snp {
 }
 
 #[test]
-fn a_guest_that_is_open_to_its_host_is_refused() {
+fn guest_exposed_to_its_host_is_refused() {
     for (bit, reason) in [(19, "debug"), (18, "migratable")] {
         let policy = Guest::default().policy | (1 << bit);
         assert_eq!(judge_machine(Guest { policy, ..Guest::default() }), Err(reason));
@@ -39,7 +39,7 @@ fn each_firmware_version_has_a_minimum() {
 }
 
 #[test]
-fn a_root_with_the_name_of_amd_is_refused() {
+fn forged_amd_root_is_refused() {
     let amd = Snp::new().require_measurement(Guest::default().measurement);
     assert_eq!(judge(&amd, &Guest::default().peer(DAY)), Err("untrusted_root"));
 }
@@ -54,7 +54,7 @@ fn revoked_keys_are_refused_also_by_an_expired_list() {
 }
 
 #[test]
-fn the_list_of_the_root_can_be_required() {
+fn root_revocation_list_can_be_required() {
     let shown = Guest::default().peer(90 * DAY);
     assert_eq!(judge(&knowing(&[]).require_revocation_lists(), &shown), Err("no_revocation_list"));
     let list = snp::root_revocations(false, Validity::around(day(0)));
@@ -64,7 +64,7 @@ fn the_list_of_the_root_can_be_required() {
 }
 
 #[test]
-fn the_certificate_must_match_the_report() {
+fn certificate_must_match_the_report() {
     let guest = Guest::default;
     for (guest, reason) in [
         (
@@ -81,21 +81,21 @@ fn the_certificate_must_match_the_report() {
 }
 
 #[test]
-fn a_report_of_venice_is_refused_without_a_panic() {
+fn venice_report_is_refused_without_a_panic() {
     let tcb = SnpTcb::default();
     let venice = Guest { cpu: [0x1a, 0x50], tcb, certified_tcb: tcb, ..Guest::default() };
     assert_eq!(judge_machine(venice), Err("certificate_of_another_product"));
 }
 
 #[test]
-fn a_key_of_the_cloud_passes_unless_that_of_the_chip_is_required() {
+fn cloud_key_passes_unless_the_chip_key_is_required() {
     let shown = Guest { has_cloud_key: true, chip: 0, ..Guest::default() }.peer(DAY);
     assert_eq!(judge(&Guest::validator(), &shown), until_day(1));
     assert_eq!(judge(&Guest::validator().require_chip_key(), &shown), Err("configuration"));
 }
 
 #[test]
-fn the_validator_supplies_certificates_that_the_host_does_not() {
+fn validator_supplies_certificates_that_the_host_does_not() {
     for has_cloud_key in [false, true] {
         let guest = Guest { has_table: false, has_cloud_key, ..Guest::default() };
         let (files, shown) = ([guest.certificate(), snp::issuer()], guest.peer(DAY));

@@ -29,7 +29,7 @@ fn knowing(collateral: &TcbEvaluation) -> Tdx {
 }
 
 #[test]
-fn a_domain_that_is_open_to_its_host_is_refused() {
+fn domain_exposed_to_its_host_is_refused() {
     for (bit, reason) in [(0, "debug"), (4, "debug"), (29, "migratable"), (28, "configuration")] {
         let attributes = Domain::default().attributes ^ (1 << bit);
         assert_eq!(judge_machine(Domain { attributes, ..Domain::default() }), Err(reason));
@@ -79,7 +79,7 @@ fn revoked_firmware_and_keys_never_pass() {
 }
 
 #[test]
-fn a_missing_revocation_list_is_refused() {
+fn missing_revocation_list_is_refused() {
     for list in ["pck_crl", "root_ca_crl"] {
         let mut json: serde_json::Value = serde_json::from_slice(&around(0).collateral()).unwrap();
         json[list] = "".into();
@@ -91,7 +91,7 @@ fn a_missing_revocation_list_is_refused() {
 }
 
 #[test]
-fn the_chain_needs_an_accepted_root() {
+fn chain_needs_an_accepted_root() {
     let (intel, shown) =
         (Tdx::new().require_mrtd(Domain::default().mrtd), Domain::default().peer(DAY));
     assert_eq!(judge(&intel, &shown), Err("untrusted_root"));
@@ -117,7 +117,7 @@ fn other_kinds_of_quotes_are_refused() {
 }
 
 #[test]
-fn a_ticket_ends_with_its_collateral() {
+fn ticket_expires_with_its_collateral() {
     let shown = carrying(around(0)).peer(90 * DAY);
     assert_eq!(judge(&Domain::validator(), &shown), until_day(30));
     assert_eq!(judge_after(31 * DAY, &Domain::validator(), &shown), Err("collateral_expired"));
@@ -135,7 +135,7 @@ fn edited_collateral_is_refused() {
 }
 
 #[test]
-fn a_peer_cannot_roll_collateral_back() {
+fn peer_cannot_roll_collateral_back() {
     let shown = carrying(around(0)).peer(DAY);
     let later = TcbEvaluation { evaluation: 21, status: "OutOfDate", ..around(0) };
     assert_eq!(judge(&knowing(&later), &shown), Err("tcb_status"));
@@ -157,7 +157,7 @@ fn newer_collateral_of_a_peer_does_not_undo_a_revocation() {
 }
 
 #[test]
-fn another_program_is_refused_and_cannot_claim_the_right_one() {
+fn wrong_measurement_is_refused_and_cannot_be_forged() {
     let other = Domain { mrtd: [7; 48], ..Domain::default() }.peer(DAY);
     assert_eq!(judge(&Domain::validator(), &other), Err("measurement"));
     let forged = edit(&other, &[7; 48], &Domain::default().mrtd);
@@ -165,7 +165,7 @@ fn another_program_is_refused_and_cannot_claim_the_right_one() {
 }
 
 #[test]
-fn registers_are_required_of_all_or_by_variants() {
+fn registers_can_be_required_globally_or_per_variant() {
     let without_mrtd = const { Tdx::new().max_age(DAY) };
     let shown = Domain { rtmr: [0, 1, 2, 3].map(|it| [it; 48]), ..Domain::default() }.peer(DAY);
     let requires = [Tdx::require_rtmr0, Tdx::require_rtmr1, Tdx::require_rtmr2, Tdx::require_rtmr3];

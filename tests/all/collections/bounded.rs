@@ -40,7 +40,7 @@ fn entries<const N: usize>(entries: [(u64, &str); N]) -> [(u64, String, u64); N]
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn one_too_many_evicts_the_lowest(nodes: [Network; 4]) {
+async fn insert_beyond_the_bound_evicts_the_lowest(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Best, "lowest");
     for (priority, text) in [(5, "a"), (3, "b"), (4, "c")] {
         done(one.insert(priority, key(text), 0)).await;
@@ -55,7 +55,7 @@ async fn one_too_many_evicts_the_lowest(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn what_is_below_the_lowest_evicts_itself(nodes: [Network; 4]) {
+async fn insert_below_the_lowest_priority_evicts_itself(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Best, "below");
     let before = done(one.extend(entries([(5, "a"), (3, "b"), (4, "c")]))).await;
     let version = done(two.insert(2, key("d"), 0)).await;
@@ -67,7 +67,7 @@ async fn what_is_below_the_lowest_evicts_itself(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn of_equals_the_oldest_goes_first(nodes: [Network; 4]) {
+async fn oldest_of_equal_priorities_is_evicted_first(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Best, "equals");
     for (writer, text) in [(&one, "c"), (&two, "a"), (&one, "b"), (&two, "d")] {
         done(writer.insert(1, key(text), 0)).await;
@@ -88,7 +88,7 @@ async fn of_equals_the_oldest_goes_first(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn what_is_there_is_replaced_without_eviction(nodes: [Network; 4]) {
+async fn existing_key_is_replaced_without_eviction(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Best, "replaced");
     done(one.extend(entries([(5, "a"), (3, "b"), (4, "c")]))).await;
     // Below all others.
@@ -128,7 +128,7 @@ async fn extend_keeps_the_highest(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn extend_evicts_after_the_last(nodes: [Network; 4]) {
+async fn extend_evicts_after_its_last_insert(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Best, "after");
     done(one.extend(entries([(1, "a"), (2, "b"), (3, "c")]))).await;
     let version = done(two.extend(entries([(4, "d"), (9, "a")]))).await;
@@ -144,7 +144,7 @@ async fn extend_evicts_after_the_last(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn equals_in_an_extend_go_in_its_order(nodes: [Network; 4]) {
+async fn extend_evicts_equal_priorities_in_insertion_order(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Best, "extend-equals");
     let version =
         done(one.extend(entries([(1, "e"), (1, "d"), (1, "c"), (1, "b"), (1, "a")]))).await;
@@ -155,7 +155,7 @@ async fn equals_in_an_extend_go_in_its_order(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn there_is_room_again_after_removals(nodes: [Network; 4]) {
+async fn removals_free_capacity(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Best, "room");
     done(one.extend(entries([(5, "a"), (3, "b"), (4, "c")]))).await;
     done(two.remove(&key("a"))).await;
@@ -175,7 +175,7 @@ async fn there_is_room_again_after_removals(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_bound_of_one_keeps_the_highest(nodes: [Network; 4]) {
+async fn bound_of_one_keeps_the_highest(nodes: [Network; 4]) {
     type Top = BoundedPriorityQueue<u64, String, u64, 1>;
     let (one, two, reader, late) = four!(nodes, Top, "top");
     done(one.insert(5, key("a"), 0)).await;
@@ -189,7 +189,7 @@ async fn a_bound_of_one_keeps_the_highest(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_bound_of_none_keeps_nothing(nodes: [Network; 4]) {
+async fn bound_of_zero_keeps_nothing(nodes: [Network; 4]) {
     type Nothing = BoundedPriorityQueue<u64, String, u64, 0>;
     let (one, two, reader, late) = four!(nodes, Nothing, "nothing");
     done(one.insert(5, key("a"), 0)).await;
@@ -202,7 +202,7 @@ async fn a_bound_of_none_keeps_nothing(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn evictions_are_told(nodes: [Network; 2]) {
+async fn evictions_are_reported(nodes: [Network; 2]) {
     let writer = Best::new_with_config(&nodes[0], "told", config());
     let reader = Best::reader_with_config(&nodes[1], "told", config());
     online(writer.when()).await;
@@ -241,7 +241,7 @@ async fn evictions_are_told(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn many_at_once_leave_the_same_everywhere(nodes: [Network; 4]) {
+async fn concurrent_inserts_converge_on_all_members(nodes: [Network; 4]) {
     type Ten = BoundedPriorityQueue<u64, String, u64, 10>;
     let (one, two, reader, late) = four!(nodes, Ten, "many");
     let writes = (0..100_u64).map(|number| {
@@ -262,7 +262,7 @@ async fn many_at_once_leave_the_same_everywhere(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn other_bounds_are_other_collections(nodes: [Network; 1]) {
+async fn different_bounds_are_different_collections(nodes: [Network; 1]) {
     let three = Best::new_with_config(&nodes[0], "bounds", config());
     let four =
         BoundedPriorityQueue::<u64, String, u64, 4>::new_with_config(&nodes[0], "bounds", config());
@@ -276,7 +276,7 @@ async fn other_bounds_are_other_collections(nodes: [Network; 1]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn it_is_opened_by_its_definition(nodes: [Network; 2]) {
+async fn definition_opens_the_queue(nodes: [Network; 2]) {
     const BEST: CollectionDef<Best> = CollectionDef::new(mosaik::unique_id!("best"));
     let writer: PriorityQueueWriter<u64, String, u64, 3> = BEST.writer(&nodes[0]);
     let reader: PriorityQueueReader<u64, String, u64, 3> = BEST.reader(&nodes[1]);

@@ -82,7 +82,7 @@ async fn follow(node: &Network, map: &MapWriter<u64, Bytes>) -> MapReader<u64, B
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_reads_late_gets_current_while_thousands_of_writes_a_second_go_on_and_stays_so() {
+async fn late_reader_catches_up_and_stays_current_under_heavy_writes() {
     let [one, two, three] = nodes().await;
     let map = Numbers::new_with_config(&one, "busy", config());
     within(secs(20), "the map's start", map.when().online()).await;
@@ -119,7 +119,7 @@ async fn who_reads_late_gets_current_while_thousands_of_writes_a_second_go_on_an
 const MEGABYTES: &str = "32";
 
 #[test]
-fn a_snapshot_takes_less_than_half_as_much_again_as_it_is_long() {
+fn snapshot_transfer_overhead_is_under_half_its_size() {
     let program = env!("CARGO_BIN_EXE_test-node");
     let measured =
         Process::start(Command::new(program).args([&unique_name(), "transfer", MEGABYTES]))

@@ -30,7 +30,7 @@ impl<const W: bool> Reads for Cell<u64, W> {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn it_is_empty_at_first(nodes: [Network; 4]) {
+async fn new_cell_is_empty(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Limit, "empty");
     let late = late().await;
     for cell in [&one as &dyn Reads, &two, &reader, &late] {
@@ -72,7 +72,7 @@ async fn clear_empties(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn what_was_there_before_is_answered(nodes: [Network; 4]) {
+async fn writes_return_the_previous_value(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Limit, "answers");
     assert_eq!(done(one.clear_and_get()).await.1, None);
     assert_eq!(done(one.write_and_get(1)).await.1, None);
@@ -105,7 +105,7 @@ async fn compare_exchange_fills_replaces_and_empties(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn compare_and_set_fails_unless_it_sets([node]: [Network; 1]) {
+async fn compare_and_set_fails_on_mismatch([node]: [Network; 1]) {
     use mosaik::collections::{Cell, Error::Mismatch, Map, PriorityQueue};
     let (cell, map) = (Cell::<u8>::new(&node, "cell"), Map::<u8, u8>::new(&node, "map"));
     let queue = PriorityQueue::<u8, u8, u8>::new(&node, "queue");
@@ -123,7 +123,7 @@ async fn compare_and_set_fails_unless_it_sets([node]: [Network; 1]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn an_exchange_that_does_not_match_changes_nothing(nodes: [Network; 4]) {
+async fn exchange_that_does_not_match_changes_nothing(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Limit, "mismatch");
     let first = done(one.compare_exchange(Some(1), Some(2))).await;
     assert_eq!(one.value(), None);
@@ -138,7 +138,7 @@ async fn an_exchange_that_does_not_match_changes_nothing(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn try_exchange_says_whether_it_was_done(nodes: [Network; 2]) {
+async fn try_exchange_reports_success(nodes: [Network; 2]) {
     let [one, two] =
         [0, 1].map(|node: usize| Limit::new_with_config(&nodes[node], "try", config()));
     online(one.when()).await;
@@ -155,7 +155,7 @@ async fn try_exchange_says_whether_it_was_done(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn one_of_several_wins_an_exchange(nodes: [Network; 3]) {
+async fn concurrent_exchanges_have_one_winner(nodes: [Network; 3]) {
     let cells = nodes.map(|node| (Limit::new_with_config(&node, "race", config()), node));
     for (cell, _) in &cells {
         online(cell.when()).await;
@@ -171,7 +171,7 @@ async fn one_of_several_wins_an_exchange(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn it_is_updated_by_several_without_loss(nodes: [Network; 3]) {
+async fn concurrent_updates_are_not_lost(nodes: [Network; 3]) {
     let cells = nodes.map(|node| (Limit::new_with_config(&node, "update", config()), node));
     for (cell, _) in &cells {
         online(cell.when()).await;
@@ -191,7 +191,7 @@ async fn it_is_updated_by_several_without_loss(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn changes_are_told_in_order_with_their_versions(nodes: [Network; 2]) {
+async fn changes_are_reported_in_order_with_versions(nodes: [Network; 2]) {
     let writer = Limit::new_with_config(&nodes[0], "changes", config());
     let reader = Limit::reader_with_config(&nodes[1], "changes", config());
     online(writer.when()).await;
@@ -221,7 +221,7 @@ async fn changes_are_told_in_order_with_their_versions(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_snapshot_stays_what_it_is(nodes: [Network; 2]) {
+async fn snapshot_ignores_later_writes(nodes: [Network; 2]) {
     let cell = Limit::new_with_config(&nodes[0], "snapshot", config().snapshot_every(5));
     online(cell.when()).await;
     for value in 0..20 {
@@ -243,7 +243,7 @@ async fn a_snapshot_stays_what_it_is(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn what_cannot_be_written_is_given_back(nodes: [Network; 2]) {
+async fn failed_write_returns_its_input(nodes: [Network; 2]) {
     let blob = Cell::<Vec<u8>>::new_with_config(&nodes[0], "large", config());
     online(blob.when()).await;
     match blob.write(vec![7; 9 << 20]).await {
@@ -265,7 +265,7 @@ async fn what_cannot_be_written_is_given_back(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn published_names_open_it(nodes: [Network; 2]) {
+async fn published_names_open_the_cell(nodes: [Network; 2]) {
     let writer: CellWriter<String> =
         <Cell<String> as CollectionFromDef>::writer(&nodes[0], "def".into());
     let reader = CellReader::<String>::reader(&nodes[1], "def".into());

@@ -26,7 +26,7 @@ pub struct Works {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn commands_of_many_fields_are_sent_and_carried_out_together(nodes: [Network; 2]) {
+async fn commands_on_several_fields_apply_together(nodes: [Network; 2]) {
     let works = Works::writer(&nodes[0]);
     let reader = Works::reader(&nodes[1]);
     online(works.when()).await;
@@ -63,7 +63,7 @@ async fn commands_of_many_fields_are_sent_and_carried_out_together(nodes: [Netwo
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_command_does_what_the_method_of_its_name_does(node: Network) {
+async fn command_matches_the_method_of_the_same_name(node: Network) {
     let map = Map::<u8, u8>::new_with_config(&node, "map", config());
     let set = Set::<u8>::new_with_config(&node, "set", config());
     let vec = Vec::<u8>::new_with_config(&node, "vec", config());
@@ -119,7 +119,7 @@ async fn a_command_does_what_the_method_of_its_name_does(node: Network) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn commands_that_are_not_carried_out_are_given_back(node: Network) {
+async fn failed_commands_are_returned(node: Network) {
     let works = Works::writer(&node);
     online(works.when()).await;
     let large = vec![WorksCommand::Log(VecCommand::PushBack("x".repeat(9 << 20)))];
@@ -133,7 +133,7 @@ async fn commands_that_are_not_carried_out_are_given_back(node: Network) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn entries_that_end_are_inserted_in_transactions_too(nodes: [Network; 1]) {
+async fn transactions_insert_expiring_entries(nodes: [Network; 1]) {
     let works = Works::writer(&nodes[0]);
     online(works.when()).await;
     let inserted = works.transaction(|tx| {

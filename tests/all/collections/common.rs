@@ -25,7 +25,7 @@ use crate::tickets::{For, ticket};
 type Scores = Map<u64, u64>;
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn the_next_write_is_awaited_on_every_member(nodes: [Network; 4]) {
+async fn next_write_is_awaited_on_every_member(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Scores, "updated");
     let first = done(one.insert(1, 1)).await;
     let late = late().await;
@@ -70,7 +70,7 @@ where
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn every_write_gives_back_what_it_could_not_write(nodes: [Network; 1]) {
+async fn every_failed_write_returns_its_input(nodes: [Network; 1]) {
     let [node] = &nodes;
     let strict = || config().with_quorum(Quorum::Strict(3));
     let map = Scores::new_with_config(node, "map", strict());
@@ -138,7 +138,7 @@ async fn unencoded<V: std::fmt::Debug, T>(write: impl Future<Output = Result<V, 
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn what_cannot_be_encoded_is_given_back(nodes: [Network; 1]) {
+async fn unencodable_value_is_returned(nodes: [Network; 1]) {
     let [node] = &nodes;
     let map = Map::<Picky, Picky>::new_with_config(node, "map", config());
     let list = List::<Picky>::new_with_config(node, "vec", config());
@@ -201,7 +201,7 @@ async fn impossible_options_are_refused(nodes: [Network; 1]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn values_are_compared_by_what_they_are_encoded_to(nodes: [Network; 1]) {
+async fn values_are_compared_by_encoding(nodes: [Network; 1]) {
     let map = Map::<u8, f64>::new_with_config(&nodes[0], "floats", config());
     online(map.when()).await;
     done(map.extend([(1, f64::NAN), (2, 0.0)])).await;
@@ -212,7 +212,7 @@ async fn values_are_compared_by_what_they_are_encoded_to(nodes: [Network; 1]) {
 
 /// A hash map is encoded in another order each time that it is decoded.
 #[mosaik::network_test(sim, seed = 1)]
-async fn values_without_an_order_are_updated(nodes: [Network; 1]) {
+async fn unordered_values_can_be_updated(nodes: [Network; 1]) {
     type Scores = HashMap<u64, u64>;
     let map = Map::<u64, Scores>::new_with_config(&nodes[0], "unordered", config());
     let cell = Cell::<Scores>::new_with_config(&nodes[0], "unordered", config());
@@ -233,7 +233,7 @@ async fn values_without_an_order_are_updated(nodes: [Network; 1]) {
 
 /// Whoever waits for a write has the collection open.
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_write_is_waited_for_without_a_handle(nodes: [Network; 2]) {
+async fn write_can_be_awaited_without_a_handle(nodes: [Network; 2]) {
     let map = Map::<u64, u64>::new_with_config(&nodes[0], "write", config());
     let written = map.insert(1, 2);
     drop(map);
@@ -242,7 +242,7 @@ async fn a_write_is_waited_for_without_a_handle(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_collection_ends_with_its_network(nodes: [Network; 2]) {
+async fn collection_ends_with_its_network(nodes: [Network; 2]) {
     let [node, other] = nodes;
     let map = Scores::new_with_config(&node, "ends", config());
     let there = Scores::new_with_config(&other, "ends", config());
@@ -267,7 +267,7 @@ async fn a_collection_ends_with_its_network(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn how_members_were_once_brought_up_to_date_is_no_difference(nodes: [Network; 2]) {
+async fn legacy_sync_options_do_not_affect_identity(nodes: [Network; 2]) {
     #[expect(deprecated)]
     let sync = mosaik::collections::SyncConfig::default();
     let sync = sync.with_fetch_batch_size(1).with_snapshot_ttl(secs(1));
@@ -284,7 +284,7 @@ async fn how_members_were_once_brought_up_to_date_is_no_difference(nodes: [Netwo
 const DOOR: mosaik::UniqueId = mosaik::unique_id!("tests.collections.door");
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_has_no_ticket_stays_outside(nodes: [Network; 4]) {
+async fn peer_without_a_ticket_is_refused(nodes: [Network; 4]) {
     for node in &nodes[..3] {
         node.discovery().add_ticket(ticket(node, DOOR, Expiration::Never)).unwrap();
     }

@@ -18,7 +18,7 @@ const READ: ReaderDef<Map<String, u64>> = SCORES.as_reader();
 const WRITE: WriterDef<Map<String, u64>> = SCORES.as_writer();
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn definitions_open_both_sides(nodes: [Network; 4]) {
+async fn definitions_open_writers_and_readers(nodes: [Network; 4]) {
     let writer = SCORES.writer(&nodes[0]);
     let version = done(writer.insert("a".into(), 1)).await;
     let readers = [
@@ -42,7 +42,7 @@ collection!(pub(crate) reader Shown = mosaik::collections::Vec<u64>, ID);
 collection!(writer Written<T: mosaik::collections::Value> = mosaik::collections::Cell<T>, unique_id!("x"),);
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_declaration_opens_what_it_names(nodes: [Network; 2]) {
+async fn declaration_opens_the_named_collection(nodes: [Network; 2]) {
     let writer: WriterOf<Points> = Points::writer(&nodes[0]);
     let version = done(writer.insert("a".into(), 1)).await;
     let reader: ReaderOf<Points> =
@@ -54,7 +54,7 @@ async fn a_declaration_opens_what_it_names(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn one_side_is_for_everybody_and_the_other_for_this_crate(nodes: [Network; 2]) {
+async fn reader_and_writer_visibility_can_differ(nodes: [Network; 2]) {
     // The inherent functions of the crate, and the trait's.
     let shown = Shown::writer(&nodes[0]);
     let version = done(shown.push_back(7)).await;

@@ -40,7 +40,7 @@ fn only_a_majority_of_twenty_writers_founds_their_collection() {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn the_warning_about_too_many_founders_names_the_setting(nodes: [Network; 6]) {
+async fn warning_about_too_many_founders_names_the_setting(nodes: [Network; 6]) {
     let log = NodeLog::listen();
     let maps: Vec<_> = nodes.iter().map(|node| open(node, None)).collect();
     let event = within(secs(20), "the report", maps[0].events().recv()).await;
@@ -67,7 +67,7 @@ impl Number {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn the_attributes_take_expected_founders(nodes: [Network; 6]) {
+async fn attributes_take_expected_founders(nodes: [Network; 6]) {
     let structs: Vec<_> = nodes.iter().map(Shared::writer).collect();
     let key = || GroupKey::from_secret("many");
     let groups: Vec<_> = nodes.iter().map(|node| Number::join(node, key())).collect();

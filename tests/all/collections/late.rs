@@ -22,7 +22,7 @@ fn key(text: &str) -> String {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn all_fields_come_in_one_snapshot_with_what_ends_their_entries(nodes: [Network; 3]) {
+async fn late_member_gets_all_fields_and_expiries_in_one_snapshot(nodes: [Network; 3]) {
     let [one, two, three] = nodes;
     let shop = Shop::writer(&one);
     let other = Shop::writer(&two);

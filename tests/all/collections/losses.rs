@@ -33,7 +33,7 @@ fn lost(event: &CollectionEvent) -> (usize, usize, usize) {
 
 /// The first thing that is tried with two nodes.
 #[mosaik::network_test(sim, seed = 1, seeds = 4)]
-async fn two_writers_of_which_one_is_killed_say_what_is_needed(mut nodes: [Network; 3]) {
+async fn survivor_of_two_writers_reports_the_missing_quorum(mut nodes: [Network; 3]) {
     let log = NodeLog::listen();
     let survivor = Scores::writer_with_config(&nodes[0], "two", config());
     let killed = Scores::writer_with_config(&nodes[1], "two", config());
@@ -74,7 +74,7 @@ async fn two_writers_of_which_one_is_killed_say_what_is_needed(mut nodes: [Netwo
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn one_of_three_writers_says_that_it_is_left(nodes: [Network; 4]) {
+async fn last_of_three_writers_reports_the_missing_quorum(nodes: [Network; 4]) {
     let maps = [0, 1, 2].map(|at| Scores::writer_with_config(&nodes[at], "three", config()));
     let reader = Scores::reader_with_config(&nodes[3], "three", config());
     let [mut at_writer, mut at_reader] = [maps[0].events(), reader.events()];
@@ -90,7 +90,7 @@ async fn one_of_three_writers_says_that_it_is_left(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_reader_says_that_there_is_no_writer(nodes: [Network; 2]) {
+async fn reader_reports_missing_writers(nodes: [Network; 2]) {
     let reader = Scores::reader_with_config(&nodes[0], "unwritten", config());
     let mut events = reader.events();
     assert_eq!(outage(&mut events).await, CollectionEvent::NoWriters);
@@ -101,7 +101,7 @@ async fn a_reader_says_that_there_is_no_writer(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_strict_collection_says_how_many_writers_it_waits_for(nodes: [Network; 3]) {
+async fn strict_collection_reports_how_many_writers_it_needs(nodes: [Network; 3]) {
     let strict = || config().with_quorum(Quorum::Strict(3));
     let one = Scores::writer_with_config(&nodes[0], "strict", strict());
     let two = Scores::writer_with_config(&nodes[1], "strict", strict());
@@ -119,7 +119,7 @@ async fn a_strict_collection_says_how_many_writers_it_waits_for(nodes: [Network;
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn other_element_types_elsewhere_are_told(nodes: [Network; 2]) {
+async fn element_type_mismatch_is_reported(nodes: [Network; 2]) {
     let one = Scores::writer_with_config(&nodes[0], "mixed", config());
     let mut events = one.events();
     online(one.when()).await;
@@ -145,7 +145,7 @@ pub struct World {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn replicated_structs_tell_their_events(nodes: [Network; 2]) {
+async fn replicated_structs_emit_events(nodes: [Network; 2]) {
     let log = Log::writer(&nodes[0]);
     let mut of_field = log.events().events();
     let world = World::writer(&nodes[0]);

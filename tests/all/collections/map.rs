@@ -78,7 +78,7 @@ async fn all_members_iterate_in_the_same_order(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn extend_is_one_write_in_which_the_last_counts(nodes: [Network; 4]) {
+async fn extend_is_one_write_and_the_last_value_wins(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Scores, "extend");
     let before = done(two.insert(key("a"), 9)).await;
     let entries = [(key("a"), 1), (key("b"), 2), (key("a"), 3)];
@@ -91,7 +91,7 @@ async fn extend_is_one_write_in_which_the_last_counts(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn nothing_to_extend_or_remove_is_no_write(nodes: [Network; 1]) {
+async fn empty_extend_or_remove_writes_nothing(nodes: [Network; 1]) {
     let map = Scores::new_with_config(&nodes[0], "empty", config());
     // Even before it is online.
     assert_eq!(done(map.extend([])).await.0.0, 0);
@@ -122,7 +122,7 @@ async fn removals(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn what_was_there_before_is_answered(nodes: [Network; 4]) {
+async fn writes_return_the_previous_value(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Scores, "answers");
     assert_eq!(done(one.insert_and_get(key("a"), 1)).await.1, None);
     assert_eq!(done(two.insert_and_get(key("a"), 2)).await.1, Some(1));
@@ -158,7 +158,7 @@ async fn compare_exchange_inserts_replaces_and_removes(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn entries_are_updated_by_several_without_loss(nodes: [Network; 3]) {
+async fn concurrent_updates_are_not_lost(nodes: [Network; 3]) {
     let maps = nodes.map(|node| (Scores::new_with_config(&node, "update", config()), node));
     for (map, _) in &maps {
         online(map.when()).await;
@@ -180,7 +180,7 @@ async fn entries_are_updated_by_several_without_loss(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn an_iterator_keeps_what_it_began_with(nodes: [Network; 1]) {
+async fn iterator_ignores_later_writes(nodes: [Network; 1]) {
     let map = Scores::new_with_config(&nodes[0], "iter", config());
     online(map.when()).await;
     let version = done(map.extend((0..100).map(|number| (format!("{number}"), number)))).await;
@@ -195,7 +195,7 @@ async fn an_iterator_keeps_what_it_began_with(nodes: [Network; 1]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn entries_with_a_deadline_end(nodes: [Network; 4]) {
+async fn entries_expire_at_their_deadline(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Scores, "deadlines");
     let second = Duration::from_secs(1);
     done(one.insert_for(key("short"), 1, second)).await;
@@ -236,7 +236,7 @@ async fn deadlines_outlive_the_leader(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn entries_of_a_member_end_with_it(nodes: [Network; 3]) {
+async fn member_entries_expire_with_their_member(nodes: [Network; 3]) {
     let [one, two, three] = nodes;
     let here = Scores::new_with_config(&one, "presence", config());
     let there = Scores::new_with_config(&two, "presence", config());
@@ -257,7 +257,7 @@ async fn entries_of_a_member_end_with_it(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn entries_of_a_member_end_when_it_closes_the_map(nodes: [Network; 2]) {
+async fn member_entries_expire_when_it_closes_the_map(nodes: [Network; 2]) {
     let here = Scores::new_with_config(&nodes[0], "closed", config());
     let there = Scores::new_with_config(&nodes[1], "closed", config());
     online(here.when()).await;
@@ -269,7 +269,7 @@ async fn entries_of_a_member_end_when_it_closes_the_map(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn entries_of_a_member_end_when_it_has_started_anew(mut nodes: [Network; 3]) {
+async fn member_entries_expire_when_it_restarts(mut nodes: [Network; 3]) {
     let mut maps = nodes.each_ref().map(|node| Scores::new_with_config(node, "anew", config()));
     for map in &maps {
         online(map.when()).await;
@@ -285,7 +285,7 @@ async fn entries_of_a_member_end_when_it_has_started_anew(mut nodes: [Network; 3
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn changes_are_told_in_order_with_their_versions(nodes: [Network; 2]) {
+async fn changes_are_reported_in_order_with_versions(nodes: [Network; 2]) {
     let writer = Scores::new_with_config(&nodes[0], "changes", config());
     let reader = Scores::reader_with_config(&nodes[1], "changes", config());
     online(writer.when()).await;
@@ -316,7 +316,7 @@ async fn changes_are_told_in_order_with_their_versions(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn whoever_listens_too_slowly_is_told_so(nodes: [Network; 2]) {
+async fn slow_listener_is_notified_of_lag(nodes: [Network; 2]) {
     let writer = Scores::new_with_config(&nodes[0], "lagged", config());
     online(writer.when()).await;
     let mut changes = writer.changes();
@@ -340,7 +340,7 @@ async fn whoever_listens_too_slowly_is_told_so(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn what_cannot_be_written_is_given_back(nodes: [Network; 2]) {
+async fn failed_write_returns_its_input(nodes: [Network; 2]) {
     let map = Map::<u64, Vec<u8>>::new_with_config(&nodes[0], "large", config());
     online(map.when()).await;
     match map.insert(1, vec![7; 9 << 20]).await {

@@ -14,7 +14,7 @@ use tokio::time::sleep;
 use super::online;
 
 #[test]
-fn seventy_readers_get_the_entry_and_keep_no_writer_out() {
+fn seventy_readers_sync_without_blocking_a_writer() {
     simulate(7, async |simulation| {
         let mut nodes = simulation.nodes(72).await;
         let (old, new) = (nodes.remove(0), nodes.remove(0));
@@ -37,7 +37,7 @@ fn seventy_readers_get_the_entry_and_keep_no_writer_out() {
 
 #[test]
 #[ignore = "65 writers take half a minute"]
-fn a_writer_beyond_the_limit_says_why_it_waits_and_joins_when_another_leaves() {
+fn writer_beyond_the_limit_reports_it_and_joins_when_another_leaves() {
     simulate(7, async |simulation| {
         let (nodes, log) = (simulation.nodes(65).await, NodeLog::listen());
         let mut maps: Vec<_> =
@@ -75,14 +75,14 @@ async fn lag_of_newcomer(nodes: &[Network], bandwidth: u64, seconds: u64) -> u64
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_newcomer_catches_up_if_its_link_is_faster_than_the_writes(nodes: [Network; 2]) {
+async fn newcomer_catches_up_if_its_link_is_faster_than_the_writes(nodes: [Network; 2]) {
     let log = NodeLog::listen();
     assert!(lag_of_newcomer(&nodes, 1_400_000, 120).await <= 1);
     assert_eq!(log.lines(), "");
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_link_that_is_slower_than_the_writes_is_reported_with_both_rates(nodes: [Network; 2]) {
+async fn link_that_is_slower_than_the_writes_is_reported_with_both_rates(nodes: [Network; 2]) {
     let log = NodeLog::listen();
     assert!(lag_of_newcomer(&nodes, 500_000, 35).await > 35);
     let (lines, peer) = (log.lines(), nodes[1].local().id().fmt_short());

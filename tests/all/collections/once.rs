@@ -29,7 +29,7 @@ impl<const W: bool> Reads for Once<u64, W> {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn it_is_empty_at_first(nodes: [Network; 4]) {
+async fn new_once_is_empty(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Seed, "empty");
     let late = late().await;
     for once in [&one as &dyn Reads, &two, &reader, &late] {
@@ -39,7 +39,7 @@ async fn it_is_empty_at_first(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn the_first_write_counts(nodes: [Network; 4]) {
+async fn first_write_wins(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Seed, "once");
     let first = done(one.write(1)).await;
     assert_eq!(one.value(), Some(1), "the writer shows it at once");
@@ -67,7 +67,7 @@ async fn set_is_a_write(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_was_first_is_answered(nodes: [Network; 4]) {
+async fn write_reports_whether_it_was_first(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Seed, "answers");
     let (first, was_first) = done(two.try_write(1)).await;
     assert!(was_first);
@@ -80,7 +80,7 @@ async fn who_was_first_is_answered(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn what_counts_is_answered(nodes: [Network; 4]) {
+async fn write_returns_the_winning_value(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Seed, "counts");
     assert_eq!(done(one.write_and_get(4)).await.1, None);
     let (version, counts) = done(two.write_and_get(5)).await;
@@ -92,7 +92,7 @@ async fn what_counts_is_answered(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn one_of_several_writers_is_first(nodes: [Network; 4]) {
+async fn concurrent_writes_have_one_winner(nodes: [Network; 4]) {
     let [one, two, three, four] = nodes;
     let writers = [&one, &two, &three].map(|node| Seed::new_with_config(node, "race", config()));
     let reader = Seed::reader_with_config(&four, "race", config());
@@ -117,7 +117,7 @@ async fn one_of_several_writers_is_first(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_value_that_is_there_is_not_waited_for(nodes: [Network; 4]) {
+async fn await_value_returns_an_existing_value_immediately(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Seed, "there");
     let version = done(one.write(7)).await;
     let late = late().await;
@@ -132,7 +132,7 @@ async fn a_value_that_is_there_is_not_waited_for(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_value_is_waited_for_on_every_member(nodes: [Network; 4]) {
+async fn await_value_resolves_on_every_member(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Seed, "waiting");
     let waiting = [one.await_value().boxed(), two.await_value().boxed()];
     let waiting = waiting.into_iter().chain([reader.await_value().boxed()]);
@@ -146,7 +146,7 @@ async fn a_value_is_waited_for_on_every_member(nodes: [Network; 4]) {
 
 /// Before there is anybody to write it.
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_value_is_waited_for_before_the_collection_is_online(nodes: [Network; 2]) {
+async fn await_value_can_start_offline(nodes: [Network; 2]) {
     let reader = Seed::reader_with_config(&nodes[0], "early", config());
     let waiting = tokio::spawn(reader.await_value());
     tokio::time::sleep(secs(3)).await;
@@ -156,7 +156,7 @@ async fn a_value_is_waited_for_before_the_collection_is_online(nodes: [Network; 
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_write_before_the_first_poll_is_not_missed(nodes: [Network; 2]) {
+async fn write_before_the_first_poll_is_not_missed(nodes: [Network; 2]) {
     let writer = Seed::new_with_config(&nodes[0], "poll", config());
     let reader = Seed::reader_with_config(&nodes[1], "poll", config());
     online(writer.when()).await;
@@ -168,7 +168,7 @@ async fn a_write_before_the_first_poll_is_not_missed(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn whoever_stops_waiting_can_begin_again(nodes: [Network; 1]) {
+async fn await_value_is_cancel_safe(nodes: [Network; 1]) {
     let once = Seed::new_with_config(&nodes[0], "cancel", config());
     online(once.when()).await;
     let mut value = Box::pin(once.await_value());
@@ -181,7 +181,7 @@ async fn whoever_stops_waiting_can_begin_again(nodes: [Network; 1]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn the_change_is_told_once(nodes: [Network; 2]) {
+async fn change_is_reported_once(nodes: [Network; 2]) {
     let writer = Seed::new_with_config(&nodes[0], "changes", config());
     let reader = Seed::reader_with_config(&nodes[1], "changes", config());
     online(writer.when()).await;
@@ -198,7 +198,7 @@ async fn the_change_is_told_once(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_late_reader_gets_a_snapshot(nodes: [Network; 2]) {
+async fn late_reader_gets_a_snapshot(nodes: [Network; 2]) {
     let config = config().snapshot_every(5);
     let writer = Seed::new_with_config(&nodes[0], "snapshot", config.clone());
     online(writer.when()).await;
@@ -216,7 +216,7 @@ async fn a_late_reader_gets_a_snapshot(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn what_cannot_be_written_is_given_back(nodes: [Network; 2]) {
+async fn failed_write_returns_its_input(nodes: [Network; 2]) {
     let blob = Once::<Vec<u8>>::new_with_config(&nodes[0], "large", config());
     online(blob.when()).await;
     match blob.write(vec![7; 9 << 20]).await {
@@ -234,7 +234,7 @@ async fn what_cannot_be_written_is_given_back(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn published_names_open_it(nodes: [Network; 2]) {
+async fn published_names_open_the_once(nodes: [Network; 2]) {
     let writer: OnceWriter<String> =
         <Once<String> as CollectionFromDef>::writer(&nodes[0], "def".into());
     let reader = OnceReader::<String>::reader(&nodes[1], "def".into());

@@ -12,7 +12,7 @@ use super::{config, done, online, reach};
 type Scores = Map<String, u64>;
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_writer_alone_is_online_by_itself(nodes: [Network; 1]) {
+async fn sole_writer_comes_online(nodes: [Network; 1]) {
     let map = Scores::new_with_config(&nodes[0], "alone", config());
     online(map.when()).await;
     assert_eq!((map.version().0.0, map.len()), (0, 0));
@@ -21,7 +21,7 @@ async fn a_writer_alone_is_online_by_itself(nodes: [Network; 1]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_reader_is_online_only_with_a_writer(nodes: [Network; 2]) {
+async fn reader_is_online_only_with_a_writer(nodes: [Network; 2]) {
     let reader: MapReader<String, u64> = Scores::reader_with_config(&nodes[0], "late", config());
     let waited = tokio::time::timeout(secs(5), reader.when().online()).await;
     assert!(waited.is_err(), "there is nobody to read from");
@@ -38,7 +38,7 @@ async fn a_reader_is_online_only_with_a_writer(nodes: [Network; 2]) {
 
 /// What only readers know is given up: they do not vote, and so cannot go on with it.
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_sole_writer_that_is_killed_begins_anew_beside_its_readers(mut nodes: [Network; 3]) {
+async fn killed_sole_writer_restarts_empty_beside_its_readers(mut nodes: [Network; 3]) {
     let writer = Scores::writer_with_config(&nodes[0], "killed", config());
     let readers = [1, 2].map(|at| Scores::reader_with_config(&nodes[at], "killed", config()));
     let version = done(writer.extend([("a".into(), 1), ("b".into(), 2)])).await;
@@ -61,7 +61,7 @@ async fn a_sole_writer_that_is_killed_begins_anew_beside_its_readers(mut nodes: 
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_writer_elsewhere_takes_over_from_one_that_has_closed(nodes: [Network; 3]) {
+async fn new_writer_takes_over_from_a_closed_one(nodes: [Network; 3]) {
     let writer = Scores::writer_with_config(&nodes[0], "closed", config());
     let reader = Scores::reader_with_config(&nodes[1], "closed", config());
     reach(reader.when(), done(writer.insert("a".into(), 1)).await).await;
@@ -75,7 +75,7 @@ async fn a_writer_elsewhere_takes_over_from_one_that_has_closed(nodes: [Network;
 
 /// It gets a snapshot, and then what was written since.
 #[mosaik::network_test(sim, seed = 1, seeds = 4)]
-async fn who_comes_late_is_online_with_all_that_there_was(nodes: [Network; 2]) {
+async fn late_member_comes_online_with_the_full_state(nodes: [Network; 2]) {
     let config = config().snapshot_every(100);
     let writer = Scores::writer_with_config(&nodes[0], "all", config.clone());
     online(writer.when()).await;
@@ -106,7 +106,7 @@ async fn handles_on_one_node_share_a_replica(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_reader_is_dropped_and_made_again(nodes: [Network; 2]) {
+async fn dropped_reader_can_be_reopened(nodes: [Network; 2]) {
     let writer = Scores::writer_with_config(&nodes[0], "again", config());
     let version = done(writer.insert("a".into(), 1)).await;
     for round in 0..3 {
@@ -118,7 +118,7 @@ async fn a_reader_is_dropped_and_made_again(nodes: [Network; 2]) {
 
 /// The reader's node becomes a member like others.
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_writer_beside_a_reader_founds_the_collection(nodes: [Network; 1]) {
+async fn writer_beside_a_reader_founds_the_collection(nodes: [Network; 1]) {
     let reader = Scores::reader_with_config(&nodes[0], "grown", config());
     let waited = tokio::time::timeout(secs(3), reader.when().online()).await;
     assert!(waited.is_err());
@@ -129,7 +129,7 @@ async fn a_writer_beside_a_reader_founds_the_collection(nodes: [Network; 1]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_reader_that_becomes_a_writer_keeps_the_collection_alive(nodes: [Network; 2]) {
+async fn reader_that_becomes_a_writer_keeps_the_collection_alive(nodes: [Network; 2]) {
     let writer = Scores::writer_with_config(&nodes[0], "kept", config());
     let reader = Scores::reader_with_config(&nodes[1], "kept", config());
     let version = done(writer.insert("a".into(), 1)).await;
@@ -155,7 +155,7 @@ async fn a_reader_that_becomes_a_writer_keeps_the_collection_alive(nodes: [Netwo
 
 /// Nobody waits for writers that discovery has forgotten, and a reader that knew them does not either.
 #[mosaik::network_test(sim, seed = 1)]
-async fn new_writers_of_a_strict_collection_begin_anew_beside_a_reader(nodes: [Network; 7]) {
+async fn new_writers_refound_a_strict_collection_beside_a_reader(nodes: [Network; 7]) {
     let strict = || config().with_quorum(Quorum::Strict(3));
     let open = |at: usize| Scores::writer_with_config(&nodes[at], "strict", strict());
     let writers = [0, 1, 2].map(open);
@@ -172,7 +172,7 @@ async fn new_writers_of_a_strict_collection_begin_anew_beside_a_reader(nodes: [N
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn other_ids_and_kinds_are_other_collections(nodes: [Network; 1]) {
+async fn different_ids_and_kinds_are_different_collections(nodes: [Network; 1]) {
     let one = Scores::writer_with_config(&nodes[0], "one", config());
     let two = Scores::writer_with_config(&nodes[0], "two", config());
     assert_ne!(one.group_id(), two.group_id());
@@ -201,7 +201,7 @@ async fn other_element_types_or_options_are_refused(nodes: [Network; 1]) {
 
 /// The published names of readers.
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_reader_type_opens_readers(nodes: [Network; 2]) {
+async fn reader_type_opens_readers(nodes: [Network; 2]) {
     let writer = <Scores as CollectionFromDef>::writer(&nodes[0], "def".into());
     let reader = MapReader::<String, u64>::reader(&nodes[1], "def".into());
     let version = done(writer.insert("a".into(), 1)).await;

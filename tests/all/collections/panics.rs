@@ -53,7 +53,7 @@ async fn refused<V: Debug, T>(write: impl Future<Output = Result<V, Error<T>>>) 
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_map_refuses_what_panics_and_goes_on(nodes: [Network; 3]) {
+async fn map_refuses_a_panicking_write_and_stays_online(nodes: [Network; 3]) {
     let [one, two] =
         [0, 1].map(|node| Map::<Moody, Moody>::new_with_config(&nodes[node], "map", config()));
     let reader = Map::<Moody, Moody>::reader_with_config(&nodes[2], "map", config());
@@ -73,7 +73,7 @@ async fn a_map_refuses_what_panics_and_goes_on(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn the_other_collections_do_as_well(nodes: [Network; 2]) {
+async fn other_collections_refuse_a_panicking_write(nodes: [Network; 2]) {
     let [one, two] = &nodes;
     let list = List::<Moody>::new_with_config(one, "vec", config());
     let set = Set::<Moody>::new_with_config(one, "set", config());
@@ -102,7 +102,7 @@ async fn the_other_collections_do_as_well(nodes: [Network; 2]) {
 type Jobs<const IS_WRITER: bool> = PriorityQueue<Moody, Moody, Moody, { u64::MAX }, IS_WRITER>;
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_queue_refuses_priorities_that_cannot_be_compared(nodes: [Network; 2]) {
+async fn queue_refuses_priorities_that_cannot_be_compared(nodes: [Network; 2]) {
     let jobs = Jobs::<true>::new_with_config(&nodes[0], "queue", config());
     let there = Jobs::<true>::reader_with_config(&nodes[1], "queue", config());
     // Also the first one, which is compared with nothing.
@@ -143,7 +143,7 @@ impl Ord for Money {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn nothing_is_left_of_a_write_that_panicked_half_way(nodes: [Network; 2]) {
+async fn panicking_write_leaves_no_partial_state(nodes: [Network; 2]) {
     type Bids<const IS_WRITER: bool> = PriorityQueue<Money, u8, u8, 3, IS_WRITER>;
     let bids = Bids::<true>::new_with_config(&nodes[0], "bids", config());
     let there = Bids::<true>::reader_with_config(&nodes[1], "bids", config());
@@ -177,7 +177,7 @@ impl Labels {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn types_with_hash_maps_are_keys_and_elements(nodes: [Network; 2]) {
+async fn types_containing_hash_maps_work_as_keys_and_elements(nodes: [Network; 2]) {
     let (labels, again) = (Labels::new(0..50), || Labels::new((0..50).rev()));
     let map = Map::<Labels, Labels>::new_with_config(&nodes[0], "labels", config());
     let there = Map::<Labels, Labels>::new_with_config(&nodes[1], "labels", config());

@@ -80,7 +80,7 @@ async fn insert_and_read(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn an_empty_queue_has_neither_end(nodes: [Network; 4]) {
+async fn empty_queue_has_no_min_or_max(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Jobs, "none");
     assert_eq!(done(one.pop_min_and_get()).await.1, None);
     let (version, none) = done(two.pop_max_and_get()).await;
@@ -94,7 +94,7 @@ async fn an_empty_queue_has_neither_end(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn insert_of_a_key_that_is_there_replaces(nodes: [Network; 4]) {
+async fn insert_replaces_an_existing_key(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Jobs, "upsert");
     done(one.extend([job(1, "a", 1), job(2, "b", 2)])).await;
     let version = done(two.insert(3, key("a"), 9)).await;
@@ -105,7 +105,7 @@ async fn insert_of_a_key_that_is_there_replaces(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn of_equals_the_oldest_is_first_everywhere(nodes: [Network; 4]) {
+async fn equal_priorities_are_ordered_by_age_on_all_members(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Jobs, "ties");
     for (number, text) in ["d", "a", "c", "b"].into_iter().enumerate() {
         let writer = if number % 2 == 0 { &one } else { &two };
@@ -128,7 +128,7 @@ async fn of_equals_the_oldest_is_first_everywhere(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn the_order_survives_snapshots(nodes: [Network; 4]) {
+async fn order_survives_snapshots(nodes: [Network; 4]) {
     let nodes = &nodes;
     let open = || config().snapshot_every(5);
     let one = Jobs::writer_with_config(&nodes[0], "snapshots", open());
@@ -151,7 +151,7 @@ async fn the_order_survives_snapshots(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn extend_is_one_write_in_which_the_last_counts(nodes: [Network; 4]) {
+async fn extend_is_one_write_and_the_last_value_wins(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Jobs, "extend");
     let before = done(two.insert(9, key("a"), 9)).await;
     let version = done(one.extend([job(1, "a", 1), job(2, "b", 2), job(3, "a", 3)])).await;
@@ -163,7 +163,7 @@ async fn extend_is_one_write_in_which_the_last_counts(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn nothing_to_extend_or_remove_is_no_write(nodes: [Network; 1]) {
+async fn empty_extend_or_remove_writes_nothing(nodes: [Network; 1]) {
     let queue = Jobs::new_with_config(&nodes[0], "empty", config());
     // Even before it is online.
     assert_eq!(done(queue.extend([])).await.0.0, 0);
@@ -175,7 +175,7 @@ async fn nothing_to_extend_or_remove_is_no_write(nodes: [Network; 1]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_priority_is_updated(nodes: [Network; 4]) {
+async fn priority_is_updated(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Jobs, "priority");
     done(one.extend([job(1, "a", 1), job(2, "b", 2)])).await;
     let before = done(two.update_priority(&key("a"), 5)).await;
@@ -188,7 +188,7 @@ async fn a_priority_is_updated(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_value_is_updated(nodes: [Network; 4]) {
+async fn value_is_updated(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Jobs, "value");
     done(one.extend([job(1, "a", 1), job(2, "b", 2)])).await;
     let before = done(two.update_value(&key("a"), 7)).await;
@@ -243,7 +243,7 @@ async fn removals(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn what_is_removed_is_answered(nodes: [Network; 4]) {
+async fn remove_returns_the_entry(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Jobs, "answers");
     done(one.extend([job(1, "a", 1), job(2, "b", 2)])).await;
     assert_eq!(done(two.remove_and_get(&key("a"))).await.1, Some((1, 1)));
@@ -326,7 +326,7 @@ async fn ranges_are_read(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn ranges_without_anything_in_them_are_empty(nodes: [Network; 4]) {
+async fn ranges_without_entries_are_empty(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Jobs, "inverted");
     done(one.extend((0..40).map(|number| (number, format!("{number}"), 0)))).await;
     #[allow(clippy::reversed_empty_ranges, reason = "that is what is tested")]
@@ -378,7 +378,7 @@ async fn ranges_are_removed(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn iterators_keep_what_they_began_with(nodes: [Network; 1]) {
+async fn iterators_ignore_later_writes(nodes: [Network; 1]) {
     let queue = Jobs::new_with_config(&nodes[0], "iter", config());
     online(queue.when()).await;
     let jobs = (0..100).map(|number| (number % 7, format!("{number}"), 0));
@@ -392,7 +392,7 @@ async fn iterators_keep_what_they_began_with(nodes: [Network; 1]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn changes_are_told_in_order_with_their_versions(nodes: [Network; 2]) {
+async fn changes_are_reported_in_order_with_versions(nodes: [Network; 2]) {
     let writer = Jobs::new_with_config(&nodes[0], "changes", config());
     let reader = Jobs::reader_with_config(&nodes[1], "changes", config());
     online(writer.when()).await;
@@ -432,7 +432,7 @@ async fn changes_are_told_in_order_with_their_versions(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn what_cannot_be_written_is_given_back(nodes: [Network; 2]) {
+async fn failed_write_returns_its_input(nodes: [Network; 2]) {
     let queue = PriorityQueue::<u8, u64, Vec<u8>>::new_with_config(&nodes[0], "large", config());
     online(queue.when()).await;
     match queue.insert(1, 2, vec![7; 9 << 20]).await {
@@ -460,7 +460,7 @@ async fn what_cannot_be_written_is_given_back(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn it_is_opened_by_its_definition(nodes: [Network; 2]) {
+async fn definition_opens_the_queue(nodes: [Network; 2]) {
     const JOBS: CollectionDef<Jobs> = CollectionDef::new(mosaik::unique_id!("jobs"));
     let writer: PriorityQueueWriter<i64, String, u64> = JOBS.writer(&nodes[0]);
     let reader: PriorityQueueReader<i64, String, u64> = JOBS.reader(&nodes[1]);

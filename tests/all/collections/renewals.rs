@@ -41,13 +41,13 @@ async fn after_a_crash(nodes: &[Network; 3], config: CollectionConfig) -> Durati
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 4)]
-async fn the_entries_of_a_dead_node_end_as_soon_as_is_set(nodes: [Network; 3]) {
+async fn entries_of_a_dead_node_expire_after_member_timeout(nodes: [Network; 3]) {
     let stayed = after_a_crash(&nodes, config().with_member_timeout(secs(2))).await;
     assert!((secs(1)..secs(6)).contains(&stayed), "{stayed:?}");
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_member_timeout_that_is_too_short_or_too_long_is_refused(nodes: [Network; 1]) {
+async fn member_timeout_that_is_too_short_or_too_long_is_refused(nodes: [Network; 1]) {
     for timeout in [secs(1), secs(3601)] {
         let jobs =
             Jobs::writer_with_config(&nodes[0], "refused", config().with_member_timeout(timeout));
@@ -57,7 +57,7 @@ async fn a_member_timeout_that_is_too_short_or_too_long_is_refused(nodes: [Netwo
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 4)]
-async fn an_entry_is_renewed_without_its_value(nodes: [Network; 2]) {
+async fn entry_is_renewed_without_its_value(nodes: [Network; 2]) {
     let one = Jobs::writer_with_config(&nodes[0], "renewed", config());
     let two = Jobs::writer_with_config(&nodes[1], "renewed", config());
     online(one.when()).await;

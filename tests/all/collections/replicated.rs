@@ -63,7 +63,7 @@ async fn fields_are_collections_of_one_group(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_transaction_is_done_as_a_whole_or_not_at_all(nodes: [Network; 2]) {
+async fn transaction_is_atomic(nodes: [Network; 2]) {
     let bank = Bank::writer(&nodes[0]);
     let reader = Bank::reader(&nodes[1]);
     online(bank.when()).await;
@@ -84,7 +84,7 @@ async fn a_transaction_is_done_as_a_whole_or_not_at_all(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 4)]
-async fn what_is_moved_by_many_at_once_is_neither_lost_nor_doubled(nodes: [Network; 3]) {
+async fn concurrent_moves_lose_and_duplicate_nothing(nodes: [Network; 3]) {
     let banks: Vec<_> = nodes.iter().map(Bank::writer).collect();
     for bank in &banks {
         online(bank.when()).await;
@@ -114,7 +114,7 @@ async fn what_is_moved_by_many_at_once_is_neither_lost_nor_doubled(nodes: [Netwo
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn what_is_only_written_never_conflicts(nodes: [Network; 2]) {
+async fn blind_writes_never_conflict(nodes: [Network; 2]) {
     let banks: Vec<_> = nodes.iter().map(Bank::writer).collect();
     for bank in &banks {
         online(bank.when()).await;
@@ -134,7 +134,7 @@ async fn what_is_only_written_never_conflicts(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_looks_at_what_others_change_is_run_again_and_gives_up_in_the_end(nodes: [Network; 2]) {
+async fn conflicting_transaction_retries_and_then_gives_up(nodes: [Network; 2]) {
     let banks: Vec<_> = nodes.iter().map(Bank::writer).collect();
     for bank in &banks {
         online(bank.when()).await;
@@ -175,9 +175,7 @@ struct Vault {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn a_transaction_that_timed_out_is_carried_out_once_however_often_it_is_awaited(
-    nodes: [Network; 3],
-) {
+async fn timed_out_transaction_applies_once_across_retries(nodes: [Network; 3]) {
     let vaults: Vec<_> = nodes.iter().map(Vault::writer).collect();
     for vault in &vaults {
         online(vault.when()).await;
@@ -211,7 +209,7 @@ async fn a_transaction_that_timed_out_is_carried_out_once_however_often_it_is_aw
 
 #[mosaik::network_test(sim, seed = 1)]
 #[should_panic(expected = "a transaction was awaited again after its end")]
-async fn a_transaction_that_is_done_is_not_done_again([node]: [Network; 1]) {
+async fn committed_transaction_is_not_applied_again([node]: [Network; 1]) {
     let bank = Bank::writer(&node);
     online(bank.when()).await;
     let mut opened = bank.transaction(|tx| {
@@ -223,7 +221,7 @@ async fn a_transaction_that_is_done_is_not_done_again([node]: [Network; 1]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn an_abort_must_rest_on_what_is_so(nodes: [Network; 1]) {
+async fn abort_on_a_stale_read_is_retried(nodes: [Network; 1]) {
     let bank = Bank::writer(&nodes[0]);
     online(bank.when()).await;
     done(bank.accounts().insert(key("a"), 0)).await;
@@ -242,7 +240,7 @@ async fn an_abort_must_rest_on_what_is_so(nodes: [Network; 1]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_transaction_sees_its_own_writes(nodes: [Network; 1]) {
+async fn transaction_sees_its_own_writes(nodes: [Network; 1]) {
     let bank = Bank::writer(&nodes[0]);
     online(bank.when()).await;
     done(bank.accounts().extend([(key("a"), 1), (key("b"), 2)])).await;
@@ -273,7 +271,7 @@ async fn a_transaction_sees_its_own_writes(nodes: [Network; 1]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn other_fields_are_another_struct(nodes: [Network; 2]) {
+async fn different_fields_make_a_different_struct(nodes: [Network; 2]) {
     mod other {
         #[mosaik::replicated("tests.bank")]
         pub struct Bank {
@@ -314,7 +312,7 @@ fn count(map: &mosaik::collections::MapWriter<u32, String>) -> usize {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_field_may_be_of_any_kind(nodes: [Network; 2]) {
+async fn field_may_be_of_any_kind(nodes: [Network; 2]) {
     let theatre = Theatre::writer(&nodes[0]);
     let reader = Theatre::reader(&nodes[1]);
     online(theatre.when()).await;
@@ -426,7 +424,7 @@ async fn all_kinds_take_part_in_transactions(nodes: [Network; 2]) {
 }
 
 #[test]
-fn the_struct_is_a_plain_value() {
+fn struct_is_a_plain_value() {
     let theatre = Theatre::default();
     let copy = theatre.clone();
     assert_eq!((copy.seats.len(), copy.motd.get()), (0, None));
@@ -460,7 +458,7 @@ pub struct Numbers {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_transaction_is_refused_as_a_whole_if_nobody_could_read_a_value(node: Network) {
+async fn transaction_with_an_undecodable_value_is_refused(node: Network) {
     let numbers = Numbers::writer(&node);
     online(numbers.when()).await;
     let written = numbers.transaction(|tx| {
@@ -474,9 +472,7 @@ async fn a_transaction_is_refused_as_a_whole_if_nobody_could_read_a_value(node: 
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_was_removed_while_it_was_away_shows_what_it_knew_until_it_knows_more(
-    nodes: [Network; 3],
-) {
+async fn removed_member_serves_its_old_state_until_it_catches_up(nodes: [Network; 3]) {
     let banks = nodes.each_ref().map(Bank::writer);
     for bank in &banks {
         online(bank.when()).await;
@@ -500,7 +496,7 @@ async fn who_was_removed_while_it_was_away_shows_what_it_knew_until_it_knows_mor
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_transaction_that_panics_writes_nothing_and_tells_its_caller(node: Network) {
+async fn panicking_transaction_writes_nothing_and_notifies_its_caller(node: Network) {
     let bank = Bank::writer(&node);
     online(bank.when()).await;
     let panicked = bank.transaction(|tx| -> Result<(), Abort> {
@@ -513,7 +509,7 @@ async fn a_transaction_that_panics_writes_nothing_and_tells_its_caller(node: Net
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_value_of_several_fields_can_be_watched([node, other]: [Network; 2]) {
+async fn value_of_several_fields_can_be_watched([node, other]: [Network; 2]) {
     let (bank, reader) = (Bank::writer(&node), Bank::reader(&other));
     online(bank.when()).await;
     online(reader.when()).await;

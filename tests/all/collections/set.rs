@@ -55,7 +55,7 @@ async fn insert_and_read(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn what_is_there_is_inserted_once(nodes: [Network; 4]) {
+async fn duplicate_insert_is_ignored(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Names, "again");
     let first = done(one.insert(name("a"))).await;
     let second = done(two.insert(name("a"))).await;
@@ -67,7 +67,7 @@ async fn what_is_there_is_inserted_once(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn one_of_several_is_told_that_it_was_new(nodes: [Network; 3]) {
+async fn one_concurrent_insert_reports_a_new_value(nodes: [Network; 3]) {
     let sets = nodes.each_ref().map(|node| Names::new_with_config(node, "claims", config()));
     for set in &sets {
         online(set.when()).await;
@@ -85,7 +85,7 @@ async fn one_of_several_is_told_that_it_was_new(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn what_was_so_before_is_answered(nodes: [Network; 4]) {
+async fn writes_return_previous_membership(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Names, "answers");
     assert!(done(one.try_insert(name("a"))).await.1);
     assert!(!done(two.try_insert(name("a"))).await.1);
@@ -133,7 +133,7 @@ async fn extend_is_one_write(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn nothing_to_extend_or_remove_is_no_write(nodes: [Network; 1]) {
+async fn empty_extend_or_remove_writes_nothing(nodes: [Network; 1]) {
     let set = Names::new_with_config(&nodes[0], "empty", config());
     // Even before it is online.
     assert_eq!(done(set.extend([])).await.0.0, 0);
@@ -175,7 +175,7 @@ async fn clear_removes_all(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn subsets(nodes: [Network; 4]) {
+async fn subset_relation_is_computed(nodes: [Network; 4]) {
     let small = Names::new_with_config(&nodes[0], "small", config());
     let large = Names::new_with_config(&nodes[0], "large", config());
     let reader = Names::reader_with_config(&nodes[1], "large", config());
@@ -212,7 +212,7 @@ async fn subsets(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn an_iterator_keeps_what_it_began_with(nodes: [Network; 1]) {
+async fn iterator_ignores_later_writes(nodes: [Network; 1]) {
     let set = Set::<u64>::new_with_config(&nodes[0], "iter", config());
     online(set.when()).await;
     let version = done(set.extend(0..100)).await;
@@ -226,7 +226,7 @@ async fn an_iterator_keeps_what_it_began_with(nodes: [Network; 1]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn values_with_a_deadline_end(nodes: [Network; 4]) {
+async fn values_expire_at_their_deadline(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Names, "deadlines");
     let second = Duration::from_secs(1);
     done(one.insert_for(name("short"), second)).await;
@@ -248,7 +248,7 @@ async fn values_with_a_deadline_end(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn values_of_a_member_end_with_it(nodes: [Network; 3]) {
+async fn member_values_expire_with_their_member(nodes: [Network; 3]) {
     let [one, two, three] = nodes;
     let here = Names::new_with_config(&one, "presence", config());
     let there = Names::new_with_config(&two, "presence", config());
@@ -269,7 +269,7 @@ async fn values_of_a_member_end_with_it(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn changes_are_told_in_order_with_their_versions(nodes: [Network; 2]) {
+async fn changes_are_reported_in_order_with_versions(nodes: [Network; 2]) {
     let writer = Names::new_with_config(&nodes[0], "changes", config());
     let reader = Names::reader_with_config(&nodes[1], "changes", config());
     online(writer.when()).await;
@@ -302,7 +302,7 @@ async fn changes_are_told_in_order_with_their_versions(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn whoever_listens_too_slowly_is_told_so(nodes: [Network; 1]) {
+async fn slow_listener_is_notified_of_lag(nodes: [Network; 1]) {
     let set = Set::<u64>::new_with_config(&nodes[0], "lagged", config());
     online(set.when()).await;
     let mut changes = set.changes();
@@ -315,7 +315,7 @@ async fn whoever_listens_too_slowly_is_told_so(nodes: [Network; 1]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn what_cannot_be_written_is_given_back(nodes: [Network; 2]) {
+async fn failed_write_returns_its_input(nodes: [Network; 2]) {
     let set = Set::<Vec<u8>>::new_with_config(&nodes[0], "large", config());
     online(set.when()).await;
     match set.insert(vec![7; 9 << 20]).await {
@@ -341,7 +341,7 @@ async fn what_cannot_be_written_is_given_back(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_set_is_another_collection_than_a_map(nodes: [Network; 2]) {
+async fn set_and_map_are_different_collections(nodes: [Network; 2]) {
     const NAMES: CollectionDef<Names> = CollectionDef::new(mosaik::unique_id!("names"));
     let set: SetWriter<String> = NAMES.writer(&nodes[0]);
     let map = Map::<String, ()>::new(&nodes[0], mosaik::unique_id!("names"));

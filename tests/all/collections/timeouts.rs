@@ -28,7 +28,7 @@ where
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn write_that_is_awaited_again_is_applied_once(nodes: [Network; 3]) {
+async fn retried_write_applies_once(nodes: [Network; 3]) {
     let mut consensus = ConsensusConfig::default();
     consensus.forward_timeout = Duration::from_millis(100);
     let config =

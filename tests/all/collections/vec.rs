@@ -54,7 +54,7 @@ async fn push_and_read(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn an_empty_vector_has_nothing(nodes: [Network; 4]) {
+async fn new_vector_is_empty(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, List, "empty");
     let late = late().await;
     for list in [&one as &dyn Reads, &two, &reader, &late] {
@@ -65,7 +65,7 @@ async fn an_empty_vector_has_nothing(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn the_first_of_equal_elements_is_found(nodes: [Network; 2]) {
+async fn first_of_equal_elements_is_found(nodes: [Network; 2]) {
     let writer = List::new_with_config(&nodes[0], "found", config());
     let reader = List::reader_with_config(&nodes[1], "found", config());
     let version = done(writer.extend([5, 7, 5, 7, 9])).await;
@@ -90,7 +90,7 @@ async fn extend_is_one_write_in_order(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn nothing_to_extend_is_no_write(nodes: [Network; 1]) {
+async fn empty_extend_writes_nothing(nodes: [Network; 1]) {
     let list = List::new_with_config(&nodes[0], "nothing", config());
     // Even before it is online.
     assert_eq!(done(list.extend([])).await.0.0, 0);
@@ -114,7 +114,7 @@ async fn insert_shifts_and_appends(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn insert_beyond_the_end_is_given_back(nodes: [Network; 4]) {
+async fn insert_out_of_bounds_returns_its_input(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, List, "beyond");
     assert_eq!(one.insert(1, 7).await, Err(Error::OutOfRange(7)));
     let before = done(one.push_back(1)).await;
@@ -130,7 +130,7 @@ async fn insert_beyond_the_end_is_given_back(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn remove_moves_the_rest_up(nodes: [Network; 4]) {
+async fn remove_shifts_later_elements(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, List, "remove");
     done(one.extend(0..6)).await;
     done(two.remove(0)).await;
@@ -147,7 +147,7 @@ async fn remove_moves_the_rest_up(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn what_was_removed_is_answered(nodes: [Network; 4]) {
+async fn remove_returns_the_element(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, List, "answers");
     done(one.extend(10..16)).await;
     assert_eq!(done(one.remove_and_get(2)).await.1, Some(12));
@@ -167,7 +167,7 @@ async fn what_was_removed_is_answered(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn swap_lets_elements_change_places(nodes: [Network; 4]) {
+async fn swap_exchanges_elements(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, List, "swap");
     done(one.extend(0..4)).await;
     done(two.swap(0, 3)).await;
@@ -184,7 +184,7 @@ async fn swap_lets_elements_change_places(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn truncate_keeps_the_first(nodes: [Network; 4]) {
+async fn truncate_keeps_the_prefix(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, List, "truncate");
     done(one.extend(0..10)).await;
     let version = done(two.truncate(3)).await;
@@ -226,7 +226,7 @@ async fn pop_takes_from_both_ends(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn nobody_pops_what_another_one_has(nodes: [Network; 3]) {
+async fn each_element_is_popped_once(nodes: [Network; 3]) {
     let lists = nodes.map(|node| (List::new_with_config(&node, "queue", config()), node));
     for (list, _) in &lists {
         online(list.when()).await;

@@ -60,7 +60,7 @@ async fn each_job_is_done_by_one_worker(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn the_job_of_a_worker_that_crashes_is_handed_out_again(nodes: [Network; 4]) {
+async fn job_of_a_crashed_worker_is_redelivered(nodes: [Network; 4]) {
     let [queue, _others @ .., doomed] = open(&nodes).await;
     done(queue.push(7)).await;
     let job = within(secs(10), "a job", doomed.take()).await.unwrap();
@@ -73,7 +73,7 @@ async fn the_job_of_a_worker_that_crashes_is_handed_out_again(nodes: [Network; 4
 }
 
 #[mosaik::network_test(sim, seed = 1, timeout = "2000s")]
-async fn who_took_a_job_has_it_even_if_the_answer_is_forgotten(nodes: [Network; 3]) {
+async fn taken_job_survives_a_lost_response(nodes: [Network; 3]) {
     type Large = WorkQueue<Vec<u8>>;
     // The worker does not go on alone, and without a replay the group forgets it.
     let consensus = ConsensusConfig::builder().with_reform_after(secs(3600)).build().unwrap();
@@ -116,7 +116,7 @@ async fn who_took_a_job_has_it_even_if_the_answer_is_forgotten(nodes: [Network; 
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn a_job_that_is_on_its_way_when_the_queue_is_closed_is_given_back(nodes: [Network; 3]) {
+async fn job_in_flight_is_returned_when_the_queue_closes(nodes: [Network; 3]) {
     let config = || config().with_quorum(Quorum::Strict(3)).with_member_timeout(secs(3600));
     let open = |node: &Network| Jobs::new_with_config(node, "tests.work", config());
     let [queue, ref other, ref _third] = nodes.each_ref().map(open);
@@ -138,7 +138,7 @@ async fn a_job_that_is_on_its_way_when_the_queue_is_closed_is_given_back(nodes: 
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn what_is_given_back_comes_again_and_is_given_up_in_the_end(nodes: [Network; 2]) {
+async fn returned_job_is_redelivered_until_attempts_run_out(nodes: [Network; 2]) {
     let [queue, other] = open(&nodes).await;
     let id = done(queue.push_with(1, JobOptions::default().with_max_attempts(3))).await;
     drop(within(secs(10), "a job", other.take()).await.unwrap());
@@ -158,7 +158,7 @@ async fn what_is_given_back_comes_again_and_is_given_up_in_the_end(nodes: [Netwo
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_job_that_is_dropped_in_an_outage_is_given_back_after_it(nodes: [Network; 3]) {
+async fn job_dropped_during_an_outage_is_returned_afterwards(nodes: [Network; 3]) {
     let queues = open(&nodes).await;
     done(queues[0].push(1)).await;
     let job = within(secs(10), "a job", queues[2].take()).await.unwrap();
@@ -172,7 +172,7 @@ async fn a_job_that_is_dropped_in_an_outage_is_given_back_after_it(nodes: [Netwo
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_could_not_say_that_a_job_is_done_does_not_claim_what_another_did(nodes: [Network; 4]) {
+async fn late_completion_does_not_claim_the_work_of_another_worker(nodes: [Network; 4]) {
     let queues = open(&nodes).await;
     done(queues[0].push(1)).await;
     let mine = within(secs(10), "a job", queues[3].take_for(secs(5))).await.unwrap();
@@ -195,7 +195,7 @@ async fn who_could_not_say_that_a_job_is_done_does_not_claim_what_another_did(no
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_lease_that_ends_gives_the_job_to_another(nodes: [Network; 2]) {
+async fn expired_lease_redelivers_the_job(nodes: [Network; 2]) {
     let [queue, other] = open(&nodes).await;
     done(queue.extend([1, 2])).await;
     let (slow, long) = (queue.take_for(secs(3)), queue.take_for(secs(3)));
@@ -211,7 +211,7 @@ async fn a_lease_that_ends_gives_the_job_to_another(nodes: [Network; 2]) {
 
 /// In `select!`, most calls end before a job has come.
 #[mosaik::network_test(sim, seed = 1)]
-async fn no_job_is_lost_to_whoever_waits_no_more(nodes: [Network; 2]) {
+async fn cancelled_take_loses_no_job(nodes: [Network; 2]) {
     let [queue, other] = open(&nodes).await;
     let push = tokio::spawn(async move {
         for job in 0..40 {
@@ -246,7 +246,7 @@ pub struct Thumbnails {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_result_and_the_end_of_its_job_are_one_step([node]: [Network; 1]) {
+async fn result_and_job_completion_are_atomic([node]: [Network; 1]) {
     let thumbnails = Thumbnails::writer(&node);
     online(thumbnails.when()).await;
     done(thumbnails.jobs().push("cat".into())).await;

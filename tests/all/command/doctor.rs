@@ -12,7 +12,7 @@ use mosaik_tests::{discover_all, lone, secs, strangers, unique_name, within};
 use super::{assert_has, fails, observing, outcome, succeeds};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_healthy_network_passes_and_a_taken_port_does_not() {
+async fn healthy_network_passes_and_a_taken_port_does_not() {
     let name = unique_name();
     let node = lone(&name).build().await.unwrap();
     let map = Map::<u8, u8>::new(&node, "doctor.map");
@@ -36,7 +36,7 @@ async fn a_healthy_network_passes_and_a_taken_port_does_not() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_without_inspection_is_healthy() {
+async fn node_without_inspection_is_healthy() {
     let name = unique_name();
     let node = lone(&name).with_inspection(false).build().await.unwrap();
     let output = succeeds(&mut observing(&name, &node, "doctor")).await;
@@ -44,7 +44,7 @@ async fn a_node_without_inspection_is_healthy() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_wrong_secret_is_named() {
+async fn wrong_secret_is_reported() {
     let name = unique_name();
     let node = lone(&name).secret("right").build().await.unwrap();
     let mut doctor = observing(&name, &node, "doctor --wait 1s");
@@ -62,7 +62,7 @@ async fn a_wrong_secret_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn settings_that_do_not_match_are_named_with_their_nodes() {
+async fn mismatched_settings_are_reported_with_their_nodes() {
     let name = unique_name();
     let nodes = strangers(&name, 2).await;
     let [a, b] = [&nodes[0], &nodes[1]];

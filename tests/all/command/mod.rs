@@ -93,7 +93,7 @@ impl RunningCommand {
 }
 
 #[tokio::test]
-async fn it_explains_itself_without_a_network() {
+async fn help_and_usage_errors_need_no_network() {
     assert_has(&succeeds(&mut mosaik("completions bash")).await, &["step-down", "--network"]);
     assert_has(&succeeds(&mut mosaik("--help")).await, &["doctor", "--bootstrap"]);
     fails(&mut mosaik("peers"), "name the network with --network").await;
@@ -102,7 +102,7 @@ async fn it_explains_itself_without_a_network() {
 }
 
 #[tokio::test]
-async fn it_measures_the_machine() {
+async fn bench_prints_seven_figures_and_cleans_up() {
     let directory = tempfile::tempdir().unwrap();
     let figures = as_json(mosaik("bench --span 20ms --disk").arg(directory.path())).await;
     let figures = figures.as_array().unwrap();

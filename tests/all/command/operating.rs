@@ -34,7 +34,7 @@ async fn named(network: &str, label: &str) -> Network {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn put_and_del_ask_before_they_lose_a_value() {
+async fn put_and_del_need_confirmation_to_discard_a_value() {
     let name = unique_name();
     let node = named(&name, "ada").await;
     let run = |words: &str| observing(&name, &node, words);
@@ -111,7 +111,7 @@ async fn all_groups_of_a_node_are_saved_and_restored_under_a_new_key() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lost_node_is_removed_and_a_lost_quorum_is_recovered() {
+async fn lost_node_is_removed_and_a_lost_quorum_is_recovered() {
     let (name, directory) = (unique_name(), tempfile::tempdir().unwrap());
     let mut nodes = Vec::new();
     for label in ["ada", "ben", "cleo"] {
@@ -167,7 +167,7 @@ async fn a_lost_node_is_removed_and_a_lost_quorum_is_recovered() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_failed_group_is_shown_with_its_cause() {
+async fn failed_group_is_shown_with_its_cause() {
     let name = unique_name();
     let node = named(&name, "ada").await;
     let run = |words: &str| observing(&name, &node, words);

@@ -52,7 +52,7 @@ fn produce(node: &Network) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn it_shows_peers_streams_and_functions() {
+async fn cli_shows_peers_streams_and_functions() {
     let (name, nodes) = three().await;
     let run = |words: &str| observing(&name, &nodes[0], words);
     let [ada, ben] = [0, 1].map(|at| nodes[at].local().id().short().to_string());
@@ -105,7 +105,7 @@ async fn it_shows_peers_streams_and_functions() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn it_reads_and_watches_a_collection() {
+async fn cli_reads_and_watches_a_collection() {
     let (name, mut nodes) = three().await;
     let member = nodes.remove(1);
     let run = |words: &str| observing(&name, &nodes[0], words);
@@ -134,7 +134,7 @@ async fn it_reads_and_watches_a_collection() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn it_lists_and_changes_a_group() {
+async fn cli_lists_and_changes_a_group() {
     let (name, nodes) = three().await;
     let run = |words: &str| observing(&name, &nodes[0], words);
     let join = |node| Total::join(node, GroupKey::from_secret("open sesame"));

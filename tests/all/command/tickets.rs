@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::{RunningCommand, as_json, assert_has, fails, mosaik, observing, outcome, succeeds};
 
 #[tokio::test]
-async fn a_ticket_is_issued_shown_and_verified() {
+async fn ticket_is_issued_shown_and_verified() {
     let directory = private_dir().unwrap();
     let run = |words: &str| {
         let mut command = mosaik(words);
@@ -76,7 +76,7 @@ async fn a_ticket_is_issued_shown_and_verified() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_observer_gets_in_with_a_ticket_and_is_told_when_it_lacks_one() {
+async fn observer_needs_a_ticket_and_reports_a_missing_one() {
     let (name, directory) = (unique_name(), private_dir().unwrap());
     let (issuer, shared) = (Hs256::new([0xab; 32]), SharedKey::new("words"));
     let node = lone(&name).require_ticket(Jwt::with_key(issuer)).build().await.unwrap();
@@ -111,7 +111,7 @@ async fn an_observer_gets_in_with_a_ticket_and_is_told_when_it_lacks_one() {
 
 /// There, the observer has the node's record before the node has judged it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_observer_on_the_same_machine_is_told_when_it_lacks_a_ticket() {
+async fn local_observer_reports_a_missing_ticket() {
     let (name, directory) = (unique_name(), private_dir().unwrap());
     fs::write(directory.path().join("key"), "words").unwrap();
     let run = |words: &str| {
@@ -130,7 +130,7 @@ async fn an_observer_on_the_same_machine_is_told_when_it_lacks_a_ticket() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_observer_does_not_take_the_key_of_a_service() {
+async fn observer_does_not_take_the_key_of_a_service() {
     let (name, directory) = (unique_name(), private_dir().unwrap());
     let file = directory.path().join("service.key");
     succeeds(mosaik("ticket key").arg(&file)).await;
@@ -142,7 +142,7 @@ async fn an_observer_does_not_take_the_key_of_a_service() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_bootstrap_node_keeps_its_id_and_lets_nodes_in() {
+async fn bootstrap_node_keeps_its_id_and_lets_nodes_in() {
     let (name, state, mut ids) = (unique_name(), private_dir().unwrap(), Vec::new());
     for _ in 0..2 {
         let words =

@@ -48,7 +48,7 @@ async fn call_in_progress_finishes_and_new_ones_go_elsewhere(nodes: [Network; 3]
 }
 
 #[mosaik::network_test(sim)]
-async fn call_that_is_on_its_way_is_refused_and_goes_elsewhere(nodes: [Network; 3]) {
+async fn call_in_flight_is_refused_and_rerouted(nodes: [Network; 3]) {
     let (_handler, caller) = (serve(&nodes[0], 1), caller(&nodes[2]));
     assert_eq!(caller.call(0).await.unwrap(), 1);
     nodes.set_link(2, 0, LinkQuality::default().with_latency(Duration::from_millis(200)));

@@ -29,7 +29,7 @@ fn files(directory: &Path, extension: &str) -> Vec<std::path::PathBuf> {
 }
 
 #[test]
-fn map_with_other_stored_types_fails_visibly_with_advice_that_fits_it() {
+fn stored_map_with_other_types_fails_with_specific_advice() {
     simulated(async |simulation| {
         let directory = private_dir().unwrap();
         let node = on_disk(&simulation, directory.path()).await;
@@ -58,7 +58,7 @@ fn map_with_other_stored_types_fails_visibly_with_advice_that_fits_it() {
 }
 
 #[test]
-fn group_with_a_damaged_snapshot_makes_a_ready_node_unready_and_nothing_spins() {
+fn damaged_snapshot_makes_a_ready_node_unready_without_spinning() {
     simulated(async |simulation| {
         let directory = private_dir().unwrap();
         let node = on_disk(&simulation, directory.path()).await;
@@ -94,7 +94,7 @@ fn group_with_a_damaged_snapshot_makes_a_ready_node_unready_and_nothing_spins() 
 }
 
 #[test]
-fn group_that_starts_empty_beside_a_stored_namesake_is_reported() {
+fn empty_group_with_the_name_of_a_stored_one_is_reported() {
     for is_of_earlier_release in [false, true] {
         simulated(async |simulation| {
             let directory = private_dir().unwrap();

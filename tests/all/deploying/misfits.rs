@@ -102,7 +102,7 @@ fn refused_node_founds_nothing_is_unready_and_names_the_difference() {
 }
 
 #[mosaik::network_test(sim)]
-async fn twin_that_was_founded_before_the_refusal_goes_offline(nodes: [Network; 2]) {
+async fn duplicate_group_founded_before_the_refusal_goes_offline(nodes: [Network; 2]) {
     let items = Map::<u8, old::Item>::new(&nodes[0], "shop.items");
     ready(&nodes[0]).await;
     nodes.partition(&[&[0], &[1]]);
@@ -129,13 +129,13 @@ async fn larger_side_founds_when_nodes_that_differ_start_together(nodes: [Networ
 }
 
 #[mosaik::network_test(sim)]
-async fn refused_reader_holds_no_writer_back(nodes: [Network; 2]) {
+async fn refused_reader_blocks_no_writer(nodes: [Network; 2]) {
     let _reader = Map::<u8, String>::reader(&nodes[0], "shop.stock");
     fill(&stock(&nodes[1]), 1).await;
 }
 
 #[mosaik::network_test(sim)]
-async fn node_without_a_ticket_is_unready_and_holds_no_other_back(nodes: [Network; 2]) {
+async fn node_without_a_ticket_is_unready_and_blocks_no_other(nodes: [Network; 2]) {
     let key = SharedKey::new("9f86d081884c7d659a2feaa0c55ad015");
     let give = |node: &Network| {
         node.discovery().add_ticket(key.issue(&node.local().id(), Expiration::Never)).unwrap();
@@ -162,7 +162,7 @@ async fn node_that_requires_a_ticket_which_the_members_lack_is_unready(nodes: [N
 }
 
 #[mosaik::network_test(sim)]
-async fn ready_reader_stays_so_beside_a_writer_of_other_types(nodes: [Network; 3]) {
+async fn reader_stays_ready_beside_a_writer_of_other_types(nodes: [Network; 3]) {
     let (writer, reader) = (stock(&nodes[0]), Map::<u64, u64>::reader(&nodes[1], "shop.stock"));
     ready(&nodes[1]).await;
     drop(writer);

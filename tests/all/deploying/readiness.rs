@@ -44,7 +44,7 @@ fn rolling_restart_that_waits_for_readiness_keeps_a_map_in_memory() {
 }
 
 #[test]
-fn ready_node_stays_so_through_a_lost_quorum_and_a_late_group() {
+fn node_stays_ready_through_a_lost_quorum_and_a_late_group() {
     simulated(async |simulation| {
         let nodes = simulation.nodes(3).await;
         let strict = || CollectionConfig::default().with_quorum(Quorum::Strict(3));
@@ -85,7 +85,7 @@ fn node_waits_for_the_groups_that_a_slow_main_has_not_opened() {
 }
 
 #[test]
-fn time_in_which_a_node_is_held_back_does_not_end_its_wait_for_groups() {
+fn readiness_hold_does_not_consume_the_wait_for_groups() {
     simulated(async |simulation| {
         let nodes = simulation.nodes(1).await;
         let _old = stock(&nodes[0]);
@@ -137,7 +137,7 @@ struct Cache {
 mosaik::collection!(Hints = Map<u8, u8>, "deploying.hints", ready: false);
 
 #[mosaik::network_test(sim)]
-async fn declaration_opts_out(nodes: [Network; 2]) {
+async fn declaration_can_opt_out_of_readiness(nodes: [Network; 2]) {
     let other = Map::<u8, String>::new(&nodes[1], "deploying.hints");
     other.when().online().await;
     let node = &nodes[0];

@@ -61,7 +61,7 @@ fn started_since(node: &Network, id: PeerId, before: &Network) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_comes_later_is_found() {
+async fn late_bootstrap_node_is_found() {
     let (name, key, port) = (unique_name(), key(), free_port());
     let address = EndpointAddr::new(key.public()).with_ip_addr(at(port));
     let early = follower(&name, address).await;
@@ -75,7 +75,7 @@ async fn a_node_that_comes_later_is_found() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_under_a_host_s_name_is_found_whenever_it_is_there() {
+async fn bootstrap_node_is_found_by_host_name_whenever_it_is_up() {
     let (name, key, port) = (unique_name(), key(), free_port());
     let follower = follower(&name, host(key.public(), port)).await;
     for _ in 0..2 {
@@ -91,7 +91,7 @@ async fn a_node_under_a_host_s_name_is_found_whenever_it_is_there() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn several_followers_meet_again_at_a_node_that_restarted() {
+async fn peers_reconnect_through_a_restarted_bootstrap_node() {
     let (name, key, port) = (unique_name(), key(), free_port());
     let first = entrance(&name, &key, port).await;
     let mut nodes = vec![follower(&name, host(key.public(), port)).await];
@@ -111,7 +111,7 @@ async fn several_followers_meet_again_at_a_node_that_restarted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_restarted_on_another_port_is_found_by_its_entry() {
+async fn bootstrap_node_on_a_new_port_is_found_by_its_record() {
     let (name, key, dir) = (unique_name(), key(), private_dir());
     let here = || beside(&name, dir.path());
     let first = here().with_secret_key(key.clone()).build().await.unwrap();
@@ -136,7 +136,7 @@ async fn a_node_that_restarted_on_another_port_is_found_by_its_entry() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_moved_and_meets_one_follower_is_found_by_all() {
+async fn moved_bootstrap_node_is_found_by_all_through_one_peer() {
     let (name, key) = (unique_name(), key());
     let first = lone(&name).with_secret_key(key.clone()).build().await.unwrap();
     let mut nodes = Vec::new();
@@ -155,7 +155,7 @@ async fn a_node_that_moved_and_meets_one_follower_is_found_by_all() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_several_nodes_one_that_answers_is_enough() {
+async fn one_reachable_bootstrap_node_is_enough() {
     let name = unique_name();
     let alive = lone(&name).build().await.unwrap();
     let silent = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
@@ -181,7 +181,7 @@ async fn of_several_nodes_one_that_answers_is_enough() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_that_name_each_other_and_themselves_find_each_other() {
+async fn mutual_and_self_bootstrap_addresses_work() {
     let name = unique_name();
     let keys: Vec<_> = (0..4).map(|_| (key(), free_port())).collect();
     let all: Vec<_> = keys

@@ -46,7 +46,7 @@ async fn feeding_a_signed_entry_adds_it_without_an_event() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_fed_is_told_to_others_and_what_was_inserted_is_not() {
+async fn fed_records_are_gossiped_and_inserted_ones_are_not() {
     let [a, b, c] = strangers().await;
     assert!(a.discovery().feed(b.discovery().me()));
     let inserted = PeerEntry::new(*a.network_id(), key().public());
@@ -81,7 +81,7 @@ async fn unsigned_entries_come_and_go_without_events() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_local_node_cannot_be_put_into_its_own_catalog() {
+async fn local_node_cannot_be_put_into_its_own_catalog() {
     let [a, ..] = strangers().await;
     let me = a.discovery().me();
     assert!(!a.discovery().feed(me.clone()));
@@ -107,7 +107,7 @@ async fn entries_of_another_network_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_signed_entry_takes_the_place_of_an_unsigned_one() {
+async fn signed_record_replaces_an_unsigned_one() {
     let [a, b, c] = strangers().await;
     for other in [&b, &c] {
         assert!(a.discovery().insert(other.discovery().me().into_unsigned().add_tags("guess")));
@@ -126,7 +126,7 @@ async fn a_signed_entry_takes_the_place_of_an_unsigned_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_catalog_can_be_watched() {
+async fn catalog_can_be_watched() {
     let [a, b, c] = strangers().await;
     let mut watch = a.discovery().catalog_watch();
     meet(&b, &a).await;
@@ -142,7 +142,7 @@ async fn the_catalog_can_be_watched() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn entries_say_who_and_since_when() {
+async fn records_carry_peer_id_and_start_time() {
     let before = std::time::SystemTime::now();
     let [a, b] = nodes::<2>().await;
     let catalog = a.discovery().catalog();

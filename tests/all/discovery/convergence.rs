@@ -24,7 +24,7 @@ async fn twenty_nodes_converge_from_one_bootstrap_node() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_id_of_a_node_on_this_machine_is_enough_to_begin_with() {
+async fn local_node_id_is_enough_to_bootstrap() {
     let (name, dir) = (unique_name(), private_dir());
     let first = beside(&name, dir.path()).build().await.unwrap();
     let id = first.local().id();
@@ -40,7 +40,7 @@ async fn the_id_of_a_node_on_this_machine_is_enough_to_begin_with() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_chain_of_acquaintances_becomes_one_network() {
+async fn chain_of_peers_converges() {
     let name = unique_name();
     let mut nodes: Vec<Network> = Vec::new();
     for _ in 0..8 {
@@ -75,7 +75,7 @@ async fn converged(name: &str, count: usize) -> Vec<Network> {
 }
 
 #[mosaik::network_test(sim)]
-async fn a_hundred_simulated_nodes_know_each_other(nodes: [Network; 100]) {
+async fn hundred_simulated_nodes_know_each_other(nodes: [Network; 100]) {
     // The harness has waited for that; an edit is dated by the simulated clock, as the start is.
     nodes[0].discovery().add_tags("edited");
     let me = nodes[0].discovery().me();

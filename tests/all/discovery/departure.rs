@@ -18,7 +18,7 @@ fn is_gone(nodes: &[Network], id: PeerId) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn all_hear_that_a_node_was_dropped() {
+async fn dropped_node_departs_on_all_peers() {
     let [leaving, rest @ ..] = nodes::<6>().await;
     let mut events: Vec<_> = rest.iter().map(|node| node.discovery().events()).collect();
     let id = leaving.local().id();
@@ -31,7 +31,7 @@ async fn all_hear_that_a_node_was_dropped() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn those_who_had_no_contact_hear_of_a_departure_too() {
+async fn departure_reaches_indirect_peers() {
     let name = unique_name();
     let first = lone(&name).build().await.unwrap();
     let entrance = first.local().addr();
@@ -53,7 +53,7 @@ async fn those_who_had_no_contact_hear_of_a_departure_too() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_leaves_right_after_it_was_found_is_gone_at_once() {
+async fn node_that_leaves_right_after_it_was_found_is_gone_at_once() {
     let (name, dir) = (unique_name(), private_dir());
     let a = beside(&name, dir.path()).build().await.unwrap();
     let mut events = a.discovery().events();
@@ -71,7 +71,7 @@ async fn a_node_that_leaves_right_after_it_was_found_is_gone_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_leaves_right_after_a_sync_is_gone_everywhere() {
+async fn node_that_leaves_right_after_a_sync_is_gone_everywhere() {
     let rest = nodes::<4>().await;
     let name = *rest[0].network_id();
     for round in 0..5 {
@@ -95,7 +95,7 @@ async fn a_node_that_leaves_right_after_a_sync_is_gone_everywhere() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_departed_node_is_not_brought_back_by_those_who_still_know_it() {
+async fn stale_records_do_not_revive_a_departed_node() {
     let name = unique_name();
     let [a, b, c] = [
         lone(&name).build().await.unwrap(),
@@ -113,7 +113,7 @@ async fn a_departed_node_is_not_brought_back_by_those_who_still_know_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_can_be_dropped_outside_of_any_runtime() {
+async fn node_can_be_dropped_outside_of_any_runtime() {
     let [a, b] = nodes::<2>().await;
     let mut events = a.discovery().events();
     let id = b.local().id();

@@ -71,18 +71,18 @@ async fn together(count: usize, limit: Duration) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ten_nodes_that_start_together() {
+async fn ten_concurrent_nodes_find_each_other() {
     together(10, secs(30)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a thread for each node's DHT; run by hand"]
-async fn thirty_five_nodes_that_start_together() {
+async fn thirty_five_concurrent_nodes_find_each_other() {
     together(35, secs(60)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_is_found_again_after_it_has_died_and_moved() {
+async fn node_is_found_again_after_it_has_died_and_moved() {
     let (name, dht, moving) = (unique_name(), dht(5).await, key());
     let with_key = |key: &SecretKey| node(&name, &dht).with_secret_key(key.clone()).build();
     let early = with_key(&moving).await.unwrap();
@@ -101,7 +101,7 @@ async fn a_node_is_found_again_after_it_has_died_and_moved() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_waits_for_a_dht_that_is_silent_and_offline_nodes_do_not_ask_it() {
+async fn silent_dht_blocks_nothing_and_offline_nodes_skip_it() {
     let [unused, silent] = [0, 1].map(|_| UdpSocket::bind("127.0.0.1:0").unwrap());
     unused.set_nonblocking(true).unwrap();
     silent.set_nonblocking(true).unwrap();
@@ -125,7 +125,7 @@ async fn nothing_waits_for_a_dht_that_is_silent_and_offline_nodes_do_not_ask_it(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_secret_keeps_others_out() {
+async fn secret_keeps_others_out() {
     let (name, dht) = (unique_name(), dht(5).await);
     let members = [0, 1].map(|_| node(&name, &dht).secret("of the members").build());
     let [a, b] = members.map(|member| async { member.await.unwrap() });
@@ -136,7 +136,7 @@ async fn the_secret_keeps_others_out() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_record_that_leads_to_another_network_does_no_harm() {
+async fn record_that_leads_to_another_network_does_no_harm() {
     let (name, dht, keys) = (unique_name(), dht(5).await, [key(), key()]);
     let former = start(&name, &dht, &keys).await;
     until_all_know_all(&former, secs(30)).await;
@@ -154,7 +154,7 @@ async fn a_record_that_leads_to_another_network_does_no_harm() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_is_killed_comes_back_to_those_that_stayed() {
+async fn killed_node_rejoins_the_remaining_peers() {
     let (name, dht, killed) = (unique_name(), dht(5).await, key());
     let staying = node(&name, &dht).build().await.unwrap();
     let runtime = tokio::runtime::Runtime::new().unwrap();

@@ -6,7 +6,7 @@ use mosaik_tests::{eventually, lone, secs, strangers, unique_name, within};
 use super::{beside, key, knows, meet, private_dir, until_all_know_all};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_can_be_dialled_by_its_address() {
+async fn node_can_be_dialled_by_its_address() {
     let name = unique_name();
     let (a, b) = (lone(&name).build().await.unwrap(), lone(&name).build().await.unwrap());
     within(secs(5), "the dial", a.discovery().dial(b.local().addr())).await;
@@ -14,7 +14,7 @@ async fn a_node_can_be_dialled_by_its_address() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_can_be_dialled_by_its_ticket_as_text() {
+async fn node_can_be_dialled_by_its_ticket_as_text() {
     let name = unique_name();
     let (a, b) = (lone(&name).build().await.unwrap(), lone(&name).build().await.unwrap());
     let ticket: NodeTicket = b.local().ticket().to_string().parse().unwrap();
@@ -23,7 +23,7 @@ async fn a_node_can_be_dialled_by_its_ticket_as_text() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_is_known_can_be_dialled_by_its_id() {
+async fn node_that_is_known_can_be_dialled_by_its_id() {
     let name = unique_name();
     let (a, b) = (lone(&name).build().await.unwrap(), lone(&name).build().await.unwrap());
     let c = lone(&name).build().await.unwrap();
@@ -36,7 +36,7 @@ async fn a_node_that_is_known_can_be_dialled_by_its_id() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_on_this_machine_can_be_dialled_by_its_id_as_soon_as_it_is_built() {
+async fn node_on_this_machine_can_be_dialled_by_its_id_as_soon_as_it_is_built() {
     let (name, dir) = (unique_name(), private_dir());
     for _ in 0..5 {
         let a = beside(&name, dir.path()).build().await.unwrap();
@@ -49,7 +49,7 @@ async fn a_node_on_this_machine_can_be_dialled_by_its_id_as_soon_as_it_is_built(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_many_addresses_those_that_answer_are_joined() {
+async fn dial_joins_the_reachable_addresses() {
     let name = unique_name();
     let nodes = strangers(&name, 4).await;
     let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
@@ -67,7 +67,7 @@ async fn of_many_addresses_those_that_answer_are_joined() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_moved_is_reached_at_its_new_place() {
+async fn moved_node_is_reached_at_its_new_address() {
     let (name, key) = (unique_name(), key());
     let a = lone(&name).build().await.unwrap();
     let b = lone(&name).with_secret_key(key.clone()).build().await.unwrap();

@@ -19,7 +19,7 @@ fn entry_of(node: &Network) -> mosaik::discovery::PeerEntry {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_peer_is_discovered_updated_and_departed_in_this_order() {
+async fn peer_is_discovered_updated_and_departed_in_this_order() {
     let name = unique_name();
     let often = alone().with_announce_interval(Duration::from_millis(100));
     let a = lone(&name).with_discovery(often.clone()).build().await.unwrap();
@@ -45,7 +45,7 @@ async fn a_peer_is_discovered_updated_and_departed_in_this_order() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_peer_is_discovered_once_however_many_tell_of_it() {
+async fn each_peer_is_discovered_once_despite_repeated_gossip() {
     let nodes = strangers(&unique_name(), 6).await;
     let mut all_events: Vec<_> = nodes.iter().map(|node| node.discovery().events()).collect();
     discover_all(&nodes).await;
@@ -64,7 +64,7 @@ async fn each_peer_is_discovered_once_however_many_tell_of_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_comes_back_is_discovered_again() {
+async fn node_that_comes_back_is_discovered_again() {
     let (name, key) = (unique_name(), key());
     let a = lone(&name).build().await.unwrap();
     let mut events = a.discovery().events();
@@ -85,7 +85,7 @@ async fn a_node_that_comes_back_is_discovered_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_listener_that_falls_behind_is_told_so_and_finds_the_rest_in_the_catalog() {
+async fn lagging_listener_is_notified_and_recovers_from_the_catalog() {
     let name = unique_name();
     let short = alone().with_events_backlog(2);
     let a = lone(&name).with_discovery(short).build().await.unwrap();

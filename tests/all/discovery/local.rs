@@ -82,7 +82,7 @@ async fn two_processes_find_each_other_and_what_a_dead_one_left_is_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_removes_its_files_when_it_leaves() {
+async fn node_removes_its_files_when_it_leaves() {
     let (name, dir) = (unique_name(), private_dir());
     let a = beside(&name, dir.path()).build().await.unwrap();
     let id = a.local().id();
@@ -96,7 +96,7 @@ async fn a_node_removes_its_files_when_it_leaves() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_directory_that_is_a_link_is_refused() {
+async fn symlinked_directory_is_refused() {
     let (real, dir) = (private_dir(), private_dir());
     let link = dir.path().join("link");
     symlink(real.path(), &link).unwrap();
@@ -105,7 +105,7 @@ async fn a_directory_that_is_a_link_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_directory_that_others_can_read_is_refused() {
+async fn directory_that_others_can_read_is_refused() {
     let dir = private_dir();
     fs::set_permissions(dir.path(), Permissions::from_mode(0o755)).unwrap();
     is_refused(dir.path()).await;
@@ -115,7 +115,7 @@ async fn a_directory_that_others_can_read_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_network_s_own_directory_is_checked_as_well() {
+async fn per_network_directory_is_checked_too() {
     let (name, dir) = (unique_name(), private_dir());
     let first = beside(&name, dir.path()).build().await.unwrap();
     let inner = inner(dir.path());
@@ -134,7 +134,7 @@ async fn a_network_s_own_directory_is_checked_as_well() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn hostile_files_harm_nobody() {
+async fn hostile_files_are_harmless() {
     let (name, dir, outside) = (unique_name(), private_dir(), private_dir());
     let secret = outside.path().join("secret");
     fs::write(&secret, "mine").unwrap();

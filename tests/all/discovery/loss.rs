@@ -23,7 +23,7 @@ fn announcer(name: &str) -> NodeProcess {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_silent_peer_departs_and_is_discovered_again_when_it_speaks() {
+async fn silent_peer_departs_and_is_rediscovered() {
     let name = unique_name();
     let process = announcer(&name);
     let id = process.ticket().id();
@@ -46,7 +46,7 @@ async fn a_silent_peer_departs_and_is_discovered_again_when_it_speaks() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_killed_process_leaves_the_catalog_of_all() {
+async fn killed_process_leaves_the_catalog_of_all() {
     let name = unique_name();
     let mut process = announcer(&name);
     let id = process.ticket().id();
@@ -75,7 +75,7 @@ async fn a_killed_process_leaves_the_catalog_of_all() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_connection_to_a_killed_process_ends_soon() {
+async fn connection_to_a_killed_process_ends_soon() {
     let name = unique_name();
     let mut process = announcer(&name);
     let a = lone(&name).build().await.unwrap();

@@ -14,7 +14,7 @@ async fn pair() -> [Network; 2] {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn after_a_sync_both_hold_each_other() {
+async fn sync_exchanges_both_records() {
     for _ in 0..5 {
         let [a, b] = pair().await;
         meet(&a, &b).await;
@@ -25,7 +25,7 @@ async fn after_a_sync_both_hold_each_other() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_either_knew_comes_along() {
+async fn sync_exchanges_known_peers() {
     let name = unique_name();
     let (a, b) = (lone(&name).build().await.unwrap(), lone(&name).build().await.unwrap());
     let (c, d) = (lone(&name).build().await.unwrap(), lone(&name).build().await.unwrap());
@@ -44,7 +44,7 @@ async fn all_pairs_can_sync_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn both_sides_can_begin_at_once() {
+async fn both_sides_can_start_a_sync_concurrently() {
     let [a, b] = pair().await;
     for _ in 0..10 {
         tokio::join!(meet(&a, &b), meet(&b, &a));
@@ -53,7 +53,7 @@ async fn both_sides_can_begin_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_sync_with_another_network_adds_nothing_and_is_no_error() {
+async fn sync_with_another_network_adds_nothing_and_is_no_error() {
     let (a, b) =
         (lone(&unique_name()).build().await.unwrap(), lone(&unique_name()).build().await.unwrap());
     let mut events = [a.discovery().events(), b.discovery().events()];
@@ -66,7 +66,7 @@ async fn a_sync_with_another_network_adds_nothing_and_is_no_error() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_peer_that_is_nowhere_is_named_in_the_error() {
+async fn unreachable_peer_is_named_in_the_error() {
     let [a, _] = pair().await;
     let nobody = key().public();
     let unknown = within(secs(10), "a sync with nobody", a.discovery().sync_with(nobody)).await;
@@ -79,14 +79,14 @@ async fn a_peer_that_is_nowhere_is_named_in_the_error() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_sync_goes_on_when_nobody_waits_for_it() {
+async fn sync_continues_when_its_future_is_dropped() {
     let [a, b] = pair().await;
     drop(a.discovery().sync_with(b.local().addr()));
     eventually(secs(5), "the sync", || knows(&a, &b) && knows(&b, &a)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_sync_of_a_node_that_ended_is_cancelled() {
+async fn sync_of_a_node_that_ended_is_cancelled() {
     let [a, b] = pair().await;
     let discovery = a.discovery().clone();
     within(secs(5), "the shutdown", a.shutdown()).await;

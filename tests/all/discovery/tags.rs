@@ -14,7 +14,7 @@ fn tags_seen(by: &Network, of: &Network) -> Vec<Tag> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn tags_given_at_the_start_are_there_from_the_start() {
+async fn initial_tags_are_in_the_first_record() {
     let name = unique_name();
     let tagged = alone().with_tags("roof").with_tags(["sensor", "blue"]);
     let a = lone(&name).with_discovery(tagged).build().await.unwrap();
@@ -25,7 +25,7 @@ async fn tags_given_at_the_start_are_there_from_the_start() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_change_is_visible_at_once_here_and_soon_elsewhere() {
+async fn tag_change_is_visible_locally_and_then_on_peers() {
     let nodes = nodes::<6>().await;
     let tag = Tag::from("new");
     let version = nodes[0].discovery().me().update_version();
@@ -42,7 +42,7 @@ async fn a_change_is_visible_at_once_here_and_soon_elsewhere() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn labels_are_read_by_others_and_asked_for_as_tags() {
+async fn labels_are_visible_to_peers_and_match_as_tags() {
     let name = unique_name();
     let labelled = alone().with_labels([("zone", "eu"), ("rack", "7")]);
     let a = lone(&name).with_discovery(labelled).build().await.unwrap();
@@ -73,7 +73,7 @@ async fn labels_are_read_by_others_and_asked_for_as_tags() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_many_changes_in_a_row_the_last_one_stays() {
+async fn last_of_many_tag_changes_wins() {
     let nodes = nodes::<4>().await;
     let tags: Vec<_> = (0..100).map(Tag::from_u64).collect();
     for tag in &tags {
@@ -86,7 +86,7 @@ async fn of_many_changes_in_a_row_the_last_one_stays() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn all_can_change_at_once() {
+async fn concurrent_tag_changes_converge() {
     let nodes = nodes::<5>().await;
     for round in 0..5 {
         for node in &nodes {
@@ -99,7 +99,7 @@ async fn all_can_change_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_is_in_the_entry_as_long_as_it_is_produced() {
+async fn stream_is_in_the_entry_as_long_as_it_is_produced() {
     let [a, b] = nodes::<2>().await;
     let producer = a.streams().produce::<u64>();
     let stream = *producer.stream_id();

@@ -59,7 +59,7 @@ async fn heal(
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_pop_takes_the_element_that_it_took_first(nodes: [Network; 3]) {
+async fn replayed_pop_takes_the_same_element(nodes: [Network; 3]) {
     let [few, many, _third] = open(&nodes).await;
     few.list().extend(1..=5).await.unwrap();
     few.queue().extend([(5, 5, 5), (6, 6, 6)]).await.unwrap();
@@ -117,7 +117,7 @@ async fn removals_hold_and_writes_that_failed_stay_without_effect(nodes: [Networ
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_job_that_is_done_stays_done_and_a_held_one_stays_held(nodes: [Network; 3]) {
+async fn job_that_is_done_stays_done_and_a_held_one_stays_held(nodes: [Network; 3]) {
     let [few, many, _third] = open(&nodes).await;
     few.jobs().push(1).await.unwrap();
     let early = few.jobs().take().await.unwrap();
@@ -142,7 +142,7 @@ async fn a_job_that_is_done_stays_done_and_a_held_one_stays_held(nodes: [Network
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_job_is_not_mistaken_for_a_later_one_with_the_same_value(nodes: [Network; 3]) {
+async fn job_is_not_mistaken_for_a_later_one_with_the_same_value(nodes: [Network; 3]) {
     let [few, many, _third] = open(&nodes).await;
     few.jobs().push(1).await.unwrap();
     let first = few.jobs().take().await.unwrap();
@@ -166,7 +166,7 @@ async fn a_job_is_not_mistaken_for_a_later_one_with_the_same_value(nodes: [Netwo
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_transaction_is_replayed_whole_or_listed(nodes: [Network; 3]) {
+async fn transaction_is_replayed_whole_or_listed(nodes: [Network; 3]) {
     let [few, many, _third] = open(&nodes).await;
     split(&nodes).await;
     many.map().extend([(1, 1), (2, 2)]).await.unwrap();
@@ -220,7 +220,7 @@ async fn presence_returns_and_deadlines_stay(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_replay_of_several_batches_arrives_whole_and_readers_follow(nodes: [Network; 5]) {
+async fn replay_of_several_batches_arrives_whole_and_readers_follow(nodes: [Network; 5]) {
     let maps = [0, 1, 2, 3].map(|at| Map::<u8, String>::writer(&nodes[at], "large"));
     let reader = Map::<u8, String>::reader(&nodes[4], "large");
     sleep(secs(10)).await;
@@ -245,7 +245,7 @@ struct OldDepot {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn without_their_writes_collections_insert_what_is_missing(nodes: [Network; 2]) {
+async fn collections_without_retained_writes_insert_missing_entries(nodes: [Network; 2]) {
     nodes.partition(&[&[0], &[1]]);
     let [loser, winner] = nodes.each_ref().map(OldDepot::writer);
     for (depot, numbers) in [(&loser, 0..2), (&winner, 1..5)] {
@@ -271,7 +271,7 @@ async fn without_their_writes_collections_insert_what_is_missing(nodes: [Network
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_collection_can_keep_the_winner(nodes: [Network; 2]) {
+async fn collection_can_keep_the_winner(nodes: [Network; 2]) {
     nodes.partition(&[&[0], &[1]]);
     let config = CollectionConfig::default().on_rivals(OnRivals::KeepWinner);
     let maps =

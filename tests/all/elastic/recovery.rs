@@ -9,7 +9,7 @@ fn strict(node: &Network, quorum: usize) -> Group<Counter> {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_strict_group_waits_for_recover_and_grows_again(mut nodes: [Network; 5]) {
+async fn strict_group_waits_for_recover_and_grows_again(mut nodes: [Network; 5]) {
     let mut groups = settled(nodes.iter().map(|node| strict(node, 5))).await;
     assert!(matches!(groups[0].recover().await, Err(OperateError::Unsuitable(..))));
     nodes.partition(&[&[0], &[1, 2, 3, 4]]);
@@ -32,7 +32,7 @@ async fn a_strict_group_waits_for_recover_and_grows_again(mut nodes: [Network; 5
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_recovery_beside_a_live_majority_reports_its_loss(nodes: [Network; 3]) {
+async fn recovery_beside_a_live_majority_reports_its_loss(nodes: [Network; 3]) {
     let groups = settled(nodes.iter().map(|node| strict(node, 3))).await;
     add(&groups[0], 100).await;
     nodes.partition(&[&[0], &[1, 2]]);

@@ -12,7 +12,7 @@ fn count_reformings(events: &mut [Receiver<GroupEvent>]) -> Vec<usize> {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn the_survivor_of_two_serves_after_15_s_and_the_other_rejoins(mut nodes: [Network; 2]) {
+async fn survivor_of_two_serves_after_15_and_the_other_rejoins(mut nodes: [Network; 2]) {
     let mut groups = online(&nodes).await;
     for (round, kills_leader) in (0..).zip([true, false]) {
         let lost = groups.iter().position(|it| it.is_leader() == kills_leader).unwrap();
@@ -35,7 +35,7 @@ async fn the_survivor_of_two_serves_after_15_s_and_the_other_rejoins(mut nodes: 
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_node_that_restarts_at_once_waits_for_the_survivor(mut nodes: [Network; 2]) {
+async fn node_that_restarts_at_once_waits_for_the_survivor(mut nodes: [Network; 2]) {
     let groups = online(&nodes).await;
     add(&groups[0], 7).await;
     nodes.restart(0).await;
@@ -43,7 +43,7 @@ async fn a_node_that_restarts_at_once_waits_for_the_survivor(mut nodes: [Network
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn the_longest_reachable_log_goes_on(nodes: [Network; 5]) {
+async fn longest_reachable_log_wins(nodes: [Network; 5]) {
     let groups = online(&nodes).await;
     nodes.partition(&[&[0], &[1, 2, 3, 4]]);
     add(&groups[1], 7).await;
@@ -59,7 +59,7 @@ async fn the_longest_reachable_log_goes_on(nodes: [Network; 5]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_short_split_and_a_single_broken_link_reform_nothing(nodes: [Network; 3]) {
+async fn short_split_and_a_single_broken_link_reform_nothing(nodes: [Network; 3]) {
     let groups = online(&nodes).await;
     let mut events = Vec::from_iter(groups.iter().map(Group::events));
     nodes.partition(&[&[0], &[1], &[2]]);

@@ -78,7 +78,7 @@ async fn calls_in_flight_apply_once_and_versions_grow_through_four_halves(nodes:
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_loser_whose_winner_crashes_goes_on_with_its_commands(nodes: [Network; 3]) {
+async fn loser_keeps_its_commands_when_the_winner_crashes(nodes: [Network; 3]) {
     let groups = online(&nodes).await;
     nodes.partition(&[&[0], &[1, 2]]);
     add(&groups[0], 7).await;
@@ -91,7 +91,7 @@ async fn a_loser_whose_winner_crashes_goes_on_with_its_commands(nodes: [Network;
 }
 
 #[mosaik::network_test(sim, seed = 1, timeout = "3000s")]
-async fn a_call_that_both_halves_answered_is_compared_after_a_long_split(nodes: [Network; 3]) {
+async fn call_applied_by_both_halves_is_compared_after_a_long_split(nodes: [Network; 3]) {
     let groups = online(&nodes).await;
     let leader = groups.iter().position(Group::is_leader).unwrap();
     let (caller, other) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -117,7 +117,7 @@ fn forgetful() -> ConsensusConfig {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_half_beyond_the_limit_stays_if_the_other_can_be_replayed(nodes: [Network; 3]) {
+async fn half_beyond_the_limit_stays_if_the_other_can_be_replayed(nodes: [Network; 3]) {
     let groups =
         settled(nodes.iter().map(|it| member(it).with_consensus_config(forgetful()).join())).await;
     nodes.partition(&[&[0], &[1, 2]]);

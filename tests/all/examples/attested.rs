@@ -35,7 +35,7 @@ fn payments_pass_the_corridor_and_every_line_warns() {
     not(any(debug_assertions, feature = "simulate")),
     ignore = "needs the feature `simulate`"
 )]
-fn the_machine_and_its_ticket_file_measure_the_same() {
+fn machine_and_its_ticket_file_measure_the_same() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let path = file.path().to_str().unwrap();
     assert!(run(&["measure", path]).unwrap_err().contains("no ticket"));

@@ -51,7 +51,7 @@ fn knows(node: &Network, other: &NodeTicket) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn it_serves_two_networks_under_the_same_tickets_after_a_restart() {
+async fn tickets_for_two_networks_survive_a_restart() {
     let (networks, directory) = ([unique_name(), unique_name()], private_dir().unwrap());
     let port = two_free_ports();
     let (mut process, tickets) = start(&networks, port, directory.path());

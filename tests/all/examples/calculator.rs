@@ -5,7 +5,7 @@ use std::process::Command;
 use mosaik_tests::{Process, secs, unique_name};
 
 #[test]
-fn calls_are_answered_although_a_handler_is_killed() {
+fn calls_succeed_after_a_handler_is_killed() {
     let mut command = Command::new(env!("CARGO_BIN_EXE_calculator"));
     command.args(["--network", &unique_name(), "--calls", "600"]);
     let mut process = Process::start(&mut command).unwrap();

@@ -116,7 +116,7 @@ impl Program {
 }
 
 #[test]
-fn a_program_that_blocks_its_thread_ends_at_a_signal() {
+fn blocked_program_exits_on_a_signal() {
     let mut hour = Hour::new("blocked");
     for arguments in [&["block"][..], &["block", "--late"]] {
         let mut program = hour.start(arguments);
@@ -128,7 +128,7 @@ fn a_program_that_blocks_its_thread_ends_at_a_signal() {
 }
 
 #[test]
-fn who_is_alone_learns_what_the_others_need_and_is_stopped_quietly() {
+fn lone_node_logs_how_to_connect_and_stops_without_warnings() {
     let mut hour = Hour::new("nobody is there, and Ctrl-C");
     let mut alone = hour.start(&["greet"]);
     alone.says(&["is up in", "no secret", "on this machine"]);
@@ -138,7 +138,7 @@ fn who_is_alone_learns_what_the_others_need_and_is_stopped_quietly() {
 }
 
 #[test]
-fn whose_types_differ_learns_by_which_field() {
+fn schema_mismatch_names_the_field() {
     let mut hour = Hour::new("the types differ");
     let greeter = hour.start(&["greet"]);
     let listener = hour.start(&["listen", "--today"]);
@@ -148,7 +148,7 @@ fn whose_types_differ_learns_by_which_field() {
 }
 
 #[test]
-fn who_is_refused_learns_it_and_is_let_in_with_the_label() {
+fn refused_consumer_logs_it_and_is_admitted_with_the_label() {
     let mut hour = Hour::new("refused");
     let _greeter = hour.start(&["greet", "--friends"]);
     let refused = hour.start(&["listen"]);
@@ -159,7 +159,7 @@ fn who_is_refused_learns_it_and_is_let_in_with_the_label() {
 }
 
 #[test]
-fn who_is_restarted_is_heard_again_without_a_warning() {
+fn restarted_producer_is_received_without_a_warning() {
     let mut hour = Hour::new("killed and started again");
     let data = TempDir::new().unwrap();
     let greet = ["greet", "--data-dir", data.path().to_str().unwrap()];
@@ -174,7 +174,7 @@ fn who_is_restarted_is_heard_again_without_a_warning() {
 }
 
 #[test]
-fn who_is_left_of_two_writers_learns_why_nothing_can_be_written() {
+fn survivor_of_two_writers_logs_the_missing_quorum() {
     let mut hour = Hour::new("one of two writers is killed");
     let left = hour.start(&["count", "--prometheus-addr", "127.0.0.1:0"]);
     left.prints("1 have started");

@@ -55,7 +55,7 @@ impl Member {
 }
 
 #[test]
-fn whoever_comes_late_is_shown_the_last_lines_of_everybody() {
+fn late_member_receives_the_retained_posts_of_all() {
     let network = unique_name();
     let mut alice = Member::enter(&network, "Alice", &[]);
     alice.say("/ticket");

@@ -11,7 +11,7 @@ fn start(network: &str, arguments: &[&str]) -> Process {
 }
 
 #[test]
-fn a_service_that_is_stopped_ends_well_within_five_seconds() {
+fn sigterm_stops_the_service_within_five_seconds() {
     let network = unique_name();
     let start = |arguments: &[&str]| start(&network, arguments);
     let mut listener = start(&[]);
@@ -23,7 +23,7 @@ fn a_service_that_is_stopped_ends_well_within_five_seconds() {
 }
 
 #[test]
-fn what_one_program_says_the_other_one_hears() {
+fn listener_receives_the_greeting() {
     let network = unique_name();
     let start = |arguments: &[&str]| start(&network, arguments);
     let listener = start(&[]);

@@ -70,7 +70,7 @@ impl Teller {
 }
 
 #[test]
-fn a_bank_forms_by_itself_and_outlives_its_leader() {
+fn ledger_forms_and_survives_its_leader() {
     let network = unique_name();
     let mut tellers: Vec<_> = (0..3).map(|_| Teller::start(&network)).collect();
     tellers.iter().for_each(|teller| teller.hears_line("* The bank is open"));

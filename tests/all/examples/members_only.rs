@@ -5,7 +5,7 @@ use std::process::Command;
 use mosaik_tests::{Process, secs, unique_name};
 
 #[test]
-fn who_has_a_ticket_is_served_for_as_long_as_it_is_good() {
+fn access_lasts_as_long_as_the_ticket_is_valid() {
     let mut command = Command::new(env!("CARGO_BIN_EXE_members-only"));
     let mut process = Process::start(command.args(["--network", &unique_name()])).unwrap();
     let mut lines = Vec::new();

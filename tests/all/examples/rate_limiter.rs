@@ -30,7 +30,7 @@ fn second(process: &Process) -> (u64, u64, u64) {
 }
 
 #[test]
-fn the_plain_command_shows_that_the_limit_holds() {
+fn default_run_keeps_the_limit() {
     let mut process = start(&unique_name(), &["--seconds", "2"]);
     let mut last = String::new();
     while let Some(line) = process.line_within(secs(30)) {
@@ -44,7 +44,7 @@ fn the_plain_command_shows_that_the_limit_holds() {
 }
 
 #[test]
-fn when_a_process_is_killed_the_others_go_on_and_the_limit_holds() {
+fn limit_holds_after_a_process_is_killed() {
     let network = unique_name();
     let mut three = [(); 3].map(|()| start(&network, &["--join", "--limit", "500"]));
     while second(&three[0]).0 < 3 {}

@@ -10,7 +10,7 @@ use mosaik_tests::{eventually, secs, within};
 use super::{Count, called, caller, serve, streamed::range};
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn own_handler_responds_when_no_other_can_or_when_it_is_preferred(nodes: [Network; 2]) {
+async fn local_handler_serves_as_fallback_or_when_preferred(nodes: [Network; 2]) {
     let (caller, _own) = (caller(&nodes[0]), serve(&nodes[0], 100));
     within(secs(1), "the own handler", caller.when().online()).await;
     assert_eq!(called(&caller, 2).await.unwrap(), 102);
@@ -28,7 +28,7 @@ async fn own_handler_responds_when_no_other_can_or_when_it_is_preferred(nodes: [
 }
 
 #[mosaik::network_test]
-async fn own_handler_streams_and_takes_long_requests([node]: [Network; 1]) {
+async fn local_handler_streams_and_accepts_long_requests([node]: [Network; 1]) {
     let _range = range::serve(&node).unwrap();
     let numbers = range::caller(&node).stream((0, 10_000)).await.unwrap();
     assert!(numbers.map(Result::unwrap).collect::<Vec<_>>().await.into_iter().eq(0..10_000));
@@ -40,7 +40,7 @@ async fn own_handler_streams_and_takes_long_requests([node]: [Network; 1]) {
 }
 
 #[mosaik::network_test(sim)]
-async fn own_handler_keeps_its_conditions([node]: [Network; 1]) {
+async fn local_handler_enforces_its_conditions([node]: [Network; 1]) {
     let closed = node.functions().handler().with_function_id("tests.count").require(|_| false);
     let _closed = closed.serve(async |number: u64, _| Ok::<_, String>(number)).unwrap();
     let error = called(&caller(&node), 2).await.unwrap_err().to_string();

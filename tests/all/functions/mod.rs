@@ -50,7 +50,7 @@ async fn called(caller: &Count, number: u64) -> Result<u64, CallError<String>> {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn a_function_answers_or_says_its_own_error(nodes: [Network; 3]) {
+async fn function_returns_its_result_or_its_error(nodes: [Network; 3]) {
     let handler = serve(&nodes[0], 100);
     let caller = caller(&nodes[1]);
     within(secs(20), "a handler", caller.when().online()).await;
@@ -96,7 +96,7 @@ mod text {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn an_annotated_function_is_served_and_called([a, b]: [Network; 2]) {
+async fn annotated_function_is_served_and_called([a, b]: [Network; 2]) {
     let _serving = text::shout::serve(&a).unwrap();
     let shout = within(secs(20), "a handler", text::shout::online_caller(&b)).await;
     assert_eq!(shout.call("hello".into()).await.unwrap(), "HELLO");
@@ -118,7 +118,7 @@ async fn an_annotated_function_is_served_and_called([a, b]: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn a_call_waits_for_somebody_who_serves_it(nodes: [Network; 2]) {
+async fn call_waits_for_a_handler(nodes: [Network; 2]) {
     let caller = caller(&nodes[0]);
     let none = caller.call_with_timeout(5, secs(3));
     assert!(matches!(within(secs(5), "the end", none).await, Err(CallError::Unavailable)));
@@ -170,7 +170,7 @@ async fn slow(number: u64, _: CallContext) -> Result<u64, String> {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn a_handler_that_ends_loses_no_idempotent_call(nodes: [Network; 3]) {
+async fn handler_shutdown_loses_no_idempotent_call(nodes: [Network; 3]) {
     let handler = |node: &Network| {
         node.functions().handler().with_function_id("tests.count").serve(slow).unwrap()
     };
@@ -193,7 +193,7 @@ async fn a_handler_that_ends_loses_no_idempotent_call(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn one_at_a_time_only_one_call_is_lost_with_its_handler(nodes: [Network; 3]) {
+async fn sequential_caller_loses_at_most_one_call_with_its_handler(nodes: [Network; 3]) {
     let _handlers = [serve(&nodes[0], 1000), serve(&nodes[1], 1000)];
     let near = LinkQuality::default().with_latency(Duration::from_millis(1));
     nodes.set_links(near.clone().with_latency(Duration::from_millis(30)));
@@ -214,7 +214,7 @@ async fn one_at_a_time_only_one_call_is_lost_with_its_handler(nodes: [Network; 3
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn a_call_ends_with_the_ticket_for_it(nodes: [Network; 2]) {
+async fn call_ends_when_its_ticket_expires(nodes: [Network; 2]) {
     let key = SharedKey::new("a secret of both");
     let handler = nodes[0].functions().handler().with_function_id("tests.closed");
     let handler = handler.require_ticket(key.clone()).serve(|number: u64, _| async move {
@@ -246,7 +246,7 @@ async fn a_call_ends_with_the_ticket_for_it(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn a_handler_with_other_types_does_not_speak_for_one_that_is_busy(nodes: [Network; 3]) {
+async fn mismatched_handler_does_not_mask_a_busy_one(nodes: [Network; 3]) {
     let busy = nodes[0].functions().handler().with_function_id("tests.count");
     let _busy = busy.with_max_concurrent(1).serve(slow).unwrap();
     let other = nodes[1].functions().handler().with_function_id("tests.count");
@@ -259,7 +259,7 @@ async fn a_handler_with_other_types_does_not_speak_for_one_that_is_busy(nodes: [
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn who_has_enough_to_do_gives_way_to_another(nodes: [Network; 3]) {
+async fn busy_handler_sheds_calls_to_another(nodes: [Network; 3]) {
     let handlers = [0, 1].map(|at: usize| {
         let handler = nodes[at].functions().handler().with_function_id("tests.count");
         handler.with_max_concurrent(2).serve(slow).unwrap()
@@ -276,7 +276,7 @@ async fn who_has_enough_to_do_gives_way_to_another(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn what_nobody_waits_for_is_given_up(nodes: [Network; 2]) {
+async fn dropped_call_cancels_its_handler(nodes: [Network; 2]) {
     let (begun, ended) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
     let counts = (begun.clone(), ended.clone());
     let handler = nodes[0].functions().handler().with_function_id("tests.count");
@@ -350,7 +350,7 @@ async fn schema_mismatch_names_the_difference_in_its_error_and_once_in_the_log(
 async fn parse(text: String) -> anyhow::Result<u8>;
 
 #[mosaik::network_test(sim)]
-async fn closure_with_errors_as_text_uses_the_question_mark([a, b]: [Network; 2]) {
+async fn closure_with_string_errors_can_use_the_question_mark([a, b]: [Network; 2]) {
     use anyhow::Context;
     let seen = mosaik::collections::Set::<String>::new(&a, "seen");
     seen.when().online().await;

@@ -27,7 +27,7 @@ async fn answers(nodes: &[Network], prefer: &[Preference]) -> [usize; 3] {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn calls_go_where_they_are_to_go(nodes: [Network; 4]) {
+async fn calls_follow_the_routing_preference(nodes: [Network; 4]) {
     let mut handlers = Vec::new();
     for (region, latency_ms) in REGIONS_MS.into_iter().enumerate() {
         let quality = LinkQuality::default().with_latency(Duration::from_millis(latency_ms));

@@ -36,7 +36,7 @@ where
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn a_function_may_yield_as_much_as_it_likes([a, b]: [Network; 2]) {
+async fn function_streams_any_number_of_items([a, b]: [Network; 2]) {
     let serving = range::serve(&a).unwrap();
     let caller = range::caller(&b);
     let some = within(secs(20), "a beginning", caller.stream((5, 9))).await.unwrap();
@@ -56,7 +56,7 @@ async fn a_function_may_yield_as_much_as_it_likes([a, b]: [Network; 2]) {
 type Count = Caller<(), Streamed<u64>>;
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn what_yields_waits_for_who_reads_and_ends_with_him([a, b]: [Network; 2]) {
+async fn streaming_handler_follows_backpressure_and_ends_with_its_caller([a, b]: [Network; 2]) {
     let yielded = Arc::new(AtomicU64::new(0));
     let count = yielded.clone();
     let handler =
@@ -96,7 +96,7 @@ async fn what_yields_waits_for_who_reads_and_ends_with_him([a, b]: [Network; 2])
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn who_loses_his_ticket_hears_no_more([a, b]: [Network; 2]) {
+async fn response_stream_ends_when_the_ticket_is_lost([a, b]: [Network; 2]) {
     let key = SharedKey::new("a secret of both");
     let handler = a.functions().handler::<(), Streamed<u64>, ()>().with_function_id("tests.ticks");
     let handler = handler.require_ticket(key.clone()).serve_stream(async |(), _| {

@@ -17,7 +17,7 @@ async fn tell(_: (), context: CallContext) -> Result<Option<String>, ()> {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_trace_goes_with_a_call_and_those_that_follow_from_it(nodes: [Network; 3]) {
+async fn trace_context_propagates_through_nested_calls(nodes: [Network; 3]) {
     let inner = nodes[0].functions().handler().with_function_id("tests.inner");
     let _inner = inner.serve(tell).unwrap();
     let next: Caller<(), Option<String>> =

@@ -96,7 +96,7 @@ fn words(words: &[&str]) -> Vec<Word> {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_machine_s_own_way_with_batches_is_taken_on_every_member(nodes: [Network; 3]) {
+async fn custom_apply_batch_runs_on_every_member(nodes: [Network; 3]) {
     let groups = nodes.each_ref().map(join);
     for group in &groups {
         within(secs(20), "its start", group.when().online()).await;
@@ -124,7 +124,7 @@ async fn a_machine_s_own_way_with_batches_is_taken_on_every_member(nodes: [Netwo
 
 /// A large command takes longer on its way to the leader than the small one behind it.
 #[mosaik::network_test(sim, seed = 1, seeds = 4)]
-async fn a_large_command_is_not_overtaken(nodes: [Network; 3]) {
+async fn large_command_is_not_overtaken(nodes: [Network; 3]) {
     let groups = nodes.each_ref().map(join);
     for group in &groups {
         within(secs(20), "its start", group.when().online()).await;
@@ -140,7 +140,7 @@ async fn a_large_command_is_not_overtaken(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 1)]
-async fn what_cannot_be_encoded_or_is_too_large_comes_back(nodes: [Network; 3]) {
+async fn unencodable_or_oversized_command_is_returned(nodes: [Network; 3]) {
     let groups = nodes.each_ref().map(join);
     let group = &groups[0];
     within(secs(20), "its start", group.when().online()).await;

@@ -12,7 +12,7 @@ use mosaik_tests::{Counter, eventually, secs, within};
 use super::{all_online, join};
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn a_change_of_bonds_is_told(nodes: [Network; 2]) {
+async fn bond_changes_are_reported(nodes: [Network; 2]) {
     let here = join(&nodes[0]);
     within(secs(20), "its start", here.when().online()).await;
     let bonds = here.bonds();
@@ -46,7 +46,7 @@ async fn a_change_of_bonds_is_told(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn a_bond_that_is_closed_ends_on_both_sides_and_is_made_again(nodes: [Network; 2]) {
+async fn closed_bond_ends_on_both_sides_and_reconnects(nodes: [Network; 2]) {
     let groups = nodes.each_ref().map(join);
     all_online(&groups).await;
     let [a, b] = nodes.each_ref().map(|node| node.local().id());
@@ -68,7 +68,7 @@ async fn a_bond_that_is_closed_ends_on_both_sides_and_is_made_again(nodes: [Netw
 }
 
 #[test]
-fn there_are_no_bonds_by_default() {
+fn bonds_are_off_by_default() {
     let bonds = Bonds::<Counter>::default();
     assert!(bonds.is_empty() && bonds.clone().iter().next().is_none());
     assert!(bonds.changed().now_or_never().is_none());

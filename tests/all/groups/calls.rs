@@ -66,7 +66,7 @@ impl StateMachine for Echo {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn many_callers_go_on_as_soon_as_another_leads(nodes: [Network; 3]) {
+async fn callers_resume_as_soon_as_a_new_leader_is_elected(nodes: [Network; 3]) {
     let groups = founded(&nodes).await;
     let leader = one_leader(&groups).await;
     let survivor = &groups[(leader + 1) % 3];
@@ -85,7 +85,7 @@ async fn many_callers_go_on_as_soon_as_another_leads(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim, seed = 1, timeout = "1200s")]
-async fn whom_the_group_has_forgotten_may_give_commands_again(nodes: [Network; 2]) {
+async fn client_with_an_expired_session_can_submit_again(nodes: [Network; 2]) {
     let leader = join(&nodes[0]);
     within(secs(20), "a group's start", leader.when().online()).await;
     let observer = builder_of(&nodes[1], Counter::observer()).join();
@@ -104,7 +104,7 @@ async fn whom_the_group_has_forgotten_may_give_commands_again(nodes: [Network; 2
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn what_the_machine_does_not_understand_is_rejected_and_changes_nothing(node: Network) {
+async fn undecodable_command_is_rejected_without_effect(node: Network) {
     let builder = node.groups().with_key(GroupKey::from_secret("tests"));
     let builder = builder.with_consensus_config(ConsensusConfig::fast());
     let group = builder.with_state_machine(Echo::default()).join();
@@ -117,7 +117,7 @@ async fn what_the_machine_does_not_understand_is_rejected_and_changes_nothing(no
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn what_nobody_waits_for_is_applied_all_the_same(node: Network) {
+async fn command_applies_without_a_waiting_caller(node: Network) {
     let group = builder(&node).join();
     let mut events = group.events();
     // Before there is anybody to send it to.

@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use mosaik_tests::campaign::groups::{DeliberateFault, command, run_seed, run_seeds};
 
 #[test]
-fn seeds_of_faults_lose_and_double_nothing_and_heal() {
+fn seeded_faults_lose_and_duplicate_nothing_and_heal() {
     let number = |name| std::env::var(name).ok().and_then(|value| value.parse().ok());
     let (first, runs) = (number("MOSAIK_SEED").unwrap_or(1), number("MOSAIK_RUNS").unwrap_or(4));
     let failed = Mutex::new(Vec::new());
@@ -34,16 +34,16 @@ fn is_found(deliberate: DeliberateFault, seeds: u64, words: &[&str]) {
 }
 
 #[test]
-fn answers_before_a_quorum_has_stored_are_found() {
+fn oracle_detects_ack_before_quorum() {
     is_found(DeliberateFault::AcknowledgesEarly, 10, &["not linearizable", "is lost", "never was"]);
 }
 
 #[test]
-fn reads_at_a_leader_that_may_be_none_are_found() {
+fn oracle_detects_reads_without_leadership() {
     is_found(DeliberateFault::ReadsUnchecked, 10, &["not linearizable: a read"]);
 }
 
 #[test]
-fn snapshots_without_sessions_are_found() {
+fn oracle_detects_snapshots_without_sessions() {
     is_found(DeliberateFault::ForgetsSessions, 20, &["not linearizable", "differs", "twice"]);
 }

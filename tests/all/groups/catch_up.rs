@@ -40,22 +40,22 @@ async fn catches_up(nodes: &[Network; 4], snapshot_every: u64) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_joins_late_gets_the_log(nodes: [Network; 4]) {
+async fn late_member_gets_the_log(nodes: [Network; 4]) {
     catches_up(&nodes, 20_000).await;
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_joins_late_gets_a_snapshot_and_the_log_after_it(nodes: [Network; 4]) {
+async fn late_member_gets_a_snapshot_and_the_log_after_it(nodes: [Network; 4]) {
     catches_up(&nodes, 7).await;
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_joins_late_gets_a_snapshot_of_all_there_is(nodes: [Network; 4]) {
+async fn late_member_gets_a_complete_snapshot(nodes: [Network; 4]) {
     catches_up(&nodes, 100).await;
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_joins_while_commands_are_given_misses_none(nodes: [Network; 4]) {
+async fn member_joining_under_load_misses_no_command(nodes: [Network; 4]) {
     let mut groups = founded(&nodes[..3]).await;
     let busy = groups[0].clone();
     let filling = fill(&busy, 2_000);
@@ -70,7 +70,7 @@ async fn who_joins_while_commands_are_given_misses_none(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_was_cut_off_gets_what_it_has_missed_though_the_logs_are_purged(nodes: [Network; 3]) {
+async fn partitioned_member_catches_up_after_the_log_is_purged(nodes: [Network; 3]) {
     let joined =
         |node: &Network| builder(node).with_quorum(Quorum::Strict(3)).snapshot_every(10).join();
     let groups: Vec<_> = nodes.iter().map(joined).collect();
@@ -92,7 +92,7 @@ async fn who_was_cut_off_gets_what_it_has_missed_though_the_logs_are_purged(node
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_node_that_restarts_comes_back_as_a_new_member_with_everything(mut nodes: [Network; 3]) {
+async fn restarted_node_rejoins_as_a_new_member_with_the_full_state(mut nodes: [Network; 3]) {
     let mut groups = founded(&nodes).await;
     for round in 0..3 {
         fill(&groups[0], 20).await;

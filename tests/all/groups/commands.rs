@@ -16,7 +16,7 @@ use super::{all_equal, all_online, builder, founded, join, join_strict, one_lead
 const LIMIT: Duration = secs(5);
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn indices_count_commands_from_one_whoever_gives_them(nodes: [Network; 3]) {
+async fn indices_count_the_commands_of_all_members_from_one(nodes: [Network; 3]) {
     let groups = founded(&nodes).await;
     let leader = one_leader(&groups).await;
     let (leader, follower) = (&groups[leader], &groups[(leader + 1) % 3]);
@@ -34,7 +34,7 @@ async fn indices_count_commands_from_one_whoever_gives_them(nodes: [Network; 3])
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn numbers_go_on_when_another_leads(nodes: [Network; 3]) {
+async fn indices_continue_under_a_new_leader(nodes: [Network; 3]) {
     let groups = founded(&nodes).await;
     for round in 1..=5 {
         let leader = one_leader(&groups).await;
@@ -45,7 +45,7 @@ async fn numbers_go_on_when_another_leads(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_writes_reads_it_here_and_others_learn_of_it_at_once(nodes: [Network; 3]) {
+async fn write_is_readable_locally_and_reaches_others_promptly(nodes: [Network; 3]) {
     let groups: Vec<_> = nodes
         .iter()
         .map(|node| {
@@ -87,7 +87,7 @@ async fn calls_are_applied_in_the_order_in_which_they_were_made(nodes: [Network;
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn a_command_is_under_way_when_it_was_called_and_its_future_is_dropped(nodes: [Network; 3]) {
+async fn command_applies_although_its_future_is_dropped(nodes: [Network; 3]) {
     let groups = founded(&nodes).await;
     for group in &groups {
         drop(group.execute(1));
@@ -98,7 +98,7 @@ async fn a_command_is_under_way_when_it_was_called_and_its_future_is_dropped(nod
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_batch_has_nothing_in_between(nodes: [Network; 3]) {
+async fn batch_is_not_interleaved(nodes: [Network; 3]) {
     let groups = founded(&nodes).await;
     let mut calls = Vec::new();
     for batch in 0..30 {
@@ -120,7 +120,7 @@ async fn a_batch_has_nothing_in_between(nodes: [Network; 3]) {
 
 /// No timer is waited for: in virtual time it takes hardly any.
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_lone_member_answers_at_once(node: Network) {
+async fn lone_member_responds_immediately(node: Network) {
     let group = join(&node);
     all_online([&group]).await;
     let begun = Instant::now();
@@ -131,7 +131,7 @@ async fn a_lone_member_answers_at_once(node: Network) {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 1)]
-async fn an_empty_batch_is_refused_and_takes_no_index(node: Network) {
+async fn empty_batch_is_refused_and_takes_no_index(node: Network) {
     let group = join(&node);
     all_online([&group]).await;
     let none = group.execute_many([]).await;
@@ -142,7 +142,7 @@ async fn an_empty_batch_is_refused_and_takes_no_index(node: Network) {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn without_a_leader_commands_come_back_and_strong_queries_too(nodes: [Network; 2]) {
+async fn commands_and_strong_queries_fail_without_a_leader(nodes: [Network; 2]) {
     // There will never be three.
     let groups = nodes.each_ref().map(|node| join_strict(node, 3));
     let begun = Instant::now();
@@ -163,9 +163,7 @@ fn is_terminated<T>(answer: &Result<T, CommandError<Counter>>) -> bool {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn when_the_last_handle_is_dropped_what_waits_is_told_that_the_group_has_ended(
-    node: Network,
-) {
+async fn pending_calls_fail_when_the_last_handle_is_dropped(node: Network) {
     let group = join(&node);
     let (command, query) = (group.execute(1), group.query((), Consistency::Strong));
     drop(group);
@@ -175,7 +173,7 @@ async fn when_the_last_handle_is_dropped_what_waits_is_told_that_the_group_has_e
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn when_the_node_ends_the_group_has_ended(nodes: [Network; 2]) {
+async fn group_ends_with_its_node(nodes: [Network; 2]) {
     let [a, b] = nodes;
     let groups = [join(&a), join(&b)];
     all_online(&groups).await;
@@ -190,7 +188,7 @@ async fn when_the_node_ends_the_group_has_ended(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_strong_query_sees_what_was_answered_anywhere(nodes: [Network; 3]) {
+async fn strong_query_sees_every_acknowledged_write(nodes: [Network; 3]) {
     let groups = founded(&nodes).await;
     let all: Vec<Group<Counter>> = groups.clone();
     for round in 1..=30u64 {
@@ -203,7 +201,7 @@ async fn a_strong_query_sees_what_was_answered_anywhere(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_command_that_timed_out_is_applied_once_however_often_it_is_retried(nodes: [Network; 3]) {
+async fn command_that_timed_out_is_applied_once_however_often_it_is_retried(nodes: [Network; 3]) {
     let groups = founded(&nodes).await;
     let leader = one_leader(&groups).await;
     let others: Vec<usize> = (0..3).filter(|place| *place != leader).collect();
@@ -232,7 +230,7 @@ async fn a_command_that_timed_out_is_applied_once_however_often_it_is_retried(no
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn commands_of_all_members_survive_the_loss_of_the_leader_each_once(nodes: [Network; 5]) {
+async fn commands_apply_once_across_a_leader_loss(nodes: [Network; 5]) {
     let groups = founded(&nodes).await;
     let leader = one_leader(&groups).await;
     let survivors: Vec<_> = (0..5).filter(|place| *place != leader).collect();

@@ -21,7 +21,7 @@ fn drain(events: &mut Events) -> Vec<GroupEvent> {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn the_founding_of_a_group_is_told_step_by_step(nodes: [Network; 3]) {
+async fn founding_emits_its_events_in_order(nodes: [Network; 3]) {
     let groups = nodes.each_ref().map(|node| join_strict(node, 3));
     let mut events = groups.each_ref().map(Group::events);
     all_online(&groups).await;
@@ -46,7 +46,7 @@ async fn the_founding_of_a_group_is_told_step_by_step(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn the_loss_of_the_leader_is_told_and_its_end(nodes: [Network; 3]) {
+async fn leader_loss_and_recovery_emit_events(nodes: [Network; 3]) {
     let groups = founded(&nodes).await;
     let ids = ids(&nodes);
     let leader = one_leader(&groups).await;
@@ -73,7 +73,7 @@ async fn the_loss_of_the_leader_is_told_and_its_end(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_is_cut_off_is_told_that_it_is_offline_and_online_again(nodes: [Network; 3]) {
+async fn partitioned_member_emits_offline_and_online(nodes: [Network; 3]) {
     let groups = founded(&nodes).await;
     let follower = (one_leader(&groups).await + 1) % 3;
     let others: Vec<_> = (0..3).filter(|place| *place != follower).collect();
@@ -86,7 +86,7 @@ async fn who_is_cut_off_is_told_that_it_is_offline_and_online_again(nodes: [Netw
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn more_founders_than_two_halves_allow_are_refused_and_told_of(nodes: [Network; 2]) {
+async fn too_many_founders_are_refused_and_reported(nodes: [Network; 2]) {
     let groups = nodes.each_ref().map(|node| join_strict(node, 1));
     let mut events = groups.each_ref().map(Group::events);
     for events in &mut events {

@@ -24,7 +24,7 @@ use super::{all_equal, all_online, builder, builder_of, event, founded, one_lead
 use crate::tickets::pass;
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_command_that_panics_is_skipped_and_the_group_stays_online(nodes: [Network; 3]) {
+async fn command_that_panics_is_skipped_and_the_group_stays_online(nodes: [Network; 3]) {
     let groups = founded(&nodes).await;
     let other = &groups[(one_leader(&groups).await + 1) % 3];
     within(secs(5), "a command", other.execute(1)).await.unwrap();
@@ -69,7 +69,7 @@ async fn readers_see_neither_a_half_changed_state_nor_an_older_one(nodes: [Netwo
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_member_that_panics_alone_is_found_to_differ(nodes: [Network; 3]) {
+async fn member_that_panics_alone_is_reported_as_diverged(nodes: [Network; 3]) {
     let fragile: [Arc<AtomicBool>; 3] = Default::default();
     let groups: Vec<_> = nodes
         .iter()
@@ -90,7 +90,7 @@ async fn a_member_that_panics_alone_is_found_to_differ(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn the_commands_around_one_that_panics_are_applied_once(nodes: [Network; 3]) {
+async fn commands_around_one_that_panics_are_applied_once(nodes: [Network; 3]) {
     let groups: Vec<_> = nodes
         .iter()
         .map(|node| builder(node).with_quorum(Quorum::Strict(3)).snapshot_every(5).join())
@@ -111,7 +111,7 @@ async fn the_commands_around_one_that_panics_are_applied_once(nodes: [Network; 3
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_later_member_skips_the_same_command(nodes: [Network; 4]) {
+async fn later_member_skips_the_same_command(nodes: [Network; 4]) {
     let mut groups = founded(&nodes[..3]).await;
     within(secs(5), "a command", groups[0].execute(1)).await.unwrap();
     within(secs(5), "its answer", groups[0].execute(PANIC)).await.unwrap_err();
@@ -122,7 +122,7 @@ async fn a_later_member_skips_the_same_command(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_member_whose_state_differs_is_told_of(nodes: [Network; 3]) {
+async fn diverged_member_is_reported(nodes: [Network; 3]) {
     let machine = |place: usize| Counter { error: u64::from(place == 2), ..Counter::default() };
     let groups: Vec<_> = nodes
         .iter()
@@ -198,7 +198,7 @@ impl StateMachine for Sum {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 4)]
-async fn a_command_that_one_member_alone_refuses_is_noticed_soon(nodes: [Network; 3]) {
+async fn command_that_one_member_alone_refuses_is_noticed_soon(nodes: [Network; 3]) {
     let join = |node: &Network| {
         let builder = node.groups().with_key(GroupKey::from_secret("fickle"));
         let builder = builder.with_state_machine(Sum::default()).with_quorum(Quorum::Strict(3));
@@ -233,7 +233,7 @@ impl Picky {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_query_that_panics_does_so_at_its_caller(node: Network) {
+async fn query_panic_propagates_to_the_caller(node: Network) {
     let group = Picky::join(&node, GroupKey::from_secret("picky"));
     within(secs(20), "a group's start", group.when().online()).await;
     assert!(AssertUnwindSafe(group.half(3)).catch_unwind().await.is_err());
@@ -241,7 +241,7 @@ async fn a_query_that_panics_does_so_at_its_caller(node: Network) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_reads_the_state_gets_the_panic(nodes: [Network; 1]) {
+async fn read_panic_propagates_to_the_caller(nodes: [Network; 1]) {
     let group = super::join(&nodes[0]);
     within(secs(20), "a group's start", group.when().online()).await;
     let read = AssertUnwindSafe(|| group.read(|_| panic!("on purpose")));
@@ -251,7 +251,7 @@ async fn who_reads_the_state_gets_the_panic(nodes: [Network; 1]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn members_that_do_the_same_are_never_told_to_differ(nodes: [Network; 3]) {
+async fn identical_members_never_report_divergence(nodes: [Network; 3]) {
     let groups: Vec<_> = nodes
         .iter()
         .map(|node| builder(node).with_quorum(Quorum::Strict(3)).snapshot_every(10).join())
@@ -278,7 +278,7 @@ async fn members_that_do_the_same_are_never_told_to_differ(nodes: [Network; 3]) 
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn checkpoints_of_leaders_that_follow_one_another_are_not_mixed_up(nodes: [Network; 3]) {
+async fn checkpoints_of_successive_leaders_are_kept_apart(nodes: [Network; 3]) {
     let groups = founded(&nodes).await;
     let mut events: Vec<_> = groups.iter().map(Group::events).collect();
     within(secs(5), "a command", groups[0].execute(1)).await.unwrap();

@@ -49,7 +49,7 @@ fn key() -> GroupKey {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 1)]
-async fn a_second_join_of_a_node_must_agree_with_the_first(node: Network) {
+async fn second_join_of_a_node_must_agree_with_the_first(node: Network) {
     let first = join(&node);
     let refused = |joined: Result<Group<Counter>, JoinError>| match joined.unwrap_err() {
         JoinError::ConfigMismatch { field, .. } => field,
@@ -67,7 +67,7 @@ async fn a_second_join_of_a_node_must_agree_with_the_first(node: Network) {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 1)]
-async fn times_that_no_builder_has_checked_are_checked_when_joining(node: Network) {
+async fn join_validates_unchecked_timeouts(node: Network) {
     let mut config = ConsensusConfig::fast();
     config.heartbeat_interval = std::time::Duration::MAX;
     let refused = builder(&node).with_consensus_config(config).try_join();
@@ -75,7 +75,7 @@ async fn times_that_no_builder_has_checked_are_checked_when_joining(node: Networ
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 1)]
-async fn a_group_that_cannot_be_announced_is_not_joined(node: Network) {
+async fn group_that_cannot_be_announced_is_not_joined(node: Network) {
     // Until there is no room for another id.
     let mut tags = 0;
     for step in [1000, 100, 10, 1] {
@@ -89,7 +89,7 @@ async fn a_group_that_cannot_be_announced_is_not_joined(node: Network) {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 1)]
-async fn without_its_network_no_group_is_joined(node: Network) {
+async fn join_fails_after_the_network_ends(node: Network) {
     let groups = node.groups().clone();
     node.shutdown().await;
     let refused = groups.with_key(key()).with_state_machine(Counter::default()).try_join();
@@ -112,7 +112,7 @@ async fn is_over(group: &Group<Counter>) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_handle_of_a_group_that_was_not_joined_or_has_ended_says_so(node: Network) {
+async fn handle_reports_a_failed_join_or_an_ended_group(node: Network) {
     let start = Counter { total: 7, ..Counter::default() };
     let unjoined = super::builder_of(&node, start).with_quorum(Quorum::Strict(4)).join();
     within(secs(5), "the end", is_over(&unjoined)).await;
@@ -129,7 +129,7 @@ async fn a_handle_of_a_group_that_was_not_joined_or_has_ended_says_so(node: Netw
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn who_has_left_and_joins_again_is_a_new_member_and_is_seen(nodes: [Network; 2]) {
+async fn member_that_left_rejoins_as_a_new_member(nodes: [Network; 2]) {
     let groups = nodes.each_ref().map(join);
     all_online(&groups).await;
     let [here, left] = groups;
@@ -156,7 +156,7 @@ async fn who_has_left_and_joins_again_is_a_new_member_and_is_seen(nodes: [Networ
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn who_joins_again_before_the_old_member_has_gone_is_seen(nodes: [Network; 2]) {
+async fn rejoin_works_before_the_old_member_is_removed(nodes: [Network; 2]) {
     let here = join(&nodes[0]);
     within(secs(20), "its start", here.when().online()).await;
     let mut there = join(&nodes[1]);
@@ -179,7 +179,7 @@ async fn who_joins_again_before_the_old_member_has_gone_is_seen(nodes: [Network;
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_leaves_is_told_if_nobody_has_heard_it(nodes: [Network; 3]) {
+async fn leave_reports_a_missing_acknowledgement(nodes: [Network; 3]) {
     let groups = founded(&nodes).await;
     let leader = one_leader(&groups).await;
     let others: Vec<_> = (0..3).filter(|place| *place != leader).collect();
@@ -190,7 +190,7 @@ async fn who_leaves_is_told_if_nobody_has_heard_it(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn what_the_members_of_a_group_must_show_can_be_asked(nodes: [Network; 3]) {
+async fn ticket_requirements_can_be_queried(nodes: [Network; 3]) {
     let joined =
         |node: &Network| builder(node).require_ticket(For(DOOR)).require_ticket(For(SAFE)).join();
     let groups = nodes.each_ref().map(joined);
@@ -240,7 +240,7 @@ async fn futures_can_be_shared_between_threads(node: Network) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_weak_query_is_answered_when_it_is_made(node: Network) {
+async fn weak_query_runs_when_called(node: Network) {
     let group = join(&node);
     within(secs(20), "its start", group.when().online()).await;
     let before = group.query((), Weak);

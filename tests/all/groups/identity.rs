@@ -13,7 +13,7 @@ use super::{all_online, builder, builder_of, event, join, join_strict, one_leade
 use crate::tickets::{DOOR, For, SAFE, pass, ticket};
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn one_key_and_one_machine_are_one_group_whatever_the_timing(nodes: [Network; 2]) {
+async fn group_id_ignores_timing_options(nodes: [Network; 2]) {
     let fast = join(&nodes[0]);
     let slow = builder(&nodes[1]).with_consensus_config(ConsensusConfig::wan()).join();
     assert_eq!(fast.id(), slow.id());
@@ -22,7 +22,7 @@ async fn one_key_and_one_machine_are_one_group_whatever_the_timing(nodes: [Netwo
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn another_key_or_another_machine_is_another_group(nodes: [Network; 3]) {
+async fn different_key_or_machine_is_a_different_group(nodes: [Network; 3]) {
     let other_key = nodes[1].groups().with_key(GroupKey::from_secret("other"));
     let other_key = other_key.with_state_machine(Counter::default()).join();
     let machine = Counter { name: "tests.other", ..Counter::default() };
@@ -37,7 +37,7 @@ async fn another_key_or_another_machine_is_another_group(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn a_key_that_comes_from_a_validator_is_the_same_everywhere(node: Network) {
+async fn key_derived_from_a_validator_is_deterministic(node: Network) {
     let [a, b] = [DOOR, DOOR].map(|class| GroupKey::from(&For(class)));
     assert_eq!(a, b);
     assert_eq!(a, GroupKey::from(&For(DOOR).signature()));
@@ -75,20 +75,20 @@ async fn do_not_fit(nodes: &[Network; 2], groups: [Group<Counter>; 2], field: &s
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn another_quorum_is_refused_and_both_are_told(nodes: [Network; 2]) {
+async fn quorum_mismatch_is_refused_and_reported_on_both_sides(nodes: [Network; 2]) {
     let groups = [join(&nodes[0]), join_strict(&nodes[1], 3)];
     do_not_fit(&nodes, groups, "quorum").await;
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn another_version_of_the_machine_is_refused_and_both_are_told(nodes: [Network; 2]) {
+async fn machine_version_mismatch_is_refused_and_reported_on_both_sides(nodes: [Network; 2]) {
     let newer = Counter { version: 1, ..Counter::default() };
     let groups = [join(&nodes[0]), builder_of(&nodes[1], newer).join()];
     do_not_fit(&nodes, groups, "machine version").await;
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn another_validator_is_refused_and_both_are_told(nodes: [Network; 2]) {
+async fn validator_mismatch_is_refused_and_reported_on_both_sides(nodes: [Network; 2]) {
     // Who has no ticket would not even hear of it.
     let ticket = ticket(&nodes[0], DOOR, Expiration::Never);
     nodes[0].discovery().add_ticket(ticket).unwrap();
@@ -97,7 +97,7 @@ async fn another_validator_is_refused_and_both_are_told(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn members_form_a_full_mesh_of_bonds_that_both_ends_know_by_one_id(nodes: [Network; 5]) {
+async fn members_form_a_full_mesh_with_matching_bond_ids(nodes: [Network; 5]) {
     let groups = nodes.each_ref().map(join);
     let full = || groups.iter().all(|group| group.bonds().len() == 4);
     eventually(secs(8), "a full mesh", full).await;
@@ -114,7 +114,7 @@ async fn members_form_a_full_mesh_of_bonds_that_both_ends_know_by_one_id(nodes: 
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn a_node_is_in_several_groups_at_once(nodes: [Network; 3]) {
+async fn node_is_in_several_groups_at_once(nodes: [Network; 3]) {
     let of = |node: &Network, name: &'static str| {
         let machine = Counter { name, ..Counter::default() };
         builder_of(node, machine).with_quorum(Quorum::Strict(3)).join()
@@ -134,7 +134,7 @@ async fn a_node_is_in_several_groups_at_once(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn a_second_handle_is_of_the_same_member_and_it_leaves_with_the_last(nodes: [Network; 2]) {
+async fn handles_share_one_member_that_leaves_with_the_last(nodes: [Network; 2]) {
     let group = join(&nodes[0]);
     let other = join(&nodes[1]);
     all_online([&group, &other]).await;
@@ -150,7 +150,7 @@ async fn a_second_handle_is_of_the_same_member_and_it_leaves_with_the_last(nodes
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 1)]
-async fn what_makes_no_sense_is_refused_before_anything_starts(node: Network) {
+async fn invalid_options_are_refused_before_joining(node: Network) {
     let even = builder(&node).with_quorum(Quorum::Strict(4)).try_join();
     assert_eq!(even.unwrap_err(), JoinError::EvenQuorum(4));
     let many = builder(&node).with_quorum(Quorum::Strict(7)).try_join();

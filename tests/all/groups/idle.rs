@@ -58,7 +58,7 @@ fn twenty_idle_groups_send_no_more_than_one() {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn the_first_write_and_read_after_a_pause_take_no_extra_round_trip(nodes: [Network; 3]) {
+async fn first_write_and_read_after_a_pause_take_no_extra_round_trip(nodes: [Network; 3]) {
     const ROUND_TRIP: Duration = Duration::from_millis(100);
     let groups = named(&nodes[..], "idle").await;
     let leader = one_leader(&groups).await;
@@ -77,7 +77,7 @@ async fn the_first_write_and_read_after_a_pause_take_no_extra_round_trip(nodes: 
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 5)]
-async fn an_idle_group_replaces_its_leader_within_two_seconds(nodes: [Network; 3]) {
+async fn idle_group_replaces_its_leader_within_two_seconds(nodes: [Network; 3]) {
     let groups = named(&nodes[..], "idle").await;
     let leader = one_leader(&groups).await;
     sleep(secs(20)).await;
@@ -89,7 +89,7 @@ async fn an_idle_group_replaces_its_leader_within_two_seconds(nodes: [Network; 3
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn an_idle_group_removes_a_silent_member(nodes: [Network; 3]) {
+async fn idle_group_removes_a_silent_member(nodes: [Network; 3]) {
     let groups = nodes.each_ref().map(join);
     all_online(&groups).await;
     let leader = one_leader(&groups).await;
@@ -130,7 +130,7 @@ impl TicketValidator for CountingValidator {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn an_idle_group_rarely_validates_tickets_and_sees_a_change_at_once(nodes: [Network; 3]) {
+async fn idle_group_rarely_validates_tickets_and_sees_a_change_at_once(nodes: [Network; 3]) {
     let validator = CountingValidator::default();
     let groups = nodes.each_ref().map(|node| {
         node.discovery().add_ticket(Ticket::new(validator.class(), "any".into())).unwrap();

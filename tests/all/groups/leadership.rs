@@ -13,7 +13,7 @@ use super::{all_online, builder, builder_of, event, founded, ids, join, one_lead
 use crate::tickets::pass;
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn right_after_joining_there_is_no_leader_and_nothing_committed(node: Network) {
+async fn new_member_has_no_leader_and_no_commits(node: Network) {
     let group = join(&node);
     assert_eq!((group.leader(), group.is_leader()), (None, false));
     assert_eq!(group.committed(), 0);
@@ -22,7 +22,7 @@ async fn right_after_joining_there_is_no_leader_and_nothing_committed(node: Netw
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_lone_member_leads_after_the_bootstrap_delay(node: Network) {
+async fn lone_member_leads_after_the_bootstrap_delay(node: Network) {
     for config in [ConsensusConfig::fast(), ConsensusConfig::default()] {
         let most = config.bootstrap_delay + config.election_timeout * 2;
         let begun = Instant::now();
@@ -35,7 +35,7 @@ async fn a_lone_member_leads_after_the_bootstrap_delay(node: Network) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_joins_adopts_the_leader_and_there_is_no_election(nodes: [Network; 4]) {
+async fn joining_member_adopts_the_leader_without_an_election(nodes: [Network; 4]) {
     let groups = founded(&nodes[..3]).await;
     let leader = one_leader(&groups).await;
     let mut events = groups[leader].events();
@@ -51,7 +51,7 @@ async fn who_joins_adopts_the_leader_and_there_is_no_election(nodes: [Network; 4
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn when_the_leader_dies_the_others_agree_on_one_new_leader(nodes: [Network; 4]) {
+async fn members_elect_one_new_leader_when_the_leader_dies(nodes: [Network; 4]) {
     let mut groups = founded(&nodes[..3]).await;
     within(secs(5), "a command", groups[0].execute(1)).await.unwrap();
     let dead = one_leader(&groups).await;
@@ -76,7 +76,7 @@ async fn when_the_leader_dies_the_others_agree_on_one_new_leader(nodes: [Network
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_leader_that_departs_is_replaced_before_anybody_misses_it(nodes: [Network; 3]) {
+async fn departing_leader_is_replaced_before_the_election_timeout(nodes: [Network; 3]) {
     let ids = ids(&nodes);
     let groups: Vec<_> = nodes
         .iter()
@@ -103,7 +103,7 @@ async fn a_leader_that_departs_is_replaced_before_anybody_misses_it(nodes: [Netw
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn the_last_of_an_elastic_group_leads_alone_when_the_others_have_left(nodes: [Network; 3]) {
+async fn last_of_an_elastic_group_leads_alone_when_the_others_have_left(nodes: [Network; 3]) {
     let groups = nodes.each_ref().map(join);
     all_online(&groups).await;
     within(secs(5), "a command", groups[0].execute(1)).await.unwrap();
@@ -121,7 +121,7 @@ async fn the_last_of_an_elastic_group_leads_alone_when_the_others_have_left(node
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn an_observer_never_leads_and_takes_part_otherwise(mut nodes: [Network; 4]) {
+async fn observer_participates_but_never_leads(mut nodes: [Network; 4]) {
     let mut groups = founded(&nodes[..3]).await;
     let observer = builder_of(&nodes[3], Counter::observer()).with_quorum(Quorum::Strict(3)).join();
     within(secs(10), "its start", observer.when().online()).await;
@@ -147,7 +147,7 @@ async fn an_observer_never_leads_and_takes_part_otherwise(mut nodes: [Network; 4
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_reluctant_leader_hands_over_to_who_is_willing(nodes: [Network; 3]) {
+async fn reluctant_leader_hands_over_to_a_willing_member(nodes: [Network; 3]) {
     let machine = |preference| Counter { preference, ..Counter::default() };
     let reluctant = builder_of(&nodes[0], machine(LeadershipPreference::reluctant()));
     let reluctant = reluctant.join();
@@ -162,7 +162,7 @@ async fn a_reluctant_leader_hands_over_to_who_is_willing(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn reluctant_voters_slow_no_election_and_lead_when_nobody_else_is_left(nodes: [Network; 5]) {
+async fn reluctant_voters_delay_no_election_and_lead_as_a_last_resort(nodes: [Network; 5]) {
     let config = ConsensusConfig::default;
     let preference = |place| match place {
         0 | 1 => LeadershipPreference::Normal,
@@ -202,7 +202,7 @@ async fn reluctant_voters_slow_no_election_and_lead_when_nobody_else_is_left(nod
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn a_reluctant_leader_that_is_cut_off_notices_it_as_soon_as_others(nodes: [Network; 3]) {
+async fn reluctant_leader_that_is_cut_off_notices_it_as_soon_as_others(nodes: [Network; 3]) {
     let preference = LeadershipPreference::Reluctant { factor: 10 };
     let machine = || Counter { preference, ..Counter::default() };
     let join = |node: &Network| builder_of(node, machine()).with_quorum(Quorum::Strict(3)).join();
@@ -220,7 +220,7 @@ async fn a_reluctant_leader_that_is_cut_off_notices_it_as_soon_as_others(nodes: 
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn who_joins_takes_the_times_of_the_group(nodes: [Network; 3]) {
+async fn joining_member_adopts_the_group_timeouts(nodes: [Network; 3]) {
     let join = |place: usize, config| builder(&nodes[place]).with_consensus_config(config).join();
     let mut groups = vec![join(0, ConsensusConfig::wan())];
     within(secs(20), "its lead", groups[0].when().is_leader()).await;
@@ -254,7 +254,7 @@ async fn who_joins_takes_the_times_of_the_group(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn founders_take_the_times_of_whoever_founds(nodes: [Network; 3]) {
+async fn founders_agree_on_one_set_of_timeouts(nodes: [Network; 3]) {
     let configs = [ConsensusConfig::fast(), ConsensusConfig::default(), ConsensusConfig::wan()];
     let groups: Vec<_> = nodes
         .iter()

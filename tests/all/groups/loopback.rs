@@ -24,7 +24,7 @@ async fn founded(nodes: &[Network]) -> Vec<Group<Counter>> {
 }
 
 #[mosaik::network_test]
-async fn three_members_apply_what_all_of_them_say(nodes: [Network; 3]) {
+async fn three_members_apply_the_commands_of_all(nodes: [Network; 3]) {
     let groups = founded(&nodes).await;
     let calls = (0..3_000).map(|number| groups[number as usize % 3].execute(number));
     let calls: Vec<_> = calls.collect();
@@ -43,7 +43,7 @@ async fn three_members_apply_what_all_of_them_say(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test]
-async fn when_the_leader_is_dropped_or_shut_down_the_others_go_on(nodes: [Network; 5]) {
+async fn group_survives_a_dropped_or_shut_down_leader(nodes: [Network; 5]) {
     let ids = ids(&nodes);
     let mut groups: Vec<Option<Group<Counter>>> =
         founded(&nodes).await.into_iter().map(Some).collect();
@@ -94,7 +94,7 @@ async fn large_batches_and_small_commands_travel_together(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test]
-async fn a_snapshot_travels_to_who_joins_late(nodes: [Network; 4]) {
+async fn late_member_receives_a_snapshot(nodes: [Network; 4]) {
     let joined = |node: &Network| join(node, 3).snapshot_every(1_000).join();
     let mut groups: Vec<_> = nodes[..3].iter().map(joined).collect();
     all_online(&groups).await;
@@ -109,7 +109,7 @@ async fn a_snapshot_travels_to_who_joins_late(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test]
-async fn a_leader_that_has_stepped_down_names_its_successor(nodes: [Network; 3]) {
+async fn leader_that_has_stepped_down_names_its_successor(nodes: [Network; 3]) {
     let (groups, ids) = (founded(&nodes).await, ids(&nodes));
     // A race between threads is lost only now and then.
     let mut transfers = 0;

@@ -18,7 +18,7 @@ use super::{
 use crate::tickets::pass;
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_joins_becomes_a_learner_and_then_a_voter(nodes: [Network; 3]) {
+async fn joining_member_becomes_a_learner_and_then_a_voter(nodes: [Network; 3]) {
     let ids = ids(&nodes);
     let first = join(&nodes[0]);
     within(secs(20), "its lead", first.when().is_leader()).await;
@@ -44,7 +44,7 @@ async fn who_joins_becomes_a_learner_and_then_a_voter(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_silent_voter_is_removed_and_a_learner_takes_its_place(nodes: [Network; 4]) {
+async fn silent_voter_is_replaced_by_a_learner(nodes: [Network; 4]) {
     let groups = founded(&nodes[..3]).await;
     let ids = ids(&nodes);
     let learner = join_strict(&nodes[3], 3);
@@ -65,7 +65,7 @@ async fn a_silent_voter_is_removed_and_a_learner_takes_its_place(nodes: [Network
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_voter_whose_node_restarts_is_replaced_by_what_it_is_now(mut nodes: [Network; 3]) {
+async fn restarted_voter_replaces_its_old_membership(mut nodes: [Network; 3]) {
     let mut groups = founded(&nodes).await;
     let ids = ids(&nodes);
     for _ in 0..3 {
@@ -81,7 +81,7 @@ async fn a_voter_whose_node_restarts_is_replaced_by_what_it_is_now(mut nodes: [N
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn what_a_leader_was_lost_before_it_could_tell_is_told_by_the_next_one(nodes: [Network; 4]) {
+async fn next_leader_reports_changes_that_the_lost_leader_did_not(nodes: [Network; 4]) {
     let founders = founded(&nodes[..3]).await;
     let ids = ids(&nodes);
     let learner = join_strict(&nodes[3], 3);
@@ -103,7 +103,7 @@ async fn what_a_leader_was_lost_before_it_could_tell_is_told_by_the_next_one(nod
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn no_more_vote_than_may_and_an_odd_number(nodes: [Network; 5]) {
+async fn voter_count_is_odd_and_within_the_limit(nodes: [Network; 5]) {
     let groups: Vec<_> = nodes
         .iter()
         .map(|node| {
@@ -124,7 +124,7 @@ async fn no_more_vote_than_may_and_an_odd_number(nodes: [Network; 5]) {
 
 /// Its state begins anew then, while the leader's answer is on its way.
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_is_evicted_does_not_read_what_it_begins_anew_with(nodes: [Network; 3]) {
+async fn evicted_member_never_reads_its_reset_state(nodes: [Network; 3]) {
     let groups: Vec<_> = nodes.iter().map(join).collect();
     all_online(&groups).await;
     pass(secs(5)).await;
@@ -157,7 +157,7 @@ async fn who_is_evicted_does_not_read_what_it_begins_anew_with(nodes: [Network; 
 
 /// It has had no time to become a voter as others do.
 #[mosaik::network_test(sim, seed = 1, seeds = 20)]
-async fn when_the_only_voter_leaves_who_has_just_come_goes_on(nodes: [Network; 3]) {
+async fn new_member_takes_over_when_the_only_voter_leaves(nodes: [Network; 3]) {
     let first = join(&nodes[0]);
     all_online([&first]).await;
     for number in 0..10 {

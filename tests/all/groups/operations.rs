@@ -15,7 +15,7 @@ use super::{all_online, builder, founded, ids, is_online, join, join_strict, one
 use crate::tickets::pass;
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_steps_down_returns_when_another_leads(nodes: [Network; 3]) {
+async fn step_down_returns_once_another_member_leads(nodes: [Network; 3]) {
     let groups = founded(&nodes).await;
     let ids = ids(&nodes);
     let leader = one_leader(&groups).await;
@@ -30,7 +30,7 @@ async fn who_steps_down_returns_when_another_leads(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_is_alone_cannot_step_down(node: Network) {
+async fn lone_member_cannot_step_down(node: Network) {
     let group = join(&node);
     within(secs(20), "its start", group.when().online()).await;
     let me = node.local().id();
@@ -39,7 +39,7 @@ async fn who_is_alone_cannot_step_down(node: Network) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn leadership_goes_to_whom_it_is_given_and_to_nobody_else(nodes: [Network; 4]) {
+async fn leadership_transfers_only_to_the_target(nodes: [Network; 4]) {
     let groups = founded(&nodes[..3]).await;
     let ids = ids(&nodes);
     for _ in 0..3 {
@@ -58,7 +58,7 @@ async fn leadership_goes_to_whom_it_is_given_and_to_nobody_else(nodes: [Network;
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn leadership_does_not_go_to_who_is_silent(nodes: [Network; 3]) {
+async fn leadership_transfer_to_a_silent_member_fails(nodes: [Network; 3]) {
     let groups = founded(&nodes).await;
     let ids = ids(&nodes);
     let leader = one_leader(&groups).await;
@@ -74,7 +74,7 @@ async fn leadership_does_not_go_to_who_is_silent(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_is_evicted_is_removed_and_comes_back_as_a_new_member(nodes: [Network; 3]) {
+async fn evicted_member_rejoins_as_a_new_member(nodes: [Network; 3]) {
     let groups = nodes.each_ref().map(join);
     let ids = ids(&nodes);
     all_online(&groups).await;
@@ -97,9 +97,7 @@ async fn who_is_evicted_is_removed_and_comes_back_as_a_new_member(nodes: [Networ
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn an_eviction_is_over_when_it_is_agreed_on_and_a_leader_can_evict_itself(
-    nodes: [Network; 3],
-) {
+async fn eviction_returns_on_commit_and_a_leader_can_evict_itself(nodes: [Network; 3]) {
     let ids = ids(&nodes);
     let groups = nodes.each_ref().map(join);
     all_online(&groups).await;
@@ -118,9 +116,7 @@ async fn an_eviction_is_over_when_it_is_agreed_on_and_a_leader_can_evict_itself(
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_is_evicted_at_the_floor_is_barred_until_a_learner_takes_its_place(
-    nodes: [Network; 4],
-) {
+async fn voter_evicted_at_the_minimum_is_barred_until_a_learner_replaces_it(nodes: [Network; 4]) {
     let mut groups = founded(&nodes[..3]).await;
     let ids = ids(&nodes);
     let leader = one_leader(&groups).await;
@@ -150,7 +146,7 @@ async fn who_is_evicted_at_the_floor_is_barred_until_a_learner_takes_its_place(
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_barred_voter_is_let_in_again_when_its_vote_is_needed(nodes: [Network; 3]) {
+async fn barred_voter_is_let_in_again_when_its_vote_is_needed(nodes: [Network; 3]) {
     let groups = founded(&nodes).await;
     let ids = ids(&nodes);
     let leader = one_leader(&groups).await;
@@ -167,7 +163,7 @@ async fn a_barred_voter_is_let_in_again_when_its_vote_is_needed(nodes: [Network;
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_is_needed_for_a_quorum_is_not_evicted(nodes: [Network; 3]) {
+async fn voter_needed_for_a_quorum_is_not_evicted(nodes: [Network; 3]) {
     let groups = founded(&nodes).await;
     let ids = ids(&nodes);
     let leader = one_leader(&groups).await;
@@ -182,7 +178,7 @@ async fn who_is_needed_for_a_quorum_is_not_evicted(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_leaves_is_removed_and_its_bonds_end(nodes: [Network; 4]) {
+async fn leaving_member_is_removed_and_its_bonds_end(nodes: [Network; 4]) {
     let mut groups = founded(&nodes[..3]).await;
     let ids = ids(&nodes);
     let learner = builder(&nodes[3]).with_quorum(Quorum::Strict(3)).join();
@@ -234,7 +230,7 @@ fn work(group: &Group<Counter>, place: usize, seen: &Arc<Mutex<Work>>) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn work_of_the_leader_runs_on_one_node_and_moves_with_the_lead(nodes: [Network; 3]) {
+async fn leader_task_runs_on_one_node_and_follows_leadership(nodes: [Network; 3]) {
     let groups = founded(&nodes).await;
     let seen = Arc::<Mutex<Work>>::default();
     groups.iter().enumerate().for_each(|(place, group)| work(group, place, &seen));
@@ -256,7 +252,7 @@ async fn work_of_the_leader_runs_on_one_node_and_moves_with_the_lead(nodes: [Net
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn work_of_a_leader_that_is_cut_off_is_cancelled(nodes: [Network; 3]) {
+async fn leader_task_is_cancelled_by_a_partition(nodes: [Network; 3]) {
     let groups = founded(&nodes).await;
     let seen = Arc::<Mutex<Work>>::default();
     groups.iter().enumerate().for_each(|(place, group)| work(group, place, &seen));
@@ -272,7 +268,7 @@ async fn work_of_a_leader_that_is_cut_off_is_cancelled(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn work_that_is_done_gives_back_what_it_returns(node: Network) {
+async fn leader_task_returns_its_result(node: Network) {
     let group = join(&node);
     let done = group.while_leader(|token| async move { token.get() });
     let term = within(secs(20), "the work", done).await.unwrap();

@@ -102,7 +102,7 @@ impl Cluster {
 /// Another node remembers those that were killed, for minutes. New ones on the same machine know
 /// better.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_strict_group_whose_members_were_all_killed_is_founded_anew_at_once() {
+async fn strict_group_whose_members_were_all_killed_is_founded_anew_at_once() {
     let (name, directory) = (unique_name(), mosaik_tests::private_dir().unwrap());
     let discovery = Config::builder().with_local_directory(directory.path()).with_mdns(false);
     let witness = lone(&name).with_discovery(discovery).build().await.unwrap();
@@ -165,7 +165,7 @@ async fn failover(profile: &'static str) -> Vec<Duration> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn when_the_leader_is_killed_the_next_command_is_answered_within_four_seconds() {
+async fn commands_resume_within_four_seconds_of_a_leader_kill() {
     let times = failover("default").await;
     println!("after kill -9 of the leader, at the default timing: {times:?} (goal 2 s)");
     // The goal is checked where the machine has nothing else to do: twice as much is far off.
@@ -173,7 +173,7 @@ async fn when_the_leader_is_killed_the_next_command_is_answered_within_four_seco
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_is_stopped_is_replaced_and_follows_when_it_goes_on() {
+async fn paused_leader_is_replaced_and_resumes_as_a_follower() {
     let cluster = Cluster::start("fast").await;
     within(secs(10), "a command", surely(&cluster.group, 1)).await;
     for round in 1..=2 {

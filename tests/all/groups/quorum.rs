@@ -21,7 +21,7 @@ async fn stands_still(group: &Group<Counter>) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_strict_group_is_not_founded_by_fewer(nodes: [Network; 3]) {
+async fn strict_group_is_not_founded_below_its_quorum(nodes: [Network; 3]) {
     let mut groups = vec![join_strict(&nodes[0], 3), join_strict(&nodes[1], 3)];
     pass(secs(60)).await;
     for group in &groups {
@@ -34,7 +34,7 @@ async fn a_strict_group_is_not_founded_by_fewer(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn two_of_three_go_on_and_the_third_stops_whoever_it_is(nodes: [Network; 3]) {
+async fn majority_continues_and_any_isolated_member_stops(nodes: [Network; 3]) {
     let groups = founded(&nodes).await;
     let mut expected = Vec::new();
     for alone in 0..3 {
@@ -56,7 +56,7 @@ async fn two_of_three_go_on_and_the_third_stops_whoever_it_is(nodes: [Network; 3
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_leader_that_hears_but_is_not_heard_gives_way(nodes: [Network; 3]) {
+async fn leader_that_cannot_send_is_replaced(nodes: [Network; 3]) {
     let groups = founded(&nodes).await;
     let leader = one_leader(&groups).await;
     let others: Vec<_> = (0..3).filter(|place| *place != leader).collect();
@@ -105,14 +105,12 @@ async fn loses_its_quorum(mut nodes: [Network; 3], join: impl Fn(&Network) -> Gr
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_strict_group_without_its_majority_stops_and_says_when_that_is_for_good(
-    nodes: [Network; 3],
-) {
+async fn strict_group_stops_without_a_majority_and_reports_permanent_loss(nodes: [Network; 3]) {
     loses_its_quorum(nodes, |node| join_strict(node, 3)).await;
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn an_elastic_member_that_is_cut_off_stops_and_comes_back(nodes: [Network; 3]) {
+async fn elastic_member_that_is_cut_off_stops_and_comes_back(nodes: [Network; 3]) {
     let groups = nodes.each_ref().map(join);
     all_online(&groups).await;
     pass(secs(5)).await;
@@ -132,9 +130,7 @@ async fn an_elastic_member_that_is_cut_off_stops_and_comes_back(nodes: [Network;
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn of_two_elastic_groups_that_meet_the_shorter_yields_and_tells_what_is_lost(
-    nodes: [Network; 5],
-) {
+async fn shorter_of_two_merging_elastic_groups_yields_and_reports_its_loss(nodes: [Network; 5]) {
     nodes.partition(&[&[0, 1, 2], &[3, 4]]);
     let groups = nodes.each_ref().map(join);
     let mut events = groups.each_ref().map(Group::events);
@@ -181,7 +177,7 @@ async fn of_two_elastic_groups_that_meet_the_shorter_yields_and_tells_what_is_lo
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn elastic_groups_of_one_each_become_one(nodes: [Network; 4]) {
+async fn single_member_elastic_groups_merge(nodes: [Network; 4]) {
     nodes.partition(&[&[0], &[1], &[2], &[3]]);
     let groups = nodes.each_ref().map(join);
     all_online(&groups).await;

@@ -17,7 +17,7 @@ use super::{all_equal, all_online, builder, event, founded, ids, join, one_leade
 use crate::tickets::{DOOR, For, pass, ticket};
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn rivals_that_are_equally_far_become_one_within_ten_seconds(nodes: [Network; 4]) {
+async fn rivals_with_equal_logs_merge_within_ten_seconds(nodes: [Network; 4]) {
     nodes.partition(&[&[0, 1], &[2, 3]]);
     let groups = nodes.each_ref().map(join);
     all_online(&groups).await;
@@ -37,7 +37,7 @@ async fn rivals_that_are_equally_far_become_one_within_ten_seconds(nodes: [Netwo
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn of_leaders_by_themselves_the_one_with_the_longest_log_leads_all(nodes: [Network; 4]) {
+async fn lone_leader_with_the_longest_log_wins_the_merge(nodes: [Network; 4]) {
     nodes.partition(&[&[0], &[1], &[2], &[3]]);
     let groups = nodes.each_ref().map(join);
     all_online(&groups).await;
@@ -55,9 +55,7 @@ async fn of_leaders_by_themselves_the_one_with_the_longest_log_leads_all(nodes: 
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn after_a_leader_that_is_cut_off_the_others_agree_within_twice_the_time_to_lead(
-    nodes: [Network; 3],
-) {
+async fn partitioned_leader_is_replaced_within_two_election_timeouts(nodes: [Network; 3]) {
     let groups = founded(&nodes).await;
     let first = one_leader(&groups).await;
     let old = groups[first].leader();
@@ -76,7 +74,7 @@ async fn after_a_leader_that_is_cut_off_the_others_agree_within_twice_the_time_t
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_has_left_does_not_advertise_the_group_any_more(nodes: [Network; 2]) {
+async fn departed_member_stops_advertising_the_group(nodes: [Network; 2]) {
     let [going, staying] = nodes.each_ref().map(join);
     all_online([&going, &staying]).await;
     let (id, peer) = (*going.id(), ids(&nodes)[0]);
@@ -154,7 +152,7 @@ impl StateMachine for Narrow {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn members_whose_commands_look_different_refuse_each_other(nodes: [Network; 2]) {
+async fn members_with_different_command_schemas_refuse_each_other(nodes: [Network; 2]) {
     let wide = builder(&nodes[0]).with_quorum(Quorum::Strict(1)).join();
     let narrow = nodes[1]
         .groups()

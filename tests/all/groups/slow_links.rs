@@ -54,39 +54,39 @@ async fn hold(nodes: &[Network], round_trip: u64, config: ConsensusConfig) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn at_50_ms(nodes: [Network; 3]) {
+async fn group_works_at_50_ms(nodes: [Network; 3]) {
     hold(&nodes, 50, ConsensusConfig::default()).await;
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn at_150_ms(nodes: [Network; 3]) {
+async fn group_works_at_150_ms(nodes: [Network; 3]) {
     hold(&nodes, 150, ConsensusConfig::default()).await;
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn at_300_ms(nodes: [Network; 3]) {
+async fn group_works_at_300_ms(nodes: [Network; 3]) {
     hold(&nodes, 300, ConsensusConfig::wan()).await;
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn at_600_ms(nodes: [Network; 3]) {
+async fn group_works_at_600_ms(nodes: [Network; 3]) {
     let config = ConsensusConfig::for_round_trip(Duration::from_millis(600));
     hold(&nodes, 600, config).await;
 }
 
 /// The longest round trips for which the guide recommends these.
 #[mosaik::network_test(sim, seed = 1)]
-async fn at_the_limit_of_fast(nodes: [Network; 3]) {
+async fn group_works_at_the_latency_limit_of_fast(nodes: [Network; 3]) {
     hold(&nodes, 50, ConsensusConfig::fast()).await;
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn at_the_limit_of_the_defaults(nodes: [Network; 3]) {
+async fn group_works_at_the_latency_limit_of_the_defaults(nodes: [Network; 3]) {
     hold(&nodes, 200, ConsensusConfig::default()).await;
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn at_the_limit_of_wan(nodes: [Network; 3]) {
+async fn group_works_at_the_latency_limit_of_wan(nodes: [Network; 3]) {
     hold(&nodes, 400, ConsensusConfig::wan()).await;
 }
 
@@ -110,23 +110,23 @@ async fn shut_down_one(nodes: [Network; 2], round_trip: u64, leaver: usize) {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn a_leader_is_shut_down_at_200_ms(nodes: [Network; 2]) {
+async fn leader_is_shut_down_at_200_ms(nodes: [Network; 2]) {
     shut_down_one(nodes, 200, 0).await;
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn a_leader_is_shut_down_at_600_ms(nodes: [Network; 2]) {
+async fn leader_is_shut_down_at_600_ms(nodes: [Network; 2]) {
     shut_down_one(nodes, 600, 0).await;
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn a_follower_is_shut_down_at_600_ms(nodes: [Network; 2]) {
+async fn follower_is_shut_down_at_600_ms(nodes: [Network; 2]) {
     shut_down_one(nodes, 600, 1).await;
 }
 
 /// Two vote, and the one that leaves is needed until the other votes alone.
 #[mosaik::network_test(sim, seed = 1, seeds = 4)]
-async fn who_leaves_over_a_slow_link_leaves_a_group_that_goes_on(nodes: [Network; 2]) {
+async fn group_survives_a_leave_over_a_slow_link(nodes: [Network; 2]) {
     let latency = Duration::from_millis(200);
     nodes.set_links(LinkQuality::default().with_latency(latency));
     let member = |node| builder(node).with_consensus_config(ConsensusConfig::wan()).join();

@@ -22,7 +22,7 @@ fn give(node: &Network, until: Expiration) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn without_all_tickets_there_is_no_bond_and_who_has_none_runs_alone(nodes: [Network; 5]) {
+async fn member_without_all_tickets_is_not_bonded_and_runs_alone(nodes: [Network; 5]) {
     let joined =
         |node: &Network| builder(node).require_ticket(For(DOOR)).require_ticket(For(SAFE)).join();
     let give = |node: &Network, class, until| {
@@ -49,7 +49,7 @@ async fn without_all_tickets_there_is_no_bond_and_who_has_none_runs_alone(nodes:
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_gets_its_ticket_later_is_let_in_then(nodes: [Network; 2]) {
+async fn member_is_admitted_when_its_ticket_arrives(nodes: [Network; 2]) {
     give(&nodes[0], Expiration::Never);
     let groups = nodes.each_ref().map(join);
     all_online(&groups).await;
@@ -62,7 +62,7 @@ async fn who_gets_its_ticket_later_is_let_in_then(nodes: [Network; 2]) {
 
 /// The leader hears of it from the third, and cannot fetch it.
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_ticket_that_is_announced_and_never_comes_is_none(nodes: [Network; 3]) {
+async fn announced_ticket_that_never_arrives_does_not_count(nodes: [Network; 3]) {
     nodes.iter().for_each(|node| give(node, Expiration::Never));
     // Nobody is taken out for his silence.
     let mut consensus = ConsensusConfig::fast();
@@ -112,7 +112,7 @@ async fn ready(nodes: &[Network; 3], groups: &[Group<Counter>], out: usize) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_loses_its_ticket_is_removed_and_its_bonds_end(nodes: [Network; 3]) {
+async fn member_that_loses_its_ticket_is_removed_and_its_bonds_end(nodes: [Network; 3]) {
     nodes.iter().for_each(|node| give(node, Expiration::Never));
     let groups = nodes.each_ref().map(join);
     ready(&nodes, &groups, 1).await;
@@ -121,7 +121,7 @@ async fn who_loses_its_ticket_is_removed_and_its_bonds_end(nodes: [Network; 3]) 
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn whose_ticket_expires_is_removed_clocks_that_differ_allowed_for(nodes: [Network; 3]) {
+async fn member_with_an_expired_ticket_is_removed_after_the_clock_leeway(nodes: [Network; 3]) {
     for (place, node) in nodes.iter().enumerate() {
         give(node, if place == 1 { in_secs(60) } else { Expiration::Never });
     }
@@ -137,7 +137,7 @@ async fn whose_ticket_expires_is_removed_clocks_that_differ_allowed_for(nodes: [
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_leader_that_loses_its_ticket_is_replaced_and_removed(nodes: [Network; 3]) {
+async fn leader_that_loses_its_ticket_is_replaced_and_removed(nodes: [Network; 3]) {
     nodes.iter().for_each(|node| give(node, Expiration::Never));
     let groups = nodes.each_ref().map(join);
     all_online(&groups).await;
@@ -161,7 +161,7 @@ fn is_cut_off(groups: &[Group<Counter>], ids: &[PeerId], out: usize) -> bool {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_voter_that_a_strict_group_cannot_lose_is_barred(nodes: [Network; 4]) {
+async fn voter_that_a_strict_group_cannot_lose_is_barred(nodes: [Network; 4]) {
     nodes.iter().for_each(|node| give(node, Expiration::Never));
     let ids = ids(&nodes);
     let mut groups: Vec<_> = nodes[..3].iter().map(join_three).collect();
@@ -234,7 +234,7 @@ async fn without_a_quorum_of_valid_tickets_the_group_is_offline_until_they_are_r
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn nobody_judges_himself_in_a_group_of_one(node: Network) {
+async fn lone_member_does_not_validate_its_own_ticket(node: Network) {
     give(&node, in_secs(5));
     let group = join(&node);
     let mut events = group.events();
@@ -247,7 +247,7 @@ async fn nobody_judges_himself_in_a_group_of_one(node: Network) {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 5)]
-async fn a_leader_without_a_ticket_hands_on_to_one_with_a_ticket(nodes: [Network; 5]) {
+async fn leader_without_a_ticket_hands_on_to_one_with_a_ticket(nodes: [Network; 5]) {
     nodes.iter().for_each(|node| give(node, Expiration::Never));
     let groups: Vec<_> = nodes
         .iter()
@@ -288,7 +288,7 @@ impl TicketValidator for NotBefore {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_ticket_that_is_good_from_now_on_is_as_good_as_any(nodes: [Network; 3]) {
+async fn ticket_that_is_valid_from_now_is_accepted(nodes: [Network; 3]) {
     let give = |node: &Network| {
         let ticket = Ticket::new(DOOR, encoding::encode(&in_secs(-1)).unwrap());
         node.discovery().replace_ticket(ticket).unwrap();

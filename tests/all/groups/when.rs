@@ -11,7 +11,7 @@ use super::{builder, founded, ids, join, one_leader};
 use crate::tickets::pass;
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn futures_of_what_is_already_so_are_ready(node: Network) {
+async fn conditions_that_already_hold_resolve_immediately(node: Network) {
     let group = join(&node);
     let when = group.when();
     assert!(when.is_follower().now_or_never().is_some());
@@ -32,7 +32,7 @@ async fn futures_of_what_is_already_so_are_ready(node: Network) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_change_of_leaders_is_told_to_all_without_the_time_between(nodes: [Network; 3]) {
+async fn leader_change_resolves_to_the_new_leader_on_all_members(nodes: [Network; 3]) {
     let groups = founded(&nodes).await;
     let ids = ids(&nodes);
     let leader = one_leader(&groups).await;
@@ -52,7 +52,7 @@ async fn a_change_of_leaders_is_told_to_all_without_the_time_between(nodes: [Net
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_is_cut_off_goes_offline_and_comes_back(nodes: [Network; 3]) {
+async fn partitioned_member_goes_offline_and_comes_back(nodes: [Network; 3]) {
     let groups = founded(&nodes).await;
     let follower = (one_leader(&groups).await + 1) % 3;
     let others: Vec<usize> = (0..3).filter(|place| *place != follower).collect();
@@ -84,7 +84,7 @@ async fn positions_are_awaited_by_index_and_by_range(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_log_tells_of_what_is_not_committed_and_of_its_replacement(nodes: [Network; 3]) {
+async fn log_conditions_report_uncommitted_entries_and_their_replacement(nodes: [Network; 3]) {
     let groups = founded(&nodes).await;
     let leader = one_leader(&groups).await;
     let others: Vec<usize> = (0..3).filter(|place| *place != leader).collect();
@@ -126,7 +126,7 @@ async fn a_log_tells_of_what_is_not_committed_and_of_its_replacement(nodes: [Net
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_gives_way_to_a_rival_hears_that_its_commands_are_gone(nodes: [Network; 2]) {
+async fn losing_rival_is_notified_of_its_dropped_commands(nodes: [Network; 2]) {
     nodes.partition(&[&[0], &[1]]);
     let groups = nodes.each_ref().map(join);
     for (group, commands) in groups.iter().zip([5, 2]) {
@@ -149,7 +149,7 @@ async fn who_gives_way_to_a_rival_hears_that_its_commands_are_gone(nodes: [Netwo
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn once_the_group_has_ended_they_wait_for_ever(node: Network) {
+async fn conditions_stay_pending_after_the_group_ends(node: Network) {
     let group = builder(&node).with_quorum(Quorum::Strict(1)).join();
     within(secs(20), "its start", group.when().online()).await;
     let when = group.when().clone();

@@ -18,7 +18,7 @@ async fn attacker(node: &Network, name: &str) -> Attacker {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_newcomer_gets_in_while_hundreds_of_connections_say_nothing() {
+async fn new_peer_is_admitted_beside_hundreds_of_silent_connections() {
     let name = unique_name();
     let few = TransportConfig::default().with_max_handshakes(16);
     let node = lone(&name).with_transport(few).build().await.unwrap();
@@ -47,7 +47,7 @@ async fn a_newcomer_gets_in_while_hundreds_of_connections_say_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_comes_when_all_places_are_taken_is_turned_away_and_the_others_stay() {
+async fn peer_beyond_the_connection_limit_is_refused_and_others_stay() {
     let name = unique_name();
     // The attackers do nothing with their places, and do not give way for that so soon.
     let few = TransportConfig::default().with_max_peers(3).with_unused_after(secs(600));
@@ -72,7 +72,7 @@ async fn who_comes_when_all_places_are_taken_is_turned_away_and_the_others_stay(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_peer_that_is_not_of_the_network_is_shown_nothing() {
+async fn peer_of_another_network_receives_nothing() {
     let name = unique_name();
     let node = lone(&name).build().await.unwrap();
     let stranger = Attacker::new("another network", node.local().addr()).await.unwrap();

@@ -4,7 +4,7 @@ use std::process::Command;
 
 /// In a process of its own, whose memory is that of one decoder at a time.
 #[test]
-fn no_decoder_panics_or_takes_time_or_memory_out_of_proportion() {
+fn decoders_never_panic_and_use_bounded_time_and_memory() {
     let mutated =
         Command::new(env!("CARGO_BIN_EXE_mutate")).args(["--runs", "5000"]).output().unwrap();
     let printed = String::from_utf8_lossy(&mutated.stdout);

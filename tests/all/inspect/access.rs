@@ -68,7 +68,7 @@ async fn taps_watches_and_calls_need_the_ticket_for_as_long_as_they_last(nodes: 
 }
 
 #[mosaik::network_test(sim)]
-async fn a_group_is_changed_only_with_its_key(nodes: [Network; 4]) {
+async fn group_is_changed_only_with_its_key(nodes: [Network; 4]) {
     let key = GroupKey::random();
     let totals: Vec<_> = nodes[1..].iter().map(|node| Total::join(node, key)).collect();
     within(secs(30), "the group", totals[0].when().online()).await;
@@ -93,7 +93,7 @@ async fn a_group_is_changed_only_with_its_key(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim)]
-async fn a_collection_with_a_secret_id_is_read_only_with_that(nodes: [Network; 2]) {
+async fn collection_with_a_secret_id_is_read_only_with_that_id(nodes: [Network; 2]) {
     let id = StoreId::random();
     let map = Map::<u8, u8>::new(&nodes[1], id);
     within(secs(10), "the map", map.when().online()).await;
@@ -107,7 +107,7 @@ async fn a_collection_with_a_secret_id_is_read_only_with_that(nodes: [Network; 2
 }
 
 #[mosaik::network_test(sim)]
-async fn values_of_a_trust_zone_are_shown_to_nobody(nodes: [Network; 2]) {
+async fn trust_zone_values_are_never_shown(nodes: [Network; 2]) {
     let (key, peer) = (SharedKey::new("secret"), nodes[1].local().id());
     let zone = TrustZone::new("billing").require(key.clone());
     for node in &nodes {
@@ -136,7 +136,7 @@ async fn values_of_a_trust_zone_are_shown_to_nobody(nodes: [Network; 2]) {
 }
 
 #[test]
-fn a_node_without_inspection_answers_pings_only() {
+fn node_without_inspection_answers_pings_only() {
     simulate(1, async |simulation| {
         let operator = simulation.builder().build().await.unwrap();
         let closed = simulation.builder().with_inspection(false).build().await.unwrap();
@@ -188,7 +188,7 @@ impl TryFrom<String> for CardNumber {
 }
 
 #[mosaik::network_test(sim)]
-async fn a_report_quotes_no_datum(nodes: [Network; 2]) {
+async fn report_contains_no_item(nodes: [Network; 2]) {
     let producer = nodes[0].streams().producer::<String>().with_stream_id("cards").build().unwrap();
     let consumer = nodes[1].streams().consumer::<CardNumber>().with_stream_id("cards").build();
     tokio::spawn(consumer.clone().count());

@@ -115,9 +115,7 @@ async fn every_kind_shows_its_entries_and_its_changes(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim)]
-async fn a_large_collection_is_cut_and_a_watch_that_loses_changes_begins_again(
-    nodes: [Network; 2],
-) {
+async fn large_collection_is_truncated_and_a_lagging_watch_restarts(nodes: [Network; 2]) {
     let map = Map::<u32, u32>::new(&nodes[1], "inspect.large");
     within(secs(10), "the map", map.when().online()).await;
     let last = view(&nodes, &query(None, Some("9999"))).await.unwrap();
@@ -152,7 +150,7 @@ async fn entries_beyond_four_megabytes_are_left_out(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim)]
-async fn a_watch_of_an_index_sees_what_moves_its_element(nodes: [Network; 2]) {
+async fn watch_of_an_index_sees_what_moves_its_element(nodes: [Network; 2]) {
     let list = List::<u8>::new(&nodes[1], "inspect.moving");
     within(secs(10), "the list", list.when().online()).await;
     list.extend([1, 2]).await.unwrap();
@@ -216,7 +214,7 @@ async fn every_kind_is_written_without_its_types(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim)]
-async fn a_written_key_is_the_one_that_programs_find(nodes: [Network; 2]) {
+async fn written_key_is_readable_by_typed_handles(nodes: [Network; 2]) {
     let map = Map::<BTreeSet<u8>, u8>::new(&nodes[1], "inspect.sets");
     within(secs(10), "the map", map.when().online()).await;
     let view = view(&nodes, &query(None, None)).await.unwrap();
@@ -225,7 +223,7 @@ async fn a_written_key_is_the_one_that_programs_find(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim)]
-async fn a_write_is_awaited_through_a_short_outage(nodes: [Network; 3]) {
+async fn write_is_awaited_through_a_short_outage(nodes: [Network; 3]) {
     let lists = [1, 2].map(|at| List::<u8>::writer(&nodes[at], "inspect.list"));
     for list in &lists {
         within(secs(30), "the list", list.when().online()).await;

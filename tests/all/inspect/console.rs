@@ -53,7 +53,7 @@ impl HttpResponse {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn it_shows_the_network_a_tap_and_a_collection() {
+async fn console_shows_the_network_a_tap_and_a_collection() {
     let nodes = nodes::<2>().await;
     let console = Console::serve(&nodes[0], on_loopback()).unwrap();
     let mut page = HttpResponse::get(&console, "/").await;
@@ -97,7 +97,7 @@ async fn it_shows_the_network_a_tap_and_a_collection() {
 }
 
 #[tokio::test]
-async fn it_refuses_other_hosts_other_methods_and_requests_without_the_token() {
+async fn console_refuses_other_hosts_other_methods_and_missing_tokens() {
     let [node] = nodes().await;
     let console = Console::serve(&node, on_loopback().with_token(TOKEN)).unwrap();
     let bearer = format!("Host: localhost\r\nAuthorization: Bearer {TOKEN}");
@@ -122,7 +122,7 @@ async fn it_refuses_other_hosts_other_methods_and_requests_without_the_token() {
 }
 
 #[test]
-fn a_program_does_not_start_with_an_open_console() {
+fn program_does_not_start_with_an_open_console() {
     let mut program = Command::new(env!("CARGO_BIN_EXE_hello"));
     program.args(["--offline", "--mdns=false", "--network", &unique_name(), "--console=0.0.0.0:0"]);
     let output = program.env_remove("MOSAIK_CONSOLE_TOKEN").output().unwrap();
@@ -131,7 +131,7 @@ fn a_program_does_not_start_with_an_open_console() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn it_shows_its_own_copy_of_a_collection_with_a_secret_id() {
+async fn console_shows_its_own_copy_of_a_collection_with_a_secret_id() {
     let (nodes, id) = (nodes::<2>().await, UniqueId::random());
     let writer = Map::<u8, u8>::new(&nodes[1], id);
     within(secs(30), "the map", writer.when().online()).await;
@@ -147,7 +147,7 @@ async fn it_shows_its_own_copy_of_a_collection_with_a_secret_id() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn it_says_why_a_tap_is_silent() {
+async fn console_explains_a_silent_tap() {
     let name = unique_name();
     let closed = lone(&name).with_inspection(false).build().await.unwrap();
     let (producer, node) = (Reading::producer(&closed), lone(&name).build().await.unwrap());
@@ -158,7 +158,7 @@ async fn it_says_why_a_tap_is_silent() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn it_logs_a_node_that_has_died() {
+async fn console_logs_a_dead_node() {
     let name = unique_name();
     let (node, machine) = (lone(&name).build().await.unwrap(), Runtime::new().unwrap());
     let doomed = machine.spawn(lone(&name).build()).await.unwrap().unwrap();

@@ -19,7 +19,7 @@ fn part(group: &GroupOverview, node: &Network) -> Option<(MemberRole, MemberStat
 }
 
 #[mosaik::network_test(sim)]
-async fn a_survey_waits_for_a_distant_peer_and_not_for_a_dead_one(nodes: [Network; 4]) {
+async fn survey_waits_for_a_distant_peer_and_not_for_a_dead_one(nodes: [Network; 4]) {
     let key = GroupKey::random();
     let totals: Vec<_> = nodes[1..].iter().map(|node| Total::join(node, key)).collect();
     within(secs(30), "the group", totals[0].when().online()).await;
@@ -42,7 +42,7 @@ async fn a_survey_waits_for_a_distant_peer_and_not_for_a_dead_one(nodes: [Networ
 }
 
 #[mosaik::network_test(sim)]
-async fn a_dead_node_neither_leads_nor_joins(nodes: [Network; 5]) {
+async fn dead_node_neither_leads_nor_joins(nodes: [Network; 5]) {
     let key = GroupKey::random();
     let mut totals: Vec<_> = nodes[1..4].iter().map(|node| Total::join(node, key)).collect();
     for total in &totals {
@@ -74,7 +74,7 @@ async fn a_dead_node_neither_leads_nor_joins(nodes: [Network; 5]) {
 }
 
 #[mosaik::network_test(sim)]
-async fn a_node_with_another_type_is_refused_and_not_ready(nodes: [Network; 3]) {
+async fn node_with_another_type_is_refused_and_not_ready(nodes: [Network; 3]) {
     let map = Map::<u8, u8>::new(&nodes[1], "inspect.misfit");
     within(secs(30), "the map", map.when().online()).await;
     let _other = Map::<u8, String>::new(&nodes[2], "inspect.misfit");

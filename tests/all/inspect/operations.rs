@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::{Total, overview, refused};
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_backup_and_a_restore_may_outlast_the_timeout_of_a_request(nodes: [Network; 3]) {
+async fn backup_and_a_restore_may_outlast_the_timeout_of_a_request(nodes: [Network; 3]) {
     let open = |name| [1, 2].map(|at| Map::<u8, Bytes>::writer(&nodes[at], name));
     let (old, new) = (open("old"), open("new"));
     for map in old.iter().chain(&new) {
@@ -64,7 +64,7 @@ async fn a_backup_and_a_restore_may_outlast_the_timeout_of_a_request(nodes: [Net
 }
 
 #[mosaik::network_test(sim)]
-async fn a_group_without_its_majority_is_saved_and_recovered(nodes: [Network; 4]) {
+async fn group_without_its_majority_is_saved_and_recovered(nodes: [Network; 4]) {
     let key = GroupKey::random();
     let totals: Vec<_> = nodes[1..].iter().map(|node| Total::join(node, key)).collect();
     within(secs(30), "the group", totals[0].when().online()).await;

@@ -19,7 +19,7 @@ async fn divide(one: u32, other: u32) -> Result<u32, String> {
 }
 
 #[mosaik::network_test(sim)]
-async fn a_node_describes_intents_schemas_and_options(nodes: [Network; 2]) {
+async fn node_describes_intents_schemas_and_options(nodes: [Network; 2]) {
     let producer = nodes[1].streams().producer::<Reading>().with_buffer_size(77).build().unwrap();
     let nameless = StreamId::random();
     let consumer = nodes[1].streams().consumer::<u8>().with_stream_id(nameless).build();
@@ -69,7 +69,7 @@ async fn a_node_describes_intents_schemas_and_options(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim)]
-async fn an_overview_has_the_rate_and_the_lag_of_each_flow(nodes: [Network; 4]) {
+async fn overview_has_the_rate_and_the_lag_of_each_flow(nodes: [Network; 4]) {
     let producer = Reading::producer(&nodes[1]);
     let (mut quick, _idle) = (Reading::consumer(&nodes[2]), Reading::consumer(&nodes[3]));
     within(secs(10), "both", producer.when().subscribed().minimum_of(2)).await;
@@ -92,7 +92,7 @@ async fn an_overview_has_the_rate_and_the_lag_of_each_flow(nodes: [Network; 4]) 
 }
 
 #[mosaik::network_test(sim)]
-async fn an_operator_sees_the_lag_and_changes_the_group(nodes: [Network; 4]) {
+async fn operator_sees_the_lag_and_changes_the_group(nodes: [Network; 4]) {
     let key = GroupKey::random();
     let totals: Vec<_> = nodes[1..].iter().map(|node| Total::join(node, key)).collect();
     within(secs(30), "the group", totals[0].when().online()).await;
@@ -124,7 +124,7 @@ async fn an_operator_sees_the_lag_and_changes_the_group(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim)]
-async fn a_link_is_measured(nodes: [Network; 2]) {
+async fn link_is_measured(nodes: [Network; 2]) {
     let (inspector, peer) = (nodes[0].inspector().clone(), nodes[1].local().id());
     let link = LinkQuality::default().with_latency(Duration::from_millis(20));
     nodes.set_link(0, 1, link.clone().with_bandwidth(4_000_000));
@@ -146,7 +146,7 @@ async fn a_link_is_measured(nodes: [Network; 2]) {
 
 /// The command of the release before refuses a report with further bytes.
 #[mosaik::network_test(sim)]
-async fn the_binary_form_of_a_report_leaves_later_fields_out(nodes: [Network; 2]) {
+async fn binary_form_of_a_report_leaves_later_fields_out(nodes: [Network; 2]) {
     let _parts = (divide::serve(&nodes[1]).unwrap(), Total::join(&nodes[1], GroupKey::random()));
     let report = nodes[0].inspector().describe(nodes[1].local().id()).await.unwrap();
     let later = |it: &NodeReport| {

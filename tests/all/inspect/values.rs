@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use super::{Reading, json, reading};
 
 #[mosaik::network_test(sim)]
-async fn a_tap_copies_datums_and_is_no_consumer(nodes: [Network; 3]) {
+async fn tap_copies_items_and_is_not_a_consumer(nodes: [Network; 3]) {
     let (producer, peer) = (Reading::producer(&nodes[1]), nodes[1].local().id());
     let stream = *producer.stream_id();
     let remote = nodes[0].inspector().tap(peer, stream, TapMode::All).await.unwrap();
@@ -30,7 +30,7 @@ async fn a_tap_copies_datums_and_is_no_consumer(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim)]
-async fn a_producer_waits_for_no_tap_and_each_counts_what_it_missed(nodes: [Network; 3]) {
+async fn producer_waits_for_no_tap_and_each_counts_what_it_missed(nodes: [Network; 3]) {
     const COUNT: u64 = 20_000;
     let (producer, peer) = (Reading::producer(&nodes[1]), nodes[1].local().id());
     let tap = |mode| nodes[0].inspector().tap(peer, *producer.stream_id(), mode);
@@ -66,7 +66,7 @@ async fn count() -> impl Stream<Item = u8> {
 }
 
 #[mosaik::network_test(sim)]
-async fn a_function_is_called_with_json(nodes: [Network; 2]) {
+async fn function_is_called_with_json(nodes: [Network; 2]) {
     let (warm, count) = (warm::serve(&nodes[1]).unwrap(), count::serve(&nodes[1]).unwrap());
     let call = async |function, request: &str| {
         let (peer, request) = (nodes[1].local().id(), json(request));

@@ -125,7 +125,7 @@ async fn any_serde_type_streams_under_a_name(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 3, seeds = 5)]
-async fn a_network_test_runs_in_virtual_time(nodes: [Network; 3]) {
+async fn network_test_runs_in_virtual_time(nodes: [Network; 3]) {
     let begun = tokio::time::Instant::now();
     tokio::time::sleep(std::time::Duration::from_secs(500)).await;
     assert!(begun.elapsed().as_secs() >= 500);

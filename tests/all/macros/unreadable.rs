@@ -106,7 +106,7 @@ impl Answering {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn variants_behind_a_skipped_one_arrive_as_they_were_sent([a, b]: [Network; 2]) {
+async fn variants_after_a_skipped_one_round_trip([a, b]: [Network; 2]) {
     let producer = Command::producer(&a);
     let mut consumer = Command::consumer(&b);
     let map = Map::<u8, Command>::new(&a, "tests.macros.commands");
@@ -123,7 +123,7 @@ async fn variants_behind_a_skipped_one_arrive_as_they_were_sent([a, b]: [Network
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_producer_of_values_that_arrive_as_others_is_refused([node]: [Network; 1]) {
+async fn producer_of_values_that_do_not_round_trip_is_refused([node]: [Network; 1]) {
     let refused = node.streams().producer::<Order>().build();
     let Err(BuilderError::Unreadable { reason, .. }) = refused else { panic!("{refused:?}") };
     assert!(reason.contains(FAULT) && reason.contains("`#[mosaik::data]`"), "{reason}");
@@ -134,7 +134,7 @@ async fn a_producer_of_values_that_arrive_as_others_is_refused([node]: [Network;
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn what_could_not_be_tried_beforehand_is_refused_when_it_is_sent([a, b]: [Network; 2]) {
+async fn value_that_escapes_the_upfront_check_is_refused_on_send([a, b]: [Network; 2]) {
     let (producer, mut consumer) = (Job::producer(&a), Job::consumer(&b));
     let map = Map::<u8, Job>::new(&a, "tests.macros.jobs");
     let job = |action| Job { id: Checksummed(7), action };
@@ -164,7 +164,7 @@ pub struct Board {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn each_way_of_writing_refuses_them([node]: [Network; 1]) {
+async fn every_write_method_refuses_unreadable_values([node]: [Network; 1]) {
     let job = |action| Job { id: Checksummed(7), action };
     let (sound, bad) = (|| job(Action::Start), || job(Action::Stop));
     let board = Board::writer(&node);
@@ -228,7 +228,7 @@ async fn each_way_of_writing_refuses_them([node]: [Network; 1]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_collection_of_values_that_are_read_as_others_is_not_written([node]: [Network; 1]) {
+async fn collection_refuses_values_that_do_not_round_trip([node]: [Network; 1]) {
     let map = Map::<u8, Action>::new(&node, "tests.macros.actions");
     let written = within(secs(20), "a refusal", map.insert(1, Action::Stop)).await;
     assert!(matches!(written, Err(collections::Error::NetworkDown)), "{written:?}");
@@ -236,7 +236,7 @@ async fn a_collection_of_values_that_are_read_as_others_is_not_written([node]: [
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_group_whose_commands_or_state_are_read_as_others_is_not_joined([node]: [Network; 1]) {
+async fn group_whose_types_do_not_round_trip_is_not_joined([node]: [Network; 1]) {
     let key = GroupKey::from_secret("unreadable");
     let groups = node.groups();
     for refused in [
@@ -249,7 +249,7 @@ async fn a_group_whose_commands_or_state_are_read_as_others_is_not_joined([node]
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn an_answer_that_is_read_as_another_one_is_none([node]: [Network; 1]) {
+async fn response_that_does_not_round_trip_is_an_error([node]: [Network; 1]) {
     let group = Answering::join(&node, GroupKey::from_secret("unreadable"));
     let answered = within(secs(20), "an answer", group.next(false)).await;
     assert_eq!(answered.unwrap(), Job { id: Checksummed(7), action: Action::Start });

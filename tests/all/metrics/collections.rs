@@ -28,7 +28,7 @@ fn value(scrape: &Scrape, node: &Network, name: &str, intent: &str) -> Option<u6
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_fields_of_a_struct_are_added_up_by_kind() {
+async fn fields_of_a_struct_are_added_up_by_kind() {
     let node = exporting(lone(&unique_name())).build().await.unwrap();
     let world = World::writer(&node);
     within(secs(20), "the writes", async {
@@ -51,7 +51,7 @@ async fn the_fields_of_a_struct_are_added_up_by_kind() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_late_reader_counts_its_snapshot() {
+async fn late_reader_counts_its_snapshot() {
     let name = unique_name();
     let nodes = [exporting(lone(&name)).build().await.unwrap(), lone(&name).build().await.unwrap()];
     discover_all(&nodes).await;
@@ -79,7 +79,7 @@ async fn a_late_reader_counts_its_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_leader_shows_what_a_stopped_reader_lacks() {
+async fn leader_reports_the_lag_of_a_stopped_reader() {
     let name = unique_name();
     let node = exporting(lone(&name)).build().await.unwrap();
     let map = Map::<u32, ()>::new(&node, "metrics.lag");

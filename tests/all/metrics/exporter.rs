@@ -8,7 +8,7 @@ use mosaik_tests::{lone, secs, unique_name, within};
 use super::{address, exporting, get};
 
 #[tokio::test]
-async fn a_port_in_use_is_a_clear_error_and_nothing_is_started() {
+async fn port_in_use_is_a_clear_error_and_nothing_is_started() {
     let other = TcpListener::bind("127.0.0.1:0").unwrap();
     let taken = other.local_addr().unwrap();
     let directory = tempfile::tempdir().unwrap();
@@ -45,7 +45,7 @@ async fn networks_share_an_address_until_the_last_one_leaves() {
 }
 
 #[tokio::test]
-async fn a_network_that_fails_to_start_frees_its_address() {
+async fn network_that_fails_to_start_frees_its_address() {
     let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let outside = "203.0.113.7:1".parse().unwrap();
     let failed = lone(&unique_name()).with_prometheus_addr(free).bind(outside).build().await;
@@ -54,7 +54,7 @@ async fn a_network_that_fails_to_start_frees_its_address() {
 }
 
 #[tokio::test]
-async fn without_being_asked_nothing_is_served() {
+async fn exporter_is_off_by_default() {
     let network = lone(&unique_name()).build().await.unwrap();
     assert_eq!(network.prometheus_addr(), None);
 }

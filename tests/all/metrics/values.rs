@@ -119,7 +119,7 @@ async fn refusals_are_counted_by_reason() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn two_networks_of_a_process_are_told_apart() {
+async fn two_networks_in_one_process_have_separate_series() {
     let [a, _b] = nodes::<2>().await;
     let other = exporting(lone(&unique_name())).build().await.unwrap();
     scrape_until(address(&other), "both", |scrape| {

@@ -7,7 +7,7 @@ use mosaik::network::{BindError, NetworkError, TransportConfig, TransportConfigE
 use mosaik_tests::{lone, secs, unique_name, within};
 
 #[tokio::test]
-async fn a_node_is_reached_at_each_of_its_addresses() {
+async fn node_is_reached_at_each_of_its_addresses() {
     let name = unique_name();
     let second = || "127.0.0.2:0".parse().unwrap();
     let node = lone(&name).bind(second()).build().await.unwrap();
@@ -25,7 +25,7 @@ async fn a_node_is_reached_at_each_of_its_addresses() {
 }
 
 #[tokio::test]
-async fn what_cannot_work_is_refused_before_anything_is_started() {
+async fn invalid_addresses_are_refused_before_startup() {
     let node = lone(&unique_name());
     let port = |port: u16| ([127, 0, 0, 1], port).into();
     let twice = node.clone().bind(port(1)).build().await;

@@ -40,7 +40,7 @@ fn assert_said(log: &NodeLog, count: usize, words: &str) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_has_nobody_at_the_other_end_says_so_once(nodes: [Network; 2]) {
+async fn stream_without_a_peer_logs_it_once(nodes: [Network; 2]) {
     let log = NodeLog::listen_at(Level::INFO);
     let producer = older::Greeting::producer(&nodes[0]);
     let named = nodes[0].streams().consumer::<u64>().with_stream_id("first.numbers").build();
@@ -60,7 +60,7 @@ async fn who_has_nobody_at_the_other_end_says_so_once(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_is_alone_is_told_what_the_others_need([node]: [Network; 1]) {
+async fn lone_node_logs_how_to_connect([node]: [Network; 1]) {
     let log = NodeLog::listen_at(Level::INFO);
     let _consumer = older::Greeting::consumer(&node);
     sleep(secs(6)).await;
@@ -69,7 +69,7 @@ async fn who_is_alone_is_told_what_the_others_need([node]: [Network; 1]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn both_ends_say_that_their_types_differ([a, b]: [Network; 2]) {
+async fn both_ends_log_a_schema_mismatch([a, b]: [Network; 2]) {
     let log = NodeLog::listen_at(Level::INFO);
     let _producer = older::Greeting::producer(&a);
     let _consumers = [newer::Greeting::consumer(&b), newer::Greeting::consumer(&b)];
@@ -82,7 +82,7 @@ async fn both_ends_say_that_their_types_differ([a, b]: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_is_refused_or_finds_nobody_fit_says_so(nodes: [Network; 3]) {
+async fn refusal_and_lack_of_a_matching_peer_are_logged(nodes: [Network; 3]) {
     let log = NodeLog::listen();
     let choosy = nodes[0].streams().producer::<u64>().with_stream_id("first.choosy");
     let choosy = choosy.require(|_| false).build().unwrap();
@@ -100,7 +100,7 @@ async fn who_is_refused_or_finds_nobody_fit_says_so(nodes: [Network; 3]) {
 }
 
 #[tokio::test(flavor = "current_thread")]
-async fn who_is_not_let_into_the_network_says_so_once() {
+async fn node_refused_by_the_network_logs_it_once() {
     let log = NodeLog::listen();
     let name = unique_name();
     let strict = lone(&name).require_ticket(SharedKey::new("a secret")).build().await.unwrap();
@@ -113,7 +113,7 @@ async fn who_is_not_let_into_the_network_says_so_once() {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_shared_key_lets_in_whoever_knows_it([a, b]: [Network; 2]) {
+async fn shared_key_admits_every_holder([a, b]: [Network; 2]) {
     let key = SharedKey::new("a secret of both");
     let producer = a.streams().producer::<u64>().with_stream_id("first.members");
     let producer = producer.require_ticket(key.clone()).build().unwrap();

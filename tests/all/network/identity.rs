@@ -4,7 +4,7 @@ use mosaik::{Network, NetworkId, discovery::NodeTicket, network::Error};
 use mosaik_tests::{lone, secs, unique_name, within};
 
 #[tokio::test]
-async fn a_data_directory_keeps_the_node_s_id() {
+async fn data_directory_keeps_the_node_id() {
     let (name, dir) = (unique_name(), tempfile::tempdir().unwrap());
     let first = lone(&name).data_dir(dir.path()).build().await.unwrap();
     let id = first.local().id();
@@ -16,14 +16,14 @@ async fn a_data_directory_keeps_the_node_s_id() {
 }
 
 #[tokio::test]
-async fn without_a_data_directory_each_run_has_an_id_of_its_own() {
+async fn node_id_is_fresh_without_a_data_directory() {
     let name = unique_name();
     let (a, b) = (lone(&name).build().await.unwrap(), lone(&name).build().await.unwrap());
     assert_ne!(a.local().id(), b.local().id());
 }
 
 #[tokio::test]
-async fn a_port_in_use_is_a_clear_error() {
+async fn port_in_use_is_a_clear_error() {
     let name = unique_name();
     let first = lone(&name).build().await.unwrap();
     let taken = *first.local().addr().ip_addrs().next().expect("it is bound");
@@ -34,13 +34,13 @@ async fn a_port_in_use_is_a_clear_error() {
 }
 
 #[tokio::test]
-async fn a_network_must_be_named() {
+async fn network_must_be_named() {
     let unnamed = mosaik::network::NetworkBuilder::default().offline().build().await;
     assert!(matches!(unnamed, Err(Error::MissingNetworkId)));
 }
 
 #[tokio::test]
-async fn an_advertised_address_is_part_of_the_ticket() {
+async fn advertised_address_is_part_of_the_ticket() {
     let outside = "203.0.113.7:4433".parse().unwrap();
     let node = lone(&unique_name()).advertise(outside).build().await.unwrap();
     let ticket: NodeTicket = node.local().ticket().to_string().parse().unwrap();
@@ -49,7 +49,7 @@ async fn an_advertised_address_is_part_of_the_ticket() {
 }
 
 #[tokio::test]
-async fn an_address_that_nobody_can_dial_is_not_advertised() {
+async fn address_that_nobody_can_dial_is_not_advertised() {
     for text in ["0.0.0.0:4433", "[::]:4433", "203.0.113.7:0"] {
         let address = text.parse().unwrap();
         let refused = lone(&unique_name()).advertise(address).build().await;
@@ -58,7 +58,7 @@ async fn an_address_that_nobody_can_dial_is_not_advertised() {
 }
 
 #[tokio::test]
-async fn a_secret_makes_another_network_of_the_same_name() {
+async fn secret_separates_networks_of_the_same_name() {
     let name = unique_name();
     let open = lone(&name).build().await.unwrap();
     let closed = lone(&name).secret("sesame").build().await.unwrap();
@@ -71,7 +71,7 @@ async fn a_secret_makes_another_network_of_the_same_name() {
 }
 
 #[tokio::test]
-async fn a_node_that_is_started_again_at_once_waits_for_its_former_run() {
+async fn quick_restart_waits_for_the_previous_process() {
     let (name, dir) = (unique_name(), tempfile::tempdir().unwrap());
     let first = lone(&name).data_dir(dir.path()).build().await.unwrap();
     let id = first.local().id();

@@ -32,7 +32,7 @@ async fn no_task_outlives_a_dropped_network() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn shutdown_returns_when_nothing_is_left() {
+async fn shutdown_returns_after_all_tasks_end() {
     let [a, b] = busy_nodes().await;
     let (a_tasks, mut events) = (a.running_tasks(), b.discovery().events());
     assert!(a_tasks > 0);
@@ -43,7 +43,7 @@ async fn shutdown_returns_when_nothing_is_left() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn handles_outlive_their_network_and_say_that_it_ended() {
+async fn handles_report_that_their_network_ended() {
     let [a, b] = busy_nodes().await;
     let producer = a.streams().produce::<u64>();
     let mut consumer = b.streams().consume::<u64>();

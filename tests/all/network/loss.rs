@@ -6,7 +6,7 @@ use mosaik::{discovery::Config, futures::StreamExt};
 use mosaik_tests::{NodeProcess, eventually, lone, secs, unique_name, within};
 
 #[tokio::test]
-async fn a_killed_process_is_noticed_by_its_peers() {
+async fn killed_process_is_noticed_by_its_peers() {
     let name = unique_name();
     let mut process = NodeProcess::start(env!("CARGO_BIN_EXE_test-node"), &[&name, "produce"]);
     let node = lone(&name).build().await.unwrap();
@@ -23,7 +23,7 @@ async fn a_killed_process_is_noticed_by_its_peers() {
 
 /// At another address, but with the same id.
 #[tokio::test]
-async fn who_is_killed_and_started_anew_at_once_with_its_data_is_heard_again() {
+async fn killed_node_that_restarts_with_its_data_is_received_again() {
     let (name, directory) = (unique_name(), mosaik_tests::private_dir().unwrap());
     let path = directory.path().to_str().unwrap();
     let start = || NodeProcess::start(env!("CARGO_BIN_EXE_test-node"), &[&name, "produce", path]);

@@ -33,7 +33,7 @@ async fn dial_into_the_void(node: &Network) -> UdpSocket {
 }
 
 #[tokio::test]
-async fn during_a_dial() {
+async fn shutdown_completes_during_a_dial() {
     let log = NodeLog::listen();
     let [node, other] = nodes::<2>().await;
     let void = dial_into_the_void(&node).await;
@@ -56,7 +56,7 @@ async fn one_after_the_other() {
 }
 
 #[tokio::test]
-async fn all_at_once() {
+async fn nodes_shut_down_concurrently() {
     let log = NodeLog::listen();
     let nodes = nodes::<4>().await;
     let closed: Vec<_> = nodes.iter().flat_map(|node| [node.closed(), node.closed()]).collect();
@@ -68,7 +68,7 @@ async fn all_at_once() {
 }
 
 #[tokio::test]
-async fn right_after_the_start() {
+async fn shutdown_completes_right_after_start() {
     let log = NodeLog::listen();
     let name = unique_name();
     for _ in 0..3 {
@@ -78,7 +78,7 @@ async fn right_after_the_start() {
 }
 
 #[tokio::test]
-async fn during_a_transfer_and_with_messages_that_nobody_reads() {
+async fn shutdown_completes_during_a_transfer_with_unread_messages() {
     let log = NodeLog::listen();
     let [from, to] = nodes::<2>().await;
     let producer = from.streams().produce::<Vec<u8>>();
@@ -94,7 +94,7 @@ async fn during_a_transfer_and_with_messages_that_nobody_reads() {
 }
 
 #[tokio::test]
-async fn while_a_stranger_is_in_its_handshake() {
+async fn shutdown_completes_during_a_handshake() {
     let log = NodeLog::listen();
     let name = unique_name();
     let node = lone(&name).build().await.unwrap();
@@ -107,7 +107,7 @@ async fn while_a_stranger_is_in_its_handshake() {
 }
 
 #[tokio::test]
-async fn when_a_peer_does_not_answer() {
+async fn shutdown_completes_with_an_unresponsive_peer() {
     let log = NodeLog::listen();
     let name = unique_name();
     let node = lone(&name).build().await.unwrap();
@@ -119,7 +119,7 @@ async fn when_a_peer_does_not_answer() {
 }
 
 #[tokio::test]
-async fn as_leader_of_a_group_and_as_one_that_is_left() {
+async fn shutdown_completes_for_a_leader_and_for_the_last_member() {
     let nodes = nodes::<3>().await;
     let join = |node: &Network| {
         let group = node.groups().with_key(GroupKey::from_secret("shutdown"));

@@ -4,7 +4,7 @@ use mosaik::{SecretKey, network::Error};
 use mosaik_tests::{lone, secs, unique_name, within};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_two_nodes_with_one_key_one_stops_with_an_error_and_its_handles_end() {
+async fn duplicate_key_stops_one_node_with_an_error_and_ends_its_handles() {
     let (name, key) = (unique_name(), SecretKey::generate());
     let peer = lone(&name).build().await.unwrap();
     let twin = || lone(&name).with_secret_key(key.clone());
@@ -35,7 +35,7 @@ async fn of_two_nodes_with_one_key_one_stops_with_an_error_and_its_handles_end()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restart_from_a_data_directory_takes_its_former_place_whatever_the_clock_says() {
+async fn restart_from_a_data_directory_supersedes_regardless_of_the_clock() {
     let (name, dir) = (unique_name(), tempfile::tempdir().unwrap());
     let peer = lone(&name).build().await.unwrap();
     let first = lone(&name).data_dir(dir.path()).build().await.unwrap();

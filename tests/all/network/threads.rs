@@ -98,7 +98,7 @@ fn handles_are_dropped_before_and_after_the_end_of_their_runtime() {
 
 /// A runtime that ends takes nothing with it of a node that was built in another.
 #[test]
-fn a_handle_opened_in_another_runtime_outlives_it() {
+fn handle_opened_in_another_runtime_outlives_it() {
     let (runtime, other) = (runtime(), runtime());
     let nodes = runtime.block_on(nodes::<2>());
     let mut handles = other.block_on(async { open(&nodes[0], &nodes[1]) });

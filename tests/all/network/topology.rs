@@ -12,7 +12,7 @@ use serde::{Serialize, de::DeserializeOwned};
 fn is_plain_data<T: Serialize + DeserializeOwned + Clone + PartialEq>(_: &T) {}
 
 #[mosaik::network_test(sim)]
-async fn the_graph_shows_who_produces_and_who_consumes(nodes: [Network; 3]) {
+async fn graph_shows_producers_and_consumers(nodes: [Network; 3]) {
     let [a, b, c] = &nodes;
     let numbers = u64::derived_stream_id();
     let text = String::derived_stream_id();
@@ -45,7 +45,7 @@ async fn the_graph_shows_who_produces_and_who_consumes(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim)]
-async fn who_is_not_subscribed_to_receives_nothing(nodes: [Network; 3]) {
+async fn unsubscribed_node_receives_nothing(nodes: [Network; 3]) {
     let [a, b, c] = &nodes;
     let numbers = u64::derived_stream_id();
     let (first, second) = (a.streams().produce::<u64>(), c.streams().produce::<u64>());
@@ -71,7 +71,7 @@ async fn who_is_not_subscribed_to_receives_nothing(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim)]
-async fn a_stream_tells_its_name_and_schema_to_whoever_asks(nodes: [Network; 2]) {
+async fn stream_reports_its_name_and_schema_on_request(nodes: [Network; 2]) {
     let [a, b] = &nodes;
     let stream = u64::derived_stream_id();
     let ask = || b.discovery().describe(a.local().id(), stream);
@@ -86,7 +86,7 @@ async fn a_stream_tells_its_name_and_schema_to_whoever_asks(nodes: [Network; 2])
 }
 
 #[mosaik::network_test(sim)]
-async fn a_consumer_knows_how_far_away_a_producer_is_before_it_subscribes(nodes: [Network; 2]) {
+async fn consumer_knows_the_producer_distance_before_subscribing(nodes: [Network; 2]) {
     use std::{
         sync::{Arc, Mutex},
         time::Duration,
@@ -109,7 +109,7 @@ async fn a_consumer_knows_how_far_away_a_producer_is_before_it_subscribes(nodes:
 }
 
 #[mosaik::network_test(sim)]
-async fn the_leader_of_a_group_is_known_to_its_members(nodes: [Network; 3]) {
+async fn leader_of_a_group_is_known_to_its_members(nodes: [Network; 3]) {
     let [a, b, c] = &nodes;
     let join = |node: &Network| {
         let builder = node.groups().with_key(GroupKey::from_secret("topology"));

@@ -5,7 +5,7 @@ use std::sync::Mutex;
 use mosaik_tests::campaign::{command, run_seed, run_seeds};
 
 #[test]
-fn seeds_of_faults_lose_double_and_reorder_nothing() {
+fn seeded_faults_lose_duplicate_and_reorder_nothing() {
     let failed = Mutex::new(Vec::new());
     run_seeds(1, 6, |seed, outcome| {
         if !outcome.findings.is_empty() {
@@ -18,7 +18,7 @@ fn seeds_of_faults_lose_double_and_reorder_nothing() {
 }
 
 #[test]
-fn a_seed_has_the_same_faults_at_the_same_times_again() {
+fn seed_reproduces_its_fault_schedule() {
     let [once, again] = [run_seed(7), run_seed(7)].map(|outcome| outcome.done);
     assert!(!once.is_empty());
     assert_eq!(once, again);

@@ -39,7 +39,7 @@ async fn bad_links_delay_and_lose_nothing(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 10)]
-async fn a_crashed_producer_is_back_after_its_restart(mut nodes: [Network; 3]) {
+async fn crashed_producer_is_back_after_its_restart(mut nodes: [Network; 3]) {
     let mut consumer = nodes[0].streams().consume::<u64>();
     let producer = nodes[2].streams().produce::<u64>();
     producer.send(1).await.unwrap();
@@ -55,7 +55,7 @@ async fn a_crashed_producer_is_back_after_its_restart(mut nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 10)]
-async fn a_one_way_cut_is_noticed_by_both(nodes: [Network; 2]) {
+async fn one_way_cut_is_noticed_by_both(nodes: [Network; 2]) {
     let producer = nodes[0].streams().produce::<u64>();
     let mut consumer = nodes[1].streams().consume::<u64>();
     producer.send(1).await.unwrap();

@@ -7,7 +7,7 @@ use super::{count, on_disks, roles};
 use crate::groups::{all_equal, founded};
 
 #[test]
-fn a_backup_from_a_follower_is_restored_through_a_follower_and_survives_a_crash() {
+fn backup_from_a_follower_is_restored_through_a_follower_and_survives_a_crash() {
     on_disks(3, async |disks| {
         let (old, mut backup) = (founded(&disks.nodes).await, Vec::new());
         let [leader, follower, _] = roles(&old);
@@ -55,7 +55,7 @@ async fn all_members_may_restore_a_large_collection_at_once(nodes: [Network; 3])
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_member_that_is_cut_off_writes_no_backup(nodes: [Network; 3]) {
+async fn member_that_is_cut_off_writes_no_backup(nodes: [Network; 3]) {
     let (groups, mut backup) = (founded(&nodes).await, Vec::new());
     nodes.partition(&[&[0], &[1, 2]]);
     assert!(matches!(groups[0].backup(&mut backup).await, Err(BackupError::Offline)));

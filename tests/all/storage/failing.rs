@@ -39,7 +39,7 @@ impl DiskNodes {
 }
 
 #[test]
-fn a_full_disk_takes_the_group_offline_and_the_waiting_command_is_applied_once() {
+fn full_disk_takes_the_group_offline_and_the_waiting_command_is_applied_once() {
     on_disks(1, async |disks| {
         let group = disks.online().await.remove(0);
         for step in ["before-append", "within-append", "before-fsync"] {
@@ -72,7 +72,7 @@ fn a_full_disk_takes_the_group_offline_and_the_waiting_command_is_applied_once()
 }
 
 #[test]
-fn the_others_go_on_while_the_disk_of_their_leader_is_full() {
+fn group_continues_while_the_leader_disk_is_full() {
     on_disks(3, async |disks| {
         let groups = disks.online().await;
         let [leader, follower, _] = roles(&groups);
@@ -86,7 +86,7 @@ fn the_others_go_on_while_the_disk_of_their_leader_is_full() {
 }
 
 #[test]
-fn a_disk_that_is_full_at_the_founding_or_for_snapshots_loses_nothing() {
+fn disk_that_is_full_at_the_founding_or_for_snapshots_loses_nothing() {
     on_disks(3, async |disks| {
         (0..3).for_each(|at| disks.fill(at, "before-append"));
         let groups = [0, 1, 2].map(|at| disks.member(at).join());
@@ -112,7 +112,7 @@ fn a_disk_that_is_full_at_the_founding_or_for_snapshots_loses_nothing() {
 }
 
 #[test]
-fn a_damaged_log_stops_the_node_and_the_way_out_works() {
+fn damaged_log_stops_the_node_and_the_advised_recovery_works() {
     on_disks(3, async |disks| {
         let groups = disks.online().await;
         count(&groups[0], 5).await;
@@ -130,7 +130,7 @@ fn a_damaged_log_stops_the_node_and_the_way_out_works() {
 }
 
 #[test]
-fn a_damaged_snapshot_ends_its_group_and_resets_nothing() {
+fn damaged_snapshot_ends_its_group_and_resets_nothing() {
     on_disks(1, async |disks| {
         let group = disks.member(0).join();
         count(&group, 25).await;
@@ -148,7 +148,7 @@ fn a_damaged_snapshot_ends_its_group_and_resets_nothing() {
 }
 
 #[test]
-fn a_member_that_leaves_on_a_full_disk_does_not_come_back() {
+fn member_that_leaves_on_a_full_disk_does_not_come_back() {
     on_disks(1, async |disks| {
         let group = disks.member(0).join();
         count(&group, 3).await;

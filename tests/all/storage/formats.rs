@@ -146,7 +146,7 @@ fn assert_whole(kinds: &EveryKindWriter, notes: &StoredNotesHandle) {
 }
 
 #[test]
-fn the_directories_and_backups_of_every_format_open_whole() {
+fn directories_and_backups_of_every_format_open_whole() {
     assert!(stored().join("1").exists());
     for version in files(&stored()) {
         on_disks(0, async |disks| {

@@ -76,7 +76,7 @@ fn members_that_crashed_at_different_indices_migrate_to_one_state() {
 }
 
 #[test]
-fn a_state_that_does_not_fit_is_refused_and_kept() {
+fn state_that_does_not_fit_is_refused_and_kept() {
     on_disks(1, async |disks| {
         let node = &disks.nodes[0];
         v1::Till::join(node, key()).add(7).await.unwrap();
@@ -104,7 +104,7 @@ fn a_state_that_does_not_fit_is_refused_and_kept() {
 }
 
 #[mosaik::network_test(sim)]
-async fn a_backup_of_an_earlier_version_is_migrated(node: mosaik::Network) {
+async fn backup_of_an_earlier_version_is_migrated(node: mosaik::Network) {
     let (old, mut backup) = (v1::Till::join(&node, key()), Vec::new());
     old.add(7).await.unwrap();
     old.backup(&mut backup).await.unwrap();

@@ -36,7 +36,7 @@ fn halves_that_have_restarted_are_replayed_from_their_snapshots() {
 }
 
 #[test]
-fn a_member_that_returns_brings_what_the_survivor_lacked() {
+fn returning_member_replays_writes_that_the_survivor_lacks() {
     on_disks(3, async |disks| {
         let groups = all_elastic(disks).await;
         disks.nodes.partition(&[&[0], &[1, 2]]);
@@ -76,7 +76,7 @@ fn under_keep_winner_a_crashed_leader_does_not_displace_its_survivor() {
 }
 
 #[test]
-fn a_recovered_strict_group_resumes_and_takes_its_old_members_back() {
+fn recovered_strict_group_resumes_and_takes_its_old_members_back() {
     on_disks(3, async |disks| {
         let groups = disks.online().await;
         count(&groups[0], 30).await;
@@ -91,7 +91,7 @@ fn a_recovered_strict_group_resumes_and_takes_its_old_members_back() {
 }
 
 #[test]
-fn a_loser_keeps_its_log_on_disk_until_it_has_caught_up() {
+fn loser_keeps_its_log_on_disk_until_it_has_caught_up() {
     on_disks(3, async |disks| {
         let groups = all_elastic(disks).await;
         disks.nodes.partition(&[&[0], &[1, 2]]);

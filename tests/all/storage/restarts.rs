@@ -67,7 +67,7 @@ fn members_that_stop_one_by_one_stay_voters() {
 }
 
 #[test]
-fn a_member_of_an_idle_group_resumes_without_a_change_of_leader_or_membership() {
+fn member_of_an_idle_group_resumes_without_a_change_of_leader_or_membership() {
     on_disks(3, async |disks| {
         let groups = disks.online().await;
         let [leader, follower, _] = roles(&groups);
@@ -86,7 +86,7 @@ fn a_member_of_an_idle_group_resumes_without_a_change_of_leader_or_membership() 
 }
 
 #[test]
-fn a_silent_voter_is_replaced_only_after_replace_after() {
+fn silent_voter_is_replaced_only_after_replace_after() {
     on_disks(4, async |disks| {
         let consensus = ConsensusConfig::builder().with_replace_after(secs(60)).build().unwrap();
         let join = |at| disks.member(at).with_consensus_config(consensus.clone()).join();
@@ -105,7 +105,7 @@ fn a_silent_voter_is_replaced_only_after_replace_after() {
 }
 
 #[test]
-fn a_dropped_handle_keeps_the_state_and_leave_deletes_it() {
+fn dropped_handle_keeps_the_state_and_leave_deletes_it() {
     on_disks(1, async |disks| {
         assert_eq!(count(&disks.member(0).join(), 2).await, 2);
         assert!(surely(&disks.member(0).join(), PANIC).await.is_err());
@@ -124,7 +124,7 @@ struct StoredScores {
 }
 
 #[test]
-fn a_reader_needs_no_data_directory_and_a_writer_may_reopen_as_a_reader_first() {
+fn reader_needs_no_data_directory_and_a_writer_may_reopen_as_a_reader_first() {
     on_disks(1, async |disks| {
         let plain = disks.simulation.builder().build().await.unwrap();
         plain.discovery().dial(disks.nodes[0].local().addr()).await;
@@ -177,7 +177,7 @@ async fn disk_storage_is_refused_without_a_directory(node: Network) {
 }
 
 #[test]
-fn a_group_in_a_trust_zone_reaches_no_file() {
+fn group_in_a_trust_zone_reaches_no_file() {
     on_disks(1, async |disks| {
         let zone = || TrustZone::new("stored").require(SharedKey::new("9f86d081884c7d65"));
         let refusal = disks.member(0).zone(zone()).with_storage(Storage::Disk).try_join();

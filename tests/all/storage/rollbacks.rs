@@ -16,7 +16,7 @@ pub(super) const REFUSED: GroupEvent = GroupEvent::Left { reason: LeaveReason::R
 /// Only the leader and the rolled back member had the last commands. With the third member, it would
 /// form a quorum that lacks them.
 #[test]
-fn a_rolled_back_member_forms_no_quorum_with_a_follower_that_has_restarted_too() {
+fn rolled_back_member_forms_no_quorum_with_a_follower_that_has_restarted_too() {
     on_disks(3, async |disks| {
         let mut groups = disks.online().await;
         let ([leader, rolled, witness], old) = (roles(&groups), disks.root.path().join("old"));
@@ -42,7 +42,7 @@ fn a_rolled_back_member_forms_no_quorum_with_a_follower_that_has_restarted_too()
 }
 
 #[test]
-fn a_copy_from_the_same_start_is_refused_and_replaced() {
+fn copy_from_the_same_start_is_refused_and_replaced() {
     on_disks(3, async |disks| {
         let groups = disks.online().await;
         let ([leader, rolled, _], old) = (roles(&groups), disks.root.path().join("old"));
@@ -61,7 +61,7 @@ fn a_copy_from_the_same_start_is_refused_and_replaced() {
 }
 
 #[test]
-fn a_copy_under_another_key_does_not_start() {
+fn copy_under_another_key_does_not_start() {
     on_disks(1, async |disks| {
         count(&disks.member(0).join(), 1).await;
         disks.crash(0).await;
@@ -76,7 +76,7 @@ fn a_copy_under_another_key_does_not_start() {
 }
 
 #[test]
-fn voters_that_a_later_member_refutes_keep_their_logs_and_found_nothing() {
+fn voters_refuted_by_a_later_member_keep_their_logs_and_do_not_refound() {
     on_disks(4, async |disks| {
         let old = [0, 1, 2].map(|at| disks.root.path().join(format!("old-{at}")));
         count(&disks.online().await[0], 5).await;

@@ -29,7 +29,7 @@ async fn pair(disks: &DiskNodes) -> [Set<u8>; 2] {
 }
 
 #[test]
-fn the_last_copy_does_not_yield_to_an_empty_rival_and_can_be_backed_up() {
+fn last_copy_does_not_yield_to_an_empty_rival_and_can_be_backed_up() {
     on_disks(2, async |disks| {
         let _old = pair(disks).await;
         disks.crash(1).await;
@@ -46,7 +46,7 @@ fn the_last_copy_does_not_yield_to_an_empty_rival_and_can_be_backed_up() {
 }
 
 #[test]
-fn a_writer_is_retired_only_by_a_leave_that_the_other_has_heard() {
+fn writer_is_retired_only_by_an_acknowledged_leave() {
     on_disks(2, async |disks| {
         let [leaver, _other] = pair(disks).await;
         disks.crash(1).await;
@@ -63,7 +63,7 @@ fn a_writer_is_retired_only_by_a_leave_that_the_other_has_heard() {
 }
 
 #[test]
-fn the_leading_writer_evicts_one_that_is_gone() {
+fn leading_writer_evicts_one_that_is_gone() {
     on_disks(3, async |disks| {
         let (sets, _third) = (pair(disks).await, online(&disks.nodes[2], "pair").await);
         sleep(secs(10)).await;
@@ -77,7 +77,7 @@ fn the_leading_writer_evicts_one_that_is_gone() {
 }
 
 #[test]
-fn a_raised_quorum_waits_for_its_voters() {
+fn raised_quorum_waits_for_its_voters() {
     on_disks(3, async |disks| {
         count(&disks.member(0).with_quorum(Quorum::Elastic).join(), 2).await;
         let alone = disks.member(0).join();
@@ -90,7 +90,7 @@ fn a_raised_quorum_waits_for_its_voters() {
 }
 
 #[test]
-fn a_voter_cannot_leave_while_the_quorum_needs_it() {
+fn voter_cannot_leave_while_the_quorum_needs_it() {
     on_disks(3, async |disks| {
         let groups = disks.online().await;
         disks.crash(2).await;
@@ -101,7 +101,7 @@ fn a_voter_cannot_leave_while_the_quorum_needs_it() {
 }
 
 #[test]
-fn the_last_writer_leaves_although_a_reader_stays() {
+fn last_writer_leaves_although_a_reader_stays() {
     on_disks(2, async |disks| {
         let (writer, reader) =
             (online(&disks.nodes[0], "set").await, Set::<u8>::reader(&disks.nodes[1], "set"));
@@ -113,7 +113,7 @@ fn the_last_writer_leaves_although_a_reader_stays() {
 }
 
 #[test]
-fn a_dead_voter_is_reported_and_a_spare_replaces_it_after_five_minutes() {
+fn dead_voter_is_reported_and_a_spare_replaces_it_after_five_minutes() {
     on_disks(4, async |disks| {
         let (groups, log) = (disks.online().await, NodeLog::listen());
         let ([leader, dead, second], spare) = (roles(&groups), disks.member(3).join());

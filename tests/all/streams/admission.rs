@@ -28,7 +28,7 @@ mod moved {
 }
 
 #[tokio::test]
-async fn a_consumer_of_another_shape_is_refused_and_one_of_another_name_is_not() {
+async fn consumer_is_refused_by_schema_and_not_by_type_name() {
     let [a, b, c] = nodes().await;
     let producer = narrow::Shape::producer(&a);
     let other_shape = wide::Shape::consumer(&b);
@@ -41,7 +41,7 @@ async fn a_consumer_of_another_shape_is_refused_and_one_of_another_name_is_not()
 }
 
 #[tokio::test]
-async fn a_producer_s_predicate_is_judged_again_when_a_consumer_s_tags_change() {
+async fn producer_predicate_is_reevaluated_when_consumer_tags_change() {
     let [a, b] = nodes().await;
     let builder = a.streams().producer::<u64>();
     let producer = builder.require(|peer| peer.tags().contains(&tag!("member"))).build().unwrap();
@@ -55,7 +55,7 @@ async fn a_producer_s_predicate_is_judged_again_when_a_consumer_s_tags_change() 
 }
 
 #[tokio::test]
-async fn a_consumer_s_predicate_chooses_among_producers() {
+async fn consumer_predicate_selects_producers() {
     let [a, b, c] = nodes().await;
     let wanted = a.local().id();
     let producers = [a.streams().produce::<u64>(), b.streams().produce::<u64>()];
@@ -68,7 +68,7 @@ async fn a_consumer_s_predicate_chooses_among_producers() {
 }
 
 #[tokio::test]
-async fn a_place_that_becomes_free_is_taken_by_a_waiting_consumer() {
+async fn waiting_consumer_takes_a_freed_slot() {
     let [a, b, c] = nodes().await;
     let producer = a.streams().producer::<u64>().with_max_consumers(1).build().unwrap();
     let first = b.streams().consume::<u64>();
@@ -84,7 +84,7 @@ async fn a_place_that_becomes_free_is_taken_by_a_waiting_consumer() {
 }
 
 #[tokio::test]
-async fn a_node_does_not_consume_its_own_stream() {
+async fn node_does_not_consume_its_own_stream() {
     let [a, b] = nodes().await;
     let producer = a.streams().produce::<u64>();
     let own = a.streams().consume::<u64>();

@@ -4,7 +4,7 @@ use mosaik::{Network, tag};
 use mosaik_tests::{eventually, lone, nodes, secs, unique_name, within};
 
 #[tokio::test]
-async fn a_consumer_is_online_at_once_and_a_producer_with_its_first_consumer() {
+async fn consumer_is_online_at_once_and_a_producer_with_its_first_consumer() {
     let [a, b] = nodes().await;
     let consumer = b.streams().consume::<u64>();
     within(secs(1), "an idle consumer", consumer.when().online()).await;
@@ -18,7 +18,7 @@ async fn a_consumer_is_online_at_once_and_a_producer_with_its_first_consumer() {
 }
 
 #[tokio::test]
-async fn online_when_sets_how_many_it_takes() {
+async fn online_when_sets_the_minimum_peer_count() {
     let [a, b, c] = nodes().await;
     let builder = a.streams().producer::<u64>();
     let producer = builder.online_when(|c| c.minimum_of(2)).build().unwrap();
@@ -47,7 +47,7 @@ async fn conditions_count_peers_by_tag_and_predicate() {
 }
 
 #[tokio::test]
-async fn a_condition_resolves_again_at_its_next_beginning() {
+async fn condition_resolves_again_on_its_next_transition() {
     let [a, b] = nodes().await;
     let producer = a.streams().produce::<u64>();
     let mut subscribed = producer.when().subscribed();
@@ -60,7 +60,7 @@ async fn a_condition_resolves_again_at_its_next_beginning() {
 }
 
 #[tokio::test]
-async fn the_end_of_a_network_takes_its_peers_streams_offline() {
+async fn end_of_a_network_takes_its_peers_streams_offline() {
     let name = unique_name();
     let a = lone(&name).build().await.unwrap();
     let b: Network = lone(&name).build().await.unwrap();

@@ -11,7 +11,7 @@ use mosaik_tests::{lone, nodes, secs, unique_name, within};
 use tokio::time::timeout;
 
 #[tokio::test]
-async fn try_send_gives_the_datum_back_while_nobody_is_subscribed() {
+async fn try_send_returns_the_item_without_subscribers() {
     let network = lone(&unique_name()).build().await.unwrap();
     let producer = network.streams().produce::<String>();
     let refused = producer.try_send("back".into());
@@ -19,7 +19,7 @@ async fn try_send_gives_the_datum_back_while_nobody_is_subscribed() {
 }
 
 #[tokio::test]
-async fn try_send_gives_the_datum_back_when_the_window_is_full() {
+async fn try_send_returns_the_item_when_the_window_is_full() {
     let [a, b] = nodes().await;
     let producer = a.streams().producer::<Bytes>().with_buffer_size(16).build().unwrap();
     // Never read: the connection's windows fill up first, then the producer's.
@@ -39,7 +39,7 @@ async fn try_send_gives_the_datum_back_when_the_window_is_full() {
 }
 
 #[tokio::test]
-async fn a_send_that_waits_for_subscribers_goes_on_when_they_come() {
+async fn send_waits_for_subscribers() {
     let [a, b] = nodes().await;
     let producer = a.streams().produce::<u64>();
     let sending = tokio::spawn(async move { producer.send(1).await.map(|()| producer) });
@@ -52,7 +52,7 @@ async fn a_send_that_waits_for_subscribers_goes_on_when_they_come() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cancelled_next_or_recv_loses_nothing() {
+async fn cancelled_next_or_recv_loses_nothing() {
     let [a, b] = nodes().await;
     let producer = a.streams().produce::<u64>();
     let mut consumer = b.streams().consume::<u64>();
@@ -93,7 +93,7 @@ async fn a_cancelled_next_or_recv_loses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cancelled_send_is_sent_once_or_not_at_all() {
+async fn cancelled_send_is_sent_once_or_not_at_all() {
     let [a, b] = nodes().await;
     let producer = a.streams().producer::<u64>().with_buffer_size(8).build().unwrap();
     let mut consumer = b.streams().consume::<u64>();
@@ -130,7 +130,7 @@ async fn a_cancelled_send_is_sent_once_or_not_at_all() {
 }
 
 #[tokio::test]
-async fn fed_datums_are_there_after_a_flush() {
+async fn flush_delivers_fed_items() {
     let [a, b] = nodes().await;
     let mut producer = a.streams().produce::<u64>();
     let mut consumer = b.streams().consume::<u64>();
@@ -149,7 +149,7 @@ async fn fed_datums_are_there_after_a_flush() {
 }
 
 #[tokio::test]
-async fn a_second_producer_of_a_stream_is_the_first() {
+async fn second_producer_of_a_stream_shares_the_first() {
     let network = lone(&unique_name()).build().await.unwrap();
     let first = network.streams().producer::<u64>().build().unwrap();
     let second = network.streams().producer::<u64>().build();
@@ -164,7 +164,7 @@ async fn a_second_producer_of_a_stream_is_the_first() {
 }
 
 #[tokio::test]
-async fn a_stream_is_announced_as_long_as_a_handle_lives() {
+async fn stream_is_announced_as_long_as_a_handle_lives() {
     let network = lone(&unique_name()).build().await.unwrap();
     let first = network.streams().produce::<u64>();
     let (id, second) = (*first.stream_id(), first.clone());
@@ -177,7 +177,7 @@ async fn a_stream_is_announced_as_long_as_a_handle_lives() {
 }
 
 #[tokio::test]
-async fn a_flush_covers_what_was_fed_after_a_cancelled_one() {
+async fn flush_covers_what_was_fed_after_a_cancelled_one() {
     let [a, b] = nodes().await;
     let mut producer = a.streams().produce::<u64>();
     let mut consumer = b.streams().consume::<u64>();

@@ -23,7 +23,7 @@ async fn read_all(network: &Network, count: u64, pause_every: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_slow_consumer_gets_every_one_of_many_in_order() {
+async fn slow_consumer_gets_all_items_in_order() {
     let [a, b] = nodes().await;
     let producer = a.streams().produce::<u64>();
     let producing = async {
@@ -86,7 +86,7 @@ async fn one_consumer_of_several_producers_keeps_the_order_of_each() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn large_and_small_datums_travel_together() {
+async fn large_and_small_items_share_a_stream() {
     let [a, b] = nodes().await;
     let mut producer = a.streams().produce::<Bytes>();
     let mut consumer = b.streams().consume::<Bytes>();
@@ -106,7 +106,7 @@ async fn large_and_small_datums_travel_together() {
 }
 
 #[tokio::test]
-async fn statistics_of_both_ends_agree_when_a_datum_is_received() {
+async fn statistics_of_both_ends_agree_when_an_item_is_received() {
     let [a, b] = nodes().await;
     let producer = a.streams().produce::<String>();
     let mut consumer = b.streams().consume::<String>();
@@ -124,7 +124,7 @@ async fn statistics_of_both_ends_agree_when_a_datum_is_received() {
 }
 
 #[mosaik::network_test(sim, seed = 11, seeds = 20)]
-async fn a_partition_shorter_than_the_idle_time_loses_nothing(nodes: [Network; 2]) {
+async fn partition_shorter_than_the_idle_time_loses_nothing(nodes: [Network; 2]) {
     let producer = nodes[0].streams().produce::<u64>();
     let mut consumer = nodes[1].streams().consume::<u64>();
     producer.when().subscribed().await;
@@ -149,7 +149,7 @@ async fn a_partition_shorter_than_the_idle_time_loses_nothing(nodes: [Network; 2
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_comes_one_by_one_and_is_read_late_is_not_lost() {
+async fn items_sent_singly_and_read_late_are_not_lost() {
     // They fit into the window of one stream.
     const COUNT: u64 = 2_500;
     let [a, b] = nodes().await;

@@ -15,7 +15,7 @@ fn panics<T>(of: impl FnOnce() -> T) -> bool {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_predicate_that_panics_lets_nobody_in(nodes: [Network; 3]) {
+async fn panicking_predicate_admits_no_peer(nodes: [Network; 3]) {
     let one = nodes[1].local().id();
     let producer = nodes[0].streams().producer::<u64>().require(move |peer| {
         assert_eq!(*peer.id(), one, "on purpose");
@@ -38,7 +38,7 @@ async fn a_predicate_that_panics_lets_nobody_in(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_condition_that_panics_opens_nothing(nodes: [Network; 2]) {
+async fn panicking_condition_stays_unmet(nodes: [Network; 2]) {
     let streams = nodes[0].streams();
     let fails = |_: ChannelConditions| -> ChannelConditions { panic!("on purpose") };
     assert!(panics(|| streams.producer::<u64>().online_when(fails).build()));
@@ -53,7 +53,7 @@ async fn a_condition_that_panics_opens_nothing(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_changes_an_entry_gets_the_panic(nodes: [Network; 1]) {
+async fn panic_in_an_entry_update_reaches_the_caller(nodes: [Network; 1]) {
     let map = Map::<u64, u64>::new(&nodes[0], "panics");
     within(secs(10), "the map", map.when().online()).await;
     let update = map.entry(1).update(|_| panic!("on purpose"));

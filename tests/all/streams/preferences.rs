@@ -68,7 +68,7 @@ fn told(events: &mut broadcast::Receiver<Event>) -> (Vec<PeerId>, usize) {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn a_consumer_goes_over_to_a_better_producer_and_loses_nothing(nodes: [Network; 4]) {
+async fn consumer_switches_to_a_better_producer_without_loss(nodes: [Network; 4]) {
     for (region, latency_ms) in [(1, 5), (2, 40), (3, 150)] {
         let quality = LinkQuality::default().with_latency(Duration::from_millis(latency_ms));
         nodes.set_link(0, region, quality.clone());
@@ -96,7 +96,7 @@ async fn a_consumer_goes_over_to_a_better_producer_and_loses_nothing(nodes: [Net
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn of_two_that_are_as_near_it_stays_with_one_until_a_tag_counts_more(nodes: [Network; 3]) {
+async fn consumer_keeps_one_of_two_equal_producers_until_a_tag_outranks_it(nodes: [Network; 3]) {
     for producer in [1, 2] {
         let quality = LinkQuality::default()
             .with_latency(Duration::from_millis(20))

@@ -10,7 +10,7 @@ struct SensorReading {
 }
 
 #[tokio::test]
-async fn a_string_is_sent_once_the_producer_is_online() {
+async fn string_is_sent_once_the_producer_is_online() {
     let [network, other] = nodes().await;
     let snippet = async {
         let producer = network.streams().produce::<String>();
@@ -26,7 +26,7 @@ async fn a_string_is_sent_once_the_producer_is_online() {
 }
 
 #[tokio::test]
-async fn a_reading_is_sent_once_somebody_is_subscribed() {
+async fn reading_is_sent_once_somebody_is_subscribed() {
     let [n0, n1] = nodes().await;
     let producer = n0.streams().produce::<SensorReading>();
     let mut consumer = n1.streams().consume::<SensorReading>();

@@ -184,7 +184,7 @@ fn our_tokens_pass_in_pyjwt() {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn members_come_stay_and_go_by_their_tokens(nodes: [Network; 2]) {
+async fn membership_follows_tokens(nodes: [Network; 2]) {
     let log = NodeLog::listen_at(Level::INFO);
     let [desk, ann] = nodes;
     let key = EdDsaSigningKey::from_bytes([4; 32]);
@@ -248,7 +248,7 @@ async fn members_come_stay_and_go_by_their_tokens(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn groups_and_functions_go_by_tokens_as_well(nodes: [Network; 2]) {
+async fn groups_and_functions_enforce_tokens(nodes: [Network; 2]) {
     let key = Es256SigningKey::random();
     let members = Jwt::with_key(key.verifying_key());
     let office = JwtTicketBuilder::new(key);

@@ -23,9 +23,7 @@ fn knows_version(node: &Network, of: &Network) -> bool {
 }
 
 #[mosaik::network_test(sim, seeds = 5)]
-async fn an_entry_known_from_others_waits_for_its_tickets_and_nobody_is_refused(
-    nodes: [Network; 3],
-) {
+async fn gossiped_record_waits_for_its_tickets_without_a_refusal(nodes: [Network; 3]) {
     let [a, b, _c] = &nodes;
     let producer = a.streams().producer::<u64>().require_ticket(For(DOOR)).build().unwrap();
     until("the news of the stream", || knows_version(b, a)).await;
@@ -72,7 +70,7 @@ fn shows_a_ticket(peer: &PeerInfo) -> bool {
 }
 
 #[mosaik::network_test(sim, seeds = 5)]
-async fn a_producers_predicate_is_asked_again_when_a_ticket_has_come(nodes: [Network; 2]) {
+async fn producer_predicate_is_reevaluated_when_a_ticket_arrives(nodes: [Network; 2]) {
     let [a, b] = &nodes;
     let producer = a.streams().producer::<u64>().require(shows_a_ticket).build().unwrap();
     let consumer = b.streams().consume::<u64>();
@@ -96,7 +94,7 @@ async fn a_producers_predicate_is_asked_again_when_a_ticket_has_come(nodes: [Net
 }
 
 #[mosaik::network_test(sim, seeds = 5)]
-async fn a_consumers_predicate_is_asked_again_when_a_ticket_has_come(nodes: [Network; 2]) {
+async fn consumer_predicate_is_reevaluated_when_a_ticket_arrives(nodes: [Network; 2]) {
     let [a, b] = &nodes;
     let producer = a.streams().produce::<u64>();
     let consumer = b.streams().consumer::<u64>().require(shows_a_ticket).build();
@@ -112,7 +110,7 @@ async fn a_consumers_predicate_is_asked_again_when_a_ticket_has_come(nodes: [Net
 }
 
 #[mosaik::network_test(sim, seeds = 5)]
-async fn a_predicate_sees_tickets_of_a_producer_that_is_known_from_others(nodes: [Network; 3]) {
+async fn predicate_sees_tickets_of_a_producer_that_is_known_from_others(nodes: [Network; 3]) {
     let [a, b, _c] = &nodes;
     nodes.partition(&[&[0], &[1]]);
     let _producer = a.streams().produce::<u64>();
@@ -126,7 +124,7 @@ async fn a_predicate_sees_tickets_of_a_producer_that_is_known_from_others(nodes:
 }
 
 #[mosaik::network_test(sim, seeds = 5)]
-async fn tickets_that_connected_peers_add_are_shown_and_told(nodes: [Network; 2]) {
+async fn tickets_added_by_connected_peers_are_visible_and_reported(nodes: [Network; 2]) {
     let [a, b] = &nodes;
     let producer = a.streams().produce::<u64>();
     let _consumer = b.streams().consume::<u64>();

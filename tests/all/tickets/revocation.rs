@@ -50,7 +50,7 @@ impl RevocationSwitch {
 }
 
 #[mosaik::network_test(sim)]
-async fn streams_and_callers_follow_within_a_minute(here: Network, there: Network) {
+async fn streams_and_callers_apply_a_revocation_within_a_minute(here: Network, there: Network) {
     let switch = RevocationSwitch::default();
     switch.show(&there, "revocable");
     let producer = here.streams().producer::<u8>().require_ticket(switch.clone()).build().unwrap();
@@ -68,7 +68,7 @@ async fn streams_and_callers_follow_within_a_minute(here: Network, there: Networ
 }
 
 #[mosaik::network_test(sim)]
-async fn a_group_follows_within_a_minute(here: Network, there: Network) {
+async fn group_applies_a_revocation_within_a_minute(here: Network, there: Network) {
     let switch = RevocationSwitch::default();
     switch.show(&here, "lasting");
     switch.show(&there, "revocable");
@@ -84,7 +84,7 @@ async fn a_group_follows_within_a_minute(here: Network, there: Network) {
 }
 
 #[test]
-fn the_gate_follows_within_a_minute() {
+fn gate_applies_a_revocation_within_a_minute() {
     simulate(0, async |simulation| {
         let switch = RevocationSwitch::default();
         let here = simulation.builder().require_ticket(switch.clone()).build().await.unwrap();

@@ -21,7 +21,7 @@ fn is_refused(consumer: &Consumer<u64>) -> bool {
 }
 
 #[mosaik::network_test(sim, seeds = 3)]
-async fn who_shows_no_valid_ticket_is_not_served(nodes: [Network; 5]) {
+async fn peer_without_a_valid_ticket_is_not_served(nodes: [Network; 5]) {
     let producer = guarded(&nodes[0]);
     let foreign = ticket(&nodes[0], DOOR, Expiration::Never);
     nodes[2].discovery().add_ticket(ticket(&nodes[2], SAFE, Expiration::Never)).unwrap();
@@ -69,7 +69,7 @@ async fn until_after(begun: Instant, seconds: u64, producer: &Producer<u64>) {
 }
 
 #[mosaik::network_test(sim, seeds = 10)]
-async fn a_refresh_before_expiry_interrupts_nothing(nodes: [Network; 3]) {
+async fn refresh_before_expiry_interrupts_nothing(nodes: [Network; 3]) {
     let [a, b, c] = nodes;
     let producer = guarded(&a);
     let by_replacing = b.streams().consume::<u64>();
@@ -123,9 +123,7 @@ async fn removal_ends_access_within_a_second(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seeds = 3)]
-async fn all_of_several_validators_must_be_passed_and_the_earliest_expiry_counts(
-    nodes: [Network; 2],
-) {
+async fn every_validator_must_pass_and_the_earliest_expiry_wins(nodes: [Network; 2]) {
     let [a, b] = nodes;
     let builder = a.streams().producer::<u64>();
     let producer = builder.require_ticket(For(DOOR)).require_ticket(For(SAFE)).build().unwrap();
@@ -143,7 +141,7 @@ async fn all_of_several_validators_must_be_passed_and_the_earliest_expiry_counts
 }
 
 #[mosaik::network_test(sim, seeds = 3)]
-async fn a_consumer_follows_only_producers_with_a_valid_ticket(nodes: [Network; 3]) {
+async fn consumer_follows_only_producers_with_a_valid_ticket(nodes: [Network; 3]) {
     let [a, b, c] = nodes;
     let (trusted, other) = (b.streams().produce::<u64>(), c.streams().produce::<u64>());
     let builder = a.streams().consumer::<u64>();

@@ -13,7 +13,7 @@ struct Job {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_consumer_continues_the_trace_of_each_item(nodes: [Network; 2]) {
+async fn consumer_continues_the_trace_of_each_item(nodes: [Network; 2]) {
     let recording = Recording::of(&["mosaik::trace"]);
     let (producer, mut consumer) = (Job::producer(&nodes[0]), Job::consumer(&nodes[1]));
     let traced = info_span!(target: "test", "make").in_scope(|| Traced::new(1));
@@ -48,7 +48,7 @@ async fn call_in_remote_scope(nodes: &[Network; 2]) -> Option<String> {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_scope_precedes_the_span_around_it_and_yields_to_one_inside(nodes: [Network; 2]) {
+async fn scope_precedes_the_span_around_it_and_yields_to_one_inside(nodes: [Network; 2]) {
     let recording = Recording::of(&["mosaik::trace"]);
     let current = call_in_remote_scope(&nodes).await.unwrap();
     eventually(secs(5), "the span", || !recording.named("functions.serve").is_empty()).await;
@@ -60,7 +60,7 @@ async fn a_scope_precedes_the_span_around_it_and_yields_to_one_inside(nodes: [Ne
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_node_that_records_no_calls_passes_the_context_on(nodes: [Network; 2]) {
+async fn node_that_records_no_calls_passes_the_context_on(nodes: [Network; 2]) {
     let _recording = Recording::of(&[]);
     assert_eq!(call_in_remote_scope(&nodes).await.as_deref(), Some(PARENT));
 }

@@ -8,7 +8,7 @@ use tracing::info_span;
 use super::*;
 
 #[tokio::test]
-async fn a_task_s_span_names_its_subsystem_and_owner_and_has_no_parent() {
+async fn task_span_names_its_subsystem_and_owner_and_has_no_parent() {
     let recording = Recording::of(&["mosaik::tasks", "mosaik::groups"]);
     let [a, b] = nodes().await;
     let (producer, _consumer, map) = info_span!(target: "test", "spawner").in_scope(|| {

@@ -37,7 +37,7 @@ async fn requests_responses_errors_and_items_stay_sealed(members: [Network; 2]) 
 }
 
 #[mosaik::network_test(sim)]
-async fn an_outsider_neither_calls_nor_serves(members: [Network; 1], outsider: Network) {
+async fn outsider_neither_calls_nor_serves(members: [Network; 1], outsider: Network) {
     attest(&members, &[&outsider]).await;
     let call = async |node: &Network| check::caller(node).call((secret("card"), true)).await;
     let handler = check::serve(&members[0]).unwrap();
@@ -50,7 +50,7 @@ async fn an_outsider_neither_calls_nor_serves(members: [Network; 1], outsider: N
 }
 
 #[mosaik::network_test(sim)]
-async fn a_function_outside_cannot_return_a_sealed_value(here: Network, there: Network) {
+async fn function_outside_the_zone_cannot_return_a_sealed_value(here: Network, there: Network) {
     let log = mosaik_tests::node_log::NodeLog::listen();
     let _handler = leak::serve(&here).unwrap();
     assert!(leak::caller(&there).call(()).await.is_err());

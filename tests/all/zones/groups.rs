@@ -41,7 +41,7 @@ struct Books {
 mosaik::collection!(Cards = Map<u8, Secret>, "zones.cards", zone: "billing");
 
 #[mosaik::network_test(sim)]
-async fn a_group_replicates_sealed_state_to_members_only(members: [Network; 2], outsider: Network) {
+async fn group_replicates_sealed_state_to_members_only(members: [Network; 2], outsider: Network) {
     attest(&members, &[&outsider]).await;
     let join = |node: &Network| Vault::join(node, GroupKey::from_secret("vault"));
     let (first, outside, card) = (join(&members[0]), join(&outsider), secret("card"));
@@ -88,7 +88,7 @@ async fn collections_keep_sealed_keys_and_values(members: [Network; 2], outsider
 }
 
 #[mosaik::network_test(sim)]
-async fn a_work_queue_hands_out_sealed_jobs(members: [Network; 2]) {
+async fn work_queue_hands_out_sealed_jobs(members: [Network; 2]) {
     attest(&members, &[]).await;
     let config = || CollectionConfig::default().zone(billing());
     let [here, there] =
@@ -100,13 +100,13 @@ async fn a_work_queue_hands_out_sealed_jobs(members: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim)]
-async fn a_collection_outside_refuses_sealed_values(node: Network) {
+async fn collection_outside_the_zone_refuses_sealed_values(node: Network) {
     let open = Map::<u8, Secret>::new(&node, "zones.cards");
     assert!(matches!(open.insert(1, secret("card")).await, Err(Error::Encoding(..))));
 }
 
 #[mosaik::network_test(sim)]
-async fn a_member_whose_ticket_has_expired_gets_no_later_write(members: [Network; 3]) {
+async fn member_whose_ticket_has_expired_gets_no_later_write(members: [Network; 3]) {
     attest(&members, &[]).await;
     let cards = members.each_ref().map(Cards::writer);
     let version = cards[0].insert(1, secret("early")).await.unwrap();
@@ -119,7 +119,7 @@ async fn a_member_whose_ticket_has_expired_gets_no_later_write(members: [Network
 }
 
 #[mosaik::network_test(sim)]
-async fn the_zone_of_a_state_holds_for_the_builder_too(members: [Network; 2], outsider: Network) {
+async fn zone_of_a_state_holds_for_the_builder_too(members: [Network; 2], outsider: Network) {
     attest(&members, &[&outsider]).await;
     let join = |node: &Network| {
         node.groups()
@@ -133,7 +133,7 @@ async fn the_zone_of_a_state_holds_for_the_builder_too(members: [Network; 2], ou
 }
 
 #[mosaik::network_test(sim)]
-async fn the_order_of_requirements_splits_no_group(here: Network, there: Network) {
+async fn order_of_requirements_splits_no_group(here: Network, there: Network) {
     let maps = [(&here, ["a", "b"]), (&there, ["b", "a"])].map(|(node, keys)| {
         let zone =
             keys.map(SharedKey::new).into_iter().fold(TrustZone::new("zone"), |zone, key| {
@@ -149,7 +149,7 @@ async fn the_order_of_requirements_splits_no_group(here: Network, there: Network
 }
 
 #[mosaik::network_test(sim)]
-async fn a_member_does_not_follow_a_revoked_majority(nodes: [Network; 3]) {
+async fn member_does_not_follow_a_revoked_majority(nodes: [Network; 3]) {
     let mut members = Vec::new();
     for node in &nodes {
         Domain::default().host(node).install_own_ticket().await.unwrap();

@@ -51,7 +51,7 @@ async fn expire_after(node: &Network, seconds: u64) {
 }
 
 #[test]
-fn the_digest_covers_name_and_policy_but_not_their_order() {
+fn digest_covers_name_and_policy_but_not_their_order() {
     let [a, b] = ["a", "b"].map(|key| move || SharedKey::new(key));
     let zone = || TrustZone::new("zone");
     let either = zone().require(a()).or(b()).digest();

@@ -16,7 +16,7 @@ struct Note(u8);
 mosaik::declare::stream!(Lengths = Sealed<usize>, "zones.lengths", zone: "billing");
 
 #[mosaik::network_test(sim)]
-async fn a_corridor_of_three_shows_nothing_to_a_fourth(hops: [Network; 3], outsider: Network) {
+async fn three_hop_zone_leaks_nothing_to_an_outsider(hops: [Network; 3], outsider: Network) {
     let log = NodeLog::listen_at(tracing::Level::INFO);
     attest(&hops, &[&outsider]).await;
     let (mut tapped_cards, mut tapped_lengths) =
@@ -35,7 +35,7 @@ async fn a_corridor_of_three_shows_nothing_to_a_fourth(hops: [Network; 3], outsi
 }
 
 #[mosaik::network_test(sim)]
-async fn a_producer_outside_is_not_listened_to(members: [Network; 1], outsider: Network) {
+async fn producer_outside_the_zone_is_ignored(members: [Network; 1], outsider: Network) {
     attest(&members, &[&outsider]).await;
     let (producer, mut consumer) = (Note::producer(&outsider), Note::consumer(&members[0]));
     assert!(timeout(secs(20), producer.when().subscribed()).await.is_err());
@@ -47,7 +47,7 @@ async fn a_producer_outside_is_not_listened_to(members: [Network; 1], outsider: 
 }
 
 #[mosaik::network_test(sim)]
-async fn the_zone_of_a_type_holds_for_builders_too(members: [Network; 2], outsider: Network) {
+async fn zone_of_a_type_holds_for_builders_too(members: [Network; 2], outsider: Network) {
     attest(&members, &[&outsider]).await;
     let producer = members[0].streams().produce::<Note>();
     let _tap = outsider.streams().consume::<Note>();
@@ -58,7 +58,7 @@ async fn the_zone_of_a_type_holds_for_builders_too(members: [Network; 2], outsid
 }
 
 #[mosaik::network_test(sim)]
-async fn a_hop_cannot_send_a_sealed_value_elsewhere(members: [Network; 2]) {
+async fn hop_cannot_send_a_sealed_value_elsewhere(members: [Network; 2]) {
     attest(&members, &[]).await;
     let open = members[0].streams().producer::<Secret>().with_stream_id("open").build().unwrap();
     let _open = members[1].streams().consumer::<Secret>().with_stream_id("open").build();
@@ -93,7 +93,7 @@ async fn peers_need_the_same_policy_and_all_its_requirements(members: [Network; 
 }
 
 #[mosaik::network_test(sim)]
-async fn an_undefined_zone_admits_nobody_and_logs_an_error(here: Network, there: Network) {
+async fn undefined_zone_admits_nobody_and_logs_an_error(here: Network, there: Network) {
     let log = NodeLog::listen();
     let (producer, _consumer) = (Card::producer(&here), Card::consumer(&there));
     assert!(timeout(secs(20), producer.when().subscribed()).await.is_err());

@@ -9,10 +9,12 @@ use crate::{
 };
 
 pub const CASES: &[Case] = &[
-    Case::new("addresses::nothing_but_an_id", || nothing_but_an_id(false, false)),
-    Case::new("addresses::nothing_but_an_id_and_a_relay", || nothing_but_an_id(true, false)),
-    Case::new("addresses::nothing_but_an_id_and_dns", || nothing_but_an_id(false, true)),
-    Case::new("addresses::nothing_but_an_id_dns_and_a_relay", || nothing_but_an_id(true, true)),
+    Case::new("addresses::node_is_found_by_id", || nothing_but_an_id(false, false)),
+    Case::new("addresses::node_is_found_by_id_with_a_relay", || nothing_but_an_id(true, false)),
+    Case::new("addresses::node_is_found_by_id_with_dns", || nothing_but_an_id(false, true)),
+    Case::new("addresses::node_is_found_by_id_with_dns_and_a_relay", || {
+        nothing_but_an_id(true, true)
+    }),
 ];
 
 /// A node is dialled by its id. With a relay that is the only way to it. With `by_dns`, the other one

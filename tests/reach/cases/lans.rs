@@ -8,10 +8,10 @@ use crate::{
 };
 
 pub const CASES: &[Case] = &[
-    Case::new("lans::one_lan_and_nothing_but_a_name", one_lan),
-    Case::new("lans::a_router_between", || two_lans(Ip::Both)),
-    Case::new("lans::a_router_between_and_no_ipv6", || two_lans(Ip::V4)),
-    Case::new("lans::a_router_between_and_no_ipv4", || two_lans(Ip::V6)),
+    Case::new("lans::nodes_on_one_lan_meet_by_network_name", one_lan),
+    Case::new("lans::nodes_meet_across_a_router", || two_lans(Ip::Both)),
+    Case::new("lans::nodes_meet_across_a_router_without_ipv6", || two_lans(Ip::V4)),
+    Case::new("lans::nodes_meet_across_a_router_without_ipv4", || two_lans(Ip::V6)),
 ];
 
 /// Multicast DNS is all that nodes on one LAN need.

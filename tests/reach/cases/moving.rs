@@ -13,11 +13,11 @@ use crate::{
 };
 
 pub const CASES: &[Case] = &[
-    Case::new("moving::a_producer", || to_another_lan(0, false)),
-    Case::new("moving::a_consumer", || to_another_lan(1, false)),
-    Case::new("moving::a_producer_with_a_relay", || to_another_lan(0, true)),
-    Case::new("moving::a_consumer_with_a_relay", || to_another_lan(1, true)),
-    Case::new("moving::a_machine_asleep_for_a_minute", asleep).by_command(),
+    Case::new("moving::stream_survives_a_moved_producer", || to_another_lan(0, false)),
+    Case::new("moving::stream_survives_a_moved_consumer", || to_another_lan(1, false)),
+    Case::new("moving::stream_survives_a_moved_producer_with_a_relay", || to_another_lan(0, true)),
+    Case::new("moving::stream_survives_a_moved_consumer_with_a_relay", || to_another_lan(1, true)),
+    Case::new("moving::stream_resumes_after_a_minute_of_sleep", asleep).by_command(),
 ];
 
 /// The producer, or the consumer, goes on from another address: nothing is lost.

@@ -9,9 +9,9 @@ use crate::{
 };
 
 pub const CASES: &[Case] = &[
-    Case::new("nat::one_home", one_home),
-    Case::new("nat::two_homes_and_a_relay", two_homes),
-    Case::new("nat::a_forwarded_port", forwarded_port),
+    Case::new("nat::node_behind_nat_reaches_a_public_node", one_home),
+    Case::new("nat::nodes_behind_two_nats_meet_through_a_relay", two_homes),
+    Case::new("nat::node_is_reached_through_a_forwarded_port", forwarded_port),
 ];
 
 /// A node at home reaches one that is open to all, which answers by the way that is open then.

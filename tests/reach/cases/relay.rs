@@ -9,8 +9,13 @@ use crate::{
 };
 
 pub const CASES: &[Case] = &[
-    Case::new("relay::until_there_is_a_cable", || from_relay_to_direct(Opening::Cable)),
-    Case::new("relay::until_a_router_opens", || from_relay_to_direct(Opening::Router)).by_command(),
+    Case::new("relay::path_turns_direct_when_a_link_appears", || {
+        from_relay_to_direct(Opening::Cable)
+    }),
+    Case::new("relay::path_turns_direct_when_a_router_opens", || {
+        from_relay_to_direct(Opening::Router)
+    })
+    .by_command(),
 ];
 
 /// How the direct path comes about.

@@ -8,8 +8,8 @@ use mosaik_tests::netns;
 use super::{Outcome, Program, is_permitted};
 
 pub(super) const PROGRAMS: &[Program] = &[
-    ("disks::full_and_read_only", full_and_read_only),
-    ("disks::full_under_a_group", full_under_a_group),
+    ("disks::full_or_read_only_disk_is_reported", full_and_read_only),
+    ("disks::group_survives_a_full_disk", full_under_a_group),
 ];
 
 /// A disk of 64 KiB, which is filled, emptied, and made read-only.

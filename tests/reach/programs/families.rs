@@ -5,8 +5,8 @@ use mosaik_tests::{NodeProcess, netns, private_dir, unique_name};
 use super::{Outcome, Program, is_permitted};
 
 pub(super) const PROGRAMS: &[Program] = &[
-    ("families::without_ipv6", || meet(WITHOUT_IPV6)),
-    ("families::without_ipv4", || meet(WITHOUT_IPV4)),
+    ("families::nodes_meet_without_ipv6", || meet(WITHOUT_IPV6)),
+    ("families::nodes_meet_without_ipv4", || meet(WITHOUT_IPV4)),
 ];
 
 const WITHOUT_IPV6: &str = "

@@ -7,8 +7,8 @@ use mosaik_tests::{Process, netns, secs, unique_name};
 use super::{Outcome, Program, is_permitted};
 
 pub(super) const PROGRAMS: &[Program] = &[
-    ("interrupted::one_after_the_other", || stop_two(&[])),
-    ("interrupted::after_the_network_is_lost", || stop_two(&["down"])),
+    ("interrupted::nodes_stop_one_after_the_other", || stop_two(&[])),
+    ("interrupted::nodes_stop_after_the_network_is_lost", || stop_two(&["down"])),
 ];
 
 /// A machine on which nodes reach each other until it is told `down`.

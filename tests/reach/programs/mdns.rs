@@ -8,9 +8,9 @@ use mosaik_tests::{NodeProcess, netns, unique_name};
 use super::{Outcome, Program, is_permitted};
 
 pub(super) const PROGRAMS: &[Program] = &[
-    ("mdns::two_nodes_on_one_lan", two_nodes_on_one_lan),
-    ("mdns::strangers_on_one_lan", strangers_on_one_lan),
-    ("mdns::a_lan_that_comes_later", a_lan_that_comes_later),
+    ("mdns::nodes_on_one_lan_find_each_other", two_nodes_on_one_lan),
+    ("mdns::other_networks_on_one_lan_stay_apart", strangers_on_one_lan),
+    ("mdns::nodes_meet_on_a_lan_that_comes_up_later", a_lan_that_comes_later),
 ];
 
 /// Two hosts with a cable between them: the first becomes the node whose output is read.

@@ -11,11 +11,12 @@ use tokio::runtime::Runtime;
 
 use super::{Program, is_permitted};
 
-pub(super) const PROGRAMS: &[Program] = &[("partition::of_a_leader", || {
-    is_permitted(HOSTS)?;
-    Runtime::new().unwrap().block_on(of_a_leader());
-    Ok(())
-})];
+pub(super) const PROGRAMS: &[Program] =
+    &[("partition::isolated_leader_is_replaced_without_loss", || {
+        is_permitted(HOSTS)?;
+        Runtime::new().unwrap().block_on(of_a_leader());
+        Ok(())
+    })];
 
 /// Three hosts and the router between them, on which the script runs. `cut 2`, `heal 2`: all that the
 /// second one sends and is sent.

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::{List, config, done, online, reach};
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn an_iterator_keeps_what_it_began_with(nodes: [Network; 1]) {
+async fn iterator_ignores_later_writes(nodes: [Network; 1]) {
     let list = List::new_with_config(&nodes[0], "iter", config());
     online(list.when()).await;
     let version = done(list.extend(0..100)).await;
@@ -34,7 +34,7 @@ async fn an_iterator_keeps_what_it_began_with(nodes: [Network; 1]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn an_iterator_can_be_sorted(nodes: [Network; 2]) {
+async fn iterator_can_be_sorted(nodes: [Network; 2]) {
     let writer = List::new_with_config(&nodes[0], "sorted", config());
     let reader = List::reader_with_config(&nodes[1], "sorted", config());
     let version = done(writer.extend([3, 1, 2, 1])).await;
@@ -45,7 +45,7 @@ async fn an_iterator_can_be_sorted(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn changes_are_told_in_order_with_their_versions(nodes: [Network; 2]) {
+async fn changes_are_reported_in_order_with_versions(nodes: [Network; 2]) {
     let writer = List::new_with_config(&nodes[0], "changes", config());
     let reader = List::reader_with_config(&nodes[1], "changes", config());
     online(writer.when()).await;
@@ -78,7 +78,7 @@ async fn changes_are_told_in_order_with_their_versions(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn what_changes_nothing_is_not_told(nodes: [Network; 1]) {
+async fn no_op_write_emits_no_change(nodes: [Network; 1]) {
     let list = List::new_with_config(&nodes[0], "silent", config());
     online(list.when()).await;
     let mut changes = list.changes();
@@ -97,7 +97,7 @@ async fn what_changes_nothing_is_not_told(nodes: [Network; 1]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn whoever_listens_too_slowly_is_told_so(nodes: [Network; 1]) {
+async fn slow_listener_is_notified_of_lag(nodes: [Network; 1]) {
     let list = List::new_with_config(&nodes[0], "lagged", config());
     online(list.when()).await;
     let mut changes = list.changes();
@@ -111,7 +111,7 @@ async fn whoever_listens_too_slowly_is_told_so(nodes: [Network; 1]) {
 
 /// A late reader gets a snapshot, not the log.
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_late_reader_gets_all_of_a_long_vector(nodes: [Network; 2]) {
+async fn late_reader_gets_all_of_a_long_vector(nodes: [Network; 2]) {
     let config = config().snapshot_every(20);
     let writer = List::new_with_config(&nodes[0], "long", config.clone());
     online(writer.when()).await;
@@ -132,7 +132,7 @@ async fn a_late_reader_gets_all_of_a_long_vector(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn what_cannot_be_written_is_given_back(nodes: [Network; 2]) {
+async fn failed_write_returns_its_input(nodes: [Network; 2]) {
     type Blobs = collections::Vec<Vec<u8>>;
     let blobs = Blobs::new_with_config(&nodes[0], "large", config());
     online(blobs.when()).await;
@@ -168,7 +168,7 @@ struct Job {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn elements_need_serde_alone(nodes: [Network; 2]) {
+async fn elements_need_only_serde(nodes: [Network; 2]) {
     type Jobs = collections::Vec<Job>;
     let writer = Jobs::new_with_config(&nodes[0], "jobs", config());
     let reader = Jobs::reader_with_config(&nodes[1], "jobs", config());
@@ -183,7 +183,7 @@ async fn elements_need_serde_alone(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn published_names_open_it(nodes: [Network; 2]) {
+async fn published_names_open_the_vector(nodes: [Network; 2]) {
     let writer: VecWriter<u64> = <List as CollectionFromDef>::writer(&nodes[0], "def".into());
     let reader = VecReader::<u64>::reader(&nodes[1], "def".into());
     let version = done(writer.push_back(1)).await;
