@@ -11,8 +11,8 @@
 //! With `-- --console`, it keeps three nodes running and shows them in a browser instead.
 //!
 //! The nodes' code is in `node.rs`, `fair.rs`, `work.rs` and `counting.rs`: read and copy those.
-//! The rest drives the tour: one file per chapter, `cluster.rs` for the processes and `story.rs` for
-//! the output.
+//! The rest drives the tour: one file per chapter, `cluster.rs` for the processes and `story.rs`
+//! for the output.
 
 mod admission;
 mod agreement;

@@ -64,7 +64,7 @@ pub async fn run(network: &str, name: &str, data_dir: Option<&str>) -> anyhow::R
     let (fair_tx, fair_rx) = mpsc::channel(8);
     let (work_tx, work_rx) = mpsc::channel(8);
     tokio::select! {
-        ended = handle_orders(network.local().id(), producer, [fair_tx, work_tx, group_tx]) => ended?,
+        ended = run_orders(network.local().id(), producer, [fair_tx, work_tx, group_tx]) => ended?,
         ended = fair::run(&network, fair_rx) => ended?,
         ended = work::run(&network, work_rx) => ended?,
         ended = counting::run(&network, group_rx) => ended?,
@@ -77,7 +77,7 @@ pub async fn run(network: &str, name: &str, data_dir: Option<&str>) -> anyhow::R
 }
 
 /// Sends readings as ordered, and forwards all other orders to their tasks.
-async fn handle_orders(
+async fn run_orders(
     me: PeerId,
     producer: Producer<Reading>,
     [fair_tx, work_tx, group_tx]: [mpsc::Sender<Order>; 3],
