@@ -25,7 +25,7 @@ fn peers(office: &JwtTicketBuilder) -> Vec<PeerEntry> {
 }
 
 /// How long it takes to judge all of them: the first time, when each signature is checked, or again.
-fn judged(span: Duration, peers: &[PeerEntry], jwt: &Jwt, is_first: bool) -> f64 {
+fn validation_time(span: Duration, peers: &[PeerEntry], jwt: &Jwt, is_first: bool) -> f64 {
     let (mut times, begun) = (Vec::new(), Instant::now());
     while times.is_empty() || begun.elapsed() < span {
         // A validator with another option begins without what the first one knows.
@@ -54,8 +54,8 @@ async fn main() {
             "10000-judged-again",
             Unit::Seconds,
             Goal::Itself(0.05),
-            async |span| judged(span, &peers, &jwt, false),
-            async |span| judged(span, &peers, &jwt, true),
+            async |span| validation_time(span, &peers, &jwt, false),
+            async |span| validation_time(span, &peers, &jwt, true),
         )
         .await;
     figures.finish();

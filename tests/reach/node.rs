@@ -19,7 +19,7 @@ use mosaik::{
     groups::{ConsensusConfig, Group, GroupKey, Quorum},
     streams::{Consumer, Producer},
 };
-use mosaik_tests::{Counter, Process, scaled, secs, surely};
+use mosaik_tests::{Counter, Process, execute_with_retry, scaled, secs};
 use tokio::io::{AsyncBufReadExt, BufReader};
 
 use crate::hosts::Host;
@@ -41,7 +41,7 @@ impl Node {
 
     /// Starts another node, which is told where this one is at the moment.
     pub fn invite(&self, host: &Host, flags: &[impl AsRef<OsStr>]) -> Self {
-        let ticket = ["--bootstrap".into(), self.ask("ticket").into()];
+        let ticket = ["--bootstrap".into(), self.request("ticket").into()];
         let flags: Vec<OsString> = flags.iter().map(Into::into).chain(ticket).collect();
         Self::start(host, &flags)
     }
@@ -58,7 +58,7 @@ impl Node {
     }
 
     /// Tells the node something, and waits for its answer.
-    pub fn ask(&self, line: &str) -> String {
+    pub fn request(&self, line: &str) -> String {
         let mut process = self.process.borrow_mut();
         process.say(line).unwrap();
         process.line_within(secs(30)).unwrap_or_else(|| panic!("no answer to `{line}`"))
@@ -68,7 +68,7 @@ impl Node {
     pub fn until(&self, line: &str, is_it: impl Fn(&str) -> bool) -> Duration {
         let begun = Instant::now();
         loop {
-            let answer = self.ask(line);
+            let answer = self.request(line);
             if is_it(&answer) {
                 return begun.elapsed();
             }
@@ -102,7 +102,7 @@ impl Node {
     /// count of bytes that it has sent either way.
     pub fn goes_by_relay(&self, consumer: &Self) -> bool {
         let sent = || {
-            let answer = self.ask("sent");
+            let answer = self.request("sent");
             let (relayed, direct) = answer.split_once(' ').unwrap();
             [relayed, direct].map(|bytes| bytes.parse::<u64>().unwrap())
         };
@@ -114,7 +114,7 @@ impl Node {
 
     /// How many numbers have come, after it was told to `consume`.
     pub fn received(&self) -> u64 {
-        self.ask("received").parse().expect("none is missing and none came twice")
+        self.request("received").parse().expect("none is missing and none came twice")
     }
 
     /// Waits until so many more numbers have come.
@@ -169,7 +169,7 @@ pub async fn main(network: Network) -> anyhow::Result<()> {
             }
             ["add", number] => {
                 let group = group.as_ref().context("it has joined no group")?;
-                surely(group, number.parse()?).await?.to_string()
+                execute_with_retry(group, number.parse()?).await?.to_string()
             }
             _ => anyhow::bail!("`{line}` is not understood"),
         };

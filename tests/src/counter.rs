@@ -106,7 +106,7 @@ impl StateMachine for Counter {
 ///
 /// # Errors
 /// When the command can never be carried out.
-pub async fn surely<M>(group: &Group<M>, number: u64) -> Result<u64, CommandError<M>>
+pub async fn execute_with_retry<M>(group: &Group<M>, number: u64) -> Result<u64, CommandError<M>>
 where
     M: StateMachine<Command = u64, Response = u64>,
 {

@@ -35,7 +35,7 @@ mod process;
 pub mod short_lived;
 pub mod transfer;
 
-pub use counter::{Counter, PANIC, surely};
+pub use counter::{Counter, PANIC, execute_with_retry};
 pub use process::{NodeProcess, Process, http_get};
 
 /// How often [`eventually`] looks.

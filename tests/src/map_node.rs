@@ -34,7 +34,7 @@ pub fn config(quorum: Quorum) -> CollectionConfig {
 ///
 /// # Errors
 /// When a line is not understood, or what it says cannot be done.
-pub async fn obey(network: &Network, quorum: Quorum) -> anyhow::Result<()> {
+pub async fn serve_commands(network: &Network, quorum: Quorum) -> anyhow::Result<()> {
     let mut lines = BufReader::new(stdin()).lines();
     let (mut writer, mut reader) = (None, None);
     while let Some(line) = lines.next_line().await? {

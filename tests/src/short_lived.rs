@@ -9,7 +9,7 @@ use mosaik::{
     groups::GroupKey,
 };
 
-use crate::{Counter, lone, resident_bytes, surely};
+use crate::{Counter, execute_with_retry, lone, resident_bytes};
 
 /// How many handles are open at once, but for consumers of one stream.
 const TOGETHER: u64 = 20;
@@ -84,7 +84,7 @@ async fn group(here: &Network, handle: u64) -> anyhow::Result<()> {
     let builder = here.groups().with_key(GroupKey::from_secret(&*format!("group {handle}")));
     let group = builder.with_state_machine(Counter::default()).join();
     group.when().online().await;
-    surely(&group, 1).await?;
+    execute_with_retry(&group, 1).await?;
     Ok(())
 }
 

@@ -36,20 +36,20 @@ pub fn measure(name: &str, megabytes: u64) -> anyhow::Result<()> {
     let program = program.to_str().context("the program's path is text")?;
     let start = || NodeProcess::start(program, &[name, "map", "elastic"]);
     let mut sender = start();
-    ask(&mut sender, "write")?;
+    request(&mut sender, "write")?;
     let count = megabytes * 1_000_000 / VALUE;
-    ask(&mut sender, &format!("fill {count} {VALUE}"))?;
+    request(&mut sender, &format!("fill {count} {VALUE}"))?;
     let (before, _) = memory(&mut sender)?;
     // The last of these brings the snapshot about; the log before it is dropped.
     let mut version = String::new();
     for number in 0..SNAPSHOT_EVERY {
-        version = ask(&mut sender, &format!("insert {number}"))?;
+        version = request(&mut sender, &format!("insert {number}"))?;
     }
     let made = settled(&mut sender)?;
     let mut receiver = start();
     receiver.say(&format!("know {}", sender.ticket()));
-    ask(&mut receiver, "read")?;
-    ask(&mut receiver, &format!("reach {version}"))?;
+    request(&mut receiver, "read")?;
+    request(&mut receiver, &format!("reach {version}"))?;
     let (_, peak) = memory(&mut sender)?;
     let (after, receiver_peak) = memory(&mut receiver)?;
     // Keys are about as long as this; each entry has four bytes more.
@@ -80,14 +80,14 @@ fn settled(node: &mut NodeProcess) -> anyhow::Result<u64> {
 }
 
 /// Says something; the answer.
-fn ask(node: &mut NodeProcess, line: &str) -> anyhow::Result<String> {
+fn request(node: &mut NodeProcess, line: &str) -> anyhow::Result<String> {
     node.say(line);
     node.line_within(PATIENCE).with_context(|| format!("no answer to `{line}`"))
 }
 
 /// How many bytes are resident, and how many were at most since this was asked last.
 fn memory(node: &mut NodeProcess) -> anyhow::Result<(u64, u64)> {
-    let answer = ask(node, "memory")?;
+    let answer = request(node, "memory")?;
     let (now, peak) = answer.split_once(' ').context("two numbers")?;
     Ok((now.parse()?, peak.parse()?))
 }

@@ -48,12 +48,12 @@ fn missing_and_expiring_collateral_is_fetched() {
     let (store, shown) = (Endorsements::new(), bare_quote());
     let validator = Domain::validator().with_endorsements(store.clone());
     simulate(0, async |_| {
-        assert_eq!(judge_now(&validator, &shown), Err("no_collateral"));
+        assert_eq!(check_ticket_now(&validator, &shown), Err("no_collateral"));
         let error = store.refresh(&Manufacturer(None)).await.unwrap_err().to_string();
         assert_eq!(error, "the TDX collateral for FMSPC 00806f050000 was not fetched: unreachable");
         for (days, fetched, until) in [(0, 1, 30), (14, 0, 30), (28, 1, 58)] {
             assert_eq!(store.refresh(&Manufacturer(Some(days))).await.unwrap(), fetched);
-            assert_eq!(judge_now(&validator, &shown), until_day(until));
+            assert_eq!(check_ticket_now(&validator, &shown), until_day(until));
             tokio::time::advance(14 * DAY).await;
         }
     });
@@ -68,7 +68,7 @@ fn amd_certificates_and_revocation_lists_are_fetched_and_cached() {
     store.add(&snp::issuer()).unwrap();
     simulate(0, async |_| {
         for reason in ["no_collateral", "no_revocation_list"] {
-            assert_eq!(judge_now(&validator(store.clone()), &shown), Err(reason));
+            assert_eq!(check_ticket_now(&validator(store.clone()), &shown), Err(reason));
             assert_eq!(store.refresh(&Manufacturer(Some(0))).await.unwrap(), 1);
         }
         tokio::time::advance(28 * DAY).await;
@@ -76,7 +76,7 @@ fn amd_certificates_and_revocation_lists_are_fetched_and_cached() {
             assert_eq!(store.refresh(&Manufacturer(Some(28))).await.unwrap(), fetched);
         }
         assert_eq!(
-            judge_now(&validator(Endorsements::open(&folder).unwrap()), &shown),
+            check_ticket_now(&validator(Endorsements::open(&folder).unwrap()), &shown),
             until_day(58)
         );
     });
@@ -93,7 +93,7 @@ fn older_collateral_replaces_nothing_in_memory_or_on_disk() {
     fs::write(folder.path().join("notes.txt"), "notes").unwrap();
     for store in [store, Endorsements::open(&folder).unwrap()] {
         assert_eq!(
-            judge(&Domain::validator().with_endorsements(store), &bare_quote()),
+            check_ticket(&Domain::validator().with_endorsements(store), &bare_quote()),
             Err("revoked")
         );
     }
@@ -103,9 +103,9 @@ fn revoking_collateral() -> Vec<u8> {
     TcbEvaluation { evaluation: 21, is_revoked: true, ..TcbEvaluation::default() }.collateral()
 }
 
-fn judge_by_folder(folder: impl AsRef<Path>) -> Judgement {
+fn check_with_folder(folder: impl AsRef<Path>) -> Validation {
     let store = Endorsements::open(folder).unwrap();
-    judge(&Domain::validator().with_endorsements(store), &bare_quote())
+    check_ticket(&Domain::validator().with_endorsements(store), &bare_quote())
 }
 
 #[test]
@@ -145,7 +145,7 @@ fn failed_write_is_repeated_by_the_next_addition() {
     }
     fs::create_dir(&folder).unwrap();
     store.add(&revoking_collateral()).unwrap();
-    assert_eq!(judge_by_folder(&folder), Err("revoked"));
+    assert_eq!(check_with_folder(&folder), Err("revoked"));
 }
 
 #[test]
@@ -154,7 +154,7 @@ fn older_collateral_of_another_process_replaces_no_file() {
     let [one, other] = [(); 2].map(|()| Endorsements::open(&folder).unwrap());
     one.add(&revoking_collateral()).unwrap();
     other.add(&TcbEvaluation::default().collateral()).unwrap();
-    assert_eq!(judge_by_folder(&folder), Err("revoked"));
+    assert_eq!(check_with_folder(&folder), Err("revoked"));
 }
 
 #[test]
@@ -166,8 +166,11 @@ fn newer_tcb_info_does_not_bring_an_older_revocation_list_back() {
     let store = Endorsements::open(&folder).unwrap();
     store.add(&revoking_collateral()).unwrap();
     store.add(&later.collateral()).unwrap();
-    assert_eq!(judge(&Domain::validator().with_endorsements(store), &bare_quote()), Err("revoked"));
-    assert_eq!(judge_by_folder(&folder), Err("revoked"));
+    assert_eq!(
+        check_ticket(&Domain::validator().with_endorsements(store), &bare_quote()),
+        Err("revoked")
+    );
+    assert_eq!(check_with_folder(&folder), Err("revoked"));
 }
 
 #[test]
@@ -182,7 +185,7 @@ fn newer_revocation_list_wins_between_equal_tcb_infos() {
         let store = Endorsements::new();
         order.iter().for_each(|it| store.add(it.to_string().as_bytes()).unwrap());
         let validator = Domain::validator().with_endorsements(store);
-        assert_eq!(judge(&validator, &bare_quote()), Err("revoked"));
+        assert_eq!(check_ticket(&validator, &bare_quote()), Err("revoked"));
     }
 }
 
@@ -195,7 +198,7 @@ fn revocation_list_with_a_wrong_signature_is_logged_once() {
     store.add(&list).unwrap();
     let shown = Guest::default().peer(DAY);
     for _ in 0..2 {
-        assert!(judge(&Guest::validator().with_endorsements(store.clone()), &shown).is_ok());
+        assert!(check_ticket(&Guest::validator().with_endorsements(store.clone()), &shown).is_ok());
     }
     assert_eq!(log.count("has a wrong signature"), 1, "{}", log.lines());
 }
@@ -217,6 +220,6 @@ fn files_in_windows_encodings_are_read() {
         store.add(&collateral).unwrap();
         let validator = mosaik::tickets::Tdx::new().require_mrtd(Domain::default().mrtd);
         let validator = validator.accept_root(chain).unwrap().with_endorsements(store);
-        assert_eq!(judge(&validator, &bare_quote()), until_day(90));
+        assert_eq!(check_ticket(&validator, &bare_quote()), until_day(90));
     }
 }

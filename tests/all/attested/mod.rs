@@ -21,36 +21,40 @@ use simulated_tee::SimulatedMachine;
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
 type PeerTicket = (PeerEntry, Ticket);
-type Judgement = Result<Expiration, &'static str>;
+type Validation = Result<Expiration, &'static str>;
 
 /// Returns the date so many days after the start of a simulation.
 fn day(days: i64) -> DateTime<Utc> {
     "2026-01-01T00:00:00Z".parse::<DateTime<Utc>>().unwrap() + TimeDelta::days(days)
 }
 
-fn until_day(days: i64) -> Judgement {
+fn until_day(days: i64) -> Validation {
     Ok(Expiration::At(day(days)))
 }
 
 /// Judges a ticket within a simulation, at its date.
-fn judge_now(validator: &impl TicketValidator, (peer, ticket): &PeerTicket) -> Judgement {
+fn check_ticket_now(validator: &impl TicketValidator, (peer, ticket): &PeerTicket) -> Validation {
     validator.validate(ticket.data(), peer).map_err(|_| validator.reason(ticket.data(), peer))
 }
 
-fn judge_after(span: Duration, validator: &impl TicketValidator, shown: &PeerTicket) -> Judgement {
+fn check_ticket_after(
+    span: Duration,
+    validator: &impl TicketValidator,
+    shown: &PeerTicket,
+) -> Validation {
     simulate(0, async |_| {
         tokio::time::advance(span).await;
-        judge_now(validator, shown)
+        check_ticket_now(validator, shown)
     })
 }
 
-fn judge(validator: &impl TicketValidator, shown: &PeerTicket) -> Judgement {
-    judge_after(Duration::ZERO, validator, shown)
+fn check_ticket(validator: &impl TicketValidator, shown: &PeerTicket) -> Validation {
+    check_ticket_after(Duration::ZERO, validator, shown)
 }
 
 /// Judges a one-day ticket of a machine by the validator of the default one.
-fn judge_machine<M: SimulatedMachine>(machine: M) -> Judgement {
-    judge(&M::validator(), &machine.peer(DAY))
+fn check_machine<M: SimulatedMachine>(machine: M) -> Validation {
+    check_ticket(&M::validator(), &machine.peer(DAY))
 }
 
 fn with_data((peer, ticket): &PeerTicket, data: Vec<u8>) -> PeerTicket {

@@ -21,27 +21,27 @@ fn knowing(files: &[Vec<u8>]) -> Snp {
 fn guest_exposed_to_its_host_is_refused() {
     for (bit, reason) in [(19, "debug"), (18, "migratable")] {
         let policy = Guest::default().policy | (1 << bit);
-        assert_eq!(judge_machine(Guest { policy, ..Guest::default() }), Err(reason));
+        assert_eq!(check_machine(Guest { policy, ..Guest::default() }), Err(reason));
     }
-    assert_eq!(judge_machine(Guest { vmpl: 1, ..Guest::default() }), Err("privilege_level"));
+    assert_eq!(check_machine(Guest { vmpl: 1, ..Guest::default() }), Err("privilege_level"));
 }
 
 #[test]
 fn each_firmware_version_has_a_minimum() {
     let (shown, own) = (Guest::default().peer(DAY), Guest::default().tcb);
-    assert_eq!(judge(&Guest::validator().min_tcb(own), &shown), until_day(1));
+    assert_eq!(check_ticket(&Guest::validator().min_tcb(own), &shown), until_day(1));
     let new = SnpTcb::new;
     for min in
         [new(4, 0, 0, 0), new(0, 1, 0, 0), new(0, 0, 9, 0), new(0, 0, 0, 116), own.with_fmc(1)]
     {
-        assert_eq!(judge(&Guest::validator().min_tcb(min), &shown), Err("tcb"));
+        assert_eq!(check_ticket(&Guest::validator().min_tcb(min), &shown), Err("tcb"));
     }
 }
 
 #[test]
 fn forged_amd_root_is_refused() {
     let amd = Snp::new().require_measurement(Guest::default().measurement);
-    assert_eq!(judge(&amd, &Guest::default().peer(DAY)), Err("untrusted_root"));
+    assert_eq!(check_ticket(&amd, &Guest::default().peer(DAY)), Err("untrusted_root"));
 }
 
 #[test]
@@ -49,18 +49,21 @@ fn revoked_keys_are_refused_also_by_an_expired_list() {
     let (shown, past) = (Guest::default().peer(DAY), Validity::around(day(-40)));
     for list in [snp::issuer_revocations(past), snp::root_revocations(true, past)] {
         let older = snp::root_revocations(false, Validity::long());
-        assert_eq!(judge(&knowing(&[list, older]), &shown), Err("revoked"));
+        assert_eq!(check_ticket(&knowing(&[list, older]), &shown), Err("revoked"));
     }
 }
 
 #[test]
 fn root_revocation_list_can_be_required() {
     let shown = Guest::default().peer(90 * DAY);
-    assert_eq!(judge(&knowing(&[]).require_revocation_lists(), &shown), Err("no_revocation_list"));
+    assert_eq!(
+        check_ticket(&knowing(&[]).require_revocation_lists(), &shown),
+        Err("no_revocation_list")
+    );
     let list = snp::root_revocations(false, Validity::around(day(0)));
     let validator = knowing(&[list]).require_revocation_lists();
-    assert_eq!(judge(&validator, &shown), until_day(30));
-    assert_eq!(judge_after(30 * DAY, &validator, &shown), Err("no_revocation_list"));
+    assert_eq!(check_ticket(&validator, &shown), until_day(30));
+    assert_eq!(check_ticket_after(30 * DAY, &validator, &shown), Err("no_revocation_list"));
 }
 
 #[test]
@@ -75,23 +78,23 @@ fn certificate_must_match_the_report() {
         (Guest { cpu: [0x19, 0x11], ..guest() }, "certificate_of_another_product"),
         (Guest { validity: Validity::around(day(-90)), ..guest() }, "certificate_expired"),
     ] {
-        assert_eq!(judge_machine(guest), Err(reason));
+        assert_eq!(check_machine(guest), Err(reason));
     }
-    assert_eq!(judge_machine(Guest { chip: 0, ..guest() }), until_day(1), "a masked id");
+    assert_eq!(check_machine(Guest { chip: 0, ..guest() }), until_day(1), "a masked id");
 }
 
 #[test]
 fn venice_report_is_refused_without_a_panic() {
     let tcb = SnpTcb::default();
     let venice = Guest { cpu: [0x1a, 0x50], tcb, certified_tcb: tcb, ..Guest::default() };
-    assert_eq!(judge_machine(venice), Err("certificate_of_another_product"));
+    assert_eq!(check_machine(venice), Err("certificate_of_another_product"));
 }
 
 #[test]
 fn cloud_key_passes_unless_the_chip_key_is_required() {
     let shown = Guest { has_cloud_key: true, chip: 0, ..Guest::default() }.peer(DAY);
-    assert_eq!(judge(&Guest::validator(), &shown), until_day(1));
-    assert_eq!(judge(&Guest::validator().require_chip_key(), &shown), Err("configuration"));
+    assert_eq!(check_ticket(&Guest::validator(), &shown), until_day(1));
+    assert_eq!(check_ticket(&Guest::validator().require_chip_key(), &shown), Err("configuration"));
 }
 
 #[test]
@@ -99,18 +102,18 @@ fn validator_supplies_certificates_that_the_host_does_not() {
     for has_cloud_key in [false, true] {
         let guest = Guest { has_table: false, has_cloud_key, ..Guest::default() };
         let (files, shown) = ([guest.certificate(), snp::issuer()], guest.peer(DAY));
-        assert_eq!(judge(&knowing(&[]), &shown), Err("no_collateral"));
-        assert_eq!(judge(&knowing(&files), &shown), until_day(1));
+        assert_eq!(check_ticket(&knowing(&[]), &shown), Err("no_collateral"));
+        assert_eq!(check_ticket(&knowing(&files), &shown), until_day(1));
     }
 }
 
 #[test]
 fn measurement_and_host_data_must_be_listed() {
     let shown = Guest { measurement: [9; 48], host_data: [5; 32], ..Guest::default() }.peer(DAY);
-    assert_eq!(judge(&Guest::validator(), &shown), Err("measurement"));
+    assert_eq!(check_ticket(&Guest::validator(), &shown), Err("measurement"));
     let forged = edit(&shown, &[9; 48], &Guest::default().measurement);
-    assert_eq!(judge(&Guest::validator(), &forged), Err("signature"));
+    assert_eq!(check_ticket(&Guest::validator(), &forged), Err("signature"));
     let validator = Guest::validator().require_measurement([9; 48]).require_host_data([4; 32]);
-    assert_eq!(judge(&validator, &shown), Err("host_data"));
-    assert_eq!(judge(&validator.require_host_data([5; 32]), &shown), until_day(1));
+    assert_eq!(check_ticket(&validator, &shown), Err("host_data"));
+    assert_eq!(check_ticket(&validator.require_host_data([5; 32]), &shown), until_day(1));
 }

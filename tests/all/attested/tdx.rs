@@ -32,7 +32,7 @@ fn knowing(collateral: &TcbEvaluation) -> Tdx {
 fn domain_exposed_to_its_host_is_refused() {
     for (bit, reason) in [(0, "debug"), (4, "debug"), (29, "migratable"), (28, "configuration")] {
         let attributes = Domain::default().attributes ^ (1 << bit);
-        assert_eq!(judge_machine(Domain { attributes, ..Domain::default() }), Err(reason));
+        assert_eq!(check_machine(Domain { attributes, ..Domain::default() }), Err(reason));
     }
 }
 
@@ -40,31 +40,31 @@ fn domain_exposed_to_its_host_is_refused() {
 fn old_firmware_passes_only_by_option_and_until_its_grace_ends() {
     // The firmware's date is day -30.
     let shown = carrying(TcbEvaluation { status: "OutOfDate", ..around(0) }).peer(9 * DAY);
-    assert_eq!(judge(&Domain::validator(), &shown), Err("tcb_status"));
+    assert_eq!(check_ticket(&Domain::validator(), &shown), Err("tcb_status"));
     assert_eq!(
-        judge(&Domain::validator().allow_status(TcbStatus::OutOfDate), &shown),
+        check_ticket(&Domain::validator().allow_status(TcbStatus::OutOfDate), &shown),
         until_day(9)
     );
     let graceful = Domain::validator().allow_out_of_date_for(32 * DAY);
-    assert_eq!(judge(&graceful, &shown), until_day(2));
-    assert_eq!(judge_after(2 * DAY, &graceful, &shown), Err("tcb_status"));
+    assert_eq!(check_ticket(&graceful, &shown), until_day(2));
+    assert_eq!(check_ticket_after(2 * DAY, &graceful, &shown), Err("tcb_status"));
 }
 
 #[test]
 fn advisories_are_allowed_or_rejected_by_id() {
     let shown = carrying(TcbEvaluation { advisories: vec!["SA-1", "SA-2"], ..around(0) }).peer(DAY);
-    assert_eq!(judge(&Domain::validator().reject_advisory("sa-2"), &shown), Err("advisory"));
+    assert_eq!(check_ticket(&Domain::validator().reject_advisory("sa-2"), &shown), Err("advisory"));
     let one = Domain::validator().allow_advisory("SA-1");
-    assert_eq!(judge(&one, &shown), Err("advisory"));
-    assert_eq!(judge(&one.allow_advisory("sa-2"), &shown), until_day(1));
+    assert_eq!(check_ticket(&one, &shown), Err("advisory"));
+    assert_eq!(check_ticket(&one.allow_advisory("sa-2"), &shown), until_day(1));
 }
 
 #[test]
 fn versions_and_settings_of_the_processor_can_be_required() {
     let shown = Domain { settings: [true, false, false], ..Domain::default() }.peer(DAY);
     let min = |svn: u128| Domain::validator().min_tcb(svn.to_le_bytes());
-    assert_eq!([3, 4].map(|svn| judge(&min(svn), &shown)), [until_day(1), Err("tcb")]);
-    let without = |setting| judge(&Domain::validator().reject_setting(setting), &shown);
+    assert_eq!([3, 4].map(|svn| check_ticket(&min(svn), &shown)), [until_day(1), Err("tcb")]);
+    let without = |setting| check_ticket(&Domain::validator().reject_setting(setting), &shown);
     assert_eq!(without(PlatformSetting::CachedKeys), until_day(1));
     assert_eq!(without(PlatformSetting::Smt), Err("configuration"));
 }
@@ -74,7 +74,7 @@ fn revoked_firmware_and_keys_never_pass() {
     let validator = Domain::validator().allow_status(TcbStatus::Revoked);
     let firmware = TcbEvaluation { status: "Revoked", ..around(0) };
     for collateral in [firmware, TcbEvaluation { is_revoked: true, ..around(0) }] {
-        assert_eq!(judge(&validator, &carrying(collateral).peer(DAY)), Err("revoked"));
+        assert_eq!(check_ticket(&validator, &carrying(collateral).peer(DAY)), Err("revoked"));
     }
 }
 
@@ -86,7 +86,10 @@ fn missing_revocation_list_is_refused() {
         let endorsements = Endorsements::new();
         endorsements.add(json.to_string().as_bytes()).unwrap();
         let validator = Domain::validator().with_endorsements(endorsements);
-        assert_eq!(judge(&validator, &Domain::default().peer(DAY)), Err("no_revocation_list"));
+        assert_eq!(
+            check_ticket(&validator, &Domain::default().peer(DAY)),
+            Err("no_revocation_list")
+        );
     }
 }
 
@@ -94,17 +97,17 @@ fn missing_revocation_list_is_refused() {
 fn chain_needs_an_accepted_root() {
     let (intel, shown) =
         (Tdx::new().require_mrtd(Domain::default().mrtd), Domain::default().peer(DAY));
-    assert_eq!(judge(&intel, &shown), Err("untrusted_root"));
+    assert_eq!(check_ticket(&intel, &shown), Err("untrusted_root"));
     let other = intel.accept_root(simulated_tee::snp::root()).unwrap();
-    assert_eq!(judge(&other, &shown), Err("untrusted_root"));
-    assert_eq!(judge(&other.accept_root(tdx::root()).unwrap(), &shown), until_day(1));
+    assert_eq!(check_ticket(&other, &shown), Err("untrusted_root"));
+    assert_eq!(check_ticket(&other.accept_root(tdx::root()).unwrap(), &shown), until_day(1));
 }
 
 #[test]
 fn other_kinds_of_quotes_are_refused() {
     let shown = Domain::default().peer(DAY);
     let with_header =
-        |header: [u8; 6]| judge(&Domain::validator(), &edit(&shown, &HEADER, &header));
+        |header: [u8; 6]| check_ticket(&Domain::validator(), &edit(&shown, &HEADER, &header));
     assert_eq!(with_header([3, 0, 2, 0, 0, 0]), Err("other_platform"), "SGX");
     assert_eq!(
         with_header([5, 0, 2, 0, 0x81, 0]),
@@ -119,49 +122,55 @@ fn other_kinds_of_quotes_are_refused() {
 #[test]
 fn ticket_expires_with_its_collateral() {
     let shown = carrying(around(0)).peer(90 * DAY);
-    assert_eq!(judge(&Domain::validator(), &shown), until_day(30));
-    assert_eq!(judge_after(31 * DAY, &Domain::validator(), &shown), Err("collateral_expired"));
-    assert_eq!(judge_after(31 * DAY, &knowing(&around(20)), &shown), until_day(50));
-    assert_eq!(judge_machine(carrying(around(60))), Err("collateral_not_yet_valid"));
+    assert_eq!(check_ticket(&Domain::validator(), &shown), until_day(30));
+    assert_eq!(
+        check_ticket_after(31 * DAY, &Domain::validator(), &shown),
+        Err("collateral_expired")
+    );
+    assert_eq!(check_ticket_after(31 * DAY, &knowing(&around(20)), &shown), until_day(50));
+    assert_eq!(check_machine(carrying(around(60))), Err("collateral_not_yet_valid"));
 }
 
 #[test]
 fn edited_collateral_is_refused() {
     let shown = carrying(TcbEvaluation { status: "OutOfDate", ..around(0) }).peer(DAY);
     let edited = edit(&shown, br#""OutOfDate""#, br#" "UpToDate""#);
-    assert_eq!(judge(&Domain::validator(), &edited), Err("collateral"));
+    assert_eq!(check_ticket(&Domain::validator(), &edited), Err("collateral"));
     let foreign = edit(&shown, b"00806F050000", b"00806F060000");
-    assert_eq!(judge(&Domain::validator(), &foreign), Err("collateral_of_another_fmspc"));
+    assert_eq!(check_ticket(&Domain::validator(), &foreign), Err("collateral_of_another_fmspc"));
 }
 
 #[test]
 fn peer_cannot_roll_collateral_back() {
     let shown = carrying(around(0)).peer(DAY);
     let later = TcbEvaluation { evaluation: 21, status: "OutOfDate", ..around(0) };
-    assert_eq!(judge(&knowing(&later), &shown), Err("tcb_status"));
+    assert_eq!(check_ticket(&knowing(&later), &shown), Err("tcb_status"));
     let expired = TcbEvaluation { evaluation: 21, ..around(-40) };
-    assert_eq!(judge(&knowing(&expired), &shown), Err("collateral_rolled_back"));
+    assert_eq!(check_ticket(&knowing(&expired), &shown), Err("collateral_rolled_back"));
     assert_eq!(
-        judge(&Domain::validator().min_evaluation(21), &shown),
+        check_ticket(&Domain::validator().min_evaluation(21), &shown),
         Err("collateral_rolled_back")
     );
-    assert_eq!(judge(&knowing(&around(-40)), &shown), until_day(1));
+    assert_eq!(check_ticket(&knowing(&around(-40)), &shown), until_day(1));
 }
 
 #[test]
 fn newer_collateral_of_a_peer_does_not_undo_a_revocation() {
     for still_valid_or_expired in [around(-5), around(-40)] {
         let revoked = TcbEvaluation { is_revoked: true, ..still_valid_or_expired };
-        assert_eq!(judge(&knowing(&revoked), &carrying(around(0)).peer(DAY)), Err("revoked"));
+        assert_eq!(
+            check_ticket(&knowing(&revoked), &carrying(around(0)).peer(DAY)),
+            Err("revoked")
+        );
     }
 }
 
 #[test]
 fn wrong_measurement_is_refused_and_cannot_be_forged() {
     let other = Domain { mrtd: [7; 48], ..Domain::default() }.peer(DAY);
-    assert_eq!(judge(&Domain::validator(), &other), Err("measurement"));
+    assert_eq!(check_ticket(&Domain::validator(), &other), Err("measurement"));
     let forged = edit(&other, &[7; 48], &Domain::default().mrtd);
-    assert_eq!(judge(&Domain::validator(), &forged), Err("signature"));
+    assert_eq!(check_ticket(&Domain::validator(), &forged), Err("signature"));
 }
 
 #[test]
@@ -171,16 +180,16 @@ fn registers_can_be_required_globally_or_per_variant() {
     let requires = [Tdx::require_rtmr0, Tdx::require_rtmr1, Tdx::require_rtmr2, Tdx::require_rtmr3];
     for (right, require) in (0_u8..).zip(requires) {
         let judged =
-            [right, 9].map(|byte| judge(&require(Domain::validator(), [byte; 48]), &shown));
+            [right, 9].map(|byte| check_ticket(&require(Domain::validator(), [byte; 48]), &shown));
         assert_eq!(judged, [until_day(1), Err("measurement")]);
     }
     let variant =
         |byte: u8| MeasurementsCriteria::new().require_rtmr3(Measurement::new([byte; 48]));
     let one = Domain::validator().allow_variant(variant(9));
-    assert_eq!(judge(&one, &shown), Err("measurement"));
-    assert_eq!(judge(&one.allow_variant(variant(3)), &shown), until_day(1));
+    assert_eq!(check_ticket(&one, &shown), Err("measurement"));
+    assert_eq!(check_ticket(&one.allow_variant(variant(3)), &shown), until_day(1));
     assert_eq!(
-        judge(&without_mrtd.allow_variant(variant(3)), &shown),
+        check_ticket(&without_mrtd.allow_variant(variant(3)), &shown),
         Err("no_measurement_required")
     );
 }

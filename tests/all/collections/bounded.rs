@@ -235,8 +235,8 @@ async fn evictions_are_reported(nodes: [Network; 2]) {
         (third, evicted(5, "a")),
     ];
     for (version, change) in expected {
-        let told = within(secs(5), "a change", changes.next()).await.unwrap().unwrap();
-        assert_eq!((told.version, told.change), (version, change));
+        let reported = within(secs(5), "a change", changes.next()).await.unwrap().unwrap();
+        assert_eq!((reported.version, reported.change), (version, change));
     }
 }
 

@@ -209,14 +209,16 @@ async fn changes_are_reported_in_order_with_versions(nodes: [Network; 2]) {
     let gone = done(writer.compare_exchange(Some(3), None)).await;
     expected.push((gone, CellChange::Cleared { before: 3 }));
     for (version, change) in expected.clone() {
-        let told = within(secs(5), "a change", changes.next()).await.unwrap().unwrap();
-        assert_eq!((told.version, told.change), (version, change));
+        let reported = within(secs(5), "a change", changes.next()).await.unwrap().unwrap();
+        assert_eq!((reported.version, reported.change), (version, change));
     }
     assert!(changes.next().now_or_never().is_none());
     // Again, from a version on.
     let again: Vec<_> = writer.changes_since(expected[3].0).take(2).collect().await;
-    let again: Vec<_> =
-        again.into_iter().map(|told| told.map(|told| (told.version, told.change))).collect();
+    let again: Vec<_> = again
+        .into_iter()
+        .map(|reported| reported.map(|reported| (reported.version, reported.change)))
+        .collect();
     assert_eq!(again, [Ok(expected[4].clone()), Ok(expected[5].clone())]);
 }
 

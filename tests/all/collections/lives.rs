@@ -13,7 +13,7 @@ use mosaik_tests::{
 use tokio::time::Instant;
 
 /// Has a writer do something; the version at which it is done.
-fn tell(writer: &mut NodeProcess, what: &str) -> Version {
+fn run_command(writer: &mut NodeProcess, what: &str) -> Version {
     writer.say(what);
     Version(Index(writer.line().parse().expect("a version")))
 }
@@ -47,12 +47,12 @@ async fn entries_end_though_a_writer_is_killed(that_leads: bool) {
     writers.sort_by_key(|writer| leads(writer) != that_leads);
 
     for (number, writer) in writers.iter_mut().enumerate() {
-        tell(writer, &format!("insert-while-member {number}"));
+        run_command(writer, &format!("insert-while-member {number}"));
     }
     let doomed = &mut writers[0];
-    tell(doomed, "insert kept");
-    tell(doomed, "insert-for long 3600000");
-    let version = tell(doomed, "insert-for short 3000");
+    run_command(doomed, "insert kept");
+    run_command(doomed, "insert-for long 3600000");
+    let version = run_command(doomed, "insert-for short 3000");
     let begun = Instant::now();
     within(secs(10), "the entries", reader.when().reaches(version)).await;
     assert_eq!(reader.len(), 6);

@@ -59,10 +59,10 @@ async fn survivor_of_two_writers_reports_the_missing_quorum(mut nodes: [Network;
     tokio::time::sleep(secs(100)).await;
     assert_eq!(log.count("map two: 1 of its 2 writers can be reached, 2 are needed"), 3);
     for events in [&mut events, &mut same_id, &mut other_id] {
-        let told: Vec<_> = std::iter::from_fn(|| events.try_recv().ok()).collect();
+        let reported: Vec<_> = std::iter::from_fn(|| events.try_recv().ok()).collect();
         let is_outage =
             |event: &CollectionEvent| matches!(event, CollectionEvent::QuorumLost { .. });
-        assert!(!told.iter().any(is_outage), "it is told once: {told:?}");
+        assert!(!reported.iter().any(is_outage), "it is told once: {reported:?}");
     }
 
     // The survivor has gone on by itself.

@@ -103,7 +103,7 @@ async fn empty_extend_or_remove_writes_nothing(nodes: [Network; 1]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn removals(nodes: [Network; 4]) {
+async fn remove_deletes_entries(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Scores, "removals");
     done(one.extend((0..6).map(|number| (format!("{number}"), number)))).await;
     let before = done(two.remove(&key("0"))).await;
@@ -305,8 +305,8 @@ async fn changes_are_reported_in_order_with_versions(nodes: [Network; 2]) {
         (fifth, MapChange::Cleared),
     ];
     for (version, change) in expected.clone() {
-        let told = within(secs(5), "a change", changes.next()).await.unwrap().unwrap();
-        assert_eq!((told.version, told.change), (version, change));
+        let reported = within(secs(5), "a change", changes.next()).await.unwrap().unwrap();
+        assert_eq!((reported.version, reported.change), (version, change));
     }
     // Again, from a version on.
     let again: Vec<_> = writer.changes_since(second).take(2).map(Result::unwrap).collect().await;
@@ -324,8 +324,8 @@ async fn slow_listener_is_notified_of_lag(nodes: [Network; 2]) {
     let lagged = within(secs(5), "the lag", changes.next()).await.unwrap().unwrap_err();
     assert_eq!(lagged.version, version);
     let next = done(writer.insert(key("a"), 1)).await;
-    let told = within(secs(5), "a change", changes.next()).await.unwrap().unwrap();
-    assert_eq!(told.version, next);
+    let reported = within(secs(5), "a change", changes.next()).await.unwrap().unwrap();
+    assert_eq!(reported.version, next);
     // A reader that gets a snapshot never sees what it consists of as changes.
     let late = Scores::reader_with_config(&nodes[1], "lagged", config());
     let mut changes = late.changes();

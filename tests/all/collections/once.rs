@@ -189,8 +189,8 @@ async fn change_is_reported_once(nodes: [Network; 2]) {
     let mut changes = reader.changes();
     let first = done(writer.write(1)).await;
     let second = done(writer.write(2)).await;
-    let told = within(secs(5), "the change", changes.next()).await.unwrap().unwrap();
-    assert_eq!((told.version, told.change), (first, OnceChange::Written { value: 1 }));
+    let reported = within(secs(5), "the change", changes.next()).await.unwrap().unwrap();
+    assert_eq!((reported.version, reported.change), (first, OnceChange::Written { value: 1 }));
     reach(reader.when(), second).await;
     assert!(changes.next().now_or_never().is_none());
     let mut again = writer.changes_since(first);

@@ -224,7 +224,7 @@ async fn compare_exchange_replaces_and_removes(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn removals(nodes: [Network; 4]) {
+async fn remove_deletes_entries(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Jobs, "removals");
     done(one.extend((0..6).map(|number| (number, format!("{number}"), 0)))).await;
     let before = done(two.remove(&key("0"))).await;
@@ -426,8 +426,8 @@ async fn changes_are_reported_in_order_with_versions(nodes: [Network; 2]) {
         (ninth, QueueChange::Cleared),
     ];
     for (version, change) in expected {
-        let told = within(secs(5), "a change", changes.next()).await.unwrap().unwrap();
-        assert_eq!((told.version, told.change), (version, change));
+        let reported = within(secs(5), "a change", changes.next()).await.unwrap().unwrap();
+        assert_eq!((reported.version, reported.change), (version, change));
     }
 }
 

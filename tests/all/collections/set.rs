@@ -145,7 +145,7 @@ async fn empty_extend_or_remove_writes_nothing(nodes: [Network; 1]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn removals(nodes: [Network; 4]) {
+async fn remove_deletes_values(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Names, "removals");
     done(one.extend((0..6).map(|number| format!("{number}")))).await;
     let before = done(two.remove(&name("0"))).await;
@@ -292,12 +292,13 @@ async fn changes_are_reported_in_order_with_versions(nodes: [Network; 2]) {
         (fourth, SetChange::Cleared),
     ];
     for (version, change) in expected.clone() {
-        let told = within(secs(5), "a change", changes.next()).await.unwrap().unwrap();
-        assert_eq!((told.version, told.change), (version, change));
+        let reported = within(secs(5), "a change", changes.next()).await.unwrap().unwrap();
+        assert_eq!((reported.version, reported.change), (version, change));
     }
     // Again, from a version on.
     let again: Vec<_> = writer.changes_since(second).take(2).map(Result::unwrap).collect().await;
-    let again: Vec<_> = again.into_iter().map(|told| (told.version, told.change)).collect();
+    let again: Vec<_> =
+        again.into_iter().map(|reported| (reported.version, reported.change)).collect();
     assert_eq!(again, expected[3..]);
 }
 
@@ -310,8 +311,8 @@ async fn slow_listener_is_notified_of_lag(nodes: [Network; 1]) {
     let lagged: Lagged = within(secs(5), "the lag", changes.next()).await.unwrap().unwrap_err();
     assert_eq!(lagged.version, version);
     let next = done(set.insert(9999)).await;
-    let told = within(secs(5), "a change", changes.next()).await.unwrap().unwrap();
-    assert_eq!((told.version, told.change), (next, SetChange::Inserted(9999)));
+    let reported = within(secs(5), "a change", changes.next()).await.unwrap().unwrap();
+    assert_eq!((reported.version, reported.change), (next, SetChange::Inserted(9999)));
 }
 
 #[mosaik::network_test(sim, seed = 1)]

@@ -1,6 +1,6 @@
 //! Vectors.
 
-mod told;
+mod changes;
 
 use mosaik::{
     Network,

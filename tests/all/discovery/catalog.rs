@@ -18,7 +18,7 @@ async fn strangers() -> [Network; 3] {
     ]
 }
 
-fn nothing_told(events: &mut Receiver<Event>) {
+fn assert_no_events(events: &mut Receiver<Event>) {
     assert_eq!(events.try_recv(), Err(TryRecvError::Empty));
 }
 
@@ -42,7 +42,7 @@ async fn feeding_a_signed_entry_adds_it_without_an_event() {
     assert!(a.discovery().feed(new.clone()), "it is newer");
     assert!(!a.discovery().feed(old), "it is older");
     assert_eq!(a.discovery().catalog().get_signed(&b.local().id()), Some(&new));
-    nothing_told(&mut events);
+    assert_no_events(&mut events);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -77,7 +77,7 @@ async fn unsigned_entries_come_and_go_without_events() {
     assert!(!a.discovery().clear_unsigned());
     assert_eq!(a.discovery().catalog().peers_count(), 0);
     assert_eq!(catalog.peers_count(), 2, "a snapshot stays as it was");
-    nothing_told(&mut events);
+    assert_no_events(&mut events);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

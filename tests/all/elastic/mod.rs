@@ -11,7 +11,7 @@ use mosaik::{
     futures::future::join_all,
     groups::{ChangedCommand, DroppedCalls, Group, GroupBuilder, GroupEvent, GroupKey, OnRivals},
 };
-use mosaik_tests::{Counter, eventually, secs, surely, within};
+use mosaik_tests::{Counter, eventually, execute_with_retry, secs, within};
 use tokio::{sync::broadcast::Receiver, time::sleep};
 
 fn key() -> GroupKey {
@@ -35,7 +35,7 @@ async fn online(nodes: &[Network]) -> Vec<Group<Counter>> {
 }
 
 async fn add(group: &Group<Counter>, number: u64) -> u64 {
-    within(secs(40), "a command", surely(group, number)).await.unwrap()
+    within(secs(40), "a command", execute_with_retry(group, number)).await.unwrap()
 }
 
 /// Waits until the members have one leader and this total.

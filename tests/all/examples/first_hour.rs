@@ -65,7 +65,7 @@ impl Program {
 
     /// Waits until one line of the log has all these words.
     #[track_caller]
-    fn says(&self, words: &[&str]) {
+    fn await_log(&self, words: &[&str]) {
         let begun = Instant::now();
         while !self.log().lines().any(|line| words.iter().all(|word| line.contains(word))) {
             assert!(begun.elapsed() < scaled(secs(30)), "{words:?} in:\n{}", self.log());
@@ -80,7 +80,7 @@ impl Program {
 
     /// Waits until a metric has this value.
     #[track_caller]
-    fn measures(&self, metric: &str, value: u64) {
+    fn await_metric(&self, metric: &str, value: u64) {
         let log = self.log();
         let (_, address) = log.split_once("metrics are served at http://").expect("it serves them");
         let address = address.split('/').next().unwrap();
@@ -100,7 +100,7 @@ impl Program {
 
     /// Nothing in the log is a warning.
     #[track_caller]
-    fn is_content(&self) {
+    fn assert_no_warnings(&self) {
         let log = self.log();
         assert!(!log.contains("WARN") && !log.contains("ERROR"), "{log}");
     }
@@ -111,7 +111,7 @@ impl Program {
         self.process.interrupt().unwrap();
         let status = self.process.end_within(secs(10)).unwrap();
         assert!(status.is_some_and(|status| status.success()), "{status:?}:\n{}", self.log());
-        self.says(&["leaving the network"]);
+        self.await_log(&["leaving the network"]);
     }
 }
 
@@ -131,10 +131,10 @@ fn blocked_program_exits_on_a_signal() {
 fn lone_node_logs_how_to_connect_and_stops_without_warnings() {
     let mut hour = Hour::new("nobody is there, and Ctrl-C");
     let mut alone = hour.start(&["greet"]);
-    alone.says(&["is up in", "no secret", "on this machine"]);
-    alone.says(&["\"newcomer.greeting\" has no consumer yet (0 other nodes", "--bootstrap"]);
+    alone.await_log(&["is up in", "no secret", "on this machine"]);
+    alone.await_log(&["\"newcomer.greeting\" has no consumer yet (0 other nodes", "--bootstrap"]);
     alone.interrupt();
-    alone.is_content();
+    alone.assert_no_warnings();
 }
 
 #[test]
@@ -143,8 +143,8 @@ fn schema_mismatch_names_the_field() {
     let greeter = hour.start(&["greet"]);
     let listener = hour.start(&["listen", "--today"]);
     let field = "`Greeting.lang` is no field at the producer and a string here";
-    listener.says(&["\"newcomer.greeting\" is not received from", field, "the same version"]);
-    greeter.says(&["\"newcomer.greeting\" is not sent to", "the same version at both ends"]);
+    listener.await_log(&["\"newcomer.greeting\" is not received from", field, "the same version"]);
+    greeter.await_log(&["\"newcomer.greeting\" is not sent to", "the same version at both ends"]);
 }
 
 #[test]
@@ -152,10 +152,10 @@ fn refused_consumer_logs_it_and_is_admitted_with_the_label() {
     let mut hour = Hour::new("refused");
     let _greeter = hour.start(&["greet", "--friends"]);
     let refused = hour.start(&["listen"]);
-    refused.says(&["\"newcomer.greeting\" is not received from", "does not admit this node"]);
+    refused.await_log(&["\"newcomer.greeting\" is not received from", "does not admit this node"]);
     let friend = hour.start(&["listen", "--label", "friend=yes"]);
     friend.prints("hello");
-    friend.is_content();
+    friend.assert_no_warnings();
 }
 
 #[test]
@@ -170,7 +170,7 @@ fn restarted_producer_is_received_without_a_warning() {
     while listener.process.line_within(Duration::from_millis(500)).is_some() {}
     let greeter = hour.start(&greet);
     listener.prints("hello");
-    [greeter, listener].iter().for_each(Program::is_content);
+    [greeter, listener].iter().for_each(Program::assert_no_warnings);
 }
 
 #[test]
@@ -181,7 +181,7 @@ fn survivor_of_two_writers_logs_the_missing_quorum() {
     let mut killed = hour.start(&["count"]);
     killed.prints("2 have started");
     // It is needed once it votes.
-    left.measures("mosaik_groups_raft_committee_voters", 2);
+    left.await_metric("mosaik_groups_raft_committee_voters", 2);
     killed.process.kill();
-    left.says(&["map newcomer.starts: 1 of its 2 writers can be reached, 2 are needed"]);
+    left.await_log(&["map newcomer.starts: 1 of its 2 writers can be reached, 2 are needed"]);
 }

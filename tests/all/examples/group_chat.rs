@@ -24,27 +24,27 @@ impl Member {
     }
 
     /// Waits for a line that begins with this; says how it goes on.
-    fn hears(&self, begin: &str) -> String {
-        let mut heard = Vec::new();
+    fn await_prefix(&self, begin: &str) -> String {
+        let mut output = Vec::new();
         while let Some(line) = self.0.line_within(PATIENCE) {
             if let Some(rest) = line.strip_prefix(begin) {
                 return rest.to_owned();
             }
-            heard.push(line);
+            output.push(line);
         }
-        panic!("`{begin}` did not come, but {heard:?}");
+        panic!("`{begin}` did not come, but {output:?}");
     }
 
     /// What is said until these lines have come, in whatever order.
-    fn hears_all(&self, mut last: Vec<String>) -> Vec<String> {
-        let mut heard = Vec::new();
+    fn await_lines(&self, mut last: Vec<String>) -> Vec<String> {
+        let mut output = Vec::new();
         while !last.is_empty() {
             let line = self.0.line_within(PATIENCE);
-            let line = line.unwrap_or_else(|| panic!("{last:?} did not come, but {heard:?}"));
+            let line = line.unwrap_or_else(|| panic!("{last:?} did not come, but {output:?}"));
             last.retain(|awaited| *awaited != line);
-            heard.push(line);
+            output.push(line);
         }
-        heard
+        output
     }
 
     fn leaves(mut self) {
@@ -59,24 +59,24 @@ fn late_member_receives_the_retained_posts_of_all() {
     let network = unique_name();
     let mut alice = Member::enter(&network, "Alice", &[]);
     alice.say("/ticket");
-    let ticket = alice.hears("* --bootstrap ");
+    let ticket = alice.await_prefix("* --bootstrap ");
     let mut bob = Member::enter(&network, "Bob", &["--bootstrap", &ticket]);
     // What comes through a pipe waits until somebody hears it: Bob hears all.
-    let said: Vec<_> = (0..KEPT + 5).map(|number| format!("line {number}")).collect();
-    said.iter().for_each(|line| alice.say(line));
-    for line in &said {
-        assert_eq!(bob.hears("Alice> "), *line);
+    let posts: Vec<_> = (0..KEPT + 5).map(|number| format!("line {number}")).collect();
+    posts.iter().for_each(|line| alice.say(line));
+    for line in &posts {
+        assert_eq!(bob.await_prefix("Alice> "), *line);
     }
     bob.say("that is much");
-    assert_eq!(alice.hears("Bob> "), "that is much");
+    assert_eq!(alice.await_prefix("Bob> "), "that is much");
 
     let carol = Member::enter(&network, "Carol", &["--bootstrap", &ticket]);
-    let last = vec![format!("Alice> {}", said[said.len() - 1]), "Bob> that is much".into()];
-    let heard = carol.hears_all(last);
-    let of_alice: Vec<_> = heard.iter().filter_map(|line| line.strip_prefix("Alice> ")).collect();
-    assert_eq!(of_alice, said[said.len() - KEPT..], "the last {KEPT}, in their order");
-    alice.hears("* Carol has joined");
+    let last = vec![format!("Alice> {}", posts[posts.len() - 1]), "Bob> that is much".into()];
+    let output = carol.await_lines(last);
+    let of_alice: Vec<_> = output.iter().filter_map(|line| line.strip_prefix("Alice> ")).collect();
+    assert_eq!(of_alice, posts[posts.len() - KEPT..], "the last {KEPT}, in their order");
+    alice.await_prefix("* Carol has joined");
     alice.say("hello Carol");
-    assert_eq!(carol.hears("Alice> "), "hello Carol");
+    assert_eq!(carol.await_prefix("Alice> "), "hello Carol");
     [carol, bob, alice].into_iter().for_each(Member::leaves);
 }

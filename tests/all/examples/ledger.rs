@@ -20,31 +20,31 @@ impl Teller {
     }
 
     /// The next line that `is_it`; what comes before is news.
-    fn hears(&self, what: &str, is_it: impl Fn(&str) -> bool) -> String {
-        let mut heard = Vec::new();
+    fn await_output(&self, what: &str, is_it: impl Fn(&str) -> bool) -> String {
+        let mut output = Vec::new();
         while let Some(line) = self.0.line_within(PATIENCE) {
             if is_it(&line) {
                 return line;
             }
-            heard.push(line);
+            output.push(line);
         }
-        panic!("no {what}, but {heard:?}");
+        panic!("no {what}, but {output:?}");
     }
 
-    fn hears_line(&self, line: &str) {
-        self.hears(line, |heard| heard == line);
+    fn await_line(&self, line: &str) {
+        self.await_output(line, |output| output == line);
     }
 
     /// Gives a command; what is answered.
-    fn ask(&mut self, line: &str) -> String {
+    fn request(&mut self, line: &str) -> String {
         self.say(line);
-        self.hears(&format!("answer to `{line}`"), |heard| !heard.starts_with("* "))
+        self.await_output(&format!("answer to `{line}`"), |output| !output.starts_with("* "))
     }
 
     /// The same, until it is done: while there is no leader, nothing is.
-    fn ask_patiently(&mut self, line: &str) -> String {
+    fn request_with_retry(&mut self, line: &str) -> String {
         loop {
-            let answer = self.ask(line);
+            let answer = self.request(line);
             // A command whose outcome is not known must not be given twice.
             if answer != "failed: the group has no leader; nothing was applied" {
                 return answer;
@@ -53,13 +53,13 @@ impl Teller {
     }
 
     /// Everybody who is here, as this one sees it.
-    fn who(&mut self) -> String {
+    fn members(&mut self) -> String {
         self.say("who");
-        self.hears("list of members", |line| line.starts_with("* Members: "))
+        self.await_output("list of members", |line| line.starts_with("* Members: "))
     }
 
     fn leads(&mut self) -> bool {
-        self.who().contains(" (you) (leader)")
+        self.members().contains(" (you) (leader)")
     }
 
     fn quits(mut self) {
@@ -73,36 +73,38 @@ impl Teller {
 fn ledger_forms_and_survives_its_leader() {
     let network = unique_name();
     let mut tellers: Vec<_> = (0..3).map(|_| Teller::start(&network)).collect();
-    tellers.iter().for_each(|teller| teller.hears_line("* The bank is open"));
-    assert_eq!(tellers[0].ask("deposit ann 5"), "ann has 5");
-    assert_eq!(tellers[1].ask("transfer ann bob 2"), "ann has 3");
-    assert_eq!(tellers[2].ask("transfer ann bob 4"), "refused: the balance is only 3");
-    assert_eq!(tellers[2].ask("balance bob"), "bob has 2");
-    assert_eq!(tellers[0].ask("balance eve"), "no such account: eve");
-    assert_eq!(tellers[0].ask("deposit ann much"), "invalid amount: `much`");
+    tellers.iter().for_each(|teller| teller.await_line("* The bank is open"));
+    assert_eq!(tellers[0].request("deposit ann 5"), "ann has 5");
+    assert_eq!(tellers[1].request("transfer ann bob 2"), "ann has 3");
+    assert_eq!(tellers[2].request("transfer ann bob 4"), "refused: the balance is only 3");
+    assert_eq!(tellers[2].request("balance bob"), "bob has 2");
+    assert_eq!(tellers[0].request("balance eve"), "no such account: eve");
+    assert_eq!(tellers[0].request("deposit ann much"), "invalid amount: `much`");
 
     let leaders: Vec<bool> = tellers.iter_mut().map(Teller::leads).collect();
     let leader = leaders.iter().position(|leads| *leads).expect("somebody leads");
     assert_eq!(leaders.iter().filter(|leads| **leads).count(), 1);
     tellers.remove(leader).0.kill();
     tellers.iter().for_each(|teller| {
-        teller.hears("new leader", |line| {
+        teller.await_output("new leader", |line| {
             line.ends_with(" is the leader") || line == "* You are the leader"
         });
     });
-    assert_eq!(tellers[0].ask_patiently("deposit ann 4"), "ann has 7");
-    assert_eq!(tellers[1].ask_patiently("accounts"), "ann 7, bob 2");
+    assert_eq!(tellers[0].request_with_retry("deposit ann 4"), "ann has 7");
+    assert_eq!(tellers[1].request_with_retry("accounts"), "ann 7, bob 2");
 
     let mut late = Teller::start(&network);
-    late.hears_line("* The bank is open");
-    assert_eq!(late.ask_patiently("accounts"), "ann 7, bob 2");
-    assert_eq!(late.ask_patiently("transfer bob ann 2"), "bob has 0");
+    late.await_line("* The bank is open");
+    assert_eq!(late.request_with_retry("accounts"), "ann 7, bob 2");
+    assert_eq!(late.request_with_retry("transfer bob ann 2"), "bob has 0");
     // Ten seconds of silence, and the new one has the vote of the dead.
-    let told: Vec<_> = tellers.iter_mut().map(|teller| (teller.leads(), teller)).collect();
-    let (_, leader) = told.into_iter().find(|(leads, _)| *leads).expect("one of the two leads");
-    leader.hears("removal", |line| line.ends_with("is no longer a voter: silent for too long"));
+    let roles: Vec<_> = tellers.iter_mut().map(|teller| (teller.leads(), teller)).collect();
+    let (_, leader) = roles.into_iter().find(|(leads, _)| *leads).expect("one of the two leads");
+    leader.await_output("removal", |line| {
+        line.ends_with("is no longer a voter: silent for too long")
+    });
     // So another may go.
     tellers.remove(0).quits();
-    assert_eq!(late.ask_patiently("accounts"), "ann 9, bob 0");
-    assert_eq!(tellers[0].ask_patiently("balance ann"), "ann has 9");
+    assert_eq!(late.request_with_retry("accounts"), "ann 9, bob 0");
+    assert_eq!(tellers[0].request_with_retry("balance ann"), "ann has 9");
 }

@@ -8,13 +8,13 @@ use mosaik_tests::{Process, secs};
 fn demo_conserves_orders_when_the_leader_is_killed() {
     let mut command = Command::new(env!("CARGO_BIN_EXE_orderbook-example"));
     let mut demo = Process::start(command.args(["--demo", "--trades", "20"])).unwrap();
-    let mut told = Vec::new();
+    let mut lines = Vec::new();
     // It has a limit of its own, after which it says what is missing.
     while let Some(line) = demo.line_within(secs(100)) {
-        told.push(line);
+        lines.push(line);
     }
-    assert_eq!(told.last().map(String::as_str), Some("conserved: true"), "{told:#?}");
-    assert!(told.iter().any(|line| line.ends_with(" is killed.")), "{told:#?}");
+    assert_eq!(lines.last().map(String::as_str), Some("conserved: true"), "{lines:#?}");
+    assert!(lines.iter().any(|line| line.ends_with(" is killed.")), "{lines:#?}");
     let status = demo.end_within(secs(10)).unwrap();
     assert!(status.is_some_and(|status| status.success()), "{status:?}");
 }

@@ -11,7 +11,7 @@ use mosaik_tests::{secs, within};
 const PARENT: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
 
 /// Tells the trace of a call.
-async fn tell(_: (), context: CallContext) -> Result<Option<String>, ()> {
+async fn traceparent_of_call(_: (), context: CallContext) -> Result<Option<String>, ()> {
     assert_eq!(context.trace(), TraceContext::current().as_ref());
     Ok(context.trace().map(TraceContext::traceparent))
 }
@@ -19,7 +19,7 @@ async fn tell(_: (), context: CallContext) -> Result<Option<String>, ()> {
 #[mosaik::network_test(sim, seed = 1)]
 async fn trace_context_propagates_through_nested_calls(nodes: [Network; 3]) {
     let inner = nodes[0].functions().handler().with_function_id("tests.inner");
-    let _inner = inner.serve(tell).unwrap();
+    let _inner = inner.serve(traceparent_of_call).unwrap();
     let next: Caller<(), Option<String>> =
         nodes[1].functions().caller().with_function_id("tests.inner").build();
     let outer = nodes[1].functions().handler().with_function_id("tests.outer");

@@ -111,8 +111,8 @@ async fn custom_apply_batch_runs_on_every_member(nodes: [Network; 3]) {
     assert_eq!((one.index(), *one), (Index(10), 1));
     let mismatched = groups[1].execute_many(words(&["h", "silent"]));
     let mismatched = within(secs(5), "a batch", mismatched).await;
-    let told = matches!(mismatched, Err(CommandError::Undecodable { index }) if index == 11);
-    assert!(told, "{mismatched:?}");
+    let reported = matches!(mismatched, Err(CommandError::Undecodable { index }) if index == 11);
+    assert!(reported, "{mismatched:?}");
     for group in &groups {
         eventually(secs(5), "all of them", || group.committed() == 12).await;
         let state = group.read(Clone::clone);

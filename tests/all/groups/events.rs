@@ -7,7 +7,7 @@ use mosaik::{
 use mosaik_tests::{secs, within};
 use tokio::sync::broadcast::error::TryRecvError;
 
-use super::{Events, all_online, event, founded, ids, join_strict, one_leader, told};
+use super::{Events, all_online, await_event, event, founded, ids, join_strict, one_leader};
 
 fn drain(events: &mut Events) -> Vec<GroupEvent> {
     let mut all = Vec::new();
@@ -66,7 +66,7 @@ async fn leader_loss_and_recovery_emit_events(nodes: [Network; 3]) {
         let mut all = groups[*other].events();
         let bonded = || groups[*other].bonds().contains_peer(&ids[leader]);
         if bonded() {
-            told(&mut all, GroupEvent::Unbonded(ids[leader])).await;
+            await_event(&mut all, GroupEvent::Unbonded(ids[leader])).await;
         }
         drop(drain(events));
     }
@@ -79,9 +79,9 @@ async fn partitioned_member_emits_offline_and_online(nodes: [Network; 3]) {
     let others: Vec<_> = (0..3).filter(|place| *place != follower).collect();
     let mut events = groups[follower].events();
     nodes.partition(&[&[follower], &others]);
-    told(&mut events, GroupEvent::Offline).await;
+    await_event(&mut events, GroupEvent::Offline).await;
     nodes.heal();
-    told(&mut events, GroupEvent::Online).await;
+    await_event(&mut events, GroupEvent::Online).await;
     within(secs(5), "a command", groups[follower].execute(1)).await.unwrap();
 }
 
@@ -90,7 +90,7 @@ async fn too_many_founders_are_refused_and_reported(nodes: [Network; 2]) {
     let groups = nodes.each_ref().map(|node| join_strict(node, 1));
     let mut events = groups.each_ref().map(Group::events);
     for events in &mut events {
-        told(events, GroupEvent::TooManyFounders { founders: 2, limit: 1 }).await;
+        await_event(events, GroupEvent::TooManyFounders { founders: 2, limit: 1 }).await;
     }
     assert!(groups.iter().all(|group| group.leader().is_none()));
 }

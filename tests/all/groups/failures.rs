@@ -20,7 +20,7 @@ use mosaik::{
 use mosaik_tests::{Counter, PANIC, secs, within};
 use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
 
-use super::{all_equal, all_online, builder, builder_of, event, founded, one_leader, told};
+use super::{all_equal, all_online, await_event, builder, builder_of, event, founded, one_leader};
 use crate::tickets::pass;
 
 #[mosaik::network_test(sim, seed = 1)]
@@ -85,7 +85,7 @@ async fn member_that_panics_alone_is_reported_as_diverged(nodes: [Network; 3]) {
     fragile[leader].store(true, Ordering::Relaxed);
     let other = &groups[(leader + 1) % 3];
     assert_eq!(within(secs(5), "a command", other.execute(1)).await.unwrap().index(), 1);
-    told(&mut events, GroupEvent::Skipped { index: Index(1) }).await;
+    await_event(&mut events, GroupEvent::Skipped { index: Index(1) }).await;
     event(&mut events, |event| matches!(event, GroupEvent::Diverged { .. }).then_some(())).await;
 }
 

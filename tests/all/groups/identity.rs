@@ -56,8 +56,8 @@ async fn do_not_fit(nodes: &[Network; 2], groups: [Group<Counter>; 2], field: &s
     for (events, other) in events.iter_mut().zip([1, 0]) {
         let other = nodes[other].local().id();
         let (ours, theirs) = event(events, |event| match event {
-            GroupEvent::ConfigMismatch { peer, field: told, ours, theirs } => {
-                assert_eq!((*peer, *told), (other, field));
+            GroupEvent::ConfigMismatch { peer, field: reported, ours, theirs } => {
+                assert_eq!((*peer, *reported), (other, field));
                 Some((ours.clone(), theirs.clone()))
             }
             _ => None,

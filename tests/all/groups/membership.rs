@@ -13,7 +13,7 @@ use mosaik::{
 use mosaik_tests::{secs, within};
 
 use super::{
-    all_equal, all_online, builder, event, founded, ids, join, join_strict, one_leader, told,
+    all_equal, all_online, await_event, builder, event, founded, ids, join, join_strict, one_leader,
 };
 use crate::tickets::pass;
 
@@ -53,9 +53,10 @@ async fn silent_voter_is_replaced_by_a_learner(nodes: [Network; 4]) {
     let silent = (leader + 1) % 3;
     let mut events = groups[leader].events();
     nodes.crash(silent);
-    told(&mut events, GroupEvent::VoterAdded(ids[3], MembershipReason::Replacement)).await;
-    told(&mut events, GroupEvent::VoterRemoved(ids[silent], MembershipReason::Silent)).await;
-    told(&mut events, GroupEvent::MemberRemoved(ids[silent], MembershipReason::Silent)).await;
+    await_event(&mut events, GroupEvent::VoterAdded(ids[3], MembershipReason::Replacement)).await;
+    await_event(&mut events, GroupEvent::VoterRemoved(ids[silent], MembershipReason::Silent)).await;
+    await_event(&mut events, GroupEvent::MemberRemoved(ids[silent], MembershipReason::Silent))
+        .await;
     // It votes: one of the founders that are left may go.
     let last = (leader + 2) % 3;
     nodes.crash(leader);
@@ -75,7 +76,8 @@ async fn restarted_voter_replaces_its_old_membership(mut nodes: [Network; 3]) {
         nodes.crash(place);
         nodes.restart(place).await;
         groups[place] = join_strict(&nodes[place], 3);
-        told(&mut events, GroupEvent::VoterRemoved(ids[place], MembershipReason::Restarted)).await;
+        await_event(&mut events, GroupEvent::VoterRemoved(ids[place], MembershipReason::Restarted))
+            .await;
         all_online(&groups).await;
     }
 }
@@ -94,12 +96,13 @@ async fn next_leader_reports_changes_that_the_lost_leader_did_not(nodes: [Networ
     others.iter().for_each(|other| nodes.cut(*other, leader));
     let evicted = founders[leader].evict(ids[3]);
     let removed = GroupEvent::MemberRemoved(ids[3], MembershipReason::Unfinished);
-    let next = select_all(events.iter_mut().map(|events| Box::pin(told(events, removed.clone()))));
+    let next =
+        select_all(events.iter_mut().map(|events| Box::pin(await_event(events, removed.clone()))));
     let (evicted, ..) = tokio::join!(evicted, next);
     assert_eq!(evicted, Err(OperateError::Timeout));
     // Who is out learns why.
-    told(&mut own, GroupEvent::Left { reason: LeaveReason::Removed }).await;
-    told(&mut own, GroupEvent::Entered).await;
+    await_event(&mut own, GroupEvent::Left { reason: LeaveReason::Removed }).await;
+    await_event(&mut own, GroupEvent::Entered).await;
 }
 
 #[mosaik::network_test(sim, seed = 1)]

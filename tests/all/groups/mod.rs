@@ -121,7 +121,7 @@ pub(crate) async fn event<T: Debug>(
 }
 
 /// Waits for just this event.
-pub(crate) async fn told(events: &mut Events, what: GroupEvent) {
+pub(crate) async fn await_event(events: &mut Events, what: GroupEvent) {
     event(events, |event| (*event == what).then_some(())).await;
 }
 
@@ -131,12 +131,12 @@ fn ids(nodes: &[Network]) -> Vec<PeerId> {
 
 /// Waits until this peer votes, by the word of whoever leads.
 async fn votes(events: &mut [Events], peer: PeerId) {
-    let told = events.iter_mut().map(|events| {
+    let reported = events.iter_mut().map(|events| {
         let added = |event: &GroupEvent| match event {
             GroupEvent::VoterAdded(added, _) if *added == peer => Some(()),
             _ => None,
         };
         Box::pin(event(events, added))
     });
-    select_all(told).await;
+    select_all(reported).await;
 }

@@ -11,7 +11,9 @@ use mosaik::{
 };
 use mosaik_tests::{Counter, eventually, secs, within};
 
-use super::{all_online, builder, founded, ids, is_online, join, join_strict, one_leader, told};
+use super::{
+    all_online, await_event, builder, founded, ids, is_online, join, join_strict, one_leader,
+};
 use crate::tickets::pass;
 
 #[mosaik::network_test(sim, seed = 1)]
@@ -86,9 +88,9 @@ async fn evicted_member_rejoins_as_a_new_member(nodes: [Network; 3]) {
     let mut events = groups[leader].events();
     let mut own = groups[out].events();
     within(secs(5), "it", groups[leader].evict(ids[out])).await.unwrap();
-    told(&mut own, GroupEvent::Left { reason: LeaveReason::Removed }).await;
-    told(&mut events, GroupEvent::MemberRemoved(ids[out], MembershipReason::Evicted)).await;
-    told(&mut events, GroupEvent::LearnerAdded(ids[out], MembershipReason::Joined)).await;
+    await_event(&mut own, GroupEvent::Left { reason: LeaveReason::Removed }).await;
+    await_event(&mut events, GroupEvent::MemberRemoved(ids[out], MembershipReason::Evicted)).await;
+    await_event(&mut events, GroupEvent::LearnerAdded(ids[out], MembershipReason::Joined)).await;
     within(secs(20), "its return", groups[out].when().online()).await;
     let own = within(secs(5), "its command", groups[out].execute(1)).await.unwrap();
     assert_eq!(*own, 2);
@@ -110,7 +112,7 @@ async fn eviction_returns_on_commit_and_a_leader_can_evict_itself(nodes: [Networ
     assert!(others.iter().any(|place| groups[*place].is_leader()));
     let removed = GroupEvent::MemberRemoved(ids[leader], MembershipReason::Evicted);
     let next = others.into_iter().find(|place| groups[*place].is_leader()).unwrap();
-    told(&mut events[next], removed).await;
+    await_event(&mut events[next], removed).await;
     within(secs(20), "its return", groups[leader].when().online()).await;
     within(secs(5), "its command", groups[leader].execute(1)).await.unwrap();
 }
@@ -124,7 +126,7 @@ async fn voter_evicted_at_the_minimum_is_barred_until_a_learner_replaces_it(node
     let mut events: Vec<_> = groups.iter().map(Group::events).collect();
     within(secs(5), "it", groups[leader].evict(ids[out])).await.unwrap();
     let barred = GroupEvent::VoterBarred(ids[out], MembershipReason::Evicted);
-    told(&mut events[leader], barred.clone()).await;
+    await_event(&mut events[leader], barred.clone()).await;
     let cut_off = |groups: &[Group<Counter>]| {
         groups[out].bonds().is_empty()
             && groups.iter().all(|it| !it.bonds().contains_peer(&ids[out]))
@@ -133,12 +135,14 @@ async fn voter_evicted_at_the_minimum_is_barred_until_a_learner_replaces_it(node
     within(secs(5), "a command", groups[leader].execute(1)).await.unwrap();
     // Whoever leads next goes on with it.
     within(secs(5), "the transfer", groups[leader].transfer_to(ids[other])).await.unwrap();
-    told(&mut events[other], barred).await;
+    await_event(&mut events[other], barred).await;
     within(secs(5), "a command", groups[leader].execute(1)).await.unwrap();
     eventually(secs(5), "its notice", || !is_online(&groups[out])).await;
     groups.push(join_strict(&nodes[3], 3));
-    told(&mut events[other], GroupEvent::VoterAdded(ids[3], MembershipReason::Replacement)).await;
-    told(&mut events[other], GroupEvent::MemberRemoved(ids[out], MembershipReason::Evicted)).await;
+    await_event(&mut events[other], GroupEvent::VoterAdded(ids[3], MembershipReason::Replacement))
+        .await;
+    await_event(&mut events[other], GroupEvent::MemberRemoved(ids[out], MembershipReason::Evicted))
+        .await;
     // What its node is now is welcome.
     within(secs(30), "its return", groups[out].when().online()).await;
     let own = within(secs(5), "its command", groups[out].execute(1)).await.unwrap();
@@ -189,9 +193,9 @@ async fn leaving_member_is_removed_and_its_bonds_end(nodes: [Network; 4]) {
     within(secs(5), "the departure", groups.remove(going).leave()).await.unwrap();
     let leader = groups.iter().find(|group| group.is_leader()).unwrap();
     // The learner takes its place at once: a group of three founders never has fewer voters.
-    told(&mut events, GroupEvent::VoterAdded(ids[3], MembershipReason::Replacement)).await;
-    told(&mut events, GroupEvent::VoterRemoved(ids[going], MembershipReason::Left)).await;
-    told(&mut events, GroupEvent::MemberRemoved(ids[going], MembershipReason::Left)).await;
+    await_event(&mut events, GroupEvent::VoterAdded(ids[3], MembershipReason::Replacement)).await;
+    await_event(&mut events, GroupEvent::VoterRemoved(ids[going], MembershipReason::Left)).await;
+    await_event(&mut events, GroupEvent::MemberRemoved(ids[going], MembershipReason::Left)).await;
     eventually(secs(5), "the end of its bond", || !leader.bonds().contains_peer(&ids[going])).await;
     within(secs(5), "a command", leader.execute(1)).await.unwrap();
 }

@@ -34,7 +34,7 @@ impl Member {
     }
 
     /// Whether it has said this, now or before.
-    fn has_said(&self, line: &str) -> bool {
+    fn has_printed(&self, line: &str) -> bool {
         let new = std::iter::from_fn(|| self.process.line_within(Duration::ZERO));
         let mut said = self.said.borrow_mut();
         said.extend(new);
@@ -89,7 +89,7 @@ impl Cluster {
     /// Waits until this member votes.
     async fn votes(&self, id: PeerId) {
         let line = format!("voter {id}");
-        let said = || self.members.iter().any(|member| member.has_said(&line));
+        let said = || self.members.iter().any(|member| member.has_printed(&line));
         eventually(secs(40), "the next member's vote", said).await;
     }
 
@@ -111,7 +111,7 @@ async fn strict_group_whose_members_were_all_killed_is_founded_anew_at_once() {
         assert_eq!(witness.discovery().catalog().peers_count(), killed);
         let members = [(); 3].map(|()| Member::with(&arguments));
         let leaders = members.each_ref().map(|member| format!("leader {}", member.id));
-        let is_led = |member: &Member| leaders.iter().any(|leader| member.has_said(leader));
+        let is_led = |member: &Member| leaders.iter().any(|leader| member.has_printed(leader));
         eventually(secs(30), "the group's start", || members.iter().all(is_led)).await;
         let is_known = || witness.discovery().catalog().peers_count() == killed + 3;
         eventually(secs(10), "their entries", is_known).await;
@@ -119,7 +119,7 @@ async fn strict_group_whose_members_were_all_killed_is_founded_anew_at_once() {
 }
 
 /// Executes one command to its end, whatever comes in between.
-async fn surely(group: &Group<Counter>, number: u64) -> u64 {
+async fn execute_with_retry(group: &Group<Counter>, number: u64) -> u64 {
     loop {
         let mut answer = match group.execute(number).await {
             Ok(committed) => return *committed,
@@ -149,12 +149,12 @@ async fn failover(profile: &'static str) -> Vec<Duration> {
     let mut cluster = Cluster::start(profile).await;
     let mut times = Vec::new();
     for round in 1..=3 {
-        within(secs(10), "a command", surely(&cluster.group, 1)).await;
+        within(secs(10), "a command", execute_with_retry(&cluster.group, 1)).await;
         let leader = cluster.a_leader().await;
         let mut dead = cluster.members.remove(leader).unwrap();
         let begun = Instant::now();
         dead.process.kill();
-        let total = within(secs(20), "a command", surely(&cluster.group, 1)).await;
+        let total = within(secs(20), "a command", execute_with_retry(&cluster.group, 1)).await;
         times.push(begun.elapsed());
         assert_eq!(total, 2 * round);
         // Another in its place: it is a voter when the old one is out.
@@ -175,7 +175,7 @@ async fn commands_resume_within_four_seconds_of_a_leader_kill() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn paused_leader_is_replaced_and_resumes_as_a_follower() {
     let cluster = Cluster::start("fast").await;
-    within(secs(10), "a command", surely(&cluster.group, 1)).await;
+    within(secs(10), "a command", execute_with_retry(&cluster.group, 1)).await;
     for round in 1..=2 {
         let leader = cluster.a_leader().await;
         let stopped = &cluster.members[leader];
@@ -183,13 +183,13 @@ async fn paused_leader_is_replaced_and_resumes_as_a_follower() {
         let another = || cluster.leader().is_some_and(|now| now != leader);
         let took = eventually(secs(10), "another leader", another).await;
         println!("another leads {took:?} after the leader was stopped");
-        let total = within(secs(10), "a command", surely(&cluster.group, 1)).await;
+        let total = within(secs(10), "a command", execute_with_retry(&cluster.group, 1)).await;
         assert_eq!(total, 2 * round);
         stopped.process.resume();
         // It hears that it does not lead, and gets what it has missed.
-        within(secs(10), "a command", surely(&cluster.group, 1)).await;
+        within(secs(10), "a command", execute_with_retry(&cluster.group, 1)).await;
         let line = format!("total {}", 2 * round + 1);
-        eventually(secs(20), "what it has missed", || stopped.has_said(&line)).await;
+        eventually(secs(20), "what it has missed", || stopped.has_printed(&line)).await;
         let read = cluster.group.query((), Consistency::Strong);
         assert_eq!(*within(secs(5), "a query", read).await.unwrap(), 2 * round + 1);
     }
@@ -205,7 +205,7 @@ async fn thousands_of_increments_are_counted_exactly_while_leaders_are_killed() 
         let group = cluster.group.clone();
         callers.spawn(async move {
             for _ in 0..COUNT / CALLERS {
-                surely(&group, 1).await;
+                execute_with_retry(&group, 1).await;
                 // Spread over the deaths of several leaders.
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
@@ -231,6 +231,6 @@ async fn thousands_of_increments_are_counted_exactly_while_leaders_are_killed() 
     assert_eq!(*read, COUNT);
     let line = format!("total {COUNT}");
     for member in &cluster.members {
-        eventually(secs(10), "the same at every member", || member.has_said(&line)).await;
+        eventually(secs(10), "the same at every member", || member.has_printed(&line)).await;
     }
 }

@@ -7,7 +7,7 @@ use mosaik::{
 };
 use mosaik_tests::{Counter, eventually, secs, within};
 
-use super::{all_equal, all_online, event, founded, join, join_strict, one_leader, told};
+use super::{all_equal, all_online, await_event, event, founded, join, join_strict, one_leader};
 use crate::tickets::pass;
 
 /// It takes nothing, and says so.
@@ -157,7 +157,7 @@ async fn shorter_of_two_merging_elastic_groups_yields_and_reports_its_loss(nodes
         })
         .await;
         assert_eq!((dropped, merged, repeated), (3, 0, 0));
-        told(events, GroupEvent::Left { reason: LeaveReason::Yielded }).await;
+        await_event(events, GroupEvent::Left { reason: LeaveReason::Yielded }).await;
     }
     eventually(secs(20), "one group", || {
         let leader = groups[0].leader();

@@ -10,7 +10,7 @@ use mosaik::{
 use mosaik_tests::{Counter, eventually, secs, within};
 use tokio::time::Instant;
 
-use super::{all_online, builder, ids, is_online, one_leader, told};
+use super::{all_online, await_event, builder, ids, is_online, one_leader};
 use crate::tickets::{DOOR, For, SAFE, in_secs, large_ticket, pass, ticket};
 
 fn join(node: &Network) -> Group<Counter> {
@@ -79,7 +79,7 @@ async fn announced_ticket_that_never_arrives_does_not_count(nodes: [Network; 3])
     nodes[1].discovery().replace_ticket(large).unwrap();
     let begun = Instant::now();
     let removed = GroupEvent::MemberRemoved(ids(&nodes)[1], MembershipReason::TicketEnded);
-    told(&mut events, removed).await;
+    await_event(&mut events, removed).await;
     assert!((secs(10)..secs(20)).contains(&begun.elapsed()), "{:?}", begun.elapsed());
 }
 
@@ -88,7 +88,8 @@ async fn removed(nodes: &[Network; 3], groups: &[Group<Counter>], out: usize) {
     let ids = ids(nodes);
     let leader = groups.iter().position(Group::is_leader).unwrap();
     let mut events = groups[leader].events();
-    told(&mut events, GroupEvent::MemberRemoved(ids[out], MembershipReason::TicketEnded)).await;
+    await_event(&mut events, GroupEvent::MemberRemoved(ids[out], MembershipReason::TicketEnded))
+        .await;
     let gone = || {
         groups[out].bonds().is_empty()
             && groups.iter().all(|group| !group.bonds().contains_peer(&ids[out]))
@@ -171,7 +172,7 @@ async fn voter_that_a_strict_group_cannot_lose_is_barred(nodes: [Network; 4]) {
     let mut events = groups[leader].events();
     nodes[out].discovery().remove_tickets_of(DOOR);
     let barred = GroupEvent::VoterBarred(ids[out], MembershipReason::TicketEnded);
-    told(&mut events, barred.clone()).await;
+    await_event(&mut events, barred.clone()).await;
     eventually(secs(5), "the end of its bonds", || is_cut_off(&groups, &ids, out)).await;
     within(secs(5), "a command", groups[leader].execute(1)).await.unwrap();
     eventually(secs(5), "its notice", || !is_online(&groups[out])).await;
@@ -187,10 +188,11 @@ async fn voter_that_a_strict_group_cannot_lose_is_barred(nodes: [Network; 4]) {
     }
     // Without it once more: the next member takes its place.
     nodes[out].discovery().remove_tickets_of(DOOR);
-    told(&mut events, barred).await;
+    await_event(&mut events, barred).await;
     groups.push(join_three(&nodes[3]));
-    told(&mut events, GroupEvent::VoterAdded(ids[3], MembershipReason::Replacement)).await;
-    told(&mut events, GroupEvent::MemberRemoved(ids[out], MembershipReason::TicketEnded)).await;
+    await_event(&mut events, GroupEvent::VoterAdded(ids[3], MembershipReason::Replacement)).await;
+    await_event(&mut events, GroupEvent::MemberRemoved(ids[out], MembershipReason::TicketEnded))
+        .await;
     pass(secs(5)).await;
     assert!(is_cut_off(&groups, &ids, out));
 }
@@ -210,8 +212,8 @@ async fn without_a_quorum_of_valid_tickets_the_group_is_offline_until_they_are_r
     // The leeway is 50 s.
     pass(secs(90)).await;
     for events in &mut events {
-        told(events, GroupEvent::TicketsExpired).await;
-        told(events, GroupEvent::Offline).await;
+        await_event(events, GroupEvent::TicketsExpired).await;
+        await_event(events, GroupEvent::Offline).await;
     }
     for group in &groups {
         assert!(!is_online(group));
@@ -305,7 +307,7 @@ async fn ticket_that_is_valid_from_now_is_accepted(nodes: [Network; 3]) {
     pass(secs(30)).await;
     assert!(groups.iter().all(|group| is_online(group) && group.bonds().len() == 2));
     for events in &mut events {
-        let told = events.try_recv();
-        assert!(told.is_err(), "{told:?}");
+        let reported = events.try_recv();
+        assert!(reported.is_err(), "{reported:?}");
     }
 }

@@ -60,6 +60,6 @@ fn harms_nobody(attack: Attack) {
         .unwrap_or_else(|error| panic!("{attack}: {error:#}"));
     println!("{outcome}\n    refused: {}", outcome.refused);
     let expected = attack.expected();
-    assert!(outcome.took_place(), "{attack}: {expected:?} was not counted: {outcome:?}");
+    assert!(outcome.was_exercised(), "{attack}: {expected:?} was not counted: {outcome:?}");
     assert!(outcome.is_small(), "{attack}: the node took too much memory: {outcome:?}");
 }

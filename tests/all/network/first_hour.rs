@@ -35,7 +35,7 @@ fn lines(log: &NodeLog) -> Vec<String> {
 }
 
 #[track_caller]
-fn assert_said(log: &NodeLog, count: usize, words: &str) {
+fn assert_logged(log: &NodeLog, count: usize, words: &str) {
     assert_eq!(log.count(words), count, "{words}:\n{}", lines(log).join("\n"));
 }
 
@@ -45,8 +45,8 @@ async fn stream_without_a_peer_logs_it_once(nodes: [Network; 2]) {
     let producer = older::Greeting::producer(&nodes[0]);
     let named = nodes[0].streams().consumer::<u64>().with_stream_id("first.numbers").build();
     sleep(secs(60)).await;
-    assert_said(&log, 1, "\"first.greeting\" has no consumer yet (1 other node in \"");
-    assert_said(&log, 1, "\"first.numbers\" has no producer yet (1 other node in \"");
+    assert_logged(&log, 1, "\"first.greeting\" has no consumer yet (1 other node in \"");
+    assert_logged(&log, 1, "\"first.numbers\" has no producer yet (1 other node in \"");
 
     let mut consumer = older::Greeting::consumer(&nodes[1]);
     let greeting = older::Greeting { text: "hello".into() };
@@ -54,8 +54,8 @@ async fn stream_without_a_peer_logs_it_once(nodes: [Network; 2]) {
     assert_eq!(within(secs(20), "its arrival", consumer.next()).await, Some(greeting));
     drop(consumer);
     sleep(secs(60)).await;
-    assert_said(&log, 1, "\"first.greeting\" has no consumer any more");
-    assert_said(&log, 3, "first.");
+    assert_logged(&log, 1, "\"first.greeting\" has no consumer any more");
+    assert_logged(&log, 3, "first.");
     drop(named);
 }
 
@@ -64,8 +64,8 @@ async fn lone_node_logs_how_to_connect([node]: [Network; 1]) {
     let log = NodeLog::listen_at(Level::INFO);
     let _consumer = older::Greeting::consumer(&node);
     sleep(secs(6)).await;
-    assert_said(&log, 1, "has no producer yet (0 other nodes in \"");
-    assert_said(&log, 1, "the same network name and secret");
+    assert_logged(&log, 1, "has no producer yet (0 other nodes in \"");
+    assert_logged(&log, 1, "the same network name and secret");
 }
 
 #[mosaik::network_test(sim, seed = 1)]
@@ -75,10 +75,10 @@ async fn both_ends_log_a_schema_mismatch([a, b]: [Network; 2]) {
     let _consumers = [newer::Greeting::consumer(&b), newer::Greeting::consumer(&b)];
     sleep(secs(120)).await;
     let (sender, receiver) = (a.local().id().fmt_short(), b.local().id().fmt_short());
-    assert_said(&log, 1, &format!("\"first.greeting\" is not sent to {receiver}"));
-    assert_said(&log, 2, &format!("\"first.greeting\" is not received from {sender}"));
-    assert_said(&log, 2, "`Greeting.lang` is no field at the producer and a string here");
-    assert_said(&log, 3, "first.greeting");
+    assert_logged(&log, 1, &format!("\"first.greeting\" is not sent to {receiver}"));
+    assert_logged(&log, 2, &format!("\"first.greeting\" is not received from {sender}"));
+    assert_logged(&log, 2, "`Greeting.lang` is no field at the producer and a string here");
+    assert_logged(&log, 3, "first.greeting");
 }
 
 #[mosaik::network_test(sim, seed = 1)]
@@ -91,11 +91,11 @@ async fn refusal_and_lack_of_a_matching_peer_are_logged(nodes: [Network; 3]) {
     let _samples: Vec<_> = samples().collect();
     let _picky = nodes[0].streams().consumer::<older::Greeting>().require(|_| false).build();
     sleep(secs(120)).await;
-    assert_said(&log, 1, "\"first.choosy\" is not received from");
-    assert_said(&log, 1, "the producer does not admit this node; see the conditions and tickets");
-    assert_said(&log, 1, "\"first.choosy\" has no consumer yet: refused ");
+    assert_logged(&log, 1, "\"first.choosy\" is not received from");
+    assert_logged(&log, 1, "the producer does not admit this node; see the conditions and tickets");
+    assert_logged(&log, 1, "\"first.choosy\" has no consumer yet: refused ");
     let none_fits = "\"first.greeting\" has no producer yet: 2 in the catalog, and none satisfies";
-    assert_said(&log, 1, none_fits);
+    assert_logged(&log, 1, none_fits);
     drop(choosy);
 }
 
@@ -109,7 +109,7 @@ async fn node_refused_by_the_network_logs_it_once() {
         stranger.discovery().sync_with(strict.local().addr()).await.unwrap_err();
     }
     let by = strict.local().id().fmt_short();
-    assert_said(&log, 1, &format!("not let in by {by}: it requires a ticket"));
+    assert_logged(&log, 1, &format!("not let in by {by}: it requires a ticket"));
 }
 
 #[mosaik::network_test(sim, seed = 1)]

@@ -44,7 +44,7 @@ async fn shutdown_completes_during_a_dial() {
 }
 
 #[tokio::test]
-async fn one_after_the_other() {
+async fn nodes_shut_down_sequentially() {
     let log = NodeLog::listen();
     let nodes = nodes::<4>().await;
     for node in nodes {

@@ -11,7 +11,7 @@ use mosaik_tests::secs;
 use tokio::time::{Instant, sleep};
 
 /// Helpers name the trait by its public path.
-fn make_bad(nodes: &[Network]) {
+fn degrade_links(nodes: &[Network]) {
     let bad = LinkQuality::default()
         .with_loss(0.2)
         .with_jitter(Duration::from_millis(50))
@@ -24,7 +24,7 @@ async fn bad_links_delay_and_lose_nothing(nodes: [Network; 2]) {
     let producer = nodes[0].streams().produce::<u64>();
     let mut consumer = nodes[1].streams().consume::<u64>();
     producer.when().subscribed().await;
-    make_bad(&nodes);
+    degrade_links(&nodes);
     let sending = async {
         for number in 0..2_000 {
             producer.send(number).await.unwrap();

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, fs, io::ErrorKind, path::PathBuf, sync::Mutex};
 
 use mosaik::groups::{CommandError, GroupEvent, OperateError, StorageError};
-use mosaik_tests::{eventually, secs, surely, within};
+use mosaik_tests::{eventually, execute_with_retry, secs, within};
 use tokio::time::sleep;
 
 use super::{DiskNodes, count, files, on_disks, roles, total};
@@ -138,7 +138,7 @@ fn damaged_snapshot_ends_its_group_and_resets_nothing() {
         disks.crash(0).await;
         let file = disks.damage(0, "snapshot");
         let group = disks.rejoin(0).await;
-        assert!(matches!(surely(&group, 1).await, Err(CommandError::GroupTerminated)));
+        assert!(matches!(execute_with_retry(&group, 1).await, Err(CommandError::GroupTerminated)));
         assert!(
             matches!(group.storage_error(), Some(StorageError::Damaged { path, .. }) if path == file)
         );

@@ -11,7 +11,7 @@ use mosaik::{
     groups::{Group, GroupBuilder, GroupKey, Quorum, Storage},
     testing::{Faults, Simulation, simulate},
 };
-use mosaik_tests::{Counter, private_dir, secs, surely, trace, within};
+use mosaik_tests::{Counter, execute_with_retry, private_dir, secs, trace, within};
 use tempfile::TempDir;
 
 mod backups;
@@ -103,7 +103,7 @@ fn key() -> GroupKey {
 /// Adds 1 so many times, and returns the total.
 async fn count(group: &Group<Counter>, times: u64) -> u64 {
     for _ in 0..times {
-        within(secs(30), "a command", surely(group, 1)).await.unwrap();
+        within(secs(30), "a command", execute_with_retry(group, 1)).await.unwrap();
     }
     total(group)
 }

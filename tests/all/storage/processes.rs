@@ -4,7 +4,7 @@ use std::{process::Command, time::Instant};
 
 use mosaik_tests::{Process, private_dir, secs, unique_name};
 
-fn ask(node: &mut Process, line: &str) -> String {
+fn request(node: &mut Process, line: &str) -> String {
     node.say(line).unwrap();
     node.line_within(secs(30)).expect("a response")
 }
@@ -25,11 +25,11 @@ fn three_processes_stop_by_signals_and_resume_at_new_addresses() {
         let begun = Instant::now();
         let mut members = ["a", "b", "c"].map(|name| start(name, "list", "3"));
         for member in &mut members {
-            assert_eq!(ask(member, "length"), round.to_string());
+            assert_eq!(request(member, "length"), round.to_string());
         }
         println!("round {round}: online after {:?}", begun.elapsed());
         members.rotate_left(round % 3);
-        assert_eq!(ask(&mut members[0], "push"), "pushed");
+        assert_eq!(request(&mut members[0], "push"), "pushed");
         for (member, is_killed) in members.iter_mut().zip(killed) {
             if is_killed {
                 member.kill();

@@ -16,12 +16,12 @@ use mosaik::{
     testing::Faults,
     tickets::{SharedKey, TrustZone},
 };
-use mosaik_tests::{Counter, PANIC, secs, surely, within};
+use mosaik_tests::{Counter, PANIC, execute_with_retry, secs, within};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::time::{Instant, sleep};
 
 use super::{count, key, on_disks, roles, seed, total};
-use crate::groups::{all_equal, all_online, is_online, told};
+use crate::groups::{all_equal, all_online, await_event, is_online};
 
 #[test]
 fn all_members_crash_and_serve_all_commands_again_within_two_seconds() {
@@ -98,7 +98,7 @@ fn silent_voter_is_replaced_only_after_replace_after() {
         disks.nodes.crash(silent);
         sleep(secs(20)).await;
         let id = disks.nodes[silent].local().id();
-        told(&mut events, GroupEvent::MemberRemoved(id, MembershipReason::Silent)).await;
+        await_event(&mut events, GroupEvent::MemberRemoved(id, MembershipReason::Silent)).await;
         assert!(begun.elapsed() > secs(59));
         assert_eq!(count(&disks.rejoin(silent).await, 1).await, 2);
     });
@@ -108,7 +108,7 @@ fn silent_voter_is_replaced_only_after_replace_after() {
 fn dropped_handle_keeps_the_state_and_leave_deletes_it() {
     on_disks(1, async |disks| {
         assert_eq!(count(&disks.member(0).join(), 2).await, 2);
-        assert!(surely(&disks.member(0).join(), PANIC).await.is_err());
+        assert!(execute_with_retry(&disks.member(0).join(), PANIC).await.is_err());
         assert_eq!(count(&disks.member(0).with_storage(Storage::Memory).join(), 1).await, 1);
         let group = disks.member(0).join();
         assert_eq!(count(&group, 1).await, 3);
@@ -195,7 +195,7 @@ fn group_in_a_trust_zone_reaches_no_file() {
 /// Adds distinct numbers from `first` on until the node crashes, and records those acknowledged.
 async fn write_on(group: Group<Counter>, first: u64, acknowledged: Arc<Mutex<BTreeSet<u64>>>) {
     for number in first..first + 200 {
-        if surely(&group, number).await.is_err() {
+        if execute_with_retry(&group, number).await.is_err() {
             return;
         }
         acknowledged.lock().unwrap().insert(number);

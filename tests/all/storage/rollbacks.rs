@@ -9,7 +9,7 @@ use mosaik_tests::secs;
 use tokio::time::sleep;
 
 use super::{copy, count, files, on_disks, roles};
-use crate::groups::{is_online, told};
+use crate::groups::{await_event, is_online};
 
 pub(super) const REFUSED: GroupEvent = GroupEvent::Left { reason: LeaveReason::RolledBack };
 
@@ -31,7 +31,7 @@ fn rolled_back_member_forms_no_quorum_with_a_follower_that_has_restarted_too() {
         copy(&old, &disks.store(rolled));
         groups[witness] = disks.rejoin(witness).await;
         groups[rolled] = disks.rejoin(rolled).await;
-        told(&mut groups[rolled].events(), REFUSED).await;
+        await_event(&mut groups[rolled].events(), REFUSED).await;
         sleep(secs(30)).await;
         assert!(!groups.iter().any(is_online));
         disks.crash(rolled).await;
@@ -52,9 +52,9 @@ fn copy_from_the_same_start_is_refused_and_replaced() {
         disks.crash(rolled).await;
         copy(&old, &disks.store(rolled));
         let (mut changes, member) = (groups[leader].events(), disks.rejoin(rolled).await);
-        told(&mut member.events(), REFUSED).await;
+        await_event(&mut member.events(), REFUSED).await;
         let id = disks.nodes[rolled].local().id();
-        told(&mut changes, GroupEvent::MemberRemoved(id, MembershipReason::Restarted)).await;
+        await_event(&mut changes, GroupEvent::MemberRemoved(id, MembershipReason::Restarted)).await;
         disks.nodes.crash(leader);
         assert_eq!(count(&member, 1).await, 4);
     });
@@ -92,7 +92,7 @@ fn voters_refuted_by_a_later_member_keep_their_logs_and_do_not_refound() {
         let mut groups = Vec::new();
         for at in 0..3 {
             groups.push(disks.rejoin(at).await);
-            told(&mut groups[at].events(), REFUSED).await;
+            await_event(&mut groups[at].events(), REFUSED).await;
         }
         disks.crash(3).await;
         sleep(secs(60)).await;

@@ -55,7 +55,7 @@ async fn follows(consumer: &mut Consumer<u64>, next: &mut u64, producer: PeerId)
 }
 
 /// The producers that were connected, and the gaps.
-fn told(events: &mut broadcast::Receiver<Event>) -> (Vec<PeerId>, usize) {
+fn drain_events(events: &mut broadcast::Receiver<Event>) -> (Vec<PeerId>, usize) {
     let (mut connected, mut gaps) = (Vec::new(), 0);
     while let Ok(event) = events.try_recv() {
         match event {
@@ -90,7 +90,7 @@ async fn consumer_switches_to_a_better_producer_without_loss(nodes: [Network; 4]
     // The next best one takes over from one that has died.
     nodes.crash(1);
     follows(&mut consumer, &mut next, id(2)).await;
-    let (connected, gaps) = told(&mut events);
+    let (connected, gaps) = drain_events(&mut events);
     assert_eq!((connected, gaps), (vec![id(3), id(2), id(1), id(2)], 0));
     assert_eq!(consumer.missed(), 0);
 }
@@ -115,7 +115,7 @@ async fn consumer_keeps_one_of_two_equal_producers_until_a_tag_outranks_it(nodes
         assert_eq!(within(secs(9), "a tick", consumer.recv()).await, Some(next));
         next += 1;
     }
-    assert_eq!(told(&mut events), (vec![first.producer], 0));
+    assert_eq!(drain_events(&mut events), (vec![first.producer], 0));
     let other = (1..3).find(|at| nodes[*at].local().id() != first.producer).unwrap();
     nodes[other].discovery().add_tags("new");
     let took = follows(&mut consumer, &mut next, nodes[other].local().id()).await;

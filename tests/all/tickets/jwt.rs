@@ -173,11 +173,11 @@ fn our_tokens_pass_in_pyjwt() {
         entry
     });
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/jwt/pyjwt.py");
-    let mut judge = Command::new(python);
-    judge.args([script, "check"]).stdin(Stdio::piped()).stdout(Stdio::piped());
-    let mut judge = judge.spawn().unwrap();
-    write!(judge.stdin.take().unwrap(), "{}", json!(tokens)).unwrap();
-    let output = judge.wait_with_output().unwrap();
+    let mut checker = Command::new(python);
+    checker.args([script, "check"]).stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut checker = checker.spawn().unwrap();
+    write!(checker.stdin.take().unwrap(), "{}", json!(tokens)).unwrap();
+    let output = checker.wait_with_output().unwrap();
     let passed = String::from_utf8(output.stdout).unwrap();
     assert!(output.status.success());
     assert_eq!(passed.lines().collect::<Vec<_>>(), ALGORITHMS.map(JwtAlgorithm::name));

@@ -134,11 +134,11 @@ async fn tickets_added_by_connected_peers_are_visible_and_reported(nodes: [Netwo
     b.discovery().add_ticket(large_ticket(b, DOOR, Expiration::Never)).unwrap();
     within(secs(5), "the condition", with_ticket).await;
     assert_eq!(sees_tickets(a, b), Some(1));
-    let told = async {
+    let reported = async {
         while !matches!(
             events.recv().await.unwrap(),
             Event::PeerUpdated(entry) if entry.tickets().len() == 1
         ) {}
     };
-    within(secs(5), "the event", told).await;
+    within(secs(5), "the event", reported).await;
 }

@@ -15,7 +15,7 @@ struct Witness {
 #[mosaik::group_state]
 impl Witness {
     /// Returns true if the state machine sees a trace context.
-    pub fn look(&mut self) -> bool {
+    pub fn sees_context(&mut self) -> bool {
         self.commands += 1;
         TraceContext::current().is_some()
     }
@@ -34,10 +34,10 @@ async fn every_member_applies_a_command_in_a_child_of_its_context(nodes: [Networ
     let at = groups.iter().position(|group| !group.is_leader()).unwrap();
     // The four calls are queued together, so they are forwarded as one run.
     let calls = [
-        groups[at].look(),
-        info_span!(target: "test", "first").in_scope(|| groups[at].look()),
-        groups[at].look(),
-        info_span!(target: "test", "second").in_scope(|| groups[at].look()),
+        groups[at].sees_context(),
+        info_span!(target: "test", "first").in_scope(|| groups[at].sees_context()),
+        groups[at].sees_context(),
+        info_span!(target: "test", "second").in_scope(|| groups[at].sees_context()),
     ];
     for sees_context in join_all(calls).await {
         assert!(!sees_context.unwrap());
@@ -45,7 +45,7 @@ async fn every_member_applies_a_command_in_a_child_of_its_context(nodes: [Networ
     // The members apply those calls again when they rebuild their state.
     groups[at].fail().await.unwrap_err();
     for group in &groups {
-        group.look().await.unwrap();
+        group.sees_context().await.unwrap();
     }
     eventually(secs(10), "all spans", || recording.named("groups.apply").len() >= 6).await;
     let applied = recording.named("groups.apply");

@@ -7,7 +7,7 @@ use mosaik::{
     tee::Endorsements,
     tickets::Expiration,
 };
-use mosaik_tests::{Counter, surely};
+use mosaik_tests::{Counter, execute_with_retry};
 use simulated_tee::tdx::TcbEvaluation;
 
 use super::*;
@@ -170,7 +170,7 @@ async fn member_does_not_follow_a_revoked_majority(nodes: [Network; 3]) {
             .add(&TcbEvaluation { evaluation, is_revoked, ..TcbEvaluation::default() }.collateral())
             .unwrap();
         sleep(secs(10)).await;
-        surely(leader, 1).await.unwrap();
+        execute_with_retry(leader, 1).await.unwrap();
         sleep(secs(if total == 3 { 60 } else { 5 })).await;
         assert_eq!(follower.read(|it| it.total), total);
     }

@@ -9,17 +9,15 @@ use crate::{
 };
 
 pub const CASES: &[Case] = &[
-    Case::new("addresses::node_is_found_by_id", || nothing_but_an_id(false, false)),
-    Case::new("addresses::node_is_found_by_id_with_a_relay", || nothing_but_an_id(true, false)),
-    Case::new("addresses::node_is_found_by_id_with_dns", || nothing_but_an_id(false, true)),
-    Case::new("addresses::node_is_found_by_id_with_dns_and_a_relay", || {
-        nothing_but_an_id(true, true)
-    }),
+    Case::new("addresses::node_is_found_by_id", || find_by_id(false, false)),
+    Case::new("addresses::node_is_found_by_id_with_a_relay", || find_by_id(true, false)),
+    Case::new("addresses::node_is_found_by_id_with_dns", || find_by_id(false, true)),
+    Case::new("addresses::node_is_found_by_id_with_dns_and_a_relay", || find_by_id(true, true)),
 ];
 
 /// A node is dialled by its id. With a relay that is the only way to it. With `by_dns`, the other one
 /// asks for its address by DNS.
-fn nothing_but_an_id(is_relayed: bool, by_dns: bool) -> Outcome {
+fn find_by_id(is_relayed: bool, by_dns: bool) -> Outcome {
     let router = Host::new("router");
     let [near, middle, far] = [1, 2, 3].map(|number| Lan::new(&router, number, Ip::Both));
     let hosts = ["anna", "bert"].map(Host::new);

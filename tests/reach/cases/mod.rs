@@ -22,7 +22,7 @@ const ALONE: [&str; 2] = ["--offline", "--mdns=false"];
 
 /// Numbers go from one node to the other, in order.
 fn stream(producer: &Node, consumer: &Node) {
-    producer.ask("produce");
-    consumer.ask("consume");
+    producer.request("produce");
+    consumer.request("consume");
     consumer.receives(100);
 }

@@ -42,7 +42,7 @@ fn to_another_lan(who: usize, is_relayed: bool) -> Outcome {
     lans[2].plug(&hosts[who]);
     let took = bert.receives(1000);
     eprintln!("1000 more numbers have come {took:?} after the move");
-    assert_eq!(bert.ask("missed"), "0");
+    assert_eq!(bert.request("missed"), "0");
     Ok(())
 }
 
@@ -62,6 +62,9 @@ fn asleep() -> Outcome {
         hosts[1].ip("link set dev eth0 up");
     });
     let took = bert.receives(1000);
-    eprintln!("1000 more numbers have come {took:?} after it woke up, {} less", bert.ask("missed"));
+    eprintln!(
+        "1000 more numbers have come {took:?} after it woke up, {} less",
+        bert.request("missed")
+    );
     Ok(())
 }

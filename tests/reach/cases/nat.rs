@@ -23,7 +23,7 @@ fn one_home() -> Outcome {
     let anna = server.invite(&home(&internet, 2, ["home", "anna"])?, &ALONE);
     server.knows(1);
     stream(&anna, &server);
-    anna.ask("serve");
+    anna.request("serve");
     server.until("call 21", |answer| answer == "42");
     Ok(())
 }

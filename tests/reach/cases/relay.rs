@@ -43,14 +43,14 @@ fn from_relay_to_direct(opening: Opening) -> Outcome {
     let [bert, carl] = [1, 2].map(|other| anna.invite(&hosts[other], &flags));
     bert.knows(2);
     stream(&anna, &bert);
-    bert.ask("serve");
+    bert.request("serve");
     anna.until("call 21", |answer| answer == "42");
     // The group needs two of them, and all three to begin.
     for node in [&anna, &bert, &carl] {
-        node.ask("join");
+        node.request("join");
     }
-    assert_eq!(anna.ask("add 1"), "1");
-    assert_eq!(bert.ask("add 2"), "3");
+    assert_eq!(anna.request("add 1"), "1");
+    assert_eq!(bert.request("add 2"), "3");
     assert!(anna.goes_by_relay(&bert));
 
     match opening {
@@ -62,8 +62,8 @@ fn from_relay_to_direct(opening: Opening) -> Outcome {
     }
     anna.goes_directly(&bert);
     relay.stop();
-    assert_eq!(anna.ask("call 4"), "8");
-    assert_eq!(bert.ask("add 3"), "6");
+    assert_eq!(anna.request("call 4"), "8");
+    assert_eq!(bert.request("add 3"), "6");
     bert.receives(100);
     Ok(())
 }

@@ -8,8 +8,8 @@ use mosaik_tests::netns;
 use super::{Outcome, Program, is_permitted};
 
 pub(super) const PROGRAMS: &[Program] = &[
-    ("disks::full_or_read_only_disk_is_reported", full_and_read_only),
-    ("disks::group_survives_a_full_disk", full_under_a_group),
+    ("disks::full_or_read_only_disk_is_reported", full_or_read_only_disk_is_reported),
+    ("disks::group_survives_a_full_disk", group_survives_a_full_disk),
 ];
 
 /// A disk of 64 KiB, which is filled, emptied, and made read-only.
@@ -30,7 +30,7 @@ start
 ";
 
 /// They take nothing from a node, and it says what to do.
-fn full_and_read_only() -> Outcome {
+fn full_or_read_only_disk_is_reported() -> Outcome {
     let node = env!("CARGO_BIN_EXE_test-node");
     let script = format!("NODE={node}\n{DISKS}");
     is_permitted(&script)?;
@@ -63,7 +63,7 @@ ask length
 ask push
 "#;
 
-fn full_under_a_group() -> Outcome {
+fn group_survives_a_full_disk() -> Outcome {
     let script = format!("NODE={}\n{UNDER_A_GROUP}", env!("CARGO_BIN_EXE_stored-node"));
     is_permitted(&script)?;
     let output = Command::new("unshare").args(netns::machine(&script)).output().unwrap();

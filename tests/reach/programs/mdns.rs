@@ -8,9 +8,9 @@ use mosaik_tests::{NodeProcess, netns, unique_name};
 use super::{Outcome, Program, is_permitted};
 
 pub(super) const PROGRAMS: &[Program] = &[
-    ("mdns::nodes_on_one_lan_find_each_other", two_nodes_on_one_lan),
-    ("mdns::other_networks_on_one_lan_stay_apart", strangers_on_one_lan),
-    ("mdns::nodes_meet_on_a_lan_that_comes_up_later", a_lan_that_comes_later),
+    ("mdns::nodes_on_one_lan_find_each_other", nodes_on_one_lan_find_each_other),
+    ("mdns::other_networks_on_one_lan_stay_apart", other_networks_on_one_lan_stay_apart),
+    ("mdns::nodes_meet_on_a_lan_that_comes_up_later", nodes_meet_on_a_lan_that_comes_up_later),
 ];
 
 /// Two hosts with a cable between them: the first becomes the node whose output is read.
@@ -62,7 +62,7 @@ fn lan_of_two(first: &str, second: &str) -> NodeProcess {
 }
 
 /// They find each other offline.
-fn two_nodes_on_one_lan() -> Outcome {
+fn nodes_on_one_lan_find_each_other() -> Outcome {
     is_permitted(&format!("{CABLE}{LAN}"))?;
     let name = unique_name();
     let node = lan_of_two(&format!("{name} mdns"), &format!("{name} mdns"));
@@ -72,7 +72,7 @@ fn two_nodes_on_one_lan() -> Outcome {
 }
 
 /// Nodes of other networks, and those that want none of it, are not found.
-fn strangers_on_one_lan() -> Outcome {
+fn other_networks_on_one_lan_stay_apart() -> Outcome {
     is_permitted(&format!("{CABLE}{LAN}"))?;
     let (name, other) = (unique_name(), unique_name());
     for (first, second) in [
@@ -87,7 +87,7 @@ fn strangers_on_one_lan() -> Outcome {
 }
 
 /// A node that started before there was a LAN hears of others once there is one.
-fn a_lan_that_comes_later() -> Outcome {
+fn nodes_meet_on_a_lan_that_comes_up_later() -> Outcome {
     is_permitted(&format!("{CABLE}{LAN}"))?;
     let name = unique_name();
     // Nor does it take a router.

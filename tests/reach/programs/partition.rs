@@ -14,7 +14,7 @@ use super::{Program, is_permitted};
 pub(super) const PROGRAMS: &[Program] =
     &[("partition::isolated_leader_is_replaced_without_loss", || {
         is_permitted(HOSTS)?;
-        Runtime::new().unwrap().block_on(of_a_leader());
+        Runtime::new().unwrap().block_on(isolated_leader_is_replaced_without_loss());
         Ok(())
     })];
 
@@ -87,7 +87,7 @@ impl Hosts {
             hosts.tickets.push(ticket);
         }
         for ticket in hosts.tickets.clone() {
-            PLACES.iter().for_each(|place| hosts.say(*place, &format!("know {ticket}")));
+            PLACES.iter().for_each(|place| hosts.send(*place, &format!("know {ticket}")));
         }
         hosts
     }
@@ -101,7 +101,7 @@ impl Hosts {
         said.iter().filter_map(of_it).collect()
     }
 
-    fn has_said(&self, place: usize, line: &str) -> bool {
+    fn has_printed(&self, place: usize, line: &str) -> bool {
         self.lines(place).iter().any(|said| said == line)
     }
 
@@ -113,50 +113,50 @@ impl Hosts {
         self.tickets.iter().position(leads).map(|leader| PLACES[leader])
     }
 
-    fn tell(&mut self, line: &str) {
+    fn send_to_router(&mut self, line: &str) {
         self.router.say(line).unwrap();
     }
 
-    fn say(&mut self, place: usize, line: &str) {
-        self.tell(&format!("say {place} {line}"));
+    fn send(&mut self, place: usize, line: &str) {
+        self.send_to_router(&format!("say {place} {line}"));
     }
 
-    async fn hears(&self, place: usize, line: &str) {
-        eventually(secs(30), line, || self.has_said(place, line)).await;
+    async fn await_line(&self, place: usize, line: &str) {
+        eventually(secs(30), line, || self.has_printed(place, line)).await;
     }
 }
 
 /// It is replaced, and nothing is lost.
-async fn of_a_leader() {
+async fn isolated_leader_is_replaced_without_loss() {
     let mut hosts = Hosts::start().await;
     for place in PLACES {
-        hosts.say(place, "add 1");
+        hosts.send(place, "add 1");
     }
     for place in PLACES {
-        hosts.hears(place, "total 3").await;
+        hosts.await_line(place, "total 3").await;
     }
     let first = hosts.leader(1).unwrap();
-    hosts.tell(&format!("cut {first}"));
+    hosts.send_to_router(&format!("cut {first}"));
     let others: Vec<_> = PLACES.into_iter().filter(|place| *place != first).collect();
     let another = || {
         let [one, other] = [0, 1].map(|place| hosts.leader(others[place]));
         one != Some(first) && one == other
     };
     eventually(secs(20), "another leader", another).await;
-    hosts.say(first, "add 100");
-    hosts.say(others[0], "add 10");
-    hosts.hears(others[0], "added 13").await;
-    hosts.say(others[1], "add 20");
-    hosts.hears(others[1], "added 33").await;
+    hosts.send(first, "add 100");
+    hosts.send(others[0], "add 10");
+    hosts.await_line(others[0], "added 13").await;
+    hosts.send(others[1], "add 20");
+    hosts.await_line(others[1], "added 33").await;
     // It has taken nothing by itself, and knows of nothing.
     let totals = |line: &String| line.starts_with("total ") || line.starts_with("added ");
     let known: Vec<_> = hosts.lines(first).into_iter().filter(totals).collect();
     assert_eq!(known.last().map(String::as_str), Some("total 3"), "{known:?}");
 
-    hosts.tell(&format!("heal {first}"));
-    hosts.hears(first, "added 133").await;
+    hosts.send_to_router(&format!("heal {first}"));
+    hosts.await_line(first, "added 133").await;
     for place in PLACES {
-        hosts.hears(place, "total 133").await;
+        hosts.await_line(place, "total 133").await;
         assert!(hosts.leader(place).is_some_and(|leader| leader == hosts.leader(1).unwrap()));
     }
 }

@@ -78,7 +78,7 @@ fn campaign(seconds: f64, only: Option<Attack>) -> anyhow::Result<()> {
                 if !outcome.is_small() {
                     large.push(*attack);
                 }
-                if !outcome.is_met() || !outcome.took_place() {
+                if !outcome.is_met() || !outcome.was_exercised() {
                     failed.push(*attack);
                 }
             }

@@ -59,7 +59,7 @@ fn main() -> ExitCode {
     let mut failed = false;
     for decoder in decoders().iter().filter(|decoder| decoder.name.contains(&arguments.only)) {
         let name = decoder.name;
-        match try_out(decoder, &arguments) {
+        match fuzz_decoder(decoder, &arguments) {
             Ok(Figures { taken, slowest, most, most_per_byte }) => println!(
                 "figure: hostile/mutate/{name} | inputs {} | taken {taken} | slowest {slowest:.0?} \
                  | most memory {most} B, {most_per_byte} B a byte of input",
@@ -98,7 +98,7 @@ fn write_samples(directory: &Path, only: &str) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-fn try_out(decoder: &Decoder, arguments: &Arguments) -> Result<Figures, String> {
+fn fuzz_decoder(decoder: &Decoder, arguments: &Arguments) -> Result<Figures, String> {
     let mut mutator = Mutator::new(arguments.seed);
     let mut figures = Figures::default();
     // Whatever is set up once is set up here.

@@ -38,7 +38,7 @@ use mosaik::{
     },
     primitives::encoding::{DecodeError, EncodeError},
 };
-use mosaik_tests::{Counter, map_node, short_lived, surely, transfer};
+use mosaik_tests::{Counter, execute_with_retry, map_node, short_lived, transfer};
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
     sync::broadcast::error::RecvError,
@@ -61,8 +61,12 @@ async fn main() -> anyhow::Result<()> {
         [name, "far-group", profile] => group(on_lan(name, false).await?, profile).await,
         [name, "fill", commands] => fill(name, commands.parse()?, None).await,
         [name, "fill", commands, directory] => fill(name, commands.parse()?, Some(directory)).await,
-        [name, "map", "elastic"] => map_node::obey(&lone(name).await?, Quorum::Elastic).await,
-        [name, "map", "strict"] => map_node::obey(&lone(name).await?, Quorum::Strict(3)).await,
+        [name, "map", "elastic"] => {
+            map_node::serve_commands(&lone(name).await?, Quorum::Elastic).await
+        }
+        [name, "map", "strict"] => {
+            map_node::serve_commands(&lone(name).await?, Quorum::Strict(3)).await
+        }
         [name, "transfer", megabytes] => transfer::measure(name, megabytes.parse()?),
         [name, "watch", directory] => watch(local(name, directory).await?).await,
         [name, "everywhere", directory] => watch(everywhere(name, directory).await?).await,
@@ -218,7 +222,7 @@ async fn group(network: Network, profile: &str) -> anyhow::Result<()> {
 }
 
 async fn add(group: Group<Counter>, number: u64) {
-    match surely(&group, number).await {
+    match execute_with_retry(&group, number).await {
         Ok(total) => println!("added {total}"),
         Err(error) => println!("failed {error}"),
     }
@@ -280,7 +284,7 @@ async fn fill(name: &str, commands: u64, directory: Option<&str>) -> anyhow::Res
     let groups: Vec<_> = nodes.iter().map(join).collect();
     for quarter in 1..=4 {
         for _ in 0..commands / 4 / AT_ONCE {
-            try_join_all((0..AT_ONCE).map(|_| surely(&groups[0], 1))).await?;
+            try_join_all((0..AT_ONCE).map(|_| execute_with_retry(&groups[0], 1))).await?;
         }
         let given = quarter * (commands / 4 / AT_ONCE) * AT_ONCE;
         anyhow::ensure!(groups[0].read(|sum| sum.0) == given, "some were lost or doubled");

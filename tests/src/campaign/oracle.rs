@@ -40,7 +40,7 @@ struct Had {
 
 /// What a consumer was told of a producer's node since the last datum from there.
 #[derive(Clone, Copy, Debug, Default)]
-struct Told {
+struct ReportedGap {
     missing: u64,
     restarted: bool,
 }
@@ -57,7 +57,7 @@ pub struct Oracle {
     had: BTreeMap<(Place, Place), Had>,
     /// The latest run of a producer's node that a consumer received anything from.
     runs: BTreeMap<(Place, usize), u32>,
-    told: BTreeMap<(Place, usize), Told>,
+    reported: BTreeMap<(Place, usize), ReportedGap>,
     /// All that a consumer was told is missing.
     told_in_all: BTreeMap<Place, u64>,
     /// What the share group got of each producer.
@@ -92,45 +92,45 @@ impl Oracle {
     /// By a consumer that is in no group.
     fn alone(&mut self, received: Received, kind: Kind) {
         let Received { consumer, producer, n, redelivered, at } = received;
-        let told = self.told.remove(&(consumer, producer.node)).unwrap_or_default();
+        let reported = self.reported.remove(&(consumer, producer.node)).unwrap_or_default();
         if redelivered {
-            self.complain(&received, "marked as redelivered outside of a group");
+            self.add_finding(&received, "marked as redelivered outside of a group");
         }
-        self.run(&received, told);
+        self.run(&received, reported);
         let had = self.had.insert((consumer, producer), Had { next: n + 1, at });
         let Some(had) = had else { return };
         let Some(missing) = n.checked_sub(had.next) else {
             self.had.insert((consumer, producer), had);
             return self
-                .complain(&received, &format!("expected {}: doubled or reordered", had.next));
+                .add_finding(&received, &format!("expected {}: doubled or reordered", had.next));
         };
         self.missed += missing;
-        if missing != told.missing {
-            let told = told.missing;
+        if missing != reported.missing {
+            let reported = reported.missing;
             let text =
-                format!("expected {}: {missing} are missing, {told} were reported", had.next);
-            return self.complain(&received, &text);
+                format!("expected {}: {missing} are missing, {reported} were reported", had.next);
+            return self.add_finding(&received, &text);
         }
         let excused = || self.outages.excuse(consumer.node, producer.node, had.at, at);
         if missing > 0 && kind == Kind::Block && !excused() {
             let text = format!("expected {}: {missing} are lost, and nothing was wrong", had.next);
-            self.complain(&received, &text);
+            self.add_finding(&received, &text);
         }
     }
 
     /// Is it of the run that it should be of?
-    fn run(&mut self, received: &Received, told: Told) {
+    fn run(&mut self, received: &Received, reported: ReportedGap) {
         let Received { consumer, producer, .. } = received;
         let before = self.runs.insert((*consumer, producer.node), producer.run);
         match before {
             Some(before) if before > producer.run => {
-                self.complain(received, "after a later run of that node");
+                self.add_finding(received, "after a later run of that node");
             }
-            Some(before) if before < producer.run && !told.restarted => {
-                self.complain(received, "and was not told that the producer is a new one");
+            Some(before) if before < producer.run && !reported.restarted => {
+                self.add_finding(received, "and was not told that the producer is a new one");
             }
-            Some(before) if before == producer.run && told.restarted => {
-                self.complain(received, "and was told that the producer is a new one");
+            Some(before) if before == producer.run && reported.restarted => {
+                self.add_finding(received, "and was told that the producer is a new one");
             }
             _ => {}
         }
@@ -144,11 +144,11 @@ impl Oracle {
             return;
         }
         if !self.originals.entry(producer).or_default().insert(n) {
-            self.complain(&received, "which the group has, and neither is marked");
+            self.add_finding(&received, "which the group has, and neither is marked");
         }
         let had = self.had.insert((consumer, producer), Had { next: n + 1, at });
         if let Some(had) = had.filter(|had| n < had.next) {
-            self.complain(&received, &format!("expected {} or later", had.next));
+            self.add_finding(&received, &format!("expected {} or later", had.next));
         }
     }
 
@@ -156,16 +156,16 @@ impl Oracle {
     /// next one; `None`: that it is a new producer.
     pub fn reported(&mut self, consumer: Place, producer_node: usize, missing: Option<u64>) {
         *self.told_in_all.entry(consumer).or_default() += missing.unwrap_or_default();
-        let told = self.told.entry((consumer, producer_node)).or_default();
+        let reported = self.reported.entry((consumer, producer_node)).or_default();
         match missing {
-            Some(missing) => told.missing += missing,
-            None => told.restarted = true,
+            Some(missing) => reported.missing += missing,
+            None => reported.restarted = true,
         }
     }
 
     /// How many datums a consumer was told are missing.
     #[must_use]
-    pub fn told(&self, consumer: Place) -> u64 {
+    pub fn reported_missing(&self, consumer: Place) -> u64 {
         self.told_in_all.get(&consumer).copied().unwrap_or_default()
     }
 
@@ -183,7 +183,7 @@ impl Oracle {
             .then(|| format!("{consumer:?} expects {next:?} of {producer:?}, which sent {count}"))
     }
 
-    fn complain(&mut self, received: &Received, text: &str) {
+    fn add_finding(&mut self, received: &Received, text: &str) {
         let Received { consumer, producer, n, at, .. } = received;
         self.found(format!("{at:?}: {consumer:?} received {n} of {producer:?}, {text}"));
     }
@@ -229,7 +229,7 @@ mod tests {
             self.oracle.received(Received { consumer, producer, n, redelivered, at });
         }
 
-        fn told(&mut self, missing: Option<u64>) -> &mut Self {
+        fn reports_gap(&mut self, missing: Option<u64>) -> &mut Self {
             self.oracle.reported(A, B.node, missing);
             self
         }
@@ -285,14 +285,14 @@ mod tests {
 
     #[test]
     fn a_report_explains_as_much_as_it_says_and_no_more() {
-        for (told, count) in [(4, 0), (3, 1), (5, 1)] {
+        for (reported, count) in [(4, 0), (3, 1), (5, 1)] {
             let found = findings(Kind::DropOldest, |it| {
-                it.got(A, B, &[0]).told(Some(told)).got(A, B, &[5]);
+                it.got(A, B, &[0]).reports_gap(Some(reported)).got(A, B, &[5]);
             });
             assert_eq!(found.len(), count, "{found:?}");
         }
         let found = findings(Kind::DropOldest, |it| {
-            it.got(A, B, &[0]).told(Some(4)).got(A, B, &[5, 7]);
+            it.got(A, B, &[0]).reports_gap(Some(4)).got(A, B, &[5, 7]);
         });
         one_finding(&found, "1 are missing, 0 were reported");
     }
@@ -300,7 +300,7 @@ mod tests {
     #[test]
     fn a_false_report_is_found() {
         let found = findings(Kind::DropOldest, |it| {
-            it.got(A, B, &[0]).told(Some(1)).got(A, B, &[1]);
+            it.got(A, B, &[0]).reports_gap(Some(1)).got(A, B, &[1]);
         });
         one_finding(&found, "0 are missing, 1 were reported");
     }
@@ -308,18 +308,18 @@ mod tests {
     #[test]
     fn a_reported_gap_without_a_cause_is_found_where_producers_wait() {
         let gap = |it: &mut History| {
-            it.got(A, B, &[0]).told(Some(4)).got(A, B, &[5]);
+            it.got(A, B, &[0]).reports_gap(Some(4)).got(A, B, &[5]);
         };
         one_finding(&findings(Kind::Block, gap), "4 are lost, and nothing was wrong");
         assert!(findings(Kind::DropOldest, gap).is_empty());
         for (secs, count) in [(9, 1), (10, 0)] {
             let found = findings(Kind::Block, |it| {
-                it.got(A, B, &[0]).cut(secs).told(Some(4)).got(A, B, &[5]);
+                it.got(A, B, &[0]).cut(secs).reports_gap(Some(4)).got(A, B, &[5]);
             });
             assert_eq!(found.len(), count, "{found:?}");
         }
         let found = findings(Kind::Block, |it| {
-            it.got(A, B, &[0]).cut(30).got(A, B, &[1, 2]).told(Some(4)).got(A, B, &[7]);
+            it.got(A, B, &[0]).cut(30).got(A, B, &[1, 2]).reports_gap(Some(4)).got(A, B, &[7]);
         });
         one_finding(&found, "4 are lost, and nothing was wrong");
     }
@@ -331,11 +331,11 @@ mod tests {
         });
         one_finding(&silent, "was not told that the producer is a new one");
         let said = findings(Kind::Block, |it| {
-            it.got(A, B, &[0]).told(None).got(A, AGAIN, &[0, 1]);
+            it.got(A, B, &[0]).reports_gap(None).got(A, AGAIN, &[0, 1]);
         });
         assert!(said.is_empty(), "{said:?}");
         let lied = findings(Kind::Block, |it| {
-            it.got(A, B, &[0]).told(None).got(A, B, &[1]);
+            it.got(A, B, &[0]).reports_gap(None).got(A, B, &[1]);
         });
         one_finding(&lied, "and was told that the producer is a new one");
         let back = findings(Kind::Block, |it| {

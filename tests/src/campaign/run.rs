@@ -79,7 +79,7 @@ pub async fn run(simulation: Simulation, seed: u64, plan: Plan) -> Outcome {
         tracing::info!(?fault, "fault");
         run.apply(fault).await;
     }
-    let healed = run.judge().await;
+    let healed = run.heal_and_check().await;
     let oracle = std::mem::take(&mut *run.shared.oracle());
     Outcome {
         findings: oracle.findings,
@@ -123,7 +123,7 @@ impl Run {
     }
 
     /// Ends all faults, and looks whether all is well again. Says how long that took.
-    async fn judge(&mut self) -> Duration {
+    async fn heal_and_check(&mut self) -> Duration {
         self.apply(Fault::Heal).await;
         self.apply(Fault::good_links()).await;
         for node in 0..self.nodes.len() {
@@ -220,9 +220,10 @@ impl Run {
     /// What consumers count as missed is what they were told.
     fn compare_missed(&self) {
         for (place, consumer) in self.streams.values().flat_map(|streams| &streams.consumers) {
-            let (counted, told) = (consumer.missed(), self.shared.oracle().told(*place));
-            if counted != told {
-                let text = format!("{place:?} has missed {counted}, and was told of {told}");
+            let (counted, reported) =
+                (consumer.missed(), self.shared.oracle().reported_missing(*place));
+            if counted != reported {
+                let text = format!("{place:?} has missed {counted}, and was told of {reported}");
                 self.shared.oracle().found(text);
             }
         }

@@ -32,7 +32,7 @@ const INTERRUPTED: u8 = 130;
 #[tokio::main(flavor = "current_thread")]
 pub async fn execute(options: &FaultOptions) -> Result<ExitCode> {
     if let Some(path) = &options.check {
-        let verdict = RunHistory::load(path)?.judge();
+        let verdict = RunHistory::load(path)?.evaluate();
         println!("verdict: {verdict}");
         return Ok(u8::from(!verdict.has_passed()).into());
     }

@@ -119,11 +119,11 @@ impl RunHistory {
         self.leaders.last_key_value()?.1.first().copied()
     }
 
-    pub fn judge(&self) -> FaultRunVerdict {
-        if self.is_elastic { self.judge_elastic() } else { self.judge_strict() }
+    pub fn evaluate(&self) -> FaultRunVerdict {
+        if self.is_elastic { self.check_elastic() } else { self.check_strict() }
     }
 
-    fn judge_elastic(&self) -> FaultRunVerdict {
+    fn check_elastic(&self) -> FaultRunVerdict {
         let is_complete = self.tokens.states.len() == self.members.len();
         FaultRunVerdict {
             operations: self.responses,
@@ -138,7 +138,7 @@ impl RunHistory {
     }
 
     /// Checks linearizability, one leader a term, and that all members ended in the same state.
-    fn judge_strict(&self) -> FaultRunVerdict {
+    fn check_strict(&self) -> FaultRunVerdict {
         let (mut violations, mut undecided) = (Vec::new(), Vec::new());
         match check(&self.operations, SEARCH_LIMIT) {
             Linearizability::Holds => {}
@@ -172,26 +172,26 @@ mod tests {
     use super::*;
 
     /// Judges one event of each of two nodes.
-    fn judge(events: [HistoryEvent; 2]) -> FaultRunVerdict {
+    fn evaluate(events: [HistoryEvent; 2]) -> FaultRunVerdict {
         let mut history = RunHistory::default();
         for (node, event) in events.into_iter().enumerate() {
             history.add(HistoryLine { at_us: 1, node: Some(node), event });
         }
-        history.judge()
+        history.evaluate()
     }
 
     #[test]
     fn two_leaders_in_a_term_are_a_violation() {
         let leads = |token| HistoryEvent::Leads { token };
-        assert!(judge([leads(1), leads(1)]).is_violation());
-        assert!(!judge([leads(1), leads(2)]).is_violation());
+        assert!(evaluate([leads(1), leads(1)]).is_violation());
+        assert!(!evaluate([leads(1), leads(2)]).is_violation());
     }
 
     #[test]
     fn a_run_passes_only_if_all_members_end_equal() {
         let state = |value| HistoryEvent::State(vec![ObjectState::of_entry(Some(value))]);
-        assert!(judge([state(1), state(1)]).has_passed());
-        assert!(judge([state(1), state(2)]).is_violation());
-        assert!(!judge([state(1), HistoryEvent::Started]).has_passed());
+        assert!(evaluate([state(1), state(1)]).has_passed());
+        assert!(evaluate([state(1), state(2)]).is_violation());
+        assert!(!evaluate([state(1), HistoryEvent::Started]).has_passed());
     }
 }

@@ -41,7 +41,7 @@ pub fn run(spec: &FaultRunSpec) -> Result<FaultRunVerdict> {
     };
     // The history is complete only once no member can add to it.
     executor.cluster.kill(&Vec::from_iter(0..plan.nodes))?;
-    let mut verdict = FaultRunVerdict { times, ..executor.cluster.history.judge() };
+    let mut verdict = FaultRunVerdict { times, ..executor.cluster.history.evaluate() };
     if let Err(error) = ended {
         verdict.undecided.insert(0, format!("{error:#}"));
     }

@@ -72,7 +72,7 @@ impl Outcome {
 
     /// Whether the attack took place, and the node counted what it must.
     #[must_use]
-    pub fn took_place(&self) -> bool {
+    pub fn was_exercised(&self) -> bool {
         let inside = self.entered > 0 || !self.attack.is_from_within();
         inside && self.tries > 0 && self.counted
     }
@@ -123,7 +123,7 @@ pub fn withstand(program: &Path, attack: Attack) -> anyhow::Result<Outcome> {
         let scale = Scale { quiet: Duration::from_millis(100), attack: lasts };
         let outcome = run(&mut pair, attack, scale)?;
         lasts *= 3;
-        if outcome.took_place() || lasts > LONGEST {
+        if outcome.was_exercised() || lasts > LONGEST {
             break outcome;
         }
     };
@@ -143,7 +143,7 @@ fn run(pair: &mut Pair, attack: Attack, scale: Scale) -> anyhow::Result<Outcome>
     let (tries, entered) = said.split_once(' ').context("two numbers")?;
     drop(attackers);
     let ended = Instant::now();
-    let mut report = pair.go_on()?;
+    let mut report = pair.await_progress()?;
     while !report.counts(attack) && ended.elapsed() < scaled(COUNTED_AFTER) {
         thread::sleep(Duration::from_millis(50));
         report = pair.report()?;

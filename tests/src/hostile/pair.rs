@@ -44,7 +44,7 @@ impl Program {
     }
 
     /// What it says when it is asked.
-    fn ask(&mut self) -> anyhow::Result<String> {
+    fn request_report(&mut self) -> anyhow::Result<String> {
         if self.process.say("report").is_err() {
             bail!("it has ended: {}", self.log()?);
         }
@@ -118,7 +118,7 @@ impl Pair {
         honest.line(PATIENCE)?;
         let program = program.into();
         let mut pair = Self { program, name, ticket, directory, node, honest };
-        pair.go_on().context("nothing flows")?;
+        pair.await_progress().context("nothing flows")?;
         Ok(pair)
     }
 
@@ -134,15 +134,15 @@ impl Pair {
     }
 
     pub(super) fn report(&mut self) -> anyhow::Result<Report> {
-        let line = self.node.ask()?;
+        let line = self.node.request_report()?;
         let (received, refused) = line.split_once(' ').context("a count and more")?;
         Ok(Report { at: Instant::now(), received: received.parse()?, refused: refused.into() })
     }
 
     /// Waits until both have received more than now. Says what the node counts then.
-    pub(super) fn go_on(&mut self) -> anyhow::Result<Report> {
+    pub(super) fn await_progress(&mut self) -> anyhow::Result<Report> {
         let received = |pair: &mut Self| -> anyhow::Result<[u64; 2]> {
-            Ok([pair.report()?.received, pair.honest.ask()?.parse()?])
+            Ok([pair.report()?.received, pair.honest.request_report()?.parse()?])
         };
         let before = received(self)?;
         let deadline = Instant::now() + scaled(PATIENCE);

@@ -160,18 +160,21 @@ impl Attacker {
 
     async fn greet(&self, conn: Connection) -> anyhow::Result<Session> {
         let (mut send, mut recv) = conn.open_bi().await?;
-        say(&mut send, &Hello::Opening(self.opening(&conn, wire::DIALLER)?, None)).await?;
-        let Hello::Opening(_, verdict) = hear(&mut recv).await? else { bail!("not an opening") };
+        write_message(&mut send, &Hello::Opening(self.opening(&conn, wire::DIALLER)?, None))
+            .await?;
+        let Hello::Opening(_, verdict) = read_message(&mut recv).await? else {
+            bail!("not an opening")
+        };
         ensure!(matches!(verdict, None | Some(Verdict::Keep)), "not kept: {verdict:?}");
         let (offer, entry) = self.offer();
         let ours = verdict.is_none().then_some(Verdict::Keep);
-        say(&mut send, &Hello::Offer(ours, wire::encode(&offer).into())).await?;
+        write_message(&mut send, &Hello::Offer(ours, wire::encode(&offer).into())).await?;
         let bodies = wire::Bodies { entry: Some(entry), tickets: Vec::new() };
-        let Hello::Offer(..) = hear(&mut recv).await? else { bail!("not an offer") };
-        say(&mut send, &Hello::Bodies(wire::encode(&bodies).into())).await?;
-        let Hello::Bodies(_) = hear(&mut recv).await? else { bail!("not the bodies") };
-        say(&mut send, &Hello::Admitted).await?;
-        match hear(&mut recv).await? {
+        let Hello::Offer(..) = read_message(&mut recv).await? else { bail!("not an offer") };
+        write_message(&mut send, &Hello::Bodies(wire::encode(&bodies).into())).await?;
+        let Hello::Bodies(_) = read_message(&mut recv).await? else { bail!("not the bodies") };
+        write_message(&mut send, &Hello::Admitted).await?;
+        match read_message(&mut recv).await? {
             Hello::Admitted => Ok(Session { conn, send, recv }),
             other => bail!("not let in: {other:?}"),
         }
@@ -182,8 +185,8 @@ impl Attacker {
     /// # Errors
     /// When it is not granted.
     pub async fn bulk(&self, session: &mut Session) -> anyhow::Result<Connection> {
-        say(&mut session.send, &wire::Signal::AskBulk).await?;
-        let token = timeout(PATIENCE, hear::<wire::Signal>(&mut session.recv)).await??;
+        write_message(&mut session.send, &wire::Signal::AskBulk).await?;
+        let token = timeout(PATIENCE, read_message::<wire::Signal>(&mut session.recv)).await??;
         let wire::Signal::BulkToken(token) = token else { bail!("not a token") };
         self.show(wire::BULK, token).await
     }
@@ -193,8 +196,8 @@ impl Attacker {
     /// # Errors
     /// When it is not granted.
     pub async fn log(&self, session: &mut Session) -> anyhow::Result<Connection> {
-        say(&mut session.send, &wire::Signal::AskLog).await?;
-        let token = timeout(PATIENCE, hear::<wire::Signal>(&mut session.recv)).await??;
+        write_message(&mut session.send, &wire::Signal::AskLog).await?;
+        let token = timeout(PATIENCE, read_message::<wire::Signal>(&mut session.recv)).await??;
         let wire::Signal::LogToken(token) = token else { bail!("not a token") };
         self.show(wire::LOG, token).await
     }
@@ -222,7 +225,7 @@ impl Session {
 }
 
 /// Writes a message.
-pub(super) async fn say<T: serde::Serialize>(
+pub(super) async fn write_message<T: serde::Serialize>(
     send: &mut SendStream,
     message: &T,
 ) -> anyhow::Result<()> {
@@ -230,7 +233,7 @@ pub(super) async fn say<T: serde::Serialize>(
 }
 
 /// Reads a message.
-pub(super) async fn hear<T: DeserializeOwned>(recv: &mut RecvStream) -> anyhow::Result<T> {
+pub(super) async fn read_message<T: DeserializeOwned>(recv: &mut RecvStream) -> anyhow::Result<T> {
     let mut length = 0_usize;
     for shift in (0..).step_by(7) {
         let mut byte = [0];

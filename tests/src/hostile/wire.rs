@@ -270,7 +270,7 @@ pub(super) fn join() -> Vec<u8> {
 }
 
 /// What a neighbour tells: items that are encoded already.
-pub(super) fn news(items: Vec<Vec<u8>>) -> Vec<u8> {
+pub(super) fn gossip_frame(items: Vec<Vec<u8>>) -> Vec<u8> {
     let items: Vec<Bytes> = items.into_iter().map(Bytes::from).collect();
     encode(&(1_u8, items))
 }

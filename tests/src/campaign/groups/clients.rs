@@ -20,7 +20,7 @@ use tokio::{
 
 use super::{
     journal::{Extent, Journal},
-    oracle::{Floor, Oracle, Place, Told},
+    oracle::{Floor, Oracle, Place, Reply},
     plan::Plan,
     register::Register,
 };
@@ -123,24 +123,24 @@ impl Client {
         self.next += 1;
         let mut oracle = self.shared.oracle();
         oracle.calls(self.next, self.place);
-        (self.next, oracle.asks())
+        (self.next, oracle.read_floor())
     }
 
     /// Gives a command; whether it was answered.
     pub async fn execute(&mut self) -> bool {
         let (entry, floor) = self.entry();
         let answer = self.group.execute(entry).await.map(Committed::into_response);
-        let told = self.settle(answer).await;
-        self.shared.oracle().told(entry, floor, told);
-        matches!(told, Told::Applied(_))
+        let outcome = self.resolve(answer).await;
+        self.shared.oracle().record_outcome(entry, floor, outcome);
+        matches!(outcome, Reply::Applied(_))
     }
 
-    async fn settle(&mut self, answer: Result<Extent, CommandError<Journal>>) -> Told {
+    async fn resolve(&mut self, answer: Result<Extent, CommandError<Journal>>) -> Reply {
         let mut retries = if self.rng.random_bool(0.8) { RETRIES } else { 0 };
         let mut answer = answer;
         loop {
             answer = match answer {
-                Ok(extent) => return Told::Applied(extent),
+                Ok(extent) => return Reply::Applied(extent),
                 Err(CommandError::Timeout(pending)) if retries > 0 => {
                     retries -= 1;
                     pending.retry().await.map(|committed| committed[0])
@@ -150,14 +150,14 @@ impl Client {
         }
     }
 
-    fn failed(&self, error: CommandError<Journal>) -> Told {
+    fn failed(&self, error: CommandError<Journal>) -> Reply {
         match error {
-            CommandError::Offline(_) => Told::Refused,
-            CommandError::Timeout(_) | CommandError::GroupTerminated => Told::Unknown,
-            CommandError::Lagging { .. } => Told::Committed,
+            CommandError::Offline(_) => Reply::Refused,
+            CommandError::Timeout(_) | CommandError::GroupTerminated => Reply::Unknown,
+            CommandError::Lagging { .. } => Reply::Committed,
             other => {
                 self.shared.oracle().found(format!("{:?} was told {other:?}", self.place));
-                Told::Unknown
+                Reply::Unknown
             }
         }
     }
@@ -170,13 +170,13 @@ impl Client {
             Ok(committed) => {
                 let extents = committed.into_responses();
                 for ((entry, floor), extent) in calls.into_iter().zip(extents) {
-                    self.shared.oracle().told(entry, floor, Told::Applied(extent));
+                    self.shared.oracle().record_outcome(entry, floor, Reply::Applied(extent));
                 }
             }
             Err(error) => {
-                let told = self.failed(error);
+                let outcome = self.failed(error);
                 for (entry, floor) in calls {
-                    self.shared.oracle().told(entry, floor, told);
+                    self.shared.oracle().record_outcome(entry, floor, outcome);
                 }
             }
         }
@@ -184,15 +184,15 @@ impl Client {
 
     async fn feed(&mut self) {
         let (entry, floor) = self.entry();
-        let told = match self.group.feed(entry).await {
-            Ok(_) => Told::Fed,
+        let outcome = match self.group.feed(entry).await {
+            Ok(_) => Reply::Fed,
             Err(error) => self.failed(error),
         };
-        self.shared.oracle().told(entry, floor, told);
+        self.shared.oracle().record_outcome(entry, floor, outcome);
     }
 
     async fn read(&mut self) {
-        let floor = self.shared.oracle().asks();
+        let floor = self.shared.oracle().read_floor();
         if let Ok(read) = self.group.query((), Consistency::Strong).await {
             self.shared.oracle().reads(floor, *read);
         }

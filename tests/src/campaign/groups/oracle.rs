@@ -14,7 +14,7 @@ pub struct Place {
 
 /// What a client was told of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Told {
+pub enum Reply {
     /// Applied: how far the journal was then.
     Applied(Extent),
     /// It will be applied.
@@ -31,7 +31,7 @@ pub enum Told {
 #[derive(Clone, Copy, Debug)]
 struct Call {
     place: Place,
-    told: Told,
+    outcome: Reply,
 }
 
 /// How far the journals must be for whoever asks now, by their origins.
@@ -74,31 +74,31 @@ impl Oracle {
 
     /// Somebody asks for something.
     #[must_use]
-    pub fn asks(&self) -> Floor {
+    pub fn read_floor(&self) -> Floor {
         Floor(self.longest.clone())
     }
 
     /// A command was given.
     pub fn calls(&mut self, entry: u64, place: Place) {
-        let call = Call { place, told: Told::Unknown };
+        let call = Call { place, outcome: Reply::Unknown };
         if self.calls.insert(entry, call).is_some() {
             self.found(format!("the harness gave {entry:x} twice"));
         }
     }
 
     /// Its client was told something.
-    pub fn told(&mut self, entry: u64, floor: Floor, told: Told) {
-        match told {
-            Told::Applied(extent) => {
+    pub fn record_outcome(&mut self, entry: u64, floor: Floor, outcome: Reply) {
+        match outcome {
+            Reply::Applied(extent) => {
                 self.answered += 1;
                 self.check(&format!("command {entry:x}"), &floor, 1, extent);
             }
-            Told::Fed | Told::Committed => self.answered += 1,
-            Told::Refused => self.refused += 1,
-            Told::Unknown => self.unknown += 1,
+            Reply::Fed | Reply::Committed => self.answered += 1,
+            Reply::Refused => self.refused += 1,
+            Reply::Unknown => self.unknown += 1,
         }
         if let Some(call) = self.calls.get_mut(&entry) {
-            call.told = told;
+            call.outcome = outcome;
         }
     }
 
@@ -160,13 +160,13 @@ impl Oracle {
     pub fn gone(&mut self, entries: &[u64]) {
         for entry in entries {
             if let Some(call) = self.calls.get_mut(entry) {
-                call.told = Told::Unknown;
+                call.outcome = Reply::Unknown;
             }
         }
     }
 
     /// This is what the group has in the end.
-    pub fn judge(&mut self, entries: &[u64]) {
+    pub fn check_final_state(&mut self, entries: &[u64]) {
         let origin = entries.first();
         let mut extents = vec![Extent::default()];
         let mut places = HashMap::new();
@@ -183,22 +183,22 @@ impl Oracle {
         let mut missing: BTreeMap<Place, u64> = BTreeMap::new();
         let mut calls: Vec<_> = self.calls.iter().map(|(entry, call)| (*entry, *call)).collect();
         calls.sort_unstable_by_key(|(entry, _)| *entry);
-        for (entry, Call { place, told }) in calls {
-            match (told, places.get(&entry)) {
-                (Told::Refused, Some(at)) => {
+        for (entry, Call { place, outcome }) in calls {
+            match (outcome, places.get(&entry)) {
+                (Reply::Refused, Some(at)) => {
                     self.found(format!("{entry:x} was refused, and is applied at {at}"));
                 }
-                (Told::Applied(extent), Some(at)) if extents[*at as usize] != extent => {
+                (Reply::Applied(extent), Some(at)) if extents[*at as usize] != extent => {
                     self.found(format!("{entry:x} is at {at}, and was answered with {extent:?}"));
                 }
                 // Who feeds and dies has nobody to send it again.
-                (Told::Fed, None) if self.crashed.contains(&place) => {}
-                (Told::Applied(_) | Told::Fed | Told::Committed, None) => {
+                (Reply::Fed, None) if self.crashed.contains(&place) => {}
+                (Reply::Applied(_) | Reply::Fed | Reply::Committed, None) => {
                     *missing.entry(place).or_default() += 1;
                     let of_the_last =
-                        matches!(told, Told::Applied(extent) if Some(&extent.origin) == origin);
+                        matches!(outcome, Reply::Applied(extent) if Some(&extent.origin) == origin);
                     if self.strict || of_the_last {
-                        self.found(format!("{entry:x} was answered, {told:?}, and is lost"));
+                        self.found(format!("{entry:x} was answered, {outcome:?}, and is lost"));
                     }
                 }
                 _ => {}
@@ -219,13 +219,15 @@ impl Oracle {
     fn unreported(&mut self, missing: &BTreeMap<Place, u64>) {
         for (place, missing) in missing {
             self.lost += missing;
-            let told = match self.crashed.contains(place) || self.evicted.contains(place) {
+            let reported = match self.crashed.contains(place) || self.evicted.contains(place) {
                 false => self.dropped.get(place).copied().unwrap_or_default(),
                 // The others of its incarnation were told.
                 true => self.dropped.values().copied().max().unwrap_or_default(),
             };
-            if told < *missing {
-                self.found(format!("{missing} answers to {place:?} are lost, {told} were told"));
+            if reported < *missing {
+                self.found(format!(
+                    "{missing} answers to {place:?} are lost, {reported} were told"
+                ));
             }
         }
     }
@@ -250,8 +252,8 @@ mod tests {
     fn applied(oracle: &mut Oracle, place: Place, entries: &[u64]) {
         let entry = entries[entries.len() - 1];
         oracle.calls(entry, place);
-        let floor = oracle.asks();
-        oracle.told(entry, floor, Told::Applied(extent(entries)));
+        let floor = oracle.read_floor();
+        oracle.record_outcome(entry, floor, Reply::Applied(extent(entries)));
     }
 
     #[track_caller]
@@ -263,7 +265,7 @@ mod tests {
     fn strict(history: impl FnOnce(&mut Oracle), end: &[u64]) -> Oracle {
         let mut oracle = Oracle::new(true);
         history(&mut oracle);
-        oracle.judge(end);
+        oracle.check_final_state(end);
         oracle
     }
 
@@ -273,7 +275,7 @@ mod tests {
             |it| {
                 applied(it, A, &[1]);
                 applied(it, B, &[1, 2]);
-                it.reads(it.asks(), extent(&[1, 2]));
+                it.reads(it.read_floor(), extent(&[1, 2]));
             },
             &[1, 2],
         );
@@ -300,7 +302,7 @@ mod tests {
         let stale = strict(
             |it| {
                 applied(it, A, &[1]);
-                it.reads(it.asks(), Extent::default());
+                it.reads(it.read_floor(), Extent::default());
             },
             &[1],
         );
@@ -308,7 +310,7 @@ mod tests {
         let of_another_history = strict(
             |it| {
                 applied(it, A, &[1]);
-                it.reads(it.asks(), extent(&[2]));
+                it.reads(it.read_floor(), extent(&[2]));
             },
             &[1],
         );
@@ -317,15 +319,15 @@ mod tests {
 
     #[test]
     fn what_was_refused_must_not_be_there_and_what_is_unknown_may() {
-        let history = |told| {
+        let history = |outcome| {
             move |it: &mut Oracle| {
                 it.calls(1, A);
-                it.told(1, it.asks(), told);
+                it.record_outcome(1, it.read_floor(), outcome);
             }
         };
-        one_finding(&strict(history(Told::Refused), &[1]), "was refused");
+        one_finding(&strict(history(Reply::Refused), &[1]), "was refused");
         for end in [&[1][..], &[]] {
-            assert!(strict(history(Told::Unknown), end).findings.is_empty());
+            assert!(strict(history(Reply::Unknown), end).findings.is_empty());
         }
     }
 
@@ -336,9 +338,9 @@ mod tests {
             applied(&mut oracle, A, &[1]);
             applied(&mut oracle, A, &[1, 2]);
             applied(&mut oracle, B, &[3]);
-            oracle.reads(oracle.asks(), extent(reads));
+            oracle.reads(oracle.read_floor(), extent(reads));
             oracle.merged(B, 1);
-            oracle.judge(&[1, 2]);
+            oracle.check_final_state(&[1, 2]);
             oracle
         };
         for fine in [&[1, 2][..], &[3]] {
@@ -354,7 +356,7 @@ mod tests {
         applied(&mut oracle, A, &[1]);
         applied(&mut oracle, A, &[1, 2]);
         oracle.merged(A, 2);
-        oracle.judge(&[1]);
+        oracle.check_final_state(&[1]);
         one_finding(&oracle, "is lost");
     }
 
@@ -367,19 +369,19 @@ mod tests {
             if buried {
                 oracle.gone(&[1]);
             }
-            oracle.judge(&[]);
+            oracle.check_final_state(&[]);
             assert_eq!(oracle.findings.len(), findings, "{:?}", oracle.findings);
         }
     }
 
     #[test]
     fn an_elastic_group_may_lose_what_it_reports() {
-        for (told, count) in [(0, 1), (1, 1), (2, 0)] {
+        for (reported, count) in [(0, 1), (1, 1), (2, 0)] {
             let mut oracle = Oracle::new(false);
             applied(&mut oracle, A, &[1]);
             applied(&mut oracle, A, &[1, 2]);
-            oracle.merged(A, told);
-            oracle.judge(&[]);
+            oracle.merged(A, reported);
+            oracle.check_final_state(&[]);
             assert_eq!(oracle.findings.len(), count, "{:?}", oracle.findings);
         }
     }

@@ -92,7 +92,7 @@ pub async fn run(simulation: Simulation, seed: u64, plan: Plan) -> Outcome {
     if let Some(member) = run.members.values().max_by_key(length) {
         let (entries, backwards) =
             member.group.read(|journal| (journal.entries.clone(), journal.backwards));
-        oracle.judge(&entries);
+        oracle.check_final_state(&entries);
         if backwards > 0 {
             oracle.found(format!("time went back {backwards} times in the log"));
         }
@@ -179,18 +179,20 @@ impl Run {
                 self.runs[node] += 1;
                 self.open(node);
             }
-            Fault::StepDown => self.ask_leaders(|group| async move { group.step_down().await }),
+            Fault::StepDown => {
+                self.request_from_leaders(|group| async move { group.step_down().await });
+            }
             Fault::Evict(node) => {
                 self.shared.oracle().evicted(self.place(node));
                 let peer = self.nodes[node].local().id();
-                self.ask_leaders(move |group| async move { group.evict(peer).await });
+                self.request_from_leaders(move |group| async move { group.evict(peer).await });
             }
             other => other.disturb(&self.nodes),
         }
     }
 
     /// Asks whoever leads, or thinks so, for something. What comes of it is not waited for.
-    fn ask_leaders<F>(&self, what: impl Fn(Group<Journal>) -> F)
+    fn request_from_leaders<F>(&self, what: impl Fn(Group<Journal>) -> F)
     where
         F: Future<Output = Result<(), OperateError>> + Send + 'static,
     {
@@ -203,7 +205,7 @@ impl Run {
 
     /// As if it had crashed, for its clients; but the others are told.
     async fn leave(&mut self, node: usize) {
-        self.bury(node);
+        self.record_lost_incarnation(node);
         self.shared.oracle().crashed(self.place(node));
         if let Some(member) = self.members.remove(&node) {
             // That nobody has heard it is one of the things that may be.
@@ -212,7 +214,7 @@ impl Run {
     }
 
     fn crash(&mut self, node: usize) {
-        self.bury(node);
+        self.record_lost_incarnation(node);
         self.nodes.crash(node);
         self.shared.oracle().crashed(self.place(node));
         self.members.remove(&node);
@@ -220,7 +222,7 @@ impl Run {
 
     /// An incarnation whose only log is in the memory of a node that crashes is gone, and nobody is
     /// left to tell it: who was evicted from it may have a log, but is not told what becomes of it.
-    fn bury(&self, node: usize) {
+    fn record_lost_incarnation(&self, node: usize) {
         let origin = |member: &Clients| member.group.read(|journal| journal.extent.origin);
         let Some(dying) = self.members.get(&node) else { return };
         let is_left = |(other, member): (&usize, &Clients)| {

@@ -8,7 +8,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{Aim, garbage, stream_id};
 use crate::hostile::{
-    peer::{Attacker, hear, noise, say},
+    peer::{Attacker, noise, read_message, write_message},
     wire::{self, Bodies, Hello, Verdict},
 };
 
@@ -36,31 +36,34 @@ pub(super) async fn hostile_acceptor(aim: &Aim<'_>, number: usize) -> u64 {
 
 async fn welcome(attacker: &Attacker, conn: &Connection, number: u64) -> anyhow::Result<()> {
     let (mut send, mut recv) = conn.accept_bi().await?;
-    let Hello::Opening(..) = hear(&mut recv).await? else { return Ok(()) };
+    let Hello::Opening(..) = read_message(&mut recv).await? else { return Ok(()) };
     let decides = attacker.key.public() < attacker.target.id;
     let verdict = decides.then_some(Verdict::Keep);
     let mut opening = attacker.opening(conn, wire::ACCEPTOR)?;
     match number % 6 {
         0 => return Ok(send.write_all(&garbage(number / 6)).await?),
         1 => opening.mac[3] ^= 1,
-        2 => say(&mut send, &Hello::NewerRun(noise(300).into())).await?,
-        3 => say(&mut send, &Hello::Opening(opening.clone(), Some(Verdict::Superseded))).await?,
+        2 => write_message(&mut send, &Hello::NewerRun(noise(300).into())).await?,
+        3 => {
+            write_message(&mut send, &Hello::Opening(opening.clone(), Some(Verdict::Superseded)))
+                .await?;
+        }
         _ => {}
     }
     if number % 6 == 3 {
         // A newer run of the node, which there is not.
         let entry = wire::Item::Entry(attacker.entry(1));
-        return say(&mut send, &Hello::NewerRun(wire::encode(&entry).into())).await;
+        return write_message(&mut send, &Hello::NewerRun(wire::encode(&entry).into())).await;
     }
-    say(&mut send, &Hello::Opening(opening, verdict)).await?;
+    write_message(&mut send, &Hello::Opening(opening, verdict)).await?;
     let (offer, entry) = attacker.offer();
-    say(&mut send, &Hello::Offer(None, wire::encode(&offer).into())).await?;
+    write_message(&mut send, &Hello::Offer(None, wire::encode(&offer).into())).await?;
     let bodies = match number % 6 {
         4 => noise(500),
         _ => wire::encode(&Bodies { entry: Some(entry), tickets: Vec::new() }),
     };
-    say(&mut send, &Hello::Bodies(bodies.into())).await?;
-    say(&mut send, &Hello::Admitted).await?;
+    write_message(&mut send, &Hello::Bodies(bodies.into())).await?;
+    write_message(&mut send, &Hello::Admitted).await?;
     // Whatever the node asks, syncs or subscribes is answered with noise.
     for number in 0.. {
         let (mut send, _recv) = conn.accept_bi().await?;

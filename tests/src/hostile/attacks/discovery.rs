@@ -9,7 +9,7 @@ use tokio::time::{timeout, timeout_at};
 
 use super::{Aim, garbage};
 use crate::hostile::{
-    peer::{Attacker, Session, drain, noise, say},
+    peer::{Attacker, Session, drain, noise, write_message},
     wire::{self, Beat, Body, Departure, Item, Page, Summary},
 };
 
@@ -58,7 +58,7 @@ fn lie(attacker: &Attacker, number: u64) -> Item {
 /// A sync in which these pages follow the summary, which is empty; until the node ends it.
 async fn sync(session: &Session, pages: &[Vec<u8>]) -> anyhow::Result<()> {
     let (mut send, mut recv) = session.open(wire::SYNC).await?;
-    say(&mut send, &Page::End).await?;
+    write_message(&mut send, &Page::End).await?;
     for page in pages {
         // The node may have had enough.
         if send.write_all(page).await.is_err() {
@@ -76,25 +76,25 @@ fn page(page: &Page) -> Vec<u8> {
 
 /// One lie in each sync, behind what is true: a sync ends at its first forgery.
 pub(super) async fn sync_lies(aim: &Aim<'_>) -> u64 {
-    let mut told = 0;
+    let mut sent = 0;
     aim.inside(async |attacker, session| {
         let replayed = Item::Entry(attacker.entry(1));
         for number in 0..500 {
             let items = [Item::Entry(attacker.entry(0)), lie(attacker, number)];
             let items = wire::items(items.iter().chain([&replayed]));
             sync(&session, &[page(&items), page(&Page::End)]).await?;
-            told += 1;
+            sent += 1;
         }
         Ok(())
     })
     .await;
-    told
+    sent
 }
 
 /// The first turn is right; the pages of the later ones are noise, or do not belong there.
 pub(super) async fn sync_turns(aim: &Aim<'_>) -> u64 {
     let unknown = SecretKey::generate().public();
-    let mut told = 0;
+    let mut sent = 0;
     aim.inside(async |attacker, session| {
         for number in 0..500 {
             let wants = Page::Wants(vec![(unknown, None); 1000]);
@@ -112,19 +112,19 @@ pub(super) async fn sync_turns(aim: &Aim<'_>) -> u64 {
                 _ => vec![page(&Page::End), garbage(number / 5)],
             };
             sync(&session, &pages).await?;
-            told += 1;
+            sent += 1;
         }
         Ok(())
     })
     .await;
-    told
+    sent
 }
 
 pub(super) async fn sync_flood(aim: &Aim<'_>) -> u64 {
-    let mut told = 0;
+    let mut sent = 0;
     aim.inside(async |attacker, session| {
         let (mut send, recv) = session.open(wire::SYNC).await?;
-        say(&mut send, &Page::End).await?;
+        write_message(&mut send, &Page::End).await?;
         // What comes back is read, so that the exchange goes on.
         drain(recv);
         for _ in 0..1000 {
@@ -133,16 +133,16 @@ pub(super) async fn sync_flood(aim: &Aim<'_>) -> u64 {
             }
             // Close to the largest entry.
             let large = Item::Entry(wire::phantom(&attacker.network, 7000));
-            say(&mut send, &wire::items([&large])).await?;
+            write_message(&mut send, &wire::items([&large])).await?;
             let small: Vec<_> =
                 (0..20).map(|_| Item::Entry(wire::phantom(&attacker.network, 0))).collect();
-            say(&mut send, &wire::items(&small)).await?;
-            told += 21;
+            write_message(&mut send, &wire::items(&small)).await?;
+            sent += 21;
         }
         Ok(())
     })
     .await;
-    told
+    sent
 }
 
 pub(super) async fn sync_phantoms(aim: &Aim<'_>) -> u64 {
@@ -159,11 +159,11 @@ pub(super) async fn sync_phantoms(aim: &Aim<'_>) -> u64 {
                     beat: wire::now(),
                     departed: false,
                 });
-                say(&mut send, &Page::Summary(summary.collect())).await?;
+                write_message(&mut send, &Page::Summary(summary.collect())).await?;
                 named += ids.len() as u64;
             }
         }
-        say(&mut send, &Page::End).await?;
+        write_message(&mut send, &Page::End).await?;
         let wanted = timeout_at(aim.until, recv.read_to_end(64 << 20)).await?;
         ensure!(wanted.is_err(), "it ends only when the node has had enough");
         Ok(())
@@ -174,7 +174,7 @@ pub(super) async fn sync_phantoms(aim: &Aim<'_>) -> u64 {
 
 /// Messages of a neighbour as they are made, by number, until it is over; says how many were told.
 async fn gossip(aim: &Aim<'_>, mut message: impl FnMut(&Attacker, u64) -> Vec<u8>) -> u64 {
-    let mut told = 0;
+    let mut sent = 0;
     aim.inside(async |attacker, session| {
         let (mut send, _recv) = session.open(wire::GOSSIP).await?;
         send.write_all(&wire::framed(&wire::join())).await?;
@@ -184,12 +184,12 @@ async fn gossip(aim: &Aim<'_>, mut message: impl FnMut(&Attacker, u64) -> Vec<u8
                 break;
             }
             send.write_all(&wire::framed(&message(attacker, number))).await?;
-            told += 1;
+            sent += 1;
         }
         Ok(())
     })
     .await;
-    told
+    sent
 }
 
 pub(super) async fn gossip_lies(aim: &Aim<'_>) -> u64 {
@@ -199,13 +199,13 @@ pub(super) async fn gossip_lies(aim: &Aim<'_>) -> u64 {
             replayed.get_or_insert_with(|| wire::encode(&Item::Entry(attacker.entry(1)))).clone();
         let lie = wire::encode(&lie(attacker, number));
         match number % 50 {
-            0 => wire::news(vec![replayed; 10]),
-            1 => wire::news(vec![noise(100), lie]),
-            2 => wire::news(vec![[replayed.as_slice(), &[0]].concat()]),
+            0 => wire::gossip_frame(vec![replayed; 10]),
+            1 => wire::gossip_frame(vec![noise(100), lie]),
+            2 => wire::gossip_frame(vec![[replayed.as_slice(), &[0]].concat()]),
             3 => wire::join(),
             // Ends the conversation; another one begins.
             49 => noise(300),
-            _ => wire::news(vec![lie]),
+            _ => wire::gossip_frame(vec![lie]),
         }
     })
     .await
@@ -214,7 +214,7 @@ pub(super) async fn gossip_lies(aim: &Aim<'_>) -> u64 {
 pub(super) async fn gossip_flood(aim: &Aim<'_>) -> u64 {
     gossip(aim, |attacker, _| {
         let phantom = || wire::encode(&Item::Entry(wire::phantom(&attacker.network, 10)));
-        wire::news((0..20).map(|_| phantom()).collect())
+        wire::gossip_frame((0..20).map(|_| phantom()).collect())
     })
     .await
 }

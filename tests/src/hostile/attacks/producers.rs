@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::{Aim, garbage, stream_id, streams::header};
 use crate::hostile::{
-    peer::{Attacker, hear, noise, say},
+    peer::{Attacker, noise, read_message, write_message},
     wire::{self, Answer, Asked},
 };
 
@@ -26,7 +26,7 @@ async fn producer(aim: &Aim<'_>) -> anyhow::Result<Attacker> {
 }
 
 /// Waits for the next subscription; syncs and gossip never get an answer.
-async fn asked(conn: &Connection) -> anyhow::Result<(SendStream, RecvStream)> {
+async fn accept_subscription(conn: &Connection) -> anyhow::Result<(SendStream, RecvStream)> {
     let mut held = Vec::new();
     loop {
         let (send, mut recv) = conn.accept_bi().await?;
@@ -47,7 +47,7 @@ pub(super) async fn lying_producer(aim: &Aim<'_>, number: usize) -> u64 {
         let mut session = attacker.enter().await?;
         let bulk = attacker.bulk(&mut session).await?;
         loop {
-            let (send, recv) = asked(&session.conn).await?;
+            let (send, recv) = accept_subscription(&session.conn).await?;
             sent += 1;
             // The node may have had enough.
             sent += lie_to(aim, &bulk, send, recv, number).await.unwrap_or(0);
@@ -68,7 +68,7 @@ pub(super) async fn begun_datums(aim: &Aim<'_>) -> u64 {
         let mut sending = FuturesUnordered::new();
         loop {
             tokio::select! {
-                subscribed = asked(&session.conn) => {
+                subscribed = accept_subscription(&session.conn) => {
                     let (send, recv) = subscribed?;
                     begun += 1;
                     sending.push(lie_to(aim, &bulk, send, recv, 1));
@@ -90,10 +90,10 @@ async fn lie_to(
     mut recv: RecvStream,
     number: usize,
 ) -> anyhow::Result<u64> {
-    let asked: Asked = hear(&mut recv).await?;
+    let asked: Asked = read_message(&mut recv).await?;
     let mut data = bulk.open_uni().await?;
     data.write_all(&header(asked.slot)).await?;
-    say(&mut send, &Answer::Accepted { epoch: 1, next: 0 }).await?;
+    write_message(&mut send, &Answer::Accepted { epoch: 1, next: 0 }).await?;
     let mut sent = 0;
     match number % 4 {
         // Ten times the window, one number after the other.

@@ -9,7 +9,7 @@ use tokio::time::{sleep, timeout_at};
 
 use super::{Aim, garbage};
 use crate::hostile::{
-    peer::{hear, noise, say},
+    peer::{noise, read_message, write_message},
     wire::{self, Bodies, Hello, Offer, Verdict},
 };
 
@@ -32,7 +32,7 @@ pub(super) async fn wrong_mac(aim: &Aim<'_>) -> u64 {
         let (mut send, mut recv) = conn.open_bi().await?;
         let mut opening = attacker.opening(&conn, wire::DIALLER)?;
         opening.mac[7] ^= 1;
-        say(&mut send, &wire::Hello::Opening(opening, None)).await?;
+        write_message(&mut send, &wire::Hello::Opening(opening, None)).await?;
         let answer = recv.read_to_end(1000).await;
         anyhow::ensure!(answer.is_err(), "nothing is shown to a stranger");
         Ok(())
@@ -73,8 +73,9 @@ pub(super) async fn bodies_garbage(aim: &Aim<'_>) -> u64 {
     aim.alone(async |attacker, number| {
         let conn = attacker.dial(wire::CONTROL).await?;
         let (mut send, mut recv) = conn.open_bi().await?;
-        say(&mut send, &Hello::Opening(attacker.opening(&conn, wire::DIALLER)?, None)).await?;
-        let Hello::Opening(_, verdict) = hear(&mut recv).await? else { return Ok(()) };
+        write_message(&mut send, &Hello::Opening(attacker.opening(&conn, wire::DIALLER)?, None))
+            .await?;
+        let Hello::Opening(_, verdict) = read_message(&mut recv).await? else { return Ok(()) };
         let ours = verdict.is_none().then_some(Verdict::Keep);
         let offer = match number % 6 {
             0 => noise(80),
@@ -86,7 +87,7 @@ pub(super) async fn bodies_garbage(aim: &Aim<'_>) -> u64 {
                 wire::encode(&offer)
             }
         };
-        say(&mut send, &Hello::Offer(ours, offer.into())).await?;
+        write_message(&mut send, &Hello::Offer(ours, offer.into())).await?;
         let bodies = match number % 6 {
             3 => noise(500),
             4 => {
@@ -98,7 +99,7 @@ pub(super) async fn bodies_garbage(aim: &Aim<'_>) -> u64 {
             5 => vec![1; 320 * 1024],
             _ => wire::encode(&Bodies { entry: None, tickets: Vec::new() }),
         };
-        say(&mut send, &Hello::Bodies(bodies.into())).await?;
+        write_message(&mut send, &Hello::Bodies(bodies.into())).await?;
         let _ = recv.read_to_end(1 << 20).await;
         Ok(())
     })

@@ -8,7 +8,7 @@ use tokio::time::{sleep, timeout, timeout_at};
 
 use super::{Aim, garbage, stream_id};
 use crate::hostile::{
-    peer::{Attacker, Session, drain, hear, noise, say},
+    peer::{Attacker, Session, drain, noise, read_message, write_message},
     wire::{self, Answer, Subscribe, Word},
 };
 
@@ -51,8 +51,8 @@ pub(super) async fn signal_garbage(aim: &Aim<'_>) -> u64 {
         let mut session = attacker.enter().await?;
         match number % 6 {
             // A token from the wrong side.
-            4 => say(&mut session.send, &wire::Signal::LogToken([7; 16])).await?,
-            5 => say(&mut session.send, &wire::Signal::BulkToken([7; 16])).await?,
+            4 => write_message(&mut session.send, &wire::Signal::LogToken([7; 16])).await?,
+            5 => write_message(&mut session.send, &wire::Signal::BulkToken([7; 16])).await?,
             _ => session.send.write_all(&garbage(number)).await?,
         }
         let _ = timeout(Duration::from_millis(200), session.conn.closed()).await;
@@ -124,8 +124,10 @@ pub(super) async fn log_garbage(aim: &Aim<'_>) -> u64 {
 /// Shows the token of the bulk lane where that of the log lane is due.
 async fn with_the_other_token(attacker: &Attacker) -> anyhow::Result<()> {
     let mut session = attacker.enter().await?;
-    say(&mut session.send, &wire::Signal::AskBulk).await?;
-    let wire::Signal::BulkToken(token) = hear(&mut session.recv).await? else { return Ok(()) };
+    write_message(&mut session.send, &wire::Signal::AskBulk).await?;
+    let wire::Signal::BulkToken(token) = read_message(&mut session.recv).await? else {
+        return Ok(());
+    };
     let conn = attacker.dial(wire::LOG).await?;
     let (mut send, mut recv) = conn.open_bi().await?;
     send.write_all(&token).await?;
@@ -197,8 +199,8 @@ async fn subscribe(
         // Each stream has such that are alone, and such that are the only one of a group.
         group: (slot / 2 % 2 == 1).then(UniqueId::random),
     };
-    say(&mut send, &subscribe).await?;
-    let _: Answer = timeout_at(aim.until, hear(&mut recv)).await??;
+    write_message(&mut send, &subscribe).await?;
+    let _: Answer = timeout_at(aim.until, read_message(&mut recv)).await??;
     Ok((send, recv))
 }
 
@@ -250,7 +252,7 @@ pub(super) async fn word_garbage(aim: &Aim<'_>) -> u64 {
                 // Of a later version, as it were.
                 send.write_all(&wire::framed(&[9; 30])).await?;
             }
-            say(&mut send, &Word::Taken(u64::MAX)).await?;
+            write_message(&mut send, &Word::Taken(u64::MAX)).await?;
             let _ = send.write_all(&garbage(slot)).await;
             let _ = send.finish();
             said += 22;

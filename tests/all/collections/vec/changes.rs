@@ -66,14 +66,15 @@ async fn changes_are_reported_in_order_with_versions(nodes: [Network; 2]) {
     expected.push((done(writer.truncate(1)).await, VecChange::Truncated { len: 1 }));
     expected.push((done(writer.clear()).await, VecChange::Cleared));
     for (version, change) in expected.clone() {
-        let told = within(secs(5), "a change", changes.next()).await.unwrap().unwrap();
-        assert_eq!((told.version, told.change), (version, change));
+        let reported = within(secs(5), "a change", changes.next()).await.unwrap().unwrap();
+        assert_eq!((reported.version, reported.change), (version, change));
     }
     // Again, from a version on.
     let since = expected[4].0;
     let again = writer.changes_since(since).take(expected.len() - 5);
-    let again: Vec<_> = again.map(|told| told.unwrap()).collect().await;
-    let again: Vec<_> = again.into_iter().map(|told| (told.version, told.change)).collect();
+    let again: Vec<_> = again.map(|reported| reported.unwrap()).collect().await;
+    let again: Vec<_> =
+        again.into_iter().map(|reported| (reported.version, reported.change)).collect();
     assert_eq!(again, expected[5..]);
 }
 
@@ -92,8 +93,11 @@ async fn no_op_write_emits_no_change(nodes: [Network; 1]) {
     assert_eq!(list.version().0.0, 7);
     assert!(changes.next().now_or_never().is_none());
     let version = done(list.push_back(1)).await;
-    let told = within(secs(5), "a change", changes.next()).await.unwrap().unwrap();
-    assert_eq!((told.version, told.change), (version, VecChange::Inserted { index: 0, value: 1 }));
+    let reported = within(secs(5), "a change", changes.next()).await.unwrap().unwrap();
+    assert_eq!(
+        (reported.version, reported.change),
+        (version, VecChange::Inserted { index: 0, value: 1 })
+    );
 }
 
 #[mosaik::network_test(sim, seed = 1)]
@@ -105,8 +109,8 @@ async fn slow_listener_is_notified_of_lag(nodes: [Network; 1]) {
     let lagged = within(secs(5), "the lag", changes.next()).await.unwrap().unwrap_err();
     assert_eq!(lagged.version, version);
     let next = done(list.truncate(4)).await;
-    let told = within(secs(5), "a change", changes.next()).await.unwrap().unwrap();
-    assert_eq!((told.version, told.change), (next, VecChange::Truncated { len: 4 }));
+    let reported = within(secs(5), "a change", changes.next()).await.unwrap().unwrap();
+    assert_eq!((reported.version, reported.change), (next, VecChange::Truncated { len: 4 }));
 }
 
 /// A late reader gets a snapshot, not the log.
