@@ -13,12 +13,12 @@ use mosaik::{
 use mosaik_tests::{secs, within};
 
 use super::{
-    all_equal, all_online, builder, event, founded, ids, join, join_strict, one_leader, told,
+    all_equal, all_online, await_event, builder, event, founded, ids, join, join_strict, one_leader,
 };
 use crate::tickets::pass;
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_joins_becomes_a_learner_and_then_a_voter(nodes: [Network; 3]) {
+async fn joining_member_becomes_a_learner_and_then_a_voter(nodes: [Network; 3]) {
     let ids = ids(&nodes);
     let first = join(&nodes[0]);
     within(secs(20), "its lead", first.when().is_leader()).await;
@@ -44,7 +44,7 @@ async fn who_joins_becomes_a_learner_and_then_a_voter(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_silent_voter_is_removed_and_a_learner_takes_its_place(nodes: [Network; 4]) {
+async fn silent_voter_is_replaced_by_a_learner(nodes: [Network; 4]) {
     let groups = founded(&nodes[..3]).await;
     let ids = ids(&nodes);
     let learner = join_strict(&nodes[3], 3);
@@ -53,9 +53,10 @@ async fn a_silent_voter_is_removed_and_a_learner_takes_its_place(nodes: [Network
     let silent = (leader + 1) % 3;
     let mut events = groups[leader].events();
     nodes.crash(silent);
-    told(&mut events, GroupEvent::VoterAdded(ids[3], MembershipReason::Replacement)).await;
-    told(&mut events, GroupEvent::VoterRemoved(ids[silent], MembershipReason::Silent)).await;
-    told(&mut events, GroupEvent::MemberRemoved(ids[silent], MembershipReason::Silent)).await;
+    await_event(&mut events, GroupEvent::VoterAdded(ids[3], MembershipReason::Replacement)).await;
+    await_event(&mut events, GroupEvent::VoterRemoved(ids[silent], MembershipReason::Silent)).await;
+    await_event(&mut events, GroupEvent::MemberRemoved(ids[silent], MembershipReason::Silent))
+        .await;
     // It votes: one of the founders that are left may go.
     let last = (leader + 2) % 3;
     nodes.crash(leader);
@@ -65,7 +66,7 @@ async fn a_silent_voter_is_removed_and_a_learner_takes_its_place(nodes: [Network
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_voter_whose_node_restarts_is_replaced_by_what_it_is_now(mut nodes: [Network; 3]) {
+async fn restarted_voter_replaces_its_old_membership(mut nodes: [Network; 3]) {
     let mut groups = founded(&nodes).await;
     let ids = ids(&nodes);
     for _ in 0..3 {
@@ -75,13 +76,14 @@ async fn a_voter_whose_node_restarts_is_replaced_by_what_it_is_now(mut nodes: [N
         nodes.crash(place);
         nodes.restart(place).await;
         groups[place] = join_strict(&nodes[place], 3);
-        told(&mut events, GroupEvent::VoterRemoved(ids[place], MembershipReason::Restarted)).await;
+        await_event(&mut events, GroupEvent::VoterRemoved(ids[place], MembershipReason::Restarted))
+            .await;
         all_online(&groups).await;
     }
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn what_a_leader_was_lost_before_it_could_tell_is_told_by_the_next_one(nodes: [Network; 4]) {
+async fn next_leader_reports_changes_that_the_lost_leader_did_not(nodes: [Network; 4]) {
     let founders = founded(&nodes[..3]).await;
     let ids = ids(&nodes);
     let learner = join_strict(&nodes[3], 3);
@@ -94,16 +96,17 @@ async fn what_a_leader_was_lost_before_it_could_tell_is_told_by_the_next_one(nod
     others.iter().for_each(|other| nodes.cut(*other, leader));
     let evicted = founders[leader].evict(ids[3]);
     let removed = GroupEvent::MemberRemoved(ids[3], MembershipReason::Unfinished);
-    let next = select_all(events.iter_mut().map(|events| Box::pin(told(events, removed.clone()))));
+    let next =
+        select_all(events.iter_mut().map(|events| Box::pin(await_event(events, removed.clone()))));
     let (evicted, ..) = tokio::join!(evicted, next);
     assert_eq!(evicted, Err(OperateError::Timeout));
     // Who is out learns why.
-    told(&mut own, GroupEvent::Left { reason: LeaveReason::Removed }).await;
-    told(&mut own, GroupEvent::Entered).await;
+    await_event(&mut own, GroupEvent::Left { reason: LeaveReason::Removed }).await;
+    await_event(&mut own, GroupEvent::Entered).await;
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn no_more_vote_than_may_and_an_odd_number(nodes: [Network; 5]) {
+async fn voter_count_is_odd_and_within_the_limit(nodes: [Network; 5]) {
     let groups: Vec<_> = nodes
         .iter()
         .map(|node| {
@@ -124,7 +127,7 @@ async fn no_more_vote_than_may_and_an_odd_number(nodes: [Network; 5]) {
 
 /// Its state begins anew then, while the leader's answer is on its way.
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_is_evicted_does_not_read_what_it_begins_anew_with(nodes: [Network; 3]) {
+async fn evicted_member_never_reads_its_reset_state(nodes: [Network; 3]) {
     let groups: Vec<_> = nodes.iter().map(join).collect();
     all_online(&groups).await;
     pass(secs(5)).await;
@@ -157,7 +160,7 @@ async fn who_is_evicted_does_not_read_what_it_begins_anew_with(nodes: [Network; 
 
 /// It has had no time to become a voter as others do.
 #[mosaik::network_test(sim, seed = 1, seeds = 20)]
-async fn when_the_only_voter_leaves_who_has_just_come_goes_on(nodes: [Network; 3]) {
+async fn new_member_takes_over_when_the_only_voter_leaves(nodes: [Network; 3]) {
     let first = join(&nodes[0]);
     all_online([&first]).await;
     for number in 0..10 {

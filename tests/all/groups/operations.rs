@@ -11,11 +11,13 @@ use mosaik::{
 };
 use mosaik_tests::{Counter, eventually, secs, within};
 
-use super::{all_online, builder, founded, ids, is_online, join, join_strict, one_leader, told};
+use super::{
+    all_online, await_event, builder, founded, ids, is_online, join, join_strict, one_leader,
+};
 use crate::tickets::pass;
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_steps_down_returns_when_another_leads(nodes: [Network; 3]) {
+async fn step_down_returns_once_another_member_leads(nodes: [Network; 3]) {
     let groups = founded(&nodes).await;
     let ids = ids(&nodes);
     let leader = one_leader(&groups).await;
@@ -30,7 +32,7 @@ async fn who_steps_down_returns_when_another_leads(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_is_alone_cannot_step_down(node: Network) {
+async fn lone_member_cannot_step_down(node: Network) {
     let group = join(&node);
     within(secs(20), "its start", group.when().online()).await;
     let me = node.local().id();
@@ -39,7 +41,7 @@ async fn who_is_alone_cannot_step_down(node: Network) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn leadership_goes_to_whom_it_is_given_and_to_nobody_else(nodes: [Network; 4]) {
+async fn leadership_transfers_only_to_the_target(nodes: [Network; 4]) {
     let groups = founded(&nodes[..3]).await;
     let ids = ids(&nodes);
     for _ in 0..3 {
@@ -58,7 +60,7 @@ async fn leadership_goes_to_whom_it_is_given_and_to_nobody_else(nodes: [Network;
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn leadership_does_not_go_to_who_is_silent(nodes: [Network; 3]) {
+async fn leadership_transfer_to_a_silent_member_fails(nodes: [Network; 3]) {
     let groups = founded(&nodes).await;
     let ids = ids(&nodes);
     let leader = one_leader(&groups).await;
@@ -74,7 +76,7 @@ async fn leadership_does_not_go_to_who_is_silent(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_is_evicted_is_removed_and_comes_back_as_a_new_member(nodes: [Network; 3]) {
+async fn evicted_member_rejoins_as_a_new_member(nodes: [Network; 3]) {
     let groups = nodes.each_ref().map(join);
     let ids = ids(&nodes);
     all_online(&groups).await;
@@ -86,9 +88,9 @@ async fn who_is_evicted_is_removed_and_comes_back_as_a_new_member(nodes: [Networ
     let mut events = groups[leader].events();
     let mut own = groups[out].events();
     within(secs(5), "it", groups[leader].evict(ids[out])).await.unwrap();
-    told(&mut own, GroupEvent::Left { reason: LeaveReason::Removed }).await;
-    told(&mut events, GroupEvent::MemberRemoved(ids[out], MembershipReason::Evicted)).await;
-    told(&mut events, GroupEvent::LearnerAdded(ids[out], MembershipReason::Joined)).await;
+    await_event(&mut own, GroupEvent::Left { reason: LeaveReason::Removed }).await;
+    await_event(&mut events, GroupEvent::MemberRemoved(ids[out], MembershipReason::Evicted)).await;
+    await_event(&mut events, GroupEvent::LearnerAdded(ids[out], MembershipReason::Joined)).await;
     within(secs(20), "its return", groups[out].when().online()).await;
     let own = within(secs(5), "its command", groups[out].execute(1)).await.unwrap();
     assert_eq!(*own, 2);
@@ -97,9 +99,7 @@ async fn who_is_evicted_is_removed_and_comes_back_as_a_new_member(nodes: [Networ
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn an_eviction_is_over_when_it_is_agreed_on_and_a_leader_can_evict_itself(
-    nodes: [Network; 3],
-) {
+async fn eviction_returns_on_commit_and_a_leader_can_evict_itself(nodes: [Network; 3]) {
     let ids = ids(&nodes);
     let groups = nodes.each_ref().map(join);
     all_online(&groups).await;
@@ -112,15 +112,13 @@ async fn an_eviction_is_over_when_it_is_agreed_on_and_a_leader_can_evict_itself(
     assert!(others.iter().any(|place| groups[*place].is_leader()));
     let removed = GroupEvent::MemberRemoved(ids[leader], MembershipReason::Evicted);
     let next = others.into_iter().find(|place| groups[*place].is_leader()).unwrap();
-    told(&mut events[next], removed).await;
+    await_event(&mut events[next], removed).await;
     within(secs(20), "its return", groups[leader].when().online()).await;
     within(secs(5), "its command", groups[leader].execute(1)).await.unwrap();
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_is_evicted_at_the_floor_is_barred_until_a_learner_takes_its_place(
-    nodes: [Network; 4],
-) {
+async fn voter_evicted_at_the_minimum_is_barred_until_a_learner_replaces_it(nodes: [Network; 4]) {
     let mut groups = founded(&nodes[..3]).await;
     let ids = ids(&nodes);
     let leader = one_leader(&groups).await;
@@ -128,7 +126,7 @@ async fn who_is_evicted_at_the_floor_is_barred_until_a_learner_takes_its_place(
     let mut events: Vec<_> = groups.iter().map(Group::events).collect();
     within(secs(5), "it", groups[leader].evict(ids[out])).await.unwrap();
     let barred = GroupEvent::VoterBarred(ids[out], MembershipReason::Evicted);
-    told(&mut events[leader], barred.clone()).await;
+    await_event(&mut events[leader], barred.clone()).await;
     let cut_off = |groups: &[Group<Counter>]| {
         groups[out].bonds().is_empty()
             && groups.iter().all(|it| !it.bonds().contains_peer(&ids[out]))
@@ -137,12 +135,14 @@ async fn who_is_evicted_at_the_floor_is_barred_until_a_learner_takes_its_place(
     within(secs(5), "a command", groups[leader].execute(1)).await.unwrap();
     // Whoever leads next goes on with it.
     within(secs(5), "the transfer", groups[leader].transfer_to(ids[other])).await.unwrap();
-    told(&mut events[other], barred).await;
+    await_event(&mut events[other], barred).await;
     within(secs(5), "a command", groups[leader].execute(1)).await.unwrap();
     eventually(secs(5), "its notice", || !is_online(&groups[out])).await;
     groups.push(join_strict(&nodes[3], 3));
-    told(&mut events[other], GroupEvent::VoterAdded(ids[3], MembershipReason::Replacement)).await;
-    told(&mut events[other], GroupEvent::MemberRemoved(ids[out], MembershipReason::Evicted)).await;
+    await_event(&mut events[other], GroupEvent::VoterAdded(ids[3], MembershipReason::Replacement))
+        .await;
+    await_event(&mut events[other], GroupEvent::MemberRemoved(ids[out], MembershipReason::Evicted))
+        .await;
     // What its node is now is welcome.
     within(secs(30), "its return", groups[out].when().online()).await;
     let own = within(secs(5), "its command", groups[out].execute(1)).await.unwrap();
@@ -150,7 +150,7 @@ async fn who_is_evicted_at_the_floor_is_barred_until_a_learner_takes_its_place(
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_barred_voter_is_let_in_again_when_its_vote_is_needed(nodes: [Network; 3]) {
+async fn barred_voter_is_let_in_again_when_its_vote_is_needed(nodes: [Network; 3]) {
     let groups = founded(&nodes).await;
     let ids = ids(&nodes);
     let leader = one_leader(&groups).await;
@@ -167,7 +167,7 @@ async fn a_barred_voter_is_let_in_again_when_its_vote_is_needed(nodes: [Network;
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_is_needed_for_a_quorum_is_not_evicted(nodes: [Network; 3]) {
+async fn voter_needed_for_a_quorum_is_not_evicted(nodes: [Network; 3]) {
     let groups = founded(&nodes).await;
     let ids = ids(&nodes);
     let leader = one_leader(&groups).await;
@@ -182,7 +182,7 @@ async fn who_is_needed_for_a_quorum_is_not_evicted(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_leaves_is_removed_and_its_bonds_end(nodes: [Network; 4]) {
+async fn leaving_member_is_removed_and_its_bonds_end(nodes: [Network; 4]) {
     let mut groups = founded(&nodes[..3]).await;
     let ids = ids(&nodes);
     let learner = builder(&nodes[3]).with_quorum(Quorum::Strict(3)).join();
@@ -193,9 +193,9 @@ async fn who_leaves_is_removed_and_its_bonds_end(nodes: [Network; 4]) {
     within(secs(5), "the departure", groups.remove(going).leave()).await.unwrap();
     let leader = groups.iter().find(|group| group.is_leader()).unwrap();
     // The learner takes its place at once: a group of three founders never has fewer voters.
-    told(&mut events, GroupEvent::VoterAdded(ids[3], MembershipReason::Replacement)).await;
-    told(&mut events, GroupEvent::VoterRemoved(ids[going], MembershipReason::Left)).await;
-    told(&mut events, GroupEvent::MemberRemoved(ids[going], MembershipReason::Left)).await;
+    await_event(&mut events, GroupEvent::VoterAdded(ids[3], MembershipReason::Replacement)).await;
+    await_event(&mut events, GroupEvent::VoterRemoved(ids[going], MembershipReason::Left)).await;
+    await_event(&mut events, GroupEvent::MemberRemoved(ids[going], MembershipReason::Left)).await;
     eventually(secs(5), "the end of its bond", || !leader.bonds().contains_peer(&ids[going])).await;
     within(secs(5), "a command", leader.execute(1)).await.unwrap();
 }
@@ -234,7 +234,7 @@ fn work(group: &Group<Counter>, place: usize, seen: &Arc<Mutex<Work>>) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn work_of_the_leader_runs_on_one_node_and_moves_with_the_lead(nodes: [Network; 3]) {
+async fn leader_task_runs_on_one_node_and_follows_leadership(nodes: [Network; 3]) {
     let groups = founded(&nodes).await;
     let seen = Arc::<Mutex<Work>>::default();
     groups.iter().enumerate().for_each(|(place, group)| work(group, place, &seen));
@@ -256,7 +256,7 @@ async fn work_of_the_leader_runs_on_one_node_and_moves_with_the_lead(nodes: [Net
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn work_of_a_leader_that_is_cut_off_is_cancelled(nodes: [Network; 3]) {
+async fn leader_task_is_cancelled_by_a_partition(nodes: [Network; 3]) {
     let groups = founded(&nodes).await;
     let seen = Arc::<Mutex<Work>>::default();
     groups.iter().enumerate().for_each(|(place, group)| work(group, place, &seen));
@@ -272,7 +272,7 @@ async fn work_of_a_leader_that_is_cut_off_is_cancelled(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn work_that_is_done_gives_back_what_it_returns(node: Network) {
+async fn leader_task_returns_its_result(node: Network) {
     let group = join(&node);
     let done = group.while_leader(|token| async move { token.get() });
     let term = within(secs(20), "the work", done).await.unwrap();

@@ -10,7 +10,7 @@ use mosaik::{
 use mosaik_tests::{Counter, eventually, secs, within};
 use tokio::time::Instant;
 
-use super::{all_online, builder, ids, is_online, one_leader, told};
+use super::{all_online, await_event, builder, ids, is_online, one_leader};
 use crate::tickets::{DOOR, For, SAFE, in_secs, large_ticket, pass, ticket};
 
 fn join(node: &Network) -> Group<Counter> {
@@ -22,7 +22,7 @@ fn give(node: &Network, until: Expiration) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn without_all_tickets_there_is_no_bond_and_who_has_none_runs_alone(nodes: [Network; 5]) {
+async fn member_without_all_tickets_is_not_bonded_and_runs_alone(nodes: [Network; 5]) {
     let joined =
         |node: &Network| builder(node).require_ticket(For(DOOR)).require_ticket(For(SAFE)).join();
     let give = |node: &Network, class, until| {
@@ -49,7 +49,7 @@ async fn without_all_tickets_there_is_no_bond_and_who_has_none_runs_alone(nodes:
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_gets_its_ticket_later_is_let_in_then(nodes: [Network; 2]) {
+async fn member_is_admitted_when_its_ticket_arrives(nodes: [Network; 2]) {
     give(&nodes[0], Expiration::Never);
     let groups = nodes.each_ref().map(join);
     all_online(&groups).await;
@@ -62,7 +62,7 @@ async fn who_gets_its_ticket_later_is_let_in_then(nodes: [Network; 2]) {
 
 /// The leader hears of it from the third, and cannot fetch it.
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_ticket_that_is_announced_and_never_comes_is_none(nodes: [Network; 3]) {
+async fn announced_ticket_that_never_arrives_does_not_count(nodes: [Network; 3]) {
     nodes.iter().for_each(|node| give(node, Expiration::Never));
     // Nobody is taken out for his silence.
     let mut consensus = ConsensusConfig::fast();
@@ -79,7 +79,7 @@ async fn a_ticket_that_is_announced_and_never_comes_is_none(nodes: [Network; 3])
     nodes[1].discovery().replace_ticket(large).unwrap();
     let begun = Instant::now();
     let removed = GroupEvent::MemberRemoved(ids(&nodes)[1], MembershipReason::TicketEnded);
-    told(&mut events, removed).await;
+    await_event(&mut events, removed).await;
     assert!((secs(10)..secs(20)).contains(&begun.elapsed()), "{:?}", begun.elapsed());
 }
 
@@ -88,7 +88,8 @@ async fn removed(nodes: &[Network; 3], groups: &[Group<Counter>], out: usize) {
     let ids = ids(nodes);
     let leader = groups.iter().position(Group::is_leader).unwrap();
     let mut events = groups[leader].events();
-    told(&mut events, GroupEvent::MemberRemoved(ids[out], MembershipReason::TicketEnded)).await;
+    await_event(&mut events, GroupEvent::MemberRemoved(ids[out], MembershipReason::TicketEnded))
+        .await;
     let gone = || {
         groups[out].bonds().is_empty()
             && groups.iter().all(|group| !group.bonds().contains_peer(&ids[out]))
@@ -112,7 +113,7 @@ async fn ready(nodes: &[Network; 3], groups: &[Group<Counter>], out: usize) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_loses_its_ticket_is_removed_and_its_bonds_end(nodes: [Network; 3]) {
+async fn member_that_loses_its_ticket_is_removed_and_its_bonds_end(nodes: [Network; 3]) {
     nodes.iter().for_each(|node| give(node, Expiration::Never));
     let groups = nodes.each_ref().map(join);
     ready(&nodes, &groups, 1).await;
@@ -121,7 +122,7 @@ async fn who_loses_its_ticket_is_removed_and_its_bonds_end(nodes: [Network; 3]) 
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn whose_ticket_expires_is_removed_clocks_that_differ_allowed_for(nodes: [Network; 3]) {
+async fn member_with_an_expired_ticket_is_removed_after_the_clock_leeway(nodes: [Network; 3]) {
     for (place, node) in nodes.iter().enumerate() {
         give(node, if place == 1 { in_secs(60) } else { Expiration::Never });
     }
@@ -137,7 +138,7 @@ async fn whose_ticket_expires_is_removed_clocks_that_differ_allowed_for(nodes: [
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_leader_that_loses_its_ticket_is_replaced_and_removed(nodes: [Network; 3]) {
+async fn leader_that_loses_its_ticket_is_replaced_and_removed(nodes: [Network; 3]) {
     nodes.iter().for_each(|node| give(node, Expiration::Never));
     let groups = nodes.each_ref().map(join);
     all_online(&groups).await;
@@ -161,7 +162,7 @@ fn is_cut_off(groups: &[Group<Counter>], ids: &[PeerId], out: usize) -> bool {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_voter_that_a_strict_group_cannot_lose_is_barred(nodes: [Network; 4]) {
+async fn voter_that_a_strict_group_cannot_lose_is_barred(nodes: [Network; 4]) {
     nodes.iter().for_each(|node| give(node, Expiration::Never));
     let ids = ids(&nodes);
     let mut groups: Vec<_> = nodes[..3].iter().map(join_three).collect();
@@ -171,7 +172,7 @@ async fn a_voter_that_a_strict_group_cannot_lose_is_barred(nodes: [Network; 4]) 
     let mut events = groups[leader].events();
     nodes[out].discovery().remove_tickets_of(DOOR);
     let barred = GroupEvent::VoterBarred(ids[out], MembershipReason::TicketEnded);
-    told(&mut events, barred.clone()).await;
+    await_event(&mut events, barred.clone()).await;
     eventually(secs(5), "the end of its bonds", || is_cut_off(&groups, &ids, out)).await;
     within(secs(5), "a command", groups[leader].execute(1)).await.unwrap();
     eventually(secs(5), "its notice", || !is_online(&groups[out])).await;
@@ -187,10 +188,11 @@ async fn a_voter_that_a_strict_group_cannot_lose_is_barred(nodes: [Network; 4]) 
     }
     // Without it once more: the next member takes its place.
     nodes[out].discovery().remove_tickets_of(DOOR);
-    told(&mut events, barred).await;
+    await_event(&mut events, barred).await;
     groups.push(join_three(&nodes[3]));
-    told(&mut events, GroupEvent::VoterAdded(ids[3], MembershipReason::Replacement)).await;
-    told(&mut events, GroupEvent::MemberRemoved(ids[out], MembershipReason::TicketEnded)).await;
+    await_event(&mut events, GroupEvent::VoterAdded(ids[3], MembershipReason::Replacement)).await;
+    await_event(&mut events, GroupEvent::MemberRemoved(ids[out], MembershipReason::TicketEnded))
+        .await;
     pass(secs(5)).await;
     assert!(is_cut_off(&groups, &ids, out));
 }
@@ -210,8 +212,8 @@ async fn without_a_quorum_of_valid_tickets_the_group_is_offline_until_they_are_r
     // The leeway is 50 s.
     pass(secs(90)).await;
     for events in &mut events {
-        told(events, GroupEvent::TicketsExpired).await;
-        told(events, GroupEvent::Offline).await;
+        await_event(events, GroupEvent::TicketsExpired).await;
+        await_event(events, GroupEvent::Offline).await;
     }
     for group in &groups {
         assert!(!is_online(group));
@@ -234,7 +236,7 @@ async fn without_a_quorum_of_valid_tickets_the_group_is_offline_until_they_are_r
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn nobody_judges_himself_in_a_group_of_one(node: Network) {
+async fn lone_member_does_not_validate_its_own_ticket(node: Network) {
     give(&node, in_secs(5));
     let group = join(&node);
     let mut events = group.events();
@@ -247,7 +249,7 @@ async fn nobody_judges_himself_in_a_group_of_one(node: Network) {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 5)]
-async fn a_leader_without_a_ticket_hands_on_to_one_with_a_ticket(nodes: [Network; 5]) {
+async fn leader_without_a_ticket_hands_on_to_one_with_a_ticket(nodes: [Network; 5]) {
     nodes.iter().for_each(|node| give(node, Expiration::Never));
     let groups: Vec<_> = nodes
         .iter()
@@ -288,7 +290,7 @@ impl TicketValidator for NotBefore {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_ticket_that_is_good_from_now_on_is_as_good_as_any(nodes: [Network; 3]) {
+async fn ticket_that_is_valid_from_now_is_accepted(nodes: [Network; 3]) {
     let give = |node: &Network| {
         let ticket = Ticket::new(DOOR, encoding::encode(&in_secs(-1)).unwrap());
         node.discovery().replace_ticket(ticket).unwrap();
@@ -305,7 +307,7 @@ async fn a_ticket_that_is_good_from_now_on_is_as_good_as_any(nodes: [Network; 3]
     pass(secs(30)).await;
     assert!(groups.iter().all(|group| is_online(group) && group.bonds().len() == 2));
     for events in &mut events {
-        let told = events.try_recv();
-        assert!(told.is_err(), "{told:?}");
+        let reported = events.try_recv();
+        assert!(reported.is_err(), "{reported:?}");
     }
 }

@@ -27,7 +27,7 @@ attacks! {
     silent_connections_harm_nobody: SilentConnections,
     slow_hellos_harm_nobody: SlowHello,
     noise_in_a_hello_harms_nobody: BodiesGarbage,
-    a_crowd_harms_nobody: Crowd,
+    connection_flood_harms_nobody: Crowd,
     noise_on_streams_harms_nobody: StreamGarbage,
     half_open_streams_harm_nobody: HalfOpenStreams,
     noise_between_lanes_harms_nobody: SignalGarbage,
@@ -35,14 +35,14 @@ attacks! {
     noise_on_the_log_lane_harms_nobody: LogGarbage,
     consumers_that_never_read_harm_nobody: NeverReads,
     consumers_that_never_acknowledge_harm_nobody: NeverAcknowledges,
-    consumers_that_talk_nonsense_harm_nobody: WordGarbage,
+    malformed_consumer_messages_harm_nobody: WordGarbage,
     lying_producers_harm_nobody: LyingProducer,
     producers_that_never_finish_harm_nobody: BegunDatums,
     hostile_acceptors_harm_nobody: HostileAcceptor,
     lies_in_syncs_harm_nobody: SyncLies,
     syncs_out_of_turn_harm_nobody: SyncTurns,
     floods_of_entries_harm_nobody: SyncFlood,
-    summaries_of_phantoms_harm_nobody: SyncPhantoms,
+    summaries_of_nonexistent_peers_harm_nobody: SyncPhantoms,
     lies_in_gossip_harm_nobody: GossipLies,
     floods_of_gossip_harm_nobody: GossipFlood,
     hostile_files_and_links_harm_nobody: LocalFiles,
@@ -60,6 +60,6 @@ fn harms_nobody(attack: Attack) {
         .unwrap_or_else(|error| panic!("{attack}: {error:#}"));
     println!("{outcome}\n    refused: {}", outcome.refused);
     let expected = attack.expected();
-    assert!(outcome.took_place(), "{attack}: {expected:?} was not counted: {outcome:?}");
+    assert!(outcome.was_exercised(), "{attack}: {expected:?} was not counted: {outcome:?}");
     assert!(outcome.is_small(), "{attack}: the node took too much memory: {outcome:?}");
 }

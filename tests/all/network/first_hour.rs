@@ -35,18 +35,18 @@ fn lines(log: &NodeLog) -> Vec<String> {
 }
 
 #[track_caller]
-fn assert_said(log: &NodeLog, count: usize, words: &str) {
+fn assert_logged(log: &NodeLog, count: usize, words: &str) {
     assert_eq!(log.count(words), count, "{words}:\n{}", lines(log).join("\n"));
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_has_nobody_at_the_other_end_says_so_once(nodes: [Network; 2]) {
+async fn stream_without_a_peer_logs_it_once(nodes: [Network; 2]) {
     let log = NodeLog::listen_at(Level::INFO);
     let producer = older::Greeting::producer(&nodes[0]);
     let named = nodes[0].streams().consumer::<u64>().with_stream_id("first.numbers").build();
     sleep(secs(60)).await;
-    assert_said(&log, 1, "\"first.greeting\" has no consumer yet (1 other node in \"");
-    assert_said(&log, 1, "\"first.numbers\" has no producer yet (1 other node in \"");
+    assert_logged(&log, 1, "\"first.greeting\" has no consumer yet (1 other node in \"");
+    assert_logged(&log, 1, "\"first.numbers\" has no producer yet (1 other node in \"");
 
     let mut consumer = older::Greeting::consumer(&nodes[1]);
     let greeting = older::Greeting { text: "hello".into() };
@@ -54,35 +54,35 @@ async fn who_has_nobody_at_the_other_end_says_so_once(nodes: [Network; 2]) {
     assert_eq!(within(secs(20), "its arrival", consumer.next()).await, Some(greeting));
     drop(consumer);
     sleep(secs(60)).await;
-    assert_said(&log, 1, "\"first.greeting\" has no consumer any more");
-    assert_said(&log, 3, "first.");
+    assert_logged(&log, 1, "\"first.greeting\" has no consumer any more");
+    assert_logged(&log, 3, "first.");
     drop(named);
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_is_alone_is_told_what_the_others_need([node]: [Network; 1]) {
+async fn lone_node_logs_how_to_connect([node]: [Network; 1]) {
     let log = NodeLog::listen_at(Level::INFO);
     let _consumer = older::Greeting::consumer(&node);
     sleep(secs(6)).await;
-    assert_said(&log, 1, "has no producer yet (0 other nodes in \"");
-    assert_said(&log, 1, "the same network name and secret");
+    assert_logged(&log, 1, "has no producer yet (0 other nodes in \"");
+    assert_logged(&log, 1, "the same network name and secret");
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn both_ends_say_that_their_types_differ([a, b]: [Network; 2]) {
+async fn both_ends_log_a_schema_mismatch([a, b]: [Network; 2]) {
     let log = NodeLog::listen_at(Level::INFO);
     let _producer = older::Greeting::producer(&a);
     let _consumers = [newer::Greeting::consumer(&b), newer::Greeting::consumer(&b)];
     sleep(secs(120)).await;
     let (sender, receiver) = (a.local().id().fmt_short(), b.local().id().fmt_short());
-    assert_said(&log, 1, &format!("\"first.greeting\" is not sent to {receiver}"));
-    assert_said(&log, 2, &format!("\"first.greeting\" is not received from {sender}"));
-    assert_said(&log, 2, "`Greeting.lang` is no field at the producer and a string here");
-    assert_said(&log, 3, "first.greeting");
+    assert_logged(&log, 1, &format!("\"first.greeting\" is not sent to {receiver}"));
+    assert_logged(&log, 2, &format!("\"first.greeting\" is not received from {sender}"));
+    assert_logged(&log, 2, "`Greeting.lang` is no field at the producer and a string here");
+    assert_logged(&log, 3, "first.greeting");
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn who_is_refused_or_finds_nobody_fit_says_so(nodes: [Network; 3]) {
+async fn refusal_and_lack_of_a_matching_peer_are_logged(nodes: [Network; 3]) {
     let log = NodeLog::listen();
     let choosy = nodes[0].streams().producer::<u64>().with_stream_id("first.choosy");
     let choosy = choosy.require(|_| false).build().unwrap();
@@ -91,16 +91,16 @@ async fn who_is_refused_or_finds_nobody_fit_says_so(nodes: [Network; 3]) {
     let _samples: Vec<_> = samples().collect();
     let _picky = nodes[0].streams().consumer::<older::Greeting>().require(|_| false).build();
     sleep(secs(120)).await;
-    assert_said(&log, 1, "\"first.choosy\" is not received from");
-    assert_said(&log, 1, "the producer does not admit this node; see the conditions and tickets");
-    assert_said(&log, 1, "\"first.choosy\" has no consumer yet: refused ");
+    assert_logged(&log, 1, "\"first.choosy\" is not received from");
+    assert_logged(&log, 1, "the producer does not admit this node; see the conditions and tickets");
+    assert_logged(&log, 1, "\"first.choosy\" has no consumer yet: refused ");
     let none_fits = "\"first.greeting\" has no producer yet: 2 in the catalog, and none satisfies";
-    assert_said(&log, 1, none_fits);
+    assert_logged(&log, 1, none_fits);
     drop(choosy);
 }
 
 #[tokio::test(flavor = "current_thread")]
-async fn who_is_not_let_into_the_network_says_so_once() {
+async fn node_refused_by_the_network_logs_it_once() {
     let log = NodeLog::listen();
     let name = unique_name();
     let strict = lone(&name).require_ticket(SharedKey::new("a secret")).build().await.unwrap();
@@ -109,11 +109,11 @@ async fn who_is_not_let_into_the_network_says_so_once() {
         stranger.discovery().sync_with(strict.local().addr()).await.unwrap_err();
     }
     let by = strict.local().id().fmt_short();
-    assert_said(&log, 1, &format!("not let in by {by}: it requires a ticket"));
+    assert_logged(&log, 1, &format!("not let in by {by}: it requires a ticket"));
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn a_shared_key_lets_in_whoever_knows_it([a, b]: [Network; 2]) {
+async fn shared_key_admits_every_holder([a, b]: [Network; 2]) {
     let key = SharedKey::new("a secret of both");
     let producer = a.streams().producer::<u64>().with_stream_id("first.members");
     let producer = producer.require_ticket(key.clone()).build().unwrap();

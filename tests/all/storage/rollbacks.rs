@@ -9,14 +9,14 @@ use mosaik_tests::secs;
 use tokio::time::sleep;
 
 use super::{copy, count, files, on_disks, roles};
-use crate::groups::{is_online, told};
+use crate::groups::{await_event, is_online};
 
 pub(super) const REFUSED: GroupEvent = GroupEvent::Left { reason: LeaveReason::RolledBack };
 
 /// Only the leader and the rolled back member had the last commands. With the third member, it would
 /// form a quorum that lacks them.
 #[test]
-fn a_rolled_back_member_forms_no_quorum_with_a_follower_that_has_restarted_too() {
+fn rolled_back_member_forms_no_quorum_with_a_follower_that_has_restarted_too() {
     on_disks(3, async |disks| {
         let mut groups = disks.online().await;
         let ([leader, rolled, witness], old) = (roles(&groups), disks.root.path().join("old"));
@@ -31,7 +31,7 @@ fn a_rolled_back_member_forms_no_quorum_with_a_follower_that_has_restarted_too()
         copy(&old, &disks.store(rolled));
         groups[witness] = disks.rejoin(witness).await;
         groups[rolled] = disks.rejoin(rolled).await;
-        told(&mut groups[rolled].events(), REFUSED).await;
+        await_event(&mut groups[rolled].events(), REFUSED).await;
         sleep(secs(30)).await;
         assert!(!groups.iter().any(is_online));
         disks.crash(rolled).await;
@@ -42,7 +42,7 @@ fn a_rolled_back_member_forms_no_quorum_with_a_follower_that_has_restarted_too()
 }
 
 #[test]
-fn a_copy_from_the_same_start_is_refused_and_replaced() {
+fn copy_from_the_same_start_is_refused_and_replaced() {
     on_disks(3, async |disks| {
         let groups = disks.online().await;
         let ([leader, rolled, _], old) = (roles(&groups), disks.root.path().join("old"));
@@ -52,16 +52,16 @@ fn a_copy_from_the_same_start_is_refused_and_replaced() {
         disks.crash(rolled).await;
         copy(&old, &disks.store(rolled));
         let (mut changes, member) = (groups[leader].events(), disks.rejoin(rolled).await);
-        told(&mut member.events(), REFUSED).await;
+        await_event(&mut member.events(), REFUSED).await;
         let id = disks.nodes[rolled].local().id();
-        told(&mut changes, GroupEvent::MemberRemoved(id, MembershipReason::Restarted)).await;
+        await_event(&mut changes, GroupEvent::MemberRemoved(id, MembershipReason::Restarted)).await;
         disks.nodes.crash(leader);
         assert_eq!(count(&member, 1).await, 4);
     });
 }
 
 #[test]
-fn a_copy_under_another_key_does_not_start() {
+fn copy_under_another_key_does_not_start() {
     on_disks(1, async |disks| {
         count(&disks.member(0).join(), 1).await;
         disks.crash(0).await;
@@ -76,7 +76,7 @@ fn a_copy_under_another_key_does_not_start() {
 }
 
 #[test]
-fn voters_that_a_later_member_refutes_keep_their_logs_and_found_nothing() {
+fn voters_refuted_by_a_later_member_keep_their_logs_and_do_not_refound() {
     on_disks(4, async |disks| {
         let old = [0, 1, 2].map(|at| disks.root.path().join(format!("old-{at}")));
         count(&disks.online().await[0], 5).await;
@@ -92,7 +92,7 @@ fn voters_that_a_later_member_refutes_keep_their_logs_and_found_nothing() {
         let mut groups = Vec::new();
         for at in 0..3 {
             groups.push(disks.rejoin(at).await);
-            told(&mut groups[at].events(), REFUSED).await;
+            await_event(&mut groups[at].events(), REFUSED).await;
         }
         disks.crash(3).await;
         sleep(secs(60)).await;

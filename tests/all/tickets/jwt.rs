@@ -173,18 +173,18 @@ fn our_tokens_pass_in_pyjwt() {
         entry
     });
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/jwt/pyjwt.py");
-    let mut judge = Command::new(python);
-    judge.args([script, "check"]).stdin(Stdio::piped()).stdout(Stdio::piped());
-    let mut judge = judge.spawn().unwrap();
-    write!(judge.stdin.take().unwrap(), "{}", json!(tokens)).unwrap();
-    let output = judge.wait_with_output().unwrap();
+    let mut checker = Command::new(python);
+    checker.args([script, "check"]).stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut checker = checker.spawn().unwrap();
+    write!(checker.stdin.take().unwrap(), "{}", json!(tokens)).unwrap();
+    let output = checker.wait_with_output().unwrap();
     let passed = String::from_utf8(output.stdout).unwrap();
     assert!(output.status.success());
     assert_eq!(passed.lines().collect::<Vec<_>>(), ALGORITHMS.map(JwtAlgorithm::name));
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn members_come_stay_and_go_by_their_tokens(nodes: [Network; 2]) {
+async fn membership_follows_tokens(nodes: [Network; 2]) {
     let log = NodeLog::listen_at(Level::INFO);
     let [desk, ann] = nodes;
     let key = EdDsaSigningKey::from_bytes([4; 32]);
@@ -248,7 +248,7 @@ async fn members_come_stay_and_go_by_their_tokens(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
-async fn groups_and_functions_go_by_tokens_as_well(nodes: [Network; 2]) {
+async fn groups_and_functions_enforce_tokens(nodes: [Network; 2]) {
     let key = Es256SigningKey::random();
     let members = Jwt::with_key(key.verifying_key());
     let office = JwtTicketBuilder::new(key);
