@@ -9,22 +9,22 @@ use hyper::{
     Request, Response, StatusCode,
     body::{Frame, Incoming},
     header::{self, HeaderName, HeaderValue},
-    server::conn::http1,
     service::service_fn,
 };
-use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::{
-    net::{TcpListener, TcpStream},
-    sync::{Notify, Semaphore},
-    time::{sleep, timeout},
-};
+use tokio::{net::TcpListener, sync::Notify, time::timeout};
 
 use super::{
     assets,
     feeds::{ConsoleFeeds, KEEP_ALIVE},
     guard::{RequestGuard, RequestVerdict, parameter},
 };
-use crate::{id::UniqueId, system::tasks::Tasks};
+use crate::{
+    id::UniqueId,
+    system::{
+        http::{self, HttpStream},
+        tasks::Tasks,
+    },
+};
 
 /// The most concurrent connections; a page has up to two while it is visible. Further ones are
 /// closed.
@@ -33,8 +33,6 @@ const MAX_CLIENTS: usize = 128;
 const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
 /// The largest request head, and the most bytes that wait for a client.
 const MAX_BUFFER_BYTES: usize = 64 * 1024;
-/// The pause after a failed accept, for example with too many open files.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The page may load nothing from elsewhere, run no inline script, and be framed by no other page.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
@@ -47,28 +45,21 @@ pub(super) struct ConsoleSite {
     pub(super) feeds: ConsoleFeeds,
 }
 
-/// Answers clients, each in a task of its own, for ever.
+/// Serves clients for ever.
 pub(super) async fn run(listener: TcpListener, site: Arc<ConsoleSite>, tasks: Tasks) {
-    let slots = Arc::new(Semaphore::new(MAX_CLIENTS));
-    loop {
-        match listener.accept().await {
-            Ok((stream, _)) => {
-                let Ok(slot) = slots.clone().try_acquire_owned() else { continue };
-                let site = site.clone();
-                tasks.spawn("console.client", async move {
-                    answer(stream, &site).await;
-                    drop(slot);
-                });
-            }
-            Err(error) => {
-                tracing::debug!(%error, "cannot accept a client of the console");
-                sleep(ACCEPT_PAUSE).await;
-            }
-        }
-    }
+    let serve = |stream| serve_client(stream, site.clone());
+    http::accept_loop(
+        &listener,
+        &tasks,
+        "console.client",
+        "a client of the console",
+        MAX_CLIENTS,
+        serve,
+    )
+    .await;
 }
 
-async fn answer(stream: TcpStream, site: &ConsoleSite) {
+async fn serve_client(stream: HttpStream, site: Arc<ConsoleSite>) {
     let progress = Arc::new(Notify::new());
     let service = service_fn(|request| {
         let progress = progress.clone();
@@ -80,12 +71,8 @@ async fn answer(stream: TcpStream, site: &ConsoleSite) {
     });
     // A feed has a frame at least every `KEEP_ALIVE`, but is polled only while its client reads.
     let stalled = async { while timeout(3 * KEEP_ALIVE, progress.notified()).await.is_ok() {} };
-    let serving = http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(HEAD_TIMEOUT)
-        .max_buf_size(MAX_BUFFER_BYTES)
-        .keep_alive(false)
-        .serve_connection(TokioIo::new(stream), service);
+    let serving =
+        http::connection(HEAD_TIMEOUT, MAX_BUFFER_BYTES).serve_connection(stream, service);
     tokio::select! {
         served = serving => if let Err(error) = served {
             tracing::debug!(%error, "a client of the console has gone");

@@ -27,7 +27,7 @@ mod report;
 mod server;
 mod survey;
 
-use std::{fmt, sync::Arc};
+use std::sync::Arc;
 
 pub(crate) use self::server::InspectParts;
 use self::server::InspectServer;
@@ -65,18 +65,13 @@ pub use crate::{
 /// A peer is named by its id or its address, and is dialled if need be. A request times out after
 /// 15 s without a response. All futures are cancel safe, except that a change that was sent may
 /// still take effect.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Inspector {{ .. }}")]
 pub struct Inspector(Arc<InspectServer>);
 
 impl Inspector {
     /// Starts to serve the requests of peers.
     pub(crate) fn start(parts: InspectParts) -> Self {
         Self(InspectServer::start(parts))
-    }
-}
-
-impl fmt::Debug for Inspector {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Inspector").finish_non_exhaustive()
     }
 }

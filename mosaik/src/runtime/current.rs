@@ -1,6 +1,6 @@
 //! The process-wide network of a program whose body does not take ownership of it.
 
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 
 use crate::{Network, util::sync::Mutex};
 
@@ -11,7 +11,7 @@ pub(super) struct CurrentNetworkGuard(());
 
 impl CurrentNetworkGuard {
     pub(super) fn set(network: Arc<Network>) -> Self {
-        *lock() = Some(network);
+        *CURRENT.lock() = Some(network);
         Self(())
     }
 }
@@ -19,7 +19,7 @@ impl CurrentNetworkGuard {
 impl Drop for CurrentNetworkGuard {
     fn drop(&mut self) {
         // Release the lock first: this may drop the last reference to the network.
-        let network = lock().take();
+        let network = CURRENT.lock().take();
         drop(network);
     }
 }
@@ -48,10 +48,6 @@ impl Network {
     /// As [`Network::current`]; `None` where that would panic.
     #[must_use]
     pub fn try_current() -> Option<Arc<Self>> {
-        lock().clone()
+        CURRENT.lock().clone()
     }
-}
-
-fn lock() -> MutexGuard<'static, Option<Arc<Network>>> {
-    CURRENT.lock()
 }

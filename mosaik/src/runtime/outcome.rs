@@ -13,12 +13,18 @@ use std::{
 /// Method lookup resolves `exit_code` through `Deref` to the first of three levels whose bounds
 /// hold: a `Send` error, any other error, or any `Termination`. This lets the expansion print an
 /// error's causes without knowing its type.
+#[derive(derive_more::Debug)]
+#[debug("Outcome")]
 pub struct Outcome<R>(LocalOutcome<R>);
 
 /// The second level: an error that is not `Send`.
+#[derive(derive_more::Debug)]
+#[debug("LocalOutcome")]
 pub struct LocalOutcome<R>(AnyOutcome<R>);
 
 /// The third level: anything else.
+#[derive(derive_more::Debug)]
+#[debug("AnyOutcome")]
 pub struct AnyOutcome<R>(Cell<Option<ProgramEnd<R>>>);
 
 enum ProgramEnd<R> {
@@ -88,17 +94,6 @@ impl<R> Deref for LocalOutcome<R> {
         &self.0
     }
 }
-
-macro_rules! opaque {
-    ($($name:ident),*) => {$(
-        impl<R> fmt::Debug for $name<R> {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str(stringify!($name))
-            }
-        }
-    )*};
-}
-opaque!(Outcome, LocalOutcome, AnyOutcome);
 
 /// A valid return type of a `#[mosaik::main]` function.
 #[diagnostic::on_unimplemented(

@@ -2,7 +2,6 @@
 
 use std::{
     cell::RefCell,
-    fmt,
     marker::PhantomData,
     sync::{
         Arc,
@@ -17,7 +16,8 @@ use tokio::time::Instant;
 /// The source of wall-clock time for all code that signs, validates or displays a date.
 ///
 /// Intervals and deadlines do not come from here but from `tokio::time`.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Clock({:?})", self.now())]
 pub(crate) struct Clock(Arc<dyn Fn() -> DateTime<Utc> + Send + Sync>);
 
 impl Clock {
@@ -93,10 +93,4 @@ impl Drop for ClockScope {
 /// Converts a duration, saturating at the end of chrono's range (292 million years).
 pub(crate) fn to_delta(span: Duration) -> TimeDelta {
     TimeDelta::from_std(span).unwrap_or(TimeDelta::MAX)
-}
-
-impl fmt::Debug for Clock {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Clock").field(&self.now()).finish()
-    }
 }

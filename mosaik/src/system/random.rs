@@ -1,13 +1,14 @@
 //! The node's source of randomness: one seed, from the system or from a test.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use rand::{Rng, RngExt, SeedableRng, rngs::StdRng};
 
 use crate::util::sync::Mutex;
 
 /// A shared, seedable generator (ChaCha, cryptographically strong when the seed is).
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Random")]
 pub(crate) struct Random(Arc<Mutex<StdRng>>);
 
 impl Random {
@@ -50,12 +51,6 @@ impl Random {
         let jitter = jitter.clamp(0.0, 1.0);
         let factor = self.with(|rng| rng.random_range(1.0 - jitter..=1.0 + jitter));
         Duration::try_from_secs_f64(interval.as_secs_f64() * factor).unwrap_or(Duration::MAX)
-    }
-}
-
-impl fmt::Debug for Random {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Random")
     }
 }
 

@@ -17,6 +17,7 @@ pub(crate) const EXACT: &str = "MOSAIK_EXACT_TEXT";
 pub const KEY_FILE_MIB: u64 = 1;
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
+const LINE_END: [char; 2] = ['\r', '\n'];
 const QUOTES: [(char, char); 4] = [('"', '"'), ('\'', '\''), ('“', '”'), ('‘', '’')];
 
 /// Reads a file of a secret, a key or a ticket. See [`read`].
@@ -60,7 +61,7 @@ pub fn clean(text: &str) -> &str {
 /// Returns a file's text without the byte order mark and the line end that editors add.
 #[must_use]
 pub fn content(text: &str) -> &str {
-    text.trim_start_matches(BYTE_ORDER_MARK).trim_end_matches(['\r', '\n'])
+    text.trim_start_matches(BYTE_ORDER_MARK).trim_end_matches(LINE_END)
 }
 
 /// Returns the [clean] form of a path, unless something exists under the given one.
@@ -140,11 +141,23 @@ pub fn secret(
     }
 }
 
+/// Reads the [secret] in a file, without the line end that editors add. With `keeps_mark`, a byte
+/// order mark counts as part of the secret: it is kept if `is_exact`, and else causes a warning.
+pub(crate) fn read_secret(
+    path: &Path,
+    keeps_mark: bool,
+    is_exact: impl FnOnce() -> io::Result<bool>,
+    warn: impl FnOnce(String),
+) -> io::Result<String> {
+    let text = read_file(path)?;
+    let text = if keeps_mark { text.trim_end_matches(LINE_END) } else { content(&text) };
+    secret(path.display(), text, is_exact()?, warn)
+}
+
 /// Reads the [secret] in a file, and logs what is dropped from it. An error names the file.
 pub(crate) fn secret_file(given: &Path) -> io::Result<String> {
     let (path, warn) = (path(given), |warning| tracing::warn!("{warning}"));
-    let read = || secret(path.display(), content(&read_file(&path)?), is_exact()?, warn);
-    read().map_err(|error| {
+    read_secret(&path, false, is_exact, warn).map_err(|error| {
         io::Error::new(error.kind(), format!("cannot read {}: {error}", path.display()))
     })
 }

@@ -1,11 +1,6 @@
 //! The interface between a node's components and its metrics sampler.
 
-use std::{
-    borrow::Cow,
-    collections::BTreeMap,
-    fmt,
-    sync::{Arc, MutexGuard},
-};
+use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
 
 use super::Metric;
 use crate::{
@@ -74,12 +69,12 @@ impl Sample {
 }
 
 /// Counts rare events by reason. Reasons come from a fixed set in the code, never from the wire.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub(crate) struct Reasons(Mutex<BTreeMap<&'static str, u64>>);
 
 impl Reasons {
     pub(crate) fn count(&self, reason: &'static str) {
-        *self.lock().entry(reason).or_default() += 1;
+        *self.0.lock().entry(reason).or_default() += 1;
     }
 
     pub(crate) fn sample(
@@ -88,18 +83,8 @@ impl Reasons {
         metric: &'static Metric,
         stream: Option<StreamId>,
     ) {
-        for (reason, count) in &*self.lock() {
+        for (reason, count) in &*self.0.lock() {
             sample.of_reason(stream, metric, *reason, *count);
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<&'static str, u64>> {
-        self.0.lock()
-    }
-}
-
-impl fmt::Debug for Reasons {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_map().entries(&*self.lock()).finish()
     }
 }

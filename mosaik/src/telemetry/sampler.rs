@@ -44,7 +44,8 @@ struct GaugeTotal {
 }
 
 /// Registers short-lived metric sources with the node's sampler.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Meters")]
 pub(crate) struct Meters(mpsc::UnboundedSender<Arc<dyn Metered>>);
 
 impl Meters {
@@ -56,17 +57,15 @@ impl Meters {
     }
 }
 
-impl fmt::Debug for Meters {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Meters")
-    }
-}
-
 /// Reads a node's sources and publishes what they hold.
+#[derive(derive_more::Debug)]
 pub(crate) struct Sampler {
     labels: Vec<Label>,
+    #[debug(skip)]
     added: mpsc::UnboundedReceiver<Arc<dyn Metered>>,
+    #[debug(skip)]
     sampled: Vec<SampledSource>,
+    #[debug(skip)]
     rounds: u64,
 }
 
@@ -146,12 +145,6 @@ impl Drop for Sampler {
         self.round();
         let labels = &self.labels;
         self.sampled.iter_mut().for_each(|sampled| sampled.retire(labels, |_| true));
-    }
-}
-
-impl fmt::Debug for Sampler {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Sampler").field("labels", &self.labels).finish_non_exhaustive()
     }
 }
 

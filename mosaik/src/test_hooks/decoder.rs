@@ -1,15 +1,17 @@
 //! A decoder wrapped for fuzzing. Each subsystem lists its own.
 
-use std::fmt;
-
 /// A decoder and its seed inputs.
+#[derive(derive_more::Debug)]
 pub struct Decoder {
     /// The name, as `subsystem/format`.
     pub name: &'static str,
     /// Inputs that it accepts.
+    #[debug(skip)]
     pub samples: Vec<Vec<u8>>,
     /// Well-formed inputs that exceed a size or depth limit. They are too large to mutate.
+    #[debug(skip)]
     pub refused: Vec<Vec<u8>>,
+    #[debug(skip)]
     decode: fn(&[u8]) -> bool,
 }
 
@@ -29,12 +31,6 @@ impl Decoder {
     /// Runs the decoder and returns true if it accepts the bytes.
     pub fn run(&self, bytes: &[u8]) -> bool {
         (self.decode)(bytes)
-    }
-}
-
-impl fmt::Debug for Decoder {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Decoder").field("name", &self.name).finish_non_exhaustive()
     }
 }
 

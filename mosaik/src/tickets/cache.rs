@@ -1,7 +1,7 @@
 //! The cache of verified ticket contents. Peers are validated repeatedly, and a signature check
 //! takes as long as a thousand comparisons.
 
-use std::{collections::HashMap, fmt, mem, sync::Arc};
+use std::{collections::HashMap, mem, sync::Arc};
 
 use crate::util::sync::Mutex;
 
@@ -15,6 +15,8 @@ const MAX_LENGTH: usize = 8 * 1024;
 
 /// Keeps what was read from tickets, by the blake3 hash of their bytes. It bounds its memory, and holds
 /// nothing that the tickets do not say themselves.
+#[derive(derive_more::Debug)]
+#[debug("Cache {{ .. }}")]
 pub(super) struct Cache<T>(Mutex<Generations<T>>);
 
 /// Two generations of results. A full one pushes the older out; a hit moves to the newer.
@@ -86,12 +88,6 @@ impl<T> Default for Cache<T> {
 impl<T> Default for Generations<T> {
     fn default() -> Self {
         Self { changes: 0, recent: HashMap::new(), earlier: HashMap::new(), bytes: 0 }
-    }
-}
-
-impl<T> fmt::Debug for Cache<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Cache").finish_non_exhaustive()
     }
 }
 

@@ -44,7 +44,8 @@ const EMPTY: &str = "the secret of the shared key is empty: use at least 16 rand
 /// # Ok(())
 /// # }
 /// ```
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("SharedKey {{ .. }}")]
 pub struct SharedKey {
     key: [u8; 32],
     is_empty: bool,
@@ -134,13 +135,6 @@ fn expiration_in(content: &[u8]) -> Option<Expiration> {
     match i64::from_le_bytes(content.strip_prefix(&[FORM])?.try_into().ok()?) {
         NEVER => Some(Expiration::Never),
         micros => DateTime::from_timestamp_micros(micros).map(Expiration::At),
-    }
-}
-
-/// Omits the key.
-impl std::fmt::Debug for SharedKey {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("SharedKey").finish_non_exhaustive()
     }
 }
 

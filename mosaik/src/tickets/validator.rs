@@ -115,9 +115,10 @@ pub(crate) fn required(validator: impl TicketValidator) -> Arc<dyn TicketValidat
 }
 
 /// A validator under another name, see [`TicketValidator::named`].
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
 pub struct Named<V> {
     name: String,
+    #[debug(skip)]
     validator: V,
 }
 
@@ -148,12 +149,6 @@ impl<V: TicketValidator> TicketValidator for Named<V> {
 
     fn name(&self) -> Cow<'_, str> {
         self.name.as_str().into()
-    }
-}
-
-impl<V> fmt::Debug for Named<V> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Named").field("name", &self.name).finish_non_exhaustive()
     }
 }
 

@@ -3,8 +3,7 @@
 use std::{
     borrow::Cow,
     collections::BTreeMap,
-    fmt,
-    sync::{Arc, MutexGuard, OnceLock},
+    sync::{Arc, OnceLock},
 };
 
 use super::{InvalidTicket, TicketValidator, required};
@@ -51,12 +50,13 @@ use crate::{
 /// # Ok(())
 /// # }
 /// ```
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
 pub struct TrustZone {
     name: Arc<str>,
     /// The requirements, each a list of alternatives of which one must pass.
     requirements: Vec<Vec<Arc<dyn TicketValidator>>>,
     /// Computed once: each sealed value needs it.
+    #[debug(skip)]
     label: OnceLock<&'static ZoneLabel>,
 }
 
@@ -131,15 +131,6 @@ impl TrustZone {
         let mut validators: Vec<_> = self.requirements.iter().map(requirement).collect();
         validators.sort_by_cached_key(|it| it.signature());
         validators
-    }
-}
-
-impl fmt::Debug for TrustZone {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TrustZone")
-            .field("name", &self.name)
-            .field("requirements", &self.requirements)
-            .finish()
     }
 }
 
@@ -232,19 +223,15 @@ impl Zones {
     /// Defines a zone for everything that is built with its name from now on. It replaces an
     /// earlier zone of that name.
     pub fn define(&self, zone: TrustZone) {
-        let (label, mut table) = (zone.label(), self.table());
+        let (label, mut table) = (zone.label(), self.0.lock());
         table.labels.insert(label.digest, label);
         table.by_name.insert(zone.name.clone(), zone);
-    }
-
-    fn table(&self) -> MutexGuard<'_, ZoneTable> {
-        self.0.lock()
     }
 
     /// The zone of this name.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<TrustZone> {
-        self.table().by_name.get(name).cloned()
+        self.0.lock().by_name.get(name).cloned()
     }
 
     /// Counts what is declassified, for as long as the node holds the zones.
@@ -268,7 +255,7 @@ impl Zones {
             );
         }
         let label = zone.label();
-        self.table().labels.insert(label.digest, label);
+        self.0.lock().labels.insert(label.digest, label);
         zone
     }
 }

@@ -42,7 +42,8 @@ pub(crate) const MAX_ENCODED_BYTES: usize = 16 + 8 + 1 + 2 + MAX_STATE_BYTES;
 /// // `propagator.extract(&trace.to_headers())` reads it.
 /// assert_eq!(trace.to_headers(), headers);
 /// ```
-#[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, derive_more::Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[debug("TraceContext({self})")]
 pub struct TraceContext {
     trace_id: [u8; 16],
     parent_id: [u8; 8],
@@ -156,12 +157,6 @@ fn is_valid_state(state: &str) -> bool {
 impl fmt::Display for TraceContext {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.traceparent())
-    }
-}
-
-impl fmt::Debug for TraceContext {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("TraceContext").field(&format_args!("{self}")).finish()
     }
 }
 

@@ -1,7 +1,6 @@
 //! A stream of values derived from a changing state.
 
 use std::{
-    fmt,
     future::ready,
     pin::Pin,
     task::{Context, Poll},
@@ -16,6 +15,8 @@ use tokio_util::sync::CancellationToken;
 /// The closure runs when the stream is polled, so a slow reader gets the newest value, never a
 /// stale one, and delays no writer. The stream ends with the state's last handle on this node, or
 /// with the network.
+#[derive(derive_more::Debug)]
+#[debug("Watching {{ .. }}")]
 #[must_use = "streams do nothing unless polled"]
 pub struct Watching<T>(Pin<Box<dyn Stream<Item = T> + Send>>);
 
@@ -54,12 +55,6 @@ impl<T> Stream for Watching<T> {
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<T>> {
         self.0.as_mut().poll_next(cx)
-    }
-}
-
-impl<T> fmt::Debug for Watching<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Watching").finish_non_exhaustive()
     }
 }
 

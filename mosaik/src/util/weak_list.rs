@@ -1,6 +1,6 @@
 //! A list of shared values that keeps none of them alive.
 
-use std::sync::{Arc, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 
 use crate::util::sync::Mutex;
 
@@ -10,12 +10,8 @@ use crate::util::sync::Mutex;
 pub(crate) struct WeakList<T>(Mutex<Vec<Weak<T>>>);
 
 impl<T> WeakList<T> {
-    fn lock(&self) -> MutexGuard<'_, Vec<Weak<T>>> {
-        self.0.lock()
-    }
-
     pub(crate) fn add(&self, value: &Arc<T>) {
-        let mut list = self.lock();
+        let mut list = self.0.lock();
         // Only before the list grows, so that adding takes constant time on average.
         if list.len() == list.capacity() {
             list.retain(|known| known.strong_count() > 0);
@@ -27,7 +23,7 @@ impl<T> WeakList<T> {
 
     /// Returns the values that still exist.
     pub(crate) fn open(&self) -> Vec<Arc<T>> {
-        self.lock().iter().filter_map(Weak::upgrade).collect()
+        self.0.lock().iter().filter_map(Weak::upgrade).collect()
     }
 }
 

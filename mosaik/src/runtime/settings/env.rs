@@ -127,11 +127,9 @@ impl<F: Fn(&str) -> Option<OsString>> Env<F> {
     /// Reads the secret in a file, without the line end that editors add.
     pub(super) fn secret_file(&self, path: &Path) -> Result<String, SettingsError> {
         let path = text::path(path);
-        let secret = text::read_file(&path).and_then(|text| {
-            let warn = |it| self.warnings.borrow_mut().push(it);
-            text::secret(path.display(), text.trim_end_matches(['\r', '\n']), self.is_exact, warn)
-        });
-        secret.map_err(|source| SettingsError::ReadSecret { path, source })
+        let warn = |it| self.warnings.borrow_mut().push(it);
+        text::read_secret(&path, true, || Ok(self.is_exact), warn)
+            .map_err(|source| SettingsError::ReadSecret { path, source })
     }
 }
 

@@ -3,7 +3,7 @@
 #[cfg(test)]
 mod tests;
 
-use std::{collections::HashMap, ffi::OsString, fmt, net::SocketAddr, path::PathBuf};
+use std::{collections::HashMap, ffi::OsString, net::SocketAddr, path::PathBuf};
 
 use iroh::SecretKey;
 
@@ -20,10 +20,12 @@ use crate::{
 };
 
 /// A network to join, and the settings of the program's node in it.
-#[derive(Clone, Default)]
+#[derive(Clone, derive_more::Debug, Default)]
 pub(crate) struct NetworkSettings {
     pub(crate) name: String,
+    #[debug(skip)]
     pub(crate) secret: Option<String>,
+    #[debug(skip)]
     pub(crate) secret_key: Option<SecretKey>,
     pub(crate) bind: Vec<SocketAddr>,
     pub(crate) advertise: Vec<SocketAddr>,
@@ -187,16 +189,4 @@ fn assign_folders(
         network.folder = Some(folder);
     }
     Ok(())
-}
-
-impl fmt::Debug for NetworkSettings {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Without the secrets.
-        f.debug_struct("NetworkSettings")
-            .field("name", &self.name)
-            .field("bind", &self.bind)
-            .field("advertise", &self.advertise)
-            .field("folder", &self.folder)
-            .finish_non_exhaustive()
-    }
 }

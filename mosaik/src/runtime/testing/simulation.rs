@@ -1,6 +1,6 @@
 //! A simulated network that a program builds its nodes on.
 
-use std::{fmt, future::Future, time::Duration};
+use std::{future::Future, time::Duration};
 
 use chrono::{DateTime, TimeDelta};
 use tokio::{
@@ -24,11 +24,14 @@ const FIRST_DAY: i64 = 20_454;
 ///
 /// `#[mosaik::network_test(sim)]` makes one for each run; programs that need as many nodes as they
 /// please, or nodes with options of their own, use [`simulate`].
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
 pub struct Simulation {
+    #[debug(skip)]
     net: SimNet,
+    #[debug(skip)]
     date: Clock,
     seed: u64,
+    #[debug(skip)]
     begun: Instant,
 }
 
@@ -118,11 +121,5 @@ impl Simulation {
     #[must_use]
     pub fn digest(&self) -> u64 {
         self.net.digest()
-    }
-}
-
-impl fmt::Debug for Simulation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Simulation").field("seed", &self.seed).finish_non_exhaustive()
     }
 }

@@ -9,9 +9,9 @@ mod tests;
 
 use std::{
     collections::{BTreeMap, HashMap},
-    fmt, io,
+    io,
     net::{SocketAddr, TcpListener as StdTcpListener},
-    sync::{Arc, LazyLock, MutexGuard},
+    sync::{Arc, LazyLock},
 };
 
 use futures::future::join_all;
@@ -43,13 +43,9 @@ struct NetworkReadiness {
 }
 
 impl ExporterSocket {
-    fn networks(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<NetworkReadiness>>> {
-        self.networks.lock()
-    }
-
     /// Returns one line for each reason why a network is not ready; nothing if all are.
     async fn unready(&self) -> String {
-        let networks: Vec<_> = self.networks().values().cloned().collect();
+        let networks: Vec<_> = self.networks.lock().values().cloned().collect();
         join_all(networks.iter().map(|network| network.unready())).await.concat()
     }
 }
@@ -62,6 +58,8 @@ impl NetworkReadiness {
 }
 
 /// One network's registration at an exporter socket. Dropping it unregisters the network.
+#[derive(derive_more::Debug)]
+#[debug("Exporter({})", site.address)]
 pub(crate) struct Exporter {
     site: Arc<ExporterSocket>,
     number: u64,
@@ -80,7 +78,7 @@ impl Exporter {
     ) -> io::Result<Self> {
         let label = network_label(network);
         let member = Arc::new(NetworkReadiness { label, readiness });
-        let mut sites = sites();
+        let mut sites = SITES.lock();
         let site = match sites.get(&address) {
             Some(site) => site.clone(),
             None => {
@@ -93,7 +91,7 @@ impl Exporter {
         let listener = TcpListener::from_std(site.socket.try_clone()?)?;
         sites.insert(site.address, site.clone());
         let number = {
-            let mut networks = site.networks();
+            let mut networks = site.networks.lock();
             let number = networks.last_key_value().map_or(0, |(last, _)| last + 1);
             networks.insert(number, member);
             number
@@ -114,21 +112,11 @@ impl Exporter {
 
 impl Drop for Exporter {
     fn drop(&mut self) {
-        let mut sites = sites();
-        let mut networks = self.site.networks();
+        let mut sites = SITES.lock();
+        let mut networks = self.site.networks.lock();
         networks.remove(&self.number);
         if networks.is_empty() {
             sites.remove(&self.site.address);
         }
     }
-}
-
-impl fmt::Debug for Exporter {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Exporter").field("address", &self.site.address).finish_non_exhaustive()
-    }
-}
-
-fn sites() -> MutexGuard<'static, HashMap<SocketAddr, Arc<ExporterSocket>>> {
-    SITES.lock()
 }

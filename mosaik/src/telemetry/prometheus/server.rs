@@ -8,18 +8,18 @@ use hyper::{
     Method, Request, Response, StatusCode,
     body::Incoming,
     header::{ALLOW, CONTENT_TYPE},
-    server::conn::http1,
     service::service_fn,
 };
-use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::{
-    net::{TcpListener, TcpStream},
-    sync::Semaphore,
-    time::{MissedTickBehavior, interval, sleep, timeout},
+    net::TcpListener,
+    time::{MissedTickBehavior, interval, timeout},
 };
 
 use super::{ExporterSocket, recorders};
-use crate::system::tasks::Tasks;
+use crate::system::{
+    http::{self, HttpStream},
+    tasks::Tasks,
+};
 
 /// The maximum number of concurrent clients. Further ones are disconnected.
 const MAX_CLIENTS: usize = 32;
@@ -33,8 +33,6 @@ const MAX_HEAD_BYTES: usize = 16 * 1024;
 const MAX_HEADERS: usize = 64;
 /// The interval at which histograms are drained, even without scrapes.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
-/// The pause after a failed accept, for example with too many open files.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 const TEXT: &str = "text/plain; charset=utf-8";
 const EXPOSITION: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -53,50 +51,43 @@ impl Default for ExporterLimits {
     }
 }
 
-/// Answers clients, each in a task of its own, for ever.
+/// Serves clients for ever.
 pub(super) async fn run(
     listener: &TcpListener,
     site: &Arc<ExporterSocket>,
     tasks: &Tasks,
     limits: ExporterLimits,
 ) {
-    let slots = Arc::new(Semaphore::new(limits.clients));
-    let mut upkeep = interval(UPKEEP_INTERVAL);
-    upkeep.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        let accepted = tokio::select! {
-            accepted = listener.accept() => accepted,
-            _ = upkeep.tick() => {
-                recorders::upkeep();
-                continue;
-            }
-        };
-        match accepted {
-            Ok((stream, _)) => {
-                let Ok(slot) = slots.clone().try_acquire_owned() else { continue };
-                let site = site.clone();
-                tasks.spawn("telemetry.client", async move {
-                    let _ = timeout(limits.client_timeout, answer(stream, &site, limits)).await;
-                    drop(slot);
-                });
-            }
-            Err(error) => {
-                tracing::debug!(%error, "cannot accept a metrics client");
-                sleep(ACCEPT_PAUSE).await;
-            }
+    let upkeep = async {
+        let mut ticks = interval(UPKEEP_INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            ticks.tick().await;
+            recorders::upkeep();
         }
-    }
+    };
+    let serve = |stream| {
+        let site = site.clone();
+        async move {
+            let _ = timeout(limits.client_timeout, serve_client(stream, &site, limits)).await;
+        }
+    };
+    let accept = http::accept_loop(
+        listener,
+        tasks,
+        "telemetry.client",
+        "a metrics client",
+        limits.clients,
+        serve,
+    );
+    tokio::join!(accept, upkeep);
 }
 
-async fn answer(stream: TcpStream, site: &ExporterSocket, limits: ExporterLimits) {
+async fn serve_client(stream: HttpStream, site: &ExporterSocket, limits: ExporterLimits) {
     let service = service_fn(|request| async { Ok::<_, Infallible>(respond(request, site).await) });
-    let served = http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(limits.head_timeout)
-        .max_buf_size(MAX_HEAD_BYTES)
+    let served = http::connection(limits.head_timeout, MAX_HEAD_BYTES)
         .max_headers(MAX_HEADERS)
-        .keep_alive(false)
-        .serve_connection(TokioIo::new(stream), service)
+        .serve_connection(stream, service)
         .await;
     if let Err(error) = served {
         tracing::debug!(%error, "cannot respond to a metrics client");

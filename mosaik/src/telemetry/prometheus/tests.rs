@@ -112,7 +112,7 @@ async fn a_port_of_another_process_is_an_error() {
     let address = other.local_addr().unwrap();
     let error = Exporter::open(address, &NetworkId::random(), ready());
     assert_eq!(error.unwrap_err().kind(), io::ErrorKind::AddrInUse);
-    assert!(!sites().contains_key(&address));
+    assert!(!SITES.lock().contains_key(&address));
 }
 
 #[tokio::test]

@@ -1,7 +1,5 @@
 //! A type for each kind of key, made of its bytes.
 
-use std::fmt;
-
 use iroh::SecretKey;
 use jsonwebtoken::{DecodingKey, EncodingKey, crypto::rust_crypto::DEFAULT_PROVIDER as CRYPTO};
 
@@ -33,7 +31,8 @@ pub(super) const fn from_hex<const N: usize>(text: &str) -> [u8; N] {
 macro_rules! key_types {
     ($($(#[$doc:meta])* $name:ident[$length:literal];)*) => {$(
         $(#[$doc])*
-        #[derive(Clone, Copy, PartialEq, Eq)]
+        #[derive(Clone, Copy, derive_more::Debug, PartialEq, Eq)]
+        #[debug("{} {{ .. }}", stringify!($name))]
         pub struct $name([u8; $length]);
 
         impl $name {
@@ -57,12 +56,6 @@ macro_rules! key_types {
             #[must_use]
             pub const fn as_bytes(&self) -> &[u8; $length] {
                 &self.0
-            }
-        }
-
-        impl fmt::Debug for $name {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.debug_struct(stringify!($name)).finish_non_exhaustive()
             }
         }
     )*};
@@ -124,7 +117,8 @@ public_keys! {
 }
 
 /// A private key of Ed25519.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("EdDsaSigningKey {{ .. }}")]
 pub struct EdDsaSigningKey(SecretKey);
 
 impl EdDsaSigningKey {
@@ -160,7 +154,8 @@ impl From<EdDsaSigningKey> for SigningKey {
 macro_rules! elliptic_keys {
     ($($(#[$doc:meta])* $name:ident[$length:literal] of $public:ident, $prefix:literal;)*) => {$(
         $(#[$doc])*
-        #[derive(Clone)]
+        #[derive(Clone, derive_more::Debug)]
+        #[debug("{} {{ .. }}", stringify!($name))]
         pub struct $name([u8; $length]);
 
         impl $name {
@@ -230,15 +225,3 @@ elliptic_keys! {
     Es384SigningKey[48] of Es384,
         "304e020100301006072a8648ce3d020106052b81040022043730350201010430";
 }
-
-macro_rules! unseen {
-    ($($name:ident)*) => {$(
-        impl fmt::Debug for $name {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.debug_struct(stringify!($name)).finish_non_exhaustive()
-            }
-        }
-    )*};
-}
-
-unseen!(EdDsaSigningKey Es256SigningKey Es384SigningKey);

@@ -127,7 +127,8 @@ pub enum JwtKeyError {
 
 /// A key that verifies tokens of one algorithm; made of a key type such as [`EdDsa`](super::EdDsa), of a PEM file, or
 /// in a [`JwkSet`](super::JwkSet).
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("{}({})", algorithm.name(), kid.as_deref().unwrap_or("-"))]
 pub struct VerifyingKey {
     algorithm: JwtAlgorithm,
     kid: Option<Arc<str>>,
@@ -220,16 +221,10 @@ impl VerifyingKey {
     }
 }
 
-/// Omits the key, which may be a secret.
-impl fmt::Debug for VerifyingKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}({})", self.algorithm.name(), self.kid.as_deref().unwrap_or("-"))
-    }
-}
-
 /// A key that signs tokens by one algorithm; made of a key type such as [`EdDsaSigningKey`](super::EdDsaSigningKey), or of a PEM
 /// file.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("{}({})", algorithm.name(), kid.as_deref().unwrap_or("-"))]
 pub struct SigningKey {
     algorithm: JwtAlgorithm,
     kid: Option<Arc<str>>,
@@ -292,13 +287,6 @@ impl SigningKey {
         let signer = (CRYPTO.signer_factory)(&self.algorithm.inner(), &self.key);
         let signed = signer.ok().and_then(|signer| signer.try_sign(message).ok());
         signed.expect("the key has signed a probe")
-    }
-}
-
-/// Omits the key.
-impl fmt::Debug for SigningKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}({})", self.algorithm.name(), self.kid().unwrap_or("-"))
     }
 }
 

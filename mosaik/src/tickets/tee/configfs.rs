@@ -62,13 +62,17 @@ impl ReportFiles for KernelFiles {
 }
 
 /// Evidence by the kernel's configfs-tsm interface (Linux 6.7 and later).
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
 pub struct ConfigFs {
     root: PathBuf,
+    #[debug(skip)]
     files: Arc<dyn ReportFiles>,
     /// The kernel makes one report at a time.
+    #[debug(skip)]
     one: Arc<Mutex<()>>,
+    #[debug(skip)]
     platform: Arc<OnceLock<Platform>>,
+    #[debug(skip)]
     pause: Duration,
 }
 
@@ -169,12 +173,6 @@ impl EvidenceSource for ConfigFs {
                 _ => return Err(error.into()),
             }
         }
-    }
-}
-
-impl std::fmt::Debug for ConfigFs {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("ConfigFs").field("root", &self.root).finish_non_exhaustive()
     }
 }
 

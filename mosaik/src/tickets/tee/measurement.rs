@@ -3,7 +3,8 @@
 use std::{fmt, str::FromStr};
 
 /// A SHA-384 hash of what was loaded into a confidential machine.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, derive_more::Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[debug("Measurement({self})")]
 pub struct Measurement([u8; 48]);
 
 /// The text is no measurement.
@@ -80,12 +81,6 @@ impl FromStr for Measurement {
 impl fmt::Display for Measurement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
-    }
-}
-
-impl fmt::Debug for Measurement {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Measurement({self})")
     }
 }
 

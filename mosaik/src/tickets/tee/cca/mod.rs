@@ -28,7 +28,8 @@ use crate::{
 const SECURED: std::ops::RangeInclusive<u64> = 0x3000..=0x30ff;
 
 /// A hash of what runs in a realm; the platform chooses its length: 32, 48 or 64 bytes.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, derive_more::Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[debug("RealmMeasurement({self})")]
 pub struct RealmMeasurement(Vec<u8>);
 
 impl RealmMeasurement {
@@ -64,12 +65,6 @@ impl FromStr for RealmMeasurement {
 impl fmt::Display for RealmMeasurement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&hex(&self.0))
-    }
-}
-
-impl fmt::Debug for RealmMeasurement {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "RealmMeasurement({self})")
     }
 }
 

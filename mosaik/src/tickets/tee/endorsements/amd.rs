@@ -62,7 +62,7 @@ impl Endorsements {
         &self,
         matches: impl Fn(&Certificate) -> bool,
     ) -> Option<Certificate> {
-        let table = self.read();
+        let table = self.table.read();
         let matching = table.amd.certificates.values().filter(|it| matches(it));
         matching.max_by_key(|it| it.expires_at()).cloned()
     }
@@ -72,7 +72,7 @@ impl Endorsements {
         &self,
         issuer: &Certificate,
     ) -> Option<RevocationList> {
-        let table = self.read();
+        let table = self.table.read();
         let mut lists: Vec<&RevocationList> = table.amd.lists.values().collect();
         lists.sort_by_key(|list| list.issued_at());
         lists.into_iter().rfind(|list| list.is_signed_by(issuer)).cloned()

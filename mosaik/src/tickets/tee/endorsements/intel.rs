@@ -48,7 +48,7 @@ impl Endorsements {
         &self,
         fmspc: [u8; 6],
     ) -> Option<(Collateral, CollateralVersion)> {
-        let found = self.read().intel.0.get(&fmspc).cloned();
+        let found = self.table.read().intel.0.get(&fmspc).cloned();
         if found.is_none() {
             self.request(EndorsementRequest::TdxCollateral { fmspc });
         }

@@ -9,11 +9,10 @@ mod refresh;
 use std::{
     collections::{BTreeMap, BTreeSet},
     error::Error,
-    fmt,
     fs::{self, File},
     io::{self, Read, Write},
     path::{Path, PathBuf},
-    sync::{Arc, RwLockReadGuard, RwLockWriteGuard},
+    sync::Arc,
 };
 
 pub use self::refresh::{EndorsementRequest, EndorsementSource};
@@ -40,11 +39,13 @@ const MAX_BYTES: u64 = 1024 * 1024;
 /// endorsements.add(&std::fs::read("collateral.json")?)?;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
-#[derive(Clone, Default)]
+#[derive(Clone, derive_more::Debug, Default)]
 pub struct Endorsements {
     folder: Option<Arc<Path>>,
+    #[debug(skip)]
     table: Arc<RwLock<EndorsementTable>>,
     /// The additions that are not on disk yet, by file name. Its lock orders the writes.
+    #[debug(skip)]
     unsaved: Arc<Mutex<BTreeMap<String, Vec<u8>>>>,
 }
 
@@ -171,14 +172,14 @@ impl Endorsements {
 
     /// Returns a number that grows with each addition.
     pub(crate) fn changes(&self) -> u64 {
-        self.read().changes
+        self.table.read().changes
     }
 
     fn insert(&self, content: &[u8]) -> Option<Addition> {
         if content.len() as u64 > MAX_BYTES {
             return None;
         }
-        let mut table = self.write();
+        let mut table = self.table.write();
         let addition: Option<Addition> = None;
         #[cfg(feature = "tdx")]
         let addition = addition.or_else(|| table.intel.insert(content));
@@ -186,14 +187,6 @@ impl Endorsements {
         let addition = addition.or_else(|| table.amd.insert(content));
         table.changes += u64::from(matches!(addition, Some(Addition::New(_))));
         addition
-    }
-
-    fn read(&self) -> RwLockReadGuard<'_, EndorsementTable> {
-        self.table.read()
-    }
-
-    fn write(&self) -> RwLockWriteGuard<'_, EndorsementTable> {
-        self.table.write()
     }
 }
 
@@ -236,10 +229,4 @@ fn save(path: &Path, content: &[u8]) -> io::Result<()> {
 
 fn file_error(path: &Path) -> impl FnOnce(io::Error) -> EndorsementError {
     move |reason| EndorsementError::File { path: path.to_owned(), reason }
-}
-
-impl fmt::Debug for Endorsements {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Endorsements").field("folder", &self.folder).finish_non_exhaustive()
-    }
 }

@@ -75,11 +75,11 @@ impl Endorsements {
         source: &impl EndorsementSource,
     ) -> Result<usize, EndorsementError> {
         let soon = clock::now() + REFRESH_BEFORE;
-        let mut requests = self.read().missing.clone();
+        let mut requests = self.table.read().missing.clone();
         #[cfg(feature = "tdx")]
-        requests.extend(self.read().intel.expiring(soon));
+        requests.extend(self.table.read().intel.expiring(soon));
         #[cfg(feature = "snp")]
-        requests.extend(self.read().amd.expiring(soon));
+        requests.extend(self.table.read().amd.expiring(soon));
         let (mut fetched, mut failure) = (0, None);
         for request in requests {
             let content = source.fetch(&request).await;
@@ -88,7 +88,7 @@ impl Endorsements {
                 reason,
             });
             let added = content.and_then(|content| self.add(&content));
-            let missing = &mut self.write().missing;
+            let missing = &mut self.table.write().missing;
             // Requests that never succeed must not keep new ones out.
             if added.is_ok() || missing.len() > MAX_MISSING / 2 {
                 missing.remove(&request);
@@ -103,7 +103,7 @@ impl Endorsements {
 
     /// Notes a request for the next refresh.
     pub(in crate::tickets::tee) fn request(&self, request: EndorsementRequest) {
-        let missing = &mut self.write().missing;
+        let missing = &mut self.table.write().missing;
         if missing.len() < MAX_MISSING {
             missing.insert(request);
         }
