@@ -1,8 +1,21 @@
 //! A runtime for self-organizing distributed systems: annotate a type, run the binary on any
 //! number of machines, and they find each other and exchange data.
 //!
+//! A [`Network`] is one running node. Everything else is opened on it:
+//!
+//! | To | Declare it with | Use it through |
+//! |---|---|---|
+//! | stream items to other nodes | [`#[mosaik::stream]`](macro@stream) | [`Producer`](streams::Producer), [`Consumer`](streams::Consumer) |
+//! | call another node | [`#[mosaik::function]`](macro@function) | [`Caller`](functions::Caller), [`Handler`](functions::Handler) |
+//! | share data | [`#[mosaik::replicated]`](macro@replicated), or open one collection by its id | [`Map`](collections::Map) and the other [`collections`] |
+//! | replicate a state machine | [`#[mosaik::group_state]`](macro@group_state) | [`Group`] |
+//!
 //! ```
-//! use mosaik::{Network, futures::StreamExt};
+//! use mosaik::{
+//!     Network,
+//!     futures::StreamExt,
+//!     streams::{Consumer, Producer},
+//! };
 //!
 //! #[mosaik::stream("sensors.temperature")]
 //! #[derive(Debug, Clone, PartialEq)]
@@ -17,23 +30,19 @@
 //! let here = Network::builder("crate-docs").offline().build().await?;
 //! let there = Network::builder("crate-docs").offline().build().await?;
 //!
-//! let readings = Reading::producer(&here);
-//! let mut received = Reading::consumer(&there);
+//! let readings: Producer<Reading> = Reading::producer(&here);
+//! let mut received: Consumer<Reading> = Reading::consumer(&there);
 //! readings.send(Reading { sensor: 1, celsius: 21.5 }).await?;
 //! assert_eq!(received.next().await, Some(Reading { sensor: 1, celsius: 21.5 }));
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! - [`Network`] is one running node, and the entry point to everything else.
 //! - [`discovery`] finds peers and keeps a catalog of them.
 //! - [`streams`] carry typed data from producers to consumers, without loss.
-//! - [`functions`] are remote calls to any node that serves them: `#[mosaik::function]` defines one
-//!   from an `async fn`.
-//! - [`groups`] replicate a state machine and elect a leader: `#[mosaik::group_state]` defines one
-//!   from a struct and its methods.
-//! - [`collections`] are maps, vectors, sets and more that nodes share; `#[mosaik::replicated]` makes
-//!   structs of them.
+//! - [`functions`] are remote calls to any node that serves them.
+//! - [`groups`] replicate a state machine and elect a leader.
+//! - [`collections`] are maps, vectors, sets and more that nodes share.
 //! - [`tickets`] control access between peers, including by [attestation](guide::attested) and in
 //!   [trust zones](guide::zones).
 //! - [`inspect`] shows what any node does, as the [`mosaik` command and the
@@ -78,18 +87,10 @@ pub use futures;
 pub use iroh;
 pub use iroh::{SecretKey, Signature};
 
+// Programs write `use mosaik::*` beside other globs, so a new name here can make one of theirs
+// ambiguous. That is why `Producer`, `Consumer` and `Map` are only in their modules.
 pub use api::*;
-pub use collections::{
-    CollectionConfig, CollectionReader, CollectionWriter, ReaderOf, StoreId, WriterOf,
-};
-pub use functions::{
-    CallContext, CallerOf, Function, FunctionCaller, FunctionHandler, FunctionId, HandlerOf,
-};
-pub use groups::{
-    Consistency,
-    Consistency::{Strong, Weak},
-    Group, GroupKey,
-};
+pub use groups::Group;
 pub use id::{Digest, GroupId, NetworkId, PeerId, StreamId, Tag, UniqueId};
 pub use lifecycle::{Ended, Wait};
 #[cfg(feature = "main")]
@@ -98,6 +99,23 @@ pub use mosaik_macros::main;
 pub use mosaik_macros::{data, function, group_state, network_test, replicated, stream};
 pub use network::Network;
 pub use schema::Datum;
-pub use streams::{ConsumerOf, Criteria, ProducerOf, StreamConsumer, StreamProducer};
+
+// The root paths of mosaik 0.4.
 #[cfg(feature = "tdx")]
+#[doc(hidden)]
 pub use tee::tdx::{self, NetworkTdxExt};
+#[doc(hidden)]
+pub use {
+    collections::{
+        CollectionConfig, CollectionReader, CollectionWriter, ReaderOf, StoreId, WriterOf,
+    },
+    functions::{
+        CallContext, CallerOf, Function, FunctionCaller, FunctionHandler, FunctionId, HandlerOf,
+    },
+    groups::{
+        Consistency,
+        Consistency::{Strong, Weak},
+        GroupKey,
+    },
+    streams::{ConsumerOf, Criteria, ProducerOf, StreamConsumer, StreamProducer},
+};

@@ -18,6 +18,7 @@ macro_rules! unique_id {
 }
 
 /// The same as [`unique_id!`](crate::unique_id!).
+#[doc(hidden)]
 #[macro_export]
 macro_rules! id {
     ($($text:tt)*) => { $crate::private::__id!($crate, id, $($text)*) };
@@ -96,6 +97,7 @@ macro_rules! __declare_collection {
 /// # Ok(())
 /// # }
 /// ```
+#[doc(hidden)]
 #[macro_export]
 macro_rules! collection {
     ($($declaration:tt)*) => { $crate::private::__declare_collection!($crate, $($declaration)*); };

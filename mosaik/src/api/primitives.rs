@@ -1,14 +1,17 @@
-//! The small building blocks that every part shares: ids, encodings, formatting wrappers.
+//! Building blocks that every part shares: schemas, the encoding, and the short form of ids.
 
-pub use bytes::{self, Bytes, BytesMut};
+pub use crate::util::fmt::{Short, ShortFmtExt};
 
-pub use crate::{
-    id::{Digest, Tag, UniqueId},
-    schema::{Datum, Encoded},
-    streams::BackoffFactory,
-    util::fmt::{
-        Abbreviated, FmtIter, Pretty, PrettyFmtExt, Redacted, RedactedFmtExt, Short, ShortFmtExt,
+// The paths of mosaik 0.4.
+#[doc(hidden)]
+pub use {
+    crate::{
+        id::{Digest, Tag, UniqueId},
+        schema::{Datum, Encoded},
+        streams::BackoffFactory,
+        util::fmt::{Abbreviated, FmtIter, Pretty, PrettyFmtExt, Redacted, RedactedFmtExt},
     },
+    bytes::{self, Bytes, BytesMut},
 };
 
 /// The types that can be sent between nodes, and their wire schemas.
@@ -18,14 +21,15 @@ pub mod datum {
 
 /// Values to bytes and back: the format of the `postcard` crate, read within limits.
 pub mod encoding {
-    pub use crate::schema::{
-        DecodeError, EncodeError, decode, encode, encode as try_serialize, encode_into,
-    };
+    #[doc(hidden)]
+    pub use crate::schema::encode as try_serialize;
+    pub use crate::schema::{DecodeError, EncodeError, decode, encode, encode_into};
 
     /// Encodes a value to a writer, and gives that back.
     ///
     /// # Errors
     /// As [`encode`]; [`EncodeError::Refused`] also if the writer fails.
+    #[doc(hidden)]
     pub fn try_serialize_to_writer<T: serde::Serialize + ?Sized, W: std::io::Write>(
         value: &T,
         mut writer: W,
@@ -35,6 +39,7 @@ pub mod encoding {
     }
 
     /// Decodes a value; the same as [`decode`], for whatever can be seen as bytes.
+    #[doc(hidden)]
     pub fn deserialize<T: serde::de::DeserializeOwned>(
         bytes: impl AsRef<[u8]>,
     ) -> Result<T, DecodeError> {

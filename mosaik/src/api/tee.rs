@@ -12,8 +12,7 @@ pub use crate::{
 /// Intel Trust Domain Extensions: quotes as tickets.
 #[cfg(feature = "tdx")]
 pub mod tdx {
-    pub use crate::{
-        network::tdx::{NetworkTdxExt, NetworkTdxOps},
-        tickets::tee::tdx::*,
-    };
+    #[doc(hidden)]
+    pub use crate::network::tdx::{NetworkTdxExt, NetworkTdxOps};
+    pub use crate::tickets::tee::tdx::*;
 }

@@ -45,16 +45,16 @@ pub type Digest = UniqueId;
 pub type Tag = UniqueId;
 
 /// Names a network; nodes of different networks never talk to each other.
-pub type NetworkId = Digest;
+pub type NetworkId = UniqueId;
 
 /// Identifies a stream. Producers and consumers are matched by it.
-pub type StreamId = Digest;
+pub type StreamId = UniqueId;
 
 /// Identifies a function. Handlers and callers are matched by it.
 pub type FunctionId = UniqueId;
 
 /// Names a consensus group: its key and the name of its state machine.
-pub type GroupId = Digest;
+pub type GroupId = UniqueId;
 
 /// A node's Ed25519 public key, which is also its address on the network.
 pub type PeerId = iroh::EndpointId;

@@ -21,8 +21,9 @@ mod validator;
 mod zone;
 
 /// Spans of time as [`Expiration`] takes them: chrono's, which can be negative.
-pub use chrono::Duration;
 pub use chrono::Duration as ChronoDuration;
+#[doc(hidden)]
+pub use chrono::Duration;
 
 #[cfg(feature = "jwt")]
 pub use self::jwt::{

@@ -107,6 +107,7 @@ impl Tdx {
     }
 
     /// The same as [`new`](Self::new).
+    #[doc(hidden)]
     #[must_use]
     pub const fn empty() -> Self {
         Self::new()

@@ -29,9 +29,11 @@ pub enum TdxTicketError {
     #[error("the ticket or quote is malformed")]
     InvalidFormat,
     /// Never returned, since a [`Tdx`](super::Tdx) verifies quotes; kept for source compatibility.
+    #[doc(hidden)]
     #[error("the quote is not signed by a processor of Intel")]
     QuoteVerificationFailed,
     /// Never returned, since a [`Tdx`](super::Tdx) checks dates; kept for source compatibility.
+    #[doc(hidden)]
     #[error("the ticket has expired")]
     TicketExpired,
     /// The processor has signed something else than the ticket says.
