@@ -13,30 +13,30 @@ pub(crate) struct Channel {
     pub(crate) name: Ident,
     /// As written.
     pub(crate) generics: Generics,
-    /// Whether values of the type parameters travel inside of the datum.
+    /// True if the item contains values of the type parameters.
     pub(crate) carries_parameters: bool,
     pub(crate) id: ChannelId,
-    /// What travels; `None` is the type itself.
+    /// The item type; `None` is the annotated type itself.
     pub(crate) datum: Option<Type>,
     pub(crate) producer: Option<ProducerEnd>,
     pub(crate) consumer: Option<ConsumerEnd>,
-    /// Whether the type gets `producer`, `consumer` and the like as functions of its own.
+    /// True if the type gets `producer`, `consumer` and the like as inherent functions.
     pub(crate) constructors: bool,
 }
 
-/// Where the stream's id comes from.
+/// The source of the stream's id.
 pub(crate) enum ChannelId {
-    /// The datum type's own.
+    /// The item type's own.
     OfDatum,
-    /// The datum's own, which is `Self` and has this name.
+    /// The item's own, which is `Self` and has this name.
     OfSelf(Intent),
-    /// A name beside the datum's.
+    /// A name beside the item's.
     Named(Intent),
     /// Whatever this evaluates to.
     Expr(Expr),
 }
 
-/// How the producing end is opened.
+/// The producer's options.
 #[derive(Default)]
 pub(crate) struct ProducerEnd {
     pub(crate) buffer: Option<Expr>,
@@ -50,7 +50,7 @@ pub(crate) struct ProducerEnd {
     pub(crate) online_when: Option<Expr>,
 }
 
-/// What becomes of a consumer that lags.
+/// The policy for a lagging consumer.
 #[derive(Clone, Copy)]
 pub(crate) enum OnLag {
     Block,
@@ -68,7 +68,7 @@ impl OnLag {
     }
 }
 
-/// How the consuming end is opened.
+/// The consumer's options.
 #[derive(Default)]
 pub(crate) struct ConsumerEnd {
     pub(crate) includes_local: bool,
@@ -101,7 +101,7 @@ impl Channel {
         self.datum.as_ref().map_or_else(|| quote!(Self), |ty| quote!(#ty))
     }
 
-    /// `.with_stream_id(…)`, where the datum does not settle the id.
+    /// `.with_stream_id(…)`, where the item type does not determine the id.
     fn named(&self) -> Option<TokenStream> {
         match &self.id {
             ChannelId::OfDatum | ChannelId::OfSelf(_) => None,

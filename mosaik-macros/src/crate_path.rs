@@ -1,10 +1,10 @@
-//! Where expansions find the runtime.
+//! The path by which expansions name the runtime crate.
 
 use proc_macro2::TokenStream;
 use quote::{ToTokens, quote};
 use syn::{Path, parse_quote};
 
-/// The path of the mosaik crate: `::mosaik`, unless `crate = ::path` says otherwise.
+/// The path of the mosaik crate: `::mosaik`, unless `crate = ::path` overrides it.
 pub(crate) struct CratePath(Path);
 
 impl CratePath {
@@ -23,7 +23,7 @@ impl CratePath {
         self.private_as_text("serde")
     }
 
-    /// What reads a variant that never travels, for serde's `deserialize_with`.
+    /// Returns the path of the deserializer of skipped variants, for serde's `deserialize_with`.
     pub(crate) fn skipped(&self) -> String {
         self.private_as_text("skipped")
     }

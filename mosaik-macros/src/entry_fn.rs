@@ -47,7 +47,7 @@ impl EntryFn {
         None
     }
 
-    /// What no entry point can be.
+    /// Reports signatures that no entry point may have.
     pub(crate) fn check(&self, attribute: &str, form: &str, errors: &mut Errors) {
         let sig = &self.sig;
         if sig.asyncness.is_none() {

@@ -9,7 +9,7 @@ use crate::{crate_path::CratePath, errors::Errors};
 /// The most bytes a name may have: what the runtime's `const` hash takes, too.
 const LIMIT: usize = 1024;
 
-/// What the id of an item is made of.
+/// The source of an item's id.
 pub(crate) enum Intent {
     /// Written by the user; hashed here.
     Literal { text: LitStr, id: Id },
@@ -18,7 +18,7 @@ pub(crate) enum Intent {
 }
 
 impl Intent {
-    /// What is given, or else the default for `name`; a refused one is reported and replaced by the
+    /// Returns the given intent, or the default for `name`; an invalid one is reported and replaced by the
     /// default. `what` names it in messages: "intent", "id".
     pub(crate) fn of(
         given: Option<&LitStr>,

@@ -53,9 +53,9 @@ use proc_macro::TokenStream;
 ///
 /// | Option | Meaning |
 /// |---|---|
-/// | `buffer = 1024` | datums that a consumer may be behind before `on_lag` applies |
+/// | `buffer = 1024` | items that a consumer may be behind before `on_lag` applies |
 /// | `on_lag = "block"` | what becomes of one that is further behind: the producer waits for it, it skips (`"drop-oldest"`), or it is cut (`"disconnect"`) |
-/// | `retain = 20` | datums that a late consumer gets first |
+/// | `retain = 20` | items that a late consumer gets first |
 /// | `max_consumers = 8` | a producer refuses more |
 /// | `include_local = true` | a consumer also receives from its own node's producer |
 /// | `online_when = \|c\| c.minimum_of(2)` | when `producer` and `consumer` are online |
@@ -100,21 +100,21 @@ pub fn stream(attribute: TokenStream, item: TokenStream) -> TokenStream {
 ///
 /// let ledger = Ledger::join(&network, key);
 /// let balance = ledger.deposit("ann".into(), 5).await?;       // agreed upon, applied, its result
-/// let seen = ledger.balance("ann".into()).await?;             // never older than what was answered
+/// let seen = ledger.balance("ann".into()).await?;             // includes every confirmed command
 /// let fast = ledger.read(|state| state.accounts.len());       // what this member knows
 /// ```
 ///
 /// The attribute stands twice: on the struct or enum, above its derives, and on one `impl` block,
 /// which may be in another module. The type stays a plain type that unit tests use without a network;
 /// it must be `Clone`, and serde's derives are added where they are missing. The string names the
-/// group's state machine; without one it is `"<package>::<Type>"`. Who holds the same key and runs the
-/// same machine is a member.
+/// group's state machine; without one it is `"<package>::<Type>"`. Nodes with the same key and the
+/// same machine are its members.
 ///
 /// A `pub` or `pub(crate) fn(&mut self, …)` is a **command**: every member calls it, in the same
 /// order. It must do the same everywhere: no clocks, no randomness, no files; and it must not panic.
-/// What it needs of the kind is in a last parameter `ctx: &ApplyContext`, which callers do not give.
-/// A `fn(&self, …)` is a **query**, which the member answers that is asked, with everything in it
-/// that was agreed upon before. Arguments and results travel: they are serde types that own what
+/// It gets such values from a last parameter `ctx: &ApplyContext`, which callers do not pass.
+/// A `fn(&self, …)` is a **query**, which the called member runs on a state that includes everything
+/// that was committed before. Arguments and results are sent: they are serde types that own what
 /// they hold, and `Clone`. Private functions, those without `self` and those of other `impl` blocks
 /// stay local.
 ///
@@ -192,7 +192,7 @@ pub fn group_state(attribute: TokenStream, item: TokenStream) -> TokenStream {
 ///
 /// Generates `World::writer` and `World::reader`, and the types `WorldWriter` and `WorldReader`, with
 /// an accessor for each field (the collection itself), `read`, `when`, `version`, `group_id`, and
-/// `events` unless a field has that name (`events()` of any field tells the same);
+/// `events` unless a field has that name (`events()` of any field yields the same);
 /// `WorldWriter::transaction`, and `WorldTx`, which its closure gets. `World` itself is the plain
 /// value at one version, for `read` and for tests.
 #[proc_macro_attribute]
@@ -229,7 +229,7 @@ pub fn data(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// ```
 ///
 /// The function can still be called as it is. A type of the same name serves and calls it. Several
-/// parameters are called as a tuple; a last one of the type `CallContext` says who calls. A `Result`
+/// parameters are called as a tuple; a last one of the type `CallContext` identifies the caller. A `Result`
 /// is split: its error is the function's own, which callers get as it is. All types need serde only. What an
 /// `impl Stream<Item = T>` yields is sent item by item: `tail::caller(&network).stream(10).await?`.
 ///
@@ -241,7 +241,7 @@ pub fn data(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `"text.shout"` | the function's *intent*, by whose hash callers find it; else `"<package>::<function>"` |
 /// | `timeout = "5s"` | how long a call takes at most; else 30 s |
 /// | `concurrency = 32` | a handler refuses more calls at once, and their callers try another |
-/// | `idempotent = true` | a call whose answer was lost may be made again at another handler |
+/// | `idempotent = true` | a call whose response was lost may be retried at another handler |
 /// | `require = \|caller\| …` | whom the function serves; repeatable |
 /// | `require_ticket = validator` | what the tickets of a caller must pass; repeatable |
 /// | `zone = "billing"` | the trust zone that it is in: a name that `network.zones()` knows, or a `TrustZone` |

@@ -10,7 +10,7 @@ use syn::{
 
 use crate::errors::Errors;
 
-/// What one attribute accepts.
+/// The options that one attribute accepts.
 pub(crate) struct Spec {
     /// As a reader writes it, for messages: `stream`.
     pub(crate) attribute: &'static str,
@@ -23,7 +23,7 @@ pub(crate) struct Key {
     pub(crate) name: &'static str,
     pub(crate) kind: Kind,
     pub(crate) repeats: bool,
-    /// How to write it, for messages.
+    /// An example of its use, for messages.
     pub(crate) example: &'static str,
 }
 
@@ -68,14 +68,14 @@ pub(crate) enum Kind {
     Group(&'static [Key]),
 }
 
-/// What was written.
+/// The parsed options.
 #[derive(Default)]
 pub(crate) struct Options {
     pub(crate) intent: Option<LitStr>,
     entries: Vec<(Ident, Value)>,
     /// The known names that stand there, also with values of a wrong form.
     mentioned: Vec<Ident>,
-    /// Whether a syntax error ended the list early.
+    /// True if a syntax error ended the list early.
     broken: bool,
 }
 
@@ -139,7 +139,7 @@ impl Options {
         self.entries.iter().map(|(key, _)| key).find(|key| *key == name)
     }
 
-    /// Whether an option was not given, as far as the list could be read.
+    /// Returns true if an option was not given, as far as the list could be parsed.
     pub(crate) fn lacks(&self, name: &str) -> bool {
         !self.broken && !self.mentioned.iter().any(|known| known == name)
     }

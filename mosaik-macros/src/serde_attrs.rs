@@ -16,16 +16,16 @@ use crate::{
 /// serde implements its traits for arrays up to this length.
 pub(crate) const LONGEST_ARRAY: u64 = 32;
 
-/// What makes an item serde's.
+/// The serde derives and attributes to add to an item.
 pub(crate) struct Derives {
     serialize: bool,
     deserialize: bool,
     form: Form,
 }
 
-/// How the missing traits are given.
+/// The way in which the missing traits are implemented.
 enum Form {
-    /// By serde's derives; the flag says whether they are told where serde is.
+    /// By serde's derives; the flag is true if they are given the path of serde.
     Derived { set_crate: bool },
     /// By impls without content, after an error that serde's derives would repeat in other words.
     StandIns,
@@ -172,7 +172,7 @@ fn derived_names(attrs: &[Attribute]) -> Vec<String> {
         .collect()
 }
 
-/// Whether another attribute of ours, further up, has added the derives: they are expanded first,
+/// Returns true if an earlier mosaik attribute has added the derives: they are expanded first,
 /// and leave this behind.
 fn is_derived_above(attrs: &[Attribute], krate: &CratePath) -> bool {
     serde_metas(attrs).any(|meta| match meta {
@@ -183,7 +183,7 @@ fn is_derived_above(attrs: &[Attribute], krate: &CratePath) -> bool {
     })
 }
 
-/// What stands in `#[serde(…)]`, also inside `cfg_attr`, which is not expanded on fields.
+/// Returns the contents of `#[serde(…)]`, also inside `cfg_attr`, which is not expanded on fields.
 pub(crate) fn serde_metas(attrs: &[Attribute]) -> impl Iterator<Item = Meta> {
     attrs.iter().flat_map(|attr| flatten(attr.meta.clone()))
 }

@@ -60,7 +60,7 @@ fn variants(input: &DeriveInput) -> Vec<&Variant> {
 fn uncounted(input: &DeriveInput) -> Vec<usize> {
     const NOT_READ: &[&str] = &["skip", "skip_deserializing"];
     let variants = variants(input);
-    // What a `cfg_attr` says may not hold.
+    // The condition of a `cfg_attr` may be false.
     let may_be_read = |variant: &&Variant| {
         let plain = variant.attrs.iter().filter(|attr| attr.path().is_ident("serde"));
         !is_skipped(&plain.cloned().collect::<Vec<_>>(), NOT_READ)

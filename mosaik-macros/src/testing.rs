@@ -1,4 +1,4 @@
-//! What the snapshots are made with.
+//! Helpers for the snapshot tests.
 
 use proc_macro2::TokenStream;
 

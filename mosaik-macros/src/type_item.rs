@@ -11,7 +11,7 @@ use crate::errors::Errors;
 
 /// A struct or an enum, with the tokens it was written as.
 pub(crate) struct TypeItem {
-    /// What passes through to the compiler: the user's own tokens.
+    /// The user's own tokens, passed through to the compiler.
     pub(crate) tokens: TokenStream,
     pub(crate) input: DeriveInput,
 }
@@ -36,7 +36,7 @@ impl TypeItem {
     }
 }
 
-/// The word at which a struct or an enum would say so, if it says something else.
+/// Returns the token in the position of `struct` or `enum`, if it is something else.
 fn other_keyword(tokens: &TokenStream) -> Option<proc_macro2::TokenTree> {
     let keyword = |input: ParseStream| {
         input.call(Attribute::parse_outer)?;

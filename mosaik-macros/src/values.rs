@@ -1,4 +1,4 @@
-//! The values of options: what can be judged by looking at them. The rest is the compiler's.
+//! Checks option values as far as their tokens allow. The compiler checks the rest.
 
 use std::{fmt::Display, time::Duration};
 
@@ -27,7 +27,7 @@ pub(crate) fn boolean(expr: &Expr, key: impl Display, errors: &mut Errors) -> Op
     }
 }
 
-/// A number of at least one, or an expression that the compiler will judge.
+/// A number of at least one, or an expression that the compiler checks.
 pub(crate) fn count<'e>(
     expr: &'e Expr,
     key: impl Display,

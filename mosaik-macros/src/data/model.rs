@@ -1,4 +1,4 @@
-//! What `#[data]` adds.
+//! The code that `#[data]` adds.
 
 use super::parse::Input;
 use crate::{crate_path::CratePath, errors::Errors, serde_attrs::Derives, type_item::TypeItem};

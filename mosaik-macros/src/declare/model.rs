@@ -1,4 +1,4 @@
-//! What a declaration says: which end is configured by which entry.
+//! The validated form of a declaration: assigns each entry to the end that it configures.
 
 use syn::{Attribute, Expr, Ident, Lit};
 

@@ -9,7 +9,7 @@ use syn::{
 
 use crate::{crate_path::CratePath, errors::Errors};
 
-/// What is declared.
+/// The kind of declaration.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum What {
     Stream,
@@ -24,9 +24,9 @@ pub(crate) struct Declaration {
     pub(crate) side: Option<Side>,
     pub(crate) name: Ident,
     pub(crate) generics: Generics,
-    /// What travels, or what a function takes.
+    /// The item type, or a function's request type.
     pub(crate) datum: Type,
-    /// What a function returns.
+    /// A function's return type.
     pub(crate) returned: Option<Type>,
     pub(crate) id: Option<Expr>,
     pub(crate) entries: Vec<Entry>,

@@ -15,7 +15,7 @@ pub(super) fn expand(declaration: &Declaration) -> TokenStream {
     quote!(#marker #reader #writer)
 }
 
-/// One side: a trait for everybody, or two functions for this crate.
+/// Generates one side: a public trait impl, or two crate-private functions.
 fn side(declaration: &Declaration, side: Side) -> TokenStream {
     let Declaration { krate, name, generics, collection, .. } = declaration;
     let private = krate.private();

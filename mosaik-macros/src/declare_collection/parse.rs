@@ -14,7 +14,7 @@ pub(super) struct Declaration {
     pub(super) krate: CratePath,
     pub(super) attrs: Vec<Attribute>,
     pub(super) vis: Visibility,
-    /// The only side that is declared for everybody, if not both.
+    /// The only public side, unless both are public.
     pub(super) side: Option<Side>,
     pub(super) name: Ident,
     pub(super) generics: Generics,
@@ -34,7 +34,7 @@ pub(super) enum Side {
 pub(super) enum CollectionId {
     /// Hashed here.
     Named(Id, LitStr),
-    /// The compiler's to judge.
+    /// Checked by the compiler.
     Expr(Expr),
     /// Reported.
     Unknown,

@@ -1,4 +1,4 @@
-//! What a declaration says: which side is configured by which entry.
+//! The validated form of a declaration: assigns each entry to the side that it configures.
 
 use syn::{Expr, GenericArgument, Ident, Lit, PathArguments, Type, parse_quote};
 
@@ -22,7 +22,7 @@ pub(super) struct Model {
     pub(super) options: Options,
 }
 
-/// Where the function's id comes from.
+/// The source of the function's id.
 pub(super) enum FunctionId {
     /// The names of its types.
     OfTypes,
@@ -31,10 +31,10 @@ pub(super) enum FunctionId {
     Expr(Expr),
 }
 
-/// What the entries configure.
+/// The options that the entries set.
 #[derive(Default)]
 pub(super) struct Options {
-    /// What the handler asks of callers, and they of it.
+    /// The handler's requirements on callers, and theirs on it.
     pub(super) require_of_caller: Vec<Expr>,
     pub(super) require_of_handler: Vec<Expr>,
     pub(super) caller_tickets: Vec<Expr>,
@@ -140,7 +140,7 @@ impl Options {
     }
 }
 
-/// Whether an entry of one side stands where it may.
+/// Returns true if an entry that belongs to one side has a valid prefix.
 fn owned(key: &Ident, side: Option<&(Side, Ident)>, owner: Side, errors: &mut Errors) -> bool {
     match side {
         Some((written, word)) if *written != owner => {

@@ -51,12 +51,12 @@ pub(super) fn expand(model: &Model) -> TokenStream {
     }
 }
 
-/// What the function takes and returns, for those who are not here.
+/// The function's request and response types, for remote callers.
 struct Types {
     request: TokenStream,
     response: TokenStream,
     error: TokenStream,
-    /// What each item is, if it returns a stream.
+    /// The item type, if it returns a stream.
     item: Option<TokenStream>,
 }
 

@@ -1,4 +1,4 @@
-//! What a function is to its callers.
+//! The validated form of a function, as its callers see it.
 
 use std::time::Duration;
 
@@ -23,17 +23,17 @@ pub(super) struct Model {
     pub(super) errors_as_text: bool,
     /// The types of what callers give.
     pub(super) arguments: Vec<Type>,
-    /// Whether the function is told who calls, by its last parameter.
+    /// True if the last parameter is the call's context.
     pub(super) has_context: bool,
     pub(super) returns: Returns,
-    /// Whether the function is here, and not only declared.
+    /// True if the function is defined here, and not only declared.
     pub(super) has_body: bool,
     pub(super) function: EntryFn,
-    /// Whether it can be called as it is.
+    /// True if it can be called as it is.
     pub(super) sound: bool,
 }
 
-/// What a function returns.
+/// The kind of a function's return type.
 pub(super) enum Returns {
     /// One value.
     Value(Type),
@@ -96,7 +96,7 @@ pub(super) fn model(input: Input, errors: &mut Errors) -> Model {
     }
 }
 
-/// Whether the last part of a type's path is this name.
+/// Returns true if the last segment of a type's path is this name.
 fn is_called(ty: &Type, name: &str) -> bool {
     matches!(ty, Type::Path(path) if path.path.segments.last().is_some_and(|it| it.ident == name))
 }

@@ -46,13 +46,13 @@ pub(super) struct Input {
     pub(super) timeout: Option<Duration>,
     pub(super) concurrency: Option<Expr>,
     pub(super) idempotent: bool,
-    /// What callers must satisfy.
+    /// The predicates that callers must satisfy.
     pub(super) require: Vec<Expr>,
-    /// What callers have to show.
+    /// The validators that callers' tickets must pass.
     pub(super) require_ticket: Vec<Expr>,
     pub(super) zone: Option<Expr>,
     pub(super) prefer: Vec<Expr>,
-    /// Whether the function's error travels as text.
+    /// True if the function's error is sent as text.
     pub(super) errors_as_text: bool,
     pub(super) function: EntryFn,
 }

@@ -3,7 +3,7 @@
 //!
 //! The attribute stands twice, on the type's `definition` and on the `methods` of one `impl` block.
 //! Neither half sees the other: each implements a trait that the other requires, so that the
-//! compiler, which sees both, tells of one that is missing.
+//! compiler, which sees both, reports one that is missing.
 
 mod definition;
 mod methods;
@@ -40,7 +40,7 @@ pub(crate) fn group_state(attribute: TokenStream, item: TokenStream) -> TokenStr
 enum Kind {
     Type,
     Methods,
-    /// The word at which a type or an `impl` block would say so.
+    /// The token in the position of `struct`, `enum` or `impl`.
     Other(Option<TokenTree>),
 }
 

@@ -1,4 +1,4 @@
-//! What stands in the brackets of `#[group_state(…)]`.
+//! The options of `#[group_state(…)]`.
 
 use proc_macro2::{Span, TokenStream};
 use syn::{Expr, ExprPath, Lit, LitInt};
@@ -30,7 +30,7 @@ const TWO_WAYS: &str = "say who must agree, in one of two ways:\n\
     - `quorum = elastic`: one member is enough; both sides of a long split go on, and the commands \
     of one are replayed on the other when they meet";
 
-/// How many voters a group has unless it says otherwise, as in the runtime.
+/// The default number of voters, as in the runtime.
 const DEFAULT_MAX_VOTERS: u64 = 5;
 
 const SPEC: Spec = Spec {
@@ -55,7 +55,7 @@ const SPEC: Spec = Spec {
     ],
 };
 
-/// What is said above the type.
+/// The options of the attribute on the type.
 pub(super) struct Settings {
     pub(super) quorum: Quorum,
     pub(super) storage: Option<Storage>,
@@ -199,7 +199,7 @@ fn is_elastic(expr: &Expr, errors: &mut Errors) -> bool {
     }
 }
 
-/// A number of founders. What is no literal is the compiler's to judge, and the builder's.
+/// A number of founders. The compiler and the builder check anything but a literal.
 fn strict(expr: &Expr, max_voters: Option<&Expr>, errors: &mut Errors) -> Quorum {
     match literal(expr) {
         Some(Lit::Int(int)) if !matches!(expr, Expr::Unary(_)) => founders(int, max_voters, errors),

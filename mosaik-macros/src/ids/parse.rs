@@ -20,7 +20,7 @@ pub(super) enum Text {
     Formatted(LitStr),
 }
 
-/// Whether there is a variable in braces. Other braces are a part of the text.
+/// Returns true if there is a variable in braces. Other braces are a part of the text.
 fn has_variables(text: &str) -> bool {
     let starts_name =
         |rest: &str| rest.starts_with(|first: char| first == '_' || first.is_alphabetic());

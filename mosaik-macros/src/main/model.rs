@@ -1,4 +1,4 @@
-//! What a `#[main]` function asks for.
+//! The validated form of a `#[main]` function.
 
 use syn::{Expr, Lit, LitStr};
 
@@ -17,7 +17,7 @@ pub(super) struct Model {
     pub(super) data_dir: Option<Expr>,
     pub(super) log: Option<LitStr>,
     pub(super) function: EntryFn,
-    /// Whether the function can be called as it is.
+    /// True if the function can be called as it is.
     pub(super) sound: bool,
 }
 

@@ -1,4 +1,4 @@
-//! What a `#[network_test]` function asks for.
+//! The validated form of a `#[network_test]` function.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ pub(super) struct Model {
     pub(super) simulation: Option<Simulation>,
     pub(super) timeout: Option<Duration>,
     pub(super) function: EntryFn,
-    /// Whether the function can be called as it is.
+    /// True if the function can be called as it is.
     pub(super) sound: bool,
 }
 

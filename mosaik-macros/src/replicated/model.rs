@@ -1,4 +1,4 @@
-//! What a replicated struct is: checks and naming.
+//! The validated form of a replicated struct: checks and naming.
 
 use proc_macro2::TokenStream;
 use quote::{format_ident, quote};
@@ -10,7 +10,7 @@ use syn::{
 use super::parse::{Input, Settings};
 use crate::{crate_path::CratePath, errors::Errors, intent::Intent, variant::variant};
 
-/// What the generated types have as methods of their own.
+/// The names of the generated types' own methods.
 const TAKEN: &[&str] = &[
     "transaction",
     "execute",
@@ -26,7 +26,7 @@ const TAKEN: &[&str] = &[
 /// Written without a path, these are the collections, whatever is imported.
 const COLLECTIONS: &[&str] = &["Map", "Vec", "Set", "Cell", "Once", "PriorityQueue"];
 
-/// What to write instead of the struct.
+/// The code to generate in place of the struct.
 pub(super) struct Model {
     pub(super) krate: CratePath,
     pub(super) intent: Intent,
@@ -42,7 +42,7 @@ pub(super) struct Model {
     pub(super) reader: Ident,
     pub(super) tx: Ident,
     pub(super) command: Ident,
-    /// Whether the expansion makes sense: after a structural error it would only add noise.
+    /// False after a structural error, when the expansion would only add noise.
     pub(super) sound: bool,
     /// The struct as it was written, for when it does not.
     pub(super) written: TokenStream,

@@ -44,7 +44,7 @@ pub(super) struct Input {
     pub(super) item: TypeItem,
 }
 
-/// What is said above the struct.
+/// The options of the attribute on the struct.
 pub(super) struct Settings {
     pub(super) quorum: Quorum,
     pub(super) storage: Option<options::Storage>,

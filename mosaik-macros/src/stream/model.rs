@@ -1,4 +1,4 @@
-//! What a `#[stream]` item is: checks and naming.
+//! The validated form of a `#[stream]` item: checks and naming.
 
 use syn::{Data, Fields};
 
@@ -11,12 +11,12 @@ use crate::{
     type_item::TypeItem,
 };
 
-/// What to write above and below the item.
+/// The code to generate above and below the item.
 pub(super) struct Model {
     pub(super) item: TypeItem,
     pub(super) derives: Option<Derives>,
     pub(super) channel: Channel,
-    /// Whether the impls make sense: after a structural error they would only add noise.
+    /// False after a structural error, when the impls would only add noise.
     pub(super) sound: bool,
 }
 

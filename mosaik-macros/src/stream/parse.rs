@@ -18,7 +18,7 @@ const REQUIRE_TICKET: &str = "require_ticket = StaffOnly";
 const ZONE: &str = "zone = \"billing\"";
 const ONLINE_WHEN: &str = "online_when = |c| c.minimum_of(2)";
 
-/// What may also be said of one side alone.
+/// The options that may also be given for one side alone.
 const SIDE: &[Key] = &[
     Key::exprs("require", REQUIRE),
     Key::exprs("require_ticket", REQUIRE_TICKET),
@@ -58,7 +58,7 @@ pub(super) struct Input {
     pub(super) item: TypeItem,
 }
 
-/// `datum = Type`, and where it stands.
+/// `datum = Type`, and its span.
 pub(super) struct Datum {
     pub(super) ty: Type,
     pub(super) key: Span,
@@ -167,7 +167,7 @@ fn side(options: &Options, errors: &mut Errors) -> Side {
     Side { require, require_ticket, online_when }
 }
 
-/// What is said of both sides, then what the other side must satisfy and what holds for this one.
+/// Merges the options of both sides, the requirements on the other side, and this side's own.
 fn merge(both: &Side, required: Option<&Side>, own: Option<&Side>) -> Side {
     let all = |of: fn(&Side) -> &Vec<Expr>| {
         let required = required.into_iter().flat_map(of);

@@ -13,7 +13,7 @@
 /// `online_consumer`. With a side in front of the name only that side is declared.
 ///
 /// `ID` is a string literal (hashed at compile time; 64 hexadecimal digits are the id itself) or
-/// an expression that converts into a [`StreamId`](crate::StreamId); without one the datum's own
+/// an expression that converts into a [`StreamId`](crate::StreamId); without one the item's own
 /// is used.
 ///
 /// `ENTRY` is `(producer | consumer)? KEY: EXPR`:

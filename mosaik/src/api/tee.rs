@@ -1,7 +1,7 @@
 //! Attested peers: tickets by which a confidential virtual machine proves which program it runs.
 //!
 //! [`Tee`] issues the ticket of a node. The validators `Tdx`, `Snp` and `Cca`, each in the module and behind
-//! the feature of its name, judge those of peers. The [guide](crate::guide::attested) says what that protects
+//! the feature of its name, validate those of peers. The [guide](crate::guide::attested) says what that protects
 //! against, and what it does not.
 
 pub use crate::{

@@ -133,8 +133,8 @@ impl ConsoleFeeds {
                     _ = updates.tick() => {}
                     Some((producer, batch)) = taps.next() => {
                         missed = missed.saturating_add(batch.missed);
-                        let room = (10 * MAX_PRODUCERS).saturating_sub(values.len());
-                        values.extend(batch.values.iter().take(room).map(|it| datum(producer, it)));
+                        let capacity = (10 * MAX_PRODUCERS).saturating_sub(values.len());
+                        values.extend(batch.values.iter().take(capacity).map(|it| item_json(producer, it)));
                         continue;
                     }
                 }
@@ -246,7 +246,7 @@ fn own_member(view: &NetworkView, group: &GroupOverview) -> Option<PeerId> {
     group.members.iter().any(has_copy).then_some(local)
 }
 
-fn datum(producer: PeerId, value: &DynamicValue) -> Value {
+fn item_json(producer: PeerId, value: &DynamicValue) -> Value {
     let time_ms = crate::system::clock::now().timestamp_millis();
     json!({ "producer": producer, "time_ms": time_ms, "text": text(value) })
 }

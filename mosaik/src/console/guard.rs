@@ -1,4 +1,4 @@
-//! Decides which HTTP requests the console answers.
+//! Decides which HTTP requests the console serves.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -45,7 +45,7 @@ impl RequestGuard {
         let all = |name: HeaderName| {
             request.headers().get_all(name).into_iter().map(|it| it.to_str().unwrap_or_default())
         };
-        if !matches!(all(HOST).collect::<Vec<_>>()[..], [host] if self.knows(host)) {
+        if !matches!(all(HOST).collect::<Vec<_>>()[..], [host] if self.is_known_host(host)) {
             return RequestVerdict::UnknownHost;
         }
         let mut sites = all(HeaderName::from_static("sec-fetch-site"));
@@ -73,7 +73,7 @@ impl RequestGuard {
     }
 
     /// Any port is accepted, since a tunnel changes it.
-    fn knows(&self, host: &str) -> bool {
+    fn is_known_host(&self, host: &str) -> bool {
         let Ok(authority) = host.parse::<Authority>() else { return false };
         let name = authority.host();
         let mut known = self.hosts.iter().map(String::as_str).chain(["localhost"]);
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn only_addresses_and_known_names_are_hosts() {
+    fn host_must_be_an_address_or_an_allowed_name() {
         let config = || Config::default().with_host("ops.example.org");
         for host in ["localhost", "LOCALHOST:9", "127.0.0.1:80", "[::1]:80", "ops.example.org:1"] {
             assert_eq!(check(config(), "/", &[("host", host)]), Allowed, "{host}");
@@ -112,14 +112,14 @@ mod tests {
     }
 
     #[test]
-    fn another_site_may_link_to_the_page_and_nothing_else() {
+    fn cross_site_requests_are_refused_except_navigation() {
         let headers = [("host", "localhost"), ("sec-fetch-site", "cross-site")];
         assert_eq!(check(Config::default(), "/", &headers), Allowed);
         assert_eq!(check(Config::default(), "/events", &headers), CrossSite);
     }
 
     #[test]
-    fn the_token_is_taken_from_the_url_a_cookie_or_a_header() {
+    fn token_is_taken_from_the_url_a_cookie_or_a_header() {
         let with = |path: &str, name: &str, value: &str| {
             check(
                 Config::default().with_token(TOKEN),

@@ -19,7 +19,7 @@ type Tap = BoxStream<'static, Result<TappedDatums, InspectError>>;
 
 enum TapEvent {
     Opened,
-    Datums(TappedDatums),
+    Items(TappedDatums),
     /// The last event of every tap, also of one that could not be opened.
     Ended(InspectError),
 }
@@ -53,11 +53,11 @@ impl ProducerTaps {
         }
     }
 
-    /// Returns the next datums of any producer; `None` if no tap is left. Cancel safe.
+    /// Returns the next items of any producer; `None` if no tap is left. Cancel safe.
     pub(super) async fn next(&mut self) -> Option<(PeerId, TappedDatums)> {
         loop {
             match self.events.next().await? {
-                (producer, TapEvent::Datums(datums)) => return Some((producer, datums)),
+                (producer, TapEvent::Items(items)) => return Some((producer, items)),
                 (producer, TapEvent::Opened) => {
                     self.is_open.insert(producer, true);
                     self.failures.remove(&producer);
@@ -92,7 +92,7 @@ fn events_of(tap: Tap) -> BoxStream<'static, TapEvent> {
     let later = stream::unfold(Some(tap), |tap| async move {
         let mut tap = tap?;
         Some(match tap.next().await.unwrap_or(Err(InspectError::Timeout)) {
-            Ok(datums) => (TapEvent::Datums(datums), Some(tap)),
+            Ok(items) => (TapEvent::Items(items), Some(tap)),
             Err(error) => (TapEvent::Ended(error), None),
         })
     });
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_producer_that_does_not_respond_delays_no_other() {
+    fn producer_that_does_not_respond_delays_no_other() {
         let (mut taps, producers) = (ProducerTaps::default(), peers(2));
         let last = *producers.last().unwrap();
         taps.follow(&producers, |producer| async move {
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tap_ends_at_its_first_error_and_is_opened_again() {
+    fn tap_ends_at_its_first_error_and_is_opened_again() {
         let (mut taps, producers) = (ProducerTaps::default(), peers(1));
         taps.follow(&producers, |_| ready(Ok(tap([Err(InspectError::Timeout), Ok(batch())]))));
         assert_eq!(drain(&mut taps), []);
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_counts_only_if_all_producers_refuse() {
+    fn refusal_counts_only_if_all_producers_refuse() {
         let (mut taps, producers) = (ProducerTaps::default(), peers(2));
         let last = *producers.last().unwrap();
         taps.follow(&producers, |producer| {

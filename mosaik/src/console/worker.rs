@@ -1,6 +1,6 @@
 //! The task that keeps the console's view of the network.
 //!
-//! It asks peers for their reports only while a page is open.
+//! It requests the peers' reports only while a page is open.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -21,7 +21,7 @@ use crate::{
 
 /// The time between two updates of the page.
 pub(super) const UPDATE_INTERVAL: Duration = Duration::from_millis(500);
-/// The most reports that are requested for one update. In a larger network each peer is asked less
+/// The most reports that are requested for one update. In a larger network each peer is polled less
 /// often.
 const REQUESTS_PER_UPDATE: usize = 25;
 /// The longest that the first view waits for the first reports, without which it has no names.
@@ -29,8 +29,8 @@ const FIRST_REPORTS: Duration = Duration::from_millis(200);
 /// The most requests in flight.
 const MAX_REQUESTS: usize = 64;
 /// The time for a report. After it the peer counts as dead, and its last report is dropped.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// The time after which a peer that gave no report is asked again.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time after which a peer that gave no report is polled again.
 const AFTER_FAILURE: Duration = Duration::from_secs(5);
 /// The same for a peer that announces nothing, in a network of more than [`REQUESTS_PER_UPDATE`].
 const IDLE_PEER: Duration = Duration::from_secs(60);
@@ -165,22 +165,22 @@ impl Worker {
     /// former, those that announce most come first, so that names are known soon.
     fn request_reports(&mut self, catalog: &Catalog) {
         let now = Instant::now();
-        let turn = |entry: &PeerEntry| match self.schedules.get(entry.id()) {
+        let due_at = |entry: &PeerEntry| match self.schedules.get(entry.id()) {
             Some(PeerSchedule { due: None, .. }) => None,
             Some(PeerSchedule { due, version }) if *version == entry.update_version() => {
                 due.filter(|due| *due <= now).map(Some)
             }
             _ => Some(None),
         };
-        let mut due: Vec<_> = catalog.iter().filter_map(|it| Some((turn(it)?, it))).collect();
-        due.sort_by_key(|(turn, entry)| (*turn, std::cmp::Reverse(announced(entry))));
+        let mut due: Vec<_> = catalog.iter().filter_map(|it| Some((due_at(it)?, it))).collect();
+        due.sort_by_key(|(due_at, entry)| (*due_at, std::cmp::Reverse(announced(entry))));
         let free = MAX_REQUESTS.saturating_sub(self.requests.len()).min(REQUESTS_PER_UPDATE);
         for (_, entry) in due.into_iter().take(free) {
             let (peer, inspector) = (*entry.id(), self.inspector.clone());
             self.schedules
                 .insert(peer, PeerSchedule { due: None, version: entry.update_version() });
             let request = async move {
-                let response = timeout(PATIENCE, inspector.status(peer)).await;
+                let response = timeout(REPORT_TIMEOUT, inspector.status(peer)).await;
                 (peer, response.unwrap_or(Err(InspectError::Timeout)))
             };
             self.requests.push(request.boxed());

@@ -8,7 +8,7 @@ const RUNS: usize = 3_000;
 const LONGEST: Duration = Duration::from_secs(1);
 
 #[test]
-fn every_decoder_takes_its_samples_and_refuses_what_is_too_much() {
+fn decoders_accept_their_samples_and_refuse_oversized_input() {
     let mut names = BTreeSet::new();
     for decoder in decoders() {
         assert!(names.insert(decoder.name), "{} is listed twice", decoder.name);
@@ -29,9 +29,9 @@ fn no_mutated_input_makes_a_decoder_panic_or_hang() {
         let mut taken = 0;
         for run in 0..RUNS {
             let input = mutator.next(&decoder);
-            let begun = thread_time();
+            let started = thread_time();
             taken += usize::from(decoder.run(&input));
-            let elapsed = thread_time() - begun;
+            let elapsed = thread_time() - started;
             assert!(elapsed < LONGEST, "{}: input {run} took {elapsed:?}", decoder.name);
         }
         assert!(taken < RUNS, "{}: nothing is refused", decoder.name);

@@ -29,10 +29,10 @@ impl UniqueId {
         let mut bytes = [0; LENGTH];
         if let Some(start) = bytes.get_mut(..text.len()) {
             start.copy_from_slice(text.as_bytes());
-            let place = NEXT.get() % TEXTS;
-            NEXT.set(place + 1);
+            let index = NEXT.get() % TEXTS;
+            NEXT.set(index + 1);
             RECENT.with(|all| {
-                all[place].set(Some(IdSourceText { id: self, length: text.len(), bytes }))
+                all[index].set(Some(IdSourceText { id: self, length: text.len(), bytes }))
             });
         }
         self
@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_texts_are_known() {
+    fn recent_source_texts_are_remembered() {
         let texts = ["scores", "größe", "", &"x".repeat(LENGTH)];
         let ids = texts.map(UniqueId::from);
         for (id, text) in ids.iter().zip(texts) {

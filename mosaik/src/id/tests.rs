@@ -40,7 +40,7 @@ fn other_text_is_hashed() {
 }
 
 #[test]
-fn a_slice_is_hashed_even_when_it_has_32_bytes() {
+fn slice_is_hashed_even_when_it_has_32_bytes() {
     assert_eq!(UniqueId::from([7; 32].as_slice()), UniqueId::hash(&[7; 32]));
     assert_ne!(UniqueId::from([7; 32].as_slice()), UniqueId::from_bytes([7; 32]));
 }

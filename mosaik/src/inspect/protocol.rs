@@ -31,13 +31,13 @@ pub(super) const REQUEST_BYTES: usize = 64 * 1024;
 pub(super) const RESPONSE_BYTES: usize = 8 * 1024 * 1024;
 /// The same for a report without schemas, which the console requests of every peer.
 const STATUS_BYTES: usize = 2 * 1024 * 1024;
-/// The most datums in one response of a sample, and the pause after it.
-pub(super) const SAMPLE_DATUMS: usize = 10;
+/// The most items in one response of a sample, and the pause after it.
+pub(super) const SAMPLE_ITEMS: usize = 10;
 pub(super) const SAMPLE_PAUSE: Duration = Duration::from_millis(500);
 /// The most bytes of entries in one response. Further entries are left out.
 pub(super) const MAX_ENTRY_BYTES: usize = 4 * 1024 * 1024;
-/// The most datums in one response of a tap. Further ones are counted as missed.
-pub(super) const MAX_TAP_DATUMS: usize = 4096;
+/// The most items in one response of a tap. Further ones are counted as missed.
+pub(super) const MAX_TAP_ITEMS: usize = 4096;
 /// The time for a request and its response, and for each later response to be taken.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(15);
 /// The longest transfer that measures a link. A longer one is cut to this.
@@ -81,7 +81,7 @@ pub(super) enum InspectRequest {
     },
 }
 
-/// A request that may take long. Its first response says only that it is admitted.
+/// A request that may take long. Its first response confirms only that it is admitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum GroupOperation {
     /// Ends with `Done`.
@@ -102,7 +102,7 @@ pub(super) enum InspectResponse {
     /// The date, in milliseconds since 1970.
     Pong(i64),
     Report(Box<NodeReport>),
-    /// Begins a tap; without a schema the datums are opaque.
+    /// Begins a tap; without a schema the items are opaque.
     Tapped(Option<Box<Schema>>),
     Datums {
         datums: Vec<Bytes>,

@@ -58,7 +58,7 @@ impl PeerSearch {
     }
 }
 
-/// The last two reports of each node that was asked. Rates follow from their difference.
+/// The last two reports of each node that was polled. Rates follow from their difference.
 #[derive(Clone, Debug, Default)]
 pub struct Survey {
     nodes: BTreeMap<PeerId, SurveyedNode>,
@@ -89,7 +89,7 @@ impl Survey {
 
     /// Like [`Survey::refresh`] for all peers in the catalog, without waiting for dead ones.
     ///
-    /// A running node is connected to other nodes, and their reports say so. A peer to which no node
+    /// A running node is connected to other nodes, and their reports show that. A peer to which no node
     /// that responds is connected therefore gets only a tenth of `patience` to connect, unless one of
     /// them does not report its connections.
     pub async fn refresh_all(&mut self, inspector: &Inspector, patience: Duration) {
@@ -142,7 +142,7 @@ impl Survey {
         self.nodes.iter().filter_map(|(peer, node)| Some((*peer, node.latest.as_ref().ok()?)))
     }
 
-    /// Returns a node's latest response, if it was asked.
+    /// Returns a node's latest response, if one was requested.
     #[must_use]
     pub fn response(&self, peer: &PeerId) -> Option<Result<&NodeReport, &InspectError>> {
         self.nodes.get(peer).map(|node| node.latest.as_ref())

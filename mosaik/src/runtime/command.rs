@@ -175,7 +175,7 @@ pub async fn probe_multicast(from: impl IntoIterator<Item = IpAddr>) -> std::io:
 /// Looks up a key in the DHT of these nodes, or in the public one.
 ///
 /// # Errors
-/// The reason why there was no answer.
+/// The reason why there was no response.
 pub async fn probe_dht(nodes: Vec<String>) -> Result<(), String> {
     discovery::probe_dht(nodes).await
 }

@@ -11,7 +11,7 @@ use crate::{
     system::text,
 };
 
-// A doc comment on the struct would replace what the program says about itself in `--help`.
+// A doc comment on the struct would replace the program's description in `--help`.
 #[derive(clap::Args, Debug, Clone, Default, PartialEq, Eq)]
 #[command(next_help_heading = "Console")]
 pub(crate) struct ConsoleFlags {
@@ -76,7 +76,7 @@ pub(super) fn serve(
         }
         let query = if config.token.is_some() { "?token=…" } else { "" };
         let console = Console::serve(network, config)?;
-        // Not a log line: whoever asked for a console needs its URL at any log level.
+        // Not a log line: a user who enabled the console needs its URL at any log level.
         eprintln!("The console of \"{}\" is at {}{query}", network.name(), console.url());
         Ok(console)
     };

@@ -20,7 +20,7 @@ use crate::{
     system::text::switch,
 };
 
-// A doc comment on the struct would replace what the program says about itself in `--help`.
+// A doc comment on the struct would replace the program's description in `--help`.
 #[derive(clap::Args, Debug, Clone, Default, PartialEq, Eq)]
 #[command(next_help_heading = "Network")]
 pub(crate) struct MosaikFlags {

@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nodes_have_ids_that_stay_and_leave_together() {
+    async fn nodes_keep_their_ids_and_leave_together() {
         let directory = tempfile::tempdir().unwrap();
         // The directory was that of a program in one network.
         let only = node("several-a").data_dir(directory.path()).build().await.unwrap();
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_node_whose_place_is_taken_ends_alone() {
+    async fn superseded_node_ends_without_the_others() {
         let meeting = node("several-a").build().await.unwrap();
         let twin = || {
             let meet = discovery::Config::builder().with_bootstrap(meeting.local().addr());

@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chain_names_every_cause() {
+    fn error_chain_names_every_cause() {
         let error = Outer("x".parse::<u8>().unwrap_err());
         let text = ErrorChain(&error).to_string();
         assert_eq!(text, "error: outer\n  caused by: invalid digit found in string");

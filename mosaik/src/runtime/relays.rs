@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_relay_has_a_scheme_and_a_host() {
+    fn relay_has_a_scheme_and_a_host() {
         let own = "https://relay.example.org".parse::<Relay>().unwrap();
         assert!(matches!(mode(vec![own]), RelayMode::Custom(_)));
         assert_eq!("none".parse(), Ok(Relay(None)));

@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_program_ends_with_an_error_when_a_twin_takes_its_place() {
+    fn superseded_program_ends_with_an_error() {
         let mut key = tempfile::NamedTempFile::new().unwrap();
         writeln!(key, "{}", "5a".repeat(32)).unwrap();
         let runtime = Runtime::new().unwrap();
@@ -227,9 +227,9 @@ mod tests {
         let end = CancellationToken::new();
         let program = || run_until(&end, key.path(), meeting.local().addr().into());
         let programs = [program(), program()];
-        let begun = Instant::now();
+        let started = Instant::now();
         while programs.iter().all(|program| !program.is_finished()) {
-            assert!(begun.elapsed() < Duration::from_secs(60), "both go on");
+            assert!(started.elapsed() < Duration::from_secs(60), "both go on");
             thread::sleep(Duration::from_millis(10));
         }
         end.cancel();

@@ -13,7 +13,7 @@ mod system {
 
     use super::*;
 
-    pub(super) fn make_private(directory: &mut DirBuilder) {
+    pub(super) fn set_private(directory: &mut DirBuilder) {
         directory.mode(0o700);
     }
 
@@ -38,7 +38,7 @@ mod system {
 mod system {
     use super::*;
 
-    pub(super) fn make_private(_: &mut DirBuilder) {}
+    pub(super) fn set_private(_: &mut DirBuilder) {}
 
     pub(crate) fn options() -> OpenOptions {
         OpenOptions::new()
@@ -61,7 +61,7 @@ pub(crate) const TEMPORARY: &str = "tmp";
 /// Makes a directory, and those above it that are missing.
 pub(crate) fn create_dir(path: &Path) -> io::Result<()> {
     let mut builder = DirBuilder::new();
-    system::make_private(&mut builder);
+    system::set_private(&mut builder);
     builder.recursive(true).create(path)
 }
 

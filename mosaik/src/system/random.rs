@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_same_seed_gives_the_same_numbers() {
+    fn same_seed_gives_the_same_numbers() {
         let (a, b) = (Random::from_seed(7), Random::from_seed(7));
         assert_eq!(a.bytes::<32>(), b.bytes::<32>());
         assert_eq!(a.below(1000), b.below(1000));

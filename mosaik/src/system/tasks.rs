@@ -28,7 +28,7 @@ use crate::{
 /// The tasks of one owner: they end when it is cancelled, and can be waited for.
 ///
 /// A child is cancelled with its parent, never the other way round; all of a node's tasks are
-/// counted by one tracker, so that a shutdown can tell when the last one has ended.
+/// counted by one tracker, so that a shutdown can detect when the last one has ended.
 ///
 /// Tasks always run on the runtime in which the node was built. Users open and drop handles on
 /// threads without a runtime, and in other runtimes, which may end earlier.
@@ -243,7 +243,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_panic_ends_one_task_only() {
+    async fn panic_ends_one_task_only() {
         let tasks = Tasks::new();
         tasks.spawn("bad", async { panic!("on purpose") });
         tasks.spawn("idle", std::future::pending());
@@ -256,43 +256,43 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_begun_is_done_at_once_or_by_a_task() {
+    async fn begin_polls_once_and_spawns_if_pending() {
         let tasks = Tasks::new();
-        let (told, mut hears) = tokio::sync::mpsc::unbounded_channel();
-        let teller = told.clone();
-        tasks.begin("short", async move { teller.send(1).unwrap() });
-        assert_eq!(hears.try_recv(), Ok(1));
+        let (sender, mut receiver) = tokio::sync::mpsc::unbounded_channel();
+        let first_sender = sender.clone();
+        tasks.begin("short", async move { first_sender.send(1).unwrap() });
+        assert_eq!(receiver.try_recv(), Ok(1));
         tasks.begin("bad", async { panic!("on purpose") });
         assert_eq!(tasks.running(), 0);
         tasks.begin("long", async move {
             tokio::task::yield_now().await;
-            told.send(2).unwrap();
+            sender.send(2).unwrap();
         });
-        assert_eq!((hears.try_recv().ok(), tasks.running()), (None, 1));
-        assert_eq!(hears.recv().await, Some(2));
+        assert_eq!((receiver.try_recv().ok(), tasks.running()), (None, 1));
+        assert_eq!(receiver.recv().await, Some(2));
     }
 
     #[test]
-    fn a_task_runs_where_the_node_was_built_wherever_it_is_spawned() {
+    fn tasks_run_on_the_runtime_of_their_node() {
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         let tasks = runtime.block_on(async { Tasks::new() });
-        let (told, mut hears) = tokio::sync::mpsc::unbounded_channel();
+        let (sender, mut receiver) = tokio::sync::mpsc::unbounded_channel();
         let spawn = |tasks: &Tasks, number| {
-            let told = told.clone();
+            let sender = sender.clone();
             tasks.child().spawn("late", async move {
-                let _ = told.send(number);
+                let _ = sender.send(number);
             });
         };
         spawn(&tasks, 1);
-        assert_eq!(runtime.block_on(hears.recv()), Some(1));
+        assert_eq!(runtime.block_on(receiver.recv()), Some(1));
         drop(runtime);
         spawn(&tasks, 2);
-        assert!(hears.try_recv().is_err(), "there is nowhere to run");
+        assert!(receiver.try_recv().is_err(), "there is nowhere to run");
         assert_eq!(tasks.running(), 0);
     }
 
     #[tokio::test]
-    async fn a_child_ends_with_its_parent_and_not_the_other_way_round() {
+    async fn child_ends_with_its_parent_and_not_the_other_way_round() {
         let parent = Tasks::new();
         let child = parent.child();
         child.cancel();

@@ -80,7 +80,7 @@ pub(crate) fn switch(text: &str) -> Result<bool, &'static str> {
     }
 }
 
-/// Returns true if this process's environment asks for secrets and names byte for byte.
+/// Returns true if this process's environment requires secrets and names byte for byte.
 ///
 /// # Errors
 /// If the variable is neither true nor false.
@@ -93,7 +93,7 @@ pub fn is_exact() -> io::Result<bool> {
 }
 
 /// Returns the [clean] form of a name or a secret, with line ends as on Unix. Each of its bytes goes
-/// into an id, so `warn` is told what was dropped from `source`.
+/// into an id, so `warn` gets a description of what was dropped from `source`.
 pub(crate) fn normalize(
     source: impl Display,
     text: &str,

@@ -2,7 +2,6 @@
 
 use std::{
     collections::HashMap,
-    fmt,
     sync::{Arc, LazyLock},
     time::Duration,
 };
@@ -110,7 +109,7 @@ impl Sampler {
         }
     }
 
-    /// Reads every source once and publishes what changed; sources that nobody else holds any more
+    /// Reads every source once and publishes what changed; sources that nothing else holds any more
     /// are forgotten.
     pub(super) fn round(&mut self) {
         let whole = self.rounds.is_multiple_of(ROUNDS_TO_ALL);
@@ -119,7 +118,7 @@ impl Sampler {
             to_recorders(&|recorder| ALL.iter().for_each(|metric| metric.describe(recorder)));
         }
         #[cfg(feature = "prometheus")]
-        super::prometheus::tidy();
+        super::prometheus::evict_idle();
         while let Ok(source) = self.added.try_recv() {
             self.sampled.push(SampledSource { source, is_permanent: false, published: Vec::new() });
         }

@@ -22,7 +22,7 @@ use crate::{
     id::{NetworkId, StreamId},
 };
 
-const INTERVAL_OF_LOOKS: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Keeps what is published by name and labels.
 #[derive(Clone, Default)]
@@ -83,7 +83,7 @@ impl Recorder for Kept {
     }
 }
 
-/// A stream's end that has sent so many datums to one consumer.
+/// A stream's end that has sent so many items to one consumer.
 #[derive(Default)]
 struct End {
     stream: Option<StreamId>,
@@ -124,7 +124,7 @@ fn series(metric: &Metric, network: &NetworkId) -> String {
 }
 
 #[test]
-fn values_are_published_as_they_change_and_ends_leave_no_trace_in_gauges() {
+fn changes_are_published_and_dropped_sources_leave_the_gauges() {
     let (kept, network) = (Kept::default(), NetworkId::random());
     with_local_recorder(&kept, || {
         let (mut sampler, meters) = Sampler::new(&network);
@@ -149,7 +149,7 @@ fn values_are_published_as_they_change_and_ends_leave_no_trace_in_gauges() {
 }
 
 #[test]
-fn a_sampler_that_never_ran_publishes_nothing() {
+fn sampler_that_never_ran_publishes_nothing() {
     let (kept, network) = (Kept::default(), NetworkId::random());
     with_local_recorder(&kept, || {
         let (sampler, meters) = Sampler::new(&network);
@@ -180,7 +180,7 @@ fn nodes_of_one_network_are_added_up() {
 }
 
 #[test]
-fn a_recorder_that_is_installed_late_sees_all_gauges_after_ten_rounds() {
+fn recorder_that_is_installed_late_sees_all_gauges_after_ten_rounds() {
     let (kept, network) = (Kept::default(), NetworkId::random());
     let (mut sampler, meters) = Sampler::new(&network);
     let end = End::of(&id(), 2);
@@ -208,7 +208,7 @@ fn reasons_are_labels_in_snake_case() {
 }
 
 #[test]
-fn a_known_intent_labels_the_series_of_its_subject() {
+fn known_intent_labels_the_series_of_its_subject() {
     let (kept, network) = (Kept::default(), NetworkId::random());
     with_local_recorder(&kept, || {
         let (mut sampler, meters) = Sampler::new(&network);
@@ -227,7 +227,7 @@ fn a_known_intent_labels_the_series_of_its_subject() {
 }
 
 #[test]
-fn every_name_stands_once_in_the_table() {
+fn metric_names_are_unique() {
     let names: BTreeSet<_> = ALL.iter().map(|metric| metric.name).collect();
     assert_eq!(names.len(), ALL.len());
     for metric in ALL {
@@ -241,7 +241,7 @@ fn every_name_stands_once_in_the_table() {
 /// The facade looks for a recorder of the thread before that of the process, and takes either: so
 /// this one stands for a recorder that the program has installed.
 #[tokio::test]
-async fn a_recorder_of_the_program_gets_what_nodes_publish() {
+async fn application_recorder_receives_node_metrics() {
     let kept = Kept::default();
     let _installed = set_default_local_recorder(&kept);
     let id = NetworkId::random();
@@ -259,7 +259,7 @@ async fn a_recorder_of_the_program_gets_what_nodes_publish() {
     let arrived = async {
         while kept.at(&series(&PRODUCER_ITEMS_SENT, &id)) != Some(1) || kept.at(&network) != Some(2)
         {
-            sleep(INTERVAL_OF_LOOKS).await;
+            sleep(POLL_INTERVAL).await;
         }
     };
     timeout(Duration::from_secs(20), arrived).await.expect("both nodes publish every second");

@@ -16,7 +16,7 @@ static IN_PROCESS: OnceLock<Fault> = OnceLock::new();
 pub enum Fault {
     /// A leader counts what it has sent to a follower as stored there.
     AcknowledgesEarly,
-    /// A leader answers strong reads without asking a quorum whether it still leads.
+    /// A leader serves strong reads without confirming its leadership with a quorum.
     ReadsUnchecked,
     /// Snapshots omit the table of client sessions.
     ForgetsSessions,

@@ -1,4 +1,4 @@
-//! What the subsystems offer to test campaigns. Applications compile none of it.
+//! Hooks for test campaigns. Applications compile none of them.
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod decoder;

@@ -14,7 +14,7 @@ const OVERHEAD: usize = 256;
 const MAX_LENGTH: usize = 8 * 1024;
 
 /// Keeps what was read from tickets, by the blake3 hash of their bytes. It bounds its memory, and holds
-/// nothing that the tickets do not say themselves.
+/// nothing that the tickets do not contain themselves.
 #[derive(derive_more::Debug)]
 #[debug("Cache {{ .. }}")]
 pub(super) struct Cache<T>(Mutex<Generations<T>>);
@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_ticket_is_read_once_for_the_same_keys_as_long_as_that_holds() {
+    fn result_is_cached_until_keys_change_or_it_expires() {
         let cache = Cache::default();
         let mut count = 0;
         for (changes, holds, expected) in
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_asked_for_stays_and_the_rest_is_bounded() {
+    fn cache_is_bounded_and_keeps_entries_in_use() {
         let cache = Cache::default();
         let ticket = |number: u64| [vec![b'x'; 8000], number.to_le_bytes().to_vec()].concat();
         cache.read(&ticket(0), 0, |()| true, || ());

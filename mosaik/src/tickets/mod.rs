@@ -7,9 +7,9 @@
 
 #[cfg(any(feature = "jwt", feature = "tee"))]
 mod cache;
+mod check;
 #[cfg(all(feature = "jwt", any(test, feature = "fuzzing")))]
 pub(crate) mod fuzzing;
-mod judge;
 #[cfg(feature = "jwt")]
 mod jwt;
 mod shared_key;
@@ -37,7 +37,7 @@ pub use self::tee::snp::Snp;
 #[cfg(feature = "tdx")]
 pub use self::tee::tdx::Tdx;
 pub(crate) use self::{
-    judge::{are_lacking, judge},
+    check::{are_lacking, check_peer as judge},
     validator::required,
 };
 pub use self::{

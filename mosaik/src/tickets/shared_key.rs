@@ -55,7 +55,7 @@ impl SharedKey {
     /// The key that follows from exactly these bytes.
     ///
     /// Anybody can guess an empty or blank secret, such as an unset variable yields. Its key admits
-    /// nobody, and building anything with it logs an error.
+    /// no peer, and building anything with it logs an error.
     #[must_use]
     pub fn new(secret: impl AsRef<[u8]>) -> Self {
         let secret = secret.as_ref();
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ticket_is_for_its_peer_until_it_expires() {
+    fn ticket_is_valid_for_its_peer_until_it_expires() {
         let (key, peer) = (SharedKey::new("secret"), entry(1));
         let date = DateTime::from_timestamp(1_900_000_000, 5000).unwrap();
         for until in [Expiration::Never, Expiration::At(date), Expiration::already_expired()] {
@@ -157,17 +157,17 @@ mod tests {
             assert_eq!(SharedKey::new(b"secret").validate(&ticket.data, &peer), Ok(until));
             assert_eq!(key.validate(&ticket.data, &entry(2)), Err(InvalidTicket));
             assert_eq!(SharedKey::new("Secret").validate(&ticket.data, &peer), Err(InvalidTicket));
-            for place in 0..ticket.data.len() {
+            for index in 0..ticket.data.len() {
                 let mut forged = ticket.data.to_vec();
-                forged[place] ^= 1;
-                assert_eq!(key.validate(&forged, &peer), Err(InvalidTicket), "{place}");
-                assert_eq!(key.validate(&ticket.data[..place], &peer), Err(InvalidTicket));
+                forged[index] ^= 1;
+                assert_eq!(key.validate(&forged, &peer), Err(InvalidTicket), "{index}");
+                assert_eq!(key.validate(&ticket.data[..index], &peer), Err(InvalidTicket));
             }
         }
     }
 
     #[test]
-    fn empty_secret_admits_nobody() {
+    fn empty_secret_refuses_every_peer() {
         for secret in [&b""[..], b"\n", b" \r\n", b"\"\"", b"\xef\xbb\xbf", b"\xff\xfe\r\0\n\0"] {
             let (key, peer) = (SharedKey::new(secret), entry(1));
             let ticket = key.issue(peer.id(), Expiration::Never);
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_told_apart_and_not_shown() {
+    fn keys_are_distinct_and_not_printed() {
         let signature = |secret: &str| SharedKey::new(secret).signature();
         assert_eq!(signature("a"), signature("a"));
         assert_ne!(signature("a"), signature("b"));

@@ -66,8 +66,8 @@ fn without_bodies(entry: PeerEntry) -> PeerEntry {
     bare
 }
 
-fn judge(validators: &[Arc<dyn TicketValidator>], peer: &PeerEntry, now: DateTime<Utc>) -> Verdict {
-    super::judge(validators, peer, now, &TicketRefusals::default())
+fn check(validators: &[Arc<dyn TicketValidator>], peer: &PeerEntry, now: DateTime<Utc>) -> Verdict {
+    super::check::check_peer(validators, peer, now, &TicketRefusals::default())
 }
 
 fn requiring(classes: &[&'static str]) -> Vec<Arc<dyn TicketValidator>> {
@@ -75,24 +75,24 @@ fn requiring(classes: &[&'static str]) -> Vec<Arc<dyn TicketValidator>> {
 }
 
 #[test]
-fn without_validators_everybody_passes_for_ever() {
-    assert_eq!(judge(&[], &entry(&[]), at(5)), Verdict::Valid(Expiration::Never));
+fn no_validators_admit_every_peer() {
+    assert_eq!(check(&[], &entry(&[]), at(5)), Verdict::Valid(Expiration::Never));
     assert_eq!(entry(&[]).validate_tickets(&requiring(&[])), Ok(None));
 }
 
 #[test]
-fn a_peer_without_a_ticket_of_the_class_or_with_a_wrong_or_expired_one_is_refused() {
+fn missing_invalid_or_expired_ticket_is_refused() {
     let a = requiring(&["a"]);
     for tickets in [&[][..], &[("b", "never")], &[("a", "wrong")], &[("a", "5")], &[("a", "4")]] {
-        assert_eq!(judge(&a, &entry(tickets), at(5)), Verdict::Invalid, "{tickets:?}");
+        assert_eq!(check(&a, &entry(tickets), at(5)), Verdict::Invalid, "{tickets:?}");
     }
-    assert_eq!(judge(&a, &entry(&[("a", "6")]), at(5)), until(6));
+    assert_eq!(check(&a, &entry(&[("a", "6")]), at(5)), until(6));
 }
 
 #[test]
-fn of_several_tickets_the_one_that_is_good_for_longest_counts() {
+fn latest_expiration_of_several_tickets_counts() {
     let peer = entry(&[("a", "6"), ("a", "9"), ("a", "wrong"), ("b", "never")]);
-    assert_eq!(judge(&requiring(&["a"]), &peer, at(5)), until(9));
+    assert_eq!(check(&requiring(&["a"]), &peer, at(5)), until(9));
     assert_eq!(peer.validate_ticket(&Dated("a")), Err(InvalidTicket), "by the machine's date");
     assert_eq!(peer.validate_ticket(&Dated("b")), Ok(Expiration::Never));
 }
@@ -100,40 +100,40 @@ fn of_several_tickets_the_one_that_is_good_for_longest_counts() {
 #[test]
 fn all_validators_must_be_passed_and_the_earliest_expiry_counts() {
     let both = requiring(&["a", "b"]);
-    assert_eq!(judge(&both, &entry(&[("a", "9"), ("b", "7")]), at(5)), until(7));
-    assert_eq!(judge(&both, &entry(&[("a", "9")]), at(5)), Verdict::Invalid);
-    assert_eq!(judge(&both, &entry(&[("a", "9"), ("b", "5")]), at(5)), Verdict::Invalid);
+    assert_eq!(check(&both, &entry(&[("a", "9"), ("b", "7")]), at(5)), until(7));
+    assert_eq!(check(&both, &entry(&[("a", "9")]), at(5)), Verdict::Invalid);
+    assert_eq!(check(&both, &entry(&[("a", "9"), ("b", "5")]), at(5)), Verdict::Invalid);
     let far = entry(&[("a", "never"), ("b", "99999999999")]);
     assert_eq!(far.validate_tickets(&both), Ok(Some(Expiration::At(at(99_999_999_999)))));
     assert!(far.validate_tickets(&requiring(&["a", "c"])).is_err());
 }
 
 #[test]
-fn while_a_body_that_may_decide_is_not_here_nobody_is_refused() {
+fn verdict_is_pending_while_a_ticket_body_is_missing() {
     let (a, both) = (requiring(&["a"]), requiring(&["a", "b"]));
     let bare = without_bodies(entry(&[("a", "9")]));
-    assert_eq!(judge(&a, &bare, at(5)), Verdict::Pending);
+    assert_eq!(check(&a, &bare, at(5)), Verdict::Pending);
     assert!(are_lacking(&a, &bare));
     // The other ticket is certainly missing.
-    assert_eq!(judge(&both, &bare, at(5)), Verdict::Invalid);
+    assert_eq!(check(&both, &bare, at(5)), Verdict::Invalid);
     let mut come = bare.clone();
     assert!(come.attach_tickets([ticket("a", "9")]));
-    assert_eq!(judge(&a, &come, at(5)), until(9));
+    assert_eq!(check(&a, &come, at(5)), until(9));
     // One that passes is enough, but the other is wanted all the same.
     let mut one = without_bodies(entry(&[("a", "9"), ("a", "99")]));
     one.attach_tickets([ticket("a", "9")]);
-    assert_eq!(judge(&a, &one, at(5)), until(9));
+    assert_eq!(check(&a, &one, at(5)), until(9));
     assert!(are_lacking(&a, &one));
 }
 
 #[test]
-fn a_validator_reads_the_date_of_the_node_that_asks_and_may_panic() {
-    assert_eq!(judge(&requiring(&["a"]), &entry(&[("a", "now")]), at(5)), until(3605));
-    assert_eq!(judge(&requiring(&["a"]), &entry(&[("a", "panic")]), at(5)), Verdict::Invalid);
+fn validator_sees_the_node_clock_and_its_panic_is_a_refusal() {
+    assert_eq!(check(&requiring(&["a"]), &entry(&[("a", "now")]), at(5)), until(3605));
+    assert_eq!(check(&requiring(&["a"]), &entry(&[("a", "panic")]), at(5)), Verdict::Invalid);
 }
 
 #[test]
-fn a_name_takes_the_place_of_the_signature() {
+fn name_replaces_the_signature() {
     let named: Arc<dyn TicketValidator> = Arc::new(Box::new(Dated("a")).named("prod"));
     let same = Dated("a").named("prod");
     assert_eq!(named.signature(), same.signature());
@@ -144,11 +144,11 @@ fn a_name_takes_the_place_of_the_signature() {
         (named.name(), format!("{named:?}")),
         ("prod".into(), "TicketValidator(prod)".into())
     );
-    assert_eq!(judge(&[named], &entry(&[("a", "9")]), at(5)), until(9));
+    assert_eq!(check(&[named], &entry(&[("a", "9")]), at(5)), until(9));
 }
 
 #[test]
-fn bodies_that_the_entry_does_not_name_are_not_attached() {
+fn unannounced_ticket_bodies_are_not_attached() {
     let mut bare = without_bodies(entry(&[("a", "9")]));
     assert!(!bare.attach_tickets([ticket("a", "never"), ticket("b", "9")]));
     assert!(bare.tickets().is_empty());
@@ -157,7 +157,7 @@ fn bodies_that_the_entry_does_not_name_are_not_attached() {
 }
 
 #[test]
-fn a_signed_entry_takes_its_tickets_along_and_drops_forged_ones() {
+fn signed_record_carries_its_tickets_and_drops_forged_ones() {
     let signed = entry(&[("a", "9"), ("b", "x")]).sign(&key()).unwrap();
     let json = serde_json::to_string(&signed).unwrap();
     let decoded: SignedPeerEntry = serde_json::from_str(&json).unwrap();

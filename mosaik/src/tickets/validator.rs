@@ -16,7 +16,7 @@ use crate::{
 #[error("the ticket is not valid")]
 pub struct InvalidTicket;
 
-/// Judges tickets of one class.
+/// Validates tickets of one class.
 ///
 /// A peer passes if any of its tickets of that class does, until the latest of their expirations.
 /// Implementations must be fast and must not block: they are called whenever a peer's record
@@ -79,7 +79,7 @@ pub trait TicketValidator: Send + Sync + 'static {
         "invalid"
     }
 
-    /// Returns the mistake for which the validator refuses everybody, and its remedy. It is logged as an
+    /// Returns the mistake for which the validator refuses every peer, and its remedy. It is logged as an
     /// error when something is built with the validator. Default: `None`.
     fn fault(&self) -> Option<&'static str> {
         None
@@ -106,7 +106,7 @@ pub trait TicketValidator: Send + Sync + 'static {
     }
 }
 
-/// Prepares a validator for what is built with it, and logs an error if it can let nobody in.
+/// Prepares a validator for what is built with it, and logs an error if it can admit no peer.
 pub(crate) fn required(validator: impl TicketValidator) -> Arc<dyn TicketValidator> {
     if let Some(fault) = validator.fault() {
         tracing::error!(validator = %validator.name(), "the validator lets nobody in: {fault}");

@@ -1,4 +1,4 @@
-//! Trust zones: named policies that say which peers deal with each other.
+//! Trust zones: named policies that define which peers deal with each other.
 
 use std::{
     borrow::Cow,
@@ -26,7 +26,7 @@ use crate::{
 /// A zone has a name, and requires tickets: of each [`require`](Self::require), or one of the alternatives that
 /// follow it with [`or`](Self::or). Producers, consumers, functions, groups and collections
 /// that are in a zone deal only with peers that pass, and only with those whose zone has the same name and
-/// requires the same: both sides check both sides. A zone that requires nothing lets nobody in.
+/// requires the same: both sides check both sides. A zone that requires nothing admits no peer.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -61,7 +61,7 @@ pub struct TrustZone {
 }
 
 impl TrustZone {
-    /// A zone of this name, which lets nobody in yet.
+    /// A zone of this name, which admits no peer yet.
     #[must_use]
     pub fn new(name: impl Into<Arc<str>>) -> Self {
         Self { name: name.into(), requirements: Vec::new(), label: OnceLock::new() }

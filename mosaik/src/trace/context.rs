@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_come_out_as_they_went_in() {
+    fn headers_round_trip() {
         let trace = read(&[("TraceParent", PARENT), ("tracestate", "rojo=00f067aa0ba902b7")]);
         let headers = trace.unwrap().to_headers();
         assert_eq!(headers["traceparent"], PARENT);
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_version_is_read_and_what_is_malformed_is_not() {
+    fn later_versions_parse_and_malformed_headers_do_not() {
         let later = PARENT.replacen("00", "cc", 1) + "-more";
         assert_eq!(read(&[("traceparent", &later)]).unwrap().traceparent(), PARENT);
         let bad = [

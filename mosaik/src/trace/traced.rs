@@ -99,7 +99,7 @@ mod tests {
     use crate::schema;
 
     #[tokio::test]
-    async fn an_invalid_context_from_the_wire_is_ignored() {
+    async fn invalid_context_from_the_wire_is_ignored() {
         let encoded = |id: u8| [&[1][..], &[id; 16], &[7; 8], &[1, 0], &[42]].concat();
         for (id, is_valid) in [(9, true), (0, false)] {
             let item: Traced<u8> = schema::decode(&encoded(id)).unwrap();

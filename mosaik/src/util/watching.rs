@@ -23,14 +23,14 @@ pub struct Watching<T>(Pin<Box<dyn Stream<Item = T> + Send>>);
 impl<T: Clone + PartialEq + Send + 'static> Watching<T> {
     /// Creates the stream. `changes` must yield after each change of the state becomes visible.
     pub(crate) fn new(
-        look: impl Fn() -> T + Send + 'static,
+        read: impl Fn() -> T + Send + 'static,
         changes: impl Stream<Item = ()> + Send + 'static,
         ended: CancellationToken,
     ) -> Self {
         let changes = changes.take_until(ended.cancelled_owned());
         let mut last = None;
         let values = stream::once(ready(())).chain(changes).filter_map(move |()| {
-            let value = look();
+            let value = read();
             let is_new = last.as_ref() != Some(&value);
             if is_new {
                 last = Some(value.clone());
@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_is_slow_gets_the_newest_value_once() {
+    fn slow_reader_gets_the_newest_value_once() {
         let (state, watched) = watch::channel(1);
         let (read, ended) = (watched.clone(), CancellationToken::new());
         let mut parity = Watching::new(move || *read.borrow() % 2, changes(watched), ended.clone());

@@ -28,7 +28,7 @@ fn bounded(model: &Model) -> Generics {
     generics
 }
 
-/// What the other half, which sees the methods only, asks of this one.
+/// Generates the impl that the other half, which sees only the methods, requires.
 fn state_impl(model: &Model, generics: &Generics) -> TokenStream {
     let (private, name) = (model.krate.private(), &model.item.input.ident);
     let (impl_generics, type_generics, bounds) = generics.split_for_impl();
@@ -86,7 +86,7 @@ fn state_impl(model: &Model, generics: &Generics) -> TokenStream {
 }
 
 /// The constructors. `for<'lazy>` keeps a bound that some states do not meet from being checked
-/// before anybody calls; the other one is not, so that a missing half is told where it is missing.
+/// before any call; the other one is checked, so that a missing half is reported in its place.
 fn join(model: &Model, generics: &Generics) -> TokenStream {
     let (private, vis) = (model.krate.private(), &model.item.input.vis);
     let name = &model.item.input.ident;

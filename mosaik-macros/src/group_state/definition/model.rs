@@ -1,4 +1,4 @@
-//! What a group's state is: checks and naming.
+//! The validated form of a group's state type: checks and naming.
 
 use super::{super::options::Settings, parse::Input};
 use crate::{
@@ -6,14 +6,14 @@ use crate::{
     type_item::TypeItem,
 };
 
-/// What to write above and below the type.
+/// The code to generate above and below the type.
 pub(super) struct Model {
     pub(super) krate: CratePath,
     pub(super) item: TypeItem,
     pub(super) derives: Derives,
     pub(super) intent: Intent,
     pub(super) settings: Settings,
-    /// Whether the impls make sense: after a structural error they would only add noise.
+    /// False after a structural error, when the impls would only add noise.
     pub(super) sound: bool,
 }
 

@@ -20,8 +20,8 @@ pub(super) fn named(attrs: &[Attribute], names: &[&str]) -> Vec<Attribute> {
     attrs.iter().filter(is_named).cloned().collect()
 }
 
-/// What is said to the compiler about the method, and to its callers, holds for the handle's, too.
-/// What is expected need not happen there, though.
+/// The method's attributes for the compiler and for its callers apply to the handle's method too.
+/// An expected lint need not fire there, though.
 pub(super) fn lints(attrs: &[Attribute]) -> Vec<Attribute> {
     let mut lints = named(attrs, &["deprecated", "must_use", "allow", "expect"]);
     for attr in &mut lints {

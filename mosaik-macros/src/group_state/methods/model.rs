@@ -1,4 +1,4 @@
-//! What the methods of a group are: commands, queries, and what stays local.
+//! Classifies the methods of a group as commands, queries or local.
 
 use syn::{
     Attribute, FnArg, GenericParam, Generics, Ident, Pat, PatType, Path, Receiver, ReturnType,
@@ -20,7 +20,7 @@ pub(super) struct Model {
     /// The name of the state's type.
     pub(super) name: Ident,
     pub(super) methods: Vec<Method>,
-    /// Whether the derives of serde can be told where serde is.
+    /// True if serde's derives can be given the path of serde.
     pub(super) sound: bool,
 }
 
@@ -44,7 +44,7 @@ pub(super) struct Method {
     pub(super) name: Ident,
     pub(super) variant: Ident,
     pub(super) arguments: Vec<Argument>,
-    /// Whether it is given the context.
+    /// True if it takes the context.
     pub(super) context: bool,
     pub(super) output: Type,
 }

@@ -32,5 +32,5 @@ pub(in super::super) const OF_GROUP: &[&str] = &[
     "while_leader",
 ];
 
-/// What `#[group_state]` on the type defines.
+/// The functions that `#[group_state]` on the type defines.
 pub(super) const OF_STATE: &[&str] = &["join", "join_with"];

@@ -81,7 +81,7 @@ impl Parse for Function {
         let attrs = input.call(Attribute::parse_outer)?;
         let vis = input.parse()?;
         let sig = input.parse()?;
-        // Without one it is no function of this kind: the compiler says what is missing.
+        // Without one it is no function of this kind: the compiler reports what is missing.
         let body = input.parse()?;
         Ok(Self { attrs, vis, sig, body })
     }

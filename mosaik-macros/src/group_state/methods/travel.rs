@@ -14,7 +14,7 @@ use crate::{
     type_item::Ungroup,
 };
 
-/// What travels, for messages: "an argument of a command".
+/// Describes a serialized value in messages: "an argument of a command".
 pub(super) struct Travels<'a> {
     pub(super) what: &'a str,
     /// The state's type.
@@ -22,7 +22,7 @@ pub(super) struct Travels<'a> {
 }
 
 impl Travels<'_> {
-    /// The type as it stands outside of the method's `impl` block, after a look at what it holds.
+    /// Checks the type, and returns it as it is written outside the method's `impl` block.
     pub(super) fn outside(&self, ty: &Type, errors: &mut Errors) -> Type {
         let mut ty = ty.clone();
         Ungroup.visit_type_mut(&mut ty);

@@ -61,7 +61,7 @@ pub(super) fn expand(model: &Model) -> TokenStream {
     }
 }
 
-/// What the writing handle has for it.
+/// Generates the writing handle's methods for it.
 pub(super) fn methods(model: &Model) -> TokenStream {
     let Model { vis, command, .. } = model;
     let private = model.krate.private();

@@ -37,7 +37,7 @@ fn state(model: &Model) -> TokenStream {
     }
 }
 
-/// How it is opened.
+/// Generates the code that opens the struct.
 fn open(model: &Model) -> TokenStream {
     let Model { vis, name, writer, reader, .. } = model;
     let private = model.krate.private();
@@ -141,7 +141,7 @@ fn config(model: &Model) -> TokenStream {
     }
 }
 
-/// What both handles have.
+/// Generates the methods that both handles have.
 fn common(model: &Model, handle: &Ident, side: &str) -> TokenStream {
     let Model { vis, name, .. } = model;
     let private = model.krate.private();

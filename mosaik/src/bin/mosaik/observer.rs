@@ -24,7 +24,7 @@ use crate::{args::AccessArgs, files, output::Output, ticket};
 /// The time between the two surveys from which rates follow.
 const RATE_SPAN: Duration = Duration::from_secs(1);
 
-/// The most peers that are asked whether they admit this node, and the pause between two rounds.
+/// The most peers that are probed for admission of this node, and the pause between two rounds.
 const MAX_ASKED: usize = 16;
 const ASKED_AGAIN: Duration = Duration::from_millis(250);
 
@@ -127,7 +127,7 @@ impl Observer {
         }
     }
 
-    /// Like [`Observer::meet`], with an error that says why it has failed.
+    /// Like [`Observer::meet`], with an error that gives the cause.
     pub async fn join(&self) -> anyhow::Result<()> {
         if self.meet().await {
             return Ok(());

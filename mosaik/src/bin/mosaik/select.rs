@@ -102,7 +102,7 @@ pub fn report<'a>(
     survey.response(peer)?.ok()?.members.iter().find(|it| it.declaration.id == group.id)
 }
 
-/// Returns the member to ask for a backup, a restore, a recovery or a write: `wanted`, or else one
+/// Returns the member that serves a backup, a restore, a recovery or a write: `wanted`, or else one
 /// that is online, writes, runs a release that can do it, and leads or has the most commands.
 pub fn operated_member(
     observer: &Observer,

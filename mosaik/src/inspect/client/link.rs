@@ -48,12 +48,12 @@ impl Inspector {
         if peer.id != self.0.local() {
             self.connect(peer.clone()).await?;
         }
-        let (begun, date) = (Instant::now(), self.0.parts.discovery.date());
+        let (started, date) = (Instant::now(), self.0.parts.discovery.date());
         let (InspectResponse::Pong(theirs), _) = self.request(peer, InspectRequest::Ping).await?
         else {
             return Err(InspectError::malformed());
         };
-        let rtt = begun.elapsed();
+        let rtt = started.elapsed();
         let clock_offset_ms = theirs.saturating_sub((date + rtt / 2).timestamp_millis());
         Ok(Pong { rtt, clock_offset_ms })
     }
@@ -74,11 +74,11 @@ impl Inspector {
 
     async fn download(&self, peer: PeerId, span: Duration) -> Result<f64> {
         let (_, mut fillers) = self.request(peer.into(), InspectRequest::Download(span)).await?;
-        let (begun, mut bytes) = (Instant::now(), 0);
+        let (started, mut bytes) = (Instant::now(), 0);
         while let Some(InspectResponse::Filler(filler)) = fillers.try_next().await? {
             bytes += filler.len();
         }
-        Ok(bytes as f64 / begun.elapsed().as_secs_f64())
+        Ok(bytes as f64 / started.elapsed().as_secs_f64())
     }
 
     async fn upload(&self, peer: PeerId, span: Duration) -> Result<f64> {
@@ -86,19 +86,19 @@ impl Inspector {
         let (_, mut exchange) = bounded(send(&link, &InspectRequest::Upload)).await?;
         let sending = async {
             let mut sender = exchange.send_stream().await?;
-            let (begun, mut bytes) = (Instant::now(), 0);
-            while begun.elapsed() < span {
+            let (started, mut bytes) = (Instant::now(), 0);
+            while started.elapsed() < span {
                 sender.push(Bytes::from_static(&FILLER)).await?;
                 bytes += FILLER.len();
                 tokio::task::coop::consume_budget().await;
             }
             sender.flush().await?;
             sender.finish();
-            Ok::<_, RequestError>((begun, bytes))
+            Ok::<_, RequestError>((started, bytes))
         };
-        let (begun, bytes) = sending.await.map_err(InspectError::of_request)?;
+        let (started, bytes) = sending.await.map_err(InspectError::of_request)?;
         receive(&mut exchange, &InspectRequest::Upload).await?;
         exchange.conclude();
-        Ok(bytes as f64 / begun.elapsed().as_secs_f64())
+        Ok(bytes as f64 / started.elapsed().as_secs_f64())
     }
 }

@@ -35,7 +35,7 @@ use crate::{
 
 /// The time for which a request is repeated while the peer waits for this node's tickets, and the
 /// pause between attempts.
-const TICKETS_AWAITED: Duration = Duration::from_secs(3);
+const TICKETS_TIMEOUT: Duration = Duration::from_secs(3);
 const TICKETS_PAUSE: Duration = Duration::from_millis(100);
 
 type Result<T> = std::result::Result<T, InspectError>;
@@ -93,7 +93,7 @@ impl Inspector {
     }
 
     async fn report(&self, peer: EndpointAddr, schemas: SchemaChoice) -> Result<NodeReport> {
-        let is_as_asked = |report: &NodeReport| {
+        let matches_request = |report: &NodeReport| {
             schemas != SchemaChoice::None || report.types().all(|it| it.schema.is_none())
         };
         let response =
@@ -108,7 +108,7 @@ impl Inspector {
             InspectResponse::Report(report) => Some(*report),
             _ => None,
         };
-        report.filter(|it| it.is_sound() && is_as_asked(it)).ok_or_else(InspectError::malformed)
+        report.filter(|it| it.is_sound() && matches_request(it)).ok_or_else(InspectError::malformed)
     }
 
     async fn change(
@@ -132,12 +132,12 @@ impl Inspector {
         request: InspectRequest,
     ) -> Result<(InspectResponse, LaterResponses)> {
         if peer.id == self.0.local() {
-            return self.request_here(request, None).await;
+            return self.request_local(request, None).await;
         }
-        self.once_admitted(peer, |link| request_at(link, &request)).await
+        self.retry_while_pending(peer, |link| request_remote(link, &request)).await
     }
 
-    async fn request_here(
+    async fn request_local(
         &self,
         request: InspectRequest,
         upload: Option<DuplexStream>,
@@ -147,17 +147,17 @@ impl Inspector {
     }
 
     /// Connects and sends a request, and repeats that while the peer waits for this node's tickets.
-    async fn once_admitted<T, F: Future<Output = Result<T>>>(
+    async fn retry_while_pending<T, F: Future<Output = Result<T>>>(
         &self,
         peer: EndpointAddr,
         request: impl Fn(Link) -> F,
     ) -> Result<T> {
-        let begun = Instant::now();
+        let started = Instant::now();
         loop {
             let attempt = async { request(self.connect(peer.clone()).await?).await };
             match bounded(attempt).await {
                 Err(InspectError::Refused(InspectRefusal::Pending))
-                    if begun.elapsed() < TICKETS_AWAITED =>
+                    if started.elapsed() < TICKETS_TIMEOUT =>
                 {
                     sleep(TICKETS_PAUSE).await;
                 }
@@ -199,7 +199,7 @@ async fn send(link: &Link, request: &InspectRequest) -> Result<(InspectResponse,
     Ok((receive(&mut exchange, request).await?, exchange))
 }
 
-async fn request_at(
+async fn request_remote(
     link: Link,
     request: &InspectRequest,
 ) -> Result<(InspectResponse, LaterResponses)> {

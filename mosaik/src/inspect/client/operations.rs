@@ -139,7 +139,7 @@ impl Inspector {
                 let length = limited.read_buf(&mut chunk).await.map_err(InspectError::of_io)?;
                 bytes += length as u64;
                 let total = (length == 0).then_some(bytes);
-                // If the member takes no more, its response says why.
+                // If the member takes no more, its response gives the reason.
                 if length > 0 && !sink.send(chunk.into()).await {
                     return pending().await;
                 }
@@ -163,12 +163,12 @@ impl Inspector {
     ) -> Result<(UploadSink, LaterResponses)> {
         if member == self.0.local() {
             let (pipe, upload) = duplex(CHUNK_BYTES);
-            let (_, responses) = self.request_here(request, Some(upload)).await?;
+            let (_, responses) = self.request_local(request, Some(upload)).await?;
             return Ok((UploadSink::Local(pipe), responses));
         }
         let sent = &request;
         let (_, mut exchange) = self
-            .once_admitted(member.into(), |link| async move { send(&link, sent).await })
+            .retry_while_pending(member.into(), |link| async move { send(&link, sent).await })
             .await?;
         let opening = async { exchange.send_stream().await.map_err(InspectError::of_request) };
         let sink = UploadSink::Remote(bounded(opening).await?);

@@ -12,7 +12,7 @@ use crate::{
     id::{FunctionId, PeerId, StreamId},
     inspect::{
         InspectError, InspectRefusal, Inspector,
-        protocol::{InspectRequest, InspectResponse, MAX_TAP_DATUMS, SAMPLE_DATUMS, SAMPLE_PAUSE},
+        protocol::{InspectRequest, InspectResponse, MAX_TAP_ITEMS, SAMPLE_ITEMS, SAMPLE_PAUSE},
     },
     schema::{DynamicValue, Schema, ValueBudget},
     transport::CloseReason,
@@ -22,19 +22,19 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum TapMode {
-    /// Every datum, as long as at most 4,096 of them, or 4 MiB, wait for the reader.
+    /// Every item, as long as at most 4,096 of them, or 4 MiB, wait for the reader.
     All,
-    /// At most ten datums each half second.
+    /// At most ten items each half second.
     Sample,
 }
 
-/// Consecutive datums of one producer.
+/// Consecutive items of one producer.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct TappedDatums {
-    /// The datums, as by [`DynamicValue::shown`].
+    /// The items, as by [`DynamicValue::shown`].
     pub values: Vec<DynamicValue>,
-    /// The number of datums that the tap has left out since the last batch.
+    /// The number of items that the tap has left out since the last batch.
     pub missed: u64,
 }
 
@@ -60,14 +60,14 @@ impl Inspector {
         };
         // The reader keeps to the pace of a sample even if the peer does not.
         let (most, pause) = match mode {
-            TapMode::All => (MAX_TAP_DATUMS, Duration::ZERO),
-            TapMode::Sample => (SAMPLE_DATUMS, SAMPLE_PAUSE / 2),
+            TapMode::All => (MAX_TAP_ITEMS, Duration::ZERO),
+            TapMode::Sample => (SAMPLE_ITEMS, SAMPLE_PAUSE / 2),
         };
         let later = later.zip(stream::repeat(()).then(move |()| sleep(pause))).map(|(it, ())| it);
         let decode = move |response| match response? {
             InspectResponse::Datums { datums, missed } if datums.len() <= most => {
                 let mut budget = ValueBudget::default();
-                let values = datums.iter().map(|datum| budget.show(schema.as_deref(), datum));
+                let values = datums.iter().map(|item| budget.show(schema.as_deref(), item));
                 Ok(TappedDatums { values: values.collect(), missed })
             }
             _ => Err(InspectError::malformed()),

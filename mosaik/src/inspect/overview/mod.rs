@@ -53,9 +53,9 @@ pub struct PeerOverview {
     pub rtt_ms: Option<f64>,
     /// True if the survey has its report.
     pub has_reported: bool,
-    /// The reason why it gave no report, if it was asked.
+    /// The reason why it gave no report, if one was requested.
     pub problem: Option<String>,
-    /// True if it was asked and has sent no response at all: it is dead or cut off.
+    /// True if it was polled and has sent no response at all: it is dead or cut off.
     pub is_silent: bool,
     /// The reasons why it is not ready; empty if it is ready, or has not reported them.
     pub unready: Vec<String>,

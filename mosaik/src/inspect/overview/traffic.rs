@@ -19,13 +19,13 @@ pub struct StreamOverview {
     pub id: StreamId,
     /// Its intent, if a node has reported one.
     pub name: Option<String>,
-    /// Its producers, with the datums that each sends a second.
+    /// Its producers, with the items that each sends a second.
     pub producers: Vec<PeerRate>,
     /// The nodes that consume it.
     pub consumers: BTreeSet<PeerId>,
     /// Its subscriptions.
     pub flows: Vec<FlowOverview>,
-    /// The datums that all producers send a second.
+    /// The items that all producers send a second.
     pub rate: Option<f64>,
 }
 
@@ -35,7 +35,7 @@ pub struct StreamOverview {
 pub struct PeerRate {
     /// Its node.
     pub peer: PeerId,
-    /// Its datums or calls a second.
+    /// Its items or calls a second.
     pub rate: Option<f64>,
 }
 
@@ -51,7 +51,7 @@ pub struct FlowOverview {
     pub rate: Option<f64>,
     /// Their bytes a second.
     pub bytes_rate: Option<f64>,
-    /// The datums that its slowest consumer has yet to take.
+    /// The items that its slowest consumer has yet to take.
     pub lag: u64,
 }
 
@@ -95,12 +95,12 @@ fn name(known: &mut Option<String>, declaration: &Declaration) {
     }
 }
 
-/// Returns datums, bytes and lag for each consumer's node.
+/// Returns items, bytes and lag for each consumer's node.
 fn by_consumer(producer: &ProducerReport) -> BTreeMap<PeerId, [u64; 3]> {
     let mut totals = BTreeMap::<PeerId, [u64; 3]>::new();
     for it in &producer.subscriptions {
-        let [datums, bytes, lag] = totals.entry(it.consumer).or_default();
-        (*datums, *bytes) = (datums.saturating_add(it.datums), bytes.saturating_add(it.bytes));
+        let [items, bytes, lag] = totals.entry(it.consumer).or_default();
+        (*items, *bytes) = (items.saturating_add(it.datums), bytes.saturating_add(it.bytes));
         *lag = it.lag.max(*lag);
     }
     totals

@@ -12,7 +12,7 @@ use crate::{
     inspect::{
         InspectRefusal,
         protocol::{
-            InspectResponse, MAX_ENTRY_BYTES, MAX_TAP_DATUMS, RESPONSE_BYTES, SAMPLE_DATUMS,
+            InspectResponse, MAX_ENTRY_BYTES, MAX_TAP_ITEMS, RESPONSE_BYTES, SAMPLE_ITEMS,
             SAMPLE_PAUSE,
         },
     },
@@ -36,15 +36,15 @@ impl InspectServer {
         is_sample: bool,
     ) -> Result<(InspectResponse, Feed), InspectRefusal> {
         let (capacity, pause) =
-            if is_sample { (SAMPLE_DATUMS, SAMPLE_PAUSE) } else { (MAX_TAP_DATUMS, PAUSE) };
+            if is_sample { (SAMPLE_ITEMS, SAMPLE_PAUSE) } else { (MAX_TAP_ITEMS, PAUSE) };
         let tap = self.parts.streams.tap(&stream, capacity).ok_or(InspectRefusal::NotFound)?;
         if tap.is_in_zone() {
             return Err(InspectRefusal::InTrustZone);
         }
         let tap = Arc::new(tap);
-        let judged = tap.clone();
+        let source = tap.clone();
         let access =
-            self.admit(operator, Box::new(move |it, held, of| judged.admits(it, held, of)))?;
+            self.admit(operator, Box::new(move |it, held, of| source.admits(it, held, of)))?;
         if !tap.start() {
             return Err(InspectRefusal::Busy);
         }
@@ -94,7 +94,7 @@ impl InspectServer {
         let (content, filter) = (content.clone(), filter.clone());
         let read = move || {
             let _alone = alone;
-            // An entry that is asked for by its key is sent, or refused as too large.
+            // An entry that is requested by its key is sent, or refused as too large.
             let bytes = if filter.key.is_some() { 2 * RESPONSE_BYTES } else { MAX_ENTRY_BYTES };
             content.read(&filter, bytes)
         };

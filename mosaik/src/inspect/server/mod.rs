@@ -253,7 +253,7 @@ async fn receive_upload(
     let mut chunks = step(exchange.receive_stream(CHUNK_BYTES)).await?;
     let receiving = async move {
         while let Some(chunk) = step(chunks.next_bytes()).await? {
-            // The operation reads no more, and its response says why.
+            // The operation reads no more, and its response gives the reason.
             if pipe.write_all(&chunk).await.is_err() {
                 break;
             }

@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// The time for which a write that was sent is awaited.
-const WRITE_PATIENCE: Duration = Duration::from_secs(30);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The bytes of a backup that the group has committed, and their total.
 type RestoreProgress = Option<(u64, u64)>;
@@ -58,11 +58,11 @@ pub(super) fn start(
         (_, None) => return Err(failed("the request lacks its upload")),
     };
     tracing::info!("{name}: the operator {} requests {request}", operator.fmt_short());
-    Ok(with_signs_of_life(work, shown))
+    Ok(with_keep_alive(work, shown))
 }
 
 /// Returns [`InspectResponse::Working`] for as long as `work` runs, and then its responses.
-fn with_signs_of_life(
+fn with_keep_alive(
     work: BoxFuture<'static, Result<Feed, InspectRefusal>>,
     progress: watch::Receiver<RestoreProgress>,
 ) -> Feed {
@@ -127,15 +127,15 @@ async fn write(member: Arc<MemberState>, upload: DuplexStream) -> Result<Feed, I
     let command = member.tasks().blocking("inspect.write", encode).await;
     let command = command.ok_or_else(|| failed("its type panics at the value"))?.map_err(failed)?;
     let call = member.make(EncodedCall::One(command.encoded), Kind::Execute);
-    let begun = Instant::now();
+    let started = Instant::now();
     let (id, mut outcome) = match member.settle(call.map_err(|_| too_large())?, Kind::Execute).await
     {
-        Ok(settled) => settled,
+        Ok(resolved) => resolved,
         Err(CallAbort::QueueFull) => return Err(InspectRefusal::Busy),
         Err(CallAbort::Ended) => return Err(failed(OperateError::GroupTerminated)),
     };
     // An operator cannot safely repeat a write, so it is awaited beyond the group's own timeout.
-    while matches!(outcome, CallOutcome::Timeout) && begun.elapsed() < WRITE_PATIENCE {
+    while matches!(outcome, CallOutcome::Timeout) && started.elapsed() < WRITE_TIMEOUT {
         let Some(resumed) = member.queue().resume(id, Kind::Execute, member.limit()) else { break };
         (_, outcome) =
             resumed.outcome().await.ok_or_else(|| failed(OperateError::GroupTerminated))?;

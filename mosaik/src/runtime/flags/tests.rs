@@ -51,7 +51,7 @@ fn both_kinds_of_flags_are_read_from_one_line() {
 }
 
 #[test]
-fn help_shows_both_and_keeps_what_the_program_says_of_itself() {
+fn help_lists_all_flags_and_keeps_the_program_description() {
     let help = parse_as::<Plain>("app --help").unwrap_err().to_string();
     for text in ["My own program", "--nickname", "Network:", "--network <NAME>", "--data-dir"] {
         assert!(help.contains(text), "{text} is missing in:\n{help}");
@@ -61,7 +61,7 @@ fn help_shows_both_and_keeps_what_the_program_says_of_itself() {
 }
 
 #[test]
-fn a_flag_of_the_program_wins_and_ours_is_renamed() {
+fn clashing_mosaik_flag_is_renamed() {
     let (flags, args) =
         parse_as::<Clashing>("app --network mine --mosaik-network ours -v --mosaik-verbose")
             .unwrap();
@@ -72,7 +72,7 @@ fn a_flag_of_the_program_wins_and_ours_is_renamed() {
 }
 
 #[test]
-fn ours_may_stand_behind_a_subcommand() {
+fn mosaik_flags_may_follow_a_subcommand() {
     let (flags, args) = parse_as::<Clashing>("app go 3 --offline --tag t").unwrap();
     assert_eq!(args.action, Some(Action::Go { times: 3 }));
     assert_eq!(flags.offline, Some(true));
@@ -80,7 +80,7 @@ fn ours_may_stand_behind_a_subcommand() {
 }
 
 #[test]
-fn offline_is_said_or_undone() {
+fn offline_flag_can_be_set_and_unset() {
     for (line, offline) in
         [("app", None), ("app --offline", Some(true)), ("app --offline=false", Some(false))]
     {
@@ -89,7 +89,7 @@ fn offline_is_said_or_undone() {
 }
 
 #[test]
-fn a_wrong_value_names_its_flag() {
+fn wrong_value_names_its_flag() {
     for (flag, name) in [
         ("--bind", "--bind <ADDR>"),
         ("--bootstrap", "--bootstrap <NODE>"),
@@ -103,7 +103,7 @@ fn a_wrong_value_names_its_flag() {
 }
 
 #[test]
-fn what_each_network_has_is_repeated_only_where_there_are_several() {
+fn per_network_flags_repeat_only_with_several_networks() {
     for flag in ["--network", "--network-secret-file", "--secret-key-file"] {
         let line = format!("app {flag} a {flag} b");
         let error = parse_as::<Plain>(&line).unwrap_err().to_string();
@@ -116,7 +116,7 @@ fn what_each_network_has_is_repeated_only_where_there_are_several() {
 }
 
 #[test]
-fn help_says_what_flags_mean_for_several_networks() {
+fn help_explains_flags_for_several_networks() {
     let help =
         |networks| parse(Plain::command(), networks, argv("app --help")).unwrap_err().to_string();
     let (one, several) = (help(NetworkCount::One), help(NetworkCount::Several));
@@ -128,7 +128,7 @@ fn help_says_what_flags_mean_for_several_networks() {
 }
 
 #[test]
-fn a_flag_of_a_subcommand_wins_too() {
+fn flag_of_a_subcommand_wins_too() {
     let own = Command::new("serve").arg(clap::Arg::new("storage").long("storage"));
     let line = "app serve --storage s3 --mosaik-storage Disk".split(' ').map(OsString::from);
     let (flags, matches) =

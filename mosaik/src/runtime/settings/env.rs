@@ -15,7 +15,7 @@ use crate::{
 
 /// Looks variables up and reads their values. A variable that is set to nothing counts as not set.
 pub(super) struct Env<F> {
-    look_up: F,
+    lookup: F,
     pub(super) networks: NetworkCount,
     is_exact: bool,
     /// Kept until logging has started.
@@ -23,18 +23,18 @@ pub(super) struct Env<F> {
 }
 
 impl<F: Fn(&str) -> Option<OsString>> Env<F> {
-    pub(super) fn new(look_up: F, networks: NetworkCount) -> Result<Self, SettingsError> {
-        let env = Self { look_up, networks, is_exact: false, warnings: RefCell::default() };
+    pub(super) fn new(lookup: F, networks: NetworkCount) -> Result<Self, SettingsError> {
+        let env = Self { lookup, networks, is_exact: false, warnings: RefCell::default() };
         Ok(Self { is_exact: env.flag(text::EXACT)?.unwrap_or(false), ..env })
     }
 
     fn raw(&self, name: &'static str) -> Result<String, SettingsError> {
-        let value = (self.look_up)(name).unwrap_or_default();
+        let value = (self.lookup)(name).unwrap_or_default();
         value.into_string().map_err(|_| SettingsError::NotText { name })
     }
 
     pub(super) fn path(&self, name: &'static str) -> Option<PathBuf> {
-        let path = text::path((self.look_up)(name)?.as_ref());
+        let path = text::path((self.lookup)(name)?.as_ref());
         let is_empty = path.as_os_str().is_empty();
         // An empty variable of the network's secret is an error instead; see `Env::secret`.
         if is_empty && matches!(name, "MOSAIK_DATA_DIR" | "MOSAIK_SECRET_KEY_FILE") {
@@ -120,7 +120,7 @@ impl<F: Fn(&str) -> Option<OsString>> Env<F> {
         if !(if self.is_exact { &text } else { clean(&text) }).is_empty() {
             return Ok(Some(self.normalize(name, &text)));
         }
-        let empty = [name, file].into_iter().find(|name| (self.look_up)(name).is_some());
+        let empty = [name, file].into_iter().find(|name| (self.lookup)(name).is_some());
         empty.map_or(Ok(None), |name| Err(SettingsError::EmptySecret { name }))
     }
 

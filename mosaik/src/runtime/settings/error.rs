@@ -44,9 +44,9 @@ pub(crate) enum SettingsError {
     SameKey { first: String, second: String },
 
     #[error(
-        "there is no port for the network `{network}`: it would be {place} after that of {address}"
+        "there is no port for the network `{network}`: it would be {index} after that of {address}"
     )]
-    NoPort { network: String, place: usize, address: SocketAddr },
+    NoPort { network: String, index: usize, address: SocketAddr },
 
     #[error(
         "the networks `{first}` and `{second}` would both listen at {address}: the next network has \

@@ -1,7 +1,7 @@
 //! The folder of each node in the data directory of a program that joins several networks.
 //!
 //! The directory itself is the folder of the network that was there first, so that its node keeps its
-//! key when networks are added; the file `network.name` says which one that is. The others have folders
+//! key when networks are added; the file `network.name` records which one that is. The others have folders
 //! in `networks/`.
 
 use std::{
@@ -56,8 +56,8 @@ pub(super) fn assign(data_dir: &Path, networks: &[&str]) -> Result<Vec<Folder>, 
         }
         _ => Some(0),
     };
-    let folders = names.into_iter().enumerate().map(|(place, name)| {
-        if owned == Some(place) {
+    let folders = names.into_iter().enumerate().map(|(index, name)| {
+        if owned == Some(index) {
             let is_known = owner.as_ref() == Some(&name);
             Folder { path: data_dir.to_owned(), owner: (!is_known).then_some(name) }
         } else {
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_network_keeps_the_directory_when_others_are_added_in_whatever_order() {
+    fn first_network_keeps_the_directory_when_others_are_added_in_whatever_order() {
         let directory = tempfile::tempdir().unwrap();
         let root = directory.path();
         let other = root.join("networks").join(folder_name("other"));
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_without_an_owner_becomes_that_of_the_network_named_first() {
+    fn directory_without_an_owner_becomes_that_of_the_network_named_first() {
         let directory = tempfile::tempdir().unwrap();
         let root = directory.path();
         fs::write(root.join("node.key"), "of a program that joins one network").unwrap();
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn the_only_network_may_be_renamed() {
+    fn only_network_may_be_renamed() {
         let directory = tempfile::tempdir().unwrap();
         let root = directory.path();
         assert_eq!(run(root, &["old"]), [root]);
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn folders_are_called_the_same_in_every_release() {
+    fn folder_names_are_stable() {
         assert_eq!(folder_name("a"), "95066d9dce-a");
         assert!(folder_name("../Größe").ends_with("-gr--e"));
         assert_ne!(folder_name("A"), folder_name("a"));
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn an_owner_that_cannot_be_read_is_no_other_network() {
+    fn unreadable_owner_is_not_taken_for_another_network() {
         let directory = tempfile::tempdir().unwrap();
         fs::create_dir(directory.path().join(OWNER_FILE)).unwrap();
         let error = assign(directory.path(), &["a"]).unwrap_err();

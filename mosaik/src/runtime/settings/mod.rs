@@ -64,7 +64,7 @@ pub(crate) struct ProgramSettings {
     pub(crate) console: Option<crate::console::Config>,
     /// The log filter, in the syntax of tracing's `EnvFilter`.
     pub(crate) log: String,
-    /// What was dropped from names and secrets.
+    /// Warnings about characters dropped from names and secrets.
     pub(crate) warnings: Vec<String>,
 }
 

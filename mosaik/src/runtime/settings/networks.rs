@@ -50,10 +50,10 @@ pub(super) fn resolve<F: Fn(&str) -> Option<OsString>>(
         env.list("MOSAIK_ADVERTISE", "socket address", address)
     })?;
     let mut networks = Vec::with_capacity(names.len());
-    for (place, name) in names.into_iter().enumerate() {
+    for (index, name) in names.into_iter().enumerate() {
         networks.push(NetworkSettings {
-            bind: following(&bind, place, &name)?,
-            advertise: following(&advertise, place, &name)?,
+            bind: following(&bind, index, &name)?,
+            advertise: following(&advertise, index, &name)?,
             name,
             ..NetworkSettings::default()
         });
@@ -84,20 +84,20 @@ impl NetworkSettings {
     }
 }
 
-/// Returns the addresses with each port increased by the network's index, `place`. Port 0 stays 0.
+/// Returns the addresses with each port increased by the network's index, `index`. Port 0 stays 0.
 fn following(
     addresses: &[SocketAddr],
-    place: usize,
+    index: usize,
     network: &str,
 ) -> Result<Vec<SocketAddr>, SettingsError> {
     let follow = |address: &SocketAddr| {
         let port = match address.port() {
             0 => Some(0),
-            port => u16::try_from(place).ok().and_then(|place| port.checked_add(place)),
+            port => u16::try_from(index).ok().and_then(|index| port.checked_add(index)),
         };
         let port = port.ok_or_else(|| SettingsError::NoPort {
             network: network.to_owned(),
-            place,
+            index,
             address: *address,
         })?;
         Ok(SocketAddr::new(address.ip(), port))
@@ -108,13 +108,13 @@ fn following(
 /// Checks that no two networks share a name or a listen address.
 fn check(networks: &[NetworkSettings]) -> Result<(), SettingsError> {
     let (mut ids, mut addresses) = (HashMap::new(), HashMap::new());
-    for (place, network) in networks.iter().enumerate() {
-        if ids.insert(NetworkId::from(network.name.as_str()), place).is_some() {
+    for (index, network) in networks.iter().enumerate() {
+        if ids.insert(NetworkId::from(network.name.as_str()), index).is_some() {
             return Err(SettingsError::SameNetwork { name: network.name.clone() });
         }
         for address in network.bind.iter().filter(|address| address.port() != 0) {
-            let other = *addresses.entry(*address).or_insert(place);
-            if other != place {
+            let other = *addresses.entry(*address).or_insert(index);
+            if other != index {
                 return Err(SettingsError::SameAddress {
                     first: networks[other].name.clone(),
                     second: network.name.clone(),
@@ -144,8 +144,8 @@ fn assign_secrets<F: Fn(&str) -> Option<OsString>>(
             return Err(SettingsError::Secrets { networks, secrets });
         }
     };
-    for (place, network) in networks.iter_mut().enumerate() {
-        network.secret = common.clone().or_else(|| secrets.get(place).cloned());
+    for (index, network) in networks.iter_mut().enumerate() {
+        network.secret = common.clone().or_else(|| secrets.get(index).cloned());
     }
     Ok(())
 }
@@ -162,13 +162,13 @@ fn assign_keys<F: Fn(&str) -> Option<OsString>>(
         return Err(SettingsError::Keys { networks: networks.len(), keys: files.len() });
     }
     let mut nodes = HashMap::new();
-    for (place, path) in files.iter().enumerate() {
+    for (index, path) in files.iter().enumerate() {
         let key = read_key_file(path).map_err(SettingsError::SecretKey)?;
-        if let Some(first) = nodes.insert(key.public(), place) {
-            let [first, second] = [first, place].map(|place| networks[place].name.clone());
+        if let Some(first) = nodes.insert(key.public(), index) {
+            let [first, second] = [first, index].map(|index| networks[index].name.clone());
             return Err(SettingsError::SameKey { first, second });
         }
-        networks[place].secret_key = Some(key);
+        networks[index].secret_key = Some(key);
     }
     Ok(())
 }

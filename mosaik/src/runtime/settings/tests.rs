@@ -24,7 +24,7 @@ fn file(content: &str) -> tempfile::NamedTempFile {
 }
 
 #[test]
-fn nothing_said_leaves_the_programs_own() {
+fn program_defaults_apply_without_flags_or_environment() {
     let settings = resolve(MosaikFlags::default(), &[("MOSAIK_NETWORK", "")]).unwrap();
     assert_eq!(settings.networks[0].name, "app");
     assert_eq!(settings.tags, [Tag::from("built-in")]);
@@ -33,7 +33,7 @@ fn nothing_said_leaves_the_programs_own() {
 }
 
 #[test]
-fn what_the_program_says_gives_way_to_flags_and_environment() {
+fn flags_and_environment_override_program_defaults() {
     let program =
         || Program::new("app").offline(true).data_dir(Path::new("/its-own").to_owned()).log("warn");
     let resolve = |flags, env: &[(&str, &str)]| {
@@ -62,7 +62,7 @@ fn what_the_program_says_gives_way_to_flags_and_environment() {
 }
 
 #[test]
-fn the_environment_is_read() {
+fn environment_is_read() {
     let settings = resolve(
         MosaikFlags::default(),
         &[
@@ -113,7 +113,7 @@ fn flags_win_over_the_environment() {
 }
 
 #[test]
-fn relays_and_address_services_are_chosen_apart() {
+fn relays_and_address_services_are_set_independently() {
     let own = "https://relay.example.org";
     let chosen = |flags, env: &[(&str, &str)]| {
         let settings = resolve(flags, env).unwrap();
@@ -165,7 +165,7 @@ fn multicast_can_be_turned_off() {
 
 #[cfg(feature = "dht")]
 #[test]
-fn the_dht_can_be_turned_off_or_replaced() {
+fn dht_can_be_turned_off_or_replaced() {
     let dht = |flags, env: &[(&str, &str)]| {
         let settings = resolve(flags, env).unwrap();
         (settings.dht, settings.dht_nodes)
@@ -179,7 +179,7 @@ fn the_dht_can_be_turned_off_or_replaced() {
 }
 
 #[test]
-fn a_key_is_64_hex_digits() {
+fn key_is_64_hex_digits() {
     let key = SecretKey::from_bytes(&[7; 32]);
     let good = file(&format!("\u{feff}\"{}\" \r\n", "07".repeat(32)));
     let flags = |path: &Path| MosaikFlags {
@@ -197,7 +197,7 @@ fn a_key_is_64_hex_digits() {
 
 #[cfg(feature = "prometheus")]
 #[test]
-fn the_flag_for_metrics_wins_over_the_environment() {
+fn flag_for_metrics_wins_over_the_environment() {
     let addr = |text: &str| text.parse::<SocketAddr>().ok();
     let env = [("MOSAIK_PROMETHEUS_ADDR", "[::1]:9100")];
     assert_eq!(resolve(MosaikFlags::default(), &[]).unwrap().prometheus_addr, None);
@@ -248,7 +248,7 @@ fn names_and_secrets_are_cleaned_with_a_warning_or_kept_by_the_switch() {
 }
 
 #[test]
-fn variables_and_flags_are_read_as_people_write_them() {
+fn variables_and_flags_accept_common_notations() {
     let env = [
         ("MOSAIK_DATA_DIR", "dd\r"),
         ("MOSAIK_OFFLINE", "True"),
@@ -271,7 +271,7 @@ fn variables_and_flags_are_read_as_people_write_them() {
 }
 
 #[test]
-fn a_wrong_variable_is_named() {
+fn invalid_variable_is_named_in_the_error() {
     let error = resolve(MosaikFlags::default(), &[("MOSAIK_BIND", "nowhere")]).unwrap_err();
     assert_eq!(
         error.to_string(),

@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// The maximum number of bootstrap peers given to a restarted node.
-const ACQUAINTANCES: usize = 8;
+const MAX_BOOTSTRAP_PEERS: usize = 8;
 
 /// Injects faults into running simulated nodes: `nodes.partition(..)`, `nodes.crash(1)`.
 ///
@@ -108,7 +108,8 @@ impl Faults for [Network] {
         self.crash(node);
         self[node].ended().await;
         let ids: Vec<_> = self.iter().map(|node| node.local().id()).collect();
-        let others = ids.iter().copied().filter(|other| *other != ids[node]).take(ACQUAINTANCES);
+        let others =
+            ids.iter().copied().filter(|other| *other != ids[node]).take(MAX_BOOTSTRAP_PEERS);
         let builder = simulated(&self[node]).builder(others);
         self[node] = builder
             .build()

@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_fixes_the_network_and_its_nodes() {
+    fn seed_fixes_the_network_and_its_nodes() {
         let first = identities(5);
         assert_eq!(first.len(), 6);
         assert_eq!(first, identities(5));

@@ -103,7 +103,7 @@ where
         return run_once(runtime, limit, Nodes::on_loopback(scenario.nodes), &body);
     };
     let limit = scenario.limit.unwrap_or(SIMULATED_LIMIT);
-    let (first_seed, runs) = match asked_seed(env::var(SEED).ok().as_deref()) {
+    let (first_seed, runs) = match requested_seed(env::var(SEED).ok().as_deref()) {
         Some(seed) => (seed, 1),
         None => (first_seed, runs),
     };
@@ -133,8 +133,8 @@ fn report(scenario: &Scenario, seed: u64) {
     );
 }
 
-/// The seed that the environment asks for.
-fn asked_seed(text: Option<&str>) -> Option<u64> {
+/// Returns the seed that the environment sets.
+fn requested_seed(text: Option<&str>) -> Option<u64> {
     text.map(|text| text.parse().unwrap_or_else(|_| panic!("{SEED} is a number, not `{text}`")))
 }
 
@@ -196,17 +196,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failure_says_how_to_run_its_seed_alone() {
+    fn failure_message_shows_how_to_rerun_its_seed() {
         let scenario = Scenario::new().of(Some("shop"), "shop::orders::tests::they_arrive");
         let command = "MOSAIK_SEED=7 cargo test -p shop orders::tests::they_arrive -- --exact";
         assert_eq!(scenario.command(7), command);
         assert_eq!(Scenario::new().of(None, "x::y").command(1), "MOSAIK_SEED=1 cargo test");
-        assert_eq!(asked_seed(Some("7")), Some(7));
-        assert_eq!(asked_seed(None), None);
+        assert_eq!(requested_seed(Some("7")), Some(7));
+        assert_eq!(requested_seed(None), None);
     }
 
     #[test]
-    fn a_factor_that_is_no_factor_is_one() {
+    fn invalid_time_factor_defaults_to_one() {
         assert_eq!(time_factor(Some("2.5")), 2.5);
         for wrong in [None, Some(""), Some("fast"), Some("-1"), Some("0"), Some("inf")] {
             assert_eq!(time_factor(wrong), 1.0, "{wrong:?}");

@@ -32,7 +32,7 @@ pub struct Simulation {
     date: Clock,
     seed: u64,
     #[debug(skip)]
-    begun: Instant,
+    started: Instant,
 }
 
 /// Runs `body` on a simulated network, on one thread and in virtual time. The time jumps forward
@@ -83,7 +83,7 @@ impl Simulation {
             net: SimNet::new(seed, SimConfig::default()),
             date: Clock::starting_at(DateTime::UNIX_EPOCH + TimeDelta::days(FIRST_DAY)),
             seed,
-            begun: Instant::now(),
+            started: Instant::now(),
         }
     }
 
@@ -107,7 +107,7 @@ impl Simulation {
     /// Returns the virtual time since the simulation began.
     #[must_use]
     pub fn elapsed(&self) -> Duration {
-        self.begun.elapsed()
+        self.started.elapsed()
     }
 
     /// Returns the traffic that a node has sent so far.

@@ -8,33 +8,33 @@ use crate::{Network, testing::LinkQuality};
 const LONG: Duration = Duration::from_secs(900);
 
 /// Waits until a node's catalog holds so many peers.
-async fn until_it_knows(node: &Network, peers: usize) {
+async fn wait_for_peers(node: &Network, peers: usize) {
     let mut catalog = node.discovery().catalog_watch();
     let known = catalog.wait_for(|catalog| catalog.peers_count() == peers);
     timeout(LONG, known).await.expect("in time").expect("the node lives");
 }
 
 #[test]
-fn who_crashes_says_nothing_and_who_is_restarted_is_known_again() {
+fn crash_is_silent_and_restarted_node_is_rediscovered() {
     simulate(1, |simulation: Simulation| async move {
         let mut nodes = simulation.nodes(4).await;
         let id = nodes[3].local().id();
         nodes.crash(3);
         sleep(Duration::from_secs(60)).await;
         assert_eq!(nodes[0].discovery().catalog().peers_count(), 3);
-        until_it_knows(&nodes[0], 2).await;
+        wait_for_peers(&nodes[0], 2).await;
         for _ in 0..3 {
             nodes.restart(3).await;
         }
         assert_eq!(nodes[3].local().id(), id);
         for node in &nodes {
-            until_it_knows(node, 3).await;
+            wait_for_peers(node, 3).await;
         }
     });
 }
 
 #[test]
-fn nobody_finds_a_node_that_crashed_for_good() {
+fn crashed_node_is_not_discovered() {
     simulate(2, |simulation: Simulation| async move {
         let nodes = simulation.nodes(2).await;
         nodes.crash(1);
@@ -46,7 +46,7 @@ fn nobody_finds_a_node_that_crashed_for_good() {
 }
 
 #[test]
-fn each_clock_is_set_by_itself() {
+fn clocks_are_set_per_node() {
     simulate(3, |simulation: Simulation| async move {
         let nodes = simulation.nodes(2).await;
         // Versions of a running node's entry only ever grow.
@@ -67,9 +67,9 @@ fn links_are_set_at_run_time() {
         let nodes = simulation.nodes(2).await;
         nodes.set_links(LinkQuality::default().with_latency(Duration::from_millis(300)));
         assert_eq!(nodes.link(1, 0).latency, Some(Duration::from_millis(300)));
-        let begun = Instant::now();
+        let started = Instant::now();
         nodes[0].discovery().sync_with(nodes[1].local().addr()).await.unwrap();
-        assert!(begun.elapsed() >= Duration::from_millis(600), "{:?}", begun.elapsed());
+        assert!(started.elapsed() >= Duration::from_millis(600), "{:?}", started.elapsed());
         nodes.cut(0, 1);
         nodes.heal();
         assert_eq!(nodes.link(0, 1).latency, Some(Duration::from_millis(300)));

@@ -1,5 +1,5 @@
 //! The exporter: `/metrics`, `/healthz` and `/readyz` over HTTP, for all networks of the process
-//! that ask for the same address.
+//! that use the same address.
 
 mod recorders;
 mod server;
@@ -17,13 +17,13 @@ use std::{
 use futures::future::join_all;
 use tokio::net::TcpListener;
 
-pub(super) use self::recorders::{publish, tidy};
+pub(super) use self::recorders::{evict_idle, publish};
 use self::{recorders::ExporterGuard, server::ExporterLimits};
 use super::sampler::network_label;
 use crate::{id::NetworkId, lifecycle::Readiness, system::tasks::Tasks, util::sync::Mutex};
 
 /// The exporter sockets of this process, by address.
-static SITES: LazyLock<Mutex<HashMap<SocketAddr, Arc<ExporterSocket>>>> =
+static SOCKETS: LazyLock<Mutex<HashMap<SocketAddr, Arc<ExporterSocket>>>> =
     LazyLock::new(Mutex::default);
 
 /// A listening socket shared by several networks. Each accepts clients in its own task on its own
@@ -59,9 +59,9 @@ impl NetworkReadiness {
 
 /// One network's registration at an exporter socket. Dropping it unregisters the network.
 #[derive(derive_more::Debug)]
-#[debug("Exporter({})", site.address)]
+#[debug("Exporter({})", shared.address)]
 pub(crate) struct Exporter {
-    site: Arc<ExporterSocket>,
+    shared: Arc<ExporterSocket>,
     number: u64,
     /// A clone of the shared socket, registered with this network's runtime.
     listener: TcpListener,
@@ -78,9 +78,9 @@ impl Exporter {
     ) -> io::Result<Self> {
         let label = network_label(network);
         let member = Arc::new(NetworkReadiness { label, readiness });
-        let mut sites = SITES.lock();
-        let site = match sites.get(&address) {
-            Some(site) => site.clone(),
+        let mut sockets = SOCKETS.lock();
+        let shared = match sockets.get(&address) {
+            Some(shared) => shared.clone(),
             None => {
                 let socket = StdTcpListener::bind(address)?;
                 socket.set_nonblocking(true)?;
@@ -88,23 +88,23 @@ impl Exporter {
                 Arc::new(ExporterSocket { address, socket, networks: Mutex::default() })
             }
         };
-        let listener = TcpListener::from_std(site.socket.try_clone()?)?;
-        sites.insert(site.address, site.clone());
+        let listener = TcpListener::from_std(shared.socket.try_clone()?)?;
+        sockets.insert(shared.address, shared.clone());
         let number = {
-            let mut networks = site.networks.lock();
+            let mut networks = shared.networks.lock();
             let number = networks.last_key_value().map_or(0, |(last, _)| last + 1);
             networks.insert(number, member);
             number
         };
-        Ok(Self { site, number, listener, _exporting: ExporterGuard::begin() })
+        Ok(Self { shared, number, listener, _exporting: ExporterGuard::begin() })
     }
 
     /// Serves clients until the network's tasks end. Returns the address.
     pub(crate) fn serve(self, tasks: &Tasks) -> SocketAddr {
-        let (clients, address) = (tasks.clone(), self.site.address);
+        let (clients, address) = (tasks.clone(), self.shared.address);
         tracing::info!("metrics are served at http://{address}/metrics");
         tasks.spawn("telemetry.exporter", async move {
-            server::run(&self.listener, &self.site, &clients, ExporterLimits::default()).await;
+            server::run(&self.listener, &self.shared, &clients, ExporterLimits::default()).await;
         });
         address
     }
@@ -112,11 +112,11 @@ impl Exporter {
 
 impl Drop for Exporter {
     fn drop(&mut self) {
-        let mut sites = SITES.lock();
-        let mut networks = self.site.networks.lock();
+        let mut sockets = SOCKETS.lock();
+        let mut networks = self.shared.networks.lock();
         networks.remove(&self.number);
         if networks.is_empty() {
-            sites.remove(&self.site.address);
+            sockets.remove(&self.shared.address);
         }
     }
 }

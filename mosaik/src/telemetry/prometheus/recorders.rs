@@ -23,7 +23,7 @@ use crate::{telemetry::sampler::TARGET, util::sync::Mutex};
 /// of a closed stream. After it, the next scrape or cleanup drops the series.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 /// The interval between cleanups of idle series. The recorder itself cleans up only when scraped.
-const TIDY_INTERVAL: Duration = Duration::from_secs(60);
+const EVICTION_INTERVAL: Duration = Duration::from_secs(60);
 
 static RECORDERS: OnceLock<Recorders> = OnceLock::new();
 /// The number of live exporters.
@@ -38,7 +38,7 @@ struct Recorders {
 
 fn recorders() -> &'static Recorders {
     RECORDERS.get_or_init(|| {
-        let own = SuffixRecorder(forgetful(IDLE_TIMEOUT));
+        let own = SuffixRecorder(expiring_recorder(IDLE_TIMEOUT));
         let application = PrometheusBuilder::new().build_recorder();
         let handle = application.handle();
         // The application may have a recorder of its own, which stays: then only what mosaik
@@ -51,7 +51,7 @@ fn recorders() -> &'static Recorders {
 }
 
 /// Returns a recorder that drops a series once it has been idle for `after`.
-fn forgetful(after: Duration) -> PrometheusRecorder {
+fn expiring_recorder(after: Duration) -> PrometheusRecorder {
     PrometheusBuilder::new().idle_timeout(MetricKindMask::ALL, Some(after)).build_recorder()
 }
 
@@ -62,9 +62,9 @@ pub(in crate::telemetry) fn publish(publish: &dyn Fn(&dyn Recorder)) {
     }
 }
 
-/// Drops idle series, at most once per `TIDY_INTERVAL`. Samplers call it because there may be no
+/// Drops idle series, at most once per `EVICTION_INTERVAL`. Samplers call it because there may be no
 /// scraper, or no exporter any more.
-pub(in crate::telemetry) fn tidy() {
+pub(in crate::telemetry) fn evict_idle() {
     static LAST: Mutex<Option<Instant>> = Mutex::new(None);
     let Some(recorders) = RECORDERS.get() else { return };
     if is_due(&mut LAST.lock(), Instant::now()) {
@@ -74,7 +74,7 @@ pub(in crate::telemetry) fn tidy() {
 }
 
 fn is_due(last: &mut Option<Instant>, now: Instant) -> bool {
-    let due = last.is_none_or(|last| now.saturating_duration_since(last) >= TIDY_INTERVAL);
+    let due = last.is_none_or(|last| now.saturating_duration_since(last) >= EVICTION_INTERVAL);
     if due {
         *last = Some(now);
     }
@@ -178,11 +178,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn idle_series_are_dropped_though_nobody_scrapes() {
+    fn idle_series_are_evicted_without_scrapes() {
         // Its clock is the machine's and cannot be set.
         const IDLE: Duration = Duration::from_millis(20);
         let metadata = Metadata::new(TARGET, Level::INFO, None);
-        let recorders = [forgetful(IDLE), forgetful(IDLE)];
+        let recorders = [expiring_recorder(IDLE), expiring_recorder(IDLE)];
         let [tidied, untidied] = &recorders;
         for recorder in &recorders {
             recorder.register_counter(&Key::from_static_name("idle"), &metadata).increment(1);
@@ -193,16 +193,16 @@ mod tests {
         forget_idle(tidied);
         let text = tidied.handle().render();
         assert!(text.contains("used 1") && !text.contains("idle"), "{text}");
-        // What is not tidied is kept until the first scrape, which shows it once more.
+        // Without eviction, a series is kept until the first scrape, which shows it once more.
         assert!(untidied.handle().render().contains("idle 1"));
     }
 
     #[test]
-    fn it_is_tidied_once_a_minute_and_often_enough_for_what_is_idle() {
+    fn eviction_runs_once_a_minute_and_within_the_idle_timeout() {
         let (mut last, now) = (None, Instant::now());
-        assert!(is_due(&mut last, now) && !is_due(&mut last, now + TIDY_INTERVAL / 2));
-        assert!(is_due(&mut last, now + TIDY_INTERVAL));
+        assert!(is_due(&mut last, now) && !is_due(&mut last, now + EVICTION_INTERVAL / 2));
+        assert!(is_due(&mut last, now + EVICTION_INTERVAL));
         assert!(!is_due(&mut last, now), "another node's time may be behind");
-        assert!(TIDY_INTERVAL * 2 < IDLE_TIMEOUT);
+        assert!(EVICTION_INTERVAL * 2 < IDLE_TIMEOUT);
     }
 }

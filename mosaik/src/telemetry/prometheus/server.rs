@@ -54,7 +54,7 @@ impl Default for ExporterLimits {
 /// Serves clients for ever.
 pub(super) async fn run(
     listener: &TcpListener,
-    site: &Arc<ExporterSocket>,
+    shared: &Arc<ExporterSocket>,
     tasks: &Tasks,
     limits: ExporterLimits,
 ) {
@@ -67,9 +67,9 @@ pub(super) async fn run(
         }
     };
     let serve = |stream| {
-        let site = site.clone();
+        let shared = shared.clone();
         async move {
-            let _ = timeout(limits.client_timeout, serve_client(stream, &site, limits)).await;
+            let _ = timeout(limits.client_timeout, serve_client(stream, &shared, limits)).await;
         }
     };
     let accept = http::accept_loop(
@@ -83,8 +83,9 @@ pub(super) async fn run(
     tokio::join!(accept, upkeep);
 }
 
-async fn serve_client(stream: HttpStream, site: &ExporterSocket, limits: ExporterLimits) {
-    let service = service_fn(|request| async { Ok::<_, Infallible>(respond(request, site).await) });
+async fn serve_client(stream: HttpStream, shared: &ExporterSocket, limits: ExporterLimits) {
+    let service =
+        service_fn(|request| async { Ok::<_, Infallible>(respond(request, shared).await) });
     let served = http::connection(limits.head_timeout, MAX_HEAD_BYTES)
         .max_headers(MAX_HEADERS)
         .serve_connection(stream, service)
@@ -96,7 +97,7 @@ async fn serve_client(stream: HttpStream, site: &ExporterSocket, limits: Exporte
 
 async fn respond(
     request: Request<Incoming>,
-    site: &ExporterSocket,
+    shared: &ExporterSocket,
 ) -> Response<Full<bytes::Bytes>> {
     let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
     let (status, content_type, body) = match request.uri().path() {
@@ -105,7 +106,7 @@ async fn respond(
         }
         "/metrics" => (StatusCode::OK, EXPOSITION, recorders::render()),
         "/healthz" => (StatusCode::OK, TEXT, "alive\n".to_owned()),
-        "/readyz" => match site.unready().await {
+        "/readyz" => match shared.unready().await {
             reasons if reasons.is_empty() => (StatusCode::OK, TEXT, "ready\n".to_owned()),
             reasons => (StatusCode::SERVICE_UNAVAILABLE, TEXT, reasons),
         },

@@ -31,35 +31,35 @@ fn open(address: SocketAddr) -> Exporter {
 /// An exporter that is served within `limits`.
 fn serve(tasks: &Tasks, limits: ExporterLimits) -> SocketAddr {
     let exporter = open(loopback());
-    let (address, clients) = (exporter.site.address, tasks.clone());
+    let (address, clients) = (exporter.shared.address, tasks.clone());
     tasks.spawn("test", async move {
-        server::run(&exporter.listener, &exporter.site, &clients, limits).await;
+        server::run(&exporter.listener, &exporter.shared, &clients, limits).await;
     });
     address
 }
 
-/// Sends `text` and reads to the end; what comes when nothing came is an empty answer.
-async fn say(address: SocketAddr, text: &str) -> String {
+/// Sends `text` and reads to the end; returns an empty string if there is no response.
+async fn send(address: SocketAddr, text: &str) -> String {
     let exchange = async {
         let mut stream = TcpStream::connect(address).await.unwrap();
         let _ = stream.write_all(text.as_bytes()).await;
-        let mut answer = Vec::new();
-        // Whoever is cut off may see a reset.
-        let _ = stream.read_to_end(&mut answer).await;
-        String::from_utf8(answer).unwrap()
+        let mut response = Vec::new();
+        // A disconnected client may see a reset.
+        let _ = stream.read_to_end(&mut response).await;
+        String::from_utf8(response).unwrap()
     };
     timeout(Duration::from_secs(10), exchange).await.expect("the exporter ends every connection")
 }
 
 async fn get(address: SocketAddr, path: &str) -> String {
-    say(address, &format!("GET {path} HTTP/1.1\r\nHost: test\r\n\r\n")).await
+    send(address, &format!("GET {path} HTTP/1.1\r\nHost: test\r\n\r\n")).await
 }
 
 #[tokio::test]
 async fn only_the_three_paths_can_be_read() {
     let tasks = Tasks::new();
     let address = serve(&tasks, ExporterLimits::default());
-    for (request, answer) in [
+    for (request, response) in [
         ("GET /metrics", "200 OK"),
         ("HEAD /metrics", "200 OK"),
         ("GET /healthz", "200 OK"),
@@ -69,8 +69,8 @@ async fn only_the_three_paths_can_be_read() {
         ("POST /metrics", "405 Method Not Allowed"),
         ("DELETE /healthz", "405 Method Not Allowed"),
     ] {
-        let text = say(address, &format!("{request} HTTP/1.1\r\nHost: test\r\n\r\n")).await;
-        assert!(text.starts_with(&format!("HTTP/1.1 {answer}\r\n")), "{request}: {text}");
+        let text = send(address, &format!("{request} HTTP/1.1\r\nHost: test\r\n\r\n")).await;
+        assert!(text.starts_with(&format!("HTTP/1.1 {response}\r\n")), "{request}: {text}");
     }
     tasks.cancel();
     tasks.ended().await;
@@ -93,7 +93,7 @@ async fn readyz_lists_the_reasons_of_each_network() {
 }
 
 #[tokio::test]
-async fn an_address_is_free_after_its_last_network() {
+async fn address_is_free_after_its_last_network() {
     let [first, second] = [Tasks::new(), Tasks::new()];
     let address = open(loopback()).serve(&first);
     open(address).serve(&second);
@@ -107,26 +107,26 @@ async fn an_address_is_free_after_its_last_network() {
 }
 
 #[tokio::test]
-async fn a_port_of_another_process_is_an_error() {
+async fn port_of_another_process_is_an_error() {
     let other = StdTcpListener::bind(loopback()).unwrap();
     let address = other.local_addr().unwrap();
     let error = Exporter::open(address, &NetworkId::random(), ready());
     assert_eq!(error.unwrap_err().kind(), io::ErrorKind::AddrInUse);
-    assert!(!SITES.lock().contains_key(&address));
+    assert!(!SOCKETS.lock().contains_key(&address));
 }
 
 #[tokio::test]
-async fn silent_and_slow_clients_are_cut_and_do_not_keep_others_out() {
+async fn slow_clients_time_out_and_free_their_slots() {
     let tasks = Tasks::new();
     let address = serve(&tasks, LIMITS);
     let silent = [TcpStream::connect(address).await, TcpStream::connect(address).await];
-    // Both slots are taken until the two are cut: then one is answered again.
-    let answered = async {
+    // Both slots are taken until the two time out; then requests are served again.
+    let served = async {
         while !get(address, "/healthz").await.starts_with("HTTP/1.1 200") {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    timeout(Duration::from_secs(10), answered).await.expect("a slot is free again");
+    timeout(Duration::from_secs(10), served).await.expect("a slot is free again");
     for stream in silent {
         let mut rest = Vec::new();
         let mut stream = stream.unwrap();
@@ -139,7 +139,7 @@ async fn silent_and_slow_clients_are_cut_and_do_not_keep_others_out() {
 }
 
 #[tokio::test]
-async fn what_is_no_request_is_refused() {
+async fn malformed_requests_are_refused() {
     let tasks = Tasks::new();
     let address = serve(&tasks, ExporterLimits::default());
     let field = format!("X: {}\r\n", "y".repeat(32 * 1024));
@@ -150,8 +150,8 @@ async fn what_is_no_request_is_refused() {
         format!("GET /metrics HTTP/1.1\r\n{fields}\r\n"),
         format!("GET /{} HTTP/1.1\r\n\r\n", "m".repeat(32 * 1024)),
     ] {
-        let answer = say(address, &text).await;
-        assert!(!answer.contains("200 OK"), "{answer}");
+        let response = send(address, &text).await;
+        assert!(!response.contains("200 OK"), "{response}");
     }
     assert!(get(address, "/healthz").await.starts_with("HTTP/1.1 200"));
     tasks.cancel();

@@ -51,7 +51,7 @@ impl From<Zero> for u8 {
     }
 }
 
-/// A subscription that lacks a ticket, and one that ends for its datums.
+/// A subscription that lacks a ticket, and one that ends for its items.
 async fn use_streams(a: &Network, b: &Network) -> Handles {
     let closed = a.streams().producer::<u8>().with_stream_id("closed");
     let closed = closed.require_ticket(SharedKey::new("a secret")).build().unwrap();
@@ -120,6 +120,6 @@ async fn every_metric_of_the_table_is_emitted() {
             return;
         }
         assert!(Instant::now() < deadline, "nothing in this test makes a node emit {missing:?}");
-        sleep(INTERVAL_OF_LOOKS).await;
+        sleep(POLL_INTERVAL).await;
     }
 }

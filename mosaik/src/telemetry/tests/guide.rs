@@ -21,7 +21,7 @@ fn row(metric: &Metric) -> String {
 }
 
 #[test]
-fn the_guide_s_table_is_the_one_in_the_code() {
+fn guide_table_matches_the_code() {
     let page = fs::read_to_string(PAGE).unwrap();
     let (before, rest) = page.split_once(HEAD).expect("the page has the table's head");
     let length = rest.split_inclusive('\n').take_while(|line| line.starts_with('|')).map(str::len);

@@ -24,7 +24,7 @@ use super::keys::{ED25519, JwtAlgorithm, JwtKeyError, VerifyingKey};
 use crate::{id::UniqueId, system::text, util::sync::Mutex};
 
 /// The interval at which a key file is checked for changes.
-const LOOK: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The number of failed checks after which the warning is repeated: a minute.
 const CHECKS_PER_WARNING: u64 = 30;
 
@@ -78,7 +78,7 @@ impl JwkSet {
     }
 
     /// Loads the keys from a file, and reloads them within seconds of a change, or at once on
-    /// [`JwkSet::reload`]. A set without a usable key admits nobody, so `{"keys": []}` revokes all.
+    /// [`JwkSet::reload`]. A set without a usable key admits no peer, so `{"keys": []}` revokes all.
     /// While the file is unreadable or no JWK set, the previous keys stay in use, with a warning
     /// every minute.
     ///
@@ -161,7 +161,7 @@ fn text_of(path: &Path) -> Result<String, JwtKeyError> {
 fn follow(set: &Weak<JwkSetState>) {
     let mut failures = 0_u64;
     loop {
-        thread::sleep(LOOK);
+        thread::sleep(POLL_INTERVAL);
         let Some(set) = set.upgrade() else { return };
         let Some(path) = set.file.as_deref().map(Path::display) else { return };
         match set.reload() {
@@ -201,7 +201,7 @@ impl KeyList {
         let set: Value = serde_json::from_str(text::clean(json))
             .map_err(|error| JwtKeyError::NoSet(error.to_string()))?;
         let no_array = || JwtKeyError::NoSet("it has no array `keys`".to_owned());
-        let place = file.map(|path| format!(" in {}", path.display())).unwrap_or_default();
+        let location = file.map(|path| format!(" in {}", path.display())).unwrap_or_default();
         let mut list = Self::default();
         let keys = match set.get("keys") {
             // Go writes an empty list so.
@@ -222,10 +222,12 @@ impl KeyList {
                 None => "it is malformed, or of an unsupported type or algorithm".to_owned(),
             };
             let kid = &jwk["kid"];
-            tracing::warn!("the JWK set{place} is used without key {number} (kid {kid}): {cause}");
+            tracing::warn!(
+                "the JWK set{location} is used without key {number} (kid {kid}): {cause}"
+            );
         }
         if list.usable.is_empty() {
-            tracing::warn!("the JWK set{place} has no usable key, and admits nobody");
+            tracing::warn!("the JWK set{location} has no usable key, and admits nobody");
         }
         Ok(list)
     }

@@ -36,7 +36,7 @@ use crate::{discovery::PeerEntry, id::UniqueId, system::clock};
 /// as `not_yet_valid`.
 const LEEWAY: TimeDelta = TimeDelta::seconds(5);
 
-/// The claims that [`Jwt::require_spec_claims`] asks for.
+/// The claims that [`Jwt::require_spec_claims`] requires.
 const SPEC_CLAIMS: [&str; 5] = ["iss", "sub", "aud", "exp", "nbf"];
 
 /// Passes peers that show a JSON Web Token (RFC 7519) which one of its keys has signed.
@@ -157,7 +157,7 @@ impl Jwt {
         self
     }
 
-    /// The claims `iss`, `sub`, `aud`, `exp` and `nbf` must all be there, whatever they say.
+    /// The claims `iss`, `sub`, `aud`, `exp` and `nbf` must all be present, with any value.
     #[must_use]
     pub const fn require_spec_claims(mut self) -> Self {
         self.are_spec_claims_required = true;
@@ -194,7 +194,7 @@ impl Jwt {
         self
     }
 
-    /// Tokens that were issued longer ago than this do not pass; `iat` must say when that was.
+    /// Tokens that were issued longer ago than this do not pass; `iat` is then required.
     #[must_use]
     pub const fn max_age(mut self, age: Duration) -> Self {
         self.max_age = Some(age);
@@ -206,13 +206,13 @@ impl Jwt {
         self.keys.iter().cloned().chain(sets).collect()
     }
 
-    fn judge(&self, token: &[u8], peer: &PeerEntry) -> Result<Expiration, JwtRefusal> {
+    fn check(&self, token: &[u8], peer: &PeerEntry) -> Result<Expiration, JwtRefusal> {
         let changes = self.key_sets.iter().map(JwkSet::changes).sum();
         let read = || token::read(token, &self.current_keys());
         let read = self.cache.read(token, changes, |_| true, read);
         let claims = (*read).as_ref().map_err(|refusal| *refusal)?;
-        self.judge_claims(claims, peer)?;
-        let until = self.judge_dates(claims, clock::now())?;
+        self.check_claims(claims, peer)?;
+        let until = self.check_dates(claims, clock::now())?;
         if let Some(audience) = claims.get("aud").filter(|_| !self.names_audience()) {
             if self.is_audience_strict {
                 return Err(JwtRefusal::Audience);
@@ -231,7 +231,7 @@ impl Jwt {
         !self.audiences.is_empty() || self.claims.contains_key("aud")
     }
 
-    fn judge_claims(&self, claims: &Claims, peer: &PeerEntry) -> Result<(), JwtRefusal> {
+    fn check_claims(&self, claims: &Claims, peer: &PeerEntry) -> Result<(), JwtRefusal> {
         if self.are_spec_claims_required && !SPEC_CLAIMS.iter().all(|name| claims.has(name)) {
             return Err(JwtRefusal::MissingClaim);
         }
@@ -258,7 +258,7 @@ impl Jwt {
         if self.claims.iter().all(equals) { Ok(()) } else { Err(JwtRefusal::Claim) }
     }
 
-    fn judge_dates(&self, claims: &Claims, now: DateTime<Utc>) -> Result<Expiration, JwtRefusal> {
+    fn check_dates(&self, claims: &Claims, now: DateTime<Utc>) -> Result<Expiration, JwtRefusal> {
         let mut until = match claims.date("exp")? {
             Some(date) if date <= now => return Err(JwtRefusal::Expired),
             Some(date) => Expiration::At(date),
@@ -325,11 +325,11 @@ impl TicketValidator for Jwt {
     }
 
     fn validate(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Expiration, InvalidTicket> {
-        self.judge(ticket, peer).map_err(|_| InvalidTicket)
+        self.check(ticket, peer).map_err(|_| InvalidTicket)
     }
 
     fn reason(&self, ticket: &[u8], peer: &PeerEntry) -> &'static str {
-        self.judge(ticket, peer).err().map_or("expired", JwtRefusal::name)
+        self.check(ticket, peer).err().map_or("expired", JwtRefusal::name)
     }
 
     fn fault(&self) -> Option<&'static str> {

@@ -13,7 +13,7 @@ use super::*;
 use crate::{
     discovery::TicketRefusals,
     system::clock::Clock,
-    tickets::{Ticket, judge},
+    tickets::{Ticket, check::check_peer},
 };
 
 const SECRET: Hs256 = Hs256::new([7; 32]);
@@ -27,19 +27,19 @@ fn at(seconds: i64) -> DateTime<Utc> {
 }
 
 /// Issues tickets that are good for an hour.
-fn office() -> JwtTicketBuilder {
+fn issuer() -> JwtTicketBuilder {
     JwtTicketBuilder::new(SECRET).expires_at(at(3600).into()).issued_at(at(0))
 }
 
-/// What comes of a ticket of the first peer, so many seconds later.
-fn judged(jwt: &Jwt, ticket: &Ticket, seconds: i64) -> Result<Expiration, &'static str> {
+/// Validates a ticket of the first peer, `seconds` later.
+fn validate(jwt: &Jwt, ticket: &Ticket, seconds: i64) -> Result<Expiration, &'static str> {
     let _date = Clock::fixed(at(seconds)).set_for_thread();
-    let judged = jwt.validate(&ticket.data, &peer(1));
-    judged.map_err(|InvalidTicket| jwt.reason(&ticket.data, &peer(1)))
+    let result = jwt.validate(&ticket.data, &peer(1));
+    result.map_err(|InvalidTicket| jwt.reason(&ticket.data, &peer(1)))
 }
 
-fn of_builder(jwt: &Jwt, office: &JwtTicketBuilder) -> Result<Expiration, &'static str> {
-    judged(jwt, &office.build(peer(1).id()), 10)
+fn of_builder(jwt: &Jwt, issuer: &JwtTicketBuilder) -> Result<Expiration, &'static str> {
+    validate(jwt, &issuer.build(peer(1).id()), 10)
 }
 
 /// A token with this header and these claims, signed by the secret of the office.
@@ -55,20 +55,20 @@ fn signed_by(key: impl Into<SigningKey>, header: &str, claims: &str) -> Ticket {
 }
 
 #[test]
-fn a_token_is_good_for_its_peer_until_it_expires() {
-    let (jwt, ticket) = (Jwt::with_key(SECRET), office().build(peer(1).id()));
-    assert_eq!(judged(&jwt, &ticket, 10), Ok(at(3600).into()));
-    assert_eq!(judged(&jwt, &ticket, 3599), Ok(at(3600).into()));
-    assert_eq!(judged(&jwt, &ticket, 3600), Err("expired"));
-    let others = office().build(peer(2).id());
-    assert_eq!(judged(&jwt, &others, 10), Err("issued_for_another_peer"));
+fn token_is_valid_for_its_peer_until_it_expires() {
+    let (jwt, ticket) = (Jwt::with_key(SECRET), issuer().build(peer(1).id()));
+    assert_eq!(validate(&jwt, &ticket, 10), Ok(at(3600).into()));
+    assert_eq!(validate(&jwt, &ticket, 3599), Ok(at(3600).into()));
+    assert_eq!(validate(&jwt, &ticket, 3600), Err("expired"));
+    let others = issuer().build(peer(2).id());
+    assert_eq!(validate(&jwt, &others, 10), Err("issued_for_another_peer"));
 }
 
 #[test]
-fn tokens_that_are_none_are_refused_by_their_form() {
+fn malformed_tokens_are_refused() {
     let jwt = Jwt::with_key(SECRET);
-    let ticket = office().build(peer(1).id());
-    let refused = |data: Vec<u8>| judged(&jwt, &Ticket::new(Jwt::CLASS, data.into()), 10);
+    let ticket = issuer().build(peer(1).id());
+    let refused = |data: Vec<u8>| validate(&jwt, &Ticket::new(Jwt::CLASS, data.into()), 10);
     let text = String::from_utf8(ticket.data.to_vec()).unwrap();
     assert_eq!(refused(vec![b'x'; 8193]), Err("oversized"));
     assert_eq!(refused([&ticket.data[..], &[0xff]].concat()), Err("not_text"));
@@ -85,54 +85,54 @@ fn tokens_that_are_none_are_refused_by_their_form() {
         (r#"{"typ":"JWT"}"#, "malformed"),
         (r#"{"alg":"HS256","crit":["b64"],"b64":false}"#, "critical_extension"),
     ] {
-        assert_eq!(judged(&jwt, &signed(header, &claims), 10), Err(reason), "{header}");
+        assert_eq!(validate(&jwt, &signed(header, &claims), 10), Err(reason), "{header}");
     }
-    assert!(judged(&jwt, &signed(r#"{"alg":"HS256"}"#, &claims), 10).is_ok());
+    assert!(validate(&jwt, &signed(r#"{"alg":"HS256"}"#, &claims), 10).is_ok());
     let twice = r#"{"exp":1,"sub":"a","exp":1900000000}"#;
-    assert_eq!(judged(&jwt, &signed(r#"{"alg":"HS256"}"#, twice), 10), Err("duplicate_claim"));
+    assert_eq!(validate(&jwt, &signed(r#"{"alg":"HS256"}"#, twice), 10), Err("duplicate_claim"));
     let dated = r#"{"sub":"SUB","exp":"soon"}"#.replace("SUB", &peer(1).id().to_string());
-    assert_eq!(judged(&jwt, &signed(r#"{"alg":"HS256"}"#, &dated), 10), Err("malformed_date"));
+    assert_eq!(validate(&jwt, &signed(r#"{"alg":"HS256"}"#, &dated), 10), Err("malformed_date"));
 }
 
 #[test]
 fn each_refusal_is_counted_under_its_reason() {
     let _date = Clock::fixed(at(10)).set_for_thread();
     let jwt: Arc<dyn TicketValidator> = Arc::new(Jwt::with_key(SECRET).allow_issuer("office"));
-    let office = office().issuer("office");
+    let issuer = issuer().issuer("office");
     let of_other_key = JwtTicketBuilder::new(Hs256::new([8; 32])).issuer("office");
     let tickets = [
         ("oversized", Ticket::new(Jwt::CLASS, vec![b'x'; 9000].into())),
         ("signature", of_other_key.expires_at(at(99).into()).build(peer(1).id())),
-        ("expired", office.clone().expires_at(at(9).into()).build(peer(1).id())),
-        ("not_yet_valid", office.clone().not_before(at(60)).build(peer(1).id())),
-        ("issued_for_another_peer", office.build(peer(2).id())),
-        ("issuer", office.clone().issuer("bureau").build(peer(1).id())),
+        ("expired", issuer.clone().expires_at(at(9).into()).build(peer(1).id())),
+        ("not_yet_valid", issuer.clone().not_before(at(60)).build(peer(1).id())),
+        ("issued_for_another_peer", issuer.build(peer(2).id())),
+        ("issuer", issuer.clone().issuer("bureau").build(peer(1).id())),
     ];
     for (reason, ticket) in tickets {
         let refusals = TicketRefusals::default();
-        let judged =
-            judge(std::slice::from_ref(&jwt), &peer(1).add_ticket(ticket), at(10), &refusals);
-        assert!(judged.renew(None, at(10)).is_err(), "{reason}");
+        let result =
+            check_peer(std::slice::from_ref(&jwt), &peer(1).add_ticket(ticket), at(10), &refusals);
+        assert!(result.renew(None, at(10)).is_err(), "{reason}");
         assert_eq!(refusals.reasons(), [reason]);
     }
 }
 
 #[test]
-fn a_changed_token_does_not_pass() {
-    let (jwt, ticket) = (Jwt::with_key(SECRET), office().build(peer(1).id()));
-    for place in 0..ticket.data.len() {
+fn changed_token_does_not_pass() {
+    let (jwt, ticket) = (Jwt::with_key(SECRET), issuer().build(peer(1).id()));
+    for index in 0..ticket.data.len() {
         let mut forged = ticket.data.to_vec();
-        forged[place] ^= 1;
+        forged[index] ^= 1;
         let forged = Ticket::new(Jwt::CLASS, forged.into());
-        assert!(judged(&jwt, &forged, 10).is_err(), "{place}");
+        assert!(validate(&jwt, &forged, 10).is_err(), "{index}");
     }
 }
 
 #[test]
-fn claims_are_compared_when_that_is_asked_for() {
+fn claims_are_checked_only_if_required() {
     let jwt = || Jwt::with_key(SECRET);
-    let told = office().issuer("office").audience("net").audience("other").claim("level", 3);
-    assert!(of_builder(&jwt(), &told).is_ok(), "nobody has asked");
+    let with_claims = issuer().issuer("office").audience("net").audience("other").claim("level", 3);
+    assert!(of_builder(&jwt(), &with_claims).is_ok(), "nobody has asked");
     for (jwt, expected) in [
         (jwt().allow_issuer("office").allow_issuer("bureau"), Ok(())),
         (jwt().allow_issuer("bureau"), Err("issuer")),
@@ -144,20 +144,20 @@ fn claims_are_compared_when_that_is_asked_for() {
         (jwt().require_subject("somebody"), Err("subject")),
         (jwt().require_spec_claims(), Err("missing_claim")),
     ] {
-        assert_eq!(of_builder(&jwt, &told).map(|_| ()), expected, "{jwt:?}");
+        assert_eq!(of_builder(&jwt, &with_claims).map(|_| ()), expected, "{jwt:?}");
     }
-    assert_eq!(of_builder(&jwt().allow_issuer("office"), &office()), Err("issuer"));
-    let several = office().claim("iss", json!(["another", "office"]));
+    assert_eq!(of_builder(&jwt().allow_issuer("office"), &issuer()), Err("issuer"));
+    let several = issuer().claim("iss", json!(["another", "office"]));
     assert_eq!(of_builder(&jwt().allow_issuer("office"), &several), Err("issuer"));
-    let team = office().subject("team");
+    let team = issuer().subject("team");
     assert!(of_builder(&jwt().require_subject("team"), &team).is_ok());
     assert_eq!(of_builder(&jwt(), &team), Err("subject"));
-    let complete = told.not_before(at(0));
+    let complete = with_claims.not_before(at(0));
     assert!(of_builder(&jwt().require_spec_claims(), &complete).is_ok());
 }
 
 #[test]
-fn dates_are_those_of_the_node_that_judges() {
+fn dates_are_checked_against_the_validating_node_clock() {
     let jwt = || Jwt::with_key(SECRET);
     let hour = Duration::from_secs(3600);
     let endless = JwtTicketBuilder::new(SECRET).issued_at(at(0));
@@ -165,22 +165,22 @@ fn dates_are_those_of_the_node_that_judges() {
     assert_eq!(of_builder(&jwt().allow_non_expiring(), &endless), Ok(Expiration::Never));
     let short = jwt().allow_non_expiring().max_lifetime(hour);
     assert_eq!(of_builder(&short, &endless), Err("lifetime"));
-    assert!(of_builder(&jwt().max_lifetime(hour), &office()).is_ok());
-    assert_eq!(of_builder(&jwt().max_lifetime(hour / 2), &office()), Err("lifetime"));
+    assert!(of_builder(&jwt().max_lifetime(hour), &issuer()).is_ok());
+    assert_eq!(of_builder(&jwt().max_lifetime(hour / 2), &issuer()), Err("lifetime"));
 
     // Clocks may differ by five seconds.
-    assert!(of_builder(&jwt(), &office().not_before(at(15))).is_ok());
-    assert_eq!(of_builder(&jwt(), &office().not_before(at(16))), Err("not_yet_valid"));
-    assert_eq!(of_builder(&jwt(), &office().issued_at(at(16))), Err("not_yet_valid"));
+    assert!(of_builder(&jwt(), &issuer().not_before(at(15))).is_ok());
+    assert_eq!(of_builder(&jwt(), &issuer().not_before(at(16))), Err("not_yet_valid"));
+    assert_eq!(of_builder(&jwt(), &issuer().issued_at(at(16))), Err("not_yet_valid"));
 
     let young = jwt().max_age(Duration::from_secs(60));
-    let ticket = office().build(peer(1).id());
-    assert_eq!(judged(&young, &ticket, 59), Ok(at(60).into()), "then it is too old");
-    assert_eq!(judged(&young, &ticket, 60), Err("too_old"));
+    let ticket = issuer().build(peer(1).id());
+    assert_eq!(validate(&young, &ticket, 59), Ok(at(60).into()), "then it is too old");
+    assert_eq!(validate(&young, &ticket, 60), Err("too_old"));
 
     let _date = Clock::fixed(at(0)).set_for_thread();
     let lasting = JwtTicketBuilder::new(SECRET).expires_in(TimeDelta::hours(2));
-    assert_eq!(judged(&jwt(), &lasting.build(peer(1).id()), 0), Ok(at(7200).into()));
+    assert_eq!(validate(&jwt(), &lasting.build(peer(1).id()), 0), Ok(at(7200).into()));
 }
 
 /// A pair of keys of each algorithm that has no files.
@@ -198,24 +198,24 @@ fn pairs() -> Vec<(SigningKey, VerifyingKey)> {
 }
 
 #[test]
-fn a_key_verifies_what_its_own_has_signed_and_nothing_else() {
-    for (place, (signing, _)) in pairs().into_iter().enumerate() {
+fn key_verifies_only_tokens_of_its_signing_key() {
+    for (index, (signing, _)) in pairs().into_iter().enumerate() {
         let ticket = JwtTicketBuilder::new(signing).expires_at(at(60).into()).build(peer(1).id());
         for (other, (_, verifying)) in pairs().into_iter().enumerate() {
             // Those of elliptic curves are new each time.
-            let is_its_own = place == other && !(3..5).contains(&place);
-            let judged = judged(&Jwt::with_key(verifying), &ticket, 10);
-            assert_eq!(judged.is_ok(), is_its_own, "{place} {other}: {judged:?}");
+            let is_its_own = index == other && !(3..5).contains(&index);
+            let result = validate(&Jwt::with_key(verifying), &ticket, 10);
+            assert_eq!(result.is_ok(), is_its_own, "{index} {other}: {result:?}");
         }
     }
     let key = Es256SigningKey::from_bytes([3; 32]);
     let ticket = JwtTicketBuilder::new(key.clone()).expires_at(at(60).into()).build(peer(1).id());
-    assert!(judged(&Jwt::with_key(key.verifying_key()), &ticket, 10).is_ok());
+    assert!(validate(&Jwt::with_key(key.verifying_key()), &ticket, 10).is_ok());
 }
 
 #[test]
-fn a_public_key_is_no_secret_to_sign_with() {
-    // Whoever knows the public key signs with it as with a shared secret.
+fn public_key_is_not_accepted_as_hmac_secret() {
+    // An attacker uses the public key as an HMAC secret.
     let key = EdDsaSigningKey::from_bytes([9; 32]).verifying_key();
     let bytes = *SecretKey::from_bytes(&[9; 32]).public().as_bytes();
     let forged = JwtTicketBuilder::new(Hs256::new(bytes)).expires_at(at(60).into());
@@ -223,7 +223,7 @@ fn a_public_key_is_no_secret_to_sign_with() {
 }
 
 #[test]
-fn keys_are_chosen_by_their_names() {
+fn keys_are_selected_by_kid() {
     let named = |secret: u8, kid: &str| VerifyingKey::from(Hs256::new([secret; 32])).with_kid(kid);
     let jwt = Jwt::with_key(named(1, "one")).add_key(named(2, "two"));
     let issued = |secret: u8, kid: Option<&str>| {
@@ -246,7 +246,7 @@ fn set_of(secrets: &[u8]) -> String {
 }
 
 #[test]
-fn the_keys_of_a_file_can_be_changed() {
+fn keys_of_a_file_can_be_changed() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), set_of(&[1])).unwrap();
     let set = JwkSet::from_file(file.path()).unwrap();
@@ -270,7 +270,7 @@ fn the_keys_of_a_file_can_be_changed() {
 }
 
 #[test]
-fn sets_without_a_key_that_signs_are_refused() {
+fn sets_without_a_signature_key_are_refused() {
     for set in [r#"{"keys":[]}"#, r#"{"keys":[{"kty":"oct","alg":"A128KW","k":"AAAA"}]}"#] {
         assert!(matches!(JwkSet::from_json(set), Err(JwtKeyError::Empty)), "{set}");
     }
@@ -482,7 +482,7 @@ fn ed25519_is_another_name_of_eddsa() {
     let claims = json!({ "sub": peer(1).id().to_string(), "exp": 1_900_000_000 }).to_string();
     for header in [r#"{"alg":"Ed25519"}"#, r#"{"alg":"EdDSA"}"#] {
         let ticket = signed_by(EdDsaSigningKey::from_bytes([9; 32]), header, &claims);
-        assert!(judged(&validator(9), &ticket, 10).is_ok(), "{header}");
+        assert!(validate(&validator(9), &ticket, 10).is_ok(), "{header}");
     }
     assert_ne!(validator(9).signature(), validator(8).signature());
 }
@@ -490,9 +490,9 @@ fn ed25519_is_another_name_of_eddsa() {
 #[test]
 fn strict_audience_refuses_tokens_for_other_services() {
     let (strict, addressed) =
-        (|| Jwt::with_key(SECRET).strict_audience(), office().audience("net"));
+        (|| Jwt::with_key(SECRET).strict_audience(), issuer().audience("net"));
     assert_eq!(of_builder(&strict(), &addressed), Err("audience"));
-    assert!(of_builder(&strict(), &office()).is_ok());
+    assert!(of_builder(&strict(), &issuer()).is_ok());
     assert!(of_builder(&strict().allow_audience("net"), &addressed).is_ok());
     assert!(of_builder(&strict().require_claim("aud", "net"), &addressed).is_ok());
     let lenient = Jwt::with_key(SECRET).allow_audience("net");
@@ -517,7 +517,7 @@ fn key_files_are_read_as_windows_saves_them() {
 }
 
 #[test]
-fn validators_are_alike_if_they_judge_alike() {
+fn equivalent_validators_have_equal_signatures() {
     let jwt = |secret: u8| Jwt::with_key(Hs256::new([secret; 32]));
     assert_eq!(jwt(1).signature(), jwt(1).signature());
     let all = [

@@ -32,8 +32,8 @@ pub(super) fn read(token: &[u8], keys: &[VerifyingKey]) -> Result<Claims, JwtRef
     });
     let Some((message, header, claims, signature)) = parts else {
         // Every header begins with `{"`, which is `eyJ` in base64.
-        let is_begun = token.starts_with("eyJ");
-        return Err(if is_begun { JwtRefusal::Truncated } else { JwtRefusal::Malformed });
+        let has_jwt_prefix = token.starts_with("eyJ");
+        return Err(if has_jwt_prefix { JwtRefusal::Truncated } else { JwtRefusal::Malformed });
     };
     let decoded = |part: &str| URL_SAFE_NO_PAD.decode(part).map_err(|_| JwtRefusal::Malformed);
     let header: Header =

@@ -1,7 +1,7 @@
 //! Evidence from the Linux kernel: its configfs-tsm interface, which is the same for all platforms.
 //!
 //! A request is a directory. Writing 64 bytes to `inblob` and reading `outblob` makes the report. The
-//! kernel tells of a refused or changed request only by `generation`, which counts the writes.
+//! kernel reports a refused or changed request only by `generation`, which counts the writes.
 
 use std::{
     fs::{self, File},
@@ -21,9 +21,9 @@ const ROOT: &str = "/sys/kernel/config/tsm/report";
 /// A larger one fails with `EvidenceError::Io`.
 const MAX_FILE: usize = 64 * 1024;
 /// The time for which a request to a busy machine is repeated.
-const PATIENCE: Duration = Duration::from_secs(60);
+const BUSY_TIMEOUT: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(50);
-/// The kernel's answer to a request where no guest driver is loaded: `ENXIO`.
+/// The kernel's response to a request where no guest driver is loaded: `ENXIO`.
 const NO_PROVIDER: i32 = 6;
 
 /// The four things that are done with the kernel's files. Tests have a kernel of their own behind it.
@@ -154,15 +154,15 @@ impl EvidenceSource for ConfigFs {
 
     fn evidence(&self, report_data: &[u8; 64]) -> Result<Evidence, EvidenceError> {
         let _one = self.one.lock();
-        let begun = Instant::now();
+        let started = Instant::now();
         loop {
             let error = match self.attempt(report_data) {
                 Err(EvidenceError::Io(error)) => error,
-                made => return made,
+                result => return result,
             };
             match error.kind() {
                 io::ErrorKind::ResourceBusy | io::ErrorKind::Interrupted
-                    if begun.elapsed() < PATIENCE =>
+                    if started.elapsed() < BUSY_TIMEOUT =>
                 {
                     thread::sleep(self.pause);
                 }
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn each_platform_s_reports_come_by_the_same_files() {
+    fn all_platforms_report_through_the_same_files() {
         for platform in Platform::ALL {
             let kernel = fake(platform.provider());
             let kernel = kernel.with(|state| state.certificates = Some(b"table".to_vec()));
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_without_the_interface_says_so() {
+    fn missing_kernel_interface_is_reported() {
         assert!(matches!(
             ConfigFs::at("/nowhere").evidence(&[0; 64]),
             Err(EvidenceError::Unsupported)
@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_that_something_else_has_changed_is_refused() {
+    fn concurrently_changed_request_is_refused() {
         for step in [0, 2] {
             let kernel = fake("sev_guest").with(|state| state.step = step);
             let refused = kernel.source().evidence(&[0; 64]);
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn a_busy_machine_is_asked_again_and_one_that_gives_up_is_not() {
+    fn only_a_busy_machine_is_retried() {
         let busy = || io::Error::from(io::ErrorKind::ResourceBusy);
         let kernel = fake("tdx_guest").failing("outblob", busy()).failing("outblob", busy());
         assert!(kernel.source().evidence(&[1; 64]).is_ok());

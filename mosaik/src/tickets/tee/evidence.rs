@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::Platform;
 
-/// A report of the processor about the virtual machine that asked for it, as the platform encodes it.
+/// A report of the processor about the virtual machine that requested it, as the platform encodes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Evidence {
     /// Says how the rest is encoded.
@@ -19,7 +19,7 @@ pub struct Evidence {
 
 /// Makes evidence about the machine that this program runs on.
 ///
-/// [`ConfigFs`](super::ConfigFs) asks the Linux kernel; others stand in for it in tests, or where a
+/// [`ConfigFs`](super::ConfigFs) queries the Linux kernel; others stand in for it in tests, or where a
 /// kernel has another interface. [`Tee::set_evidence_source`](crate::tee::Tee::set_evidence_source)
 /// gives one to a node.
 pub trait EvidenceSource: Send + Sync + 'static {
@@ -70,7 +70,7 @@ pub enum EvidenceError {
         /// The directory of the kernel's interface.
         path: String,
     },
-    /// The processor or its host did not answer in time.
+    /// The processor or its host did not respond in time.
     #[error("the machine did not make evidence in time; its host may be overloaded")]
     TimedOut,
     /// Something else has changed the request, or the kernel has refused it.

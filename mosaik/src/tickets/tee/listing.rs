@@ -6,7 +6,7 @@ use super::{Evidence, EvidenceError, Platform, statement::TicketBody};
 
 /// The measurements of a machine. Displayed, they are the validator that requires them, as code.
 ///
-/// They are what the evidence says: nobody has verified who has signed it.
+/// They are read from the evidence, whose signature is not verified.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MeasurementListing {
     platform: Platform,

@@ -42,13 +42,13 @@ impl Measurement {
             return None;
         }
         let mut bytes = [0; 48];
-        let mut place = 0;
-        while place < 48 {
-            match (digit(digits[2 * place]), digit(digits[2 * place + 1])) {
-                (Some(high), Some(low)) => bytes[place] = high << 4 | low,
+        let mut index = 0;
+        while index < 48 {
+            match (digit(digits[2 * index]), digit(digits[2 * index + 1])) {
+                (Some(high), Some(low)) => bytes[index] = high << 4 | low,
                 _ => return None,
             }
-            place += 1;
+            index += 1;
         }
         Some(Self(bytes))
     }
@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_measurement_is_read_as_people_write_it() {
+    fn measurement_parses_from_common_notations() {
         const LOW: Measurement = Measurement::hex(
             "000102030405060708090a0b0c0d0e0f000102030405060708090a0b0c0d0e0f000102030405060708090a0b0c0d0e0f",
         );

@@ -1,6 +1,6 @@
 //! Tickets that carry hardware evidence.
 //!
-//! `configfs` asks the kernel for evidence, `statement` binds it to a peer, and each platform has a folder
+//! `configfs` requests evidence from the kernel, `statement` binds it to a peer, and each platform has a folder
 //! that packs and verifies it. `policy` is the part that their validators share.
 
 #![cfg_attr(

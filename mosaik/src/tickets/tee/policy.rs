@@ -37,8 +37,8 @@ pub(super) struct AgeLimits {
 }
 
 impl AgeLimits {
-    /// Judges for whom and for how long a ticket is.
-    fn judge(
+    /// Checks a ticket's peer, network and dates, and returns its expiration.
+    fn check(
         &self,
         statement: &Statement,
         peer: &PeerEntry,
@@ -87,7 +87,7 @@ impl AgeLimits {
 
 /// Names a validator by its platform and the options that were set.
 pub(super) fn signature(platform: Platform, mut options: Vec<(&'static str, String)>) -> UniqueId {
-    // The order in which they were given says nothing.
+    // The order in which they were given does not matter.
     options.sort_unstable();
     options.dedup();
     let texts = options.iter().map(|(name, value)| format!("{name}={}:{value}", value.len()));
@@ -102,7 +102,7 @@ pub(super) struct Verification<V> {
     outcome: Result<V, TeeRefusal>,
 }
 
-/// Judges tickets of one platform, whose evidence verified says `V`.
+/// Checks the tickets of one platform. `V` is the content of verified evidence.
 #[derive(Debug)]
 pub(super) struct TicketPolicy<V> {
     pub(super) limits: AgeLimits,
@@ -121,9 +121,9 @@ impl<V> TicketPolicy<V> {
         self.cache.get_or_init(Arc::default)
     }
 
-    /// Judges a ticket: by what it says of itself first, then by its evidence, which `verify` reads and
-    /// says until when it is good, and at last by what `accept` requires.
-    pub(super) fn judge(
+    /// Checks a ticket's statement first, then its evidence with `verify`, which returns the content
+    /// and its expiry, and last that content with `accept`.
+    pub(super) fn check(
         &self,
         (platform, ticket, peer): (Platform, &[u8], &PeerEntry),
         changes: u64,
@@ -135,7 +135,7 @@ impl<V> TicketPolicy<V> {
             return Err(TeeRefusal::TooMany);
         }
         let TicketBody { statement, evidence } = TicketBody::decode(ticket, platform)?;
-        let until = self.limits.judge(&statement, peer, now)?;
+        let until = self.limits.check(&statement, peer, now)?;
         let holds = |known: &Verification<V>| known.from <= now && now < known.until;
         let checked = self.cache().read(ticket, changes, holds, || {
             let (outcome, until) = match verify(&evidence, &statement.report_data(platform), now) {
@@ -218,7 +218,7 @@ mod tests {
             };
             let shown = (Platform::Tdx, ticket.data(), &peer);
             let result =
-                policy.clone().judge(shown, changes, verify, |(), _| Ok(Expiration::Never));
+                policy.clone().check(shown, changes, verify, |(), _| Ok(Expiration::Never));
             assert_eq!((result, count), (Ok(Expiration::At(hour(until))), verifications));
         }
     }

@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn the_report_data_cover_every_part() {
+    fn report_data_cover_every_part() {
         let right = statement();
         let change = |change: fn(&mut Statement)| {
             let mut other = right.clone();
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn the_report_data_are_those_of_the_guide_and_depend_on_the_version() {
+    fn report_data_are_those_of_the_guide_and_depend_on_the_version() {
         let it = statement();
         let claims = blake3::hash(&schema::encode(&it.claims).unwrap());
         let (class, dates) =
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ticket_has_one_form() {
+    fn ticket_encoding_is_canonical() {
         let body = TicketBody { statement: statement(), evidence: vec![7; 300].into() };
         let ticket = body.clone().into_ticket(Platform::Tdx);
         assert_eq!(TicketBody::decode(&ticket.data, Platform::Tdx), Ok(body));
@@ -184,9 +184,9 @@ mod tests {
         }
         assert_eq!(TicketBody::decode(&[1; 70_000], Platform::Tdx), Err(TeeRefusal::Oversized));
         // The length 300 in three bytes instead of two.
-        let place = ticket.data.windows(2).position(|pair| pair == [0xac, 2]).unwrap();
+        let index = ticket.data.windows(2).position(|pair| pair == [0xac, 2]).unwrap();
         let long_length =
-            [&ticket.data[..place], &[0xac, 0x82, 0], &ticket.data[place + 2..]].concat();
+            [&ticket.data[..index], &[0xac, 0x82, 0], &ticket.data[index + 2..]].concat();
         assert_eq!(TicketBody::decode(&long_length, Platform::Tdx), Err(TeeRefusal::Malformed));
     }
 }

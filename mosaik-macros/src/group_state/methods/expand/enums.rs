@@ -1,4 +1,4 @@
-//! The types that travel: commands and queries, replies and answers.
+//! The wire types: commands, queries and their responses.
 
 use proc_macro2::TokenStream;
 use quote::quote;

@@ -66,7 +66,7 @@ fn methods(model: &Model, names: &Names) -> TokenStream {
     }
 }
 
-/// Not an `async fn`: what is asked is on its way when the method is called, so calls keep their
+/// Not an `async fn`: the request is submitted when the method is called, so calls keep their
 /// order.
 fn method(model: &Model, names: &Names, method: &Method) -> TokenStream {
     let (private, state) = (model.krate.private(), &model.block.self_ty);

@@ -25,7 +25,7 @@ pub(super) fn expand(model: &Model) -> TokenStream {
     quote!(#only_block #block #rest)
 }
 
-/// What is generated.
+/// The names of the generated items.
 struct Names {
     command: Ident,
     query: Ident,
@@ -45,7 +45,7 @@ impl Names {
         }
     }
 
-    /// What is asked, and what comes back.
+    /// Returns the names of the request and the response type.
     fn pair(&self, kind: Kind) -> (&Ident, &Ident) {
         match kind {
             Kind::Command => (&self.command, &self.reply),
@@ -54,7 +54,7 @@ impl Names {
     }
 }
 
-/// A name that says, when it is there twice, what is wrong.
+/// A name that explains the mistake when the compiler reports it as defined twice.
 fn only_block(state: &Ident) -> TokenStream {
     let name = format_ident!("{state}_has_two_group_state_impl_blocks__put_all_its_methods_in_one");
     quote! {

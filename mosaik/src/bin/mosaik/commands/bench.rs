@@ -151,7 +151,7 @@ async fn measure(
     ])
 }
 
-/// Returns the datums of this size that one consumer takes a second.
+/// Returns the items of this size that one consumer takes a second.
 async fn stream_rate(nodes: &[Network], size: usize, span: Duration) -> anyhow::Result<f64> {
     let id = UniqueId::random();
     let mut producer = nodes[0].streams().producer::<Bytes>().with_stream_id(id).build()?;
@@ -160,7 +160,7 @@ async fn stream_rate(nodes: &[Network], size: usize, span: Duration) -> anyhow::
     let sending = tokio::spawn(async move { while producer.feed(datum.clone()).await.is_ok() {} });
     consumer.recv().await;
     let (begun, mut count) = (Instant::now(), 0_u64);
-    // The clock is read seldom, since that takes longer than a small datum.
+    // The clock is read seldom, since that takes longer than a small item.
     while (count % 64 > 0 || begun.elapsed() < span) && consumer.recv().await.is_some() {
         count += 1;
     }

@@ -1,4 +1,4 @@
-//! The commands that ask a running network.
+//! The commands that query a running network.
 
 mod backup;
 pub mod bench;

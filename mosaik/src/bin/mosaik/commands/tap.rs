@@ -44,7 +44,7 @@ struct StreamTap<'a> {
     out: &'a Output,
     stream: StreamId,
     from: Option<PeerId>,
-    /// The number of datums still to print.
+    /// The number of items still to print.
     left: u64,
 }
 
@@ -188,7 +188,7 @@ impl StreamTap<'_> {
     }
 }
 
-/// A datum of any type, as it is encoded.
+/// An item of any type, as it is encoded.
 struct OpaqueDatum(Bytes);
 
 impl Datum for OpaqueDatum {

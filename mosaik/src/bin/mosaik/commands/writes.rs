@@ -101,7 +101,7 @@ pub async fn del(
     print(view.remove().await, "removed from", args, out)
 }
 
-/// Fails if the entry has changed while the operator was asked about it.
+/// Fails if the entry has changed while the operator was being prompted.
 async fn check_unchanged(
     view: &CollectionView,
     old: &[DynamicValue],

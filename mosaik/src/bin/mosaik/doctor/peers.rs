@@ -69,7 +69,7 @@ fn bootstrap_node((peer, outcome): (PeerId, anyhow::Result<Duration>)) -> Findin
     Finding::problem("bootstrap", format_args!("{peer}: {error:#}"), advice)
 }
 
-/// Returns the peers that have responded, if only to say that they give no report.
+/// Returns the peers that have responded, even if only with a refusal.
 fn responsive(observer: &Observer, survey: &Survey) -> Vec<PeerId> {
     use InspectError::{Refused, Unsupported};
     let has_responded = |peer: &PeerId| {

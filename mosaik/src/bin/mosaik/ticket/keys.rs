@@ -73,7 +73,7 @@ impl TicketKeyArgs {
         format!("the file of --key holds no key that {purpose} by {algorithm}; {advice}")
     }
 
-    /// Reads an HMAC secret, whose length tells its algorithm.
+    /// Reads an HMAC secret, whose length determines its algorithm.
     fn secret<K: From<Hs256> + From<Hs384> + From<Hs512>>(&self, bytes: &[u8]) -> Option<K> {
         let fits = |algorithm| self.allows(algorithm).then_some(bytes);
         let hs256 = || Some(Hs256::new(fits(JwtAlgorithm::Hs256)?.try_into().ok()?).into());

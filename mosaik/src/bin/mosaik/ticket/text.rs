@@ -55,7 +55,7 @@ pub fn read_own(path: &Path, id: Option<PeerId>) -> anyhow::Result<Ticket> {
     Ok(ticket)
 }
 
-/// What a ticket says. Only a JSON Web Token has a header and claims.
+/// The contents of a ticket. Only a JSON Web Token has a header and claims.
 #[derive(Debug, Default, Serialize)]
 pub struct TicketContent {
     pub kind: String,

@@ -9,11 +9,11 @@ fn resolve(
     flags: MosaikFlags,
     env: &[(&str, &str)],
 ) -> Result<Vec<NetworkSettings>, SettingsError> {
-    let look_up = |name: &str| {
+    let lookup = |name: &str| {
         env.iter().find(|(key, _)| *key == name).map(|(_, value)| OsString::from(value))
     };
     let settings =
-        ProgramSettings::resolve(&Program::new("app"), flags, NetworkCount::Several, look_up);
+        ProgramSettings::resolve(&Program::new("app"), flags, NetworkCount::Several, lookup);
     settings.map(|settings| settings.networks)
 }
 
@@ -53,20 +53,20 @@ fn networks_are_named_by_flags_or_a_variable_or_the_program() {
 }
 
 #[test]
-fn a_comma_belongs_to_the_name_where_there_is_one_network() {
-    let look_up = |name: &str| (name == "MOSAIK_NETWORK").then(|| OsString::from("x, y"));
+fn comma_belongs_to_the_name_where_there_is_one_network() {
+    let lookup = |name: &str| (name == "MOSAIK_NETWORK").then(|| OsString::from("x, y"));
     let settings = ProgramSettings::resolve(
         &Program::new("app"),
         MosaikFlags::default(),
         NetworkCount::One,
-        look_up,
+        lookup,
     )
     .unwrap();
     assert_eq!(names(&settings.networks), ["x, y"]);
 }
 
 #[test]
-fn a_network_that_is_named_twice_is_refused() {
+fn network_that_is_named_twice_is_refused() {
     let id = NetworkId::from("a").to_string();
     for networks in [["a", "a"], ["a", &id]] {
         let error = resolve(join(&networks), &[]).unwrap_err().to_string();
@@ -93,15 +93,15 @@ fn ports_that_are_missing_or_taken_are_refused() {
         resolve(MosaikFlags { bind: addresses(texts), ..join(networks) }, &[])
     };
     let error = bind(&["127.0.0.1:65535"], &["a", "b"]).unwrap_err();
-    assert!(matches!(error, SettingsError::NoPort { place: 1, .. }), "{error}");
+    assert!(matches!(error, SettingsError::NoPort { index: 1, .. }), "{error}");
     let error = bind(&["127.0.0.1:1", "127.0.0.1:2"], &["a", "b"]).unwrap_err();
     assert!(matches!(error, SettingsError::SameAddress { .. }), "{error}");
-    // One network may be told the same twice, as ever.
+    // A single network accepts the same value twice.
     assert!(bind(&["127.0.0.1:1", "127.0.0.1:1"], &["a"]).is_ok());
 }
 
 #[test]
-fn a_secret_is_that_of_all_networks_or_each_has_its_own() {
+fn secret_is_shared_or_given_per_network() {
     let (_files, paths) = files(&["first", "second"]);
     let secrets = |networks: &[&str], paths: &[PathBuf], env: &[(&str, &str)]| {
         let flags = MosaikFlags { network_secret_file: paths.to_vec(), ..join(networks) };

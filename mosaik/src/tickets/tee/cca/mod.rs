@@ -55,7 +55,7 @@ impl FromStr for RealmMeasurement {
         if !is_hex || ![64, 96, 128].contains(&text.len()) {
             return Err(MeasurementError);
         }
-        let byte = |place| u8::from_str_radix(&text[place..place + 2], 16).ok();
+        let byte = |index| u8::from_str_radix(&text[index..index + 2], 16).ok();
         let bytes: Option<_> = (0..text.len()).step_by(2).map(byte).collect();
         bytes.map(Self).ok_or(MeasurementError)
     }
@@ -71,13 +71,13 @@ impl fmt::Display for RealmMeasurement {
 /// Passes peers that run a certain program in a realm of ARM CCA. Experimental.
 ///
 /// There is no authority that vouches for all platforms: those that are accepted are named with their keys.
-/// What was loaded into the realm must have one of the initial measurements that are required. A validator
-/// that requires none lets nobody in.
+/// The realm's image must have one of the initial measurements that are required. A validator
+/// that requires none admits no peer.
 ///
 /// ```
 /// use mosaik::tee::cca::{Cca, RealmMeasurement};
 ///
-/// let (platform, key) = ([1; 33], [4; 97]); // from whoever operates the machines
+/// let (platform, key) = ([1; 33], [4; 97]); // from the operator of the machines
 /// let cca = Cca::new()
 ///     .accept_platform(platform, key)
 ///     .require_initial(RealmMeasurement::new([0x44; 32]));
@@ -93,16 +93,16 @@ pub struct Cca {
 }
 
 impl Cca {
-    /// The class of the tickets that it judges.
+    /// The class of the tickets that it validates.
     pub const CLASS: TicketClass = Platform::Cca.ticket_class();
 
-    /// Requires nothing yet, and so lets nobody in.
+    /// Requires nothing yet, and so admits no peer.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Requires that peers run what this machine runs. It admits nobody before
+    /// Requires that peers run what this machine runs. It admits no peer before
     /// [`accept_platform`](Self::accept_platform).
     ///
     /// # Errors
@@ -154,11 +154,11 @@ impl Cca {
 
     age_setters!();
 
-    fn judge(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Expiration, TeeRefusal> {
+    fn check(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Expiration, TeeRefusal> {
         if self.initial.is_empty() {
             return Err(TeeRefusal::NothingRequired);
         }
-        self.policy.judge(
+        self.policy.check(
             (Platform::Cca, ticket, peer),
             0,
             |evidence, report_data, _| {
@@ -212,11 +212,11 @@ impl TicketValidator for Cca {
     }
 
     fn validate(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Expiration, InvalidTicket> {
-        self.judge(ticket, peer).map_err(|_| InvalidTicket)
+        self.check(ticket, peer).map_err(|_| InvalidTicket)
     }
 
     fn reason(&self, ticket: &[u8], peer: &PeerEntry) -> &'static str {
-        self.judge(ticket, peer).err().map_or("expired", TeeRefusal::name)
+        self.check(ticket, peer).err().map_or("expired", TeeRefusal::name)
     }
 
     fn fault(&self) -> Option<&'static str> {
@@ -228,7 +228,7 @@ impl TicketValidator for Cca {
     }
 }
 
-/// The initial measurement in evidence and those of the registers, whoever has signed it.
+/// Returns the initial and the register measurements in evidence, without verifying it.
 pub(super) fn measurements(
     evidence: &Evidence,
 ) -> Result<(RealmMeasurement, Vec<RealmMeasurement>), EvidenceError> {

@@ -80,7 +80,7 @@ pub(in crate::tickets::tee) fn pack(evidence: &Evidence) -> Result<Vec<u8>, Evid
     packed.map(Into::into).map_err(|error| unusable(&error.to_string()))
 }
 
-/// The token in packed evidence, without what nobody has signed.
+/// The token in packed evidence, without its unsigned parts.
 pub(in crate::tickets::tee) fn unpack(packed: &[u8]) -> Option<Vec<u8>> {
     let packed: CcaEvidence = decode_strictly(packed).ok()?;
     let part = |key: i64, part: SignedPart| Some((key.into(), Value::Bytes(part.unpack()?)));

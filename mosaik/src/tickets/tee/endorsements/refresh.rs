@@ -24,7 +24,7 @@ pub enum EndorsementRequest {
     },
     /// AMD's certificate of a processor's key (VCEK), as DER or PEM.
     SnpCertificate {
-        /// `Milan`, `Genoa` or `Turin`; reports before version 3 do not say.
+        /// `Milan`, `Genoa` or `Turin`; reports before version 3 omit it.
         product: Option<&'static str>,
         /// The processor's id: 64 bytes, or 8 on Turin.
         chip_id: Vec<u8>,

@@ -74,7 +74,7 @@ impl SnpTcb {
 ///
 /// AMD must vouch for the peer's processor, the host must not be able to look into the machine or to move it
 /// to where it can, and what it has loaded must have one of the measurements that are required. A validator
-/// that requires none lets nobody in.
+/// that requires none admits no peer.
 ///
 /// ```
 /// use mosaik::tee::snp::{Measurement, Snp, SnpTcb};
@@ -97,10 +97,10 @@ pub struct Snp {
 }
 
 impl Snp {
-    /// The class of the tickets that it judges.
+    /// The class of the tickets that it validates.
     pub const CLASS: TicketClass = Platform::Snp.ticket_class();
 
-    /// Requires nothing yet, and so lets nobody in.
+    /// Requires nothing yet, and so admits no peer.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -177,7 +177,7 @@ impl Snp {
         self
     }
 
-    fn judge(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Expiration, TeeRefusal> {
+    fn check(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Expiration, TeeRefusal> {
         if self.measurements.is_empty() {
             return Err(TeeRefusal::NothingRequired);
         }
@@ -186,7 +186,7 @@ impl Snp {
             endorsements: &self.endorsements,
             are_revocations_required: self.are_revocations_required,
         };
-        self.policy.judge(
+        self.policy.check(
             (Platform::Snp, ticket, peer),
             self.endorsements.changes(),
             |evidence, report_data, now| verify(evidence, report_data, &trust, now),
@@ -236,11 +236,11 @@ impl TicketValidator for Snp {
     }
 
     fn validate(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Expiration, InvalidTicket> {
-        self.judge(ticket, peer).map_err(|_| InvalidTicket)
+        self.check(ticket, peer).map_err(|_| InvalidTicket)
     }
 
     fn reason(&self, ticket: &[u8], peer: &PeerEntry) -> &'static str {
-        self.judge(ticket, peer).err().map_or("expired", TeeRefusal::name)
+        self.check(ticket, peer).err().map_or("expired", TeeRefusal::name)
     }
 
     fn fault(&self) -> Option<&'static str> {
@@ -249,7 +249,7 @@ impl TicketValidator for Snp {
     }
 }
 
-/// The measurement in evidence, whoever has signed it.
+/// Returns the measurement in evidence, without verifying it.
 pub(super) fn measurement(evidence: &Evidence) -> Result<Measurement, EvidenceError> {
     let report = SnpReport::parse(&evidence.report).ok();
     let report = report.filter(|_| evidence.platform == Platform::Snp);

@@ -179,7 +179,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_certificate_is_found_in_the_table_of_the_host() {
+    fn certificate_is_found_in_the_table_of_the_host() {
         let line = |name: [u8; 16], start: u32, length: u32| {
             [&name[..], &start.to_le_bytes(), &length.to_le_bytes()].concat()
         };

@@ -25,7 +25,7 @@ fn verify_milan(
 }
 
 #[test]
-fn a_report_of_milan_verifies_while_its_certificate_is_valid() {
+fn report_of_milan_verifies_while_its_certificate_is_valid() {
     let (report, until) = verify_milan(&[], year(2026)).unwrap();
     assert_eq!((report.tcb, until.year()), (SnpTcb::new(3, 0, 8, 115), 2030));
     for now in [year(2023), year(2031)] {
@@ -34,7 +34,7 @@ fn a_report_of_milan_verifies_while_its_certificate_is_valid() {
 }
 
 #[test]
-fn a_root_is_found_in_a_chain_and_replaces_the_others() {
+fn root_is_found_in_a_chain_and_replaces_the_others() {
     let milan = Snp::new().accept_root(fixture("snp/cert_chain_milan")).unwrap();
     assert!(verify_milan(&milan.roots, year(2026)).is_ok());
     let genoa = Snp::new().accept_root(sev::certs::snp::builtin::genoa::ARK).unwrap();
@@ -43,7 +43,7 @@ fn a_root_is_found_in_a_chain_and_replaces_the_others() {
 }
 
 #[test]
-fn a_certificate_of_turin_verifies_and_has_a_short_chip_id() {
+fn certificate_of_turin_verifies_and_has_a_short_chip_id() {
     let vcek = Certificate::parse(&fixture("snp/vcek_turin.der")).unwrap();
     let policy = ChainPolicy {
         roots: &[],

@@ -27,7 +27,7 @@ impl Measurements {
         Ok(Quote::of_evidence(&evidence)?.measurements())
     }
 
-    /// Those in a quote, whoever has signed it.
+    /// Returns the measurements in a quote, without verifying it.
     #[must_use]
     pub const fn from_quote(quote: &Quote) -> Self {
         quote.measurements()
@@ -174,7 +174,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_required_may_be_anything() {
+    fn unrequired_measurements_match_any_value() {
         let machine =
             |kernel| Measurements::new([1; 48], [[2; 48], [kernel; 48], [4; 48], [5; 48]]);
         let criteria = MeasurementsCriteria::new()

@@ -50,8 +50,8 @@ pub const TICKET_CLASS: TicketClass = Platform::Tdx.ticket_class();
 ///
 /// Intel must vouch for the peer's processor, its firmware must be up to date, the host must not be able to
 /// look into the machine, and what the host has loaded (`MRTD`) must be what is required. Registers can be
-/// required besides; without `MRTD` they say nothing, since it is the firmware that fills them. A validator
-/// that requires no `MRTD` lets nobody in.
+/// required besides; without `MRTD` they prove nothing, since it is the firmware that fills them. A validator
+/// that requires no `MRTD` admits no peer.
 ///
 /// ```
 /// use mosaik::tee::tdx::{Measurement, MeasurementsCriteria, Tdx};
@@ -97,10 +97,10 @@ macro_rules! require {
 }
 
 impl Tdx {
-    /// The class of the tickets that it judges.
+    /// The class of the tickets that it validates.
     pub const CLASS: TicketClass = TICKET_CLASS;
 
-    /// Requires nothing yet, and so lets nobody in.
+    /// Requires nothing yet, and so admits no peer.
     #[must_use]
     pub const fn new() -> Self {
         Self::baseline(MeasurementsCriteria::new())
@@ -243,12 +243,12 @@ impl Tdx {
             || !self.variants.is_empty() && variants.all(|it| it.mrtd.is_some())
     }
 
-    fn judge(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Expiration, TeeRefusal> {
+    fn check(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Expiration, TeeRefusal> {
         if !self.is_bounded() {
             return Err(TeeRefusal::NothingRequired);
         }
         let given = (&self.roots[..], self.endorsements.as_ref());
-        self.policy.judge(
+        self.policy.check(
             (Platform::Tdx, ticket, peer),
             self.endorsements.as_ref().map_or(0, Endorsements::changes),
             |evidence, report_data, now| verify::verify(evidence, report_data, given, now),
@@ -259,7 +259,7 @@ impl Tdx {
                 if !runs(&self.baseline) || !is_variant {
                     return Err(TeeRefusal::Measurement);
                 }
-                self.tcb.judge(verified, now)
+                self.tcb.check(verified, now)
             },
         )
     }
@@ -287,11 +287,11 @@ impl TicketValidator for Tdx {
     }
 
     fn validate(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Expiration, InvalidTicket> {
-        self.judge(ticket, peer).map_err(|_| InvalidTicket)
+        self.check(ticket, peer).map_err(|_| InvalidTicket)
     }
 
     fn reason(&self, ticket: &[u8], peer: &PeerEntry) -> &'static str {
-        self.judge(ticket, peer).err().map_or("expired", TeeRefusal::name)
+        self.check(ticket, peer).err().map_or("expired", TeeRefusal::name)
     }
 
     fn fault(&self) -> Option<&'static str> {

@@ -30,7 +30,7 @@ pub struct Quote {
 }
 
 impl Quote {
-    /// Reads a quote. Nothing is verified: who has signed it, a [`Tdx`](super::Tdx) says.
+    /// Parses a quote without verifying it; a [`Tdx`](super::Tdx) does that.
     ///
     /// # Errors
     /// [`TdxTicketError::InvalidFormat`] if it is no quote of a trust domain.
@@ -92,7 +92,7 @@ impl fmt::Debug for Quote {
     }
 }
 
-/// The parts of a quote that somebody has signed. Hosts pad quotes, and certificates are text in them that
+/// The signed parts of a quote. Hosts pad quotes, and certificates are text in them that
 /// can be written in many ways: of this form there is only one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct PackedQuote {
@@ -116,7 +116,7 @@ impl PackedQuote {
             return Err(unusable("its quote has an old format"));
         };
         let chain = extract_cert_chain(&quote.parsed).unwrap_or_default();
-        // The root follows; whoever verifies it has that.
+        // The root follows; the verifier has its own copy.
         let Some((certificates, _)) = chain.split_first_chunk::<2>() else {
             return Err(unusable("its quote does not bring the processor's certificate"));
         };
@@ -133,7 +133,7 @@ impl PackedQuote {
         })
     }
 
-    /// Returns true if the header says that it is about a trust domain.
+    /// Returns true if the header identifies a trust domain.
     pub(super) fn is_of_domain(&self) -> bool {
         self.signed.get(4..8) == Some(&TEE_TYPE.to_le_bytes()[..])
     }
@@ -155,7 +155,7 @@ impl PackedQuote {
             && self.certificates.iter().all(|it| der::is_bounded(it))
     }
 
-    /// The quote, as whoever verifies it expects it.
+    /// Returns the quote in the form that verifiers expect.
     pub(super) fn unpack(&self) -> Option<Quote> {
         if !self.has_right_lengths() {
             return None;

@@ -89,7 +89,7 @@ impl TcbPolicy {
     };
 
     /// Returns the date until which the firmware is accepted.
-    pub(super) fn judge(
+    pub(super) fn check(
         &self,
         quote: &VerifiedQuote,
         now: DateTime<Utc>,

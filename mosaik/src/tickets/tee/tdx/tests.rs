@@ -35,18 +35,18 @@ fn verify_at(
 }
 
 #[test]
-fn a_quote_of_version_4_verifies_while_its_collateral_is_valid() {
+fn quote_of_version_4_verifies_while_its_collateral_is_valid() {
     let packed = packed("tdx_quote", "tdx_quote");
     let (quote, until) = verify_at(&packed, JULY_2025).unwrap();
     assert_eq!((quote.status, until), (TcbStatus::UpToDate, 1_752_919_235));
     assert!(quote.measurements.mrtd().to_string().starts_with("91eb2b44d141d4ece09f0c75c2c53d24"));
-    assert_eq!(TcbPolicy::UP_TO_DATE.judge(&quote, DateTime::UNIX_EPOCH), Ok(Expiration::Never));
+    assert_eq!(TcbPolicy::UP_TO_DATE.check(&quote, DateTime::UNIX_EPOCH), Ok(Expiration::Never));
     assert_eq!(verify_at(&packed, until).err(), Some(TeeRefusal::CollateralExpired));
     assert_eq!(verify_at(&packed, 1_750_329_146).err(), Some(TeeRefusal::CollateralNotYetValid));
 }
 
 #[test]
-fn a_quote_of_version_5_verifies() {
+fn quote_of_version_5_verifies() {
     let packed = packed("tdx_quote_td15ex", "tdx_quote_td15ex");
     let (quote, until) = verify_at(&packed, OCTOBER_2026).unwrap();
     let collateral =
@@ -63,7 +63,7 @@ fn firmware_that_was_up_to_date_is_refused_by_later_collateral() {
     let (quote, _) = verify_at(&packed("tdx_quote", "tdx_quote_td15ex"), OCTOBER_2026).unwrap();
     assert_eq!(quote.status, TcbStatus::OutOfDate);
     assert_eq!(
-        TcbPolicy::UP_TO_DATE.judge(&quote, DateTime::UNIX_EPOCH),
+        TcbPolicy::UP_TO_DATE.check(&quote, DateTime::UNIX_EPOCH),
         Err(TeeRefusal::TcbStatus)
     );
 }

@@ -36,7 +36,7 @@ pub enum TdxTicketError {
     #[doc(hidden)]
     #[error("the ticket has expired")]
     TicketExpired,
-    /// The processor has signed something else than the ticket says.
+    /// The processor has signed data that does not match the ticket.
     #[error("the quote was made for another ticket")]
     InvalidReportData,
     /// It is a ticket of another class.
@@ -46,7 +46,7 @@ pub enum TdxTicketError {
 
 /// A ticket of a trust domain: its quote, and what that vouches for.
 ///
-/// It says what the ticket says. Whether Intel vouches for the quote, only a [`Tdx`](super::Tdx) tells.
+/// Its contents are not verified: only a [`Tdx`](super::Tdx) checks that Intel vouches for the quote.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "Ticket", into = "Ticket")]
 pub struct TdxTicket {

@@ -88,7 +88,7 @@ pub(super) fn verify(
     let collateral = match endorsements.and_then(|it| it.collateral(fmspc)) {
         Some((own, version)) if now < version.expires_at => own,
         Some((own, version)) => {
-            // A revocation outlasts the collateral that told of it.
+            // A revocation outlasts the collateral that reported it.
             let last_valid = version.expires_at - TimeDelta::seconds(1);
             if matches!(verify_to_roots(roots, &quote, &own, last_valid), Err(TeeRefusal::Revoked))
             {

@@ -18,7 +18,7 @@ use crate::{
 
 /// Checks a peer's tickets at the date `now`. All validators must pass, and the verdict holds until
 /// the earliest expiration. With no validators, every peer passes.
-pub(crate) fn judge(
+pub(crate) fn check_peer(
     validators: &[Arc<dyn TicketValidator>],
     peer: &PeerEntry,
     now: DateTime<Utc>,
@@ -30,7 +30,7 @@ pub(crate) fn judge(
     }
     let _date = Clock::fixed(now).set_for_thread();
     for validator in validators {
-        match (judge_one(&**validator, peer, now), verdict) {
+        match (check_one(&**validator, peer, now), verdict) {
             (Verdict::Invalid, _) => {
                 refusals.add(peer.id(), &validator.name(), reason(&**validator, peer));
                 return Verdict::Invalid;
@@ -52,11 +52,11 @@ pub(crate) fn are_lacking(validators: &[Arc<dyn TicketValidator>], peer: &PeerEn
     })
 }
 
-fn judge_one(validator: &dyn TicketValidator, peer: &PeerEntry, now: DateTime<Utc>) -> Verdict {
+fn check_one(validator: &dyn TicketValidator, peer: &PeerEntry, now: DateTime<Utc>) -> Verdict {
     if let Some(alternatives) = validator.alternatives() {
-        return judge_any(alternatives, peer, now);
+        return check_any(alternatives, peer, now);
     }
-    match latest(validator, peer) {
+    match latest_expiration(validator, peer) {
         Some(until) if !until.is_expired_at(now) => Verdict::Valid(until),
         _ if peer.lacks_tickets_of(validator.class()) => Verdict::Pending,
         _ => Verdict::Invalid,
@@ -64,12 +64,12 @@ fn judge_one(validator: &dyn TicketValidator, peer: &PeerEntry, now: DateTime<Ut
 }
 
 /// Returns the best verdict of several validators.
-fn judge_any(
+fn check_any(
     alternatives: &[Arc<dyn TicketValidator>],
     peer: &PeerEntry,
     now: DateTime<Utc>,
 ) -> Verdict {
-    let verdicts = alternatives.iter().map(|validator| judge_one(&**validator, peer, now));
+    let verdicts = alternatives.iter().map(|validator| check_one(&**validator, peer, now));
     verdicts.fold(Verdict::Invalid, |best, verdict| match (best, verdict) {
         (Verdict::Valid(one), Verdict::Valid(other)) => Verdict::Valid(one.max(other)),
         (Verdict::Valid(_), _) | (Verdict::Pending, Verdict::Invalid) => best,
@@ -87,7 +87,7 @@ fn reason(validator: &dyn TicketValidator, peer: &PeerEntry) -> &'static str {
             .unwrap_or("missing");
     }
     let Some(ticket) = peer.tickets_of(validator.class()).last() else { return "missing" };
-    if guarded(validator, &ticket.data, peer).is_ok() {
+    if validate_catching_panic(validator, &ticket.data, peer).is_ok() {
         return "expired";
     }
     let reason = AssertUnwindSafe(|| validator.reason(&ticket.data, peer));
@@ -95,15 +95,20 @@ fn reason(validator: &dyn TicketValidator, peer: &PeerEntry) -> &'static str {
 }
 
 /// Returns the latest expiration among the peer's tickets that pass.
-fn latest(validator: &dyn TicketValidator, peer: &PeerEntry) -> Option<Expiration> {
+fn latest_expiration(validator: &dyn TicketValidator, peer: &PeerEntry) -> Option<Expiration> {
     if let Some(alternatives) = validator.alternatives() {
-        return alternatives.iter().filter_map(|validator| latest(&**validator, peer)).max();
+        return alternatives
+            .iter()
+            .filter_map(|validator| latest_expiration(&**validator, peer))
+            .max();
     }
     let class = validator.class();
-    peer.tickets_of(class).filter_map(|ticket| guarded(validator, &ticket.data, peer).ok()).max()
+    peer.tickets_of(class)
+        .filter_map(|ticket| validate_catching_panic(validator, &ticket.data, peer).ok())
+        .max()
 }
 
-fn guarded(
+fn validate_catching_panic(
     validator: &dyn TicketValidator,
     ticket: &[u8],
     peer: &PeerEntry,
@@ -123,7 +128,7 @@ impl PeerEntry {
         &self,
         validator: &dyn TicketValidator,
     ) -> Result<Expiration, InvalidTicket> {
-        let until = latest(validator, self).ok_or(InvalidTicket)?;
+        let until = latest_expiration(validator, self).ok_or(InvalidTicket)?;
         if until.is_expired() { Err(InvalidTicket) } else { Ok(until) }
     }
 
