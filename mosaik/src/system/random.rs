@@ -1,13 +1,14 @@
 //! The node's source of randomness: one seed, from the system or from a test.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use rand::{Rng, RngExt, SeedableRng, rngs::StdRng};
 
 use crate::util::sync::Mutex;
 
 /// A shared, seedable generator (ChaCha, cryptographically strong when the seed is).
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Random")]
 pub(crate) struct Random(Arc<Mutex<StdRng>>);
 
 impl Random {
@@ -53,18 +54,12 @@ impl Random {
     }
 }
 
-impl fmt::Debug for Random {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Random")
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn the_same_seed_gives_the_same_numbers() {
+    fn same_seed_gives_the_same_numbers() {
         let (a, b) = (Random::from_seed(7), Random::from_seed(7));
         assert_eq!(a.bytes::<32>(), b.bytes::<32>());
         assert_eq!(a.below(1000), b.below(1000));

@@ -2,7 +2,6 @@
 
 use std::{
     collections::HashMap,
-    fmt,
     sync::{Arc, LazyLock},
     time::Duration,
 };
@@ -44,7 +43,8 @@ struct GaugeTotal {
 }
 
 /// Registers short-lived metric sources with the node's sampler.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Meters")]
 pub(crate) struct Meters(mpsc::UnboundedSender<Arc<dyn Metered>>);
 
 impl Meters {
@@ -56,17 +56,15 @@ impl Meters {
     }
 }
 
-impl fmt::Debug for Meters {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Meters")
-    }
-}
-
 /// Reads a node's sources and publishes what they hold.
+#[derive(derive_more::Debug)]
 pub(crate) struct Sampler {
     labels: Vec<Label>,
+    #[debug(skip)]
     added: mpsc::UnboundedReceiver<Arc<dyn Metered>>,
+    #[debug(skip)]
     sampled: Vec<SampledSource>,
+    #[debug(skip)]
     rounds: u64,
 }
 
@@ -111,7 +109,7 @@ impl Sampler {
         }
     }
 
-    /// Reads every source once and publishes what changed; sources that nobody else holds any more
+    /// Reads every source once and publishes what changed; sources that nothing else holds any more
     /// are forgotten.
     pub(super) fn round(&mut self) {
         let whole = self.rounds.is_multiple_of(ROUNDS_TO_ALL);
@@ -120,7 +118,7 @@ impl Sampler {
             to_recorders(&|recorder| ALL.iter().for_each(|metric| metric.describe(recorder)));
         }
         #[cfg(feature = "prometheus")]
-        super::prometheus::tidy();
+        super::prometheus::evict_idle();
         while let Ok(source) = self.added.try_recv() {
             self.sampled.push(SampledSource { source, is_permanent: false, published: Vec::new() });
         }
@@ -146,12 +144,6 @@ impl Drop for Sampler {
         self.round();
         let labels = &self.labels;
         self.sampled.iter_mut().for_each(|sampled| sampled.retire(labels, |_| true));
-    }
-}
-
-impl fmt::Debug for Sampler {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Sampler").field("labels", &self.labels).finish_non_exhaustive()
     }
 }
 

@@ -7,9 +7,9 @@
 
 #[cfg(any(feature = "jwt", feature = "tee"))]
 mod cache;
+mod check;
 #[cfg(all(feature = "jwt", any(test, feature = "fuzzing")))]
 pub(crate) mod fuzzing;
-mod judge;
 #[cfg(feature = "jwt")]
 mod jwt;
 mod shared_key;
@@ -21,8 +21,9 @@ mod validator;
 mod zone;
 
 /// Spans of time as [`Expiration`] takes them: chrono's, which can be negative.
-pub use chrono::Duration;
 pub use chrono::Duration as ChronoDuration;
+#[doc(hidden)]
+pub use chrono::Duration;
 
 #[cfg(feature = "jwt")]
 pub use self::jwt::{
@@ -36,7 +37,7 @@ pub use self::tee::snp::Snp;
 #[cfg(feature = "tdx")]
 pub use self::tee::tdx::Tdx;
 pub(crate) use self::{
-    judge::{are_lacking, judge},
+    check::{are_lacking, check_peer as judge},
     validator::required,
 };
 pub use self::{

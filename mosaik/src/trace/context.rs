@@ -42,7 +42,8 @@ pub(crate) const MAX_ENCODED_BYTES: usize = 16 + 8 + 1 + 2 + MAX_STATE_BYTES;
 /// // `propagator.extract(&trace.to_headers())` reads it.
 /// assert_eq!(trace.to_headers(), headers);
 /// ```
-#[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, derive_more::Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[debug("TraceContext({self})")]
 pub struct TraceContext {
     trace_id: [u8; 16],
     parent_id: [u8; 8],
@@ -159,12 +160,6 @@ impl fmt::Display for TraceContext {
     }
 }
 
-impl fmt::Debug for TraceContext {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("TraceContext").field(&format_args!("{self}")).finish()
-    }
-}
-
 struct Hex<'a>(&'a [u8]);
 
 impl fmt::Display for Hex<'_> {
@@ -202,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_come_out_as_they_went_in() {
+    fn headers_round_trip() {
         let trace = read(&[("TraceParent", PARENT), ("tracestate", "rojo=00f067aa0ba902b7")]);
         let headers = trace.unwrap().to_headers();
         assert_eq!(headers["traceparent"], PARENT);
@@ -266,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_version_is_read_and_what_is_malformed_is_not() {
+    fn later_versions_parse_and_malformed_headers_do_not() {
         let later = PARENT.replacen("00", "cc", 1) + "-more";
         assert_eq!(read(&[("traceparent", &later)]).unwrap().traceparent(), PARENT);
         let bad = [

@@ -1,7 +1,6 @@
 //! A stream of values derived from a changing state.
 
 use std::{
-    fmt,
     future::ready,
     pin::Pin,
     task::{Context, Poll},
@@ -16,20 +15,22 @@ use tokio_util::sync::CancellationToken;
 /// The closure runs when the stream is polled, so a slow reader gets the newest value, never a
 /// stale one, and delays no writer. The stream ends with the state's last handle on this node, or
 /// with the network.
+#[derive(derive_more::Debug)]
+#[debug("Watching {{ .. }}")]
 #[must_use = "streams do nothing unless polled"]
 pub struct Watching<T>(Pin<Box<dyn Stream<Item = T> + Send>>);
 
 impl<T: Clone + PartialEq + Send + 'static> Watching<T> {
     /// Creates the stream. `changes` must yield after each change of the state becomes visible.
     pub(crate) fn new(
-        look: impl Fn() -> T + Send + 'static,
+        read: impl Fn() -> T + Send + 'static,
         changes: impl Stream<Item = ()> + Send + 'static,
         ended: CancellationToken,
     ) -> Self {
         let changes = changes.take_until(ended.cancelled_owned());
         let mut last = None;
         let values = stream::once(ready(())).chain(changes).filter_map(move |()| {
-            let value = look();
+            let value = read();
             let is_new = last.as_ref() != Some(&value);
             if is_new {
                 last = Some(value.clone());
@@ -57,12 +58,6 @@ impl<T> Stream for Watching<T> {
     }
 }
 
-impl<T> fmt::Debug for Watching<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Watching").finish_non_exhaustive()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use futures::FutureExt;
@@ -70,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_is_slow_gets_the_newest_value_once() {
+    fn slow_reader_gets_the_newest_value_once() {
         let (state, watched) = watch::channel(1);
         let (read, ended) = (watched.clone(), CancellationToken::new());
         let mut parity = Watching::new(move || *read.borrow() % 2, changes(watched), ended.clone());

@@ -1,6 +1,6 @@
 //! A simulated network that a program builds its nodes on.
 
-use std::{fmt, future::Future, time::Duration};
+use std::{future::Future, time::Duration};
 
 use chrono::{DateTime, TimeDelta};
 use tokio::{
@@ -24,12 +24,15 @@ const FIRST_DAY: i64 = 20_454;
 ///
 /// `#[mosaik::network_test(sim)]` makes one for each run; programs that need as many nodes as they
 /// please, or nodes with options of their own, use [`simulate`].
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
 pub struct Simulation {
+    #[debug(skip)]
     net: SimNet,
+    #[debug(skip)]
     date: Clock,
     seed: u64,
-    begun: Instant,
+    #[debug(skip)]
+    started: Instant,
 }
 
 /// Runs `body` on a simulated network, on one thread and in virtual time. The time jumps forward
@@ -80,7 +83,7 @@ impl Simulation {
             net: SimNet::new(seed, SimConfig::default()),
             date: Clock::starting_at(DateTime::UNIX_EPOCH + TimeDelta::days(FIRST_DAY)),
             seed,
-            begun: Instant::now(),
+            started: Instant::now(),
         }
     }
 
@@ -104,7 +107,7 @@ impl Simulation {
     /// Returns the virtual time since the simulation began.
     #[must_use]
     pub fn elapsed(&self) -> Duration {
-        self.begun.elapsed()
+        self.started.elapsed()
     }
 
     /// Returns the traffic that a node has sent so far.
@@ -118,11 +121,5 @@ impl Simulation {
     #[must_use]
     pub fn digest(&self) -> u64 {
         self.net.digest()
-    }
-}
-
-impl fmt::Debug for Simulation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Simulation").field("seed", &self.seed).finish_non_exhaustive()
     }
 }

@@ -1,5 +1,5 @@
 //! The exporter: `/metrics`, `/healthz` and `/readyz` over HTTP, for all networks of the process
-//! that ask for the same address.
+//! that use the same address.
 
 mod recorders;
 mod server;
@@ -9,21 +9,21 @@ mod tests;
 
 use std::{
     collections::{BTreeMap, HashMap},
-    fmt, io,
+    io,
     net::{SocketAddr, TcpListener as StdTcpListener},
-    sync::{Arc, LazyLock, MutexGuard},
+    sync::{Arc, LazyLock},
 };
 
 use futures::future::join_all;
 use tokio::net::TcpListener;
 
-pub(super) use self::recorders::{publish, tidy};
+pub(super) use self::recorders::{evict_idle, publish};
 use self::{recorders::ExporterGuard, server::ExporterLimits};
 use super::sampler::network_label;
 use crate::{id::NetworkId, lifecycle::Readiness, system::tasks::Tasks, util::sync::Mutex};
 
 /// The exporter sockets of this process, by address.
-static SITES: LazyLock<Mutex<HashMap<SocketAddr, Arc<ExporterSocket>>>> =
+static SOCKETS: LazyLock<Mutex<HashMap<SocketAddr, Arc<ExporterSocket>>>> =
     LazyLock::new(Mutex::default);
 
 /// A listening socket shared by several networks. Each accepts clients in its own task on its own
@@ -43,13 +43,9 @@ struct NetworkReadiness {
 }
 
 impl ExporterSocket {
-    fn networks(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<NetworkReadiness>>> {
-        self.networks.lock()
-    }
-
     /// Returns one line for each reason why a network is not ready; nothing if all are.
     async fn unready(&self) -> String {
-        let networks: Vec<_> = self.networks().values().cloned().collect();
+        let networks: Vec<_> = self.networks.lock().values().cloned().collect();
         join_all(networks.iter().map(|network| network.unready())).await.concat()
     }
 }
@@ -62,8 +58,10 @@ impl NetworkReadiness {
 }
 
 /// One network's registration at an exporter socket. Dropping it unregisters the network.
+#[derive(derive_more::Debug)]
+#[debug("Exporter({})", shared.address)]
 pub(crate) struct Exporter {
-    site: Arc<ExporterSocket>,
+    shared: Arc<ExporterSocket>,
     number: u64,
     /// A clone of the shared socket, registered with this network's runtime.
     listener: TcpListener,
@@ -80,9 +78,9 @@ impl Exporter {
     ) -> io::Result<Self> {
         let label = network_label(network);
         let member = Arc::new(NetworkReadiness { label, readiness });
-        let mut sites = sites();
-        let site = match sites.get(&address) {
-            Some(site) => site.clone(),
+        let mut sockets = SOCKETS.lock();
+        let shared = match sockets.get(&address) {
+            Some(shared) => shared.clone(),
             None => {
                 let socket = StdTcpListener::bind(address)?;
                 socket.set_nonblocking(true)?;
@@ -90,23 +88,23 @@ impl Exporter {
                 Arc::new(ExporterSocket { address, socket, networks: Mutex::default() })
             }
         };
-        let listener = TcpListener::from_std(site.socket.try_clone()?)?;
-        sites.insert(site.address, site.clone());
+        let listener = TcpListener::from_std(shared.socket.try_clone()?)?;
+        sockets.insert(shared.address, shared.clone());
         let number = {
-            let mut networks = site.networks();
+            let mut networks = shared.networks.lock();
             let number = networks.last_key_value().map_or(0, |(last, _)| last + 1);
             networks.insert(number, member);
             number
         };
-        Ok(Self { site, number, listener, _exporting: ExporterGuard::begin() })
+        Ok(Self { shared, number, listener, _exporting: ExporterGuard::begin() })
     }
 
     /// Serves clients until the network's tasks end. Returns the address.
     pub(crate) fn serve(self, tasks: &Tasks) -> SocketAddr {
-        let (clients, address) = (tasks.clone(), self.site.address);
+        let (clients, address) = (tasks.clone(), self.shared.address);
         tracing::info!("metrics are served at http://{address}/metrics");
         tasks.spawn("telemetry.exporter", async move {
-            server::run(&self.listener, &self.site, &clients, ExporterLimits::default()).await;
+            server::run(&self.listener, &self.shared, &clients, ExporterLimits::default()).await;
         });
         address
     }
@@ -114,21 +112,11 @@ impl Exporter {
 
 impl Drop for Exporter {
     fn drop(&mut self) {
-        let mut sites = sites();
-        let mut networks = self.site.networks();
+        let mut sockets = SOCKETS.lock();
+        let mut networks = self.shared.networks.lock();
         networks.remove(&self.number);
         if networks.is_empty() {
-            sites.remove(&self.site.address);
+            sockets.remove(&self.shared.address);
         }
     }
-}
-
-impl fmt::Debug for Exporter {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Exporter").field("address", &self.site.address).finish_non_exhaustive()
-    }
-}
-
-fn sites() -> MutexGuard<'static, HashMap<SocketAddr, Arc<ExporterSocket>>> {
-    SITES.lock()
 }

@@ -3,7 +3,8 @@
 use std::{fmt, str::FromStr};
 
 /// A SHA-384 hash of what was loaded into a confidential machine.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, derive_more::Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[debug("Measurement({self})")]
 pub struct Measurement([u8; 48]);
 
 /// The text is no measurement.
@@ -41,13 +42,13 @@ impl Measurement {
             return None;
         }
         let mut bytes = [0; 48];
-        let mut place = 0;
-        while place < 48 {
-            match (digit(digits[2 * place]), digit(digits[2 * place + 1])) {
-                (Some(high), Some(low)) => bytes[place] = high << 4 | low,
+        let mut index = 0;
+        while index < 48 {
+            match (digit(digits[2 * index]), digit(digits[2 * index + 1])) {
+                (Some(high), Some(low)) => bytes[index] = high << 4 | low,
                 _ => return None,
             }
-            place += 1;
+            index += 1;
         }
         Some(Self(bytes))
     }
@@ -83,12 +84,6 @@ impl fmt::Display for Measurement {
     }
 }
 
-impl fmt::Debug for Measurement {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Measurement({self})")
-    }
-}
-
 /// A value that names a measurement: its bytes, or 96 hexadecimal digits.
 pub trait IntoMeasurement {
     /// The measurement.
@@ -121,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_measurement_is_read_as_people_write_it() {
+    fn measurement_parses_from_common_notations() {
         const LOW: Measurement = Measurement::hex(
             "000102030405060708090a0b0c0d0e0f000102030405060708090a0b0c0d0e0f000102030405060708090a0b0c0d0e0f",
         );
