@@ -52,6 +52,7 @@ pub mod collections;
 #[cfg(feature = "console")]
 pub mod console;
 pub mod discovery;
+mod eligibility;
 pub mod functions;
 #[cfg(any(test, feature = "fuzzing"))]
 mod fuzzing;

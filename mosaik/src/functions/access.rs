@@ -1,51 +1,32 @@
 //! Watches the tickets of the peer at the other end of a running call.
 
-use std::{pin::Pin, time::Duration};
-
-use tokio::time::sleep;
+use std::pin::Pin;
 
 use super::contract::Validators;
 use crate::{
     discovery::{
-        Discovery, PeerInfo,
-        ticket::{Expiration, REVIEW_INTERVAL},
+        Discovery,
+        ticket::{Denial, Expiration, REVIEW_INTERVAL},
     },
+    eligibility::{Requirements, end_of_access},
     id::PeerId,
-    streams::eligible,
-    tickets,
     transport::{CloseReason, RequestError},
 };
 
-/// The time between two judgements of that peer.
-const REVIEW: Duration = Duration::from_secs(1);
-
 /// Waits until the tickets of a peer, which passed until `held`, do not pass any more.
-pub(super) async fn end_of_access(
+pub(super) async fn end_of_ticket_access(
     peer: &PeerId,
     validators: &Validators,
-    mut held: Expiration,
+    held: Expiration,
     discovery: &Discovery,
 ) {
-    loop {
-        let left = held.remaining_at(discovery.date()).unwrap_or(REVIEW);
-        sleep(left.clamp(Duration::from_millis(1), REVIEW)).await;
-        let now = discovery.date();
-        // A peer that has left the catalog is judged when it is back, or when its access ends.
-        let Some(entry) = discovery.catalog().get(peer).cloned() else {
-            if held.is_expired_at(now) {
-                return;
-            }
-            continue;
-        };
-        let peer = PeerInfo::new(entry, None);
-        eligible::want_tickets(&[], validators, &peer, discovery);
-        match tickets::judge(validators, &peer, now, discovery.ticket_refusals())
-            .renew(Some(held), now)
-        {
-            Ok(until) => held = until,
-            Err(_) => return,
-        }
-    }
+    end_of_access(peer, held, discovery, |peer, held| match peer {
+        Some(peer) => Requirements::tickets(validators).authorize(&peer, Some(held), discovery),
+        // A peer that has left the catalog is checked when it is back, or when its access ends.
+        None if held.is_expired_at(discovery.date()) => Err(Denial::Invalid),
+        None => Ok(held),
+    })
+    .await;
 }
 
 /// The caller's watch over the handler of one call. It costs nothing without validators.
@@ -60,9 +41,9 @@ impl HandlerAccess {
         let (validators, discovery) = (validators.clone(), discovery.clone());
         // The first review replaces this date.
         let held = Expiration::At(discovery.date() + REVIEW_INTERVAL);
-        Self(Some(Box::pin(
-            async move { end_of_access(&handler, &validators, held, &discovery).await },
-        )))
+        Self(Some(Box::pin(async move {
+            end_of_ticket_access(&handler, &validators, held, &discovery).await
+        })))
     }
 
     /// Waits until the handler's access ends. Cancel safe; not to be called again after that.

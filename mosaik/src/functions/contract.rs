@@ -4,9 +4,9 @@ use std::{any::type_name, fmt, sync::Arc};
 
 use crate::{
     discovery::PeerInfo,
+    eligibility::Require,
     id::{FunctionId, UniqueId},
     schema::sealed::ZoneLabel,
-    streams::eligible::Require,
     tickets::{TicketValidator, ZoneRef, Zones},
 };
 

@@ -68,7 +68,7 @@ use crate::{
     transport::{Exchange, StreamKind, Transport},
     util::weak_list::WeakList,
 };
-pub use crate::{id::FunctionId, streams::Preference, trace::TraceContext};
+pub use crate::{eligibility::Preference, id::FunctionId, trace::TraceContext};
 
 /// The dependencies of [`Functions`].
 #[derive(Debug)]

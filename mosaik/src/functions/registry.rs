@@ -16,7 +16,7 @@ use tokio::{sync::Semaphore, time::Instant};
 
 use super::{
     CallContext,
-    access::end_of_access,
+    access::end_of_ticket_access,
     budget::{RequestBudget, RequestReservation, SHORT_BYTES},
     meter::RejectedCallsMeter,
     protocol::{ARRIVAL, CallHeader, CallResponseKind, HEAD_BYTES, MAX_BYTES, prefix},
@@ -27,9 +27,9 @@ use crate::{
         Discovery, PeerEntry, PeerInfo,
         ticket::{Denial, Expiration},
     },
+    eligibility::Requirements,
     id::{FunctionId, PeerId},
     lifecycle::{Shutdown, WorkGuard},
-    streams::eligible,
     system::spans::{self, SpanIds},
     trace::{self, TraceContext},
     transport::{Capability, CloseReason, Exchange, ReceiveLimits, RequestError, decode_message},
@@ -192,8 +192,9 @@ impl FunctionRegistry {
         let mut working = CallStatsGuard::begin(&service.stats);
         let deadline = context.deadline;
         // Cancel the call when the caller's tickets stop being valid.
-        let mut access = (!service.validators.is_empty())
-            .then(|| end_of_access(caller, &service.validators, until, &self.discovery).boxed());
+        let mut access = (!service.validators.is_empty()).then(|| {
+            end_of_ticket_access(caller, &service.validators, until, &self.discovery).boxed()
+        });
         let served = match &mut access {
             None => exchange.attended(service.run(request, context)).await?,
             Some(access) => tokio::select! {
@@ -255,8 +256,7 @@ impl FunctionRegistry {
             return Ok(Expiration::Never);
         }
         let peer = PeerInfo::new(caller.clone(), self.discovery.rtt(caller.id()));
-        eligible::want_tickets(require, validators, &peer, &self.discovery);
-        eligible::admits(name, require, validators, &peer, None, &self.discovery).map_err(
+        Requirements { name, require, validators }.authorize(&peer, None, &self.discovery).map_err(
             |denial| match denial {
                 Denial::Pending => CloseReason::TicketsPending,
                 Denial::Invalid => CloseReason::CallNotAllowed,

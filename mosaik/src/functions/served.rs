@@ -22,9 +22,9 @@ use super::{
     report::FunctionProfile,
 };
 use crate::{
+    eligibility::Require,
     id::FunctionId,
     schema::Fingerprint,
-    streams::eligible::Require,
     system::tasks::{panic_text, timeout, timeout_at},
     telemetry::{self, Metered, Sample},
     transport::{CloseReason, Exchange, MessageSender, RequestError},

@@ -2,18 +2,18 @@
 
 use std::{fmt, future::Future};
 
-use crate::streams;
+use crate::eligibility;
 
 /// A condition on the peers that serve a function and satisfy the caller's conditions: a future
 /// that resolves when it is met.
-pub use crate::streams::ChannelConditions as HandlerConditions;
+pub use crate::eligibility::Conditions as HandlerConditions;
 
 /// Awaitable conditions of a caller. Cheap to clone.
 #[derive(Clone)]
-pub struct When(streams::When);
+pub struct When(eligibility::When);
 
 impl When {
-    pub(super) fn new(when: streams::When) -> Self {
+    pub(super) fn new(when: eligibility::When) -> Self {
         Self(when)
     }
 

@@ -40,7 +40,7 @@ impl PeerAbsenceLog {
     }
 
     /// Updates the number of connected peers.
-    pub(super) fn see(&mut self, present: usize) {
+    pub(super) fn set_peers(&mut self, present: usize) {
         match self.phase {
             PeerPresence::Known => {}
             _ if present > 0 => (self.phase, self.due) = (PeerPresence::Together, None),
@@ -52,7 +52,7 @@ impl PeerAbsenceLog {
     }
 
     /// Returns true if a peer has ever connected.
-    pub(super) fn has_met(&self) -> bool {
+    pub(super) fn has_connected(&self) -> bool {
         self.phase != PeerPresence::Before
     }
 
@@ -61,7 +61,7 @@ impl PeerAbsenceLog {
     }
 
     /// Writes the log line. `reason` explains why the known peers are not connected.
-    pub(super) fn tell(&mut self, discovery: &Discovery, reason: Option<&str>) {
+    pub(super) fn log(&mut self, discovery: &Discovery, reason: Option<&str>) {
         let since = if self.phase == PeerPresence::Before { "yet" } else { "any more" };
         self.close();
         let Self { stream, others, .. } = self;
@@ -105,26 +105,26 @@ mod tests {
         let mut alone = PeerAbsenceLog::new("stream".into(), "producer");
         let due = |alone: &PeerAbsenceLog| alone.due().map(|due| due - Instant::now());
         assert_eq!(due(&alone), Some(PATIENCE));
-        alone.see(0);
+        alone.set_peers(0);
         advance(PATIENCE / 2).await;
         assert_eq!(due(&alone), Some(PATIENCE / 2));
         alone.close();
-        alone.see(0);
+        alone.set_peers(0);
         assert_eq!(due(&alone), None);
-        alone.see(1);
+        alone.set_peers(1);
         assert_eq!(due(&alone), None);
-        alone.see(0);
+        alone.set_peers(0);
         advance(PATIENCE / 2).await;
-        alone.see(0);
+        alone.set_peers(0);
         assert_eq!(due(&alone), Some(PATIENCE / 2));
         // They are back in time.
-        alone.see(1);
+        alone.set_peers(1);
         assert_eq!(due(&alone), None);
-        alone.see(0);
+        alone.set_peers(0);
         assert_eq!(due(&alone), Some(PATIENCE));
         alone.close();
         for present in [1, 0, 1, 0] {
-            alone.see(present);
+            alone.set_peers(present);
             assert_eq!(due(&alone), None);
         }
     }

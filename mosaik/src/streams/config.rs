@@ -9,7 +9,7 @@ use std::{
 
 use backon::{Backoff, BackoffBuilder};
 
-use crate::system::random::Random;
+use crate::{system::random::Random, util};
 
 /// Makes the pauses between one consumer's attempts to reach one producer, anew after each success.
 pub type BackoffFactory = Arc<dyn Fn() -> Box<dyn Backoff> + Send + Sync>;
@@ -96,12 +96,13 @@ pub(super) struct Pauses {
     factory: Option<BackoffFactory>,
     random: Random,
     current: Option<Box<dyn Backoff>>,
-    next: Duration,
+    default: util::backoff::Backoff,
 }
 
 impl Pauses {
     pub(super) fn new(factory: Option<BackoffFactory>, random: Random) -> Self {
-        Self { factory, random, current: None, next: FIRST_PAUSE }
+        let default = util::backoff::Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
+        Self { factory, random, current: None, default }
     }
 
     /// The pause before the next attempt.
@@ -116,11 +117,7 @@ impl Pauses {
                 });
                 next.unwrap_or(LONGEST_PAUSE)
             }
-            None => {
-                let pause = self.next;
-                self.next = (pause * 2).min(LONGEST_PAUSE);
-                self.random.jittered(pause, 0.5)
-            }
+            None => self.random.jittered(self.default.pause(), 0.5),
         };
         pause.min(LONGEST_PAUSE)
     }
@@ -128,7 +125,7 @@ impl Pauses {
     /// Restarts the backoff after a successful attempt.
     pub(super) fn reset(&mut self) {
         self.current = None;
-        self.next = FIRST_PAUSE;
+        self.default.reset();
     }
 }
 

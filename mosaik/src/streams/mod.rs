@@ -48,14 +48,12 @@ mod config;
 pub mod consumer;
 mod criteria;
 mod def;
-pub(crate) mod eligible;
 mod error;
 mod frames;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 mod leaving;
 mod meter;
-pub(crate) mod preference;
 pub mod producer;
 mod protocol;
 mod registry;
@@ -63,8 +61,6 @@ mod serve;
 pub mod status;
 #[cfg(test)]
 mod tests;
-mod waiters;
-pub(crate) mod when;
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -89,7 +85,6 @@ pub use self::{
         ConsumerDef, ConsumerOf, ProducerDef, ProducerOf, StreamConsumer, StreamDef, StreamProducer,
     },
     error::SubscribeError,
-    preference::Preference,
     producer::Producer,
     status::{ChannelConditions, ChannelInfo, State, Stats, When},
 };
@@ -102,7 +97,7 @@ use crate::{
     tickets::{TicketValidator, ZoneRef, Zones},
     transport::{StreamKind, Transport},
 };
-pub use crate::{id::StreamId, schema::Difference as SchemaDifference};
+pub use crate::{eligibility::Preference, id::StreamId, schema::Difference as SchemaDifference};
 
 /// The dependencies of [`Streams`].
 #[derive(Debug)]

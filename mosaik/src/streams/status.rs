@@ -13,7 +13,7 @@ use std::{
 use tokio::{sync::watch, time::Instant};
 
 use super::Criteria;
-pub use super::when::{Conditions as ChannelConditions, When};
+pub use crate::eligibility::{Conditions as ChannelConditions, When};
 use crate::{
     discovery::PeerEntry,
     id::{Digest, PeerId, StreamId},

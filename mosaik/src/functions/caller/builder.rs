@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     discovery::PeerInfo,
+    eligibility::{self, Preference, Preferences, Roster},
     functions::{
         Functions,
         contract::Contract,
@@ -21,7 +22,6 @@ use crate::{
     },
     id::FunctionId,
     schema::Fingerprint,
-    streams::{self, Preference, preference::Preferences, when::Roster},
     tickets::{self, TicketValidator, ZoneRef},
 };
 
@@ -145,10 +145,9 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
         let Contract { require, of_handlers, .. } = self.contract;
         let inner = &self.functions.0;
         let roster = Roster::new(name.clone());
-        let online = (self.online_when)(roster.conditions());
-        let when = When::new(streams::When::new(roster.clone(), online));
+        let when = When::new(eligibility::When::new(roster.clone(), self.online_when));
         let (candidates, known) = watch::channel(Vec::new());
-        let follower = HandlerTracker {
+        let tracker = HandlerTracker {
             conditions: HandlerRequirements {
                 name: name.clone(),
                 require,
@@ -161,7 +160,7 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
             roster,
             candidates,
         };
-        inner.tasks.spawn("functions.caller", follower.run());
+        inner.tasks.spawn("functions.caller", tracker.run());
         let meter = Arc::new(CallerMeter::new(id, intent));
         inner.telemetry.add(meter.clone());
         let core = CallerState {

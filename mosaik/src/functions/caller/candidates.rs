@@ -14,13 +14,9 @@ use tokio::{sync::watch, time::Instant};
 
 use crate::{
     discovery::{Discovery, PeerDelta, PeerDeltas, PeerEntry, PeerInfo, ticket::Expiration},
+    eligibility::{Preferences, Require, Requirements, ReviewTimer, Roster},
     functions::contract::Validators,
     id::PeerId,
-    streams::{
-        eligible::{self, Require},
-        preference::Preferences,
-        when::Roster,
-    },
     system::{random::Random, tasks::Tasks},
 };
 
@@ -28,8 +24,6 @@ use crate::{
 const AS_QUICK: f64 = 1.5;
 /// A margin added to each round trip, since those within a machine vary randomly.
 const NOISE: Duration = Duration::from_millis(1);
-/// The interval at which handlers are judged again while a verdict can change.
-const LOOK_AGAIN: Duration = Duration::from_secs(60);
 /// The number of peers probed at once; the rest wait.
 const MEASURED_TOGETHER: usize = 16;
 /// The time for which a lost or unreachable handler is called only as a last resort.
@@ -118,8 +112,8 @@ pub(super) fn choose<'a>(
     candidates: impl Iterator<Item = &'a HandlerCandidate> + Clone,
     random: &Random,
 ) -> Option<&'a HandlerCandidate> {
-    let judged = candidates.clone().map(|it| (it.is_avoided(), it.rank, it.expected(), it));
-    let (is_avoided, rank, expected, best) = judged.min_by_key(|it| (it.0, it.1, it.2))?;
+    let scored = candidates.clone().map(|it| (it.is_avoided(), it.rank, it.expected(), it));
+    let (is_avoided, rank, expected, best) = scored.min_by_key(|it| (it.0, it.1, it.2))?;
     let limit = expected.mul_f64(AS_QUICK);
     // Other calls start and end meanwhile, so each pass may yield a different set, even an empty
     // one.
@@ -158,13 +152,12 @@ impl HandlerTracker {
         let mut serving: BTreeMap<PeerId, PeerEntry> = BTreeMap::new();
         let mut granted: BTreeMap<PeerId, Expiration> = BTreeMap::new();
         loop {
-            let untils = granted.values().copied();
-            let expiry = eligible::next_expiry(untils, self.discovery.date());
+            let earliest = granted.values().copied().min();
             // A verdict can change by a date in a ticket, or by a key that is added or revoked.
             let may_change =
                 granted.len() < serving.len() || !self.conditions.validators.is_empty();
-            let look_again = may_change.then(|| Instant::now() + LOOK_AGAIN);
-            let expiry = expiry.into_iter().chain(look_again).min();
+            // Every event checks all handlers, so the interval starts anew.
+            let mut reviews = ReviewTimer::default();
             tokio::select! {
                 deltas = self.deltas.next() => {
                     let Some(deltas) = deltas else { return };
@@ -177,13 +170,13 @@ impl HandlerTracker {
                         }
                     }
                 }
-                () = eligible::until(expiry) => {}
+                _ = reviews.tick(earliest, may_change, || self.discovery.date()) => {}
                 () = self.candidates.closed() => return,
             }
-            let judged = |(peer, entry): (&PeerId, &PeerEntry)| {
+            let authorize = |(peer, entry): (&PeerId, &PeerEntry)| {
                 Some((*peer, self.judge(entry, granted.get(peer).copied())?))
             };
-            granted = serving.iter().filter_map(judged).collect();
+            granted = serving.iter().filter_map(authorize).collect();
             let fit = serving.values().filter(|entry| granted.contains_key(entry.id()));
             let fit: Vec<PeerEntry> = fit.cloned().collect();
             self.measure(&fit);
@@ -243,8 +236,7 @@ impl HandlerTracker {
             return None;
         }
         let peer = PeerInfo::new(entry.clone(), discovery.told_rtt(entry.id()));
-        eligible::want_tickets(require, validators, &peer, discovery);
-        eligible::admits(name, require, validators, &peer, held, discovery).ok()
+        Requirements { name, require, validators }.authorize(&peer, held, discovery).ok()
     }
 }
 

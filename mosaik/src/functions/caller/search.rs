@@ -27,6 +27,7 @@ use crate::{
     transport::{
         CloseReason, DialError, Exchange, LEAST_UNUSED, OpenError, RequestError, StreamKind,
     },
+    util::backoff::Backoff,
 };
 
 /// The first pause after all handlers have refused or were unreachable. It doubles each round.
@@ -161,7 +162,7 @@ impl CallerState {
         deadline: Instant,
     ) -> Result<(OpenCall, Bytes), Failure> {
         let mut candidates = self.candidates.clone();
-        let mut pause = PAUSE;
+        let mut backoff = Backoff::new(PAUSE, LONGEST_PAUSE);
         loop {
             let (next, is_last) = {
                 let known = candidates.borrow_and_update();
@@ -174,14 +175,13 @@ impl CallerState {
                 if let Some(why) = search.missed.take_if(|_| is_hopeless) {
                     return Err(why.into());
                 }
-                let is_anybody_there = !search.asked.is_empty();
+                let (is_anybody_there, pause) = (!search.asked.is_empty(), backoff.pause());
                 tokio::select! {
                     changed = candidates.changed() => if changed.is_err() {
                         return Err(Failure::NetworkDown);
                     },
                     () = sleep(pause), if is_anybody_there => {}
                 }
-                pause = (pause * 2).min(LONGEST_PAUSE);
                 search.asked.clear();
                 search.hopeless = 0;
                 continue;

@@ -1,9 +1,8 @@
 //! Decides what an operator may see and do: no more than its tickets and keys let a program do.
 
-use std::{sync::Arc, time::Duration};
+use std::{future::pending, sync::Arc};
 
 use futures::{StreamExt, stream};
-use tokio::time::sleep;
 
 use super::{Feed, InspectServer};
 use crate::{
@@ -11,52 +10,37 @@ use crate::{
         Discovery, PeerInfo,
         ticket::{Denial, Expiration},
     },
+    eligibility::{Requirements, end_of_access},
     groups::MemberState,
     id::{GroupId, PeerId},
     inspect::{
         InspectRefusal,
         protocol::{InspectResponse, KeyProof},
     },
-    streams::eligible,
 };
 
-/// The time between two judgements of an operator with a tap or a watch.
-const REVIEW: Duration = Duration::from_secs(1);
-
-/// Judges a peer, given the expiration of its access so far.
+/// Checks a peer, given the expiration of its access so far.
 type OperatorCheck =
     dyn Fn(&PeerInfo, Option<Expiration>, &Discovery) -> Result<Expiration, Denial> + Send + Sync;
 
 /// An operator's access to one stream or collection.
 pub(super) struct OperatorAccess {
-    /// `None` for this node itself, which needs no ticket.
-    operator: Option<PeerId>,
+    /// The operator, and the expiration of its access; `None` for this node, which needs no ticket.
+    granted: Option<(PeerId, Expiration)>,
     discovery: Discovery,
     check: Box<OperatorCheck>,
-    held: Option<Expiration>,
 }
 
 impl OperatorAccess {
-    fn judge(&mut self) -> Result<(), InspectRefusal> {
-        let Some(operator) = &self.operator else { return Ok(()) };
-        let peer = self.discovery.peer_info(operator).ok_or(InspectRefusal::Pending)?;
-        self.held = Some(match (self.check)(&peer, self.held, &self.discovery) {
-            Ok(until) => until,
-            Err(Denial::Pending) => return Err(InspectRefusal::Pending),
-            Err(Denial::Invalid) => return Err(InspectRefusal::NotAllowed),
-        });
-        Ok(())
-    }
-
     /// Returns the feed, which ends with a refusal when the access does.
-    pub(super) fn guard(mut self, feed: Feed) -> Feed {
+    pub(super) fn guard(self, feed: Feed) -> Feed {
+        let Self { granted, discovery, check } = self;
         let lost = Box::pin(async move {
-            loop {
-                sleep(REVIEW).await;
-                if let Err(refusal) = self.judge() {
-                    return refusal;
-                }
-            }
+            let Some((operator, held)) = granted else { return pending().await };
+            let renew = |peer: Option<PeerInfo>, held| {
+                check(&peer.ok_or(Denial::Pending)?, Some(held), &discovery)
+            };
+            refusal_of(end_of_access(&operator, held, &discovery, renew).await)
         });
         let guarded = stream::unfold(Some((feed, lost)), |state| async move {
             let (mut feed, mut lost) = state?;
@@ -70,16 +54,26 @@ impl OperatorAccess {
     }
 }
 
+fn refusal_of(denial: Denial) -> InspectRefusal {
+    match denial {
+        Denial::Pending => InspectRefusal::Pending,
+        Denial::Invalid => InspectRefusal::NotAllowed,
+    }
+}
+
 impl InspectServer {
     pub(super) fn admit(
         &self,
         operator: PeerId,
         check: Box<OperatorCheck>,
     ) -> Result<OperatorAccess, InspectRefusal> {
-        let operator = Some(operator).filter(|operator| *operator != self.local());
         let discovery = self.parts.discovery.clone();
-        let mut access = OperatorAccess { operator, discovery, check, held: None };
-        access.judge().map(|()| access)
+        if operator == self.local() {
+            return Ok(OperatorAccess { granted: None, discovery, check });
+        }
+        let peer = discovery.peer_info(&operator).ok_or(InspectRefusal::Pending)?;
+        let until = check(&peer, None, &discovery).map_err(refusal_of)?;
+        Ok(OperatorAccess { granted: Some((operator, until)), discovery, check })
     }
 
     /// Returns this node's member of a group, if the operator could join that group. A member that
@@ -96,10 +90,9 @@ impl InspectServer {
         if operator != self.local() && !proof.equals(&expected) {
             return Err(InspectRefusal::WrongKey);
         }
-        let (name, validators) = (config.title.name.clone(), config.validators.clone());
+        let validators = config.validators.clone();
         let check = move |peer: &PeerInfo, held, discovery: &Discovery| {
-            eligible::want_tickets(&[], &validators, peer, discovery);
-            eligible::admits(&name, &[], &validators, peer, held, discovery)
+            Requirements::tickets(&validators).authorize(peer, held, discovery)
         };
         let access = self.admit(operator, Box::new(check))?;
         match member.failure() {

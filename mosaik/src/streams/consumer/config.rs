@@ -3,19 +3,10 @@
 use std::{fmt, sync::Arc};
 
 use crate::{
-    discovery::{
-        Discovery, PeerInfo,
-        ticket::{Denial, Expiration},
-    },
+    eligibility::{Preferences, Require, Requirements},
     id::{StreamId, UniqueId},
     schema::sealed::ZoneLabel,
-    streams::{
-        Criteria,
-        config::BackoffFactory,
-        eligible::{Require, admits, want_tickets},
-        preference::Preferences,
-        producer::OnlineWhen,
-    },
+    streams::{Criteria, config::BackoffFactory, producer::OnlineWhen},
     tickets::{TicketValidator, ZoneRef},
 };
 
@@ -75,19 +66,10 @@ impl ConsumerConfig {
         Self { stream_id, intent: stream_id.intent_in(&name), name, ..self }
     }
 
-    /// Requests the peer's missing tickets if they are needed to judge it.
-    pub(super) fn want_tickets(&self, peer: &PeerInfo, discovery: &Discovery) {
-        want_tickets(&self.require, &self.ticket_validators, peer, discovery);
-    }
-
-    /// Checks that a producer is eligible now, and returns when that expires.
-    pub(super) fn accepts(
-        &self,
-        peer: &PeerInfo,
-        held: Option<Expiration>,
-        discovery: &Discovery,
-    ) -> Result<Expiration, Denial> {
-        admits(&self.name, &self.require, &self.ticket_validators, peer, held, discovery)
+    /// The requirements that a producer must meet.
+    pub(super) fn requirements(&self) -> Requirements<'_> {
+        let (require, validators) = (&self.require, &self.ticket_validators);
+        Requirements { name: &self.name, require, validators }
     }
 }
 

@@ -11,7 +11,6 @@ use super::{
     ConsumerState,
     inflow::BufferingStatus,
     source::{SourceEnd, SourceOutcome, TakenSignal},
-    subscription::{ANSWER_TIMEOUT, SETTLE_INTERVAL},
 };
 use crate::{
     streams::{
@@ -20,6 +19,12 @@ use crate::{
     },
     transport::{BulkSlot, MessageError, MessageReader, MessageWriter, RecvStream, SendStream},
 };
+
+/// The time for a producer to respond, and to open the data stream. After it the consumer pauses
+/// and retries.
+pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+/// The interval between checks for the end of unread data.
+pub(super) const SETTLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The delay by which acknowledgements are batched. One is sent earlier if much data was taken.
 const ACKNOWLEDGE_AFTER: Duration = Duration::from_millis(10);

@@ -3,17 +3,20 @@
 mod budget;
 mod builder;
 mod config;
+mod context;
 mod control;
 mod events;
 mod inflow;
 pub(super) mod position;
 mod reader;
 pub(crate) mod report;
+mod retry;
 mod source;
 mod subscription;
 mod worker;
 
 use std::{
+    collections::BTreeMap,
     fmt,
     future::poll_fn,
     pin::Pin,
@@ -32,10 +35,7 @@ pub use self::{
     events::{Delivery, Event, Gap},
 };
 use self::{
-    events::ConsumerEvents,
-    reader::Reader,
-    source::DatumSource,
-    subscription::{ProducerRefusals, SubscriptionContext},
+    context::SubscriptionContext, events::ConsumerEvents, reader::Reader, source::DatumSource,
     worker::Worker,
 };
 use super::{
@@ -43,10 +43,10 @@ use super::{
     error::SubscribeError,
     meter::ConsumerMeter,
     status::{ChannelInfo, Channels, Stats, When},
-    when::Roster,
 };
 use crate::{
     discovery::Discovery,
+    eligibility::Roster,
     id::{PeerId, StreamId},
     schema::Schema,
     system::{random::Random, tasks::Tasks},
@@ -71,6 +71,9 @@ pub struct Consumer<D> {
     _ends: Arc<DropGuard>,
 }
 
+/// The latest error for each producer, for [`Consumer::refusals`].
+type ProducerRefusals = BTreeMap<PeerId, SubscribeError>;
+
 /// The state shared by a consumer's handles, worker and subscriptions.
 #[derive(Debug)]
 struct ConsumerState {
@@ -90,8 +93,7 @@ struct ConsumerState {
 impl ConsumerState {
     fn new(config: ConsumerConfig, schema: Option<Arc<Schema>>, id: u64) -> Self {
         let roster = Roster::new(config.name.clone());
-        let online = (config.online_when)(roster.conditions());
-        let when = When::new(roster.clone(), online);
+        let when = When::new(roster.clone(), &*config.online_when);
         let events = Arc::new(ConsumerEvents::default());
         let meter = ConsumerMeter::new(config.stream_id, config.intent.clone());
         Self {
@@ -167,7 +169,7 @@ impl<D> Consumer<D> {
         let means =
             SubscriptionContext { transport, discovery, random, reports, tasks: tasks.clone() };
         tracing::debug!(stream = %core.config.name, "consuming");
-        let worker = Worker::new(core.clone(), means, tasks.clone(), received);
+        let worker = Worker::new(core.clone(), means, received);
         tasks.spawn("streams.consumer", worker.run());
         let key = core.reader().new_key();
         Self { core, codec, key, _ends: Arc::new(tasks.cancel_on_drop()) }

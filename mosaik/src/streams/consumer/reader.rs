@@ -22,13 +22,13 @@ use super::{
     source::{DatumSource, SourceEnd, TakenSignal},
 };
 use crate::{
+    eligibility::Waiters,
     streams::{
         codec::CodecError,
         frames::{DataFrame, FrameError},
         meter::ConsumerMeter,
         protocol::StreamOffset,
         status::Stats,
-        waiters::Waiters,
     },
     util::sync::Mutex,
 };

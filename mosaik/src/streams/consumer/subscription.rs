@@ -1,56 +1,34 @@
 //! The task of one consumer for one producer: reaches it, subscribes, and does so again whenever
 //! that ends, as long as the producer is in the catalog.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
-use futures::channel::mpsc::UnboundedSender;
 use tokio::{
-    sync::{broadcast::error::RecvError, oneshot, watch},
+    sync::{oneshot, watch},
     time::timeout,
 };
 
 use super::{
     ConsumerState,
-    control::{DataEnd, SubscriptionControl, acknowledge, arrival, invited, linger},
+    context::{ProducerDialRace, Report, SubscriptionContext},
+    control::{
+        ANSWER_TIMEOUT, DataEnd, SETTLE_INTERVAL, SubscriptionControl, acknowledge, arrival, linger,
+    },
     events::Event,
+    retry::{ResubscribeTrigger, SubscriptionRetry},
     source::{DatumSource, DatumSourceParts, SourceEnd, TakenSignal},
-    worker::{ProducerDialRace, Report},
 };
 use crate::{
-    discovery::{Discovery, PeerEntry, PeerEntryVersion},
+    discovery::PeerEntry,
     id::PeerId,
     streams::{
-        config::{LONGEST_PAUSE, Pauses},
+        config::Pauses,
         error::SubscribeError,
         protocol::{From, PROTOCOL, ProducerMessage, StreamOffset, Subscribe, VERSION},
         status::{Channel, ChannelInfo, State, Stats},
     },
-    system::{random::Random, tasks::Tasks},
-    transport::{
-        BulkSlot, CloseReason, Link, LinkEvent, MessageError, OpenError, StreamKind, Transport,
-        tell_refused,
-    },
+    transport::{BulkSlot, CloseReason, Link, MessageError, OpenError, StreamKind, tell_refused},
 };
-
-/// The time for a producer to respond, and to open the data stream. After it the consumer pauses
-/// and retries.
-pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
-/// A subscription that lasts this long resets the backoff.
-const STABLE_AFTER: Duration = Duration::from_secs(5);
-/// The interval between checks for the end of unread data.
-pub(super) const SETTLE_INTERVAL: Duration = Duration::from_secs(1);
-/// The longest pause before retrying a producer that had no capacity.
-const CAPACITY_PAUSE: Duration = Duration::from_secs(1);
-
-/// The dependencies shared by all subscriptions of a consumer.
-#[derive(Clone, Debug)]
-pub(super) struct SubscriptionContext {
-    pub(super) transport: Transport,
-    pub(super) discovery: Discovery,
-    pub(super) random: Random,
-    pub(super) reports: UnboundedSender<Report>,
-    pub(super) tasks: Tasks,
-}
 
 #[derive(Debug)]
 pub(super) struct Subscription {
@@ -60,13 +38,9 @@ pub(super) struct Subscription {
     /// The producer's record; `None` once it does not announce the stream any more.
     peer: watch::Receiver<Option<PeerEntry>>,
     claim: ProducerDialRace,
-    pauses: Pauses,
+    retry: SubscriptionRetry,
     /// The data of the subscription before, which may not have been read to the end.
     draining: Option<oneshot::Receiver<()>>,
-    /// Catalogs were exchanged with this producer because it did not know us.
-    introduced: Option<PeerId>,
-    /// True if the next subscription skips the backlog, which was too large or undecodable.
-    live: bool,
 }
 
 /// The way a subscription ended, which decides what happens to its control stream and unread data.
@@ -87,16 +61,6 @@ struct SubscriptionEnd {
     error: SubscribeError,
 }
 
-/// The event to wait for before the next attempt.
-enum ResubscribeTrigger {
-    /// Nothing.
-    Now,
-    /// A pause of the backoff.
-    Pause,
-    /// An invitation on this control stream, a change of the producer's record, or this timeout.
-    Change(Option<Box<SubscriptionControl>>, Duration),
-}
-
 impl Subscription {
     pub(super) fn new(
         number: u64,
@@ -106,8 +70,8 @@ impl Subscription {
         claim: ProducerDialRace,
     ) -> Self {
         let pauses = Pauses::new(core.config.backoff.clone(), means.random.clone());
-        let (draining, introduced, live) = (None, None, false);
-        Self { number, core, means, peer, claim, pauses, draining, introduced, live }
+        let retry = SubscriptionRetry::new(pauses);
+        Self { number, core, means, peer, claim, retry, draining: None }
     }
 
     pub(super) async fn run(mut self) {
@@ -125,11 +89,14 @@ impl Subscription {
             tracing::debug!(
                 stream = %self.core.config.name, peer = %peer.fmt_short(), %error, "not subscribed"
             );
-            self.live |= matches!(error, SubscribeError::TooSlow | SubscribeError::Undecodable(_));
-            self.tell_refusal(peer, Some(error).filter(|it| *it != SubscribeError::OtherPreferred));
-            self.wait(until, version).await;
+            self.retry.on_error(&error);
+            self.report_refusal(
+                peer,
+                Some(error).filter(|it| *it != SubscribeError::OtherPreferred),
+            );
+            self.retry.wait(until, &mut self.peer, version, &self.means.transport).await;
         }
-        let _ = self.means.reports.unbounded_send(Report::Ended { number: self.number });
+        self.means.report(Report::Ended { number: self.number });
     }
 
     /// Waits until the remaining data of a producer that withdrew the stream are read; it is still
@@ -160,7 +127,7 @@ impl Subscription {
             Ok(link) => link,
             Err(error) => {
                 let (number, peer) = (self.number, *entry.id());
-                let _ = self.means.reports.unbounded_send(Report::Unreached { number, peer });
+                self.means.report(Report::Unreached { number, peer });
                 return (ResubscribeTrigger::Pause, error.into());
             }
         };
@@ -178,7 +145,8 @@ impl Subscription {
             Ok(Ok(Some(ProducerMessage::Refused(refusal)))) => {
                 tell_refused(&link, refusal.reason(), PROTOCOL, VERSION);
                 let error = SubscribeError::from_refusal(&refusal, self.core.schema.as_deref());
-                return self.refused(entry, error, Some(Box::new(control))).await;
+                let (control, discovery) = (Some(Box::new(control)), &self.means.discovery);
+                return (self.retry.after_refusal(&entry, &error, control, discovery).await, error);
             }
             Ok(Ok(_)) => return lost(CloseReason::ProtocolViolation),
             Ok(Err(error)) => return lost(reason_of(&error)),
@@ -201,7 +169,7 @@ impl Subscription {
         let mut control = SubscriptionControl::new(send, recv, self.core.meter.clone());
         let config = &self.core.config;
         let from = match self.core.reader().place(self.number) {
-            Some(_) if self.live => From::Live,
+            Some(_) if self.retry.skips_backlog() => From::Live,
             Some(place) => From::At(place),
             None => From::Retained,
         };
@@ -218,33 +186,6 @@ impl Subscription {
         let sent = control.writer.send(&request).await;
         sent.map_err(|error| SubscribeError::Lost(reason_of(&error)))?;
         Ok(control)
-    }
-
-    async fn refused(
-        &mut self,
-        entry: PeerEntry,
-        error: SubscribeError,
-        control: Option<Box<SubscriptionControl>>,
-    ) -> (ResubscribeTrigger, SubscribeError) {
-        let until = match &error {
-            SubscribeError::NoCapacity => ResubscribeTrigger::Change(control, CAPACITY_PAUSE),
-            SubscribeError::StreamNotFound
-            | SubscribeError::NotAllowed
-            | SubscribeError::TicketsPending
-            | SubscribeError::SchemaMismatch { .. }
-            | SubscribeError::Undecodable(_) => ResubscribeTrigger::Change(control, LONGEST_PAUSE),
-            SubscribeError::Refused(CloseReason::UnknownPeer)
-                if self.introduced != Some(*entry.id()) =>
-            {
-                self.introduced = Some(*entry.id());
-                match self.means.discovery.sync_with(entry.address().clone()).await {
-                    Ok(()) => ResubscribeTrigger::Now,
-                    Err(_) => ResubscribeTrigger::Pause,
-                }
-            }
-            _ => ResubscribeTrigger::Pause,
-        };
-        (until, error)
     }
 
     /// The producer has accepted: data flow until one of the two ends it.
@@ -268,10 +209,10 @@ impl Subscription {
             self.core.reader().expect(self.number, place);
         }
         let (info, state) = ChannelInfo::new(channel.clone(), entry.clone());
-        self.tell(Some(info.clone()));
+        self.report_channel(Some(info.clone()));
         let Some(stream) = arrival(&mut slot, &mut control).await else {
             state.send_replace(State::Terminated);
-            self.tell(None);
+            self.report_channel(None);
             let over = match control.said.take() {
                 Some(said) => self.heard(entry, Ok(Some(said))).await,
                 None => broken(CloseReason::Timeout),
@@ -292,19 +233,16 @@ impl Subscription {
         channel.stats.start();
         state.send_replace(State::Connected);
         self.core.add_source(self.number, source);
-        self.tell_refusal(*entry.id(), None);
-        self.core.events.tell(Event::Connected { producer: channel.producer });
-        self.introduced = None;
-        self.live = false;
-        self.tell(Some(info));
+        self.report_refusal(*entry.id(), None);
+        self.core.events.emit(Event::Connected { producer: channel.producer });
+        self.retry.on_connected();
+        self.report_channel(Some(info));
         let over = self.until_ended(entry, &mut control, &mut ended, &taken).await;
-        if channel.stats.uptime() >= Some(STABLE_AFTER) {
-            self.pauses.reset();
-        }
+        self.retry.on_disconnected(channel.stats.uptime());
         state.send_replace(State::Terminated);
-        self.tell(None);
+        self.report_channel(None);
         let error = over.error.clone();
-        self.core.events.tell(Event::Disconnected { producer: channel.producer, error });
+        self.core.events.emit(Event::Disconnected { producer: channel.producer, error });
         let complete = self.part(control, over.ending);
         self.drain(complete, ended, taken).await;
         (over.until, over.error)
@@ -388,7 +326,7 @@ impl Subscription {
                 };
             }
         };
-        let (until, error) = self.refused(entry, error, None).await;
+        let until = self.retry.after_refusal(&entry, &error, None, &self.means.discovery).await;
         SubscriptionEnd { ending: SubscriptionEndKind::Cut, until, error }
     }
 
@@ -430,75 +368,25 @@ impl Subscription {
         } else {
             SubscriptionEndKind::Cut
         };
-        let (until, error) = match error {
+        let until = match error {
             // After a new request the producer will send an invitation when this changes.
             SubscribeError::NotAllowed | SubscribeError::TicketsPending => {
-                (ResubscribeTrigger::Pause, error)
+                ResubscribeTrigger::Pause
             }
-            error => self.refused(entry, error, None).await,
+            _ => self.retry.after_refusal(&entry, &error, None, &self.means.discovery).await,
         };
         SubscriptionEnd { ending, until, error }
     }
 
-    /// Tells the worker about the channel.
-    fn tell(&self, channel: Option<ChannelInfo>) {
-        let _ = self.means.reports.unbounded_send(Report::Channel { number: self.number, channel });
+    /// Reports the subscription's channel to the worker.
+    fn report_channel(&self, channel: Option<ChannelInfo>) {
+        self.means.report(Report::Channel { number: self.number, channel });
     }
 
-    /// Tells the worker why the producer is not subscribed to, or that it is.
-    fn tell_refusal(&self, peer: PeerId, error: Option<SubscribeError>) {
+    /// Reports why the producer is not subscribed to, or that it is.
+    fn report_refusal(&self, peer: PeerId, error: Option<SubscribeError>) {
         let refused = Report::Refused { number: self.number, peer, error };
-        let _ = self.means.reports.unbounded_send(refused);
-    }
-
-    /// Waits for the time of the next attempt; at most until the producer announces the stream no
-    /// more.
-    async fn wait(&mut self, until: ResubscribeTrigger, version: PeerEntryVersion) {
-        let newer = |entry: &Option<PeerEntry>| {
-            entry.as_ref().is_none_or(|entry| entry.update_version() != version)
-        };
-        match until {
-            ResubscribeTrigger::Now => {}
-            ResubscribeTrigger::Pause => {
-                // A restarted producer may have a new address, or be healthy again.
-                let restarted = |entry: &Option<PeerEntry>| {
-                    let start = entry.as_ref().map(|entry| entry.update_version().started_at());
-                    start != Some(version.started_at())
-                };
-                let pause = self.pauses.next();
-                let peer = self.peer.borrow().as_ref().map(|entry| *entry.id());
-                tokio::select! {
-                    _ = self.peer.wait_for(restarted) => self.pauses.reset(),
-                    // Another subscription has reached the peer: all go on with its link.
-                    () = linked(&self.means.transport, peer) => {}
-                    () = tokio::time::sleep(pause) => {}
-                }
-            }
-            ResubscribeTrigger::Change(control, at_most) => {
-                tokio::select! {
-                    _ = self.peer.wait_for(newer) => {}
-                    () = invited(control) => {}
-                    () = tokio::time::sleep(at_most) => {}
-                }
-            }
-        }
-    }
-}
-
-/// Resolves when a link to the peer goes up; never if there is one.
-async fn linked(transport: &Transport, peer: Option<PeerId>) {
-    let mut events = transport.events();
-    let Some(peer) = peer.filter(|peer| transport.link(peer).is_none()) else {
-        return std::future::pending().await;
-    };
-    loop {
-        match events.recv().await {
-            Ok(LinkEvent::Up(link)) if link.peer() == peer => return,
-            Ok(_) => {}
-            Err(RecvError::Lagged(_)) if transport.link(&peer).is_some() => return,
-            Err(RecvError::Lagged(_)) => {}
-            Err(RecvError::Closed) => return std::future::pending().await,
-        }
+        self.means.report(refused);
     }
 }
 
@@ -511,12 +399,9 @@ fn lost(reason: CloseReason) -> (ResubscribeTrigger, SubscribeError) {
     (ResubscribeTrigger::Pause, SubscribeError::Lost(reason))
 }
 
-pub(super) fn reason_of(error: &MessageError) -> CloseReason {
+fn reason_of(error: &MessageError) -> CloseReason {
     match error {
         MessageError::Stream(error) => error.reason().unwrap_or(CloseReason::Cancelled),
         _ => CloseReason::ProtocolViolation,
     }
 }
-
-/// The latest error for each producer, for [`Consumer::refusals`](super::Consumer::refusals).
-pub(super) type ProducerRefusals = std::collections::BTreeMap<PeerId, SubscribeError>;

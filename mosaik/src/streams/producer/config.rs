@@ -4,16 +4,9 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use super::ring::{RingConfig, Window};
 use crate::{
-    discovery::{
-        Discovery, PeerInfo,
-        ticket::{Denial, Expiration},
-    },
+    eligibility::{Conditions, Require, Requirements},
     id::{NetworkId, StreamId, UniqueId},
     schema::sealed::ZoneLabel,
-    streams::{
-        eligible::{Require, admits, want_tickets},
-        when::Conditions,
-    },
     tickets::{TicketValidator, ZoneRef},
 };
 
@@ -119,19 +112,10 @@ impl ProducerConfig {
         RingConfig { window, on_lag, retain, recover, first }
     }
 
-    /// Requests the peer's missing tickets if they are needed to judge it.
-    pub(super) fn want_tickets(&self, peer: &PeerInfo, discovery: &Discovery) {
-        want_tickets(&self.require, &self.ticket_validators, peer, discovery);
-    }
-
-    /// Checks that a consumer is eligible now, and returns when that expires.
-    pub(super) fn admits(
-        &self,
-        peer: &PeerInfo,
-        held: Option<Expiration>,
-        discovery: &Discovery,
-    ) -> Result<Expiration, Denial> {
-        admits(&self.name, &self.require, &self.ticket_validators, peer, held, discovery)
+    /// The requirements that a consumer must meet.
+    pub(super) fn requirements(&self) -> Requirements<'_> {
+        let (require, validators) = (&self.require, &self.ticket_validators);
+        Requirements { name: &self.name, require, validators }
     }
 }
 

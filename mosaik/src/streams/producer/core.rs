@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     config::ProducerConfig,
-    groups::FrameDispatcher,
+    dispatcher::FrameDispatcher,
     outlet::{SubscriberOutlet, SubscriberOutlets},
     permit::SubscriberRequest,
     ring::{CursorId, CursorStart, FrameBatchSize, RingPosition, SubscriberProgress},
@@ -26,6 +26,7 @@ use super::{
     undelivered::UndeliveredSink,
 };
 use crate::{
+    eligibility::{Roster, Waiters, WakerBatch, When},
     id::{PeerId, UniqueId},
     schema::{Fingerprint, Schema},
     streams::{
@@ -33,8 +34,6 @@ use crate::{
         leaving::StreamsDeparture,
         meter::ProducerMeter,
         status::{Channel, Channels},
-        waiters::{Waiters, WakerBatch},
-        when::{Roster, When},
     },
     util::sync::Mutex,
 };
@@ -157,8 +156,7 @@ impl ProducerState {
         undelivered: Option<UndeliveredSink>,
     ) -> Self {
         let roster = Roster::new(config.name.clone());
-        let online = (config.online_when)(roster.conditions());
-        let when = When::new(roster.clone(), online);
+        let when = When::new(roster.clone(), &*config.online_when);
         let meter = Arc::new(ProducerMeter::new(config.stream_id, config.intent.clone()));
         let sending = FrameDispatcher::new(config.ring(undelivered.is_some()));
         let state = SendState {

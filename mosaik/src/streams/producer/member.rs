@@ -5,16 +5,16 @@ use std::sync::Arc;
 use tokio::sync::{oneshot, watch};
 
 use super::{
-    ProducerConfig, core::ProducerState, outlet::SubscriberOutlet, permit::ConsumerKey,
+    ProducerConfig,
+    core::ProducerState,
+    outlet::SubscriberOutlet,
+    permit::{ConsumerKey, reason_of},
     ring::CursorStart,
 };
 use crate::{
     discovery::{Discovery, PeerInfo, ticket::Expiration},
     id::UniqueId,
-    streams::{
-        eligible,
-        status::{Channel, ChannelInfo, State},
-    },
+    streams::status::{Channel, ChannelInfo, State},
     transport::CloseReason,
 };
 
@@ -43,13 +43,12 @@ impl AdmittedConsumer {
     }
 
     /// Judges the consumer again, and ends its subscription if it does not pass.
-    pub(super) fn judge(&mut self, config: &ProducerConfig, discovery: &Discovery) {
-        config.want_tickets(&self.peer, discovery);
-        match config.admits(&self.peer, Some(self.until), discovery) {
+    pub(super) fn reauthorize(&mut self, config: &ProducerConfig, discovery: &Discovery) {
+        match config.requirements().authorize(&self.peer, Some(self.until), discovery) {
             Ok(until) => self.until = until,
             Err(denial) => {
                 if let Some(end) = self.end.take() {
-                    let _ = end.send(eligible::reason(denial));
+                    let _ = end.send(reason_of(denial));
                 }
             }
         }

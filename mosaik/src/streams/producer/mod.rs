@@ -3,20 +3,22 @@
 mod builder;
 mod config;
 mod core;
+mod dispatcher;
 mod error;
-mod group;
-mod groups;
 mod member;
 mod outlet;
 mod permit;
 pub(crate) mod report;
+mod reservations;
 mod ring;
+mod share_group;
 mod sink;
 mod slow;
 mod stall;
 mod subscriber;
 mod tap;
 mod undelivered;
+mod wait_list;
 mod worker;
 
 use std::{

@@ -1,19 +1,14 @@
-//! The permits of a producer's consumers: requests to the worker, and the state kept for consumers
-//! that may resume.
+//! The permits of a producer's consumers, and their requests to the worker.
 
 use std::sync::Arc;
 
 use futures::channel::mpsc::UnboundedSender;
-use tokio::{sync::oneshot, time::Instant};
+use tokio::sync::oneshot;
 
-use super::{
-    core::ProducerState,
-    outlet::SubscriberOutlet,
-    ring::{CursorId, RingPosition},
-};
+use super::{outlet::SubscriberOutlet, ring::RingPosition};
 use crate::{
-    discovery::PeerInfo,
-    id::{PeerId, UniqueId},
+    discovery::{PeerInfo, ticket::Denial},
+    id::PeerId,
     streams::protocol::Subscribe,
     transport::{CloseReason, SendStream},
 };
@@ -28,7 +23,7 @@ pub(super) enum SubscriberRequest {
     Attach(Box<Attach>),
     /// Releases a permit. If `broken`, the consumer may resume; if `too_slow`, it is not waited for
     /// when it returns.
-    Leave { place: u64, broken: bool, too_slow: bool },
+    Leave { number: u64, broken: bool, too_slow: bool },
 }
 
 #[derive(Debug)]
@@ -40,7 +35,7 @@ pub(super) struct Join {
 
 #[derive(Debug)]
 pub(super) struct Attach {
-    pub(super) place: u64,
+    pub(super) number: u64,
     pub(super) stream: SendStream,
     pub(super) reply: oneshot::Sender<AttachResponse>,
 }
@@ -68,8 +63,8 @@ pub(super) struct ConsumerPermit {
 impl Drop for ConsumerPermit {
     fn drop(&mut self) {
         // If the worker is gone, there is nothing to release.
-        let Self { number: place, broken, too_slow, .. } = *self;
-        let leave = SubscriberRequest::Leave { place, broken, too_slow };
+        let Self { number, broken, too_slow, .. } = *self;
+        let leave = SubscriberRequest::Leave { number, broken, too_slow };
         let _ = self.requests.unbounded_send(leave);
     }
 }
@@ -77,41 +72,18 @@ impl Drop for ConsumerPermit {
 /// Identifies a consumer: its peer, and its id on that peer.
 pub(super) type ConsumerKey = (PeerId, u64);
 
-/// Keeps the frames of a disconnected consumer or an empty group until a deadline.
-#[derive(Debug)]
-pub(super) struct ResumeReservation {
-    pub(super) what: ResumeTarget,
-    pub(super) until: Instant,
-}
-
-#[derive(Debug)]
-pub(super) enum ResumeTarget {
-    /// The cursor of one consumer.
-    Place(ConsumerKey, CursorId),
-    /// An empty group, and the peer of its last member.
-    Group { group: UniqueId, by: PeerId },
-}
-
-impl ResumeReservation {
-    /// Returns true if this reservation is for `group`.
-    pub(super) fn is_of(&self, group: &UniqueId) -> bool {
-        matches!(&self.what, ResumeTarget::Group { group: of, .. } if of == group)
-    }
-}
-
-impl ResumeTarget {
-    pub(super) fn end(&self, core: &ProducerState) {
-        match self {
-            Self::Place(_, cursor) => core.leave(*cursor),
-            Self::Group { group, .. } => core.end_empty_group(group),
-        }
-    }
-}
-
 /// The refusal of a permit.
 #[derive(Debug)]
 pub(super) struct PermitRefusal {
     pub(super) reason: CloseReason,
     /// Resolves when a retry may succeed; `None` if no invitation will be sent.
     pub(super) ask_again: Option<oneshot::Receiver<()>>,
+}
+
+/// The close reason sent to a peer that is not eligible.
+pub(super) fn reason_of(denial: Denial) -> CloseReason {
+    match denial {
+        Denial::Pending => CloseReason::TicketsPending,
+        Denial::Invalid => CloseReason::NotAllowed,
+    }
 }

@@ -149,7 +149,7 @@ impl Subscriber {
         };
         let (reply, attached) = oneshot::channel();
         let attach =
-            SubscriberRequest::Attach(Box::new(Attach { place: place.number, stream, reply }));
+            SubscriberRequest::Attach(Box::new(Attach { number: place.number, stream, reply }));
         let ended = CloseReason::StreamNotFound;
         core.requests.unbounded_send(attach).map_err(|_| ended)?;
         let AttachResponse { outlet, from: RingPosition { frames: next, .. } } =

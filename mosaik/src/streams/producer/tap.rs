@@ -111,15 +111,14 @@ impl ProducerTap {
         self.core.config.entered_zone.is_some()
     }
 
-    /// Judges a peer as the producer judges a consumer.
+    /// Checks a peer as the producer checks a consumer.
     pub(crate) fn admits(
         &self,
         peer: &PeerInfo,
         held: Option<Expiration>,
         discovery: &Discovery,
     ) -> Result<Expiration, Denial> {
-        self.core.config.want_tickets(peer, discovery);
-        self.core.config.admits(peer, held, discovery)
+        self.core.config.requirements().authorize(peer, held, discovery)
     }
 
     /// Waits for datums; `None` after the producer's last. Cancel safe.

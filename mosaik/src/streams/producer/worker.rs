@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use futures::{StreamExt, channel::mpsc::UnboundedReceiver};
+use futures::{StreamExt, channel::mpsc::UnboundedReceiver, future::OptionFuture};
 use tokio::{
     sync::oneshot,
     time::{Instant, sleep_until},
@@ -15,38 +15,32 @@ use super::{
     outlet::SubscriberOutlet,
     permit::{
         Attach, AttachResponse, ConsumerKey, ConsumerPermit, Join, PermitRefusal,
-        ResumeReservation, ResumeTarget, SubscriberRequest,
+        SubscriberRequest, reason_of,
     },
+    reservations::{ResumeReservations, ResumeTarget},
     ring::CursorStart,
     slow::SlowPeers,
+    wait_list::WaitList,
 };
 use crate::{
     discovery::{Discovery, PeerInfo, ticket::Expiration},
+    eligibility::ReviewTimer,
     id::{PeerId, UniqueId},
     streams::{
         absence::PeerAbsenceLog,
-        eligible,
         protocol::{From, Subscribe},
         status::{Channel, ChannelInfo, State, Stats},
     },
     transport::{CloseReason, SendStream},
 };
 
-/// The number of refused consumers that wait for an invitation. Further ones retry by themselves.
-const MAX_WAITING: usize = 1024;
 /// The permits of one peer at a producer, including cursors and share groups kept for resumption.
 /// Beyond it the oldest kept one is released; if there is none, the request is refused with
 /// `NoCapacity`.
-const MAX_PLACES: usize = 64;
+const MAX_PERMITS: usize = 64;
 
 #[cfg(test)]
 mod tests;
-
-#[derive(Debug)]
-struct WaitingConsumer {
-    peer: PeerInfo,
-    ask_again: oneshot::Sender<()>,
-}
 
 #[derive(Debug)]
 pub(in crate::streams) struct Worker {
@@ -56,10 +50,10 @@ pub(in crate::streams) struct Worker {
     local: PeerId,
     /// Boxed, since most producers have few and a map node allocates space for many.
     members: BTreeMap<u64, Box<AdmittedConsumer>>,
-    held: Vec<ResumeReservation>,
-    waiting: Vec<WaitingConsumer>,
+    reservations: ResumeReservations,
+    waiting: WaitList,
     slow: SlowPeers,
-    next_place: u64,
+    next_number: u64,
     alone: PeerAbsenceLog,
 }
 
@@ -77,10 +71,10 @@ impl Worker {
             discovery,
             local,
             members: BTreeMap::new(),
-            held: Vec::new(),
-            waiting: Vec::new(),
+            reservations: ResumeReservations::default(),
+            waiting: WaitList::default(),
             slow: SlowPeers::default(),
-            next_place: 0,
+            next_number: 0,
             alone,
         };
         worker.publish();
@@ -91,15 +85,16 @@ impl Worker {
     pub(in crate::streams) async fn run(mut self) {
         let mut catalog = self.discovery.catalog_watch();
         let closing = self.core.closing.clone();
-        let mut reviews = eligible::ReviewTimer::default();
+        let mut reviews = ReviewTimer::default();
         let has_validators = !self.core.config.ticket_validators.is_empty();
         loop {
             if closing.is_cancelled() && self.members.is_empty() {
                 return;
             }
-            let first_release = self.held.iter().map(|held| held.until).min();
+            let next_release = self.reservations.next_expiry();
             let watched = !(self.members.is_empty() && self.waiting.is_empty());
-            let expiry = self.next_expiry();
+            let served = self.members.values().filter(|member| member.end.is_some());
+            let earliest = served.map(|member| member.until).min();
             tokio::select! {
                 () = closing.cancelled(), if !closing.is_cancelled() => {}
                 Some(request) = self.requests.next() => self.handle(request),
@@ -107,17 +102,21 @@ impl Worker {
                     Ok(()) => self.review(),
                     Err(_) => return,
                 },
-                () = eligible::until(expiry) => self.judge_expiring(self.discovery.date().into()),
-                () = reviews.tick(has_validators && watched) => self.judge_expiring(Expiration::Never),
-                () = eligible::until(self.alone.due()) => self.tell_alone(),
-                () = sleep_until(first_release.unwrap_or_else(Instant::now)),
-                    if first_release.is_some() => self.release(Instant::now()),
+                by = reviews.tick(earliest, has_validators && watched, || self.discovery.date()) => {
+                    self.reauthorize_expiring(by);
+                }
+                Some(()) = OptionFuture::from(self.absence.due().map(sleep_until)) => {
+                    self.log_absence();
+                }
+                Some(()) = OptionFuture::from(next_release.map(sleep_until)) => {
+                    release(&self.core, self.reservations.take_expired(Instant::now()));
+                }
             }
             if closing.is_cancelled() {
                 self.core.close();
                 self.waiting.clear();
                 // The stream is no longer announced, so no consumer can resume.
-                std::mem::take(&mut self.held).iter().for_each(|held| held.what.end(&self.core));
+                release(&self.core, self.reservations.take_all());
             }
         }
     }
@@ -130,33 +129,29 @@ impl Worker {
                 let _ = reply.send(self.join(peer, request));
             }
             SubscriberRequest::Attach(attach) => {
-                let Attach { place, stream, reply } = *attach;
-                if let Some(attached) = self.attach(place, stream) {
+                let Attach { number, stream, reply } = *attach;
+                if let Some(attached) = self.attach(number, stream) {
                     let _ = reply.send(attached);
                 }
             }
-            SubscriberRequest::Leave { place, broken, too_slow } => {
-                self.leave(place, broken, too_slow)
+            SubscriberRequest::Leave { number, broken, too_slow } => {
+                self.leave(number, broken, too_slow)
             }
         }
     }
 
     /// Logs that the producer has had no consumer for a while, and why.
-    fn tell_alone(&mut self) {
-        self.waiting.retain(|waiting| !waiting.ask_again.is_closed());
-        let refused = self.waiting.len();
-        if refused == 0 && self.core.has_mismatch() && !self.alone.has_met() {
-            return self.alone.close();
+    fn log_absence(&mut self) {
+        let refused = self.waiting.describe();
+        if refused.is_none() && self.core.has_mismatch() && !self.absence.has_connected() {
+            return self.absence.close();
         }
-        let reason = self.waiting.first().map(|first| {
-            let (peer, others) = (first.peer.id().fmt_short(), refused - 1);
-            let who =
-                if others == 0 { peer.to_string() } else { format!("{peer} and {others} more") };
+        let reason = refused.map(|who| {
             format!(
                 "refused {who}; see the conditions and tickets that this producer was built with"
             )
         });
-        self.alone.tell(&self.discovery, reason.as_deref());
+        self.absence.log(&self.discovery, reason.as_deref());
     }
 
     fn join(
@@ -169,17 +164,16 @@ impl Worker {
         if self.core.closing.is_cancelled() {
             return Err(PermitRefusal { reason: CloseReason::StreamNotFound, ask_again: None });
         }
-        config.want_tickets(&peer, &self.discovery);
-        let until = match config.admits(&peer, None, &self.discovery) {
+        let until = match config.requirements().authorize(&peer, None, &self.discovery) {
             Ok(until) => until,
-            Err(denial) => return Err(self.deny(eligible::reason(denial), peer)),
+            Err(denial) => return Err(self.deny(reason_of(denial), peer)),
         };
         // A consumer that returns before its old connection is found broken counts once.
         let others = self.members.values().filter(|member| member.key != key).count();
         if others >= config.max_consumers {
             return Err(self.deny(CloseReason::NoCapacity, peer));
         }
-        if !self.has_place_for(key, request.group) {
+        if !self.has_permit_for(key, request.group) {
             let reason = CloseReason::NoCapacity;
             self.core.meter.rejected(reason);
             return Err(PermitRefusal { reason, ask_again: None });
@@ -195,10 +189,10 @@ impl Worker {
         });
         let (info, state) = ChannelInfo::new(channel.clone(), peer.as_ref().clone());
         let (end, ended) = oneshot::channel();
-        let number = self.next_place;
-        self.next_place += 1;
+        let number = self.next_number;
+        self.next_number += 1;
         let start = match request.from {
-            From::At(place) if place.epoch == self.core.epoch => CursorStart::At(place.next),
+            From::At(offset) if offset.epoch == self.core.epoch => CursorStart::At(offset.next),
             From::At(_) | From::Retained => CursorStart::Retained,
             From::Live => CursorStart::Live,
         };
@@ -224,21 +218,17 @@ impl Worker {
 
     /// Returns true if the peer may have one more permit. At the limit, releases its oldest
     /// reservation.
-    fn has_place_for(&mut self, (peer, consumer): ConsumerKey, group: Option<UniqueId>) -> bool {
+    fn has_permit_for(&mut self, key: ConsumerKey, group: Option<UniqueId>) -> bool {
+        let (peer, consumer) = key;
         // Do not count consumers that are being cut, or the one that this request replaces.
         let served = self.members.values().filter(|it| it.key.0 == peer && it.end.is_some());
         let (own, served): (Vec<_>, Vec<_>) = served.partition(|it| it.key.1 == consumer);
         let served = served.len() + own.len().saturating_sub(1);
-        let kept = |held: &ResumeReservation| match held.what {
-            ResumeTarget::Place(key, _) => key.0 == peer && key.1 != consumer,
-            ResumeTarget::Group { group: of, by } => by == peer && group != Some(of),
-        };
-        let places = served + self.held.iter().filter(|held| kept(held)).count();
-        if places < MAX_PLACES {
+        if served + self.reservations.count_competing(key, group) < MAX_PERMITS {
             return true;
         }
-        let Some(oldest) = self.held.iter().position(kept) else { return false };
-        self.held.remove(oldest).what.end(&self.core);
+        let Some(oldest) = self.reservations.take_competing(key, group) else { return false };
+        release(&self.core, [oldest]);
         true
     }
 
@@ -257,20 +247,13 @@ impl Worker {
 
     fn deny(&mut self, reason: CloseReason, peer: PeerInfo) -> PermitRefusal {
         self.core.meter.rejected(reason);
-        self.waiting.retain(|waiting| !waiting.ask_again.is_closed());
-        let room = self.waiting.len() < MAX_WAITING;
-        let ask_again = room.then(|| {
-            let (ask_again, receiver) = oneshot::channel();
-            self.waiting.push(WaitingConsumer { peer, ask_again });
-            receiver
-        });
-        PermitRefusal { reason, ask_again }
+        PermitRefusal { reason, ask_again: self.waiting.push(peer) }
     }
 
-    fn attach(&mut self, place: u64, stream: SendStream) -> Option<AttachResponse> {
-        let key = self.members.get(&place)?.key;
+    fn attach(&mut self, number: u64, stream: SendStream) -> Option<AttachResponse> {
+        let key = self.members.get(&number)?.key;
         let suspect = self.is_suspect(&key.0);
-        let member = self.members.get_mut(&place)?;
+        let member = self.members.get_mut(&number)?;
         member.suspect = suspect;
         let mut attached = None;
         let channel = member.channel.clone();
@@ -285,27 +268,21 @@ impl Worker {
         self.core.meter.accepted();
         tracing::debug!(stream = %self.core.config.name, peer = %member.key.0.fmt_short(), "subscribed");
         let group = member.group;
-        self.supersede(key, place);
+        self.supersede(key, number);
         if let Some(group) = group {
-            self.held.retain(|held| !held.is_of(&group));
+            self.reservations.resume_group(&group);
         }
         self.publish();
         attached.map(|outlet| AttachResponse { outlet, from })
     }
 
     /// Releases the reservation and the stale subscriptions of a consumer that has returned.
-    fn supersede(&mut self, key: ConsumerKey, place: u64) {
+    fn supersede(&mut self, key: ConsumerKey, number: u64) {
         let core = &self.core;
-        self.held.retain(|held| {
-            let other = !matches!(held.what, ResumeTarget::Place(of, _) if of == key);
-            if !other {
-                held.what.end(core);
-            }
-            other
-        });
-        for (number, member) in &mut self.members {
+        release(core, self.reservations.take_cursors(key));
+        for (other, member) in &mut self.members {
             if member.key == key
-                && *number != place
+                && *other != number
                 && let Some(end) = member.end.take()
             {
                 // Remove the cursor now, so that senders do not wait for its task to notice.
@@ -316,8 +293,8 @@ impl Worker {
         }
     }
 
-    fn leave(&mut self, place: u64, broken: bool, too_slow: bool) {
-        let Some(member) = self.members.remove(&place) else { return };
+    fn leave(&mut self, number: u64, broken: bool, too_slow: bool) {
+        let Some(member) = self.members.remove(&number) else { return };
         // The consumer was on probation and was too slow again.
         let in_vain = too_slow && member.suspect && !member.has_caught_up(&self.core);
         if too_slow && self.core.config.on_lag == OnLag::Block {
@@ -335,14 +312,11 @@ impl Worker {
             let hold = broken && !back && !window.is_zero() && !self.core.closing.is_cancelled();
             let cursor = outlet.cursor();
             if hold && self.core.hold(cursor) {
-                let what = match member.group {
-                    Some(group) => {
-                        self.held.retain(|held| !held.is_of(&group));
-                        ResumeTarget::Group { group, by: member.key.0 }
-                    }
-                    None => ResumeTarget::Place(member.key, cursor),
+                let target = match member.group {
+                    Some(group) => ResumeTarget::Group { group, by: member.key.0 },
+                    None => ResumeTarget::Cursor(member.key, cursor),
                 };
-                self.held.push(ResumeReservation { what, until: after(window) });
+                self.reservations.insert(target, after(window));
             } else {
                 self.core.leave(cursor);
             }
@@ -351,18 +325,6 @@ impl Worker {
         tracing::debug!(stream = %self.core.config.name, peer = %member.key.0.fmt_short(), "left");
         self.publish();
         self.invite();
-    }
-
-    /// Releases the expired reservations.
-    fn release(&mut self, now: Instant) {
-        let core = &self.core;
-        self.held.retain(|held| {
-            let kept = held.until > now;
-            if !kept {
-                held.what.end(core);
-            }
-            kept
-        });
     }
 
     /// Judges consumers again after a catalog change, and invites those that are now eligible.
@@ -379,11 +341,11 @@ impl Worker {
             changed = true;
             member.peer = PeerInfo::new(entry.clone(), rtt(&member.peer));
             member.info.set_peer(entry.clone());
-            member.judge(&self.core.config, &self.discovery);
+            member.reauthorize(&self.core.config, &self.discovery);
         }
-        for waiting in &mut self.waiting {
-            if let Some(entry) = catalog.get(waiting.peer.id()) {
-                waiting.peer = PeerInfo::new(entry.clone(), rtt(&waiting.peer));
+        for peer in self.waiting.peers_mut() {
+            if let Some(entry) = catalog.get(peer.id()) {
+                *peer = PeerInfo::new(entry.clone(), rtt(peer));
             }
         }
         if changed {
@@ -392,36 +354,27 @@ impl Worker {
         self.invite();
     }
 
-    /// The time of the next check for expired tickets of consumers.
-    fn next_expiry(&self) -> Option<Instant> {
-        let served = self.members.values().filter(|member| member.end.is_some());
-        eligible::next_expiry(served.map(|member| member.until), self.discovery.date())
-    }
-
     /// Judges again the consumers whose access ends by this date.
-    fn judge_expiring(&mut self, by: Expiration) {
+    fn reauthorize_expiring(&mut self, by: Expiration) {
         // Renewed tickets may be in the catalog already.
         self.review();
         let expired = self.members.values_mut().filter(|member| member.until <= by);
-        expired.for_each(|member| member.judge(&self.core.config, &self.discovery));
+        expired.for_each(|member| member.reauthorize(&self.core.config, &self.discovery));
     }
 
     /// Invites the waiting consumers that would now be admitted.
     fn invite(&mut self) {
         let mut free = self.core.config.max_consumers.saturating_sub(self.members.len());
-        for waiting in std::mem::take(&mut self.waiting) {
-            if waiting.ask_again.is_closed() {
-                continue;
+        let requirements = self.core.config.requirements();
+        self.waiting.invite(|peer| {
+            if free == 0 {
+                requirements.request_tickets(peer, &self.discovery);
+                return false;
             }
-            let config = &self.core.config;
-            config.want_tickets(&waiting.peer, &self.discovery);
-            if free > 0 && config.admits(&waiting.peer, None, &self.discovery).is_ok() {
-                free -= 1;
-                let _ = waiting.ask_again.send(());
-            } else {
-                self.waiting.push(waiting);
-            }
-        }
+            let is_admitted = requirements.authorize(peer, None, &self.discovery).is_ok();
+            free -= usize::from(is_admitted);
+            is_admitted
+        });
     }
 
     /// Publishes the connected consumers. The send state changes before the roster, so that a task
@@ -436,11 +389,21 @@ impl Worker {
             .map(|member| member.info.peer().clone())
             .collect();
         let core = &self.core;
-        self.alone.see(peers.len());
+        self.alone.set_peers(peers.len());
         core.meter.consumers(peers.len());
         core.channels.set(self.members.values().map(|member| member.info.clone()).collect());
         core.set_online(core.when.would_be_online(&peers));
         core.roster.publish(peers);
+    }
+}
+
+/// Frees the frames that reservations have kept.
+fn release(core: &ProducerState, targets: impl IntoIterator<Item = ResumeTarget>) {
+    for target in targets {
+        match target {
+            ResumeTarget::Cursor(_, cursor) => core.leave(cursor),
+            ResumeTarget::Group { group, .. } => core.end_empty_group(&group),
+        }
     }
 }
 

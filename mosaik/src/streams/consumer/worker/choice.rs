@@ -9,8 +9,8 @@ use tokio::time::Instant;
 
 use crate::{
     discovery::PeerEntry,
+    eligibility::Preferences,
     id::{PeerId, UniqueId},
-    streams::preference::Preferences,
 };
 
 /// A producer counts as nearer only if its round trip is at most this fraction of the current
@@ -33,6 +33,8 @@ pub(super) struct Choice {
     producers: BTreeMap<PeerId, ProducerCandidate>,
     /// A producer better than the current one, and the time since which it has been.
     better: Option<(PeerId, Instant)>,
+    /// The preferred producer being dialled; the consumer switches once it is reached.
+    dialling: Option<PeerId>,
 }
 
 #[derive(Debug)]
@@ -47,11 +49,11 @@ struct ProducerCandidate {
 
 impl Choice {
     pub(super) fn new(preferences: Preferences, consumer: UniqueId) -> Self {
-        Self { preferences, consumer, producers: BTreeMap::new(), better: None }
+        Self { preferences, consumer, producers: BTreeMap::new(), better: None, dialling: None }
     }
 
     /// Adds or updates an eligible producer.
-    pub(super) fn see(&mut self, entry: PeerEntry, rtt: Option<Duration>) {
+    pub(super) fn insert(&mut self, entry: PeerEntry, rtt: Option<Duration>) {
         let (peer, rank) = (*entry.id(), self.preferences.rank(&entry));
         let distance = match self.preferences.is_spread() {
             true => {
@@ -79,6 +81,15 @@ impl Choice {
         if let Some(producer) = self.producers.get_mut(peer) {
             producer.avoided_until = Some(now + AVOIDED);
         }
+    }
+
+    /// Records the dial of a preferred producer. Returns false if it is being dialled already.
+    pub(super) fn begin_dial(&mut self, peer: PeerId) -> bool {
+        self.dialling.replace(peer) != Some(peer)
+    }
+
+    pub(super) fn end_dial(&mut self, peer: &PeerId) {
+        self.dialling.take_if(|dialling| dialling == peer);
     }
 
     /// Returns the producer to follow, given the current one.
@@ -125,7 +136,7 @@ mod tests {
     use iroh::SecretKey;
 
     use super::*;
-    use crate::{id::Tag, streams::Preference};
+    use crate::{eligibility::Preference, id::Tag};
 
     fn peer(seed: u8) -> PeerEntry {
         PeerEntry::new("net", SecretKey::from_bytes(&[seed; 32]).public())
@@ -147,24 +158,24 @@ mod tests {
         let mut choice = choice(Preference::Nearest);
         let start = Instant::now();
         assert_eq!(choice.choose(None, start), None);
-        choice.see(a.clone(), ms(40));
+        choice.insert(a.clone(), ms(40));
         assert_eq!(choice.choose(None, start), Some(a.clone()));
-        choice.see(b.clone(), ms(35));
+        choice.insert(b.clone(), ms(35));
         assert_eq!(choice.choose(Some(a.id()), start), Some(a.clone()));
         assert_eq!(choice.next_choice(), None, "it is about as near");
-        choice.see(b.clone(), ms(5));
+        choice.insert(b.clone(), ms(5));
         assert_eq!(choice.choose(Some(a.id()), start), Some(a.clone()));
         let steady = start + STEADY;
         assert_eq!(choice.next_choice(), Some(steady));
         // It was farther in between.
-        choice.see(b.clone(), ms(50));
+        choice.insert(b.clone(), ms(50));
         choice.choose(Some(a.id()), start + STEADY / 2);
-        choice.see(b.clone(), ms(5));
+        choice.insert(b.clone(), ms(5));
         assert_eq!(choice.choose(Some(a.id()), steady), Some(a.clone()));
         assert_eq!(choice.choose(Some(a.id()), steady + STEADY), Some(b.clone()));
         assert_eq!(choice.choose(Some(b.id()), steady + STEADY), Some(b.clone()));
         // Both go while one is about to be left.
-        choice.see(a.clone(), ms(1));
+        choice.insert(a.clone(), ms(1));
         choice.choose(Some(b.id()), steady + STEADY);
         assert!(choice.next_choice().is_some());
         [a.id(), b.id()].into_iter().for_each(|peer| choice.forget(peer));
@@ -178,8 +189,8 @@ mod tests {
         let [a, b] = [peer(1), peer(2).add_tags(tag)];
         let mut choice = choice(Preference::Tag(tag));
         let now = Instant::now();
-        choice.see(a.clone(), ms(1));
-        choice.see(b.clone(), ms(100));
+        choice.insert(a.clone(), ms(1));
+        choice.insert(b.clone(), ms(100));
         assert_eq!(choice.choose(Some(a.id()), now), Some(b.clone()));
         choice.avoid(b.id(), now);
         assert_eq!(choice.choose(Some(b.id()), now), Some(a.clone()));
@@ -200,7 +211,7 @@ mod tests {
             let mut preferences = Preferences::default();
             preferences.add(Preference::Spread);
             let mut choice = Choice::new(preferences, UniqueId::from_u64(consumer));
-            (1..4).for_each(|seed| choice.see(peer(seed), ms(u64::from(seed) * 100)));
+            (1..4).for_each(|seed| choice.insert(peer(seed), ms(u64::from(seed) * 100)));
             let chosen = choice.choose(None, Instant::now()).unwrap();
             counts[(1..4).position(|seed| peer(seed) == chosen).unwrap()] += 1;
         }

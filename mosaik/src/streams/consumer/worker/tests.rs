@@ -5,30 +5,30 @@ use std::time::Duration;
 use futures::channel::mpsc;
 use tokio::time::sleep;
 
-use super::*;
+use super::{dial_queue::MAX_DIALS, *};
 use crate::{
     discovery::ticket::Ticket,
     streams::{
-        consumer::ConsumerConfig,
+        consumer::{ConsumerConfig, context::ProducerDialRace},
         tests::{
             dated::{Dated, valid_until},
             nodes, until,
         },
     },
+    system::tasks::Tasks,
 };
 
 fn worker(network: &crate::Network, config: ConsumerConfig) -> Worker {
     let core = Arc::new(ConsumerState::new(config, None, 1));
     let (reports, received) = mpsc::unbounded();
-    let tasks = Tasks::new();
     let means = SubscriptionContext {
         transport: network.streams().0.transport.clone(),
         discovery: network.discovery().clone(),
         random: crate::system::random::Random::from_seed(1),
         reports,
-        tasks: tasks.clone(),
+        tasks: Tasks::new(),
     };
-    Worker::new(core, means, tasks, received)
+    Worker::new(core, means, received)
 }
 
 #[tokio::test(start_paused = true)]
@@ -58,7 +58,7 @@ async fn a_ticket_that_was_renewed_is_seen_before_the_old_one_expires() {
     until(|| knows(&new)).await;
     sleep(Duration::from_secs(25)).await;
     // Both are ready, the catalog and the date: which comes first is left to chance.
-    worker.judge_expiring(worker.means.discovery.date().into());
+    worker.reauthorize_expiring(worker.means.discovery.date().into());
     let after = followed(&worker).expect("it was renewed in time");
     assert!(after.0 == before.0 && after.1 != before.1, "{after:?}");
 }
@@ -77,30 +77,30 @@ fn phantoms(count: usize) -> Vec<PeerEntry> {
 async fn few_of_the_producers_that_cannot_be_reached_are_sought_at_once_and_all_in_turn() {
     let n = nodes(1).await;
     let mut worker = worker(&n[0], ConsumerConfig::new("stream".into(), None));
-    let entries = phantoms(3 * MAX_SOUGHT);
+    let entries = phantoms(3 * MAX_DIALS);
     entries.iter().for_each(|entry| worker.apply(PeerDelta::Added(entry.clone())));
     let begun = Instant::now();
     let mut sought = std::collections::BTreeMap::<PeerId, u32>::new();
     while sought.len() < entries.len() || sought.values().any(|tries| *tries < 2) {
         worker.seek(Instant::now());
-        assert_eq!(worker.subscriptions.len(), MAX_SOUGHT);
-        let due = worker.next_exchange;
+        assert_eq!(worker.subscriptions.peers().count(), MAX_DIALS);
+        let due = worker.waiting.next_exchange();
         tokio::select! {
             Some(report) = worker.reports.next() => {
                 if let Report::Unreached { peer, .. } = &report {
                     *sought.entry(*peer).or_default() += 1;
                 }
-                worker.hear(report);
+                worker.handle_report(report);
             }
             () = sleep_until(due) => {}
         }
         assert!(begun.elapsed() < Duration::from_secs(600), "{} were sought", sought.len());
     }
     // A newcomer does not wait for all these.
-    let newcomer = &phantoms(3 * MAX_SOUGHT + 1)[3 * MAX_SOUGHT];
+    let newcomer = &phantoms(3 * MAX_DIALS + 1)[3 * MAX_DIALS];
     worker.apply(PeerDelta::Added(newcomer.clone()));
     worker.seek(Instant::now());
-    assert!(worker.subscriptions.contains_key(newcomer.id()));
+    assert!(worker.subscriptions.contains(newcomer.id()));
     entries.iter().for_each(|entry| worker.apply(PeerDelta::Removed(*entry.id())));
     assert!(worker.waiting.is_empty());
 }
@@ -109,17 +109,17 @@ async fn few_of_the_producers_that_cannot_be_reached_are_sought_at_once_and_all_
 async fn a_search_is_not_given_up_once_the_producer_was_reached() {
     let n = nodes(1).await;
     let mut worker = worker(&n[0], ConsumerConfig::new("stream".into(), None));
-    let entries = phantoms(MAX_SOUGHT + 2);
-    let (sought, newcomers) = entries.split_at(MAX_SOUGHT);
+    let entries = phantoms(MAX_DIALS + 2);
+    let (sought, newcomers) = entries.split_at(MAX_DIALS);
     sought.iter().for_each(|entry| worker.judge(entry.clone(), 1));
     // One that the worker would give up for another is reached before it can.
-    let last = *worker.subscriptions.keys().next_back().unwrap();
-    assert!(worker.subscriptions[&last].claim.reach());
+    let last = worker.subscriptions.peers().last().unwrap();
+    assert!(worker.subscriptions.get(&last).unwrap().dial.reach());
     newcomers.iter().for_each(|entry| worker.apply(PeerDelta::Added(entry.clone())));
     worker.seek(Instant::now());
-    assert!(worker.subscriptions.contains_key(&last), "it stays");
-    assert!(newcomers.iter().all(|entry| worker.subscriptions.contains_key(entry.id())));
-    assert_eq!(worker.subscriptions.len(), MAX_SOUGHT + 1);
+    assert!(worker.subscriptions.contains(&last), "it stays");
+    assert!(newcomers.iter().all(|entry| worker.subscriptions.contains(entry.id())));
+    assert_eq!(worker.subscriptions.peers().count(), MAX_DIALS + 1);
     // And one that was given up subscribes to nothing.
     let claim = ProducerDialRace::default();
     assert!(claim.give_up() && !claim.reach() && claim.give_up());

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::{FrameBatchSize, FrameRing, RingPosition, Segment, Window, small_writes::SmallWrites};
 use crate::streams::{
     frames::{self, FrameMark},
-    producer::{OnLag, group::ShareGroupFrame},
+    producer::{OnLag, share_group::ShareGroupFrame},
 };
 
 /// The largest batch, in bytes; the rest goes into the next one. A longer frame is a batch by

@@ -52,7 +52,7 @@ async fn a_ticket_that_was_renewed_is_seen_before_the_old_one_expires() {
     until(|| knows(&new)).await;
     sleep(Duration::from_secs(25)).await;
     // Both are ready: which comes first is left to chance.
-    worker.judge_expiring(worker.discovery.date().into());
+    worker.reauthorize_expiring(worker.discovery.date().into());
     assert_eq!(place.ended.try_recv(), Err(TryRecvError::Empty));
 }
 

@@ -1,4 +1,4 @@
-//! The ring, and the share groups that divide what they take from it among their members.
+//! Dispatches the ring's frames to single subscribers and to the members of share groups.
 
 use std::collections::BTreeMap;
 
@@ -6,11 +6,11 @@ use bytes::Bytes;
 
 use super::{
     OnLag,
-    group::ShareGroup,
     ring::{
         CursorId, CursorStart, FrameBatchSize, FrameRing, RingConfig, RingPosition,
         SubscriberProgress, Window,
     },
+    share_group::ShareGroup,
 };
 use crate::id::UniqueId;
 

@@ -1,20 +1,45 @@
-//! The queue of producers that wait because too many others are being dialled.
+//! Limits how many producers a consumer dials at once, and queues the others. It does no I/O.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
+
+use tokio::time::Instant;
 
 use crate::{discovery::PeerEntry, id::PeerId};
+
+/// The number of not yet reached producers that are dialled at once. The rest wait, those with the
+/// fewest attempts first. It is limited because a peer can announce any number of producers that do
+/// not exist.
+pub(super) const MAX_DIALS: usize = 256;
+/// The interval at which an unreachable producer yields to a waiting one that has also failed.
+const EXCHANGE_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The way in which the first waiting producer can be dialled.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum DialSlot {
+    Free,
+    /// The dial of this producer is to be given up and queued again.
+    Replace {
+        peer: PeerId,
+        attempts: u32,
+    },
+}
 
 /// The sort key of the queue: fewest failed attempts first, then order of arrival.
 type ProducerDialOrder = (u32, u64);
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct ProducerDialQueue {
     order: BTreeMap<ProducerDialOrder, PeerEntry>,
     turns: BTreeMap<PeerId, ProducerDialOrder>,
     arrivals: u64,
+    next_exchange: Instant,
 }
 
 impl ProducerDialQueue {
+    pub(super) fn new(now: Instant) -> Self {
+        Self { order: BTreeMap::new(), turns: BTreeMap::new(), arrivals: 0, next_exchange: now }
+    }
+
     /// Queues a producer with `tried` failed attempts.
     pub(super) fn insert(&mut self, entry: PeerEntry, tried: u32) {
         self.remove(entry.id());
@@ -50,9 +75,38 @@ impl ProducerDialQueue {
         self.remove(&peer)
     }
 
-    /// The number of attempts of the first producer.
-    pub(super) fn least_tried(&self) -> Option<u32> {
-        self.order.first_key_value().map(|((tried, _), _)| *tried)
+    /// Returns a slot for the first producer, given the running `dials` with their failed attempts,
+    /// and the number of running `probes`. At the limit, the dial with the most attempts is
+    /// replaced: at once for an untried producer, otherwise once per [`EXCHANGE_INTERVAL`].
+    pub(super) fn find_slot(
+        &mut self,
+        dials: impl Iterator<Item = (u32, PeerId)> + Clone,
+        probes: usize,
+        now: Instant,
+    ) -> Option<DialSlot> {
+        let (&(least, _), _) = self.order.first_key_value()?;
+        if dials.clone().count() + probes < MAX_DIALS {
+            return Some(DialSlot::Free);
+        }
+        let (attempts, peer) = dials.max()?;
+        if least >= attempts || least > 0 && now < self.next_exchange {
+            return None;
+        }
+        if least > 0 {
+            self.next_exchange = now + EXCHANGE_INTERVAL;
+        }
+        Some(DialSlot::Replace { peer, attempts })
+    }
+
+    /// Schedules the next exchange, if the previous one is past.
+    pub(super) fn schedule_exchange(&mut self, now: Instant) {
+        if self.next_exchange <= now {
+            self.next_exchange = now + EXCHANGE_INTERVAL;
+        }
+    }
+
+    pub(super) fn next_exchange(&self) -> Instant {
+        self.next_exchange
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -74,7 +128,7 @@ mod tests {
 
     #[test]
     fn who_was_tried_least_comes_first_and_then_who_has_waited_longest() {
-        let mut waiting = ProducerDialQueue::default();
+        let mut waiting = ProducerDialQueue::new(Instant::now());
         for (seed, tried) in [(1, 2), (2, 0), (3, 1), (4, 0), (5, 0)] {
             waiting.insert(entry(seed, 1), tried);
         }

@@ -1,0 +1,108 @@
+//! The cursors and share groups that a producer keeps for consumers that may resume.
+
+use tokio::time::Instant;
+
+use super::{permit::ConsumerKey, ring::CursorId};
+use crate::id::{PeerId, UniqueId};
+
+/// The part of the ring that a reservation keeps.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum ResumeTarget {
+    /// The cursor of one consumer.
+    Cursor(ConsumerKey, CursorId),
+    /// An empty group, and the peer of its last member.
+    Group { group: UniqueId, by: PeerId },
+}
+
+impl ResumeTarget {
+    /// Returns true if this takes one of the peer's permits, and the consumer does not resume it.
+    fn competes_with(&self, (peer, consumer): ConsumerKey, group: Option<UniqueId>) -> bool {
+        match *self {
+            Self::Cursor(key, _) => key.0 == peer && key.1 != consumer,
+            Self::Group { group: of, by } => by == peer && group != Some(of),
+        }
+    }
+}
+
+/// Reservations with their deadlines, oldest first. The caller releases the targets that it takes.
+#[derive(Debug, Default)]
+pub(super) struct ResumeReservations(Vec<(ResumeTarget, Instant)>);
+
+impl ResumeReservations {
+    /// Adds a reservation. That of a group replaces its previous one.
+    pub(super) fn insert(&mut self, target: ResumeTarget, until: Instant) {
+        if let ResumeTarget::Group { group, .. } = &target {
+            self.resume_group(group);
+        }
+        self.0.push((target, until));
+    }
+
+    /// Drops the reservation of a group that goes on.
+    pub(super) fn resume_group(&mut self, group: &UniqueId) {
+        self.0
+            .retain(|(it, _)| !matches!(it, ResumeTarget::Group { group: of, .. } if of == group));
+    }
+
+    pub(super) fn next_expiry(&self) -> Option<Instant> {
+        self.0.iter().map(|(_, until)| *until).min()
+    }
+
+    /// The number of reservations that compete with a consumer for its peer's permits.
+    pub(super) fn count_competing(&self, key: ConsumerKey, group: Option<UniqueId>) -> usize {
+        self.0.iter().filter(|(it, _)| it.competes_with(key, group)).count()
+    }
+
+    /// Takes the oldest reservation that competes with a consumer.
+    pub(super) fn take_competing(
+        &mut self,
+        key: ConsumerKey,
+        group: Option<UniqueId>,
+    ) -> Option<ResumeTarget> {
+        let oldest = self.0.iter().position(|(it, _)| it.competes_with(key, group))?;
+        Some(self.0.remove(oldest).0)
+    }
+
+    /// Takes the cursors of a consumer that has returned.
+    pub(super) fn take_cursors(&mut self, key: ConsumerKey) -> Vec<ResumeTarget> {
+        self.take(|it, _| matches!(it, ResumeTarget::Cursor(of, _) if *of == key))
+    }
+
+    pub(super) fn take_expired(&mut self, now: Instant) -> Vec<ResumeTarget> {
+        self.take(|_, until| until <= now)
+    }
+
+    pub(super) fn take_all(&mut self) -> Vec<ResumeTarget> {
+        self.take(|_, _| true)
+    }
+
+    fn take(&mut self, matches: impl Fn(&ResumeTarget, Instant) -> bool) -> Vec<ResumeTarget> {
+        self.0.extract_if(.., |(it, until)| matches(it, *until)).map(|(it, _)| it).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use iroh::SecretKey;
+
+    use super::*;
+
+    #[test]
+    fn a_consumer_competes_with_its_peers_other_reservations_oldest_first() {
+        let [peer, other] = [1, 2].map(|seed| SecretKey::from_bytes(&[seed; 32]).public());
+        let cursor = |key| ResumeTarget::Cursor(key, CursorId::new(0));
+        let (group, now) = (UniqueId::from("group"), Instant::now());
+        let later = now + Duration::from_secs(1);
+        let mut all = ResumeReservations::default();
+        all.insert(ResumeTarget::Group { group, by: other }, now);
+        all.insert(cursor((peer, 1)), later);
+        all.insert(cursor((other, 1)), now);
+        all.insert(ResumeTarget::Group { group, by: peer }, later);
+        assert_eq!(all.count_competing((peer, 2), None), 2);
+        assert_eq!(all.count_competing((peer, 1), Some(group)), 0);
+        assert_eq!(all.take_expired(now), [cursor((other, 1))]);
+        assert_eq!(all.take_competing((peer, 2), None), Some(cursor((peer, 1))));
+        assert_eq!(all.next_expiry(), Some(later));
+    }
+}
