@@ -1,5 +1,5 @@
-//! The peers that a producer, consumer, handler or caller works with: which are eligible and for how
-//! long, which are preferred, and conditions on how many there are.
+//! The peers that a producer, consumer, handler or caller works with: which are eligible and for
+//! how long, which are preferred, and conditions on how many there are.
 
 mod conditions;
 mod preference;

@@ -34,7 +34,7 @@ impl Default for ReviewTimer {
 }
 
 impl ReviewTimer {
-    /// Waits for the `earliest` expiration among the peers, or for the next review if `is_periodic`.
+    /// Waits for the `earliest` expiration of the peers, or for the next review if `is_periodic`.
     /// Peers whose access ends by the returned date are due; at a review that is
     /// [`Expiration::Never`], so all are. Cancel safe.
     pub(crate) async fn tick(

@@ -1,6 +1,6 @@
 //! The options common to the handlers and callers of a function.
 
-use std::{any::type_name, fmt, sync::Arc};
+use std::{any::type_name, sync::Arc};
 
 use crate::{
     discovery::PeerInfo,
@@ -14,14 +14,18 @@ use crate::{
 pub(super) type Validators = Vec<Arc<dyn TicketValidator>>;
 
 /// A function's id, this side's predicates, and the tickets required of each side.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, derive_more::Debug)]
 pub(super) struct Contract {
     pub(super) function_id: Option<FunctionId>,
     /// Predicates on the remote peer.
+    #[debug("{}", require.len())]
     pub(super) require: Vec<Require>,
+    #[debug("{}", of_callers.len())]
     pub(super) of_callers: Validators,
+    #[debug("{}", of_handlers.len())]
     pub(super) of_handlers: Validators,
     /// The trust zone of both.
+    #[debug(skip)]
     pub(super) zone: Option<ZoneRef>,
 }
 
@@ -66,16 +70,5 @@ impl Contract {
     /// The text that the function's id was made from, if it is known.
     pub(super) fn intent(&self) -> Option<Arc<str>> {
         self.function_id?.recent_text().map(Arc::from)
-    }
-}
-
-impl fmt::Debug for Contract {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Contract")
-            .field("function_id", &self.function_id)
-            .field("require", &self.require.len())
-            .field("of_callers", &self.of_callers.len())
-            .field("of_handlers", &self.of_handlers.len())
-            .finish()
     }
 }

@@ -2,7 +2,6 @@
 
 use std::{
     any::type_name,
-    fmt,
     future::Future,
     hash::{Hash, Hasher},
     marker::PhantomData,
@@ -16,9 +15,12 @@ use crate::{
 };
 
 /// A function that takes `Req` and returns `Res`, or its own error `E`, under a name.
+#[derive(derive_more::Debug)]
+#[doc(hidden)]
 pub struct FunctionDef<Req, Res, E = ()> {
     /// The name; `None` is one that follows from the names of request and response.
     pub function_id: Option<FunctionId>,
+    #[debug(skip)]
     types: PhantomData<fn(Req) -> Result<Res, E>>,
 }
 
@@ -61,12 +63,6 @@ impl<Req, Res, E> Eq for FunctionDef<Req, Res, E> {}
 impl<Req, Res, E> Hash for FunctionDef<Req, Res, E> {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.function_id.hash(state);
-    }
-}
-
-impl<Req, Res, E> fmt::Debug for FunctionDef<Req, Res, E> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("FunctionDef").field("function_id", &self.function_id).finish()
     }
 }
 

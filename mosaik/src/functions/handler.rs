@@ -39,11 +39,14 @@ pub enum BuilderError {
 }
 
 /// Builds a [`Handler`]; created by [`Functions::handler`].
+#[derive(derive_more::Debug)]
 #[must_use = "nothing is served before `serve`"]
 pub struct Builder<'f, Req, Res, E = ()> {
+    #[debug(skip)]
     functions: &'f Functions,
     contract: Contract,
     max_concurrent: Option<usize>,
+    #[debug(skip)]
     types: PhantomData<fn(Req) -> Result<Res, E>>,
 }
 
@@ -74,6 +77,7 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
     }
 
     /// The same as [`require_ticket`](Self::require_ticket).
+    #[doc(hidden)]
     pub fn require_caller_ticket(self, validator: impl TicketValidator) -> Self {
         self.require_ticket(validator)
     }
@@ -185,7 +189,7 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
             }),
             require: self.contract.require,
             validators: self.contract.of_callers,
-            places: self
+            permits: self
                 .max_concurrent
                 .map(|calls| Semaphore::new(calls.min(Semaphore::MAX_PERMITS))),
             stats: Stats::default(),
@@ -236,15 +240,6 @@ impl<Req, T, E> Builder<'_, Req, Streamed<T>, E> {
             });
             Ok(FunctionOutput::Stream(items.boxed()))
         })
-    }
-}
-
-impl<Req, Res, E> fmt::Debug for Builder<'_, Req, Res, E> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Builder")
-            .field("contract", &self.contract)
-            .field("max_concurrent", &self.max_concurrent)
-            .finish_non_exhaustive()
     }
 }
 

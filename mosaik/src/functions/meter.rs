@@ -34,12 +34,12 @@ pub(super) struct CallerMeter {
     function: FunctionId,
     intent: Option<Arc<str>>,
     attempts: AtomicU64,
-    answered: AtomicU64,
+    responses: AtomicU64,
 }
 
 impl CallerMeter {
     pub(super) fn new(function: FunctionId, intent: Option<Arc<str>>) -> Self {
-        Self { function, intent, attempts: AtomicU64::new(0), answered: AtomicU64::new(0) }
+        Self { function, intent, attempts: AtomicU64::new(0), responses: AtomicU64::new(0) }
     }
 
     /// Counts an attempt to call a handler.
@@ -48,8 +48,8 @@ impl CallerMeter {
     }
 
     /// Counts a response.
-    pub(super) fn answered(&self) {
-        self.answered.fetch_add(1, Ordering::Relaxed);
+    pub(super) fn count_response(&self) {
+        self.responses.fetch_add(1, Ordering::Relaxed);
     }
 }
 
@@ -59,8 +59,8 @@ impl Metered for CallerMeter {
     }
 
     fn sample(&self, sample: &mut Sample) {
-        let Self { function, attempts, answered, .. } = self;
+        let Self { function, attempts, responses, .. } = self;
         sample.of(*function, &telemetry::CALL_ATTEMPTS, attempts.load(Ordering::Relaxed));
-        sample.of(*function, &telemetry::CALLS_ANSWERED, answered.load(Ordering::Relaxed));
+        sample.of(*function, &telemetry::CALLS_ANSWERED, responses.load(Ordering::Relaxed));
     }
 }

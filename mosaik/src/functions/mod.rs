@@ -129,7 +129,7 @@ impl Functions {
                 if let Some(registry) = known.upgrade() {
                     let caller = link.peer();
                     let exchange = Exchange::new(StreamKind::Call, link, (send, recv));
-                    registry.answer(&caller, exchange).await;
+                    registry.handle_call(&caller, exchange).await;
                 }
             }
         });
@@ -164,6 +164,7 @@ impl Functions {
     }
 
     /// Begins to build a handler of this function.
+    #[doc(hidden)]
     pub fn handler_of<Req, Res, E>(
         &self,
         function: FunctionDef<Req, Res, E>,
@@ -178,6 +179,7 @@ impl Functions {
     }
 
     /// Begins to build a caller of this function.
+    #[doc(hidden)]
     pub fn caller_of<Req, Res, E>(
         &self,
         function: FunctionDef<Req, Res, E>,

@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
     sync::{
-        Arc, MutexGuard,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -85,12 +85,8 @@ impl FunctionRegistry {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<ServedFunction>>> {
-        self.services.lock()
-    }
-
     pub(super) fn served(&self) -> BTreeSet<FunctionId> {
-        self.lock().values().map(|service| service.id).collect()
+        self.services.lock().values().map(|service| service.id).collect()
     }
 
     pub(super) fn has_served(&self) -> bool {
@@ -98,13 +94,13 @@ impl FunctionRegistry {
     }
 
     pub(super) fn services(&self) -> Vec<Arc<ServedFunction>> {
-        self.lock().values().cloned().collect()
+        self.services.lock().values().cloned().collect()
     }
 
     /// Serves a function from now on. False if it is served already.
     pub(super) fn insert(&self, service: Arc<ServedFunction>) -> bool {
         self.has_served.store(true, Ordering::Relaxed);
-        let mut all = self.lock();
+        let mut all = self.services.lock();
         let prefix = prefix(&service.id);
         let is_free = !all.contains_key(&prefix);
         if is_free {
@@ -114,11 +110,11 @@ impl FunctionRegistry {
     }
 
     pub(super) fn remove(&self, id: &FunctionId) {
-        self.lock().remove(&prefix(id));
+        self.services.lock().remove(&prefix(id));
     }
 
     /// Answers one call.
-    pub(super) async fn answer(&self, caller: &PeerId, exchange: Exchange) {
+    pub(super) async fn handle_call(&self, caller: &PeerId, exchange: Exchange) {
         if let Err(error) = self.serve(caller, exchange).await {
             tracing::debug!(peer = %caller.fmt_short(), %error, "a call was not answered");
         }
@@ -157,8 +153,8 @@ impl FunctionRegistry {
             return Box::pin(exchange.respond(types, Instant::now() + ARRIVAL)).await;
         }
         // The permit is held until all is sent, the memory until the function returns.
-        let place = service.places.as_ref().map(Semaphore::try_acquire).transpose();
-        let (Ok(_place), Some(room)) = (place, self.budget.reserve(caller, length)) else {
+        let permit = service.permits.as_ref().map(Semaphore::try_acquire).transpose();
+        let (Ok(_permit), Some(reservation)) = (permit, self.budget.reserve(caller, length)) else {
             return refuse(exchange, CloseReason::HandlerBusy);
         };
         if length > SHORT_BYTES {
@@ -172,10 +168,13 @@ impl FunctionRegistry {
         };
         let span = spans::serve(&service.name, &self.ids.with_peer(caller), context.trace.as_ref());
         if span.is_disabled() && context.trace.is_none() {
-            return self.respond(caller, exchange, (&service, until, room), request, context).await;
+            return self
+                .respond(caller, exchange, (&service, until, reservation), request, context)
+                .await;
         }
         let parent = context.trace.clone();
-        let response = self.respond(caller, exchange, (&service, until, room), request, context);
+        let response =
+            self.respond(caller, exchange, (&service, until, reservation), request, context);
         // Boxed, like the streaming path, to keep the future small: most calls need neither.
         Box::pin(trace::continue_in(span, parent, response)).await
     }
@@ -185,7 +184,7 @@ impl FunctionRegistry {
         &self,
         caller: &PeerId,
         mut exchange: Exchange,
-        (service, until, room): (&ServedFunction, Expiration, RequestReservation<'_>),
+        (service, until, reservation): (&ServedFunction, Expiration, RequestReservation<'_>),
         request: Bytes,
         context: CallContext,
     ) -> Result<(), RequestError> {
@@ -203,7 +202,7 @@ impl FunctionRegistry {
                 () = access => Err(CloseReason::NotAllowed),
             },
         };
-        drop(room);
+        drop(reservation);
         match served {
             Ok(FunctionOutput::Response(response)) => {
                 working.is_served = true;
@@ -236,9 +235,10 @@ impl FunctionRegistry {
         let work = self.shutdown.admit().ok_or(CloseReason::FunctionNotFound)?;
         let known = self.discovery.catalog().get(caller).cloned();
         let caller = known.ok_or(CloseReason::UnknownPeer)?;
-        let service = self.lock().get(&function).cloned().ok_or(CloseReason::FunctionNotFound)?;
+        let service =
+            self.services.lock().get(&function).cloned().ok_or(CloseReason::FunctionNotFound)?;
         let has_same_types = prefix(&service.types) == types;
-        let until = self.judge(&caller, &service)?;
+        let until = self.authorize(&caller, &service)?;
         let left = LONGEST.min(Duration::from_millis(wait_ms));
         let trace = trace.and_then(TraceContext::checked);
         let context = CallContext { caller, deadline: Instant::now() + left, trace };
@@ -246,7 +246,7 @@ impl FunctionRegistry {
     }
 
     /// Checks that a peer may call, and returns when its access expires.
-    fn judge(
+    fn authorize(
         &self,
         caller: &PeerEntry,
         service: &ServedFunction,

@@ -57,7 +57,7 @@ pub(super) struct ServedFunction {
     pub(super) require: Vec<Require>,
     pub(super) validators: Validators,
     /// Permits for concurrent calls; `None` if unlimited.
-    pub(super) places: Option<Semaphore>,
+    pub(super) permits: Option<Semaphore>,
     pub(super) stats: Stats,
     /// Cancelled when the handler is dropped.
     pub(super) closing: CancellationToken,

@@ -1,6 +1,6 @@
 //! Awaitable conditions on the handlers of a function.
 
-use std::{fmt, future::Future};
+use std::future::Future;
 
 use crate::eligibility;
 
@@ -9,7 +9,8 @@ use crate::eligibility;
 pub use crate::eligibility::Conditions as HandlerConditions;
 
 /// Awaitable conditions of a caller. Cheap to clone.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("{_0:?}")]
 pub struct When(eligibility::When);
 
 impl When {
@@ -46,11 +47,5 @@ impl When {
     #[must_use]
     pub fn unavailable(&self) -> HandlerConditions {
         self.0.unsubscribed()
-    }
-}
-
-impl fmt::Debug for When {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("When").field("is_online", &self.is_online()).finish_non_exhaustive()
     }
 }

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use crate::discovery::Discovery;
 
 /// The time without a peer after which that is logged, once.
-const PATIENCE: Duration = Duration::from_secs(5);
+const LOG_AFTER: Duration = Duration::from_secs(5);
 
 /// Tracks whether one end of a stream has peers. It logs at most twice: before the first peer
 /// connects, and after all have left.
@@ -36,7 +36,7 @@ enum PeerPresence {
 impl PeerAbsenceLog {
     /// Starts the timer. `others` is the role of the peers, in the singular.
     pub(super) fn new(stream: Arc<str>, others: &'static str) -> Self {
-        Self { stream, others, due: Some(Instant::now() + PATIENCE), phase: PeerPresence::Before }
+        Self { stream, others, due: Some(Instant::now() + LOG_AFTER), phase: PeerPresence::Before }
     }
 
     /// Updates the number of connected peers.
@@ -45,7 +45,7 @@ impl PeerAbsenceLog {
             PeerPresence::Known => {}
             _ if present > 0 => (self.phase, self.due) = (PeerPresence::Together, None),
             PeerPresence::Together => {
-                (self.phase, self.due) = (PeerPresence::After, Some(Instant::now() + PATIENCE));
+                (self.phase, self.due) = (PeerPresence::After, Some(Instant::now() + LOG_AFTER));
             }
             PeerPresence::Before | PeerPresence::After => {}
         }
@@ -71,7 +71,7 @@ impl PeerAbsenceLog {
         }
         let (nodes, network) = (discovery.catalog().peers_count(), discovery.network_name());
         let is = if nodes == 1 { "node" } else { "nodes" };
-        let way_out = match nodes {
+        let remedy = match nodes {
             // A peer has connected before, so the configuration is right.
             _ if since != "yet" => "",
             0 => {
@@ -81,7 +81,7 @@ impl PeerAbsenceLog {
             _ => ": the stream's name must be the same at both ends",
         };
         tracing::info!(
-            "\"{stream}\" has no {others} {since} ({nodes} other {is} in \"{network}\"){way_out}"
+            "\"{stream}\" has no {others} {since} ({nodes} other {is} in \"{network}\"){remedy}"
         );
     }
 
@@ -101,31 +101,31 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn it_is_said_once_before_and_once_after() {
-        let mut alone = PeerAbsenceLog::new("stream".into(), "producer");
-        let due = |alone: &PeerAbsenceLog| alone.due().map(|due| due - Instant::now());
-        assert_eq!(due(&alone), Some(PATIENCE));
-        alone.set_peers(0);
-        advance(PATIENCE / 2).await;
-        assert_eq!(due(&alone), Some(PATIENCE / 2));
-        alone.close();
-        alone.set_peers(0);
-        assert_eq!(due(&alone), None);
-        alone.set_peers(1);
-        assert_eq!(due(&alone), None);
-        alone.set_peers(0);
-        advance(PATIENCE / 2).await;
-        alone.set_peers(0);
-        assert_eq!(due(&alone), Some(PATIENCE / 2));
+    async fn absence_is_logged_once_before_and_once_after_peers() {
+        let mut absence = PeerAbsenceLog::new("stream".into(), "producer");
+        let due = |absence: &PeerAbsenceLog| absence.due().map(|due| due - Instant::now());
+        assert_eq!(due(&absence), Some(LOG_AFTER));
+        absence.set_peers(0);
+        advance(LOG_AFTER / 2).await;
+        assert_eq!(due(&absence), Some(LOG_AFTER / 2));
+        absence.close();
+        absence.set_peers(0);
+        assert_eq!(due(&absence), None);
+        absence.set_peers(1);
+        assert_eq!(due(&absence), None);
+        absence.set_peers(0);
+        advance(LOG_AFTER / 2).await;
+        absence.set_peers(0);
+        assert_eq!(due(&absence), Some(LOG_AFTER / 2));
         // They are back in time.
-        alone.set_peers(1);
-        assert_eq!(due(&alone), None);
-        alone.set_peers(0);
-        assert_eq!(due(&alone), Some(PATIENCE));
-        alone.close();
+        absence.set_peers(1);
+        assert_eq!(due(&absence), None);
+        absence.set_peers(0);
+        assert_eq!(due(&absence), Some(LOG_AFTER));
+        absence.close();
         for present in [1, 0, 1, 0] {
-            alone.set_peers(present);
-            assert_eq!(due(&alone), None);
+            absence.set_peers(present);
+            assert_eq!(due(&absence), None);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Encodes and decodes the datums of one stream. The codec is chosen when the stream is named.
+//! Encodes and decodes the items of one stream. The codec is chosen when the stream is named.
 
 use std::{
     borrow::Cow,
@@ -20,8 +20,9 @@ use crate::{
     system::tasks::panic_text,
 };
 
-/// A failure to encode or decode a datum. Cheap to clone; compared by its text.
-#[derive(Clone)]
+/// A failure to encode or decode an item. Cheap to clone; compared by its text.
+#[derive(Clone, derive_more::Debug)]
+#[debug("{_0:?}")]
 pub struct CodecError(Arc<dyn Error + Send + Sync>);
 
 impl CodecError {
@@ -33,12 +34,6 @@ impl CodecError {
     #[must_use]
     pub fn get_ref(&self) -> &(dyn Error + Send + Sync + 'static) {
         &*self.0
-    }
-}
-
-impl fmt::Debug for CodecError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(&self.0, f)
     }
 }
 
@@ -62,12 +57,12 @@ impl PartialEq for CodecError {
 
 impl Eq for CodecError {}
 
-/// The type's own code panicked while it read a datum.
+/// The type's own code panicked while it read an item.
 #[derive(Debug, thiserror::Error)]
 #[error("the type panicked: {0}")]
 struct DecodePanic(String);
 
-/// Runs a type's own decoding. A panic refuses the datum, as an error does.
+/// Runs a type's own decoding. A panic refuses the item, as an error does.
 fn guarded<D>(decode: impl FnOnce() -> Result<D, CodecError>) -> Result<D, CodecError> {
     catch_unwind(AssertUnwindSafe(decode))
         .unwrap_or_else(|panic| Err(CodecError::new(DecodePanic(panic_text(&*panic).to_owned()))))
@@ -133,7 +128,7 @@ impl<D> Codec<D> {
         Self { zone, ..self }
     }
 
-    /// Appends a datum to the buffer; on an error the buffer is as it was.
+    /// Appends an item to the buffer; on an error the buffer is as it was.
     #[inline]
     pub(super) fn encode(&self, datum: &D, buf: &mut BytesMut) -> Result<(), CodecError> {
         sealed::within(self.zone, || (self.encode)(datum, buf))

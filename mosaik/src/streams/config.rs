@@ -1,7 +1,6 @@
 //! Network-wide defaults for streams.
 
 use std::{
-    fmt,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::Arc,
     time::Duration,
@@ -20,13 +19,14 @@ pub(super) const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 
 /// Defaults for streams, which their builders can override. Made by [`Config::builder`].
-#[derive(Clone, Default)]
+#[derive(Clone, Default, derive_more::Debug)]
 #[non_exhaustive]
 pub struct Config {
     /// The pauses between a consumer's attempts to reach a producer that is in the catalog.
     ///
     /// Default `None`: exponential from 100 ms to 30 s, each varied at random by up to a half. A
     /// consumer never gives up: a backoff that ends goes on with 30 s, which is also the longest.
+    #[debug("{:?}", if backoff.is_some() { "set" } else { "default" })]
     pub backoff: Option<BackoffFactory>,
 }
 
@@ -34,13 +34,6 @@ impl Config {
     /// Starts from the defaults.
     pub fn builder() -> ConfigBuilder {
         ConfigBuilder::default()
-    }
-}
-
-impl fmt::Debug for Config {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let backoff = if self.backoff.is_some() { "set" } else { "default" };
-        f.debug_struct("Config").field("backoff", &backoff).finish()
     }
 }
 
@@ -92,9 +85,13 @@ pub(super) fn factory<B: BackoffBuilder + Clone + 'static>(backoff: B) -> Backof
 }
 
 /// The pauses of one subscription.
+#[derive(derive_more::Debug)]
 pub(super) struct Pauses {
+    #[debug(skip)]
     factory: Option<BackoffFactory>,
+    #[debug(skip)]
     random: Random,
+    #[debug(skip)]
     current: Option<Box<dyn Backoff>>,
     default: util::backoff::Backoff,
 }
@@ -126,12 +123,6 @@ impl Pauses {
     pub(super) fn reset(&mut self) {
         self.current = None;
         self.default.reset();
-    }
-}
-
-impl fmt::Debug for Pauses {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Pauses").field("next", &self.next).finish_non_exhaustive()
     }
 }
 

@@ -1,10 +1,10 @@
-//! A consumer's filter on the datums of a stream.
+//! A consumer's filter on the items of a stream.
 
 use serde::{Deserialize, Serialize};
 
 use crate::schema::Datum;
 
-/// Selects the datums of a stream that a consumer wants. At present it always selects all.
+/// Selects the items of a stream that a consumer wants. At present it always selects all.
 ///
 /// It travels in the subscription, so that a later version can have conditions that the producer
 /// applies before anything is sent.
@@ -14,7 +14,7 @@ use crate::schema::Datum;
 pub struct Criteria {}
 
 impl Criteria {
-    /// Returns true if the consumer wants this datum, which at present it always does.
+    /// Returns true if the consumer wants this item, which at present it always does.
     #[must_use]
     pub const fn matches<D: Datum>(&self, _datum: &D) -> bool {
         true

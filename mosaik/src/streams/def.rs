@@ -11,6 +11,7 @@ use super::{consumer, producer};
 use crate::{id::StreamId, network::Network, schema::Datum};
 
 /// A stream of `T`, under its own name or another one.
+#[doc(hidden)]
 pub struct StreamDef<T> {
     /// The name; `None` is the type's own.
     pub stream_id: Option<StreamId>,
@@ -18,6 +19,7 @@ pub struct StreamDef<T> {
 }
 
 /// The producing end of a stream of `T`.
+#[doc(hidden)]
 pub struct ProducerDef<T> {
     /// The name; `None` is the type's own.
     pub stream_id: Option<StreamId>,
@@ -25,6 +27,7 @@ pub struct ProducerDef<T> {
 }
 
 /// The consuming end of a stream of `T`.
+#[doc(hidden)]
 pub struct ConsumerDef<T> {
     /// The name; `None` is the type's own.
     pub stream_id: Option<StreamId>,

@@ -57,8 +57,8 @@ pub enum SubscribeError {
     /// [`Event::Gap`](crate::streams::consumer::Event::Gap).
     #[error("the producer did not wait any longer")]
     TooSlow,
-    /// The producer's data are not a series of datums, or none of the first 16 could be decoded:
-    /// it sends another type. Tried again when its record changes, or after 30 s. A single datum
+    /// The producer's data are not a series of items, or none of the first 16 could be decoded:
+    /// it sends another type. Tried again when its record changes, or after 30 s. A single item
     /// that cannot be decoded is an
     /// [`Event::Undecodable`](crate::streams::consumer::Event::Undecodable).
     #[error("a datum could not be decoded: {0}")]

@@ -1,5 +1,5 @@
-//! Framing of a data stream: each datum is a varint length followed by its encoding. Marks between
-//! datums carry information that applies at exactly that position.
+//! Framing of a data stream: each item is a varint length followed by its encoding. Marks between
+//! items carry information that applies at exactly that position.
 //!
 //! The reader splits frames in place from the chunks that arrive and copies only those that
 //! straddle two of them.
@@ -9,9 +9,9 @@ use thiserror::Error;
 
 use crate::schema::varint::{self, VarintError};
 
-/// The largest encoded datum, in bytes: 16 MiB. Sending a larger one fails and returns the datum.
-pub(crate) const MAX_DATUM_BYTES: usize = 16 * 1024 * 1024;
-/// The longest length prefix: four groups of seven bits hold [`MAX_DATUM_BYTES`].
+/// The largest encoded item, in bytes: 16 MiB. Sending a larger one fails and returns the item.
+pub(crate) const MAX_ITEM_BYTES: usize = 16 * 1024 * 1024;
+/// The longest length prefix: four groups of seven bits hold [`MAX_ITEM_BYTES`].
 pub(super) const MAX_PREFIX: usize = 4;
 /// Chunks read at once. The number starts low to keep an idle subscription small, and grows to 64
 /// (about 90 KiB with packets of 1.4 KiB) while reads fill them all.
@@ -26,12 +26,12 @@ const MARK_LENGTH: usize = (1 << (7 * MAX_PREFIX)) - 1;
 /// The length of a mark's body: one byte for its kind and eight for a number.
 const MARK_BODY: usize = 9;
 
-/// An in-band notice between two datums.
+/// An in-band notice between two items.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FrameMark {
-    /// This many datums were dropped at this position.
+    /// This many items were dropped at this position.
     Skipped(u64),
-    /// This many of the following datums were first given to another member of the share group.
+    /// This many of the following items were first given to another member of the share group.
     Redelivered(u64),
     /// Something that this version does not know.
     Unknown,
@@ -68,14 +68,14 @@ impl FrameMark {
 /// One frame of a data stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DataFrame<'a> {
-    Datum(&'a [u8]),
+    Item(&'a [u8]),
     Mark(FrameMark),
 }
 
 impl<'a> DataFrame<'a> {
     #[inline]
     fn new(head: FramePrefix, body: &'a [u8]) -> Self {
-        if head.is_mark { Self::Mark(FrameMark::decode(body)) } else { Self::Datum(body) }
+        if head.is_mark { Self::Mark(FrameMark::decode(body)) } else { Self::Item(body) }
     }
 }
 
@@ -108,7 +108,7 @@ pub(super) fn lengths(bytes: &[u8]) -> impl Iterator<Item = (usize, usize)> {
 /// Bytes that are not frames; nothing after them can be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub(super) enum FrameError {
-    #[error("a frame is longer than {MAX_DATUM_BYTES} bytes")]
+    #[error("a frame is longer than {MAX_ITEM_BYTES} bytes")]
     TooLong,
     #[error("the stream ended in the middle of a frame")]
     Truncated,
@@ -143,7 +143,7 @@ fn read_long_prefix(bytes: &[u8]) -> Result<Option<FramePrefix>, FrameError> {
         Err(_) => return Err(FrameError::TooLong),
     };
     match length {
-        0..=MAX_DATUM_BYTES => Ok(Some(FramePrefix { length, prefix, is_mark: false })),
+        0..=MAX_ITEM_BYTES => Ok(Some(FramePrefix { length, prefix, is_mark: false })),
         MARK_LENGTH => Ok(Some(FramePrefix { length: MARK_BODY, prefix, is_mark: true })),
         _ => Err(FrameError::TooLong),
     }
@@ -182,7 +182,7 @@ impl Splitter {
     }
 
     /// The buffers for the next read. Call it only after [`Splitter::next`] has returned `None`.
-    pub(super) fn room(&mut self) -> &mut [Bytes] {
+    pub(super) fn buffers(&mut self) -> &mut [Bytes] {
         debug_assert!(self.is_empty(), "unread chunks would be lost");
         if self.filled == self.chunks.len() {
             let more = (self.filled * 4).clamp(FIRST_CHUNKS, CHUNKS);
@@ -191,7 +191,7 @@ impl Splitter {
         &mut self.chunks
     }
 
-    /// Records that `chunks` buffers of [`Splitter::room`] were filled. Returns how many of them
+    /// Records that `chunks` buffers of [`Splitter::buffers`] were filled. Returns how many of them
     /// are shorter than `short` bytes.
     pub(super) fn filled(&mut self, chunks: usize, short: usize) -> usize {
         self.filled = chunks.min(self.chunks.len());
@@ -236,7 +236,7 @@ impl Splitter {
     }
 
     /// Reserves memory for the rest of the partial frame, so that it is not copied as it grows.
-    pub(super) fn make_room(&mut self, length: usize) {
+    pub(super) fn reserve(&mut self, length: usize) {
         self.carry.reserve_exact((MAX_PREFIX + length).saturating_sub(self.carry.len()));
     }
 
@@ -312,7 +312,7 @@ mod tests {
         let mut chunks = chunks.iter();
         while chunks.len() > 0 {
             let mut filled = 0;
-            for slot in splitter.room() {
+            for slot in splitter.buffers() {
                 let Some(chunk) = chunks.next() else { break };
                 *slot = Bytes::from(chunk.clone());
                 filled += 1;
@@ -320,7 +320,7 @@ mod tests {
             splitter.filled(filled, 0);
             while let Some(item) = splitter.next()? {
                 out.push(match item {
-                    DataFrame::Datum(frame) => frame.to_vec(),
+                    DataFrame::Item(frame) => frame.to_vec(),
                     DataFrame::Mark(mark) => format!("{mark:?}").into_bytes(),
                 });
             }
@@ -331,7 +331,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn frames_come_out_as_they_went_in_however_they_are_cut(
+        fn frames_round_trip_in_any_chunking(
             bodies in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..300), 0..40),
             cut in 1usize..400,
         ) {
@@ -340,14 +340,14 @@ mod tests {
         }
 
         #[test]
-        fn no_bytes_make_it_panic(
+        fn splitter_never_panics(
             chunks in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..20), 0..20),
         ) {
             let _ = split(&chunks);
         }
 
         #[test]
-        fn a_prefix_is_read_as_it_was_written(length in 0..=MAX_DATUM_BYTES) {
+        fn prefix_round_trips(length in 0..=MAX_ITEM_BYTES) {
             let (bytes, used) = prefix(length);
             let head = FramePrefix { length, prefix: used, is_mark: false };
             prop_assert_eq!(read_prefix(&bytes[..used]), Ok(Some(head)));
@@ -357,14 +357,14 @@ mod tests {
 
     #[test]
     fn a_length_over_the_limit_is_refused_before_anything_is_kept() {
-        let (bytes, used) = prefix(MAX_DATUM_BYTES + 1);
+        let (bytes, used) = prefix(MAX_ITEM_BYTES + 1);
         assert_eq!(split(&[bytes[..used].to_vec()]), Err(FrameError::TooLong));
         assert_eq!(split(&[vec![0xff; 9]]), Err(FrameError::TooLong));
     }
 
     proptest! {
         #[test]
-        fn marks_come_out_where_they_went_in(cut in 1usize..20, number: u64) {
+        fn marks_keep_their_position(cut in 1usize..20, number: u64) {
             let marks =
                 [FrameMark::Skipped(number), FrameMark::Redelivered(number), FrameMark::Unknown];
             let (mut sent, mut expected) = (Vec::new(), Vec::new());

@@ -40,13 +40,13 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         From::At(StreamOffset { epoch: u64::MAX, next: 9 }),
         None,
     )));
-    let words = Decoder::new("streams/word", |bytes| {
+    let acknowledgements = Decoder::new("streams/word", |bytes| {
         schema::decode_prefix::<ConsumerMessage>(bytes).is_ok()
     })
     .sample(encoded(&ConsumerMessage::Taken(u64::MAX)))
     .sample(encoded(&ConsumerMessage::Held { complete: true }));
     let mismatch = StreamTypeMismatch { producer: id, consumer: id, schema: Some(vec![1; 30]) };
-    let answers = Decoder::new("streams/answer", |bytes| {
+    let responses = Decoder::new("streams/answer", |bytes| {
         schema::decode_prefix::<ProducerMessage>(bytes).is_ok()
     })
     .sample(encoded(&ProducerMessage::Accepted(StreamOffset { epoch: u64::MAX, next: 7 })))
@@ -77,15 +77,15 @@ pub(crate) fn decoders() -> Vec<Decoder> {
             [at(u64::MAX), framed(&[1]), self::marked(&[FrameMark::Skipped(u64::MAX)])].concat(),
         )
         .sample([at(1), self::marked(&[FrameMark::Redelivered(u64::MAX)])].concat());
-    vec![subscriptions, requests, words, answers, datums, positions]
+    vec![subscriptions, requests, acknowledgements, responses, datums, positions]
 }
 
-/// Marks, and a datum after each.
+/// Marks, and an item after each.
 fn marked(marks: &[FrameMark]) -> Vec<u8> {
     marks.iter().flat_map(|mark| [&mark.encode()[..], &framed(&[2])].concat()).collect()
 }
 
-/// Applies a producer's start position, datums and marks to a consumer's position.
+/// Applies a producer's start position, items and marks to a consumer's position.
 fn stand(bytes: &[u8]) -> bool {
     let Some((next, rest)) = bytes.split_first_chunk() else { return false };
     // The number 0 stands for a share group.
@@ -93,9 +93,9 @@ fn stand(bytes: &[u8]) -> bool {
     let mut position = ConsumerPosition::new(next.map(|next| StreamOffset { epoch: 1, next }));
     position.follow(StreamOffset { epoch: 1, next: 5 });
     split_with(rest, |item| match item {
-        DataFrame::Datum(_) if position.has_next() => position.pass_over(),
-        DataFrame::Datum(_) => drop(position.take()),
-        DataFrame::Mark(mark) => drop(position.heed(mark)),
+        DataFrame::Item(_) if position.has_next() => position.skip_duplicate(),
+        DataFrame::Item(_) => drop(position.take()),
+        DataFrame::Mark(mark) => drop(position.apply_mark(mark)),
     })
 }
 
@@ -119,8 +119,8 @@ fn split_with(bytes: &[u8], mut take: impl FnMut(DataFrame<'_>)) -> bool {
     let mut splitter = Splitter::new();
     let mut chunks = bytes.chunks(size).map(Bytes::copy_from_slice).peekable();
     while chunks.peek().is_some() {
-        let room = splitter.room();
-        let filled = room.iter_mut().zip(&mut chunks).map(|(slot, chunk)| *slot = chunk).count();
+        let buffers = splitter.buffers();
+        let filled = buffers.iter_mut().zip(&mut chunks).map(|(slot, chunk)| *slot = chunk).count();
         splitter.filled(filled, 100);
         loop {
             match splitter.next() {

@@ -15,7 +15,7 @@ use tokio_util::{
 };
 
 /// The longest time that a stopping node waits for consumers that report progress, unless the
-/// departure window is longer. Datums that they have not received by then are lost.
+/// departure window is longer. Items that they have not received by then are lost.
 const DEPART_WITHIN: Duration = Duration::from_secs(3);
 
 /// The departure of a node, as its producers see it. Clones share it.

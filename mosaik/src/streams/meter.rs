@@ -35,7 +35,7 @@ impl Metered for UnservedMeter {
 pub(super) struct ProducerMeter {
     stream: StreamId,
     intent: Option<Arc<str>>,
-    /// Datums taken from the ring for subscribers. Counted under the lock of the ring.
+    /// Items taken from the ring for subscribers. Counted under the lock of the ring.
     pub(super) sent: Stats,
     dropped: AtomicU64,
     /// Messages about subscriptions that were not understood.
@@ -59,7 +59,7 @@ impl ProducerMeter {
         }
     }
 
-    /// Sets the total number of datums not sent to lagging consumers.
+    /// Sets the total number of items not sent to lagging consumers.
     pub(super) fn dropped(&self, total: u64) {
         self.dropped.store(total, Ordering::Relaxed);
     }
@@ -115,7 +115,7 @@ pub(super) struct ConsumerMeter {
     undecodable: AtomicU64,
     /// Messages about subscriptions that were not understood.
     pub(super) unknown: AtomicU64,
-    /// Datums handed to the application. Counted under the lock of the reader.
+    /// Items handed to the application. Counted under the lock of the reader.
     pub(super) received: Stats,
     producers: AtomicUsize,
 }

@@ -1,7 +1,7 @@
 //! Typed publish and subscribe: producers announce a stream, consumers find and follow it.
 //!
 //! A stream is known by an id, which comes from the name in `#[mosaik::stream("some.name")]` or is
-//! given to a builder. Every consumer gets every datum of every producer, in the order of each
+//! given to a builder. Every consumer gets every item of every producer, in the order of each
 //! producer, at the speed of the slowest: see [`Producer`] for backpressure.
 //!
 //! A producer is online when a consumer is subscribed:
@@ -146,7 +146,7 @@ impl Streams {
         // The transport never drops its handlers: a strong reference would form a cycle.
         let known = Arc::downgrade(&registry);
         transport.serve(StreamKind::Subscribe, move |link, send, recv| {
-            serve::answer(known.clone(), link, send, recv)
+            serve::handle_request(known.clone(), link, send, recv)
         });
         Self(Arc::new(StreamsState {
             transport,
@@ -178,6 +178,7 @@ impl Streams {
     }
 
     /// Begins to build the producer of a stream that was defined elsewhere.
+    #[doc(hidden)]
     pub fn producer_of<D: Datum>(
         &self,
         stream: StreamDef<D>,
@@ -197,6 +198,7 @@ impl Streams {
     }
 
     /// Begins to build the consumer of a stream that was defined elsewhere.
+    #[doc(hidden)]
     pub fn consumer_of<D: Datum>(
         &self,
         stream: StreamDef<D>,
@@ -229,7 +231,7 @@ impl Streams {
         self.0.consumed.reports(declarations)
     }
 
-    /// Returns a tap for up to `capacity` datums, if this node produces the stream.
+    /// Returns a tap for up to `capacity` items, if this node produces the stream.
     pub(crate) fn tap(&self, stream: &StreamId, capacity: usize) -> Option<ProducerTap> {
         Some(ProducerTap::new(self.0.registry.get(stream)?, capacity))
     }

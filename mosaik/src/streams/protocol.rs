@@ -28,9 +28,9 @@ pub(super) const MESSAGE_LIMIT: usize = 4096;
 /// the differing field.
 const SCHEMA_LIMIT: usize = 64 * 1024;
 /// The largest message of a producer, in bytes.
-pub(super) const ANSWER_LIMIT: usize = SCHEMA_LIMIT + 1024;
+pub(super) const RESPONSE_LIMIT: usize = SCHEMA_LIMIT + 1024;
 
-/// A position in a producer's stream: `next` datums of the run `epoch` precede it.
+/// A position in a producer's stream: `next` items of the run `epoch` precede it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct StreamOffset {
     pub(super) epoch: u64,
@@ -40,11 +40,11 @@ pub(super) struct StreamOffset {
 /// The requested start of a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum From {
-    /// The datums retained for late consumers.
+    /// The items retained for late consumers.
     Retained,
-    /// The datum at this position, or the first later one that is still buffered.
+    /// The item at this position, or the first later one that is still buffered.
     At(StreamOffset),
-    /// The next datum sent.
+    /// The next item sent.
     Live,
 }
 
@@ -68,8 +68,8 @@ pub(super) struct Subscribe {
 /// The consumer's later messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum ConsumerMessage {
-    /// The application has taken all datums before this number. In a share group: the count of
-    /// datums that this member has taken.
+    /// The application has taken all items before this number. In a share group: the count of
+    /// items that this member has taken.
     Taken(u64),
     /// After [`ProducerMessage::Closing`]: the consumer has taken data into memory; all of them if
     /// `complete`. Then the producer's node may stop.
@@ -87,7 +87,7 @@ pub(super) enum ProducerMessage {
     AskAgain,
     /// The subscription is over; the number of a [`CloseReason`].
     Ended { code: u32 },
-    /// Only datums already queued for the consumer follow; it should buffer them in memory.
+    /// Only items already queued for the consumer follow; it should buffer them in memory.
     Closing,
 }
 
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_come_out_as_they_went_in_and_are_small() {
+    fn messages_round_trip_and_are_small() {
         let bytes = schema::encode(&subscribe()).unwrap();
         assert!(bytes.len() < MESSAGE_LIMIT);
         assert_eq!(read_request(&bytes), Ok(subscribe()));
@@ -181,19 +181,19 @@ mod tests {
         let refusal =
             ProducerMessage::Refused(SubscribeRefusal::mismatch(&schema_of::<(u8, String)>(), id));
         let bytes = schema::encode(&refusal).unwrap();
-        assert!(bytes.len() < ANSWER_LIMIT);
+        assert!(bytes.len() < RESPONSE_LIMIT);
         assert_eq!(schema::decode::<ProducerMessage>(&bytes), Ok(refusal));
     }
 
     #[test]
-    fn fields_that_a_later_version_appends_are_passed_over() {
+    fn appended_fields_are_ignored() {
         let mut bytes = schema::encode(&subscribe()).unwrap().to_vec();
         bytes.extend([1, 2, 3]);
         assert_eq!(read_request(&bytes), Ok(subscribe()));
     }
 
     #[test]
-    fn another_version_is_told_so_and_garbage_too() {
+    fn other_versions_and_garbage_are_refused() {
         let newer = schema::encode(&(VERSION + 1, "whatever")).unwrap();
         assert_eq!(read_request(&newer), Err(CloseReason::UnsupportedVersion));
         let garbage = schema::encode(&(VERSION, "whatever")).unwrap();
@@ -202,7 +202,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_make_the_decoders_panic(bytes in prop::collection::vec(any::<u8>(), 0..100)) {
+        fn decoders_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..100)) {
             let _ = read_request(&bytes);
             let _ = schema::decode_prefix::<ConsumerMessage>(&bytes);
             let _ = schema::decode_prefix::<ProducerMessage>(&bytes);

@@ -5,7 +5,7 @@ use std::{
     collections::BTreeMap,
     fmt,
     sync::{
-        Arc, MutexGuard, Weak,
+        Arc, Weak,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -108,7 +108,7 @@ impl Registration {
     /// Stops announcing the stream, unless a newer producer has registered it.
     pub(super) fn end(self) {
         let Some(registry) = self.registry.upgrade() else { return };
-        let mut producers = registry.lock();
+        let mut producers = registry.producers.lock();
         let registered = producers.0.get(&self.stream);
         if registered.is_some_and(|registered| registered.number == self.number) {
             producers.0.remove(&self.stream);
@@ -121,7 +121,9 @@ impl Registration {
 
 impl fmt::Debug for ProducerRegistry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Registry").field("producers", &self.lock().0).finish_non_exhaustive()
+        f.debug_struct("Registry")
+            .field("producers", &self.producers.lock().0)
+            .finish_non_exhaustive()
     }
 }
 
@@ -148,13 +150,9 @@ impl ProducerRegistry {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Producers> {
-        self.producers.lock()
-    }
-
     /// The producer of a stream, as its subscribers see it.
     pub(super) fn get(&self, stream: &StreamId) -> Option<Arc<ProducerState>> {
-        let handle = self.lock().0.get(stream)?.handle.upgrade()?;
+        let handle = self.producers.lock().0.get(stream)?.handle.upgrade()?;
         // Dropped without the lock: it may be the last one meanwhile.
         Some(handle.core().clone())
     }
@@ -162,7 +160,8 @@ impl ProducerRegistry {
     /// The producers that are open.
     pub(super) fn handles(&self) -> impl Iterator<Item = Arc<ProducerOwner>> + use<> {
         // Handles are dropped without the lock: each may be the last one meanwhile.
-        let handles: Vec<_> = self.lock().0.values().map(|it| it.handle.clone()).collect();
+        let handles: Vec<_> =
+            self.producers.lock().0.values().map(|it| it.handle.clone()).collect();
         handles.into_iter().filter_map(|handle| handle.upgrade())
     }
 
@@ -180,7 +179,7 @@ impl ProducerRegistry {
         channels.map(|channel| (*channel.stream_id(), *channel.consumer_id())).collect()
     }
 
-    /// A peer, as producers judge it; none if it is not in the catalog.
+    /// A peer, as producers check it; none if it is not in the catalog.
     pub(super) fn peer(&self, peer: &PeerId, rtt: Option<Duration>) -> Option<PeerInfo> {
         Some(PeerInfo::new(self.discovery.catalog().get(peer)?.clone(), rtt))
     }
@@ -196,7 +195,7 @@ impl ProducerRegistry {
         if let Some(reason) = codec.schema().as_ref().and_then(|schema| schema.fault()) {
             return Err(BuilderError::Unreadable { stream_id: stream, reason: reason.to_owned() });
         }
-        let found = self.lock().found::<D>(&stream);
+        let found = self.producers.lock().found::<D>(&stream);
         if let Some(found) = found {
             return Err(found.into_error(stream, codec));
         }
@@ -217,7 +216,7 @@ impl ProducerRegistry {
         );
         let handle = Arc::new(handle);
         let found = {
-            let mut producers = self.lock();
+            let mut producers = self.producers.lock();
             let found = producers.found::<D>(&stream);
             if found.is_none() {
                 self.discovery.add_stream(stream).map_err(|error| BuilderError::NotAnnounced {

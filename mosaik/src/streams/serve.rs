@@ -21,7 +21,7 @@ use crate::{
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Answers one subscription, and serves it until it ends.
-pub(super) async fn answer(
+pub(super) async fn handle_request(
     registry: Weak<ProducerRegistry>,
     link: Link,
     send: SendStream,

@@ -34,8 +34,9 @@ pub enum State {
 
 /// Counters of a channel or of a whole consumer.
 ///
-/// Bytes are those of the encoded datums, without framing and encryption.
-#[derive(Default)]
+/// Bytes are those of the encoded items, without framing and encryption.
+#[derive(Default, derive_more::Debug)]
+#[debug("Stats({})", self)]
 pub struct Stats {
     datums: AtomicU64,
     bytes: AtomicU64,
@@ -47,13 +48,13 @@ impl Stats {
         Self { datums: AtomicU64::new(0), bytes: AtomicU64::new(0), since: OnceLock::new() }
     }
 
-    /// The number of datums sent or received.
+    /// The number of items sent or received.
     #[must_use]
     pub fn datums(&self) -> usize {
         usize::try_from(self.datums.load(Ordering::Relaxed)).unwrap_or(usize::MAX)
     }
 
-    /// The encoded size of those datums, in bytes.
+    /// The encoded size of those items, in bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
         usize::try_from(self.bytes.load(Ordering::Relaxed)).unwrap_or(usize::MAX)
@@ -70,7 +71,7 @@ impl Stats {
     }
 
     /// Adds to the counters. The caller must hold the lock of the ring or reader being counted: a
-    /// single writer saves two locked instructions per datum.
+    /// single writer saves two locked instructions per item.
     #[inline]
     pub(super) fn count(&self, datums: usize, bytes: usize) {
         let add = |counter: &AtomicU64, more: usize| {
@@ -91,12 +92,6 @@ impl fmt::Display for Stats {
     }
 }
 
-impl fmt::Debug for Stats {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Stats({self})")
-    }
-}
-
 /// One channel, from one producer to one consumer. Cheap to clone; counters and state are live.
 #[derive(Clone)]
 pub struct ChannelInfo {
@@ -106,6 +101,7 @@ pub struct ChannelInfo {
 }
 
 /// Channels by a key of one's own, such as [`ChannelInfo::stream_id`]. Copies are cheap.
+#[doc(hidden)]
 pub type ActiveChannelsMap = imbl::HashMap<Digest, ChannelInfo>;
 
 /// The identity and counters of a channel, used at both ends.

@@ -17,7 +17,7 @@ fn resolves(condition: &mut Conditions) -> bool {
 }
 
 #[test]
-fn the_first_await_looks_at_the_level_and_later_ones_at_edges() {
+fn first_await_is_level_triggered_and_later_ones_edge_triggered() {
     let roster = roster();
     let mut one = Conditions::new(&roster);
     assert!(!resolves(&mut one));
@@ -59,7 +59,7 @@ fn no_change_is_missed_however_many_come_before_the_first_poll() {
 }
 
 #[test]
-fn states_that_nobody_has_to_look_at_are_gone() {
+fn unreferenced_states_are_freed() {
     let roster = roster();
     let when = When::new(roster.clone(), |online| online);
     let waiting = Conditions::new(&roster);
@@ -74,7 +74,7 @@ fn states_that_nobody_has_to_look_at_are_gone() {
 }
 
 #[test]
-fn what_was_met_only_when_the_condition_was_made_is_no_change() {
+fn condition_met_only_at_creation_does_not_resolve() {
     let roster = roster();
     roster.publish(vec![peer(1, &[])]);
     let mut one = Conditions::new(&roster);
@@ -96,7 +96,7 @@ fn only_peers_that_pass_every_filter_count() {
 }
 
 #[tokio::test]
-async fn who_waits_is_woken() {
+async fn publishing_wakes_a_waiting_condition() {
     let roster = roster();
     let two = tokio::spawn(Conditions::new(&roster).minimum_of(2));
     tokio::task::yield_now().await;
@@ -109,7 +109,7 @@ async fn who_waits_is_woken() {
 }
 
 #[test]
-fn what_has_ended_is_offline_for_ever() {
+fn closed_roster_stays_offline() {
     let roster = roster();
     let when = When::new(roster.clone(), |online| online.minimum_of(0));
     assert!(when.is_online() && when.online().now_or_never().is_some());

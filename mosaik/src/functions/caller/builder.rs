@@ -1,6 +1,6 @@
 //! Options of a caller.
 
-use std::{fmt, marker::PhantomData, sync::Arc, time::Duration};
+use std::{marker::PhantomData, sync::Arc, time::Duration};
 
 use tokio::sync::watch;
 
@@ -28,14 +28,18 @@ use crate::{
 type CallerOnlineWhen = dyn FnOnce(HandlerConditions) -> HandlerConditions + Send;
 
 /// Builds a [`Caller`]; created by [`Functions::caller`].
+#[derive(derive_more::Debug)]
 #[must_use = "nothing is called before `build`"]
 pub struct Builder<'f, Req, Res, E = ()> {
+    #[debug(skip)]
     functions: &'f Functions,
     contract: Contract,
     preferences: Preferences,
     call_timeout: Duration,
     is_idempotent: bool,
+    #[debug(skip)]
     online_when: Box<CallerOnlineWhen>,
+    #[debug(skip)]
     types: PhantomData<fn(Req) -> Result<Res, E>>,
 }
 
@@ -75,6 +79,7 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
     }
 
     /// The same as [`require_ticket`](Self::require_ticket).
+    #[doc(hidden)]
     pub fn require_handler_ticket(self, validator: impl TicketValidator) -> Self {
         self.require_ticket(validator)
     }
@@ -177,14 +182,5 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
             meter,
         };
         Caller { core: Arc::new(core), when, types: PhantomData }
-    }
-}
-
-impl<Req, Res, E> fmt::Debug for Builder<'_, Req, Res, E> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Builder")
-            .field("contract", &self.contract)
-            .field("call_timeout", &self.call_timeout)
-            .finish_non_exhaustive()
     }
 }

@@ -174,7 +174,7 @@ impl HandlerTracker {
                 () = self.candidates.closed() => return,
             }
             let authorize = |(peer, entry): (&PeerId, &PeerEntry)| {
-                Some((*peer, self.judge(entry, granted.get(peer).copied())?))
+                Some((*peer, self.authorize(entry, granted.get(peer).copied())?))
             };
             granted = serving.iter().filter_map(authorize).collect();
             let fit = serving.values().filter(|entry| granted.contains_key(entry.id()));
@@ -229,7 +229,7 @@ impl HandlerTracker {
     }
 
     /// Returns when a handler's access expires; `None` if it is not eligible.
-    fn judge(&self, entry: &PeerEntry, held: Option<Expiration>) -> Option<Expiration> {
+    fn authorize(&self, entry: &PeerEntry, held: Option<Expiration>) -> Option<Expiration> {
         let Self { conditions, discovery, .. } = self;
         let HandlerRequirements { name, require, validators, .. } = conditions;
         if discovery.is_too_far(entry.id()) {
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn who_does_not_answer_is_soon_left_alone() {
+    fn unresponsive_handler_soon_gets_no_calls() {
         let peers = candidates([5, 50]);
         let random = Random::from_seed(1);
         let mut unanswered = Vec::new();
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn somebody_is_chosen_while_other_calls_begin() {
+    fn choice_succeeds_while_other_calls_begin() {
         let peers = candidates([5, 5]);
         let random = Random::from_seed(1);
         // Ten calls to a peer begin whenever it is looked at.
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn who_was_lost_is_asked_only_if_there_is_nobody_else() {
+    fn avoided_handler_is_the_last_resort() {
         let all = candidates([5, 50]);
         all[0].avoid();
         assert_eq!(counts(&all), [0, 100]);

@@ -1,7 +1,6 @@
 //! The receiving end of a streamed response.
 
 use std::{
-    fmt,
     marker::PhantomData,
     pin::Pin,
     task::{Context, Poll, ready},
@@ -25,7 +24,9 @@ use crate::{
 ///
 /// An error is the last item: what comes after it is lost. Without one, the function has yielded
 /// all.
+#[derive(derive_more::Debug)]
 #[must_use = "the function ends when this is dropped"]
+#[debug("Responses")]
 pub struct Responses<T, E = ()> {
     messages: BoxStream<'static, Result<Bytes, RequestError>>,
     zone: Option<&'static ZoneLabel>,
@@ -75,11 +76,5 @@ impl<T: Sent, E> Stream for Responses<T, E> {
             }
             Err(error) => Err(Failure::from(error).into()),
         }))
-    }
-}
-
-impl<T, E> fmt::Debug for Responses<T, E> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Responses")
     }
 }

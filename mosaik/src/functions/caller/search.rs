@@ -36,7 +36,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 /// The time to wait for a connection if other handlers remain. After it the next one is tried,
 /// while the dial continues.
-const PATIENCE: Duration = Duration::from_secs(1);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The cap on timeouts: a century, in effect unlimited.
 const LONGEST_CALL: Duration = Duration::from_secs(100 * 365 * 86_400);
 
@@ -69,7 +69,7 @@ pub(super) struct OpenCall {
 #[derive(Default)]
 struct Search {
     /// The peers tried in this round.
-    asked: Vec<PeerId>,
+    attempted: Vec<PeerId>,
     /// The number of those at which the call is not to be tried again.
     hopeless: usize,
     /// The latest reason why a handler was not called.
@@ -77,7 +77,7 @@ struct Search {
     /// The error of an attempt that may have run the function, and whose response was lost.
     lost: Option<RequestError>,
     /// True while an attempt is in flight, unless it waits behind other calls.
-    is_asking: bool,
+    is_in_flight: bool,
     /// The peer of the latest attempt.
     peer: Option<PeerId>,
     /// The context that each attempt sends.
@@ -131,9 +131,9 @@ impl CallerState {
         }
         let outcome = match found {
             Some(Ok(outcome)) => outcome,
-            Some(Err(_)) if search.is_asking => Err(Failure::Timeout),
+            Some(Err(_)) if search.is_in_flight => Err(Failure::Timeout),
             Some(Err(_)) => Err(search.missed.map_or(Failure::Unavailable, Failure::from)),
-            None if search.is_asking => Err(RequestError::Lost(CloseReason::Cancelled).into()),
+            None if search.is_in_flight => Err(RequestError::Lost(CloseReason::Cancelled).into()),
             None => Err(Failure::NetworkDown),
         };
         let outcome = match (outcome, search.lost) {
@@ -150,7 +150,7 @@ impl CallerState {
             (outcome, _) => outcome,
         };
         if outcome.is_ok() {
-            self.meter.answered();
+            self.meter.count_response();
         }
         outcome
     }
@@ -166,27 +166,27 @@ impl CallerState {
         loop {
             let (next, is_last) = {
                 let known = candidates.borrow_and_update();
-                let fresh = known.iter().filter(|it| !search.asked.contains(it.entry.id()));
+                let fresh = known.iter().filter(|it| !search.attempted.contains(it.entry.id()));
                 let is_last = fresh.clone().count() <= 1;
                 (choose(fresh, &self.functions.0.random).cloned(), is_last)
             };
             let Some(candidate) = next else {
-                let is_hopeless = search.hopeless > 0 && search.hopeless == search.asked.len();
+                let is_hopeless = search.hopeless > 0 && search.hopeless == search.attempted.len();
                 if let Some(why) = search.missed.take_if(|_| is_hopeless) {
                     return Err(why.into());
                 }
-                let (is_anybody_there, pause) = (!search.asked.is_empty(), backoff.pause());
+                let (has_attempted, pause) = (!search.attempted.is_empty(), backoff.pause());
                 tokio::select! {
                     changed = candidates.changed() => if changed.is_err() {
                         return Err(Failure::NetworkDown);
                     },
-                    () = sleep(pause), if is_anybody_there => {}
+                    () = sleep(pause), if has_attempted => {}
                 }
-                search.asked.clear();
+                search.attempted.clear();
                 search.hopeless = 0;
                 continue;
             };
-            (search.is_asking, search.peer) = (true, Some(*candidate.entry.id()));
+            (search.is_in_flight, search.peer) = (true, Some(*candidate.entry.id()));
             let mut access = HandlerAccess::watch(
                 *candidate.entry.id(),
                 &self.validators,
@@ -195,25 +195,25 @@ impl CallerState {
             let outcome = tokio::select! {
                 biased;
                 error = access.ended() => Err(CallAttemptError::Lost(error)),
-                outcome = self.ask(&candidate, request, search, deadline, is_last) => outcome,
+                outcome = self.attempt(&candidate, request, search, deadline, is_last) => outcome,
             };
-            let vain = match outcome {
+            let failure = match outcome {
                 Ok((exchange, _permit, response)) => {
                     candidate.trust();
                     return Ok((OpenCall { exchange, access, _permit }, response));
                 }
-                Err(vain) => vain,
+                Err(failure) => failure,
             };
             if matches!(
-                vain,
+                failure,
                 CallAttemptError::Passed(HandlerSkipReason::Unreachable(_))
                     | CallAttemptError::Lost(RequestError::Lost(_))
             ) {
                 candidate.avoid();
             }
-            search.is_asking = false;
-            search.asked.push(*candidate.entry.id());
-            match vain {
+            search.is_in_flight = false;
+            search.attempted.push(*candidate.entry.id());
+            match failure {
                 CallAttemptError::Passed(why) => {
                     search.hopeless += usize::from(matches!(
                         why,
@@ -230,7 +230,7 @@ impl CallerState {
         }
     }
 
-    async fn ask(
+    async fn attempt(
         &self,
         candidate: &HandlerCandidate,
         request: &Bytes,
@@ -245,7 +245,7 @@ impl CallerState {
             Some(link) => link,
             // Boxed, like the retries below: these futures are rare and large.
             None => {
-                let patience = if is_last { LONGEST_CALL } else { PATIENCE };
+                let patience = if is_last { LONGEST_CALL } else { DIAL_TIMEOUT };
                 let connecting = inner.transport.reach(peer.address().clone());
                 match Box::pin(timeout(patience, connecting))
                     .await
@@ -266,9 +266,9 @@ impl CallerState {
                 return Err(CallAttemptError::Passed(HandlerSkipReason::Full));
             };
             // If the time runs out before the stream is open, the call was not sent.
-            (search.is_asking, search.missed) = (false, Some(HandlerSkipReason::Full));
+            (search.is_in_flight, search.missed) = (false, Some(HandlerSkipReason::Full));
             let opened = link.open_exchange(StreamKind::Call).await;
-            search.is_asking = true;
+            search.is_in_flight = true;
             let sent = Instant::now();
             let left = deadline.saturating_duration_since(sent);
             let head = self.head(request, search.trace.as_ref(), left).to_bytes();

@@ -1,10 +1,6 @@
 //! Limits the memory that partially received frames take at one consumer.
 
-use std::{
-    sync::{Arc, MutexGuard},
-    task::Waker,
-    time::Duration,
-};
+use std::{sync::Arc, task::Waker, time::Duration};
 
 use tokio::{
     sync::Notify,
@@ -12,16 +8,16 @@ use tokio::{
 };
 
 use super::ConsumerState;
-use crate::{streams::frames::MAX_DATUM_BYTES, util::sync::Mutex};
+use crate::{streams::frames::MAX_ITEM_BYTES, util::sync::Mutex};
 
 /// The bytes of partial frames that one consumer holds: two of the largest. Beyond it, other
-/// producers with a datum over 256 KiB wait.
-const BEGUN_BYTES: usize = 2 * MAX_DATUM_BYTES;
+/// producers with an item over 256 KiB wait.
+const BEGUN_BYTES: usize = 2 * MAX_ITEM_BYTES;
 /// The time to finish a partial frame while others wait for the budget. After it the subscription
 /// is ended, and counted as `Overdue`.
 const BEGUN_FOR: Duration = Duration::from_secs(60);
 /// The interval between checks for overdue frames while a subscription waits for the budget.
-const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The memory budget for partial frames. Clones share it.
 #[derive(Clone, Debug)]
@@ -54,13 +50,9 @@ impl Budget {
         Self(Arc::new(SharedFrameBudget { inner, waited_for: Notify::new() }))
     }
 
-    fn lock(&self) -> MutexGuard<'_, FrameBudgetState> {
-        self.0.inner.lock()
-    }
-
     /// Reserves `bytes` for a frame. On failure `waker` is woken when a reservation is released.
     pub(super) fn reserve(&self, bytes: usize, waker: &Waker) -> Option<FrameReservation> {
-        let mut inner = self.lock();
+        let mut inner = self.0.inner.lock();
         match inner.left.checked_sub(bytes) {
             Some(left) => {
                 inner.left = left;
@@ -77,7 +69,7 @@ impl Budget {
     }
 
     pub(super) fn is_waited_for(&self) -> bool {
-        !self.lock().waiting.is_empty()
+        !self.0.inner.lock().waiting.is_empty()
     }
 }
 
@@ -91,7 +83,7 @@ impl FrameReservation {
 impl Drop for FrameReservation {
     fn drop(&mut self) {
         let waiting = {
-            let mut inner = self.budget.lock();
+            let mut inner = self.budget.0.inner.lock();
             inner.left += self.bytes;
             std::mem::take(&mut inner.waiting)
         };
@@ -101,12 +93,12 @@ impl Drop for FrameReservation {
 
 /// Ends subscriptions whose overdue frames keep others waiting. Never returns.
 pub(super) async fn end_overdue(core: &ConsumerState) {
-    let budget = core.reader().budget().clone();
+    let budget = core.reader.lock().budget().clone();
     loop {
         budget.0.waited_for.notified().await;
         while budget.is_waited_for() {
-            sleep(LOOK_INTERVAL).await;
-            core.reader().end_overdue();
+            sleep(CHECK_INTERVAL).await;
+            core.reader.lock().end_overdue();
         }
     }
 }
@@ -116,11 +108,11 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn what_is_given_back_is_there_for_those_who_wait() {
+    async fn released_budget_goes_to_waiters() {
         let budget = Budget::new();
         let waker = Waker::noop();
-        let first = budget.reserve(MAX_DATUM_BYTES, waker).expect("there is room");
-        let second = budget.reserve(MAX_DATUM_BYTES, waker).expect("there is room");
+        let first = budget.reserve(MAX_ITEM_BYTES, waker).expect("there is room");
+        let second = budget.reserve(MAX_ITEM_BYTES, waker).expect("there is room");
         assert!(!budget.is_waited_for());
         assert!(budget.reserve(1, waker).is_none());
         assert!(budget.is_waited_for());
@@ -129,6 +121,6 @@ mod tests {
         assert!(second.is_overdue());
         drop(first);
         assert!(!budget.is_waited_for());
-        assert!(budget.reserve(MAX_DATUM_BYTES, waker).is_some());
+        assert!(budget.reserve(MAX_ITEM_BYTES, waker).is_some());
     }
 }

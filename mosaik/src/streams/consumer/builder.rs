@@ -1,6 +1,6 @@
 //! The builder of a consumer.
 
-use std::{fmt, marker::PhantomData, ops::Deref, sync::Arc};
+use std::{marker::PhantomData, ops::Deref, sync::Arc};
 
 use backon::BackoffBuilder;
 
@@ -23,16 +23,21 @@ pub use crate::streams::producer::{Named, Unnamed};
 ///
 /// A type that has a stream name of its own (a [`Datum`]) can be built at once; any other type
 /// with serde's traits after [`with_stream_id`](BySerde::with_stream_id).
+#[derive(derive_more::Debug)]
 #[must_use = "nothing is consumed before `build`"]
 pub struct Builder<'s, D, S = Unnamed> {
     options: BySerde<'s, D>,
+    #[debug(skip)]
     state: S,
 }
 
 /// The part of a [`Builder`] that accepts types without a stream name.
+#[derive(derive_more::Debug)]
 pub struct BySerde<'s, D> {
+    #[debug(skip)]
     streams: &'s Streams,
     config: ConsumerConfig,
+    #[debug(skip)]
     _datum: PhantomData<fn() -> D>,
 }
 
@@ -119,12 +124,12 @@ impl<D, S> Builder<'_, D, S> {
         self
     }
 
-    /// Subscribes only to producers for which the predicate holds; several must all hold. Judged
+    /// Subscribes only to producers for which the predicate holds; several must all hold. Checked
     /// again whenever the producer's record changes, or tickets that it names have arrived: one
     /// that does not pass any more is left.
     ///
-    /// The round-trip time is measured before a producer is judged first; when it has changed
-    /// noticeably the producer is judged again.
+    /// The round-trip time is measured before a producer is checked first; when it has changed
+    /// noticeably the producer is checked again.
     pub fn require<F>(mut self, predicate: F) -> Self
     where
         F: Fn(&PeerInfo) -> bool + Send + Sync + 'static,
@@ -134,7 +139,7 @@ impl<D, S> Builder<'_, D, S> {
     }
 
     /// Subscribes only to producers one of whose tickets this validator passes; several must all be
-    /// passed. Judged again when the producer's tickets change and at the moment they expire: one
+    /// passed. Checked again when the producer's tickets change and at the moment they expire: one
     /// that does not pass any more is left. Tickets that are replaced before they expire interrupt
     /// nothing.
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
@@ -158,7 +163,7 @@ impl<D, S> Builder<'_, D, S> {
     /// has been nearer for 10 s. It also switches when its producer refuses it or cannot be
     /// reached. If the producers send [the same
     /// series](crate::streams::producer::Builder::in_series), it resumes at the same position.
-    /// Otherwise the first producer's datums that the application has not received are an
+    /// Otherwise the first producer's items that the application has not received are an
     /// [`Event::Gap`](super::Event::Gap).
     pub fn prefer(mut self, preference: Preference) -> Self {
         self.options.config.preferences.get_or_insert_default().add(preference);
@@ -174,7 +179,7 @@ impl<D, S> Builder<'_, D, S> {
     }
 
     /// Makes the consumer a member of a share group. Among all consumers that name the same group,
-    /// on any node, each datum goes to exactly one: the member with the most free capacity.
+    /// on any node, each item goes to exactly one: the member with the most free capacity.
     ///
     /// Delivery is at least once: what a member had not taken when its connection broke goes to
     /// another one at once, and is [marked](super::Delivery::redelivered); a member that was cut
@@ -202,17 +207,5 @@ impl<D, S> Builder<'_, D, S> {
     {
         self.options.config.online_when = Arc::new(condition);
         self
-    }
-}
-
-impl<D, S> fmt::Debug for Builder<'_, D, S> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Builder").field("config", &self.options.config).finish_non_exhaustive()
-    }
-}
-
-impl<D> fmt::Debug for BySerde<'_, D> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("BySerde").field("config", &self.config).finish_non_exhaustive()
     }
 }

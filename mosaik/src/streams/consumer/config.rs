@@ -1,6 +1,6 @@
 //! The configuration of a consumer.
 
-use std::{fmt, sync::Arc};
+use std::sync::Arc;
 
 use crate::{
     eligibility::{Preferences, Require, Requirements},
@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// The configuration of a consumer, see [`Builder`](super::Builder).
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
 #[non_exhaustive]
 pub struct ConsumerConfig {
     /// The stream.
@@ -23,6 +23,7 @@ pub struct ConsumerConfig {
     #[doc(hidden)]
     pub criteria: Criteria,
     /// Predicates that a producer must all satisfy.
+    #[debug("{}", require.len())]
     pub require: Vec<Require>,
     /// Validators that a producer's tickets must all pass.
     pub ticket_validators: Vec<Arc<dyn TicketValidator>>,
@@ -33,12 +34,16 @@ pub struct ConsumerConfig {
     /// The share group that it is a member of, if it is.
     pub group: Option<UniqueId>,
     /// The pauses between attempts; `None` is the default of [`Config`](crate::streams::Config).
+    #[debug(skip)]
     pub backoff: Option<BackoffFactory>,
     /// The trust zone to enter; `None` once it has been applied.
+    #[debug(skip)]
     pub(in crate::streams) zone: Option<ZoneRef>,
     /// The trust zone, once it has been applied.
+    #[debug(skip)]
     pub(in crate::streams) entered_zone: Option<&'static ZoneLabel>,
     /// The condition for being online.
+    #[debug(skip)]
     pub online_when: OnlineWhen,
 }
 
@@ -70,17 +75,5 @@ impl ConsumerConfig {
     pub(super) fn requirements(&self) -> Requirements<'_> {
         let (require, validators) = (&self.require, &self.ticket_validators);
         Requirements { name: &self.name, require, validators }
-    }
-}
-
-impl fmt::Debug for ConsumerConfig {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ConsumerConfig")
-            .field("stream_id", &self.stream_id)
-            .field("criteria", &self.criteria)
-            .field("require", &self.require.len())
-            .field("ticket_validators", &self.ticket_validators)
-            .field("group", &self.group)
-            .finish_non_exhaustive()
     }
 }

@@ -15,16 +15,16 @@ use super::{
 use crate::{
     streams::{
         meter::ConsumerMeter,
-        protocol::{ANSWER_LIMIT, ConsumerMessage, ProducerMessage, next_known},
+        protocol::{ConsumerMessage, ProducerMessage, RESPONSE_LIMIT, next_known},
     },
     transport::{BulkSlot, MessageError, MessageReader, MessageWriter, RecvStream, SendStream},
 };
 
 /// The time for a producer to respond, and to open the data stream. After it the consumer pauses
 /// and retries.
-pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The interval between checks for the end of unread data.
-pub(super) const SETTLE_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const END_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The delay by which acknowledgements are batched. One is sent earlier if much data was taken.
 const ACKNOWLEDGE_AFTER: Duration = Duration::from_millis(10);
@@ -44,37 +44,37 @@ pub(super) struct SubscriptionControl {
     pub(super) writer: MessageWriter,
     pub(super) reader: MessageReader,
     /// A message that arrived while waiting for the data stream.
-    pub(super) said: Option<ProducerMessage>,
+    pub(super) pending: Option<ProducerMessage>,
     pub(super) taken: Arc<TakenSignal>,
     meter: Arc<ConsumerMeter>,
 }
 
 impl SubscriptionControl {
     pub(super) fn new(send: SendStream, recv: RecvStream, meter: Arc<ConsumerMeter>) -> Self {
-        let reader = MessageReader::new(recv, ANSWER_LIMIT);
+        let reader = MessageReader::new(recv, RESPONSE_LIMIT);
         let (writer, taken) = (MessageWriter::new(send), Arc::default());
-        Self { writer, reader, said: None, taken, meter }
+        Self { writer, reader, pending: None, taken, meter }
     }
 
     /// Receives the producer's next message. Cancel safe.
     pub(super) async fn next(&mut self) -> Result<Option<ProducerMessage>, MessageError> {
-        Self::next_of(&mut self.reader, &mut self.said, &self.taken, &self.meter).await
+        Self::next_of(&mut self.reader, &mut self.pending, &self.taken, &self.meter).await
     }
 
     /// Like `next`, but borrows single fields so that the writer can be used meanwhile.
     pub(super) async fn next_of(
         reader: &mut MessageReader,
-        said: &mut Option<ProducerMessage>,
+        pending: &mut Option<ProducerMessage>,
         taken: &TakenSignal,
         meter: &ConsumerMeter,
     ) -> Result<Option<ProducerMessage>, MessageError> {
-        if said.is_some() {
-            return Ok(said.take());
+        if pending.is_some() {
+            return Ok(pending.take());
         }
         loop {
             match next_known(reader, &meter.unknown).await? {
                 Some(ProducerMessage::Closing) => taken.close(),
-                answer => return Ok(answer),
+                message => return Ok(message),
             }
         }
     }
@@ -99,8 +99,8 @@ pub(super) async fn arrival(
         tokio::select! {
             biased;
             stream = slot.stream() => return stream.ok(),
-            said = control.next(), if control.said.is_none() => match said {
-                Ok(Some(answer)) => control.said = Some(answer),
+            next = control.next(), if control.pending.is_none() => match next {
+                Ok(Some(message)) => control.pending = Some(message),
                 Ok(None) | Err(_) => return None,
             },
         }
@@ -108,7 +108,7 @@ pub(super) async fn arrival(
         let limit = DATA_AFTER_END.max(slot.rtt().unwrap_or_default() * ROUND_TRIPS_AFTER_END);
         timeout(limit, slot.stream()).await.ok()?.ok()
     };
-    timeout(ANSWER_TIMEOUT, watched).await.ok().flatten()
+    timeout(RESPONSE_TIMEOUT, watched).await.ok().flatten()
 }
 
 /// Acknowledges the application's progress to the producer until a write fails.
@@ -124,10 +124,10 @@ pub(super) async fn acknowledge(
 ) {
     let mut may_hold = true;
     loop {
-        let word = tokio::select! {
+        let message = tokio::select! {
             () = taken.some() => {
                 let _ = timeout(ACKNOWLEDGE_AFTER, taken.much()).await;
-                core.reader().acknowledge(number, taken).map(ConsumerMessage::Taken)
+                core.reader.lock().acknowledge(number, taken).map(ConsumerMessage::Taken)
             }
             held = hold(core, number, taken), if may_hold => {
                 may_hold = held == BufferingStatus::More;
@@ -135,8 +135,8 @@ pub(super) async fn acknowledge(
                 (may_hold || (complete && has_ended)).then_some(ConsumerMessage::Held { complete })
             }
         };
-        if let Some(word) = word
-            && writer.send(&word).await.is_err()
+        if let Some(message) = message
+            && writer.send(&message).await.is_err()
         {
             return;
         }
@@ -149,7 +149,7 @@ async fn hold(core: &ConsumerState, number: u64, taken: &Arc<TakenSignal>) -> Bu
     taken.closing().await;
     let begun = Instant::now();
     loop {
-        let held = poll_fn(|cx| core.reader().poll_hold(number, taken, cx)).await;
+        let held = poll_fn(|cx| core.reader.lock().poll_hold(number, taken, cx)).await;
         if held != BufferingStatus::More || begun.elapsed() >= HOLD_REPORTED_EVERY {
             return held;
         }
@@ -159,21 +159,21 @@ async fn hold(core: &ConsumerState, number: u64, taken: &Arc<TakenSignal>) -> Bu
 /// The end of a subscription's data. Unlike a bare oneshot, which panics, it can be awaited again:
 /// first by the subscription, then by [`linger`].
 pub(super) struct DataEnd {
-    told: oneshot::Receiver<SourceOutcome>,
+    outcome: oneshot::Receiver<SourceOutcome>,
     taken: Option<u64>,
 }
 
 impl DataEnd {
-    pub(super) fn new(told: oneshot::Receiver<SourceOutcome>) -> Self {
-        Self { told, taken: None }
+    pub(super) fn new(outcome: oneshot::Receiver<SourceOutcome>) -> Self {
+        Self { outcome, taken: None }
     }
 
     /// Waits for the end; `None` if it was returned before or the source was dropped. Cancel safe.
     pub(super) async fn end(&mut self) -> Option<SourceEnd> {
-        if self.told.is_terminated() {
+        if self.outcome.is_terminated() {
             return None;
         }
-        let SourceOutcome { end, taken } = (&mut self.told).await.ok()?;
+        let SourceOutcome { end, taken } = (&mut self.outcome).await.ok()?;
         self.taken = Some(taken);
         Some(end)
     }
@@ -201,12 +201,12 @@ pub(super) async fn linger(
     let next = {
         let acknowledging = acknowledge(&core, number, &mut writer, &taken, true);
         tokio::pin!(acknowledging);
-        let mut told = false;
+        let mut has_failed = false;
         loop {
             tokio::select! {
                 next = ended.taken() => break next,
-                () = &mut acknowledging, if !told => told = true,
-                () = sleep(SETTLE_INTERVAL) => core.reader().settle(number),
+                () = &mut acknowledging, if !has_failed => has_failed = true,
+                () = sleep(END_CHECK_INTERVAL) => core.reader.lock().poll_ended(number),
             }
         }
     };
@@ -222,9 +222,9 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn an_end_that_was_heard_can_be_asked_for_again() {
-        let (sender, told) = oneshot::channel();
-        let mut ended = DataEnd::new(told);
+    async fn data_end_can_be_awaited_twice() {
+        let (sender, outcome) = oneshot::channel();
+        let mut ended = DataEnd::new(outcome);
         assert!(sender.send(SourceOutcome { end: SourceEnd::Complete, taken: 7 }).is_ok());
         assert!(ended.end().await.is_some());
         assert!(ended.end().await.is_none());

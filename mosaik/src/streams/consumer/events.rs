@@ -33,13 +33,13 @@ pub enum Event {
         /// The cause.
         error: SubscribeError,
     },
-    /// Datums of a producer are missing. Reported after all earlier datums were received, and
+    /// Items of a producer are missing. Reported after all earlier items were received, and
     /// before any later one is.
     Gap(Gap),
-    /// The type refuses a datum of a producer, or panics while it reads it. The datum is skipped;
+    /// The type refuses an item of a producer, or panics while it reads it. The item is skipped;
     /// the next one follows at once.
     Undecodable {
-        /// The sender of the datum.
+        /// The sender of the item.
         #[debug("{}", producer.fmt_short())]
         producer: PeerId,
         /// The decoding error.
@@ -47,25 +47,25 @@ pub enum Event {
     },
 }
 
-/// Datums that a producer sent and that this consumer does not get.
+/// Items that a producer sent and that this consumer does not get.
 #[derive(Clone, Copy, derive_more::Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Gap {
-    /// The sender of the datums.
+    /// The sender of the items.
     #[debug("{}", producer.fmt_short())]
     pub producer: PeerId,
-    /// The number of missing datums; `None` if the producer has restarted, so that it is unknown
+    /// The number of missing items; `None` if the producer has restarted, so that it is unknown
     /// whether any are missing.
     pub missed: Option<u64>,
 }
 
-/// A datum with its delivery metadata.
+/// An item with its delivery metadata.
 #[derive(Clone, Copy, derive_more::Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct Delivery<D> {
-    /// The received datum.
+    /// The received item.
     pub datum: D,
-    /// The sender of the datum.
+    /// The sender of the item.
     #[debug("{}", producer.fmt_short())]
     pub producer: PeerId,
     /// It was given to another member of the share group before, which may have worked on it.
@@ -98,7 +98,7 @@ impl ConsumerEvents {
         self.missed.load(Ordering::Relaxed)
     }
 
-    pub(super) fn tell(&self, event: Event) {
+    pub(super) fn emit(&self, event: Event) {
         self.sender.send(event);
     }
 
@@ -110,12 +110,12 @@ impl ConsumerEvents {
 
     pub(super) fn undecodable(&self, producer: PeerId, error: &CodecError) {
         self.count_missed(1);
-        self.tell(Event::Undecodable { producer, error: error.clone() });
+        self.emit(Event::Undecodable { producer, error: error.clone() });
     }
 
     pub(super) fn gap(&self, producer: PeerId, missed: Option<u64>) {
         self.count_missed(missed.unwrap_or_default());
         tracing::debug!(producer = %producer.fmt_short(), ?missed, "datums are missing");
-        self.tell(Event::Gap(Gap { producer, missed }));
+        self.emit(Event::Gap(Gap { producer, missed }));
     }
 }

@@ -20,7 +20,7 @@ use std::{
     fmt,
     future::poll_fn,
     pin::Pin,
-    sync::{Arc, MutexGuard},
+    sync::Arc,
     task::{Context, Poll, Waker},
 };
 
@@ -35,7 +35,7 @@ pub use self::{
     events::{Delivery, Event, Gap},
 };
 use self::{
-    context::SubscriptionContext, events::ConsumerEvents, reader::Reader, source::DatumSource,
+    context::SubscriptionContext, events::ConsumerEvents, reader::Reader, source::ItemSource,
     worker::Worker,
 };
 use super::{
@@ -55,13 +55,13 @@ use crate::{
     util::sync::Mutex,
 };
 
-/// The receiving end of a stream. It yields the datums of all eligible producers, each producer's
+/// The receiving end of a stream. It yields the items of all eligible producers, each producer's
 /// in order.
 ///
-/// It discovers producers, connects and reconnects by itself. Unread datums apply backpressure: a
+/// It discovers producers, connects and reconnects by itself. Unread items apply backpressure: a
 /// consumer that is kept but not read makes its producers wait.
 ///
-/// Clones share the subscriptions: each datum goes to one of them. The subscriptions end with the
+/// Clones share the subscriptions: each item goes to one of them. The subscriptions end with the
 /// last clone.
 pub struct Consumer<D> {
     core: Arc<ConsumerState>,
@@ -110,32 +110,24 @@ impl ConsumerState {
         }
     }
 
-    fn reader(&self) -> MutexGuard<'_, Reader> {
-        self.reader.lock()
-    }
-
-    fn add_source(&self, number: u64, source: DatumSource) {
+    fn add_source(&self, number: u64, source: ItemSource) {
         self.meter.received.start();
-        self.reader().add(number, source);
+        self.reader.lock().add(number, source);
     }
 
     fn cut(&self, number: u64) {
-        self.reader().cut(number);
-    }
-
-    fn refusals(&self) -> MutexGuard<'_, ProducerRefusals> {
-        self.refusals.lock()
+        self.reader.lock().cut(number);
     }
 
     fn set_refusal(&self, peer: PeerId, error: Option<SubscribeError>) {
         match error {
-            Some(error) => self.refusals().insert(peer, error),
-            None => self.refusals().remove(&peer),
+            Some(error) => self.refusals.lock().insert(peer, error),
+            None => self.refusals.lock().remove(&peer),
         };
     }
 
     fn close(&self) {
-        self.reader().close();
+        self.reader.lock().close();
         self.channels.set(Vec::new());
         self.roster.close();
         self.events.close();
@@ -166,12 +158,12 @@ impl<D> Consumer<D> {
         // Each subscription queues at most a few reports. A tokio channel would allocate 1.5 KB up
         // front.
         let (reports, received) = channel();
-        let means =
+        let context =
             SubscriptionContext { transport, discovery, random, reports, tasks: tasks.clone() };
         tracing::debug!(stream = %core.config.name, "consuming");
-        let worker = Worker::new(core.clone(), means, received);
+        let worker = Worker::new(core.clone(), context, received);
         tasks.spawn("streams.consumer", worker.run());
-        let key = core.reader().new_key();
+        let key = core.reader.lock().new_key();
         Self { core, codec, key, _ends: Arc::new(tasks.cancel_on_drop()) }
     }
 
@@ -200,7 +192,7 @@ impl<D> Consumer<D> {
         self.when().is_online()
     }
 
-    /// Counters of the datums received from all producers.
+    /// Counters of the items received from all producers.
     #[must_use]
     pub fn stats(&self) -> &Stats {
         &self.core.meter.received
@@ -213,27 +205,27 @@ impl<D> Consumer<D> {
 
     /// The producers that are known and eligible but not subscribed to at this moment, and why.
     pub fn refusals(&self) -> impl Iterator<Item = (PeerId, SubscribeError)> + use<D> {
-        self.core.refusals().clone().into_iter()
+        self.core.refusals.lock().clone().into_iter()
     }
 
-    /// Subscribes to future events: connections, disconnections and missing datums. A listener that
+    /// Subscribes to future events: connections, disconnections and missing items. A listener that
     /// falls 256 events behind gets a lag error from the receiver. It closes when the consumer ends.
     pub fn events(&self) -> broadcast::Receiver<Event> {
         self.core.events.subscribe()
     }
 
-    /// The number of datums known to be missing, over all producers: the sum of the [gaps](Gap) so
-    /// far and the [undecodable](Event::Undecodable) datums.
+    /// The number of items known to be missing, over all producers: the sum of the [gaps](Gap) so
+    /// far and the [undecodable](Event::Undecodable) items.
     #[must_use]
     pub fn missed(&self) -> u64 {
         self.core.events.missed()
     }
 
-    /// The next datum, with the producer that it is from, and whether another member of the share
+    /// The next item, with the producer that it is from, and whether another member of the share
     /// group was given it before. Otherwise as [`recv`](Consumer::recv). Cancel safe: a cancelled
     /// call takes nothing.
     pub async fn recv_delivery(&mut self) -> Option<Delivery<D>> {
-        let wrap = |datum, source: &DatumSource, redelivered| Delivery {
+        let wrap = |datum, source: &ItemSource, redelivered| Delivery {
             datum,
             producer: source.channel.producer,
             redelivered,
@@ -241,13 +233,13 @@ impl<D> Consumer<D> {
         poll_fn(|cx| self.poll_with(Some((self.key, cx.waker())), wrap)).await
     }
 
-    /// The next datum; `None` when the network is gone. Cancel safe: a cancelled call takes
+    /// The next item; `None` when the network is gone. Cancel safe: a cancelled call takes
     /// nothing.
     pub async fn recv(&mut self) -> Option<D> {
         poll_fn(|cx| self.poll_with(Some((self.key, cx.waker())), |datum, _, _| datum)).await
     }
 
-    /// The next datum if one has arrived.
+    /// The next item if one has arrived.
     ///
     /// # Errors
     /// [`TryRecvError::Empty`] if none has, [`TryRecvError::Disconnected`] if none will: the
@@ -264,10 +256,10 @@ impl<D> Consumer<D> {
     fn poll_with<T>(
         &self,
         waiter: Option<(u64, &Waker)>,
-        wrap: impl FnOnce(D, &DatumSource, bool) -> T,
+        wrap: impl FnOnce(D, &ItemSource, bool) -> T,
     ) -> Poll<Option<T>> {
         let decode = |bytes: &[u8]| self.codec.decode(bytes);
-        self.core.reader().poll_next(waiter, decode, &self.core.meter.received, wrap)
+        self.core.reader.lock().poll_next(waiter, decode, &self.core.meter.received, wrap)
     }
 }
 
@@ -282,16 +274,16 @@ impl<D> Stream for Consumer<D> {
 }
 
 impl<D> Clone for Consumer<D> {
-    /// Another handle to the same subscriptions: each datum goes to one of them.
+    /// Another handle to the same subscriptions: each item goes to one of them.
     fn clone(&self) -> Self {
-        let key = self.core.reader().new_key();
+        let key = self.core.reader.lock().new_key();
         Self { core: self.core.clone(), codec: self.codec, key, _ends: self._ends.clone() }
     }
 }
 
 impl<D> Drop for Consumer<D> {
     fn drop(&mut self) {
-        self.core.reader().forget(self.key);
+        self.core.reader.lock().forget(self.key);
     }
 }
 

@@ -1,13 +1,13 @@
 //! Reads the data of all subscriptions of a consumer straight from the transport's chunks, in the
 //! task that polls the consumer.
 //!
-//! There is no queue of datums and no task in between. Unread data stay in the transport, whose
+//! There is no queue of items and no task in between. Unread data stay in the transport, whose
 //! flow control holds the producers back.
 
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::{
-        Arc, MutexGuard,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     task::{Context, Poll, Wake, Waker},
@@ -19,7 +19,7 @@ use super::{
     budget::Budget,
     events::ConsumerEvents,
     inflow::{BufferingStatus, HeldBytes},
-    source::{DatumSource, SourceEnd, TakenSignal},
+    source::{ItemSource, SourceEnd, TakenSignal},
 };
 use crate::{
     eligibility::Waiters,
@@ -38,15 +38,15 @@ use crate::{
 #[derive(Debug)]
 struct SourceQueue {
     number: u64,
-    sources: VecDeque<DatumSource>,
+    sources: VecDeque<ItemSource>,
     /// The position at which the last source ended; `None` if it was complete.
-    place: Option<StreamOffset>,
+    offset: Option<StreamOffset>,
     /// No more sources come.
     retired: bool,
     wakes: Arc<SourceQueueWaker>,
     waker: Waker,
     /// True if data were read since this lane became the current one.
-    read_since_turn: bool,
+    has_read: bool,
 }
 
 #[derive(Debug)]
@@ -94,16 +94,16 @@ impl Reader {
     }
 
     /// Records the start position of a source before it is added. If that source never arrives,
-    /// datums from this position on count as missing.
-    pub(super) fn expect(&mut self, number: u64, place: StreamOffset) {
+    /// items from this position on count as missing.
+    pub(super) fn expect(&mut self, number: u64, offset: StreamOffset) {
         let lane = self.lane_or_new(number);
         if lane.sources.is_empty() {
-            lane.place.get_or_insert(place);
+            lane.offset.get_or_insert(offset);
         }
     }
 
     /// Adds a source to a lane.
-    pub(super) fn add(&mut self, number: u64, source: DatumSource) {
+    pub(super) fn add(&mut self, number: u64, source: ItemSource) {
         let events = self.events.clone();
         let lane = self.lane_or_new(number);
         lane.add(source, &events);
@@ -126,7 +126,7 @@ impl Reader {
     /// Drops a lane's unread data, but keeps the application's position.
     pub(super) fn drop_unread(&mut self, number: u64) {
         if let Some(lane) = self.lane(number) {
-            lane.place = lane.place_now();
+            lane.offset = lane.current_offset();
             lane.sources.clear();
         }
     }
@@ -140,15 +140,15 @@ impl Reader {
         }
     }
 
-    /// The position of the next datum that the application gets from a lane.
-    pub(super) fn place(&mut self, number: u64) -> Option<StreamOffset> {
-        self.lane(number)?.place_now()
+    /// The position of the next item that the application gets from a lane.
+    pub(super) fn offset(&mut self, number: u64) -> Option<StreamOffset> {
+        self.lane(number)?.current_offset()
     }
 
     /// Returns the position to acknowledge, if the lane's current source uses the signal `taken`.
     pub(super) fn acknowledge(&mut self, number: u64, taken: &Arc<TakenSignal>) -> Option<u64> {
         let source = self.lane(number)?.sources.front_mut()?;
-        source.tells(taken).then(|| source.acknowledge())
+        source.uses_signal(taken).then(|| source.acknowledge())
     }
 
     /// Buffers data of the source that uses the signal `taken`. Only one task per lane may poll it.
@@ -160,7 +160,7 @@ impl Reader {
     ) -> Poll<BufferingStatus> {
         let total = self.held.clone();
         let Some(lane) = self.lane(number) else { return Poll::Ready(BufferingStatus::Refused) };
-        let Some(source) = lane.sources.iter_mut().find(|source| source.tells(taken)) else {
+        let Some(source) = lane.sources.iter_mut().find(|source| source.uses_signal(taken)) else {
             return Poll::Ready(BufferingStatus::Refused);
         };
         // The transport wakes one waker for each stream: the lane's, which wakes this one as well.
@@ -174,7 +174,7 @@ impl Reader {
 
     /// Drops a lane's ended and empty sources, so that their end is noticed even if the consumer is
     /// not polled.
-    pub(super) fn settle(&mut self, number: u64) {
+    pub(super) fn poll_ended(&mut self, number: u64) {
         let lane = match &mut self.current {
             Some(lane) if lane.number == number => lane,
             _ => match self.lanes.get_mut(&number) {
@@ -186,7 +186,7 @@ impl Reader {
         let mut cx = Context::from_waker(&waker);
         while let Some(source) = lane.sources.front_mut()
             && source.splitter.is_empty()
-            && source.has_room(&self.budget, &waker)
+            && source.reserve_frame(&self.budget, &waker)
             && let Poll::Ready(Some(end)) = source.poll_fill(&mut cx)
         {
             self.meter.count_end(&end);
@@ -227,7 +227,7 @@ impl Reader {
 
     /// Removes the waker of the handle with this key.
     pub(super) fn forget(&mut self, key: u64) {
-        self.signal.lock().waiting.forget(key);
+        self.signal.0.lock().waiting.forget(key);
     }
 
     /// A key for one handle.
@@ -236,13 +236,13 @@ impl Reader {
         self.next_key
     }
 
-    /// Nothing more will be added: the stream of datums ends when nothing is left.
+    /// Nothing more will be added: the stream of items ends when nothing is left.
     pub(super) fn close(&mut self) {
         self.closed = true;
         self.signal.wake_all();
     }
 
-    /// Polls for the next datum, and passes it to `wrap` with its source and redelivery flag. If
+    /// Polls for the next item, and passes it to `wrap` with its source and redelivery flag. If
     /// there is none, registers `waiter` (a handle's key and waker), if given.
     #[inline]
     pub(super) fn poll_next<D, T>(
@@ -250,7 +250,7 @@ impl Reader {
         waiter: Option<(u64, &Waker)>,
         decode: impl Fn(&[u8]) -> Result<D, CodecError>,
         total: &Stats,
-        wrap: impl FnOnce(D, &DatumSource, bool) -> T,
+        wrap: impl FnOnce(D, &ItemSource, bool) -> T,
     ) -> Poll<Option<T>> {
         loop {
             let Some(lane) = &mut self.current else {
@@ -264,15 +264,15 @@ impl Reader {
                 continue;
             };
             let Some(source) = lane.sources.front_mut() else {
-                self.lay_aside();
+                self.park_current();
                 continue;
             };
             let end = match source.splitter.next() {
-                Ok(Some(DataFrame::Datum(_))) if source.position.has_next() => {
-                    source.pass_over();
+                Ok(Some(DataFrame::Item(_))) if source.position.has_next() => {
+                    source.skip_duplicate();
                     continue;
                 }
-                Ok(Some(DataFrame::Datum(frame))) => match decode(frame) {
+                Ok(Some(DataFrame::Item(frame))) => match decode(frame) {
                     Ok(datum) => {
                         let bytes = frame.len();
                         let redelivered = source.count(bytes);
@@ -282,14 +282,14 @@ impl Reader {
                     Err(error) => {
                         let bytes = frame.len();
                         self.meter.count_undecodable();
-                        if source.pass_over_undecodable(bytes, &error, &self.events) {
+                        if source.skip_undecodable(bytes, &error, &self.events) {
                             continue;
                         }
                         SourceEnd::Undecodable(error)
                     }
                 },
                 Ok(Some(DataFrame::Mark(mark))) => {
-                    source.heed(mark, &self.events);
+                    source.apply_mark(mark, &self.events);
                     continue;
                 }
                 Ok(None) => match self.read_more() {
@@ -306,7 +306,7 @@ impl Reader {
     }
 
     /// Parks the current lane, which is empty, or drops it if it is retired.
-    fn lay_aside(&mut self) {
+    fn park_current(&mut self) {
         if let Some(lane) = self.current.take().filter(|lane| !lane.retired) {
             self.lanes.insert(lane.number, lane);
         }
@@ -315,20 +315,20 @@ impl Reader {
     /// Reads more from the current lane, or parks it if it has no data or other lanes are ready.
     fn read_more(&mut self) -> Option<SourceEnd> {
         let mut lane = self.current.take()?;
-        if self.signal.has_ready() && lane.read_since_turn {
+        if self.signal.has_ready() && lane.has_read {
             lane.waker.wake_by_ref();
             self.lanes.insert(lane.number, lane);
             return None;
         }
         let source = lane.sources.front_mut()?;
         let mut cx = Context::from_waker(&lane.waker);
-        let has_room = source.has_room(&self.budget, &lane.waker);
-        let Poll::Ready(end) = (if has_room { source.poll_fill(&mut cx) } else { Poll::Pending })
+        let may_read = source.reserve_frame(&self.budget, &lane.waker);
+        let Poll::Ready(end) = (if may_read { source.poll_fill(&mut cx) } else { Poll::Pending })
         else {
             self.lanes.insert(lane.number, lane);
             return None;
         };
-        lane.read_since_turn = true;
+        lane.has_read = true;
         self.current = Some(lane);
         end
     }
@@ -342,27 +342,27 @@ impl SourceQueue {
         Self {
             number,
             sources: VecDeque::new(),
-            place: None,
+            offset: None,
             retired: false,
             wakes,
             waker,
-            read_since_turn: false,
+            has_read: false,
         }
     }
 
-    /// The position of the next datum for the application.
-    fn place_now(&self) -> Option<StreamOffset> {
-        self.sources.front().map_or(self.place, DatumSource::place)
+    /// The position of the next item for the application.
+    fn current_offset(&self) -> Option<StreamOffset> {
+        self.sources.front().map_or(self.offset, ItemSource::offset)
     }
 
-    fn add(&mut self, source: DatumSource, events: &ConsumerEvents) {
-        let resumes = match (self.place_now(), source.place()) {
+    fn add(&mut self, source: ItemSource, events: &ConsumerEvents) {
+        let resumes = match (self.current_offset(), source.offset()) {
             (Some(now), Some(from)) => now.epoch == from.epoch && from.next <= now.next,
             _ => false,
         };
         if resumes {
             // The new source repeats the unread data of the broken one.
-            self.place = self.place_now();
+            self.offset = self.current_offset();
             self.sources.clear();
         }
         self.sources.push_back(source);
@@ -374,23 +374,23 @@ impl SourceQueue {
     /// The first source has ended: goes on with the next one, if there is one.
     fn end_source(&mut self, end: SourceEnd, events: &ConsumerEvents) {
         let Some(source) = self.sources.pop_front() else { return };
-        self.place = if end == SourceEnd::Complete { None } else { source.place() };
+        self.offset = if end == SourceEnd::Complete { None } else { source.offset() };
         source.end(end);
         self.follow(events);
     }
 
     /// Aligns the new front source with the application's position.
     fn follow(&mut self, events: &ConsumerEvents) {
-        let place = self.place;
+        let offset = self.offset;
         if let Some(source) = self.sources.front_mut() {
-            source.follow(place, events);
+            source.follow(offset, events);
         }
     }
 
     /// Prepares the lane to become the current one; from now on it can be queued again.
     fn woken(mut self) -> Self {
         self.wakes.queued.store(false, Ordering::Release);
-        self.read_since_turn = false;
+        self.has_read = false;
         self
     }
 }
@@ -406,12 +406,8 @@ struct ReadySourcesState {
 }
 
 impl ReadySources {
-    fn lock(&self) -> MutexGuard<'_, ReadySourcesState> {
-        self.0.lock()
-    }
-
     fn next_ready(&self, waiter: Option<(u64, &Waker)>) -> Option<u64> {
-        let mut pending = self.lock();
+        let mut pending = self.0.lock();
         let ready = pending.ready.pop_front();
         if let (None, Some((key, waker))) = (ready, waiter) {
             pending.waiting.register(key, waker);
@@ -420,12 +416,12 @@ impl ReadySources {
     }
 
     fn has_ready(&self) -> bool {
-        !self.lock().ready.is_empty()
+        !self.0.lock().ready.is_empty()
     }
 
     /// Wakes all waiting clones of the consumer, since any of them may have stopped polling.
     fn wake_all(&self) {
-        let woken = self.lock().waiting.take();
+        let woken = self.0.lock().waiting.take();
         woken.wake();
     }
 }
@@ -448,7 +444,7 @@ impl Wake for SourceQueueWaker {
     fn wake_by_ref(self: &Arc<Self>) {
         self.holder.wake();
         if !self.queued.swap(true, Ordering::AcqRel) {
-            self.signal.lock().ready.push_back(self.number);
+            self.signal.0.lock().ready.push_back(self.number);
             self.signal.wake_all();
         }
     }

@@ -16,9 +16,9 @@ use crate::{
 pub struct ConsumerReport {
     /// The stream. Its type has the role `datum`.
     pub declaration: Declaration,
-    /// The number of datums that the application has taken.
+    /// The number of items that the application has taken.
     pub received: u64,
-    /// The number of datums that are known to be missing.
+    /// The number of items that are known to be missing.
     pub missed: u64,
     /// The producers that it is subscribed to.
     pub producers: Vec<PeerId>,
@@ -55,7 +55,7 @@ impl ConsumerState {
             .options("follows", config.preferences.as_ref().map(|_| "the preferred producer"))
             .options("conditions", Some(config.require.len()).filter(|count| *count > 0))
             .options("tickets", config.ticket_validators.iter().map(|it| it.name()));
-        let refusals = self.refusals().iter().map(|(peer, it)| (*peer, shown(it))).collect();
+        let refusals = self.refusals.lock().iter().map(|(peer, it)| (*peer, shown(it))).collect();
         ConsumerReport {
             declaration,
             received: self.meter.received.datums() as u64,
@@ -66,7 +66,7 @@ impl ConsumerState {
     }
 }
 
-/// Leaves out a type's own error, which may quote a datum that the operator must not see.
+/// Leaves out a type's own error, which may quote an item that the operator must not see.
 fn shown(error: &SubscribeError) -> String {
     match error {
         SubscribeError::Undecodable(_) => {

@@ -12,7 +12,7 @@ use super::{
     budget::{Budget, FrameReservation},
     events::ConsumerEvents,
     inflow::{BufferingStatus, HeldBytes, Inflow},
-    position::{ConsumerPosition, MissingDatums},
+    position::{ConsumerPosition, MissingItems},
 };
 use crate::{
     streams::{
@@ -33,11 +33,11 @@ const SHORT_CHUNK_BYTES: usize = 1000;
 /// limits the unacknowledged ones.
 const ACKNOWLEDGED_CHUNKS: usize = 64;
 
-/// If this many datums in a row, from the first on, cannot be decoded, the producer is assumed to
+/// If this many items in a row, from the first on, cannot be decoded, the producer is assumed to
 /// send another type and the subscription ends.
 const MAX_UNDECODABLE_AT_FIRST: u64 = 16;
 
-/// Signals that the application has taken datums that are not acknowledged yet.
+/// Signals that the application has taken items that are not acknowledged yet.
 #[derive(Debug, Default)]
 pub(super) struct TakenSignal {
     some: Notify,
@@ -78,7 +78,7 @@ pub(in crate::streams) enum SourceEnd {
     Lost(CloseReason),
     /// The data are not a valid sequence of frames.
     Malformed(FrameError),
-    /// None of the first frames is a datum.
+    /// None of the first frames is an item.
     Undecodable(CodecError),
 }
 
@@ -104,7 +104,7 @@ pub(super) struct SourceOutcome {
 
 /// The data of one subscription.
 #[derive(Debug)]
-pub(super) struct DatumSource {
+pub(super) struct ItemSource {
     inflow: Inflow,
     pub(super) splitter: Splitter,
     pub(super) channel: Arc<Channel>,
@@ -116,60 +116,60 @@ pub(super) struct DatumSource {
     /// Short chunks that were read since then.
     short_chunks: usize,
     taken: Arc<TakenSignal>,
-    /// Datums that could not be decoded.
+    /// Items that could not be decoded.
     undecodable: u64,
     /// The reservation for the current partial frame, if it is long.
-    room: Option<FrameReservation>,
+    reservation: Option<FrameReservation>,
     /// The peer may open as many streams as there are slots.
     _slot: BulkSlot,
 }
 
-/// The arguments of [`DatumSource::new`].
+/// The arguments of [`ItemSource::new`].
 #[derive(Debug)]
-pub(super) struct DatumSourceParts {
+pub(super) struct ItemSourceParts {
     pub(super) stream: RecvStream,
     pub(super) slot: BulkSlot,
     pub(super) channel: Arc<Channel>,
     /// The start position; `None` in a share group.
-    pub(super) place: Option<StreamOffset>,
+    pub(super) offset: Option<StreamOffset>,
     pub(super) taken: Arc<TakenSignal>,
 }
 
-impl DatumSource {
+impl ItemSource {
     /// Creates a source, and a receiver that resolves when its data end for any reason.
-    pub(super) fn new(parts: DatumSourceParts) -> (Self, oneshot::Receiver<SourceOutcome>) {
-        let DatumSourceParts { stream, slot, channel, place, taken } = parts;
+    pub(super) fn new(parts: ItemSourceParts) -> (Self, oneshot::Receiver<SourceOutcome>) {
+        let ItemSourceParts { stream, slot, channel, offset, taken } = parts;
         let (ended, end) = oneshot::channel();
         let source = Self {
             inflow: Inflow::new(stream),
             splitter: Splitter::new(),
             channel,
             ended: Some(ended),
-            position: ConsumerPosition::new(place),
+            position: ConsumerPosition::new(offset),
             unacknowledged: 0,
             acknowledge_at: 1,
             short_chunks: 0,
             taken,
             undecodable: 0,
-            room: None,
+            reservation: None,
             _slot: slot,
         };
         (source, end)
     }
 
-    /// The position of the next datum for the application.
-    pub(super) fn place(&self) -> Option<StreamOffset> {
-        self.position.place()
+    /// The position of the next item for the application.
+    pub(super) fn offset(&self) -> Option<StreamOffset> {
+        self.position.offset()
     }
 
-    /// Resumes at the application's position `place`: skips duplicates, and reports any gap.
-    pub(super) fn follow(&mut self, place: Option<StreamOffset>, events: &ConsumerEvents) {
-        if let Some(MissingDatums(count)) = place.and_then(|place| self.position.follow(place)) {
+    /// Resumes at the application's position `offset`: skips duplicates, and reports any gap.
+    pub(super) fn follow(&mut self, offset: Option<StreamOffset>, events: &ConsumerEvents) {
+        if let Some(MissingItems(count)) = offset.and_then(|offset| self.position.follow(offset)) {
             events.gap(self.channel.producer, count);
         }
     }
 
-    /// Counts a datum that the application takes. Returns true if it was redelivered.
+    /// Counts an item that the application takes. Returns true if it was redelivered.
     #[inline]
     pub(super) fn count(&mut self, bytes: usize) -> bool {
         self.channel.stats.count(1, bytes);
@@ -178,18 +178,18 @@ impl DatumSource {
 
     #[inline]
     fn take(&mut self, bytes: usize) -> bool {
-        self.room = None;
+        self.reservation = None;
         self.unacknowledged += bytes + 1;
         if self.unacknowledged >= self.acknowledge_at {
-            self.ask_to_acknowledge();
+            self.request_acknowledgement();
         }
         self.position.take()
     }
 
-    /// Takes a datum of this many bytes that cannot be decoded, and reports it. False if the
+    /// Takes an item of this many bytes that cannot be decoded, and reports it. False if the
     /// producer sends another type: nothing that follows can be decoded either.
     #[cold]
-    pub(super) fn pass_over_undecodable(
+    pub(super) fn skip_undecodable(
         &mut self,
         bytes: usize,
         error: &CodecError,
@@ -221,7 +221,7 @@ impl DatumSource {
     }
 
     #[cold]
-    fn ask_to_acknowledge(&mut self) {
+    fn request_acknowledgement(&mut self) {
         if self.acknowledge_at < ACKNOWLEDGED_BYTES {
             self.taken.some.notify_one();
             self.acknowledge_at = ACKNOWLEDGED_BYTES;
@@ -240,39 +240,39 @@ impl DatumSource {
     }
 
     /// Returns true if this source uses the signal `taken`.
-    pub(super) fn tells(&self, taken: &Arc<TakenSignal>) -> bool {
+    pub(super) fn uses_signal(&self, taken: &Arc<TakenSignal>) -> bool {
         Arc::ptr_eq(&self.taken, taken)
     }
 
     #[cold]
-    pub(super) fn heed(&mut self, mark: FrameMark, events: &ConsumerEvents) {
-        if let Some(MissingDatums(count)) = self.position.heed(mark) {
+    pub(super) fn apply_mark(&mut self, mark: FrameMark, events: &ConsumerEvents) {
+        if let Some(MissingItems(count)) = self.position.apply_mark(mark) {
             events.gap(self.channel.producer, count);
         }
     }
 
-    /// Skips a duplicate datum.
-    pub(super) fn pass_over(&mut self) {
-        self.position.pass_over();
-        self.room = None;
+    /// Skips a duplicate item.
+    pub(super) fn skip_duplicate(&mut self) {
+        self.position.skip_duplicate();
+        self.reservation = None;
     }
 
     /// Reserves budget for a long partial frame, and returns true if reading may continue.
     /// Otherwise `waker` is woken when budget is released.
-    pub(super) fn has_room(&mut self, budget: &Budget, waker: &Waker) -> bool {
+    pub(super) fn reserve_frame(&mut self, budget: &Budget, waker: &Waker) -> bool {
         let Some(length) = self.splitter.begun() else { return true };
-        if self.room.is_none() {
-            self.room = budget.reserve(length, waker);
-            if self.room.is_some() {
-                self.splitter.make_room(length);
+        if self.reservation.is_none() {
+            self.reservation = budget.reserve(length, waker);
+            if self.reservation.is_some() {
+                self.splitter.reserve(length);
             }
         }
-        self.room.is_some()
+        self.reservation.is_some()
     }
 
     /// Returns true if the current partial frame has held its reservation for too long.
     pub(super) fn is_overdue(&self) -> bool {
-        self.room.as_ref().is_some_and(FrameReservation::is_overdue)
+        self.reservation.as_ref().is_some_and(FrameReservation::is_overdue)
     }
 
     /// Takes what has arrived into memory, to be read later.
@@ -286,7 +286,7 @@ impl DatumSource {
 
     /// Reads more chunks. Returns `Some` if the data have ended.
     pub(super) fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<Option<SourceEnd>> {
-        self.inflow.poll_read_chunks(cx, self.splitter.room()).map(|read| match read {
+        self.inflow.poll_read_chunks(cx, self.splitter.buffers()).map(|read| match read {
             Ok(Some(chunks)) => {
                 self.count_chunks(chunks);
                 None

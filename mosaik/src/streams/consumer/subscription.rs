@@ -12,11 +12,12 @@ use super::{
     ConsumerState,
     context::{ProducerDialRace, Report, SubscriptionContext},
     control::{
-        ANSWER_TIMEOUT, DataEnd, SETTLE_INTERVAL, SubscriptionControl, acknowledge, arrival, linger,
+        DataEnd, END_CHECK_INTERVAL, RESPONSE_TIMEOUT, SubscriptionControl, acknowledge, arrival,
+        linger,
     },
     events::Event,
     retry::{ResubscribeTrigger, SubscriptionRetry},
-    source::{DatumSource, DatumSourceParts, SourceEnd, TakenSignal},
+    source::{ItemSource, ItemSourceParts, SourceEnd, TakenSignal},
 };
 use crate::{
     discovery::PeerEntry,
@@ -34,10 +35,10 @@ use crate::{
 pub(super) struct Subscription {
     number: u64,
     core: Arc<ConsumerState>,
-    means: SubscriptionContext,
+    context: SubscriptionContext,
     /// The producer's record; `None` once it does not announce the stream any more.
     peer: watch::Receiver<Option<PeerEntry>>,
-    claim: ProducerDialRace,
+    dial: ProducerDialRace,
     retry: SubscriptionRetry,
     /// The data of the subscription before, which may not have been read to the end.
     draining: Option<oneshot::Receiver<()>>,
@@ -65,13 +66,13 @@ impl Subscription {
     pub(super) fn new(
         number: u64,
         core: Arc<ConsumerState>,
-        means: SubscriptionContext,
+        context: SubscriptionContext,
         peer: watch::Receiver<Option<PeerEntry>>,
-        claim: ProducerDialRace,
+        dial: ProducerDialRace,
     ) -> Self {
-        let pauses = Pauses::new(core.config.backoff.clone(), means.random.clone());
+        let pauses = Pauses::new(core.config.backoff.clone(), context.random.clone());
         let retry = SubscriptionRetry::new(pauses);
-        Self { number, core, means, peer, claim, retry, draining: None }
+        Self { number, core, context, peer, dial, retry, draining: None }
     }
 
     pub(super) async fn run(mut self) {
@@ -94,20 +95,20 @@ impl Subscription {
                 peer,
                 Some(error).filter(|it| *it != SubscribeError::OtherPreferred),
             );
-            self.retry.wait(until, &mut self.peer, version, &self.means.transport).await;
+            self.retry.wait(until, &mut self.peer, version, &self.context.transport).await;
         }
-        self.means.report(Report::Ended { number: self.number });
+        self.context.report(Report::Ended { number: self.number });
     }
 
     /// Waits until the remaining data of a producer that withdrew the stream are read; it is still
-    /// judged meanwhile. Returns false if it announces the stream again first.
+    /// checked meanwhile. Returns false if it announces the stream again first.
     async fn is_read(&mut self) -> bool {
         let Some(mut draining) = self.draining.take() else { return true };
         loop {
             tokio::select! {
                 _ = &mut draining => return true,
                 _ = self.peer.wait_for(Option::is_some) => break,
-                () = tokio::time::sleep(SETTLE_INTERVAL) => self.core.reader().settle(self.number),
+                () = tokio::time::sleep(END_CHECK_INTERVAL) => self.core.reader.lock().poll_ended(self.number),
             }
         }
         self.draining = Some(draining);
@@ -116,7 +117,7 @@ impl Subscription {
 
     /// Runs one subscription to its end. Returns when to retry, and why it ended.
     async fn attempt(&mut self, entry: PeerEntry) -> (ResubscribeTrigger, SubscribeError) {
-        let connecting = self.means.transport.reach(entry.address().clone());
+        let connecting = self.context.transport.reach(entry.address().clone());
         let link = tokio::select! {
             link = connecting => link,
             () = self.other_preferred(*entry.id()) => {
@@ -127,35 +128,35 @@ impl Subscription {
             Ok(link) => link,
             Err(error) => {
                 let (number, peer) = (self.number, *entry.id());
-                self.means.report(Report::Unreached { number, peer });
+                self.context.report(Report::Unreached { number, peer });
                 return (ResubscribeTrigger::Pause, error.into());
             }
         };
-        if !self.claim.reach() {
+        if !self.dial.reach() {
             // This task is being cancelled.
             return lost(CloseReason::Cancelled);
         }
         let slot = link.reserve_bulk();
-        let mut control = match self.ask(&link, &slot).await {
+        let mut control = match self.send_request(&link, &slot).await {
             Ok(control) => control,
             Err(error) => return (ResubscribeTrigger::Pause, error),
         };
-        let place = match timeout(ANSWER_TIMEOUT, control.next()).await {
-            Ok(Ok(Some(ProducerMessage::Accepted(place)))) => place,
+        let offset = match timeout(RESPONSE_TIMEOUT, control.next()).await {
+            Ok(Ok(Some(ProducerMessage::Accepted(offset)))) => offset,
             Ok(Ok(Some(ProducerMessage::Refused(refusal)))) => {
                 tell_refused(&link, refusal.reason(), PROTOCOL, VERSION);
                 let error = SubscribeError::from_refusal(&refusal, self.core.schema.as_deref());
-                let (control, discovery) = (Some(Box::new(control)), &self.means.discovery);
+                let (control, discovery) = (Some(Box::new(control)), &self.context.discovery);
                 return (self.retry.after_refusal(&entry, &error, control, discovery).await, error);
             }
             Ok(Ok(_)) => return lost(CloseReason::ProtocolViolation),
             Ok(Err(error)) => return lost(reason_of(&error)),
             Err(_) => return lost(CloseReason::Timeout),
         };
-        self.subscribed(entry, control, slot, place).await
+        self.subscribed(entry, control, slot, offset).await
     }
 
-    async fn ask(
+    async fn send_request(
         &self,
         link: &Link,
         slot: &BulkSlot,
@@ -168,9 +169,9 @@ impl Subscription {
         })?;
         let mut control = SubscriptionControl::new(send, recv, self.core.meter.clone());
         let config = &self.core.config;
-        let from = match self.core.reader().place(self.number) {
+        let from = match self.core.reader.lock().offset(self.number) {
             Some(_) if self.retry.skips_backlog() => From::Live,
-            Some(place) => From::At(place),
+            Some(offset) => From::At(offset),
             None => From::Retained,
         };
         let request = Subscribe {
@@ -194,42 +195,42 @@ impl Subscription {
         entry: PeerEntry,
         mut control: SubscriptionControl,
         mut slot: BulkSlot,
-        place: StreamOffset,
+        offset: StreamOffset,
     ) -> (ResubscribeTrigger, SubscribeError) {
         let channel = Arc::new(Channel {
             stream: self.core.config.stream_id,
             name: self.core.config.name.clone(),
             criteria: self.core.config.criteria.clone(),
             producer: *entry.id(),
-            consumer: self.means.transport.id(),
+            consumer: self.context.transport.id(),
             stats: Stats::new(),
         });
-        let place = self.core.config.group.is_none().then_some(place);
-        if let Some(place) = place {
-            self.core.reader().expect(self.number, place);
+        let offset = self.core.config.group.is_none().then_some(offset);
+        if let Some(offset) = offset {
+            self.core.reader.lock().expect(self.number, offset);
         }
         let (info, state) = ChannelInfo::new(channel.clone(), entry.clone());
         self.report_channel(Some(info.clone()));
         let Some(stream) = arrival(&mut slot, &mut control).await else {
             state.send_replace(State::Terminated);
             self.report_channel(None);
-            let over = match control.said.take() {
-                Some(said) => self.heard(entry, Ok(Some(said))).await,
+            let ended_by = match control.pending.take() {
+                Some(message) => self.handle_end(entry, Ok(Some(message))).await,
                 None => broken(CloseReason::Timeout),
             };
-            self.part(control, over.ending);
-            return (over.until, over.error);
+            self.close(control, ended_by.ending);
+            return (ended_by.until, ended_by.error);
         };
         let taken = control.taken.clone();
-        let parts = DatumSourceParts {
+        let parts = ItemSourceParts {
             stream,
             slot,
             channel: channel.clone(),
-            place,
+            offset,
             taken: taken.clone(),
         };
-        let (source, told) = DatumSource::new(parts);
-        let mut ended = DataEnd::new(told);
+        let (source, outcome) = ItemSource::new(parts);
+        let mut ended = DataEnd::new(outcome);
         channel.stats.start();
         state.send_replace(State::Connected);
         self.core.add_source(self.number, source);
@@ -237,20 +238,20 @@ impl Subscription {
         self.core.events.emit(Event::Connected { producer: channel.producer });
         self.retry.on_connected();
         self.report_channel(Some(info));
-        let over = self.until_ended(entry, &mut control, &mut ended, &taken).await;
+        let ended_by = self.until_ended(entry, &mut control, &mut ended, &taken).await;
         self.retry.on_disconnected(channel.stats.uptime());
         state.send_replace(State::Terminated);
         self.report_channel(None);
-        let error = over.error.clone();
+        let error = ended_by.error.clone();
         self.core.events.emit(Event::Disconnected { producer: channel.producer, error });
-        let complete = self.part(control, over.ending);
+        let complete = self.close(control, ended_by.ending);
         self.drain(complete, ended, taken).await;
-        (over.until, over.error)
+        (ended_by.until, ended_by.error)
     }
 
     /// Ends the subscription. Returns the control stream if it is still needed for
     /// acknowledgements.
-    fn part(
+    fn close(
         &self,
         mut control: SubscriptionControl,
         ending: SubscriptionEndKind,
@@ -260,7 +261,7 @@ impl Subscription {
         }
         if self.core.config.group.is_some() {
             // Others in the group get what has not been acknowledged.
-            self.core.reader().abandon(self.number);
+            self.core.reader.lock().abandon(self.number);
         }
         if ending == SubscriptionEndKind::Broken {
             control.writer.reset(CloseReason::UnexpectedClose);
@@ -277,17 +278,17 @@ impl Subscription {
         ended: DataEnd,
         taken: Arc<TakenSignal>,
     ) {
-        self.core.reader().settle(self.number);
+        self.core.reader.lock().poll_ended(self.number);
         let (done, drained) = oneshot::channel();
         let lingering = linger(self.core.clone(), self.number, control, ended, taken);
-        self.means.tasks.spawn("streams.unread", async move {
+        self.context.tasks.spawn("streams.unread", async move {
             lingering.await;
             // The subscription may have ended for good.
             let _ = done.send(());
         });
         let Some(mut earlier) = self.draining.replace(drained) else { return };
-        while timeout(SETTLE_INTERVAL, &mut earlier).await.is_err() {
-            self.core.reader().settle(self.number);
+        while timeout(END_CHECK_INTERVAL, &mut earlier).await.is_err() {
+            self.core.reader.lock().poll_ended(self.number);
         }
     }
 
@@ -300,10 +301,10 @@ impl Subscription {
     ) -> SubscriptionEnd {
         let (core, number) = (self.core.clone(), self.number);
         let other_preferred = self.other_preferred(*entry.id());
-        let SubscriptionControl { writer, reader, said, .. } = control;
+        let SubscriptionControl { writer, reader, pending, .. } = control;
         let end = tokio::select! {
-            said = SubscriptionControl::next_of(reader, said, taken, &core.meter) => {
-                return self.heard(entry, said).await;
+            message = SubscriptionControl::next_of(reader, pending, taken, &core.meter) => {
+                return self.handle_end(entry, message).await;
             }
             // This ends only when a write fails; the control stream then gives the reason.
             () = acknowledge(&core, number, writer, taken, false) => None,
@@ -319,21 +320,21 @@ impl Subscription {
             Some(SourceEnd::Lost(reason)) => return broken(reason),
             // The control stream says why, or is gone as well.
             Some(SourceEnd::Complete | SourceEnd::Cut(_)) | None => {
-                let said = timeout(ANSWER_TIMEOUT, control.next()).await;
-                return match said {
-                    Ok(said) => self.heard(entry, said).await,
+                let message = timeout(RESPONSE_TIMEOUT, control.next()).await;
+                return match message {
+                    Ok(message) => self.handle_end(entry, message).await,
                     Err(_) => broken(CloseReason::Timeout),
                 };
             }
         };
-        let until = self.retry.after_refusal(&entry, &error, None, &self.means.discovery).await;
+        let until = self.retry.after_refusal(&entry, &error, None, &self.context.discovery).await;
         SubscriptionEnd { ending: SubscriptionEndKind::Cut, until, error }
     }
 
     /// Resolves when another producer is chosen instead of `followed`. If that has withdrawn the
     /// stream, it first gets time to send its last data.
     fn other_preferred(&self, followed: PeerId) -> impl Future<Output = ()> + use<> {
-        let (mut peer, discovery) = (self.peer.clone(), self.means.discovery.clone());
+        let (mut peer, discovery) = (self.peer.clone(), self.context.discovery.clone());
         let (stream, prefers) =
             (self.core.config.stream_id, self.core.config.preferences.is_some());
         async move {
@@ -345,18 +346,18 @@ impl Subscription {
             }
             let catalog = discovery.catalog();
             if !catalog.get(&followed).is_some_and(|entry| entry.streams().contains(&stream)) {
-                tokio::time::sleep(ANSWER_TIMEOUT).await;
+                tokio::time::sleep(RESPONSE_TIMEOUT).await;
             }
         }
     }
 
     /// Interprets the control message or error that ended the subscription.
-    async fn heard(
+    async fn handle_end(
         &mut self,
         entry: PeerEntry,
-        said: Result<Option<ProducerMessage>, MessageError>,
+        message: Result<Option<ProducerMessage>, MessageError>,
     ) -> SubscriptionEnd {
-        let reason = match said {
+        let reason = match message {
             Ok(Some(ProducerMessage::Ended { code })) => CloseReason::from_code(code),
             Ok(None) => return broken(CloseReason::UnexpectedClose),
             Ok(Some(_)) => return broken(CloseReason::ProtocolViolation),
@@ -373,20 +374,20 @@ impl Subscription {
             SubscribeError::NotAllowed | SubscribeError::TicketsPending => {
                 ResubscribeTrigger::Pause
             }
-            _ => self.retry.after_refusal(&entry, &error, None, &self.means.discovery).await,
+            _ => self.retry.after_refusal(&entry, &error, None, &self.context.discovery).await,
         };
         SubscriptionEnd { ending, until, error }
     }
 
     /// Reports the subscription's channel to the worker.
     fn report_channel(&self, channel: Option<ChannelInfo>) {
-        self.means.report(Report::Channel { number: self.number, channel });
+        self.context.report(Report::Channel { number: self.number, channel });
     }
 
     /// Reports why the producer is not subscribed to, or that it is.
     fn report_refusal(&self, peer: PeerId, error: Option<SubscribeError>) {
         let refused = Report::Refused { number: self.number, peer, error };
-        self.means.report(refused);
+        self.context.report(refused);
     }
 }
 

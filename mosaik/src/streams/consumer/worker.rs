@@ -34,7 +34,7 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct Worker {
     core: Arc<ConsumerState>,
-    means: SubscriptionContext,
+    context: SubscriptionContext,
     reports: UnboundedReceiver<Report>,
     subscriptions: SubscriptionTable,
     /// Producers whose round trip is being measured before they are checked, with their failed
@@ -53,17 +53,17 @@ pub(super) struct Worker {
 impl Worker {
     pub(super) fn new(
         core: Arc<ConsumerState>,
-        means: SubscriptionContext,
+        context: SubscriptionContext,
         reports: UnboundedReceiver<Report>,
     ) -> Self {
         let log = ConsumerLog::new(core.config.name.clone());
-        let local = means.transport.id();
+        let local = context.transport.id();
         let preferences = core.config.preferences.clone();
         let choice =
             preferences.map(|it| Choice::new(it.at(local), UniqueId::hash(local.as_bytes())));
         Self {
             core,
-            means,
+            context,
             reports,
             subscriptions: SubscriptionTable::default(),
             measured: BTreeMap::new(),
@@ -84,17 +84,17 @@ impl Worker {
     }
 
     async fn follow_producers(mut self) {
-        let mut peers: PeerDeltas = self.means.discovery.stream_peers(self.core.config.stream_id);
+        let mut peers: PeerDeltas = self.context.discovery.stream_peers(self.core.config.stream_id);
         if self.core.config.includes_local {
-            peers = peers.with_local(self.means.discovery.record_watch());
+            peers = peers.with_local(self.context.discovery.record_watch());
         }
-        let mut catalog = self.means.discovery.catalog_watch();
+        let mut catalog = self.context.discovery.catalog_watch();
         let (mut reviews, mut ineligible_reviews) =
             (ReviewTimer::default(), ReviewTimer::default());
         let has_validators = !self.core.config.ticket_validators.is_empty();
         loop {
             let earliest = self.subscriptions.iter().map(|it| it.until).min();
-            let date = || self.means.discovery.date();
+            let date = || self.context.discovery.date();
             let draining = self.subscriptions.iter().any(SubscriptionHandle::is_draining);
             let next_choice = self.choice.as_ref().and_then(Choice::next_choice);
             tokio::select! {
@@ -120,7 +120,7 @@ impl Worker {
                     self.log_absence();
                 }
             }
-            self.seek(Instant::now());
+            self.dial_waiting(Instant::now());
         }
     }
 
@@ -129,7 +129,7 @@ impl Worker {
             PeerDelta::Added(entry) | PeerDelta::Updated(entry) => {
                 let peer = entry.id();
                 if self.subscriptions.contains(peer) || self.measured.contains_key(peer) {
-                    self.measure_and_judge(entry, 0);
+                    self.measure_and_authorize(entry, 0);
                 } else if !self.waiting.update(&entry) {
                     self.waiting.insert(entry, 0);
                 }
@@ -137,7 +137,7 @@ impl Worker {
             PeerDelta::Removed(peer) => {
                 self.waiting.remove(&peer);
                 self.measured.remove(&peer);
-                if self.means.discovery.is_too_far(&peer) {
+                if self.context.discovery.is_too_far(&peer) {
                     return self.cut(&peer);
                 }
                 self.core.set_refusal(peer, None);
@@ -153,14 +153,14 @@ impl Worker {
     }
 
     /// Starts dialling waiting producers, up to the limit of the queue.
-    fn seek(&mut self, now: Instant) {
+    fn dial_waiting(&mut self, now: Instant) {
         if self.waiting.is_empty() {
             return;
         }
         // Connected peers need no dial, so the limit does not apply.
-        for link in self.means.transport.links() {
-            if let Some((entry, tried)) = self.waiting.remove(&link.peer()) {
-                self.measure_and_judge(entry, tried);
+        for link in self.context.transport.links() {
+            if let Some((entry, attempts)) = self.waiting.remove(&link.peer()) {
+                self.measure_and_authorize(entry, attempts);
             }
         }
         while let Some(slot) =
@@ -172,28 +172,28 @@ impl Worker {
             {
                 self.waiting.insert(entry, attempts);
             }
-            let Some((entry, tried)) = self.waiting.next() else { break };
-            self.measure_and_judge(entry, tried);
+            let Some((entry, attempts)) = self.waiting.next() else { break };
+            self.measure_and_authorize(entry, attempts);
         }
         self.waiting.schedule_exchange(now);
     }
 
-    /// Judges a new or changed producer, after measuring its round trip if that matters. `tried` is
-    /// the number of failed dial attempts.
-    fn measure_and_judge(&mut self, entry: PeerEntry, tried: u32) {
-        let discovery = &self.means.discovery;
+    /// Checks a new or changed producer, after measuring its round trip if that matters. `attempts`
+    /// is the number of failed dial attempts.
+    fn measure_and_authorize(&mut self, entry: PeerEntry, attempts: u32) {
+        let discovery = &self.context.discovery;
         let matters = discovery.has_max_rtt()
             || !self.core.config.require.is_empty()
             || self.choice.is_some();
         let peer = *entry.id();
         if !matters || discovery.told_rtt(&peer).is_some() {
             self.measured.remove(&peer);
-            return self.judge(entry, tried);
+            return self.follow_if_eligible(entry, attempts);
         }
         let address = entry.address().clone();
-        if self.measured.insert(peer, (entry, tried)).is_none() {
-            let (discovery, reports) = (discovery.clone(), self.means.reports.clone());
-            self.means.tasks.for_peer(&peer).spawn("streams.consumer.measure", async move {
+        if self.measured.insert(peer, (entry, attempts)).is_none() {
+            let (discovery, reports) = (discovery.clone(), self.context.reports.clone());
+            self.context.tasks.for_peer(&peer).spawn("streams.consumer.measure", async move {
                 discovery.probe(address).await;
                 let _ = reports.unbounded_send(Report::Measured(peer));
             });
@@ -201,14 +201,14 @@ impl Worker {
     }
 
     /// Follows or drops a producer according to its eligibility.
-    fn judge(&mut self, entry: PeerEntry, tried: u32) {
+    fn follow_if_eligible(&mut self, entry: PeerEntry, attempts: u32) {
         let peer = *entry.id();
-        let Some(until) = self.accepts(&entry) else {
+        let Some(until) = self.authorize(&entry) else {
             self.has_ineligible = true;
             self.choice.iter_mut().for_each(|choice| choice.forget(&peer));
             if let Some(subscribed) = self.subscriptions.get(&peer) {
                 // Keep the position: it also applies at another producer.
-                self.core.reader().drop_unread(subscribed.number);
+                self.core.reader.lock().drop_unread(subscribed.number);
                 if self.choose() {
                     return;
                 }
@@ -216,17 +216,17 @@ impl Worker {
             return self.cut(&peer);
         };
         if let Some(choice) = &mut self.choice {
-            choice.insert(entry, self.means.discovery.told_rtt(&peer));
+            choice.insert(entry, self.context.discovery.told_rtt(&peer));
             self.choose();
             return;
         }
-        self.follow(entry, until, tried);
+        self.follow(entry, until, attempts);
     }
 
-    /// Judges again all producers of the stream that are not followed.
+    /// Checks again all producers of the stream that are not followed.
     fn review_ineligible(&mut self) {
         self.has_ineligible = false;
-        let (catalog, stream) = (self.means.discovery.catalog(), self.core.config.stream_id);
+        let (catalog, stream) = (self.context.discovery.catalog(), self.core.config.stream_id);
         let local = self.core.config.includes_local.then(|| catalog.local().entry());
         for entry in catalog.peers().chain(local).filter(|entry| entry.streams().contains(&stream))
         {
@@ -237,14 +237,14 @@ impl Worker {
     }
 
     /// Subscribes to a producer, or updates the existing subscription with its record.
-    fn follow(&mut self, entry: PeerEntry, until: Expiration, tried: u32) {
+    fn follow(&mut self, entry: PeerEntry, until: Expiration, attempts: u32) {
         let peer = *entry.id();
         if !self.subscriptions.contains(&peer) {
-            let task = self.means.tasks.child();
+            let task = self.context.tasks.child();
             let (number, record, dial) =
-                self.subscriptions.insert(entry, until, tried, task.clone());
-            let (core, means) = (self.core.clone(), self.means.clone());
-            let subscription = Subscription::new(number, core, means, record, dial);
+                self.subscriptions.insert(entry, until, attempts, task.clone());
+            let (core, context) = (self.core.clone(), self.context.clone());
+            let subscription = Subscription::new(number, core, context, record, dial);
             task.for_peer(&peer).spawn("streams.subscription", subscription.run());
         } else if self.subscriptions.update(entry, until) {
             self.publish();
@@ -259,7 +259,7 @@ impl Worker {
             let Some(entry) = choice.choose(followed.as_ref(), Instant::now()) else {
                 return false;
             };
-            match self.accepts(&entry) {
+            match self.authorize(&entry) {
                 Some(until) => break (entry, until),
                 // Its tickets may have expired since it was checked.
                 None => self.choice.iter_mut().for_each(|choice| choice.forget(entry.id())),
@@ -268,9 +268,9 @@ impl Worker {
         if let Some(left) = followed.filter(|followed| followed != entry.id()) {
             // Keep an eligible, connected producer until the new one is reached.
             if let Some(current) = self.choice.as_ref().and_then(|choice| choice.entry(&left))
-                && let Some(until) = self.accepts(&current)
+                && let Some(until) = self.authorize(&current)
                 && self.subscriptions.channels().any(ChannelInfo::is_connected)
-                && self.means.transport.link(entry.id()).is_none()
+                && self.context.transport.link(entry.id()).is_none()
             {
                 self.dial_preferred(&entry);
                 self.follow(current, until, 0);
@@ -287,10 +287,10 @@ impl Worker {
     fn dial_preferred(&mut self, entry: &PeerEntry) {
         let peer = *entry.id();
         if self.choice.as_mut().is_some_and(|choice| choice.begin_dial(peer)) {
-            let (address, means) = (entry.address().clone(), self.means.clone());
-            self.means.tasks.for_peer(&peer).spawn("streams.consumer.reach", async move {
-                let is_reached = means.transport.reach(address).await.is_ok();
-                means.report(Report::Preferred { peer, is_reached });
+            let (address, context) = (entry.address().clone(), self.context.clone());
+            self.context.tasks.for_peer(&peer).spawn("streams.consumer.reach", async move {
+                let is_reached = context.transport.reach(address).await.is_ok();
+                context.report(Report::Preferred { peer, is_reached });
             });
         }
     }
@@ -304,9 +304,9 @@ impl Worker {
     }
 
     /// Returns when a producer's access expires; `None` if it is not eligible. Uses the last
-    /// published round-trip time, a change of which triggers a new judgement.
-    fn accepts(&self, entry: &PeerEntry) -> Option<Expiration> {
-        let (config, discovery) = (&self.core.config, &self.means.discovery);
+    /// published round-trip time, a change of which triggers a new check.
+    fn authorize(&self, entry: &PeerEntry) -> Option<Expiration> {
+        let (config, discovery) = (&self.core.config, &self.context.discovery);
         let peer = entry.id();
         if discovery.is_too_far(peer) {
             return None;
@@ -316,13 +316,13 @@ impl Worker {
         config.requirements().authorize(&info, held, discovery).ok()
     }
 
-    /// Judges draining producers again after a catalog change.
+    /// Checks draining producers again after a catalog change.
     fn review_draining(&mut self) {
-        let discovery = &self.means.discovery;
+        let discovery = &self.context.discovery;
         let catalog = discovery.catalog();
         let draining = self.subscriptions.iter().filter(|it| it.is_draining());
         let changed = draining.filter_map(|it| {
-            // A peer that has left the catalog is judged by its last record.
+            // A peer that has left the catalog is checked by its last record.
             let known = catalog.get(it.entry.id())?;
             let is_same = known.shows_the_same_as(&it.entry) && !discovery.is_too_far(known.id());
             (!is_same).then(|| known.clone())
@@ -330,27 +330,27 @@ impl Worker {
         changed.collect::<Vec<_>>().into_iter().for_each(|entry| self.reauthorize_draining(entry));
     }
 
-    /// Judges a draining producer without subscribing to it again.
+    /// Checks a draining producer without subscribing to it again.
     fn reauthorize_draining(&mut self, entry: PeerEntry) {
-        match self.accepts(&entry) {
+        match self.authorize(&entry) {
             Some(until) => self.subscriptions.renew(entry, until),
             None => self.cut(entry.id()),
         }
     }
 
-    /// Judges again the producers whose access ends by this date.
+    /// Checks again the producers whose access ends by this date.
     fn reauthorize_expiring(&mut self, by: Expiration) {
         let expired = self.subscriptions.iter().filter(|it| it.until <= by);
         let expired: Vec<_> = expired.map(|it| (it.entry.clone(), it.is_draining())).collect();
         // Renewed tickets may be in the catalog already.
-        let (catalog, stream) = (self.means.discovery.catalog(), self.core.config.stream_id);
+        let (catalog, stream) = (self.context.discovery.catalog(), self.core.config.stream_id);
         for (entry, is_draining) in expired {
             let known = catalog.get(entry.id());
             let known = known.filter(|known| is_draining || known.streams().contains(&stream));
             let newest = known.cloned().unwrap_or(entry);
             match is_draining {
                 true => self.reauthorize_draining(newest),
-                false => self.judge(newest, 0),
+                false => self.follow_if_eligible(newest, 0),
             }
         }
     }
@@ -385,8 +385,8 @@ impl Worker {
                 }
             }
             Report::Measured(peer) => {
-                if let Some((entry, tried)) = self.measured.remove(&peer) {
-                    self.judge(entry, tried);
+                if let Some((entry, attempts)) = self.measured.remove(&peer) {
+                    self.follow_if_eligible(entry, attempts);
                 }
             }
             Report::Preferred { peer, is_reached } => {
@@ -404,10 +404,10 @@ impl Worker {
             Report::Ended { number } => {
                 let Some((peer, again)) = self.subscriptions.remove_ended(number) else { return };
                 self.core.set_refusal(peer, None);
-                self.core.reader().retire(number);
+                self.core.reader.lock().retire(number);
                 match again {
                     // The stream was announced again meanwhile.
-                    Some(entry) => self.judge(entry, 0),
+                    Some(entry) => self.follow_if_eligible(entry, 0),
                     None => drop(self.choose()),
                 }
                 self.publish();
@@ -416,16 +416,16 @@ impl Worker {
     }
 
     fn log_absence(&mut self) {
-        let (catalog, config) = (self.means.discovery.catalog(), &self.core.config);
+        let (catalog, config) = (self.context.discovery.catalog(), &self.core.config);
         let stream = &config.stream_id;
         let producers = || catalog.signed_peers().filter(|peer| peer.streams().contains(stream));
         let known = KnownProducers {
             count: producers().count(),
             is_local: !config.includes_local && catalog.local().streams().contains(stream),
-            is_any_eligible: producers().any(|entry| self.accepts(entry.entry()).is_some()),
+            is_any_eligible: producers().any(|entry| self.authorize(entry.entry()).is_some()),
         };
-        let refusals = self.core.refusals().clone();
-        self.log.log_absence(known, &refusals, &self.means.discovery);
+        let refusals = self.core.refusals.lock().clone();
+        self.log.log_absence(known, &refusals, &self.context.discovery);
     }
 
     fn publish(&mut self) {

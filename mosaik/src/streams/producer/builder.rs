@@ -1,6 +1,6 @@
 //! The builder of a producer.
 
-use std::{fmt, ops::Deref, sync::Arc, time::Duration};
+use std::{ops::Deref, sync::Arc, time::Duration};
 
 use tokio::sync::mpsc::UnboundedSender;
 
@@ -16,16 +16,18 @@ use crate::{
     tickets::{self, TicketValidator, ZoneRef},
 };
 
-/// The highest start of a series; higher ones are clamped, so that datum numbers cannot overflow.
+/// The highest start of a series; higher ones are clamped, so that item numbers cannot overflow.
 const LAST_OF_SERIES: u64 = 1 << 62;
 
 /// Builds a [`Producer`].
 ///
 /// A type that has a stream name of its own (a [`Datum`]) can be built at once; any other type
 /// with serde's traits after [`with_stream_id`](BySerde::with_stream_id).
+#[derive(derive_more::Debug)]
 #[must_use = "nothing is produced before `build`"]
 pub struct Builder<'s, D, S = Unnamed> {
     options: BySerde<'s, D>,
+    #[debug(skip)]
     state: S,
 }
 
@@ -48,9 +50,12 @@ impl<D> Named<D> {
 }
 
 /// The part of a [`Builder`] that accepts types without a stream name.
+#[derive(derive_more::Debug)]
 pub struct BySerde<'s, D> {
+    #[debug(skip)]
     streams: &'s Streams,
     config: ProducerConfig,
+    #[debug(skip)]
     undelivered: Option<UnboundedSender<D>>,
 }
 
@@ -146,12 +151,12 @@ impl<D> Builder<'_, D, Named<D>> {
 }
 
 impl<D, S> Builder<'_, D, S> {
-    /// Serves only consumers for which the predicate holds; several must all hold. Judged again
+    /// Serves only consumers for which the predicate holds; several must all hold. Checked again
     /// whenever the consumer's record changes, or tickets that it names have arrived: one that does
     /// not pass any more is cut.
     ///
     /// A predicate sees the connection's current round-trip time. A change in it does not trigger a
-    /// new judgement, so a consumer near a limit is not repeatedly cut and admitted.
+    /// new check, so a consumer near a limit is not repeatedly cut and admitted.
     pub fn require<F>(mut self, predicate: F) -> Self
     where
         F: Fn(&PeerInfo) -> bool + Send + Sync + 'static,
@@ -161,7 +166,7 @@ impl<D, S> Builder<'_, D, S> {
     }
 
     /// Serves only consumers one of whose tickets this validator passes; several must all be
-    /// passed. Judged again when the consumer's tickets change and at the moment they expire: one
+    /// passed. Checked again when the consumer's tickets change and at the moment they expire: one
     /// that does not pass any more is cut. Tickets that are replaced before they expire interrupt
     /// nothing.
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
@@ -189,8 +194,8 @@ impl<D, S> Builder<'_, D, S> {
         self
     }
 
-    /// Sets the number of datums that a consumer may lag before [`on_lag`](Builder::on_lag)
-    /// applies. Default 1,024; at least 1. The lag is also limited to 4 MiB of encoded datums.
+    /// Sets the number of items that a consumer may lag before [`on_lag`](Builder::on_lag)
+    /// applies. Default 1,024; at least 1. The lag is also limited to 4 MiB of encoded items.
     pub fn with_buffer_size(mut self, datums: usize) -> Self {
         self.options.config.buffer_size = datums;
         self
@@ -205,24 +210,25 @@ impl<D, S> Builder<'_, D, S> {
 
     /// The published form of [`on_lag`](Builder::on_lag): `true` is [`OnLag::Disconnect`], `false`
     /// [`OnLag::DropOldest`].
+    #[doc(hidden)]
     pub fn disconnect_lagging(self, disconnect: bool) -> Self {
         self.on_lag(if disconnect { OnLag::Disconnect } else { OnLag::DropOldest })
     }
 
-    /// Sets the number of recent datums replayed to a late consumer, up to 16 MiB. Default 0: it
-    /// gets only new datums. Only datums sent while the producer was online count; see
+    /// Sets the number of recent items replayed to a late consumer, up to 16 MiB. Default 0: it
+    /// gets only new items. Only items sent while the producer was online count; see
     /// [`online_when`](Builder::online_when).
     pub fn retain(mut self, datums: usize) -> Self {
         self.options.config.retain = datums;
         self
     }
 
-    /// This producer is one of several, on as many nodes, that send the same datums in the same
+    /// This producer is one of several, on as many nodes, that send the same items in the same
     /// order; the next one is number `next` of them, counted from 0 and below 2^62.
     ///
     /// A consumer that [prefers](crate::streams::consumer::Builder::prefer) one of them switches to
     /// another with no gap and no duplicate, provided that one [retains](Builder::retain) the
-    /// datums it still needs. The program must ensure that the datums are the same.
+    /// items it still needs. The program must ensure that the items are the same.
     pub fn in_series(mut self, series: impl Into<UniqueId>, next: u64) -> Self {
         self.options.config.series = Some((series.into(), next.min(LAST_OF_SERIES)));
         self
@@ -240,26 +246,26 @@ impl<D, S> Builder<'_, D, S> {
     }
 
     /// Sets how long, under [`OnLag::Block`], the producer waits for a stalled consumer: one that
-    /// makes no progress while data wait for it or its unacknowledged datums block the producer.
+    /// makes no progress while data wait for it or its unacknowledged items block the producer.
     /// Default 30 s; at least 100 ms.
     ///
     /// The consumer is then cut with [`TooSlow`](crate::transport::CloseReason::TooSlow), and
-    /// resubscribes for new datums only. The producer waits for no new consumer of that peer until
+    /// resubscribes for new items only. The producer waits for no new consumer of that peer until
     /// one has taken something.
     ///
     /// After the last handle is dropped, the timeout applies under every policy to a consumer with
-    /// datums still to be sent.
+    /// items still to be sent.
     pub fn with_stall_timeout(mut self, timeout: Duration) -> Self {
         self.options.config.stall_timeout = timeout;
         self
     }
 
-    /// Sets a sink for datums that the producer discards although no consumer's application has
+    /// Sets a sink for items that the producer discards although no consumer's application has
     /// taken them: because no consumer is subscribed, all skipped them, the last one's resume
     /// window passed, or the producer ended. With [`retain`](Builder::retain) they reach the sink
     /// when they are no longer retained.
     ///
-    /// They are decoded from what was sent. A datum that a consumer took and whose acknowledgement
+    /// They are decoded from what was sent. An item that a consumer took and whose acknowledgement
     /// was lost with the connection comes out too.
     pub fn with_undelivered_sink(mut self, sink: UnboundedSender<D>) -> Self {
         self.options.undelivered = Some(sink);
@@ -271,17 +277,5 @@ impl<D, S> Builder<'_, D, S> {
     pub fn with_max_consumers(mut self, consumers: usize) -> Self {
         self.options.config.max_consumers = consumers;
         self
-    }
-}
-
-impl<D, S> fmt::Debug for Builder<'_, D, S> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Builder").field("config", &self.options.config).finish_non_exhaustive()
-    }
-}
-
-impl<D> fmt::Debug for BySerde<'_, D> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("BySerde").field("config", &self.config).finish_non_exhaustive()
     }
 }

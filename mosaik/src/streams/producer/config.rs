@@ -1,6 +1,6 @@
 //! The configuration of a producer.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use super::ring::{RingConfig, Window};
 use crate::{
@@ -25,7 +25,7 @@ pub enum OnLag {
     /// without any progress: nothing is lost.
     #[default]
     Block,
-    /// The consumer skips the oldest datums not yet sent to it, and gets their count as a gap.
+    /// The consumer skips the oldest items not yet sent to it, and gets their count as a gap.
     DropOldest,
     /// It is cut with [`TooSlow`](crate::transport::CloseReason::TooSlow), and comes back for what
     /// is sent from then on.
@@ -33,7 +33,7 @@ pub enum OnLag {
 }
 
 /// The configuration of a producer, see [`Builder`](super::Builder).
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
 #[non_exhaustive]
 pub struct ProducerConfig {
     /// The stream.
@@ -44,14 +44,14 @@ pub struct ProducerConfig {
     pub(in crate::streams) intent: Option<Arc<str>>,
     /// The network it is in.
     pub network_id: NetworkId,
-    /// The number of datums that a consumer may lag. Beyond it `on_lag` applies: the producer
-    /// waits, or the consumer skips datums or is cut.
+    /// The number of items that a consumer may lag. Beyond it `on_lag` applies: the producer
+    /// waits, or the consumer skips items or is cut.
     pub buffer_size: usize,
     /// The policy for a consumer that lags further.
     pub on_lag: OnLag,
-    /// The number of recent datums replayed to a late consumer.
+    /// The number of recent items replayed to a late consumer.
     pub retain: usize,
-    /// The series that other producers send as well, and the number of the first datum in it.
+    /// The series that other producers send as well, and the number of the first item in it.
     pub(in crate::streams) series: Option<(UniqueId, u64)>,
     /// The time for which a disconnected consumer's position is kept. After it, the consumer
     /// reports what it missed as a gap.
@@ -62,14 +62,18 @@ pub struct ProducerConfig {
     /// The largest number of consumers served at once.
     pub max_consumers: usize,
     /// Predicates that a consumer must all satisfy.
+    #[debug("{}", require.len())]
     pub require: Vec<Require>,
     /// Validators that a consumer's tickets must all pass.
     pub ticket_validators: Vec<Arc<dyn TicketValidator>>,
     /// The trust zone to enter; `None` once it has been applied.
+    #[debug(skip)]
     pub(in crate::streams) zone: Option<ZoneRef>,
     /// The trust zone, once it has been applied.
+    #[debug(skip)]
     pub(in crate::streams) entered_zone: Option<&'static ZoneLabel>,
     /// The condition for being online.
+    #[debug(skip)]
     pub online_when: OnlineWhen,
 }
 
@@ -116,20 +120,5 @@ impl ProducerConfig {
     pub(super) fn requirements(&self) -> Requirements<'_> {
         let (require, validators) = (&self.require, &self.ticket_validators);
         Requirements { name: &self.name, require, validators }
-    }
-}
-
-impl fmt::Debug for ProducerConfig {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ProducerConfig")
-            .field("stream_id", &self.stream_id)
-            .field("network_id", &self.network_id)
-            .field("buffer_size", &self.buffer_size)
-            .field("on_lag", &self.on_lag)
-            .field("retain", &self.retain)
-            .field("max_consumers", &self.max_consumers)
-            .field("require", &self.require.len())
-            .field("ticket_validators", &self.ticket_validators)
-            .finish_non_exhaustive()
     }
 }

@@ -40,7 +40,7 @@ use crate::{
 
 /// A frame of this length or more is kept as it is instead of being copied behind others.
 const OWN_SEGMENT_BYTES: usize = 4096;
-/// Datums gathered by `feed` are sent without a flush once they reach this many bytes.
+/// Items gathered by `feed` are sent without a flush once they reach this many bytes.
 const FLUSH_BYTES: usize = 32 * 1024;
 
 /// The number of distinct mismatching consumer types that are logged; further ones are not.
@@ -87,17 +87,17 @@ pub(in crate::streams) struct ProducerState {
     pub(in crate::streams) meter: Arc<ProducerMeter>,
     /// Requests to the worker. Each subscriber's task queues at most a few.
     pub(super) requests: UnboundedSender<SubscriberRequest>,
-    /// The last handle is gone: no more datums come.
+    /// The last handle is gone: no more items come.
     pub(super) closing: CancellationToken,
     /// The departure of the node, which closes the producer as well.
     pub(super) leaving: StreamsDeparture,
     /// True while the producer is online and no window is full; the fast path of `poll_ready`.
     ready: AtomicBool,
     next_key: AtomicU64,
-    /// The sink for datums that no consumer received.
+    /// The sink for items that no consumer received.
     undelivered: Option<UndeliveredSink>,
     /// The mismatching consumer types that were already logged.
-    strange: Mutex<BTreeSet<Fingerprint>>,
+    mismatched: Mutex<BTreeSet<Fingerprint>>,
     state: Mutex<SendState>,
 }
 
@@ -128,12 +128,12 @@ impl SendState {
         self.phase == ProducerPhase::Online && self.gate_open
     }
 
-    fn has_room(&self, room: CapacityCheck) -> bool {
-        match room {
+    fn has_capacity(&self, check: CapacityCheck) -> bool {
+        match check {
             CapacityCheck::Nobody => true,
-            CapacityCheck::Awaited => self.sending.ring.has_room(),
+            CapacityCheck::Awaited => self.sending.ring.has_capacity(),
             CapacityCheck::Everybody => {
-                self.sending.ring.has_room() && !self.sending.ring.is_overrun()
+                self.sending.ring.has_capacity() && !self.sending.ring.is_overrun()
             }
         }
     }
@@ -183,7 +183,7 @@ impl ProducerState {
             ready: AtomicBool::new(false),
             next_key: AtomicU64::new(0),
             undelivered,
-            strange: Mutex::default(),
+            mismatched: Mutex::default(),
             state: Mutex::new(state),
         }
     }
@@ -197,13 +197,13 @@ impl ProducerState {
 
     /// Returns true if a schema mismatch was logged.
     pub(super) fn has_mismatch(&self) -> bool {
-        !self.strange.lock().is_empty()
+        !self.mismatched.lock().is_empty()
     }
 
     /// Logs a schema mismatch, once for each type. Only the consumer knows which field differs.
-    pub(super) fn tell_mismatch(&self, consumer: &PeerId, theirs: Fingerprint) {
-        let mut strange = self.strange.lock();
-        if strange.len() < MAX_STRANGE && strange.insert(theirs) {
+    pub(super) fn log_mismatch(&self, consumer: &PeerId, theirs: Fingerprint) {
+        let mut mismatched = self.mismatched.lock();
+        if mismatched.len() < MAX_STRANGE && mismatched.insert(theirs) {
             let (stream, consumer) = (&self.config.name, consumer.fmt_short());
             tracing::warn!(
                 "\"{stream}\" is not sent to {consumer}: its version of the type is another one, and its \
@@ -212,23 +212,19 @@ impl ProducerState {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, SendState> {
-        self.state.lock()
-    }
-
     /// Appends a frame whose body follows [`MAX_PREFIX`] free bytes in `frame`. A long frame is
     /// moved out of `frame`; a short one is copied.
     pub(super) fn push(
         &self,
         frame: &mut BytesMut,
-        room: CapacityCheck,
+        check: CapacityCheck,
         then: PushMode,
     ) -> Result<(), FramePushError> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         match state.phase {
             ProducerPhase::Closed => return Err(FramePushError::Closed),
             ProducerPhase::Offline => return Err(FramePushError::Offline),
-            ProducerPhase::Online if !state.has_room(room) => {
+            ProducerPhase::Online if !state.has_capacity(check) => {
                 self.shut_if_full(&mut state);
                 return Err(FramePushError::Full);
             }
@@ -245,7 +241,7 @@ impl ProducerState {
         } else {
             state.sending.ring.push_own(std::mem::take(frame), MAX_PREFIX);
         }
-        if !state.sending.ring.has_room() || state.sending.ring.is_overrun() {
+        if !state.sending.ring.has_capacity() || state.sending.ring.is_overrun() {
             state.gate_open = false;
             self.ready.store(false, Ordering::Release);
         }
@@ -276,13 +272,13 @@ impl ProducerState {
     /// push, when subscribers join or leave.
     #[inline]
     fn shut_if_full(&self, state: &mut SendState) {
-        if state.gate_open && !state.sending.ring.has_room() {
+        if state.gate_open && !state.sending.ring.has_capacity() {
             state.gate_open = false;
             self.ready.store(false, Ordering::Release);
         }
     }
 
-    /// Unlocks the state, then hands undelivered datums to their sink.
+    /// Unlocks the state, then hands undelivered items to their sink.
     #[inline]
     fn release(&self, mut state: MutexGuard<'_, SendState>) {
         if let Some(undelivered) = &self.undelivered {
@@ -294,7 +290,7 @@ impl ProducerState {
 
     /// Starts sending everything in the ring.
     pub(super) fn flush(&self) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let enough = state.unflushed_bytes >= FLUSH_BYTES || !state.gate_open;
         if std::mem::take(&mut state.unflushed_bytes) > 0 && state.outlets.any_idle() {
             let outlets = state.outlets.clone();
@@ -311,7 +307,7 @@ impl ProducerState {
         last: bool,
         batch: &mut Vec<Bytes>,
     ) -> FrameBatchSize {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let (taken, others) = state.sending.next_batch(cursor, last, batch);
         self.meter.sent.count(taken.frames, taken.payload_bytes);
         let others = others.then(|| state.outlets.clone());
@@ -322,20 +318,20 @@ impl ProducerState {
 
     /// Returns true if the subscriber has frames to take that are not held back for batching.
     pub(super) fn has_more(&self, cursor: CursorId) -> bool {
-        self.lock().sending.has_more(cursor)
+        self.state.lock().sending.has_more(cursor)
     }
 
     /// Returns true if the closed producer has nothing more for the subscriber.
     pub(super) fn is_drained(&self, cursor: CursorId) -> bool {
         // Members of a group cannot take over from each other once the node has stopped.
         let takes_over = !self.leaving.has_begun();
-        self.lock().sending.is_drained(cursor, takes_over)
+        self.state.lock().sending.is_drained(cursor, takes_over)
     }
 
     /// Returns true if the subscriber has yet to acknowledge some frames; in a group, some of its
     /// share.
     pub(super) fn owes(&self, cursor: CursorId) -> bool {
-        self.lock().sending.owes(cursor)
+        self.state.lock().sending.owes(cursor)
     }
 
     /// Adds a subscriber. From the returned position on it gets every frame, or its share in a
@@ -347,7 +343,7 @@ impl ProducerState {
         suspect: bool,
         outlet: impl FnOnce(CursorId) -> Arc<SubscriberOutlet>,
     ) -> RingPosition {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let (cursor, from) = state.sending.join(start, group);
         if suspect {
             state.sending.put_on_probation(cursor);
@@ -360,12 +356,12 @@ impl ProducerState {
 
     /// Returns true if the producer waits for the subscriber when it lags.
     pub(super) fn is_awaited(&self, cursor: CursorId) -> bool {
-        self.lock().sending.is_awaited(cursor)
+        self.state.lock().sending.is_awaited(cursor)
     }
 
     /// Removes the subscriber permanently.
     pub(super) fn leave(&self, cursor: CursorId) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.sending.leave(cursor);
         self.after_leaving(state, cursor);
     }
@@ -373,7 +369,7 @@ impl ProducerState {
     /// Keeps a disconnected subscriber's unacknowledged frames, or passes them to the rest of its
     /// group. Returns false if nothing is kept.
     pub(super) fn hold(&self, cursor: CursorId) -> bool {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let held = state.sending.hold(cursor);
         self.after_leaving(state, cursor);
         held
@@ -389,7 +385,7 @@ impl ProducerState {
 
     /// Ends a share group unless it has members again.
     pub(super) fn end_empty_group(&self, group: &UniqueId) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.sending.end_empty_group(group);
         self.after_progress(state);
     }
@@ -397,29 +393,29 @@ impl ProducerState {
     /// Records that the subscriber's application has taken `frames` frames of the stream; in a
     /// group, of its share.
     pub(super) fn acknowledge(&self, cursor: CursorId, frames: u64) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let others = state.sending.acknowledge(cursor, frames).then(|| state.outlets.clone());
         self.after_progress(state);
         others.iter().for_each(SubscriberOutlets::wake);
     }
 
     pub(super) fn progress(&self, cursor: CursorId) -> Option<SubscriberProgress> {
-        self.lock().sending.progress(cursor)
+        self.state.lock().sending.progress(cursor)
     }
 
     /// Returns each subscriber's channel, and the number of frames that it has yet to acknowledge.
     pub(super) fn lags(&self) -> Vec<(Arc<Channel>, u64)> {
-        let SendState { sending, outlets, .. } = &mut *self.lock();
+        let SendState { sending, outlets, .. } = &mut *self.state.lock();
         outlets.iter().map(|it| (it.channel().clone(), sending.lag(it.cursor()))).collect()
     }
 
     pub(super) fn with_taps<R>(&self, change: impl FnOnce(&mut TapBuffers) -> R) -> R {
-        change(&mut self.lock().taps)
+        change(&mut self.state.lock().taps)
     }
 
     /// The number of frames sent so far.
     pub(super) fn sent(&self) -> u64 {
-        self.lock().sending.ring.head().frames
+        self.state.lock().sending.ring.head().frames
     }
 
     /// Lets waiting senders go on, if a window has become half free meanwhile.
@@ -442,25 +438,25 @@ impl ProducerState {
         self.enter(if online { ProducerPhase::Online } else { ProducerPhase::Offline });
     }
 
-    /// Ends the stream after the datums already sent. Called when the last handle is dropped.
+    /// Ends the stream after the items already sent. Called when the last handle is dropped.
     pub(super) fn end(&self) {
         self.closing.cancel();
     }
 
-    /// Refuses all further datums.
+    /// Refuses all further items.
     pub(super) fn close(&self) {
         self.enter(ProducerPhase::Closed);
     }
 
     /// Releases all frames, once the last subscriber has left for good.
     pub(super) fn clear(&self) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.sending.close();
         self.release(state);
     }
 
     fn enter(&self, phase: ProducerPhase) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if state.phase == ProducerPhase::Closed || state.phase == phase {
             return;
         }

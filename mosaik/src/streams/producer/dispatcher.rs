@@ -14,9 +14,9 @@ use super::{
 };
 use crate::id::UniqueId;
 
-/// The most unacknowledged datums of one member. Further ones go to other members, or the producer
+/// The most unacknowledged items of one member. Further ones go to other members, or the producer
 /// waits. Each may be a packet, and the transport tolerates about 1,000 unread packets.
-const MEMBER_DATUMS: usize = 512;
+const MEMBER_ITEMS: usize = 512;
 
 /// Distributes frames to individual subscribers and to share groups.
 #[derive(Debug)]
@@ -55,13 +55,13 @@ impl FrameDispatcher {
         let Some(name) = group else { return self.ring.join(start) };
         let ring = &mut self.ring;
         let Window { frames, bytes } = self.config.window;
-        let window = Window { frames: frames.min(MEMBER_DATUMS), bytes };
+        let window = Window { frames: frames.min(MEMBER_ITEMS), bytes };
         let (cursor, group) =
             self.groups.entry(name).or_insert_with(|| (ring.join_group(), ShareGroup::new(window)));
         let id = ring.new_id();
         ring.set_held(*cursor, false);
         group.join(id);
-        settle(ring, *cursor, group);
+        update_probation(ring, *cursor, group);
         (id, ring.head())
     }
 
@@ -72,7 +72,7 @@ impl FrameDispatcher {
             return self.ring.put_on_probation(id);
         };
         group.put_on_probation(id);
-        settle(ring, cursor, group);
+        update_probation(ring, cursor, group);
     }
 
     /// Returns true if the producer waits for the subscriber, or for its group on its behalf, when
@@ -91,7 +91,7 @@ impl FrameDispatcher {
         let found = groups.find(|(_, (_, group))| group.contains(id));
         let Some((name, (cursor, group))) = found else { return self.ring.leave(id) };
         group.leave(id);
-        settle(&mut self.ring, *cursor, group);
+        update_probation(&mut self.ring, *cursor, group);
         let name = *name;
         self.end_empty_group(&name);
     }
@@ -101,7 +101,7 @@ impl FrameDispatcher {
     pub(super) fn hold(&mut self, id: CursorId) -> bool {
         let Some((ring, cursor, group)) = self.group(id) else { return self.ring.hold(id) };
         group.leave(id);
-        settle(ring, cursor, group);
+        update_probation(ring, cursor, group);
         ring.set_held(cursor, group.is_empty());
         group.is_empty()
     }
@@ -126,7 +126,7 @@ impl FrameDispatcher {
         };
         group.acknowledge(id, frames);
         pull(ring, cursor, group);
-        settle(ring, cursor, group);
+        update_probation(ring, cursor, group);
         true
     }
 
@@ -149,7 +149,7 @@ impl FrameDispatcher {
     /// Returns true if the subscriber has frames to send, or to pull for its group.
     pub(super) fn has_more(&mut self, id: CursorId) -> bool {
         let Some((ring, cursor, group)) = self.group(id) else { return self.ring.has_more(id) };
-        group.has_more(id) || (group.room().frames > 0 && ring.has_more(cursor))
+        group.has_more(id) || (group.capacity().frames > 0 && ring.has_more(cursor))
     }
 
     /// Returns true if no frame sent so far can still go to the subscriber. A group's pending
@@ -215,11 +215,11 @@ impl FrameDispatcher {
 
 /// Pulls as many frames as the members have capacity for. Returns true if there were any.
 fn pull(ring: &mut FrameRing, cursor: CursorId, group: &mut ShareGroup) -> bool {
-    let room = group.room();
-    if room.frames == 0 {
+    let capacity = group.capacity();
+    if capacity.frames == 0 {
         return false;
     }
-    let (frames, skipped) = ring.pull(cursor, room);
+    let (frames, skipped) = ring.pull(cursor, capacity);
     let pulled = !frames.is_empty();
     if pulled || skipped > 0 {
         group.add(frames, skipped);
@@ -229,7 +229,7 @@ fn pull(ring: &mut FrameRing, cursor: CursorId, group: &mut ShareGroup) -> bool 
 
 /// Updates a group's probation: the producer waits for it if it waits for any member. An empty
 /// group keeps its state.
-fn settle(ring: &mut FrameRing, cursor: CursorId, group: &ShareGroup) {
+fn update_probation(ring: &mut FrameRing, cursor: CursorId, group: &ShareGroup) {
     if group.has_awaited() {
         ring.end_probation(cursor);
     } else if !group.is_empty() {
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flush_waits_for_what_members_of_a_group_were_given_and_not_sent() {
+    fn flush_waits_for_unsent_frames_of_members() {
         let mut sending = sending(OnLag::Block);
         let group = Some(UniqueId::from("a group"));
         let ids = [0; 2].map(|_| sending.join(CursorStart::Retained, group).0);
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_follows_for_a_member_once_the_others_have_taken_what_they_were_given() {
+    fn member_is_drained_once_the_others_have_acknowledged() {
         let mut sending = sending(OnLag::Block);
         let group = Some(UniqueId::from("a group"));
         let ids = [0; 2].map(|_| sending.join(CursorStart::Retained, group).0);
@@ -307,13 +307,13 @@ mod tests {
     }
 
     #[test]
-    fn nobody_waits_for_a_group_of_suspects_until_one_of_them_has_taken_something() {
+    fn group_on_probation_is_not_awaited_until_a_member_acknowledges() {
         let mut sending = sending(OnLag::Block);
         let group = Some(UniqueId::from("a group"));
         let suspect = sending.join(CursorStart::Retained, group).0;
         sending.put_on_probation(suspect);
         (0..20).for_each(|body| {
-            assert!(sending.ring.has_room() && sending.is_written(20));
+            assert!(sending.ring.has_capacity() && sending.is_written(20));
             if sending.ring.is_overrun() {
                 assert_eq!(sending.ring.overrun(), [], "it skips");
             }
@@ -326,16 +326,16 @@ mod tests {
         assert!(!sending.is_written(20));
         sending.next_batch(suspect, false, &mut Vec::new());
         (20..40).for_each(|body| sending.ring.push(&[body]));
-        assert!(!sending.ring.has_room());
-        assert!(!sending.hold(member) && sending.ring.has_room());
+        assert!(!sending.ring.has_capacity());
+        assert!(!sending.hold(member) && sending.ring.has_capacity());
         sending.acknowledge(suspect, 0);
         assert!(!sending.is_awaited(suspect), "that says nothing");
         sending.acknowledge(suspect, 1);
         assert!(sending.is_awaited(suspect));
-        assert!(sending.hold(suspect) && !sending.ring.has_room(), "what is kept stays so");
+        assert!(sending.hold(suspect) && !sending.ring.has_capacity(), "what is kept stays so");
         let suspect = sending.join(CursorStart::Retained, group).0;
         sending.put_on_probation(suspect);
-        assert!(sending.hold(suspect) && sending.ring.has_room(), "that, too");
+        assert!(sending.hold(suspect) && sending.ring.has_capacity(), "that, too");
     }
 
     #[test]

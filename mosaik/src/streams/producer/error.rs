@@ -1,4 +1,4 @@
-//! Errors of sending a datum and of building a producer.
+//! Errors of sending an item and of building a producer.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use thiserror::Error;
 use super::Producer;
 use crate::{id::StreamId, streams::CodecError};
 
-/// A datum was not sent. It is in the error, unless there was none yet.
+/// An item was not sent. It is in the error, unless there was none yet.
 #[derive(Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum SendError<D> {
@@ -22,13 +22,13 @@ pub enum SendError<D> {
     /// Nothing was sent; `send` waits instead.
     #[error("the producer is offline")]
     Offline(D),
-    /// The datum could not be encoded. Nothing was sent; the producer goes on with the next.
+    /// The item could not be encoded. Nothing was sent; the producer goes on with the next.
     #[error("the datum could not be encoded: {1}")]
     Encoding(D, CodecError),
-    /// The encoded datum is too large. Nothing was sent; the producer goes on with the next.
+    /// The encoded item is too large. Nothing was sent; the producer goes on with the next.
     #[error("a datum of {bytes} bytes is over the limit of {limit}")]
     TooLarge {
-        /// The datum that was not sent.
+        /// The item that was not sent.
         datum: D,
         /// Its length, encoded.
         bytes: usize,
@@ -38,10 +38,11 @@ pub enum SendError<D> {
 }
 
 /// The published name of [`SendError`].
+#[doc(hidden)]
 pub type Error<D> = SendError<D>;
 
 impl<D> SendError<D> {
-    /// The datum that was not sent.
+    /// The item that was not sent.
     pub fn into_datum(self) -> Option<D> {
         match self {
             Self::Closed(datum) => datum,
@@ -53,7 +54,7 @@ impl<D> SendError<D> {
     }
 }
 
-/// Datums need not be `Debug`: only the reason is shown.
+/// Items need not be `Debug`: only the reason is shown.
 impl<D> fmt::Debug for SendError<D> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -102,7 +103,7 @@ pub enum BuilderError<D> {
         /// The cause.
         reason: String,
     },
-    /// Consumers would read other datums than were sent: what the type writes is not what it reads.
+    /// Consumers would read other items than were sent: what the type writes is not what it reads.
     /// The reason names the type and says what to change.
     #[error("the stream {} cannot be produced: {reason}", .stream_id.fmt_short())]
     Unreadable {

@@ -26,7 +26,7 @@ pub(super) struct AdmittedConsumer {
     pub(super) channel: Arc<Channel>,
     pub(super) info: ChannelInfo,
     pub(super) peer: PeerInfo,
-    /// The expiration of the peer's access, at which its tickets are judged again.
+    /// The expiration of the peer's access, at which its tickets are checked again.
     pub(super) until: Expiration,
     pub(super) state: watch::Sender<State>,
     pub(super) end: Option<oneshot::Sender<CloseReason>>,
@@ -42,7 +42,7 @@ impl AdmittedConsumer {
         self.suspect && cursor.is_some_and(|cursor| core.is_awaited(cursor))
     }
 
-    /// Judges the consumer again, and ends its subscription if it does not pass.
+    /// Checks the consumer again, and ends its subscription if it does not pass.
     pub(super) fn reauthorize(&mut self, config: &ProducerConfig, discovery: &Discovery) {
         match config.requirements().authorize(&self.peer, Some(self.until), discovery) {
             Ok(until) => self.until = until,

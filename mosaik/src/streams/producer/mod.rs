@@ -48,7 +48,7 @@ pub(super) use self::{
 };
 use super::{
     codec::Codec,
-    frames::{MAX_DATUM_BYTES, MAX_PREFIX},
+    frames::{MAX_ITEM_BYTES, MAX_PREFIX},
     registry::Registration,
     status::{ChannelInfo, When},
 };
@@ -69,7 +69,7 @@ fn after(span: Duration) -> Instant {
 const SCRATCH_KEPT_BYTES: usize = 256 * 1024;
 
 thread_local! {
-    /// Datums are encoded here, without any lock: encoding is the user's code.
+    /// Items are encoded here, without any lock: encoding is the user's code.
     static SCRATCH: Cell<BytesMut> = Cell::new(BytesMut::new());
 }
 
@@ -81,19 +81,19 @@ thread_local! {
 ///
 /// # Backpressure
 /// A send waits while the producer is offline (by default: no consumer is subscribed) and while the
-/// slowest consumer is `with_buffer_size` datums behind. Nothing is lost between the producer and a
+/// slowest consumer is `with_buffer_size` items behind. Nothing is lost between the producer and a
 /// consumer that stays subscribed. A cycle of nodes that each wait for the next can block itself.
 ///
 /// # As a [`Sink`](futures::Sink)
-/// `feed` gathers datums, `flush` waits until they have been handed to the transport for every
+/// `feed` gathers items, `flush` waits until they have been handed to the transport for every
 /// consumer that the producer waits for, and so does `close`. What is gathered for a consumer that
 /// has not confirmed the last 128 writes, less than 16 KiB, is not waited for. [`Producer::send`]
-/// needs no `mut` and no import, and does not wait for that: the stream goes on with the datum by
+/// needs no `mut` and no import, and does not wait for that: the stream goes on with the item by
 /// itself.
 ///
 /// `feed`, `flush` and `close` are cancel safe: a `feed` that is dropped before it returns has
-/// taken nothing, and the others can be called again. `SinkExt::send` is not: it feeds the datum,
-/// then flushes. If it is dropped while it flushes, the datum is sent all the same, and trying
+/// taken nothing, and the others can be called again. `SinkExt::send` is not: it feeds the item,
+/// then flushes. If it is dropped while it flushes, the item is sent all the same, and trying
 /// again sends it twice. In `select!` use [`Producer::send`].
 ///
 /// ```
@@ -116,7 +116,7 @@ thread_local! {
 pub struct Producer<D> {
     handle: Arc<ProducerOwner>,
     codec: Codec<D>,
-    /// A datum that the sink took while online and could not pass on before the producer went
+    /// An item that the sink took while online and could not pass on before the producer went
     /// offline.
     parked: Option<BytesMut>,
     /// The key of this handle's waker, assigned when it first waits.
@@ -184,7 +184,7 @@ impl ProducerOwner {
         &self.core
     }
 
-    /// Takes no more datums. What was fed and not flushed counts as sent.
+    /// Takes no more items. What was fed and not flushed counts as sent.
     pub(super) fn close(&self) {
         self.core.flush();
         self.core.close();
@@ -256,21 +256,21 @@ impl<D> Producer<D> {
         self.handle.core.channels.iter()
     }
 
-    /// Sends a datum to all consumers; waits while the producer is offline or the slowest consumer
-    /// is too far behind. It does not wait until the datum is received:
+    /// Sends an item to all consumers; waits while the producer is offline or the slowest consumer
+    /// is too far behind. It does not wait until the item is received:
     /// [`Network::shutdown`](crate::Network::shutdown) does, so call that before the program ends.
     ///
     /// Cancel safe: a send that is dropped before it returns has sent nothing, and trying again
-    /// doubles nothing. The datum is dropped with it: in `select!`, send a clone.
+    /// doubles nothing. The item is dropped with it: in `select!`, send a clone.
     ///
     /// # Errors
-    /// [`SendError::Closed`], [`SendError::Encoding`], [`SendError::TooLarge`]; the datum was not
+    /// [`SendError::Closed`], [`SendError::Encoding`], [`SendError::TooLarge`]; the item was not
     /// sent and is in the error.
     pub async fn send(&self, datum: D) -> Result<(), SendError<D>> {
         let core = &self.handle.core;
-        let mut place = SendWaiter { core, key: None };
+        let mut waiter = SendWaiter { core, key: None };
         loop {
-            if self.closed || poll_fn(|cx| core.poll_ready(&mut place.key, cx)).await.is_err() {
+            if self.closed || poll_fn(|cx| core.poll_ready(&mut waiter.key, cx)).await.is_err() {
                 return Err(SendError::Closed(Some(datum)));
             }
             let pushed = match self.with_encoded(&datum, |frame| {
@@ -288,20 +288,20 @@ impl<D> Producer<D> {
         }
     }
 
-    /// Sends a datum as [`send`](Producer::send) does, but waits at most `limit`: not at all if the
+    /// Sends an item as [`send`](Producer::send) does, but waits at most `limit`: not at all if the
     /// time is zero, for ever if it is `Duration::MAX`. The way out of a cycle of nodes that wait
     /// for each other. Cancel safe as [`send`](Producer::send) is.
     ///
     /// # Errors
     /// Those of [`try_send`](Producer::try_send): after the time, [`SendError::Offline`] or
-    /// [`SendError::Full`]. The datum was not sent and is in the error.
+    /// [`SendError::Full`]. The item was not sent and is in the error.
     pub async fn send_timeout(&self, datum: D, limit: Duration) -> Result<(), SendError<D>> {
         let core = &self.handle.core;
         let deadline = after(limit);
-        let mut place = SendWaiter { core, key: None };
+        let mut waiter = SendWaiter { core, key: None };
         let mut datum = datum;
         loop {
-            let ready = poll_fn(|cx| core.poll_ready(&mut place.key, cx));
+            let ready = poll_fn(|cx| core.poll_ready(&mut waiter.key, cx));
             let in_time = self.handle.entered(async { timeout_at(deadline, ready).await.is_ok() });
             let in_time = in_time.await;
             match self.try_send(datum) {
@@ -316,11 +316,11 @@ impl<D> Producer<D> {
         }
     }
 
-    /// Sends a datum to all consumers, or fails without waiting.
+    /// Sends an item to all consumers, or fails without waiting.
     ///
     /// # Errors
     /// [`SendError::Offline`], [`SendError::Full`], [`SendError::Closed`],
-    /// [`SendError::Encoding`], [`SendError::TooLarge`]; the datum was not sent and is in the
+    /// [`SendError::Encoding`], [`SendError::TooLarge`]; the item was not sent and is in the
     /// error.
     pub fn try_send(&self, datum: D) -> Result<(), SendError<D>> {
         if self.closed {
@@ -348,20 +348,20 @@ impl<D> Producer<D> {
         }
     }
 
-    /// Encodes the datum after [`MAX_PREFIX`] free bytes, and passes the buffer to `then`.
+    /// Encodes the item after [`MAX_PREFIX`] free bytes, and passes the buffer to `then`.
     fn with_encoded<T>(
         &self,
         datum: &D,
         then: impl FnOnce(&mut BytesMut) -> T,
     ) -> Result<T, DatumError> {
-        // A datum whose encoding sends another one finds an empty scratch, not a locked one.
+        // An item whose encoding sends another one finds an empty scratch, not a locked one.
         let mut frame = SCRATCH.take();
         frame.clear();
         frame.extend_from_slice(&[0; MAX_PREFIX]);
         self.codec.encode(datum, &mut frame).map_err(DatumError::Encoding)?;
         self.sent.store(true, Ordering::Relaxed);
         let bytes = frame.len() - MAX_PREFIX;
-        if bytes > MAX_DATUM_BYTES {
+        if bytes > MAX_ITEM_BYTES {
             return Err(DatumError::TooLarge(bytes));
         }
         let out = then(&mut frame);
@@ -388,7 +388,7 @@ impl Drop for SendWaiter<'_> {
     }
 }
 
-/// The reason why a datum can never be sent.
+/// The reason why an item can never be sent.
 enum DatumError {
     Encoding(super::CodecError),
     TooLarge(usize),
@@ -398,7 +398,7 @@ impl DatumError {
     fn with<D>(self, datum: D) -> SendError<D> {
         match self {
             Self::Encoding(error) => SendError::Encoding(datum, error),
-            Self::TooLarge(bytes) => SendError::TooLarge { datum, bytes, limit: MAX_DATUM_BYTES },
+            Self::TooLarge(bytes) => SendError::TooLarge { datum, bytes, limit: MAX_ITEM_BYTES },
         }
     }
 }

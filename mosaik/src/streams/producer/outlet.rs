@@ -2,13 +2,13 @@
 //! it idle.
 //!
 //! A sender tries to lock the writer, and never waits for it. If nothing older is unsent it writes
-//! inline, so a lone datum needs no task switch. Data that do not fit stay in the writer for the
+//! inline, so a lone item needs no task switch. Data that do not fit stay in the writer for the
 //! task to finish, so a cancelled send loses nothing and order is kept.
 
 use std::{
     pin::pin,
     sync::{
-        Arc, MutexGuard,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     task::{Context, Poll, Waker},
@@ -28,7 +28,7 @@ use crate::{
 
 /// The number of batches written before yielding to other tasks.
 const BATCHES: usize = 8;
-/// A sender writes lone datums itself only this long after the last time; those that come faster
+/// A sender writes lone items itself only this long after the last time; those that come faster
 /// are gathered by the task meanwhile.
 const INLINE_SPACING: Duration = Duration::from_micros(10);
 /// With more subscribers than this a sender leaves the writing to their tasks.
@@ -93,10 +93,6 @@ impl SubscriberOutlet {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, OutletWriter> {
-        self.half.lock()
-    }
-
     /// Writes new frames inline, or wakes the task to do so.
     fn offer(&self, core: &ProducerState, inline: bool, enough: bool) {
         // If it is not idle, the active writer checks for more frames before it stops.
@@ -135,7 +131,7 @@ impl SubscriberOutlet {
     }
 
     /// Writes until all is written, once no more can come. Fails when the stream does.
-    pub(super) async fn drive_to_the_end(&self, core: &ProducerState) -> Result<(), OutletError> {
+    pub(super) async fn drive_to_end(&self, core: &ProducerState) -> Result<(), OutletError> {
         // Wake when the node starts to leave, which relaxes `is_drained`.
         let mut leaving = pin!(core.leaving.begun().fuse());
         poll_fn(|cx| {
@@ -156,7 +152,7 @@ impl SubscriberOutlet {
             if self.too_slow.load(Ordering::Acquire) {
                 return Poll::Ready(Err(OutletError::TooSlow));
             }
-            let mut half = self.lock();
+            let mut half = self.half.lock();
             let progress = half.write(self, core, to_the_end, cx);
             let failed = half.failed.clone();
             drop(half);
@@ -186,7 +182,7 @@ impl SubscriberOutlet {
     }
 
     /// Sends held-back frames after an acknowledgement.
-    pub(super) fn go_on(&self, core: &ProducerState) {
+    pub(super) fn resume(&self, core: &ProducerState) {
         if core.has_more(self.cursor) {
             self.offer(core, false, false);
         }
@@ -214,11 +210,11 @@ impl SubscriberOutlet {
 
     /// Nothing follows: the consumer sees the end after what was written.
     pub(super) fn finish(&self) {
-        self.lock().stream.finish();
+        self.half.lock().stream.finish();
     }
 
     pub(super) fn reset(&self, reason: CloseReason) {
-        self.lock().stream.reset(reason);
+        self.half.lock().stream.reset(reason);
     }
 
     pub(super) fn channel(&self) -> &Arc<Channel> {

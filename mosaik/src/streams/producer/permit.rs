@@ -77,7 +77,7 @@ pub(super) type ConsumerKey = (PeerId, u64);
 pub(super) struct PermitRefusal {
     pub(super) reason: CloseReason,
     /// Resolves when a retry may succeed; `None` if no invitation will be sent.
-    pub(super) ask_again: Option<oneshot::Receiver<()>>,
+    pub(super) invitation: Option<oneshot::Receiver<()>>,
 }
 
 /// The close reason sent to a peer that is not eligible.

@@ -14,9 +14,9 @@ use crate::{
 pub struct ProducerReport {
     /// The stream. Its type has the role `datum`.
     pub declaration: Declaration,
-    /// True if the producer accepts datums.
+    /// True if the producer accepts items.
     pub is_online: bool,
-    /// The number of datums that it has accepted.
+    /// The number of items that it has accepted.
     pub sent: u64,
     /// Its subscriptions.
     pub subscriptions: Vec<SubscriptionReport>,
@@ -28,11 +28,11 @@ pub struct ProducerReport {
 pub struct SubscriptionReport {
     /// The consumer's node.
     pub consumer: PeerId,
-    /// The number of datums that were sent to it.
+    /// The number of items that were sent to it.
     pub datums: u64,
     /// Their encoded size, in bytes.
     pub bytes: u64,
-    /// The number of datums for it that its application has not taken yet.
+    /// The number of items for it that its application has not taken yet.
     pub lag: u64,
 }
 

@@ -1,4 +1,4 @@
-//! A share group: a set of consumers in which each datum goes to exactly one.
+//! A share group: a set of consumers in which each item goes to exactly one.
 //!
 //! The group has one cursor in the ring. Each frame goes to the member with the most free window
 //! and is kept until acknowledged. If that member leaves first, another gets the frame, marked as
@@ -62,15 +62,15 @@ pub(super) struct ShareGroup {
     members: Vec<ShareGroupMember>,
     /// Frames not assigned to a member, by number.
     pending: BTreeMap<u64, ShareGroupFrame>,
-    /// The number of skipped datums not yet reported to a member.
+    /// The number of skipped items not yet reported to a member.
     skipped: u64,
     /// The round-robin index that breaks ties between members.
-    turn: usize,
+    rotation: usize,
 }
 
 impl ShareGroup {
     pub(super) fn new(window: Window) -> Self {
-        Self { window, members: Vec::new(), pending: BTreeMap::new(), skipped: 0, turn: 0 }
+        Self { window, members: Vec::new(), pending: BTreeMap::new(), skipped: 0, rotation: 0 }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -131,7 +131,7 @@ impl ShareGroup {
     }
 
     /// The total free capacity of the members, less the pending frames.
-    pub(super) fn room(&self) -> Window {
+    pub(super) fn capacity(&self) -> Window {
         let mut sum = Window { frames: 0, bytes: 0 };
         for member in &self.members {
             let free = member.free(self.window);
@@ -154,24 +154,24 @@ impl ShareGroup {
     /// Assigns each pending frame to the member with the most free window.
     fn dispatch(&mut self) {
         while !self.pending.is_empty() {
-            let (window, turn) = (self.window, self.turn);
+            let (window, rotation) = (self.window, self.rotation);
             let count = self.members.len();
-            let roomy = self.members.iter_mut().enumerate().filter_map(|(i, member)| {
+            let available = self.members.iter_mut().enumerate().filter_map(|(i, member)| {
                 let free = member.free(window);
                 // Break ties round-robin.
-                let order = (i + count - turn % count.max(1)) % count.max(1);
+                let order = (i + count - rotation % count.max(1)) % count.max(1);
                 (free.frames > 0 && free.bytes > 0).then_some((
                     (free.frames, free.bytes, usize::MAX - order),
                     i,
                     member,
                 ))
             });
-            let Some((_, at, member)) = roomy.max_by_key(|(free, ..)| *free) else { return };
+            let Some((_, at, member)) = available.max_by_key(|(free, ..)| *free) else { return };
             let Some((_, frame)) = self.pending.pop_first() else { return };
             member.given_bytes += frame.bytes.len();
             member.unsent += 1;
             member.given.push_back(frame);
-            self.turn = at + 1;
+            self.rotation = at + 1;
         }
     }
 
@@ -293,11 +293,11 @@ mod tests {
         let (mut out, mut marked) = (Vec::new(), false);
         let mut splitter = Splitter::new();
         for bytes in batch {
-            splitter.room()[0] = bytes;
+            splitter.buffers()[0] = bytes;
             splitter.filled(1, 0);
             while let Some(item) = splitter.next().unwrap() {
                 match item {
-                    DataFrame::Datum(body) => {
+                    DataFrame::Item(body) => {
                         out.push((u64::from(body[0]), std::mem::take(&mut marked)));
                     }
                     DataFrame::Mark(FrameMark::Redelivered(1)) => marked = true,
@@ -318,11 +318,11 @@ mod tests {
     }
 
     #[test]
-    fn equal_members_take_turns_and_the_freest_comes_first() {
+    fn frames_go_to_the_freest_member_and_ties_rotate() {
         let mut group = group(4);
         let ids: Vec<_> = ids().take(2).collect();
         ids.iter().for_each(|id| group.join(*id));
-        assert_eq!(group.room().frames, 8);
+        assert_eq!(group.capacity().frames, 8);
         group.add((0..4).map(frame), 0);
         assert_eq!(sent(&mut group, ids[0]), fresh([0, 2]));
         assert_eq!(sent(&mut group, ids[1]), fresh([1, 3]));
@@ -331,14 +331,14 @@ mod tests {
         assert_eq!(sent(&mut group, ids[1]), fresh([4, 5]));
         assert_eq!(sent(&mut group, ids[0]), []);
         group.add((6..12).map(frame), 0);
-        assert_eq!((group.room().frames, group.pending.len()), (0, 2));
+        assert_eq!((group.capacity().frames, group.pending.len()), (0, 2));
         sent(&mut group, ids[0]);
         group.acknowledge(ids[0], 1);
         assert_eq!(sent(&mut group, ids[0]), fresh([10]), "who has room gets what waits");
     }
 
     #[test]
-    fn what_a_member_has_not_acknowledged_goes_to_another_and_is_marked() {
+    fn unacknowledged_frames_are_redelivered_with_a_mark() {
         let mut group = group(8);
         let ids: Vec<_> = ids().take(2).collect();
         group.join(ids[0]);
@@ -359,7 +359,7 @@ mod tests {
         /// Every frame is taken by somebody, in order among those that are not marked; and twice
         /// only if a member has left meanwhile.
         #[test]
-        fn every_datum_is_taken(
+        fn every_item_is_taken(
             window in 1usize..5,
             steps in prop::collection::vec((0u8..5, 0usize..3), 0..200),
         ) {
@@ -398,7 +398,7 @@ mod tests {
                         let (id, count, _) = members[at];
                         group.acknowledge(id, count);
                     }
-                    _ if next < 200 && group.room().frames > 0 => {
+                    _ if next < 200 && group.capacity().frames > 0 => {
                         group.add([frame(next)], 0);
                         next += 1;
                     }

@@ -1,4 +1,4 @@
-//! A producer as a sink: datums are gathered, and flushed.
+//! A producer as a sink: items are gathered, and flushed.
 
 use std::{
     pin::Pin,
@@ -36,7 +36,7 @@ impl<D> Sink<D> for Producer<D> {
         match sent {
             Ok(Ok(())) => Ok(()),
             Ok(Err((FramePushError::Closed, _))) => Err(SendError::Closed(Some(datum))),
-            // The producer went offline after `poll_ready`: send the datum when it is back.
+            // The producer went offline after `poll_ready`: send the item when it is back.
             Ok(Err((FramePushError::Offline | FramePushError::Full, frame))) => {
                 self.parked = Some(frame);
                 Ok(())
@@ -49,7 +49,7 @@ impl<D> Sink<D> for Producer<D> {
         let this = &mut *self;
         ready!(this.poll_parked(cx))?;
         if std::mem::take(this.sent.get_mut()) {
-            // The target of a cancelled flush does not cover the newer datums.
+            // The target of a cancelled flush does not cover the newer items.
             this.flushing = None;
         }
         let written = ready!(this.handle.core.poll_written(&mut this.flushing, &mut this.key, cx));

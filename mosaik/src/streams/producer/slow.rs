@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_ones_are_remembered_until_they_are_forgotten() {
+    fn keeps_the_latest_slow_peers_until_removed() {
         let peers = (0..=MAX_PEERS as u64).map(|number| {
             let mut seed = [0; 32];
             seed[..8].copy_from_slice(&number.to_le_bytes());

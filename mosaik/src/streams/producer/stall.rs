@@ -25,7 +25,7 @@ impl Stall {
     }
 
     /// The time of the next check.
-    pub(super) fn look_again(&self) -> Instant {
+    pub(super) fn next_check(&self) -> Instant {
         after(self.timeout / 8)
     }
 

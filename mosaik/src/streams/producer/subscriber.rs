@@ -28,7 +28,7 @@ use crate::{
 const WAIT_FOR_CHANGE: Duration = Duration::from_secs(30);
 /// The time for a consumer to accept a control message. After it the stream is reset with
 /// `Timeout`.
-const SAY_TIMEOUT: Duration = Duration::from_secs(5);
+const SEND_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time that a consumer may make no progress on data already sent, once the producer has ended.
 /// After it the connection is no longer kept open for that consumer.
 const UNREAD_TIMEOUT: Duration = Duration::from_secs(600);
@@ -42,7 +42,7 @@ pub(in crate::streams) struct Subscriber {
 
 /// The way a subscription ended.
 enum End {
-    /// No more datums will come, and all were written.
+    /// No more items will come, and all were written.
     Complete,
     /// The producer does not serve this consumer any more.
     Cut(CloseReason),
@@ -56,13 +56,13 @@ impl Subscriber {
     /// Sends a refusal and finishes the control stream.
     pub(in crate::streams) async fn refuse(mut self, refusal: SubscribeRefusal) {
         tracing::debug!(peer = %self.link.peer().fmt_short(), reason = %refusal.reason(), "refused");
-        if self.say(&ProducerMessage::Refused(refusal)).await.is_ok() {
+        if self.send(&ProducerMessage::Refused(refusal)).await.is_ok() {
             self.writer.finish();
         }
     }
 
-    async fn say(&mut self, answer: &ProducerMessage) -> Result<(), End> {
-        say(&mut self.writer, answer).await
+    async fn send(&mut self, message: &ProducerMessage) -> Result<(), End> {
+        send(&mut self.writer, message).await
     }
 
     /// Serves the consumer until either side ends the subscription.
@@ -76,34 +76,34 @@ impl Subscriber {
             && ours.fingerprint() != theirs
         {
             core.meter.rejected(CloseReason::SchemaMismatch);
-            core.tell_mismatch(peer.id(), theirs);
+            core.log_mismatch(peer.id(), theirs);
             return self.refuse(SubscribeRefusal::mismatch(ours, theirs)).await;
         }
         let (slot, is_member) = (request.slot, request.group.is_some());
-        let (reply, answer) = oneshot::channel();
-        let answer = match core.requests.unbounded_send(SubscriberRequest::Join(Box::new(Join {
+        let (reply, response) = oneshot::channel();
+        let response = match core.requests.unbounded_send(SubscriberRequest::Join(Box::new(Join {
             peer,
             request,
             reply,
         }))) {
-            Ok(()) => answer.await.ok(),
+            Ok(()) => response.await.ok(),
             Err(_) => None,
         };
-        let mut place = match answer {
-            Some(Ok(place)) => place,
+        let mut permit = match response {
+            Some(Ok(permit)) => permit,
             Some(Err(denied)) => return self.wait_for_change(denied).await,
             None => return self.refuse(SubscribeRefusal::new(CloseReason::StreamNotFound)).await,
         };
-        match self.attach(&core, &mut place, slot).await {
+        match self.attach(&core, &mut permit, slot).await {
             Ok(outlet) => {
-                let end = self.run(&core, &mut place, &outlet, is_member).await;
-                place.too_slow = matches!(end, End::Cut(CloseReason::TooSlow));
+                let end = self.run(&core, &mut permit, &outlet, is_member).await;
+                permit.too_slow = matches!(end, End::Cut(CloseReason::TooSlow));
                 // Keep the frames of a slow group member for members that may still join.
-                place.broken = matches!(end, End::Broken) || (place.too_slow && is_member);
-                self.end(&core, place, &outlet, end).await;
+                permit.broken = matches!(end, End::Broken) || (permit.too_slow && is_member);
+                self.end(&core, permit, &outlet, end).await;
             }
             Err(reason) => {
-                drop(place);
+                drop(permit);
                 core.meter.rejected(reason);
                 self.refuse(SubscribeRefusal::new(reason)).await;
             }
@@ -112,20 +112,20 @@ impl Subscriber {
 
     /// Sends a refusal, then an invitation to retry if the cause passes.
     async fn wait_for_change(mut self, denied: PermitRefusal) {
-        let PermitRefusal { reason, ask_again } = denied;
-        let Some(ask_again) = ask_again else {
+        let PermitRefusal { reason, invitation } = denied;
+        let Some(invitation) = invitation else {
             return self.refuse(SubscribeRefusal::new(reason)).await;
         };
         tracing::debug!(peer = %self.link.peer().fmt_short(), %reason, "refused for now");
-        if self.say(&ProducerMessage::Refused(SubscribeRefusal::new(reason))).await.is_err() {
+        if self.send(&ProducerMessage::Refused(SubscribeRefusal::new(reason))).await.is_err() {
             return;
         }
         let changed = tokio::select! {
-            changed = timeout(WAIT_FOR_CHANGE, ask_again) => matches!(changed, Ok(Ok(()))),
+            changed = timeout(WAIT_FOR_CHANGE, invitation) => matches!(changed, Ok(Ok(()))),
             // A refused consumer sends nothing, so any result means that it has left.
             _ = self.reader.next_bytes() => return,
         };
-        if !changed || self.say(&ProducerMessage::AskAgain).await.is_ok() {
+        if !changed || self.send(&ProducerMessage::AskAgain).await.is_ok() {
             self.writer.finish();
         }
     }
@@ -134,7 +134,7 @@ impl Subscriber {
     async fn attach(
         &mut self,
         core: &ProducerState,
-        place: &mut ConsumerPermit,
+        permit: &mut ConsumerPermit,
         slot: u64,
     ) -> Result<Arc<SubscriberOutlet>, CloseReason> {
         let stream = tokio::select! {
@@ -145,31 +145,31 @@ impl Subscriber {
                 CloseReason::Timeout
             })?,
             _ = self.reader.next_bytes() => return Err(CloseReason::Cancelled),
-            reason = &mut place.ended => return Err(reason.unwrap_or(CloseReason::StreamNotFound)),
+            reason = &mut permit.ended => return Err(reason.unwrap_or(CloseReason::StreamNotFound)),
         };
         let (reply, attached) = oneshot::channel();
         let attach =
-            SubscriberRequest::Attach(Box::new(Attach { number: place.number, stream, reply }));
+            SubscriberRequest::Attach(Box::new(Attach { number: permit.number, stream, reply }));
         let ended = CloseReason::StreamNotFound;
         core.requests.unbounded_send(attach).map_err(|_| ended)?;
         let AttachResponse { outlet, from: RingPosition { frames: next, .. } } =
             attached.await.map_err(|_| ended)?;
         let accepted =
             ProducerMessage::Accepted(protocol::StreamOffset { epoch: core.epoch, next });
-        let said = self.say(&accepted).await;
-        place.broken = matches!(said, Err(End::Broken));
-        place.too_slow = matches!(said, Err(End::Cut(_)));
-        said.map(|()| outlet).map_err(|_| CloseReason::Cancelled)
+        let sent = self.send(&accepted).await;
+        permit.broken = matches!(sent, Err(End::Broken));
+        permit.too_slow = matches!(sent, Err(End::Cut(_)));
+        sent.map(|()| outlet).map_err(|_| CloseReason::Cancelled)
     }
 
     async fn run(
         &mut self,
         core: &ProducerState,
-        place: &mut ConsumerPermit,
+        permit: &mut ConsumerPermit,
         outlet: &SubscriberOutlet,
         is_member: bool,
     ) -> End {
-        let heard = hear(&mut self.reader, core, outlet, u64::MAX);
+        let receiving = receive_acknowledgements(&mut self.reader, core, outlet, u64::MAX);
         // After closing, only unsent frames count; `UNREAD_TIMEOUT` covers the rest.
         let ended = || core.closing.is_cancelled();
         let waiting = |progress: &SubscriberProgress| {
@@ -177,19 +177,19 @@ impl Subscriber {
         };
         let stalled = stalled(core, outlet, core.config.stall_timeout, waiting);
         let waits = core.config.on_lag == OnLag::Block || is_member;
-        tokio::pin!(heard, stalled);
+        tokio::pin!(receiving, stalled);
         tokio::select! {
             undriven = outlet.drive(core) => {
                 return undriven.map_or_else(End::from, |()| End::Complete);
             }
-            end = &mut heard => return end,
+            end = &mut receiving => return end,
             () = &mut stalled, if waits => return End::Cut(CloseReason::TooSlow),
-            reason = &mut place.ended => if let Ok(reason) = reason {
+            reason = &mut permit.ended => if let Ok(reason) = reason {
                 return End::Cut(reason);
             },
             () = core.closing.cancelled() => {}
         }
-        if let Err(end) = say(&mut self.writer, &ProducerMessage::Closing).await {
+        if let Err(end) = send(&mut self.writer, &ProducerMessage::Closing).await {
             return end;
         }
         let unread = UNREAD_TIMEOUT.max(core.config.stall_timeout);
@@ -197,19 +197,19 @@ impl Subscriber {
         // Deliver what was sent before the last handle was dropped or the worker ended, while the
         // consumer makes progress and stays eligible.
         tokio::select! {
-            driven = outlet.drive_to_the_end(core) => driven.map_or_else(End::from, |()| End::Complete),
-            end = &mut heard => end,
+            driven = outlet.drive_to_end(core) => driven.map_or_else(End::from, |()| End::Complete),
+            end = &mut receiving => end,
             () = &mut stalled => End::Cut(CloseReason::TooSlow),
             // Reassign its unread frames to the other members, whose streams stay open for that.
             () = unread, if is_member => End::Cut(CloseReason::TooSlow),
-            Ok(reason) = &mut place.ended, if !place.ended.is_terminated() => End::Cut(reason),
+            Ok(reason) = &mut permit.ended, if !permit.ended.is_terminated() => End::Cut(reason),
         }
     }
 
     async fn end(
         mut self,
         core: &ProducerState,
-        mut place: ConsumerPermit,
+        mut permit: ConsumerPermit,
         outlet: &SubscriberOutlet,
         end: End,
     ) {
@@ -218,8 +218,8 @@ impl Subscriber {
             End::Cut(reason) => {
                 outlet.reset(reason);
                 // Release the permit first, so that the write below blocks no sender.
-                drop(place);
-                if self.say(&ProducerMessage::Ended { code: reason.code() }).await.is_ok() {
+                drop(permit);
+                if self.send(&ProducerMessage::Ended { code: reason.code() }).await.is_ok() {
                     self.writer.finish();
                 }
                 return;
@@ -227,16 +227,16 @@ impl Subscriber {
             End::Left | End::Broken => return outlet.reset(CloseReason::Cancelled),
         }
         let ended = ProducerMessage::Ended { code: CloseReason::StreamNotFound.code() };
-        if self.say(&ended).await.is_err() {
+        if self.send(&ended).await.is_err() {
             return;
         }
         self.writer.finish();
         // The link must not be closed as unused while the consumer has not read everything.
         tokio::select! {
-            _ = hear(&mut self.reader, core, outlet, core.sent()) => {}
+            _ = receive_acknowledgements(&mut self.reader, core, outlet, core.sent()) => {}
             () = may_leave(core, outlet) => {}
             () = stalled(core, outlet, UNREAD_TIMEOUT, |_| true) => outlet.reset(CloseReason::TooSlow),
-            Ok(reason) = &mut place.ended, if !place.ended.is_terminated() => outlet.reset(reason),
+            Ok(reason) = &mut permit.ended, if !permit.ended.is_terminated() => outlet.reset(reason),
         }
     }
 }
@@ -267,9 +267,9 @@ impl End {
     }
 }
 
-/// Sends a control message within [`SAY_TIMEOUT`].
-async fn say(writer: &mut MessageWriter, answer: &ProducerMessage) -> Result<(), End> {
-    match timeout(SAY_TIMEOUT, writer.send(answer)).await {
+/// Sends a control message within [`SEND_TIMEOUT`].
+async fn send(writer: &mut MessageWriter, message: &ProducerMessage) -> Result<(), End> {
+    match timeout(SEND_TIMEOUT, writer.send(message)).await {
         Ok(Ok(())) => Ok(()),
         Ok(Err(error)) if is_broken(&error) => Err(End::Broken),
         Ok(Err(_)) => Err(End::Left),
@@ -292,7 +292,7 @@ fn is_broken(error: &MessageError) -> bool {
 }
 
 /// Reads acknowledgements until the consumer has taken `all` frames or ends the subscription.
-async fn hear(
+async fn receive_acknowledgements(
     reader: &mut MessageReader,
     core: &ProducerState,
     outlet: &SubscriberOutlet,
@@ -300,9 +300,9 @@ async fn hear(
 ) -> End {
     loop {
         match next_known(reader, &core.meter.unknown).await {
-            Ok(Some(word)) => {
+            Ok(Some(message)) => {
                 core.leaving.count_report();
-                let next = match word {
+                let next = match message {
                     ConsumerMessage::Taken(next) => next,
                     ConsumerMessage::Held { complete } => {
                         if complete {
@@ -312,7 +312,7 @@ async fn hear(
                     }
                 };
                 core.acknowledge(outlet.cursor(), next);
-                outlet.go_on(core);
+                outlet.resume(core);
                 if next >= all || (core.leaving.has_begun() && outlet.may_stop(core)) {
                     return End::Complete;
                 }
@@ -329,7 +329,7 @@ async fn hear(
 }
 
 /// Resolves when the node starts to leave, if it need not wait for the consumer. Later reports are
-/// handled by [`hear`].
+/// handled by [`receive_acknowledgements`].
 async fn may_leave(core: &ProducerState, outlet: &SubscriberOutlet) {
     core.leaving.begun().await;
     if !outlet.may_stop(core) {
@@ -346,7 +346,7 @@ async fn stalled(
 ) {
     let mut stall = Stall::new(limit, Instant::now());
     loop {
-        sleep_until(stall.look_again()).await;
+        sleep_until(stall.next_check()).await;
         // A subscriber without a cursor was already cut.
         let Some(mut progress) = core.progress(outlet.cursor()) else { continue };
         progress.waiting = waiting(&progress);

@@ -1,7 +1,7 @@
 //! Taps: copies of what a producer sends, for operators. The producer never waits for a tap, and
 //! does not count it as a consumer.
 
-use std::sync::{Arc, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use tokio::sync::Notify;
@@ -16,33 +16,27 @@ use crate::{
     util::sync::Mutex,
 };
 
-/// The most bytes that wait in one tap. Further datums, and longer ones, are counted as missed.
+/// The most bytes that wait in one tap. Further items, and longer ones, are counted as missed.
 const MAX_TAP_BYTES: usize = 4 * 1024 * 1024;
 
 /// The most taps of one producer, since each send visits all. Further ones are refused.
 const MAX_TAPS: usize = 16;
 
-/// The datums that a tap has collected.
+/// The items that a tap has collected.
 #[derive(Debug, Default)]
 pub(crate) struct TapBatch {
     pub(crate) datums: Vec<Bytes>,
-    /// The number of datums for which there was no capacity.
+    /// The number of items for which there was no capacity.
     pub(crate) missed: u64,
     bytes: usize,
 }
 
 #[derive(Debug)]
 struct TapBuffer {
-    /// The most datums that wait.
+    /// The most items that wait.
     capacity: usize,
     batch: Mutex<TapBatch>,
     filled: Notify,
-}
-
-impl TapBuffer {
-    fn lock(&self) -> MutexGuard<'_, TapBatch> {
-        self.batch.lock()
-    }
 }
 
 /// The taps of one producer.
@@ -62,7 +56,7 @@ impl TapBuffers {
         let mut copy = None;
         self.0.retain(|tap| {
             let Some(tap) = tap.upgrade() else { return false };
-            let mut batch = tap.lock();
+            let mut batch = tap.batch.lock();
             if batch.datums.is_empty() && batch.missed == 0 {
                 tap.filled.notify_one();
             }
@@ -87,7 +81,7 @@ pub(crate) struct ProducerTap {
 }
 
 impl ProducerTap {
-    /// Creates a tap that holds up to `capacity` datums, and collects none before [`Self::start`].
+    /// Creates a tap that holds up to `capacity` items, and collects none before [`Self::start`].
     pub(in crate::streams) fn new(core: Arc<ProducerState>, capacity: usize) -> Self {
         let buffer = TapBuffer { capacity, batch: Mutex::default(), filled: Notify::new() };
         Self { core, buffer: Arc::new(buffer) }
@@ -121,11 +115,11 @@ impl ProducerTap {
         self.core.config.requirements().authorize(peer, held, discovery)
     }
 
-    /// Waits for datums; `None` after the producer's last. Cancel safe.
+    /// Waits for items; `None` after the producer's last. Cancel safe.
     pub(crate) async fn next(&self) -> Option<TapBatch> {
         loop {
             let has_ended = self.core.closing.is_cancelled();
-            let batch = std::mem::take(&mut *self.buffer.lock());
+            let batch = std::mem::take(&mut *self.buffer.batch.lock());
             if !batch.datums.is_empty() || batch.missed > 0 {
                 return Some(batch);
             }

@@ -1,14 +1,15 @@
-//! The sink for datums that no consumer received.
+//! The sink for items that no consumer received.
 
-use std::{fmt, sync::Arc};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::streams::codec::Codec;
 
-/// Decodes undelivered datums, and hands them back to the application.
-#[derive(Clone)]
+/// Decodes undelivered items, and hands them back to the application.
+#[derive(Clone, derive_more::Debug)]
+#[debug("Undelivered")]
 pub(in crate::streams) struct UndeliveredSink(Arc<UndeliveredFn>);
 
 type UndeliveredFn = dyn Fn(&[u8]) + Send + Sync;
@@ -25,11 +26,5 @@ impl UndeliveredSink {
     /// To be called without locks: decoding is the user's code.
     pub(super) fn give(&self, bodies: Vec<Bytes>) {
         bodies.iter().for_each(|body| self.0(body));
-    }
-}
-
-impl fmt::Debug for UndeliveredSink {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Undelivered")
     }
 }

@@ -54,7 +54,7 @@ pub(in crate::streams) struct Worker {
     waiting: WaitList,
     slow: SlowPeers,
     next_number: u64,
-    alone: PeerAbsenceLog,
+    absence: PeerAbsenceLog,
 }
 
 impl Worker {
@@ -64,7 +64,7 @@ impl Worker {
         discovery: Discovery,
         local: PeerId,
     ) -> Self {
-        let alone = PeerAbsenceLog::new(core.config.name.clone(), "consumer");
+        let absence = PeerAbsenceLog::new(core.config.name.clone(), "consumer");
         let mut worker = Self {
             core,
             requests,
@@ -75,7 +75,7 @@ impl Worker {
             waiting: WaitList::default(),
             slow: SlowPeers::default(),
             next_number: 0,
-            alone,
+            absence,
         };
         worker.publish();
         worker
@@ -162,7 +162,7 @@ impl Worker {
         let config = &self.core.config;
         let key = (*peer.id(), request.consumer);
         if self.core.closing.is_cancelled() {
-            return Err(PermitRefusal { reason: CloseReason::StreamNotFound, ask_again: None });
+            return Err(PermitRefusal { reason: CloseReason::StreamNotFound, invitation: None });
         }
         let until = match config.requirements().authorize(&peer, None, &self.discovery) {
             Ok(until) => until,
@@ -176,7 +176,7 @@ impl Worker {
         if !self.has_permit_for(key, request.group) {
             let reason = CloseReason::NoCapacity;
             self.core.meter.rejected(reason);
-            return Err(PermitRefusal { reason, ask_again: None });
+            return Err(PermitRefusal { reason, invitation: None });
         }
         let config = &self.core.config;
         let channel = Arc::new(Channel {
@@ -247,7 +247,7 @@ impl Worker {
 
     fn deny(&mut self, reason: CloseReason, peer: PeerInfo) -> PermitRefusal {
         self.core.meter.rejected(reason);
-        PermitRefusal { reason, ask_again: self.waiting.push(peer) }
+        PermitRefusal { reason, invitation: self.waiting.push(peer) }
     }
 
     fn attach(&mut self, number: u64, stream: SendStream) -> Option<AttachResponse> {
@@ -296,7 +296,7 @@ impl Worker {
     fn leave(&mut self, number: u64, broken: bool, too_slow: bool) {
         let Some(member) = self.members.remove(&number) else { return };
         // The consumer was on probation and was too slow again.
-        let in_vain = too_slow && member.suspect && !member.has_caught_up(&self.core);
+        let is_slow_again = too_slow && member.suspect && !member.has_caught_up(&self.core);
         if too_slow && self.core.config.on_lag == OnLag::Block {
             self.slow.remember(member.key.0);
         } else if member.has_caught_up(&self.core) {
@@ -308,7 +308,7 @@ impl Worker {
                 .values()
                 .any(|other| other.key == member.key && *other.state.borrow() == State::Connected);
             let window = self.core.config.resume_window;
-            let broken = broken && !in_vain;
+            let broken = broken && !is_slow_again;
             let hold = broken && !back && !window.is_zero() && !self.core.closing.is_cancelled();
             let cursor = outlet.cursor();
             if hold && self.core.hold(cursor) {
@@ -327,7 +327,7 @@ impl Worker {
         self.invite();
     }
 
-    /// Judges consumers again after a catalog change, and invites those that are now eligible.
+    /// Checks consumers again after a catalog change, and invites those that are now eligible.
     fn review(&mut self) {
         let catalog = self.discovery.catalog();
         let rtt = |peer: &PeerInfo| self.discovery.rtt(peer.id()).or(peer.rtt());
@@ -354,7 +354,7 @@ impl Worker {
         self.invite();
     }
 
-    /// Judges again the consumers whose access ends by this date.
+    /// Checks again the consumers whose access ends by this date.
     fn reauthorize_expiring(&mut self, by: Expiration) {
         // Renewed tickets may be in the catalog already.
         self.review();
@@ -389,7 +389,7 @@ impl Worker {
             .map(|member| member.info.peer().clone())
             .collect();
         let core = &self.core;
-        self.alone.set_peers(peers.len());
+        self.absence.set_peers(peers.len());
         core.meter.consumers(peers.len());
         core.channels.set(self.members.values().map(|member| member.info.clone()).collect());
         core.set_online(core.when.would_be_online(&peers));

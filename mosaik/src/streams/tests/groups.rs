@@ -21,7 +21,7 @@ async fn all(consumer: &mut Consumer<u64>) -> Vec<Delivery<u64>> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_datum_goes_to_one_member_and_to_everybody_outside() {
+async fn each_item_goes_to_one_member_and_every_other_consumer() {
     let n = nodes(4).await;
     let producer = n[0].streams().produce::<u64>();
     let mut members = [worker(&n[1]), worker(&n[2])];
@@ -46,7 +46,7 @@ async fn each_datum_goes_to_one_member_and_to_everybody_outside() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_is_busy_gets_less() {
+async fn busy_member_gets_fewer_items() {
     let n = nodes(3).await;
     let producer = n[0].streams().producer::<u64>().with_buffer_size(4).build().unwrap();
     let (mut quick, _busy) = (worker(&n[1]), worker(&n[2]));
@@ -62,7 +62,7 @@ async fn who_is_busy_gets_less() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_lost_member_had_not_taken_goes_to_another_at_once() {
+async fn lost_members_items_are_redelivered_at_once() {
     let n = nodes(3).await;
     let producer = n[0].streams().produce::<u64>();
     let (mut stays, mut lost) = (worker(&n[1]), worker(&n[2]));
@@ -99,7 +99,7 @@ async fn what_a_lost_member_had_not_taken_goes_to_another_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_the_first_member_gets_what_is_retained_and_the_last_leaves_the_rest() {
+async fn first_member_gets_retained_items_and_last_leaves_the_rest() {
     let n = nodes(3).await;
     let (sink, mut undelivered) = tokio::sync::mpsc::unbounded_channel();
     let builder = n[0].streams().producer::<u64>().retain(5).with_undelivered_sink(sink);
@@ -189,7 +189,7 @@ async fn eight_and_sixty_four_consumers_get_everything() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_was_sent_before_the_producer_was_dropped_reaches_a_busy_group() {
+async fn dropped_producer_delivers_to_a_busy_group() {
     let n = nodes(2).await;
     let producer = n[0].streams().produce::<u64>();
     let mut member = worker(&n[1]);
@@ -205,7 +205,7 @@ async fn what_was_sent_before_the_producer_was_dropped_reaches_a_busy_group() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_member_loses_after_the_producer_was_dropped_goes_to_another() {
+async fn dropped_producer_redelivers_a_lost_members_items() {
     let n = nodes(3).await;
     let producer = n[0].streams().produce::<u64>();
     let (mut stays, lost) = (worker(&n[1]), worker(&n[2]));
@@ -244,7 +244,7 @@ async fn after_the_last_handle_members_of_a_group_stay_until_all_is_taken() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_member_never_takes_after_the_producer_was_dropped_goes_to_another_in_the_end() {
+async fn dropped_producer_redelivers_a_stalled_members_items() {
     let n = nodes(3).await;
     let producer = n[0].streams().produce::<u64>();
     let (mut takes, sleeps) = (worker(&n[1]), worker(&n[2]));

@@ -8,7 +8,7 @@ use crate::{
     streams::{
         criteria::Criteria,
         producer::OnLag,
-        protocol::{ANSWER_LIMIT, ConsumerMessage, From, ProducerMessage, Subscribe, VERSION},
+        protocol::{ConsumerMessage, From, ProducerMessage, RESPONSE_LIMIT, Subscribe, VERSION},
     },
     transport::{
         BulkSlot, CloseReason, Link, MessageReader, MessageWriter, RecvStream, StreamKind,
@@ -24,17 +24,17 @@ struct Raw {
 
 impl Raw {
     /// Asks for a stream, and says what the producer answered.
-    async fn ask(
+    async fn send_subscribe(
         n: &[Network],
         stream: StreamId,
         consumer: u64,
         from: From,
     ) -> (Self, ProducerMessage) {
-        Self::ask_in(n, stream, consumer, from, None).await
+        Self::send_subscribe_in(n, stream, consumer, from, None).await
     }
 
     /// The same as a member of a share group.
-    async fn ask_in(
+    async fn send_subscribe_in(
         n: &[Network],
         stream: StreamId,
         consumer: u64,
@@ -46,7 +46,7 @@ impl Raw {
         let slot = link.reserve_bulk();
         let (send, recv) = link.open(StreamKind::Subscribe).await.unwrap();
         let mut writer = MessageWriter::new(send);
-        let mut reader = MessageReader::new(recv, ANSWER_LIMIT);
+        let mut reader = MessageReader::new(recv, RESPONSE_LIMIT);
         let request = Subscribe {
             version: VERSION,
             stream,
@@ -63,13 +63,14 @@ impl Raw {
     }
 
     async fn subscribe(n: &[Network], stream: StreamId, consumer: u64, from: From) -> Self {
-        let (raw, answer) = Self::ask(n, stream, consumer, from).await;
+        let (raw, answer) = Self::send_subscribe(n, stream, consumer, from).await;
         assert!(matches!(answer, ProducerMessage::Accepted(_)), "{answer:?}");
         raw
     }
 
     async fn join(n: &[Network], stream: StreamId, consumer: u64, group: Option<UniqueId>) -> Self {
-        let (raw, answer) = Self::ask_in(n, stream, consumer, From::Retained, group).await;
+        let (raw, answer) =
+            Self::send_subscribe_in(n, stream, consumer, From::Retained, group).await;
         assert!(matches!(answer, ProducerMessage::Accepted(_)), "{answer:?}");
         raw
     }
@@ -97,17 +98,17 @@ impl Raw {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_reads_everything_and_acknowledges_nothing_holds_the_producer_once() {
+async fn unacknowledging_consumer_blocks_the_producer_once() {
     holds_the_producer_once(|_| None).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn so_does_a_member_of_ever_new_groups() {
+async fn unacknowledging_member_of_new_groups_blocks_the_producer_once() {
     holds_the_producer_once(|consumer| Some(UniqueId::from_u64(consumer))).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn so_does_the_only_member_of_a_group() {
+async fn unacknowledging_sole_member_blocks_the_producer_once() {
     holds_the_producer_once(|_| Some(UniqueId::from("a group"))).await;
 }
 
@@ -134,7 +135,7 @@ async fn holds_the_producer_once(group: impl Fn(u64) -> Option<UniqueId>) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_kept_for_others_of_a_group_is_not_kept_for_suspects() {
+async fn group_frames_are_not_kept_for_members_on_probation() {
     let n = nodes(2).await;
     let (sink, mut undelivered) = tokio::sync::mpsc::unbounded_channel();
     let builder = n[0].streams().producer::<u64>().with_undelivered_sink(sink);
@@ -153,7 +154,7 @@ async fn what_is_kept_for_others_of_a_group_is_not_kept_for_suspects() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_takes_something_in_a_group_is_waited_for_again() {
+async fn acknowledging_ends_a_members_probation() {
     let n = nodes(2).await;
     let builder = n[0].streams().producer::<u64>().online_when(|c| c.minimum_of(0));
     let producer = builder.with_buffer_size(8).build().unwrap();
@@ -183,7 +184,7 @@ async fn who_takes_something_in_a_group_is_waited_for_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn after_the_last_handle_a_consumer_that_takes_nothing_is_cut() {
+async fn closed_producer_cuts_a_stalled_consumer() {
     for on_lag in [OnLag::Block, OnLag::DropOldest] {
         let n = nodes(2).await;
         let producer = n[0].streams().producer::<Vec<u8>>().on_lag(on_lag).build().unwrap();
@@ -198,7 +199,7 @@ async fn after_the_last_handle_a_consumer_that_takes_nothing_is_cut() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn after_the_last_handle_a_consumer_that_says_nothing_is_not_waited_for_for_ever() {
+async fn closed_producer_times_out_a_silent_consumer() {
     let n = nodes(2).await;
     let producer = n[0].streams().produce::<u64>();
     let before = n[0].running_tasks();
@@ -223,7 +224,7 @@ async fn a_node_that_stops_waits_for_a_silent_consumer_for_a_second_at_most() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn after_the_last_handle_consumers_are_still_judged() {
+async fn closed_producer_still_checks_its_consumers() {
     let n = nodes(2).await;
     let paid = Tag::from("paid");
     let builder = n[0].streams().producer::<Vec<u8>>();
@@ -239,7 +240,7 @@ async fn after_the_last_handle_consumers_are_still_judged() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_peer_does_not_take_all_places() {
+async fn permits_are_limited_per_peer() {
     let n = nodes(3).await;
     let producer = n[0].streams().produce::<u64>();
     let id = *producer.stream_id();
@@ -248,7 +249,7 @@ async fn one_peer_does_not_take_all_places() {
         for consumer in 0..64 {
             raws.push(Raw::subscribe(&n, id, round * 100 + consumer, From::Retained).await);
         }
-        let (_, answer) = Raw::ask(&n, id, 999, From::Retained).await;
+        let (_, answer) = Raw::send_subscribe(&n, id, 999, From::Retained).await;
         let ProducerMessage::Refused(refusal) = answer else { panic!("{answer:?}") };
         assert_eq!(refusal.reason(), CloseReason::NoCapacity);
         let other = n[2].streams().consume::<u64>();
@@ -264,7 +265,7 @@ async fn one_peer_does_not_take_all_places() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn groups_that_are_kept_are_among_the_places_of_whose_member_was_the_last() {
+async fn reserved_groups_count_against_their_last_members_permits() {
     const GROUPS: u64 = 100;
     let n = nodes(3).await;
     let (sink, mut undelivered) = tokio::sync::mpsc::unbounded_channel();
@@ -280,7 +281,7 @@ async fn groups_that_are_kept_are_among_the_places_of_whose_member_was_the_last(
         raw.writer.reset(CloseReason::UnexpectedClose);
         until(|| producer.consumers().count() == 0).await;
     }
-    // The oldest have given way, each with the datum that it had.
+    // The oldest have given way, each with the item that it had.
     for number in 0..GROUPS - 64 {
         assert_eq!(undelivered.try_recv(), Ok(number));
     }

@@ -34,7 +34,7 @@ async fn until_too_slow(events: &mut broadcast::Receiver<Event>) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn under_drop_oldest_the_producer_never_waits_and_the_consumer_knows_what_it_missed() {
+async fn drop_oldest_never_blocks_and_reports_gaps() {
     let n = nodes(2).await;
     let (producer, mut consumer) = pair(&n, OnLag::DropOldest).await;
     for i in 0..200 {
@@ -56,7 +56,7 @@ async fn under_drop_oldest_the_producer_never_waits_and_the_consumer_knows_what_
 }
 
 #[tokio::test(start_paused = true)]
-async fn under_disconnect_the_consumer_is_cut_and_comes_back_for_what_is_new() {
+async fn disconnect_cuts_the_consumer_which_resumes_live() {
     let n = nodes(2).await;
     let (producer, mut consumer) = pair(&n, OnLag::Disconnect).await;
     let mut events = consumer.events();
@@ -74,7 +74,7 @@ async fn under_disconnect_the_consumer_is_cut_and_comes_back_for_what_is_new() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_is_cut_before_anything_has_arrived_knows_what_it_missed() {
+async fn consumer_cut_before_its_first_item_reports_the_gap() {
     let n = nodes(2).await;
     let (producer, mut consumer) = pair(&n, OnLag::Disconnect).await;
     let mut sent = 0;
@@ -96,7 +96,7 @@ async fn who_is_cut_before_anything_has_arrived_knows_what_it_missed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_burst_does_not_cut_who_reads_all_the_time() {
+async fn burst_does_not_cut_a_reading_consumer() {
     for on_lag in [OnLag::Disconnect, OnLag::DropOldest] {
         let n = nodes(7).await;
         let producer = n[0].streams().producer::<u64>().on_lag(on_lag).build().unwrap();
@@ -116,7 +116,7 @@ async fn a_burst_does_not_cut_who_reads_all_the_time() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_stalls_is_cut_and_does_not_hold_the_producer_again_before_it_has_caught_up() {
+async fn stalled_consumer_is_cut_and_not_awaited_until_it_catches_up() {
     let n = nodes(3).await;
     let (producer, mut stalled) = pair(&n, OnLag::Block).await;
     let mut other = n[2].streams().consume::<Vec<u8>>();
@@ -167,7 +167,7 @@ async fn who_stalls_is_cut_and_does_not_hold_the_producer_again_before_it_has_ca
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_reads_now_and_then_is_not_cut() {
+async fn intermittent_reader_is_not_cut() {
     let n = nodes(2).await;
     let (producer, mut consumer) = pair(&n, OnLag::Block).await;
     let sending = tokio::spawn(async move {
@@ -187,7 +187,7 @@ async fn who_reads_now_and_then_is_not_cut() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_send_gives_the_datum_back_after_its_time() {
+async fn send_timeout_returns_the_item() {
     let n = nodes(2).await;
     let producer = n[0].streams().produce::<u64>();
     let started = Instant::now();
@@ -211,7 +211,7 @@ async fn a_send_gives_the_datum_back_after_its_time() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_send_with_a_time_ends_though_the_window_has_shrunk_meanwhile() {
+async fn send_timeout_ends_when_the_window_shrinks() {
     let n = nodes(2).await;
     let builder = n[0].streams().producer::<u64>().with_buffer_size(8);
     let producer = builder.online_when(|c| c.minimum_of(0)).build().unwrap();
@@ -231,7 +231,7 @@ async fn a_send_with_a_time_ends_though_the_window_has_shrunk_meanwhile() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_longest_times_mean_for_ever_and_no_time_at_all_cuts_nobody_who_reads() {
+async fn maximum_timeouts_never_expire_and_zero_cuts_no_reader() {
     let n = nodes(2).await;
     let builder = n[0].streams().producer::<u64>().with_resume_window(Duration::MAX);
     let builder = builder.online_when(|c| c.minimum_of(0)).with_stall_timeout(Duration::MAX);
@@ -265,7 +265,7 @@ async fn the_longest_times_mean_for_ever_and_no_time_at_all_cuts_nobody_who_read
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_sink_sends_as_much_as_there_is_room_for_to_a_consumer_that_does_not_read() {
+async fn sink_fills_the_window_of_an_idle_consumer() {
     for on_lag in [OnLag::Block, OnLag::DropOldest, OnLag::Disconnect] {
         let n = nodes(2).await;
         let builder = n[0].streams().producer::<u64>().on_lag(on_lag);
@@ -283,7 +283,7 @@ async fn a_sink_sends_as_much_as_there_is_room_for_to_a_consumer_that_does_not_r
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_was_cut_and_has_caught_up_loses_nothing_again() {
+async fn consumer_that_caught_up_after_a_cut_loses_nothing() {
     let n = nodes(2).await;
     let (producer, mut consumer) = pair(&n, OnLag::Block).await;
     let mut events = consumer.events();
@@ -321,7 +321,7 @@ async fn who_was_cut_and_has_caught_up_loses_nothing_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_flush_ends_though_nobody_reads_where_the_producer_waits_for_nobody() {
+async fn non_blocking_flush_ends_without_readers() {
     for on_lag in [OnLag::DropOldest, OnLag::Disconnect] {
         let n = nodes(2).await;
         let (mut producer, _consumer) = pair(&n, on_lag).await;
@@ -336,7 +336,7 @@ async fn a_flush_ends_though_nobody_reads_where_the_producer_waits_for_nobody() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn with_no_time_to_stall_who_does_not_read_holds_the_producer_for_a_tenth_of_a_second() {
+async fn zero_stall_timeout_blocks_the_producer_for_100_ms() {
     let n = nodes(2).await;
     let builder = n[0].streams().producer::<Vec<u8>>().with_buffer_size(16);
     let producer = builder.with_stall_timeout(Duration::ZERO).build().unwrap();

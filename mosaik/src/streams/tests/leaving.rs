@@ -5,8 +5,8 @@ use tokio::time::Instant;
 use super::*;
 use crate::testing::{Faults, LinkQuality};
 
-/// The first node sends so many datums of so many bytes with `send`, and stops; nobody reads before
-/// it has. Then the consumers read until nothing comes; how many datums came, in all.
+/// The first node sends so many items of so many bytes with `send`, and stops; nobody reads before
+/// it has. Then the consumers read until nothing comes; how many items came, in all.
 async fn received(
     members: usize,
     sizes: &[usize],
@@ -44,7 +44,7 @@ async fn send_all(producer: &Producer<Bytes>, datums: Vec<Bytes>) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_was_sent_before_a_node_stops_arrives_though_nobody_reads_meanwhile() {
+async fn shutdown_delivers_items_to_an_idle_consumer() {
     for sizes in [&[10; 1][..], &[10; 100], &[1_000_000; 1], &[1_000_000; 4], &[15_000_000]] {
         // Whether the handle lives on or not.
         let kept = std::cell::Cell::new(None);
@@ -60,7 +60,7 @@ async fn what_was_sent_before_a_node_stops_arrives_though_nobody_reads_meanwhile
 
 /// The first report of the consumer takes longer than a stopping node waits for one on a LAN.
 #[tokio::test(start_paused = true)]
-async fn what_was_sent_over_a_slow_link_arrives_though_the_node_stops() {
+async fn shutdown_delivers_items_over_a_slow_link() {
     let mut n = nodes(2).await;
     let slow = LinkQuality::default().with_latency(Duration::from_millis(300));
     n.set_links(slow.with_bandwidth(2_000_000));
@@ -76,7 +76,7 @@ async fn what_was_sent_over_a_slow_link_arrives_though_the_node_stops() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_was_fed_and_not_flushed_before_a_node_stops_arrives() {
+async fn shutdown_delivers_unflushed_items() {
     let kept = std::cell::Cell::new(None);
     let count = received(0, &[10; 100], async |mut producer, datums| {
         for datum in datums {
@@ -88,13 +88,13 @@ async fn what_was_fed_and_not_flushed_before_a_node_stops_arrives() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_was_sent_before_a_node_stops_reaches_the_members_of_a_group_once() {
+async fn shutdown_delivers_items_to_a_group_once() {
     let count = received(2, &[10; 100], async |producer, datums| send_all(&producer, datums).await);
     assert_eq!(count.await, 100);
 }
 
 #[tokio::test(start_paused = true)]
-async fn sends_that_a_stopping_node_refuses_give_the_datum_back() {
+async fn send_refused_at_shutdown_returns_the_item() {
     let mut n = nodes(2).await;
     let producer = n[0].streams().produce::<u64>();
     let mut consumer = n[1].streams().consume::<u64>();

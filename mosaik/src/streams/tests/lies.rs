@@ -2,7 +2,7 @@
 
 use super::{
     dated::{Dated, valid_until},
-    frames::{FrameMark, MAX_DATUM_BYTES, prefix},
+    frames::{FrameMark, MAX_ITEM_BYTES, prefix},
     protocol::{MESSAGE_LIMIT, ProducerMessage, StreamOffset, read_request},
     *,
 };
@@ -67,7 +67,7 @@ async fn received_for(consumer: &mut Consumer<String>, span: Duration) -> usize 
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_withdraws_the_stream_and_sends_on_is_read_as_long_as_its_ticket_is_good() {
+async fn withdrawn_producer_is_read_until_its_ticket_expires() {
     for (says_ended, expires) in [(false, false), (false, true), (true, false), (true, true)] {
         let n = nodes(2).await;
         let discovery = n[0].discovery();
@@ -94,7 +94,7 @@ async fn who_withdraws_the_stream_and_sends_on_is_read_as_long_as_its_ticket_is_
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_last_number_there_is_does_not_overflow() {
+async fn largest_offset_does_not_overflow() {
     let n = nodes(2).await;
     let _producer = n[0].streams().produce::<String>();
     let datum = frame(2, b"\x01a");
@@ -108,11 +108,11 @@ async fn the_last_number_there_is_does_not_overflow() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn datums_that_are_begun_and_not_finished_hold_others_for_a_minute_at_most() {
+async fn partial_items_block_others_for_a_minute_at_most() {
     let n = nodes(4).await;
     let producer = n[0].streams().produce::<String>();
     let _liars = [&n[1], &n[2]].map(|node| {
-        lies(node, 0, &[frame(MAX_DATUM_BYTES, &[7; 300 * 1024])]);
+        lies(node, 0, &[frame(MAX_ITEM_BYTES, &[7; 300 * 1024])]);
         node.streams().produce::<String>()
     });
     let mut consumer = n[3].streams().consume::<String>();

@@ -29,7 +29,7 @@ async fn one_stream_has_one_producer_on_a_node() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_was_sent_before_the_producer_was_dropped_arrives() {
+async fn items_arrive_after_the_producer_is_dropped() {
     let n = nodes(2).await;
     let producer = n[0].streams().produce::<u64>();
     let mut consumer = n[1].streams().consume::<u64>();
@@ -90,7 +90,7 @@ async fn the_end_of_the_network_ends_both_ends() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cut_connection_is_made_anew_and_both_ends_say_so() {
+async fn broken_connection_is_restored_and_reported_at_both_ends() {
     let n = nodes(2).await;
     let net = n[0].sim().unwrap().clone();
     let producer = n[0].streams().produce::<u64>();
@@ -132,7 +132,7 @@ async fn subscriptions_leave_nothing_behind() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_producer_that_needs_nobody_is_online_at_once() {
+async fn producer_that_needs_no_consumer_is_online_at_once() {
     let n = nodes(1).await;
     let producer =
         n[0].streams().producer::<u64>().online_when(|c| c.minimum_of(0)).build().unwrap();

@@ -1,9 +1,9 @@
 //! Whole nodes with streams over the simulated network, in virtual time.
 
 pub(in crate::streams) mod dated;
+mod eligibility;
 mod groups;
 mod hostile;
-mod judging;
 mod lag;
 mod leaving;
 mod lies;

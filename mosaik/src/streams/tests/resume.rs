@@ -34,7 +34,7 @@ async fn receive(consumer: &mut Consumer<u64>, numbers: impl IntoIterator<Item =
 }
 
 #[tokio::test(start_paused = true)]
-async fn after_a_broken_connection_it_goes_on_with_no_gap_and_no_duplicate() {
+async fn resumes_without_gap_or_duplicate() {
     let n = nodes(2).await;
     let producer = n[0].streams().produce::<u64>();
     let mut consumer = n[1].streams().consume::<u64>();
@@ -67,7 +67,7 @@ async fn after_a_broken_connection_it_goes_on_with_no_gap_and_no_duplicate() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_was_not_read_when_the_connection_broke_comes_again_once() {
+async fn unread_items_arrive_once_after_a_broken_connection() {
     let n = nodes(2).await;
     let producer = n[0].streams().produce::<u64>();
     let mut consumer = n[1].streams().consume::<u64>();
@@ -84,7 +84,7 @@ async fn what_was_not_read_when_the_connection_broke_comes_again_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn after_the_resume_window_the_gap_is_told_and_counted() {
+async fn gap_after_the_resume_window_is_reported_and_counted() {
     let n = nodes(2).await;
     let builder = n[0].streams().producer::<u64>().online_when(|c| c.minimum_of(0));
     let producer = builder.build().unwrap();
@@ -109,7 +109,7 @@ async fn after_the_resume_window_the_gap_is_told_and_counted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_that_is_held_does_not_count_and_its_full_window_holds_the_producer() {
+async fn reserved_consumer_is_not_counted_but_blocks_the_producer() {
     let n = nodes(3).await;
     let producer = n[0].streams().producer::<u64>().with_buffer_size(8).build().unwrap();
     let mut held = n[1].streams().consume::<u64>();
@@ -140,7 +140,7 @@ async fn one_that_is_held_does_not_count_and_its_full_window_holds_the_producer(
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_unsubscribed_or_left_is_not_waited_for() {
+async fn departed_consumer_is_not_waited_for() {
     let mut n = nodes(3).await;
     let builder = n[0].streams().producer::<u64>().with_buffer_size(4);
     let producer = builder.online_when(|c| c.minimum_of(0)).build().unwrap();
@@ -185,7 +185,7 @@ async fn all_subscriptions_of_a_peer_come_back_together() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_producer_that_is_new_is_a_gap_unless_the_old_one_had_ended() {
+async fn new_producer_is_a_gap_unless_the_old_one_completed() {
     let n = nodes(2).await;
     let mut consumer = n[1].streams().consume::<u64>();
     let mut events = consumer.events();
@@ -229,7 +229,7 @@ async fn the_last_data_of_a_producer_wait_for_their_reader() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_comes_late_first_gets_the_last_ones() {
+async fn late_consumer_starts_with_retained_items() {
     let n = nodes(3).await;
     let builder = n[0].streams().producer::<u64>().retain(3);
     let producer = builder.online_when(|c| c.minimum_of(0)).build().unwrap();
@@ -250,7 +250,7 @@ async fn who_comes_late_first_gets_the_last_ones() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_nobody_gets_comes_out_at_the_sink() {
+async fn undelivered_items_go_to_the_sink() {
     let n = nodes(2).await;
     let (sink, mut undelivered) = tokio::sync::mpsc::unbounded_channel();
     let builder = n[0].streams().producer::<u64>().with_undelivered_sink(sink);

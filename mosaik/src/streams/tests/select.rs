@@ -5,7 +5,7 @@ use tokio::time::interval;
 use super::*;
 
 #[tokio::test(start_paused = true)]
-async fn what_is_tried_again_after_it_was_dropped_arrives_once_and_in_order() {
+async fn cancelled_and_retried_operations_deliver_once_and_in_order() {
     for in_group in [false, true] {
         let n = nodes(2).await;
         let (sink, mut undelivered) = tokio::sync::mpsc::unbounded_channel();

@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test(start_paused = true)]
-async fn what_is_sent_arrives_in_order_and_is_counted() {
+async fn items_arrive_in_order_and_are_counted() {
     let n = nodes(2).await;
     let producer = n[0].streams().produce::<String>();
     let mut consumer = n[1].streams().consume::<String>();
@@ -141,7 +141,7 @@ async fn a_sink_gathers_flushes_and_closes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_sink_took_just_before_it_went_offline_is_not_lost_with_its_handle() {
+async fn item_parked_in_an_offline_sink_survives_its_handle() {
     let n = nodes(2).await;
     let (sink, mut undelivered) = tokio::sync::mpsc::unbounded_channel();
     let builder = n[0].streams().producer::<u64>().with_undelivered_sink(sink);
@@ -187,7 +187,7 @@ async fn a_cancelled_receive_takes_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_flush_after_one_that_was_given_up_waits_for_what_was_sent_since() {
+async fn flush_after_a_cancelled_flush_waits_for_later_items() {
     let n = nodes(2).await;
     let mut producer = n[0].streams().produce::<Bytes>();
     let mut consumer = n[1].streams().consume::<Bytes>();
@@ -202,19 +202,19 @@ async fn a_flush_after_one_that_was_given_up_waits_for_what_was_sent_since() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_datum_over_the_limit_is_refused_and_one_below_it_arrives() {
+async fn item_over_the_limit_is_refused_and_one_below_arrives() {
     let n = nodes(2).await;
     let producer = n[0].streams().produce::<String>();
     let mut consumer = n[1].streams().consume::<String>();
     soon(producer.when().online()).await;
-    let refused = producer.send("x".repeat(frames::MAX_DATUM_BYTES)).await;
+    let refused = producer.send("x".repeat(frames::MAX_ITEM_BYTES)).await;
     assert!(matches!(refused, Err(SendError::TooLarge { .. })));
-    let large = "x".repeat(frames::MAX_DATUM_BYTES - 16);
+    let large = "x".repeat(frames::MAX_ITEM_BYTES - 16);
     producer.send(large.clone()).await.unwrap();
     assert!(soon(consumer.recv()).await.unwrap() == large);
 }
 
-/// Many threads at once, so that a wake-up that is lost, or a datum, shows.
+/// Many threads at once, so that a wake-up that is lost, or an item, shows.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn many_senders_and_slow_readers_lose_nothing() {
     const SENDERS: u64 = 6;

@@ -1,4 +1,4 @@
-//! What a datum can be, and what is said when both ends mean different types.
+//! What an item can be, and what is said when both ends mean different types.
 
 use super::*;
 
@@ -35,7 +35,7 @@ impl Datum for Opaque {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_producer_of_another_type_says_so_instead_of_panicking() {
+async fn producer_of_another_type_fails_without_panicking() {
     let n = nodes(1).await;
     let id = u64::derived_stream_id();
     let _first = n[0].streams().producer::<String>().with_stream_id(id).build().unwrap();
@@ -92,7 +92,7 @@ async fn types_that_differ_are_refused_with_both_fingerprints_and_the_field() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_cannot_be_decoded_ends_that_channel_only() {
+async fn undecodable_items_end_only_their_channel() {
     let n = nodes(3).await;
     let id = StreamId::from("opaque");
     let good = n[0].streams().producer::<Opaque>().with_stream_id(id).build().unwrap();
@@ -113,7 +113,7 @@ async fn what_cannot_be_decoded_ends_that_channel_only() {
 }
 
 #[test]
-fn handles_and_futures_go_where_they_are_needed() {
+fn handles_and_futures_have_their_auto_traits() {
     fn handle<T: Clone + Send + Sync + Unpin + std::fmt::Debug + 'static>() {}
     fn error<T: std::error::Error + Send + Sync + 'static>() {}
     fn future<T: Send + Sync + 'static>(_: impl Fn(When) -> T) {}

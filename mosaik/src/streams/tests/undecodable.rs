@@ -1,4 +1,4 @@
-//! Datums that their type refuses.
+//! Items that their type refuses.
 
 use tokio::time::Instant;
 
@@ -29,7 +29,7 @@ impl From<Percent> for u32 {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_value_that_its_type_refuses_is_told_and_the_next_one_follows_at_once() {
+async fn undecodable_item_is_reported_and_skipped() {
     let n = nodes(2).await;
     let producer = n[0].streams().producer::<Percent>().with_stream_id("percent").build().unwrap();
     let mut consumer = n[1].streams().consumer::<Percent>().with_stream_id("percent").build();

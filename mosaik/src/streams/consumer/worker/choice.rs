@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn it_goes_to_a_nearer_one_after_a_while_and_stays_between_equals() {
+    fn switches_to_a_nearer_producer_after_a_delay_and_not_between_equals() {
         let [a, b] = [peer(1), peer(2)];
         let mut choice = choice(Preference::Nearest);
         let start = Instant::now();
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_preferred_tag_counts_at_once_and_who_cannot_be_reached_is_passed_over() {
+    fn preferred_tag_wins_at_once_unless_its_producer_is_avoided() {
         let tag = Tag::from("eu");
         let [a, b] = [peer(1), peer(2).add_tags(tag)];
         let mut choice = choice(Preference::Tag(tag));

@@ -30,30 +30,30 @@ type ProducerDialOrder = (u32, u64);
 #[derive(Debug)]
 pub(super) struct ProducerDialQueue {
     order: BTreeMap<ProducerDialOrder, PeerEntry>,
-    turns: BTreeMap<PeerId, ProducerDialOrder>,
+    keys: BTreeMap<PeerId, ProducerDialOrder>,
     arrivals: u64,
     next_exchange: Instant,
 }
 
 impl ProducerDialQueue {
     pub(super) fn new(now: Instant) -> Self {
-        Self { order: BTreeMap::new(), turns: BTreeMap::new(), arrivals: 0, next_exchange: now }
+        Self { order: BTreeMap::new(), keys: BTreeMap::new(), arrivals: 0, next_exchange: now }
     }
 
-    /// Queues a producer with `tried` failed attempts.
-    pub(super) fn insert(&mut self, entry: PeerEntry, tried: u32) {
+    /// Queues a producer with `attempts` failed attempts.
+    pub(super) fn insert(&mut self, entry: PeerEntry, attempts: u32) {
         self.remove(entry.id());
-        let turn = (tried, self.arrivals);
+        let key = (attempts, self.arrivals);
         self.arrivals += 1;
-        self.turns.insert(*entry.id(), turn);
-        self.order.insert(turn, entry);
+        self.keys.insert(*entry.id(), key);
+        self.order.insert(key, entry);
     }
 
     /// Updates a producer's record; returns false if it is not queued. A restart resets its
     /// attempts.
     pub(super) fn update(&mut self, entry: &PeerEntry) -> bool {
-        let Some(turn) = self.turns.get(entry.id()) else { return false };
-        let Some(known) = self.order.get_mut(turn) else { return false };
+        let Some(key) = self.keys.get(entry.id()) else { return false };
+        let Some(known) = self.order.get_mut(key) else { return false };
         let is_restarted =
             entry.update_version().started_at() != known.update_version().started_at();
         *known = entry.clone();
@@ -65,8 +65,8 @@ impl ProducerDialQueue {
 
     /// Removes a producer, and returns its record and number of attempts.
     pub(super) fn remove(&mut self, peer: &PeerId) -> Option<(PeerEntry, u32)> {
-        let turn = self.turns.remove(peer)?;
-        Some((self.order.remove(&turn)?, turn.0))
+        let key = self.keys.remove(peer)?;
+        Some((self.order.remove(&key)?, key.0))
     }
 
     /// Removes and returns the first producer.
@@ -127,10 +127,10 @@ mod tests {
     }
 
     #[test]
-    fn who_was_tried_least_comes_first_and_then_who_has_waited_longest() {
+    fn queue_orders_by_attempts_then_arrival() {
         let mut waiting = ProducerDialQueue::new(Instant::now());
-        for (seed, tried) in [(1, 2), (2, 0), (3, 1), (4, 0), (5, 0)] {
-            waiting.insert(entry(seed, 1), tried);
+        for (seed, attempts) in [(1, 2), (2, 0), (3, 1), (4, 0), (5, 0)] {
+            waiting.insert(entry(seed, 1), attempts);
         }
         // A changed producer keeps its position; a restarted one is queued anew.
         assert!(waiting.update(&entry(2, 1)));
@@ -140,6 +140,6 @@ mod tests {
         assert_eq!(removed, Some((entry(5, 1), 0)));
         let order = std::iter::from_fn(|| waiting.next()).collect::<Vec<_>>();
         assert_eq!(order, [(entry(2, 1), 0), (entry(4, 1), 0), (entry(1, 2), 0), (entry(3, 1), 1)]);
-        assert!(waiting.is_empty() && waiting.turns.is_empty());
+        assert!(waiting.is_empty() && waiting.keys.is_empty());
     }
 }

@@ -47,13 +47,13 @@ impl ConsumerLog {
 
     /// Logs a producer's refusal, once for each cause.
     pub(super) fn log_refusal(&mut self, producer: &PeerId, error: &SubscribeError) {
-        let Some(way_out) = way_out(error) else { return };
+        let Some(remedy) = remedy(error) else { return };
         if self.is_logged(error) {
             return;
         }
         self.logged.push((*producer, discriminant(error)));
         let (stream, producer) = (&self.stream, producer.fmt_short());
-        tracing::warn!("\"{stream}\" is not received from {producer}: {error}; {way_out}");
+        tracing::warn!("\"{stream}\" is not received from {producer}: {error}; {remedy}");
     }
 
     fn is_logged(&self, error: &SubscribeError) -> bool {
@@ -97,7 +97,7 @@ impl ConsumerLog {
 }
 
 /// The remedy for an error; `None` if the error is transient or logged elsewhere.
-fn way_out(error: &SubscribeError) -> Option<&'static str> {
+fn remedy(error: &SubscribeError) -> Option<&'static str> {
     match error {
         SubscribeError::SchemaMismatch { .. } => {
             Some("run the same version of the type at both ends")

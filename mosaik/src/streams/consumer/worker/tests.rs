@@ -21,18 +21,18 @@ use crate::{
 fn worker(network: &crate::Network, config: ConsumerConfig) -> Worker {
     let core = Arc::new(ConsumerState::new(config, None, 1));
     let (reports, received) = mpsc::unbounded();
-    let means = SubscriptionContext {
+    let context = SubscriptionContext {
         transport: network.streams().0.transport.clone(),
         discovery: network.discovery().clone(),
         random: crate::system::random::Random::from_seed(1),
         reports,
         tasks: Tasks::new(),
     };
-    Worker::new(core, means, received)
+    Worker::new(core, context, received)
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_ticket_that_was_renewed_is_seen_before_the_old_one_expires() {
+async fn expiry_check_uses_the_renewed_ticket() {
     let n = nodes(2).await;
     let (discovery, peer) = (n[0].discovery().clone(), n[1].local().id());
     let _producer = n[1].streams().producer::<u64>().with_stream_id("stream").build().unwrap();
@@ -50,7 +50,7 @@ async fn a_ticket_that_was_renewed_is_seen_before_the_old_one_expires() {
     let mut config = ConsumerConfig::new("stream".into(), None);
     config.ticket_validators.push(Arc::new(Dated));
     let mut worker = worker(&n[0], config);
-    worker.judge(entry().unwrap(), 0);
+    worker.follow_if_eligible(entry().unwrap(), 0);
     let followed =
         |worker: &Worker| worker.subscriptions.get(&peer).map(|it| (it.number, it.until));
     let before = followed(&worker).expect("its ticket is valid");
@@ -58,7 +58,7 @@ async fn a_ticket_that_was_renewed_is_seen_before_the_old_one_expires() {
     until(|| knows(&new)).await;
     sleep(Duration::from_secs(25)).await;
     // Both are ready, the catalog and the date: which comes first is left to chance.
-    worker.reauthorize_expiring(worker.means.discovery.date().into());
+    worker.reauthorize_expiring(worker.context.discovery.date().into());
     let after = followed(&worker).expect("it was renewed in time");
     assert!(after.0 == before.0 && after.1 != before.1, "{after:?}");
 }
@@ -74,59 +74,59 @@ fn phantoms(count: usize) -> Vec<PeerEntry> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn few_of_the_producers_that_cannot_be_reached_are_sought_at_once_and_all_in_turn() {
+async fn dials_of_unreachable_producers_are_limited_and_rotate() {
     let n = nodes(1).await;
     let mut worker = worker(&n[0], ConsumerConfig::new("stream".into(), None));
     let entries = phantoms(3 * MAX_DIALS);
     entries.iter().for_each(|entry| worker.apply(PeerDelta::Added(entry.clone())));
     let begun = Instant::now();
-    let mut sought = std::collections::BTreeMap::<PeerId, u32>::new();
-    while sought.len() < entries.len() || sought.values().any(|tries| *tries < 2) {
-        worker.seek(Instant::now());
+    let mut dialled = std::collections::BTreeMap::<PeerId, u32>::new();
+    while dialled.len() < entries.len() || dialled.values().any(|tries| *tries < 2) {
+        worker.dial_waiting(Instant::now());
         assert_eq!(worker.subscriptions.peers().count(), MAX_DIALS);
         let due = worker.waiting.next_exchange();
         tokio::select! {
             Some(report) = worker.reports.next() => {
                 if let Report::Unreached { peer, .. } = &report {
-                    *sought.entry(*peer).or_default() += 1;
+                    *dialled.entry(*peer).or_default() += 1;
                 }
                 worker.handle_report(report);
             }
             () = sleep_until(due) => {}
         }
-        assert!(begun.elapsed() < Duration::from_secs(600), "{} were sought", sought.len());
+        assert!(begun.elapsed() < Duration::from_secs(600), "{} were sought", dialled.len());
     }
     // A newcomer does not wait for all these.
     let newcomer = &phantoms(3 * MAX_DIALS + 1)[3 * MAX_DIALS];
     worker.apply(PeerDelta::Added(newcomer.clone()));
-    worker.seek(Instant::now());
+    worker.dial_waiting(Instant::now());
     assert!(worker.subscriptions.contains(newcomer.id()));
     entries.iter().for_each(|entry| worker.apply(PeerDelta::Removed(*entry.id())));
     assert!(worker.waiting.is_empty());
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_search_is_not_given_up_once_the_producer_was_reached() {
+async fn reached_producer_is_not_replaced() {
     let n = nodes(1).await;
     let mut worker = worker(&n[0], ConsumerConfig::new("stream".into(), None));
     let entries = phantoms(MAX_DIALS + 2);
-    let (sought, newcomers) = entries.split_at(MAX_DIALS);
-    sought.iter().for_each(|entry| worker.judge(entry.clone(), 1));
+    let (dialled, newcomers) = entries.split_at(MAX_DIALS);
+    dialled.iter().for_each(|entry| worker.follow_if_eligible(entry.clone(), 1));
     // One that the worker would give up for another is reached before it can.
     let last = worker.subscriptions.peers().last().unwrap();
     assert!(worker.subscriptions.get(&last).unwrap().dial.reach());
     newcomers.iter().for_each(|entry| worker.apply(PeerDelta::Added(entry.clone())));
-    worker.seek(Instant::now());
+    worker.dial_waiting(Instant::now());
     assert!(worker.subscriptions.contains(&last), "it stays");
     assert!(newcomers.iter().all(|entry| worker.subscriptions.contains(entry.id())));
     assert_eq!(worker.subscriptions.peers().count(), MAX_DIALS + 1);
     // And one that was given up subscribes to nothing.
-    let claim = ProducerDialRace::default();
-    assert!(claim.give_up() && !claim.reach() && claim.give_up());
+    let dial = ProducerDialRace::default();
+    assert!(dial.give_up() && !dial.reach() && dial.give_up());
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_producer_that_waits_and_is_not_eligible_any_more_is_not_shown_as_refusing() {
+async fn ineligible_queued_producer_loses_its_refusal() {
     let n = nodes(1).await;
     let mut config = ConsumerConfig::new("stream".into(), None);
     config.ticket_validators.push(Arc::new(Dated));
@@ -134,6 +134,6 @@ async fn a_producer_that_waits_and_is_not_eligible_any_more_is_not_shown_as_refu
     let entry = phantoms(1).remove(0);
     let error = crate::streams::error::SubscribeError::NoCapacity;
     worker.core.set_refusal(*entry.id(), Some(error));
-    worker.judge(entry, 1);
-    assert!(worker.core.refusals().is_empty());
+    worker.follow_if_eligible(entry, 1);
+    assert!(worker.core.refusals.lock().is_empty());
 }

@@ -17,7 +17,7 @@ impl ProducerState {
     /// Removes the wakers registered under `key`.
     pub(in crate::streams::producer) fn forget(&self, key: Option<u64>) {
         if let Some(key) = key {
-            let mut state = self.lock();
+            let mut state = self.state.lock();
             state.waiting.forget(key);
             state.draining.forget(key);
         }
@@ -36,14 +36,14 @@ impl ProducerState {
         }
         // The window may be full of unflushed frames.
         self.flush();
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if state.phase == ProducerPhase::Closed {
             return Poll::Ready(Err(FramePushError::Closed));
         }
         if state.is_ready() {
             return Poll::Ready(Ok(()));
         }
-        if state.phase == ProducerPhase::Online && state.sending.ring.has_room() {
+        if state.phase == ProducerPhase::Online && state.sending.ring.has_capacity() {
             // No subscriber blocks the producer. Yield once, so that the tasks of lagging ones can
             // run before they must skip or are cut.
             state.gate_open = true;
@@ -69,7 +69,7 @@ impl ProducerState {
         cx: &mut Context<'_>,
     ) -> Poll<bool> {
         self.flush();
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let frames = *up_to.get_or_insert(state.sending.ring.head().frames);
         let written = state.sending.is_written(frames);
         if written || state.phase == ProducerPhase::Closed {

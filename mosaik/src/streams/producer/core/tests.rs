@@ -16,13 +16,13 @@ impl Wake for Woke {
 }
 
 #[test]
-fn who_waits_is_woken_by_whoever_finds_that_there_is_room() {
+fn any_sender_that_finds_capacity_wakes_the_waiters() {
     let mut config = ProducerConfig::new("stream".into(), NetworkId::zero());
     config.buffer_size = 8;
     let (requests, _receiver) = futures::channel::mpsc::unbounded();
     let core = ProducerState::new(config, 1, None, requests, None);
     core.set_online(true);
-    let (cursor, _) = core.lock().sending.join(CursorStart::Retained, None);
+    let (cursor, _) = core.state.lock().sending.join(CursorStart::Retained, None);
     for _ in 0..8 {
         let mut frame = BytesMut::zeroed(MAX_PREFIX + 100_000);
         core.push(&mut frame, CapacityCheck::Everybody, PushMode::Flush).unwrap();
@@ -37,7 +37,10 @@ fn who_waits_is_woken_by_whoever_finds_that_there_is_room() {
     for _ in 0..2 {
         core.next_batch(cursor, false, &mut Vec::new());
     }
-    assert!(core.lock().sending.ring.has_room() && !core.lock().sending.ring.is_half_free());
+    assert!(
+        core.state.lock().sending.ring.has_capacity()
+            && !core.state.lock().sending.ring.is_half_free()
+    );
     assert_eq!(woke.0.load(Ordering::Relaxed), 0);
     // This one opens the gate, and does not go through.
     assert!(poll(&mut gives_up, Waker::noop()).is_pending());

@@ -26,7 +26,7 @@ impl CursorId {
 /// The start position of a subscriber.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::streams::producer) enum CursorStart {
-    /// The datums retained for late consumers.
+    /// The items retained for late consumers.
     Retained,
     /// The frame with this number, or the first later one that is still buffered.
     At(u64),
@@ -147,12 +147,12 @@ impl FrameRing {
         id
     }
 
-    /// Takes as many frames as fit in `room` for a group, which becomes responsible for their
+    /// Takes as many frames as fit in `capacity` for a group, which becomes responsible for their
     /// delivery. Also returns the number of frames skipped before them.
     pub(in crate::streams::producer) fn pull(
         &mut self,
         id: CursorId,
-        room: Window,
+        capacity: Window,
     ) -> (Vec<ShareGroupFrame>, u64) {
         let mut frames = Vec::new();
         let Some(at) = self.find(id).filter(|at| self.cursors[*at].taken != self.head) else {
@@ -167,7 +167,7 @@ impl FrameRing {
             let (mut rest, _) = rest_of(segment, cursor.taken);
             let before = cursor.taken.frames;
             while let Some((whole, payload_bytes)) = frames::first_length(&rest) {
-                if frames.len() >= room.frames || bytes >= room.bytes {
+                if frames.len() >= capacity.frames || bytes >= capacity.bytes {
                     mark_delivered(segment, before, cursor.taken.frames);
                     break 'segments;
                 }

@@ -85,7 +85,7 @@ impl RingPosition {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct FrameBatchSize {
     pub(super) frames: usize,
-    /// Bytes of the encoded datums, without their framing.
+    /// Bytes of the encoded items, without their framing.
     pub(super) payload_bytes: usize,
 }
 
@@ -173,7 +173,7 @@ impl FrameRing {
     /// Returns true if every subscriber that the producer waits for has capacity for one more
     /// frame.
     #[inline]
-    pub(super) fn has_room(&self) -> bool {
+    pub(super) fn has_capacity(&self) -> bool {
         self.head.is_below(self.limit)
     }
 
@@ -218,14 +218,14 @@ impl FrameRing {
         self.advance(length);
     }
 
-    /// Appends a long frame without copying it. `room` bytes precede the body in `frame` and take
-    /// the prefix: at least [`MAX_PREFIX`].
-    pub(super) fn push_own(&mut self, mut frame: BytesMut, room: usize) {
-        debug_assert!(room >= MAX_PREFIX, "the prefix would overwrite the body");
-        let payload_bytes = frame.len() - room;
+    /// Appends a long frame without copying it. `headroom` bytes precede the body in `frame` and
+    /// take the prefix: at least [`MAX_PREFIX`].
+    pub(super) fn push_own(&mut self, mut frame: BytesMut, headroom: usize) {
+        debug_assert!(headroom >= MAX_PREFIX, "the prefix would overwrite the body");
+        let payload_bytes = frame.len() - headroom;
         let (prefix, prefix_length) = frames::prefix(payload_bytes);
-        frame[room - prefix_length..room].copy_from_slice(&prefix[..prefix_length]);
-        let mut bytes = frame.freeze().slice(room - prefix_length..);
+        frame[headroom - prefix_length..headroom].copy_from_slice(&prefix[..prefix_length]);
+        let mut bytes = frame.freeze().slice(headroom - prefix_length..);
         let length = bytes.len();
         if self.keeps() {
             self.cut_segment();
@@ -259,7 +259,7 @@ impl FrameRing {
     fn advance(&mut self, bytes: usize) {
         self.head.frames += 1;
         self.head.bytes += bytes as u64;
-        self.was_full |= !self.has_room();
+        self.was_full |= !self.has_capacity();
         if self.cursors.is_empty()
             && self.config.retain > 0
             && (self.config.recover || self.open_taken.frames.is_multiple_of(RETAINED_TOGETHER))
@@ -364,7 +364,7 @@ impl FrameRing {
                 self.soft_limit = self.soft_limit.min(cursor.taken().plus(self.config.window));
             }
         }
-        self.was_full = !self.has_room() || (self.was_full && !self.is_half_free());
+        self.was_full = !self.has_capacity() || (self.was_full && !self.is_half_free());
     }
 
     /// Returns true if the producer waits for the subscriber when it lags.

@@ -2,14 +2,14 @@
 //!
 //! A receiver keeps what arrives, and is not read or waits for a lost packet, in pieces; QUIC
 //! implementations bound their number and close the connection beyond it (noq: 1,024 of a stream).
-//! Full packets stay below that by the stream's window alone. Short ones do not: a datum now and
+//! Full packets stay below that by the stream's window alone. Short ones do not: an item now and
 //! then, each in a packet of its own, and a consumer that does not read for a while. So only this
 //! many writes may be unacknowledged; beyond that, data are gathered until they are worth several
 //! packets. It is Nagle's algorithm (RFC 896) with more than one short segment allowed.
 
 use std::collections::VecDeque;
 
-/// The number of unacknowledged writes, each of which may end in a short packet. Beyond it datums
+/// The number of unacknowledged writes, each of which may end in a short packet. Beyond it items
 /// are gathered up to [`GATHERED_BYTES`], or until the consumer acknowledges.
 const MAX_UNACKNOWLEDGED: usize = 128;
 /// A write of this many bytes is never held back: only the last of its many packets is short.

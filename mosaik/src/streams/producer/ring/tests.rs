@@ -42,11 +42,11 @@ fn drain(ring: &mut FrameRing, id: CursorId) -> Vec<Found> {
         let before = out.len();
         let mut splitter = Splitter::new();
         for bytes in batch {
-            splitter.room()[0] = bytes;
+            splitter.buffers()[0] = bytes;
             splitter.filled(1, 0);
             while let Some(item) = splitter.next().unwrap() {
                 out.push(match item {
-                    DataFrame::Datum(body) => Found::Datum(body.to_vec()),
+                    DataFrame::Item(body) => Found::Datum(body.to_vec()),
                     DataFrame::Mark(FrameMark::Skipped(count)) => Found::Skipped(count),
                     DataFrame::Mark(mark) => panic!("{mark:?}"),
                 });
@@ -95,19 +95,19 @@ fn small_frames_are_one_slice() {
 #[test]
 fn the_slowest_subscriber_holds_the_producer() {
     let mut ring = ring(4);
-    assert!(ring.has_room());
+    assert!(ring.has_capacity());
     let (fast, slow) = (join(&mut ring), join(&mut ring));
     push(&mut ring, 0..4);
-    assert!(!ring.has_room());
+    assert!(!ring.has_capacity());
     drain(&mut ring, fast);
-    assert!(!ring.has_room());
+    assert!(!ring.has_capacity());
     let mut batch = Vec::new();
     ring.next_batch(slow, false, &mut batch);
-    assert!(!ring.has_room(), "taken is not yet written");
+    assert!(!ring.has_capacity(), "taken is not yet written");
     ring.next_batch(slow, false, &mut batch);
-    assert!(ring.has_room() && ring.is_half_free());
+    assert!(ring.has_capacity() && ring.is_half_free());
     push(&mut ring, 0..3);
-    assert!(ring.has_room() && !ring.is_half_free());
+    assert!(ring.has_capacity() && !ring.is_half_free());
     ring.leave(slow);
     drain(&mut ring, fast);
     assert!(ring.is_half_free());
@@ -119,9 +119,9 @@ fn the_window_is_bounded_in_bytes_too() {
     let mut ring = ring_of(window, OnLag::Block, 0, false);
     let id = join(&mut ring);
     ring.push_own(own(&[0; 5000]), MAX_PREFIX);
-    assert!(!ring.has_room());
+    assert!(!ring.has_capacity());
     drain(&mut ring, id);
-    assert!(ring.has_room());
+    assert!(ring.has_capacity());
 }
 
 #[test]
@@ -136,37 +136,37 @@ fn a_batch_is_limited_but_never_empty() {
 }
 
 #[test]
-fn what_is_not_acknowledged_is_kept_up_to_a_limit_where_the_producer_waits() {
+fn blocking_ring_keeps_unacknowledged_frames_up_to_a_limit() {
     let window = Window { frames: 1000, bytes: 1 << 30 };
     let mut ring = ring_of(window, OnLag::Block, 0, false);
     let id = join(&mut ring);
     let frame = 1 << 20;
     for _ in 0..KEPT_BYTES / frame {
-        assert!(ring.has_room());
+        assert!(ring.has_capacity());
         ring.push_own(own(&vec![1; frame]), MAX_PREFIX);
         drain(&mut ring, id);
     }
-    assert!(!ring.has_room() && ring.segments.len() == 32);
+    assert!(!ring.has_capacity() && ring.segments.len() == 32);
     ring.acknowledge(id, 20);
-    assert!(ring.has_room() && ring.segments.len() == 12);
+    assert!(ring.has_capacity() && ring.segments.len() == 12);
     let mut rolling = ring_of(window, OnLag::DropOldest, 0, false);
     let id = join(&mut rolling);
     for _ in 0..40 {
         rolling.push_own(own(&vec![1; frame]), MAX_PREFIX);
         drain(&mut rolling, id);
     }
-    assert!(rolling.has_room() && rolling.segments.len() <= 32);
+    assert!(rolling.has_capacity() && rolling.segments.len() <= 32);
 }
 
 #[test]
-fn what_one_on_probation_does_not_acknowledge_is_kept_up_to_the_same_limit() {
+fn frames_of_a_subscriber_on_probation_have_the_same_limit() {
     let window = Window { frames: 1000, bytes: 4 << 20 };
     let mut ring = ring_of(window, OnLag::Block, 0, false);
     let (id, _) = ring.join(CursorStart::Live);
     let awaited = join(&mut ring);
     let frame = 1 << 20;
     for i in 1..=40 {
-        assert!(ring.has_room() && !ring.is_overrun());
+        assert!(ring.has_capacity() && !ring.is_overrun());
         ring.push_own(own(&vec![1; frame]), MAX_PREFIX);
         drain(&mut ring, id);
         drain(&mut ring, awaited);
@@ -175,7 +175,7 @@ fn what_one_on_probation_does_not_acknowledge_is_kept_up_to_the_same_limit() {
     assert!(ring.segments.len() <= KEPT_BYTES / frame, "{}", ring.segments.len());
     // The one that the producer waits for loses nothing by that.
     for i in 0..40 {
-        if !ring.has_room() {
+        if !ring.has_capacity() {
             assert!(i >= 30, "{i}");
             break;
         }
@@ -183,31 +183,31 @@ fn what_one_on_probation_does_not_acknowledge_is_kept_up_to_the_same_limit() {
         drain(&mut ring, id);
         drain(&mut ring, awaited);
     }
-    assert!(!ring.has_room());
+    assert!(!ring.has_capacity());
     assert_eq!(ring.hold(awaited).then(|| drain(&mut ring, awaited).len()), Some(32));
 }
 
 #[test]
-fn who_holds_the_producer_by_acknowledging_nothing_does_not_rest() {
+fn unacknowledging_subscriber_that_blocks_counts_as_waiting() {
     let window = Window { frames: 1000, bytes: 4 << 20 };
     let mut ring = ring_of(window, OnLag::Block, 0, false);
     let id = join(&mut ring);
     let waits = |ring: &FrameRing| ring.progress(id).is_some_and(|progress| progress.waiting);
     let frame = 1 << 20;
     for _ in 0..KEPT_BYTES / frame {
-        assert!(ring.has_room() && !waits(&ring));
+        assert!(ring.has_capacity() && !waits(&ring));
         ring.push_own(own(&vec![1; frame]), MAX_PREFIX);
         drain(&mut ring, id);
     }
-    assert!(!ring.has_room() && waits(&ring));
+    assert!(!ring.has_capacity() && waits(&ring));
     ring.acknowledge(id, 1);
-    assert!(ring.has_room() && !ring.is_half_free() && waits(&ring), "senders still wait");
+    assert!(ring.has_capacity() && !ring.is_half_free() && waits(&ring), "senders still wait");
     ring.acknowledge(id, 8);
     assert!(ring.is_half_free() && !waits(&ring));
 }
 
 #[test]
-fn who_comes_back_goes_on_where_it_was() {
+fn subscriber_resumes_at_its_position() {
     let mut ring = ring(100);
     let id = join(&mut ring);
     push(&mut ring, 0..20);
@@ -224,7 +224,7 @@ fn who_comes_back_goes_on_where_it_was() {
 }
 
 #[test]
-fn one_that_is_held_holds_the_producer_and_no_flush() {
+fn reserved_cursor_blocks_sends_but_not_flushes() {
     let mut ring = ring(10);
     let id = join(&mut ring);
     push(&mut ring, 0..5);
@@ -232,13 +232,13 @@ fn one_that_is_held_holds_the_producer_and_no_flush() {
     assert!(ring.hold(id));
     assert_eq!(ring.written(), u64::MAX);
     push(&mut ring, 5..10);
-    assert!(!ring.has_room());
+    assert!(!ring.has_capacity());
     ring.leave(id);
-    assert!(ring.has_room() && !ring.hold(id));
+    assert!(ring.has_capacity() && !ring.hold(id));
 }
 
 #[test]
-fn who_comes_back_too_late_gets_what_is_still_there() {
+fn late_resumption_gets_the_remaining_frames() {
     let mut ring = retaining(3);
     let id = join(&mut ring);
     push(&mut ring, 0..5);
@@ -258,7 +258,7 @@ fn who_comes_back_too_late_gets_what_is_still_there() {
 }
 
 #[test]
-fn who_comes_late_first_gets_what_is_retained() {
+fn late_subscriber_starts_with_retained_frames() {
     let mut ring = retaining(4);
     push(&mut ring, 0..3);
     let first = join(&mut ring);
@@ -277,7 +277,7 @@ fn who_comes_late_first_gets_what_is_retained() {
 }
 
 #[test]
-fn under_drop_oldest_who_lags_skips_and_is_told() {
+fn drop_oldest_skips_and_marks_the_gap() {
     let window = Window { frames: 16, bytes: 1 << 20 };
     let mut ring = ring_of(window, OnLag::DropOldest, 0, false);
     let id = join(&mut ring);
@@ -286,7 +286,7 @@ fn under_drop_oldest_who_lags_skips_and_is_told() {
         if ring.is_overrun() {
             assert!(ring.overrun().is_empty());
         }
-        assert!(ring.has_room());
+        assert!(ring.has_capacity());
         push(&mut ring, [i]);
     }
     seen.extend(drain(&mut ring, id));
@@ -300,12 +300,12 @@ fn under_drop_oldest_who_lags_skips_and_is_told() {
 }
 
 #[test]
-fn under_disconnect_who_lags_is_cut_and_the_others_go_on() {
+fn disconnect_cuts_only_the_lagging_subscriber() {
     let window = Window { frames: 4, bytes: 1 << 20 };
     let mut ring = ring_of(window, OnLag::Disconnect, 0, false);
     let (slow, fast) = (join(&mut ring), join(&mut ring));
     push(&mut ring, 0..4);
-    assert!(ring.has_room() && ring.is_overrun());
+    assert!(ring.has_capacity() && ring.is_overrun());
     drain(&mut ring, fast);
     assert_eq!((ring.overrun(), ring.dropped()), (vec![slow], 4));
     assert!(!ring.is_overrun() && !ring.hold(slow));
@@ -315,24 +315,24 @@ fn under_disconnect_who_lags_is_cut_and_the_others_go_on() {
 }
 
 #[test]
-fn nobody_waits_for_one_that_was_cut_until_it_has_taken_something_new() {
+fn probation_lasts_until_a_new_frame_is_taken() {
     let mut ring = ring(4);
     push(&mut ring, 0..3);
     let (back, from) = ring.join(CursorStart::Live);
     assert_eq!(from.frames, 3);
     push(&mut ring, 3..7);
-    assert!(ring.has_room() && ring.is_overrun());
+    assert!(ring.has_capacity() && ring.is_overrun());
     assert_eq!(ring.overrun(), [back]);
     let (again, _) = ring.join(CursorStart::Live);
     push(&mut ring, 7..10);
     drain(&mut ring, again);
     ring.acknowledge(again, 8);
     push(&mut ring, 10..14);
-    assert!(!ring.is_overrun() && !ring.has_room(), "it has caught up: the producer waits again");
+    assert!(!ring.is_overrun() && !ring.has_capacity(), "it has caught up: it is waited for");
 }
 
 #[test]
-fn what_nobody_has_acknowledged_comes_out_once() {
+fn undelivered_frames_are_returned_once() {
     let window = Window { frames: 100, bytes: 1 << 20 };
     let mut ring = ring_of(window, OnLag::Block, 2, true);
     let undelivered = |ring: &mut FrameRing| -> Vec<u8> {
@@ -362,7 +362,7 @@ fn what_nobody_has_acknowledged_comes_out_once() {
 
 proptest! {
     #[test]
-    fn everybody_gets_every_frame_in_order(
+    fn every_subscriber_gets_every_frame_in_order(
         steps in prop::collection::vec(
             (prop::collection::vec(any::<u8>(), 0..2000), any::<bool>(), 0usize..3),
             0..60,
@@ -389,7 +389,7 @@ proptest! {
 
     /// A subscriber that loses its connection again and again, anywhere, with any policy.
     #[test]
-    fn who_comes_back_misses_only_what_it_is_told(
+    fn resumption_misses_only_reported_frames(
         policy in 0usize..2,
         retain in 0usize..4,
         steps in prop::collection::vec((0u8..6, 0usize..30), 0..100),
@@ -402,7 +402,7 @@ proptest! {
             match step {
                 0..=2 => for _ in 0..count {
                     if ring.is_overrun() { prop_assert!(ring.overrun().is_empty()); }
-                    if !ring.has_room() { break }
+                    if !ring.has_capacity() { break }
                     ring.push(&sent.to_le_bytes());
                     sent += 1;
                 },
@@ -431,7 +431,7 @@ proptest! {
 }
 
 #[test]
-fn short_writes_that_nobody_acknowledges_are_gathered() {
+fn unacknowledged_short_writes_are_batched() {
     let mut ring = ring(1000);
     let (id, _) = ring.join(CursorStart::Live);
     let mut batch = Vec::new();
@@ -460,7 +460,7 @@ fn short_writes_that_nobody_acknowledges_are_gathered() {
 }
 
 #[test]
-fn a_flush_does_not_wait_for_what_is_gathered_nor_for_those_that_nobody_waits_for() {
+fn flush_ignores_held_back_frames_and_unawaited_subscribers() {
     for on_lag in [OnLag::Block, OnLag::DropOldest, OnLag::Disconnect] {
         let window = Window { frames: 1000, bytes: 1 << 20 };
         let mut ring = ring_of(window, on_lag, 0, false);
@@ -483,7 +483,7 @@ fn a_flush_does_not_wait_for_what_is_gathered_nor_for_those_that_nobody_waits_fo
 }
 
 #[test]
-fn a_write_that_the_transport_does_not_take_is_no_rest() {
+fn blocked_write_counts_as_waiting() {
     let mut ring = ring(1000);
     let id = join(&mut ring);
     let mut batch = Vec::new();

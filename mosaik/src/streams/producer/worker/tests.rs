@@ -18,7 +18,7 @@ use crate::{
 };
 
 #[tokio::test(start_paused = true)]
-async fn a_ticket_that_was_renewed_is_seen_before_the_old_one_expires() {
+async fn expiry_check_uses_the_renewed_ticket() {
     let n = nodes(2).await;
     let (discovery, peer) = (n[0].discovery(), n[1].local().id());
     let now = discovery.date();
@@ -47,16 +47,16 @@ async fn a_ticket_that_was_renewed_is_seen_before_the_old_one_expires() {
         group: None,
     };
     let info = PeerInfo::new(discovery.catalog().get(&peer).unwrap().clone(), None);
-    let mut place = worker.join(info, request).unwrap();
+    let mut permit = worker.join(info, request).unwrap();
     n[1].discovery().replace_ticket(new.clone()).unwrap();
     until(|| knows(&new)).await;
     sleep(Duration::from_secs(25)).await;
     // Both are ready: which comes first is left to chance.
     worker.reauthorize_expiring(worker.discovery.date().into());
-    assert_eq!(place.ended.try_recv(), Err(TryRecvError::Empty));
+    assert_eq!(permit.ended.try_recv(), Err(TryRecvError::Empty));
 }
 
 #[test]
-fn a_request_is_small_since_each_queue_keeps_room_for_dozens() {
+fn subscriber_request_stays_small() {
     assert!(size_of::<SubscriberRequest>() <= 24, "{}", size_of::<SubscriberRequest>());
 }

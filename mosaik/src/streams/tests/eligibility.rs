@@ -1,9 +1,9 @@
-//! Who may consume from whom, judged whenever what is known of the peer changes.
+//! Who may consume from whom, checked whenever what is known of the peer changes.
 
 use super::*;
 
 #[tokio::test(start_paused = true)]
-async fn a_freed_place_is_taken_by_who_waits() {
+async fn waiting_consumer_takes_a_freed_permit() {
     let n = nodes(3).await;
     let producer = n[0].streams().producer::<u64>().with_max_consumers(1).build().unwrap();
     let first = n[1].streams().consume::<u64>();
@@ -19,7 +19,7 @@ async fn a_freed_place_is_taken_by_who_waits() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_producer_judges_its_consumers_whenever_their_entries_change() {
+async fn producer_checks_consumers_when_their_records_change() {
     let n = nodes(2).await;
     let paid = Tag::from("paid");
     let producer = n[0].streams().producer::<u64>();
@@ -38,7 +38,7 @@ async fn the_producer_judges_its_consumers_whenever_their_entries_change() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_producer_judges_by_the_round_trip_time_of_the_moment_and_not_because_it_changes() {
+async fn producer_uses_the_current_rtt_but_ignores_its_changes() {
     let n = nodes(2).await;
     let producer = n[0].streams().producer::<u64>();
     let producer = producer.require(|peer| peer.rtt_below(Duration::from_millis(100)));
@@ -93,7 +93,7 @@ async fn until_reading(consumer: &mut Consumer<u64>, holds: impl Fn(&Consumer<u6
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_consumer_judges_by_the_round_trip_time_that_it_was_told() {
+async fn consumer_uses_the_published_rtt() {
     let config = discovery::Config::builder().with_rtt_probe_interval(Duration::from_secs(1));
     let n = nodes_with(2, config).await;
     let _producer = n[0].streams().produce::<u64>();
@@ -112,7 +112,7 @@ async fn a_consumer_judges_by_the_round_trip_time_that_it_was_told() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_consumer_judges_producers_whenever_their_entries_change() {
+async fn consumer_checks_producers_when_their_records_change() {
     let n = nodes(3).await;
     let good = Tag::from("good");
     let producers = [n[0].streams().produce::<u64>(), n[1].streams().produce::<u64>()];
