@@ -22,9 +22,9 @@ use super::{
     report::FunctionProfile,
 };
 use crate::{
+    eligibility::Require,
     id::FunctionId,
     schema::Fingerprint,
-    streams::eligible::Require,
     system::tasks::{panic_text, timeout, timeout_at},
     telemetry::{self, Metered, Sample},
     transport::{CloseReason, Exchange, MessageSender, RequestError},
@@ -57,7 +57,7 @@ pub(super) struct ServedFunction {
     pub(super) require: Vec<Require>,
     pub(super) validators: Validators,
     /// Permits for concurrent calls; `None` if unlimited.
-    pub(super) places: Option<Semaphore>,
+    pub(super) permits: Option<Semaphore>,
     pub(super) stats: Stats,
     /// Cancelled when the handler is dropped.
     pub(super) closing: CancellationToken,

@@ -1,19 +1,20 @@
 //! Awaitable conditions on the handlers of a function.
 
-use std::{fmt, future::Future};
+use std::future::Future;
 
-use crate::streams;
+use crate::eligibility;
 
 /// A condition on the peers that serve a function and satisfy the caller's conditions: a future
 /// that resolves when it is met.
-pub use crate::streams::ChannelConditions as HandlerConditions;
+pub use crate::eligibility::Conditions as HandlerConditions;
 
 /// Awaitable conditions of a caller. Cheap to clone.
-#[derive(Clone)]
-pub struct When(streams::When);
+#[derive(Clone, derive_more::Debug)]
+#[debug("{_0:?}")]
+pub struct When(eligibility::When);
 
 impl When {
-    pub(super) fn new(when: streams::When) -> Self {
+    pub(super) fn new(when: eligibility::When) -> Self {
         Self(when)
     }
 
@@ -46,11 +47,5 @@ impl When {
     #[must_use]
     pub fn unavailable(&self) -> HandlerConditions {
         self.0.unsubscribed()
-    }
-}
-
-impl fmt::Debug for When {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("When").field("is_online", &self.is_online()).finish_non_exhaustive()
     }
 }

@@ -1,7 +1,6 @@
 //! Network-wide defaults for streams.
 
 use std::{
-    fmt,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::Arc,
     time::Duration,
@@ -9,7 +8,7 @@ use std::{
 
 use backon::{Backoff, BackoffBuilder};
 
-use crate::system::random::Random;
+use crate::{system::random::Random, util};
 
 /// Makes the pauses between one consumer's attempts to reach one producer, anew after each success.
 pub type BackoffFactory = Arc<dyn Fn() -> Box<dyn Backoff> + Send + Sync>;
@@ -20,13 +19,14 @@ pub(super) const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 
 /// Defaults for streams, which their builders can override. Made by [`Config::builder`].
-#[derive(Clone, Default)]
+#[derive(Clone, Default, derive_more::Debug)]
 #[non_exhaustive]
 pub struct Config {
     /// The pauses between a consumer's attempts to reach a producer that is in the catalog.
     ///
     /// Default `None`: exponential from 100 ms to 30 s, each varied at random by up to a half. A
     /// consumer never gives up: a backoff that ends goes on with 30 s, which is also the longest.
+    #[debug("{:?}", if backoff.is_some() { "set" } else { "default" })]
     pub backoff: Option<BackoffFactory>,
 }
 
@@ -34,13 +34,6 @@ impl Config {
     /// Starts from the defaults.
     pub fn builder() -> ConfigBuilder {
         ConfigBuilder::default()
-    }
-}
-
-impl fmt::Debug for Config {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let backoff = if self.backoff.is_some() { "set" } else { "default" };
-        f.debug_struct("Config").field("backoff", &backoff).finish()
     }
 }
 
@@ -92,16 +85,21 @@ pub(super) fn factory<B: BackoffBuilder + Clone + 'static>(backoff: B) -> Backof
 }
 
 /// The pauses of one subscription.
+#[derive(derive_more::Debug)]
 pub(super) struct Pauses {
+    #[debug(skip)]
     factory: Option<BackoffFactory>,
+    #[debug(skip)]
     random: Random,
+    #[debug(skip)]
     current: Option<Box<dyn Backoff>>,
-    next: Duration,
+    default: util::backoff::Backoff,
 }
 
 impl Pauses {
     pub(super) fn new(factory: Option<BackoffFactory>, random: Random) -> Self {
-        Self { factory, random, current: None, next: FIRST_PAUSE }
+        let default = util::backoff::Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
+        Self { factory, random, current: None, default }
     }
 
     /// The pause before the next attempt.
@@ -116,11 +114,7 @@ impl Pauses {
                 });
                 next.unwrap_or(LONGEST_PAUSE)
             }
-            None => {
-                let pause = self.next;
-                self.next = (pause * 2).min(LONGEST_PAUSE);
-                self.random.jittered(pause, 0.5)
-            }
+            None => self.random.jittered(self.default.pause(), 0.5),
         };
         pause.min(LONGEST_PAUSE)
     }
@@ -128,13 +122,7 @@ impl Pauses {
     /// Restarts the backoff after a successful attempt.
     pub(super) fn reset(&mut self) {
         self.current = None;
-        self.next = FIRST_PAUSE;
-    }
-}
-
-impl fmt::Debug for Pauses {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Pauses").field("next", &self.next).finish_non_exhaustive()
+        self.default.reset();
     }
 }
 

@@ -1,7 +1,7 @@
 //! Typed publish and subscribe: producers announce a stream, consumers find and follow it.
 //!
 //! A stream is known by an id, which comes from the name in `#[mosaik::stream("some.name")]` or is
-//! given to a builder. Every consumer gets every datum of every producer, in the order of each
+//! given to a builder. Every consumer gets every item of every producer, in the order of each
 //! producer, at the speed of the slowest: see [`Producer`] for backpressure.
 //!
 //! A producer is online when a consumer is subscribed:
@@ -48,14 +48,12 @@ mod config;
 pub mod consumer;
 mod criteria;
 mod def;
-pub(crate) mod eligible;
 mod error;
 mod frames;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 mod leaving;
 mod meter;
-pub(crate) mod preference;
 pub mod producer;
 mod protocol;
 mod registry;
@@ -63,8 +61,6 @@ mod serve;
 pub mod status;
 #[cfg(test)]
 mod tests;
-mod waiters;
-pub(crate) mod when;
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -89,7 +85,6 @@ pub use self::{
         ConsumerDef, ConsumerOf, ProducerDef, ProducerOf, StreamConsumer, StreamDef, StreamProducer,
     },
     error::SubscribeError,
-    preference::Preference,
     producer::Producer,
     status::{ChannelConditions, ChannelInfo, State, Stats, When},
 };
@@ -102,7 +97,7 @@ use crate::{
     tickets::{TicketValidator, ZoneRef, Zones},
     transport::{StreamKind, Transport},
 };
-pub use crate::{id::StreamId, schema::Difference as SchemaDifference};
+pub use crate::{eligibility::Preference, id::StreamId, schema::Difference as SchemaDifference};
 
 /// The dependencies of [`Streams`].
 #[derive(Debug)]
@@ -151,7 +146,7 @@ impl Streams {
         // The transport never drops its handlers: a strong reference would form a cycle.
         let known = Arc::downgrade(&registry);
         transport.serve(StreamKind::Subscribe, move |link, send, recv| {
-            serve::answer(known.clone(), link, send, recv)
+            serve::handle_request(known.clone(), link, send, recv)
         });
         Self(Arc::new(StreamsState {
             transport,
@@ -183,6 +178,7 @@ impl Streams {
     }
 
     /// Begins to build the producer of a stream that was defined elsewhere.
+    #[doc(hidden)]
     pub fn producer_of<D: Datum>(
         &self,
         stream: StreamDef<D>,
@@ -202,6 +198,7 @@ impl Streams {
     }
 
     /// Begins to build the consumer of a stream that was defined elsewhere.
+    #[doc(hidden)]
     pub fn consumer_of<D: Datum>(
         &self,
         stream: StreamDef<D>,
@@ -234,7 +231,7 @@ impl Streams {
         self.0.consumed.reports(declarations)
     }
 
-    /// Returns a tap for up to `capacity` datums, if this node produces the stream.
+    /// Returns a tap for up to `capacity` items, if this node produces the stream.
     pub(crate) fn tap(&self, stream: &StreamId, capacity: usize) -> Option<ProducerTap> {
         Some(ProducerTap::new(self.0.registry.get(stream)?, capacity))
     }

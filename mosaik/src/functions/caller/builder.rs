@@ -1,6 +1,6 @@
 //! Options of a caller.
 
-use std::{fmt, marker::PhantomData, sync::Arc, time::Duration};
+use std::{marker::PhantomData, sync::Arc, time::Duration};
 
 use tokio::sync::watch;
 
@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     discovery::PeerInfo,
+    eligibility::{self, Preference, Preferences, Roster},
     functions::{
         Functions,
         contract::Contract,
@@ -21,21 +22,24 @@ use crate::{
     },
     id::FunctionId,
     schema::Fingerprint,
-    streams::{self, Preference, preference::Preferences, when::Roster},
     tickets::{self, TicketValidator, ZoneRef},
 };
 
 type CallerOnlineWhen = dyn FnOnce(HandlerConditions) -> HandlerConditions + Send;
 
 /// Builds a [`Caller`]; created by [`Functions::caller`].
+#[derive(derive_more::Debug)]
 #[must_use = "nothing is called before `build`"]
 pub struct Builder<'f, Req, Res, E = ()> {
+    #[debug(skip)]
     functions: &'f Functions,
     contract: Contract,
     preferences: Preferences,
     call_timeout: Duration,
     is_idempotent: bool,
+    #[debug(skip)]
     online_when: Box<CallerOnlineWhen>,
+    #[debug(skip)]
     types: PhantomData<fn(Req) -> Result<Res, E>>,
 }
 
@@ -75,6 +79,7 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
     }
 
     /// The same as [`require_ticket`](Self::require_ticket).
+    #[doc(hidden)]
     pub fn require_handler_ticket(self, validator: impl TicketValidator) -> Self {
         self.require_ticket(validator)
     }
@@ -145,10 +150,9 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
         let Contract { require, of_handlers, .. } = self.contract;
         let inner = &self.functions.0;
         let roster = Roster::new(name.clone());
-        let online = (self.online_when)(roster.conditions());
-        let when = When::new(streams::When::new(roster.clone(), online));
+        let when = When::new(eligibility::When::new(roster.clone(), self.online_when));
         let (candidates, known) = watch::channel(Vec::new());
-        let follower = HandlerTracker {
+        let tracker = HandlerTracker {
             conditions: HandlerRequirements {
                 name: name.clone(),
                 require,
@@ -161,7 +165,7 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
             roster,
             candidates,
         };
-        inner.tasks.spawn("functions.caller", follower.run());
+        inner.tasks.spawn("functions.caller", tracker.run());
         let meter = Arc::new(CallerMeter::new(id, intent));
         inner.telemetry.add(meter.clone());
         let core = CallerState {
@@ -178,14 +182,5 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
             meter,
         };
         Caller { core: Arc::new(core), when, types: PhantomData }
-    }
-}
-
-impl<Req, Res, E> fmt::Debug for Builder<'_, Req, Res, E> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Builder")
-            .field("contract", &self.contract)
-            .field("call_timeout", &self.call_timeout)
-            .finish_non_exhaustive()
     }
 }

@@ -1,26 +1,17 @@
 //! The configuration of a consumer.
 
-use std::{fmt, sync::Arc};
+use std::sync::Arc;
 
 use crate::{
-    discovery::{
-        Discovery, PeerInfo,
-        ticket::{Denial, Expiration},
-    },
+    eligibility::{Preferences, Require, Requirements},
     id::{StreamId, UniqueId},
     schema::sealed::ZoneLabel,
-    streams::{
-        Criteria,
-        config::BackoffFactory,
-        eligible::{Require, admits, want_tickets},
-        preference::Preferences,
-        producer::OnlineWhen,
-    },
+    streams::{Criteria, config::BackoffFactory, producer::OnlineWhen},
     tickets::{TicketValidator, ZoneRef},
 };
 
 /// The configuration of a consumer, see [`Builder`](super::Builder).
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
 #[non_exhaustive]
 pub struct ConsumerConfig {
     /// The stream.
@@ -32,6 +23,7 @@ pub struct ConsumerConfig {
     #[doc(hidden)]
     pub criteria: Criteria,
     /// Predicates that a producer must all satisfy.
+    #[debug("{}", require.len())]
     pub require: Vec<Require>,
     /// Validators that a producer's tickets must all pass.
     pub ticket_validators: Vec<Arc<dyn TicketValidator>>,
@@ -42,12 +34,16 @@ pub struct ConsumerConfig {
     /// The share group that it is a member of, if it is.
     pub group: Option<UniqueId>,
     /// The pauses between attempts; `None` is the default of [`Config`](crate::streams::Config).
+    #[debug(skip)]
     pub backoff: Option<BackoffFactory>,
     /// The trust zone to enter; `None` once it has been applied.
+    #[debug(skip)]
     pub(in crate::streams) zone: Option<ZoneRef>,
     /// The trust zone, once it has been applied.
+    #[debug(skip)]
     pub(in crate::streams) entered_zone: Option<&'static ZoneLabel>,
     /// The condition for being online.
+    #[debug(skip)]
     pub online_when: OnlineWhen,
 }
 
@@ -75,30 +71,9 @@ impl ConsumerConfig {
         Self { stream_id, intent: stream_id.intent_in(&name), name, ..self }
     }
 
-    /// Requests the peer's missing tickets if they are needed to judge it.
-    pub(super) fn want_tickets(&self, peer: &PeerInfo, discovery: &Discovery) {
-        want_tickets(&self.require, &self.ticket_validators, peer, discovery);
-    }
-
-    /// Checks that a producer is eligible now, and returns when that expires.
-    pub(super) fn accepts(
-        &self,
-        peer: &PeerInfo,
-        held: Option<Expiration>,
-        discovery: &Discovery,
-    ) -> Result<Expiration, Denial> {
-        admits(&self.name, &self.require, &self.ticket_validators, peer, held, discovery)
-    }
-}
-
-impl fmt::Debug for ConsumerConfig {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ConsumerConfig")
-            .field("stream_id", &self.stream_id)
-            .field("criteria", &self.criteria)
-            .field("require", &self.require.len())
-            .field("ticket_validators", &self.ticket_validators)
-            .field("group", &self.group)
-            .finish_non_exhaustive()
+    /// The requirements that a producer must meet.
+    pub(super) fn requirements(&self) -> Requirements<'_> {
+        let (require, validators) = (&self.require, &self.ticket_validators);
+        Requirements { name: &self.name, require, validators }
     }
 }

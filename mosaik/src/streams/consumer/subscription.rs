@@ -1,72 +1,47 @@
 //! The task of one consumer for one producer: reaches it, subscribes, and does so again whenever
 //! that ends, as long as the producer is in the catalog.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
-use futures::channel::mpsc::UnboundedSender;
 use tokio::{
-    sync::{broadcast::error::RecvError, oneshot, watch},
+    sync::{oneshot, watch},
     time::timeout,
 };
 
 use super::{
     ConsumerState,
-    control::{DataEnd, SubscriptionControl, acknowledge, arrival, invited, linger},
+    context::{ProducerDialRace, Report, SubscriptionContext},
+    control::{
+        DataEnd, END_CHECK_INTERVAL, RESPONSE_TIMEOUT, SubscriptionControl, acknowledge, arrival,
+        linger,
+    },
     events::Event,
-    source::{DatumSource, DatumSourceParts, SourceEnd, TakenSignal},
-    worker::{ProducerDialRace, Report},
+    retry::{ResubscribeTrigger, SubscriptionRetry},
+    source::{ItemSource, ItemSourceParts, SourceEnd, TakenSignal},
 };
 use crate::{
-    discovery::{Discovery, PeerEntry, PeerEntryVersion},
+    discovery::PeerEntry,
     id::PeerId,
     streams::{
-        config::{LONGEST_PAUSE, Pauses},
+        config::Pauses,
         error::SubscribeError,
         protocol::{From, PROTOCOL, ProducerMessage, StreamOffset, Subscribe, VERSION},
         status::{Channel, ChannelInfo, State, Stats},
     },
-    system::{random::Random, tasks::Tasks},
-    transport::{
-        BulkSlot, CloseReason, Link, LinkEvent, MessageError, OpenError, StreamKind, Transport,
-        tell_refused,
-    },
+    transport::{BulkSlot, CloseReason, Link, MessageError, OpenError, StreamKind, tell_refused},
 };
-
-/// The time for a producer to respond, and to open the data stream. After it the consumer pauses
-/// and retries.
-pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
-/// A subscription that lasts this long resets the backoff.
-const STABLE_AFTER: Duration = Duration::from_secs(5);
-/// The interval between checks for the end of unread data.
-pub(super) const SETTLE_INTERVAL: Duration = Duration::from_secs(1);
-/// The longest pause before retrying a producer that had no capacity.
-const CAPACITY_PAUSE: Duration = Duration::from_secs(1);
-
-/// The dependencies shared by all subscriptions of a consumer.
-#[derive(Clone, Debug)]
-pub(super) struct SubscriptionContext {
-    pub(super) transport: Transport,
-    pub(super) discovery: Discovery,
-    pub(super) random: Random,
-    pub(super) reports: UnboundedSender<Report>,
-    pub(super) tasks: Tasks,
-}
 
 #[derive(Debug)]
 pub(super) struct Subscription {
     number: u64,
     core: Arc<ConsumerState>,
-    means: SubscriptionContext,
+    context: SubscriptionContext,
     /// The producer's record; `None` once it does not announce the stream any more.
     peer: watch::Receiver<Option<PeerEntry>>,
-    claim: ProducerDialRace,
-    pauses: Pauses,
+    dial: ProducerDialRace,
+    retry: SubscriptionRetry,
     /// The data of the subscription before, which may not have been read to the end.
     draining: Option<oneshot::Receiver<()>>,
-    /// Catalogs were exchanged with this producer because it did not know us.
-    introduced: Option<PeerId>,
-    /// True if the next subscription skips the backlog, which was too large or undecodable.
-    live: bool,
 }
 
 /// The way a subscription ended, which decides what happens to its control stream and unread data.
@@ -87,27 +62,17 @@ struct SubscriptionEnd {
     error: SubscribeError,
 }
 
-/// The event to wait for before the next attempt.
-enum ResubscribeTrigger {
-    /// Nothing.
-    Now,
-    /// A pause of the backoff.
-    Pause,
-    /// An invitation on this control stream, a change of the producer's record, or this timeout.
-    Change(Option<Box<SubscriptionControl>>, Duration),
-}
-
 impl Subscription {
     pub(super) fn new(
         number: u64,
         core: Arc<ConsumerState>,
-        means: SubscriptionContext,
+        context: SubscriptionContext,
         peer: watch::Receiver<Option<PeerEntry>>,
-        claim: ProducerDialRace,
+        dial: ProducerDialRace,
     ) -> Self {
-        let pauses = Pauses::new(core.config.backoff.clone(), means.random.clone());
-        let (draining, introduced, live) = (None, None, false);
-        Self { number, core, means, peer, claim, pauses, draining, introduced, live }
+        let pauses = Pauses::new(core.config.backoff.clone(), context.random.clone());
+        let retry = SubscriptionRetry::new(pauses);
+        Self { number, core, context, peer, dial, retry, draining: None }
     }
 
     pub(super) async fn run(mut self) {
@@ -125,22 +90,25 @@ impl Subscription {
             tracing::debug!(
                 stream = %self.core.config.name, peer = %peer.fmt_short(), %error, "not subscribed"
             );
-            self.live |= matches!(error, SubscribeError::TooSlow | SubscribeError::Undecodable(_));
-            self.tell_refusal(peer, Some(error).filter(|it| *it != SubscribeError::OtherPreferred));
-            self.wait(until, version).await;
+            self.retry.on_error(&error);
+            self.report_refusal(
+                peer,
+                Some(error).filter(|it| *it != SubscribeError::OtherPreferred),
+            );
+            self.retry.wait(until, &mut self.peer, version, &self.context.transport).await;
         }
-        let _ = self.means.reports.unbounded_send(Report::Ended { number: self.number });
+        self.context.report(Report::Ended { number: self.number });
     }
 
     /// Waits until the remaining data of a producer that withdrew the stream are read; it is still
-    /// judged meanwhile. Returns false if it announces the stream again first.
+    /// checked meanwhile. Returns false if it announces the stream again first.
     async fn is_read(&mut self) -> bool {
         let Some(mut draining) = self.draining.take() else { return true };
         loop {
             tokio::select! {
                 _ = &mut draining => return true,
                 _ = self.peer.wait_for(Option::is_some) => break,
-                () = tokio::time::sleep(SETTLE_INTERVAL) => self.core.reader().settle(self.number),
+                () = tokio::time::sleep(END_CHECK_INTERVAL) => self.core.reader.lock().poll_ended(self.number),
             }
         }
         self.draining = Some(draining);
@@ -149,7 +117,7 @@ impl Subscription {
 
     /// Runs one subscription to its end. Returns when to retry, and why it ended.
     async fn attempt(&mut self, entry: PeerEntry) -> (ResubscribeTrigger, SubscribeError) {
-        let connecting = self.means.transport.reach(entry.address().clone());
+        let connecting = self.context.transport.reach(entry.address().clone());
         let link = tokio::select! {
             link = connecting => link,
             () = self.other_preferred(*entry.id()) => {
@@ -160,34 +128,35 @@ impl Subscription {
             Ok(link) => link,
             Err(error) => {
                 let (number, peer) = (self.number, *entry.id());
-                let _ = self.means.reports.unbounded_send(Report::Unreached { number, peer });
+                self.context.report(Report::Unreached { number, peer });
                 return (ResubscribeTrigger::Pause, error.into());
             }
         };
-        if !self.claim.reach() {
+        if !self.dial.reach() {
             // This task is being cancelled.
             return lost(CloseReason::Cancelled);
         }
         let slot = link.reserve_bulk();
-        let mut control = match self.ask(&link, &slot).await {
+        let mut control = match self.send_request(&link, &slot).await {
             Ok(control) => control,
             Err(error) => return (ResubscribeTrigger::Pause, error),
         };
-        let place = match timeout(ANSWER_TIMEOUT, control.next()).await {
-            Ok(Ok(Some(ProducerMessage::Accepted(place)))) => place,
+        let offset = match timeout(RESPONSE_TIMEOUT, control.next()).await {
+            Ok(Ok(Some(ProducerMessage::Accepted(offset)))) => offset,
             Ok(Ok(Some(ProducerMessage::Refused(refusal)))) => {
                 tell_refused(&link, refusal.reason(), PROTOCOL, VERSION);
                 let error = SubscribeError::from_refusal(&refusal, self.core.schema.as_deref());
-                return self.refused(entry, error, Some(Box::new(control))).await;
+                let (control, discovery) = (Some(Box::new(control)), &self.context.discovery);
+                return (self.retry.after_refusal(&entry, &error, control, discovery).await, error);
             }
             Ok(Ok(_)) => return lost(CloseReason::ProtocolViolation),
             Ok(Err(error)) => return lost(reason_of(&error)),
             Err(_) => return lost(CloseReason::Timeout),
         };
-        self.subscribed(entry, control, slot, place).await
+        self.subscribed(entry, control, slot, offset).await
     }
 
-    async fn ask(
+    async fn send_request(
         &self,
         link: &Link,
         slot: &BulkSlot,
@@ -200,9 +169,9 @@ impl Subscription {
         })?;
         let mut control = SubscriptionControl::new(send, recv, self.core.meter.clone());
         let config = &self.core.config;
-        let from = match self.core.reader().place(self.number) {
-            Some(_) if self.live => From::Live,
-            Some(place) => From::At(place),
+        let from = match self.core.reader.lock().offset(self.number) {
+            Some(_) if self.retry.skips_backlog() => From::Live,
+            Some(offset) => From::At(offset),
             None => From::Retained,
         };
         let request = Subscribe {
@@ -220,99 +189,69 @@ impl Subscription {
         Ok(control)
     }
 
-    async fn refused(
-        &mut self,
-        entry: PeerEntry,
-        error: SubscribeError,
-        control: Option<Box<SubscriptionControl>>,
-    ) -> (ResubscribeTrigger, SubscribeError) {
-        let until = match &error {
-            SubscribeError::NoCapacity => ResubscribeTrigger::Change(control, CAPACITY_PAUSE),
-            SubscribeError::StreamNotFound
-            | SubscribeError::NotAllowed
-            | SubscribeError::TicketsPending
-            | SubscribeError::SchemaMismatch { .. }
-            | SubscribeError::Undecodable(_) => ResubscribeTrigger::Change(control, LONGEST_PAUSE),
-            SubscribeError::Refused(CloseReason::UnknownPeer)
-                if self.introduced != Some(*entry.id()) =>
-            {
-                self.introduced = Some(*entry.id());
-                match self.means.discovery.sync_with(entry.address().clone()).await {
-                    Ok(()) => ResubscribeTrigger::Now,
-                    Err(_) => ResubscribeTrigger::Pause,
-                }
-            }
-            _ => ResubscribeTrigger::Pause,
-        };
-        (until, error)
-    }
-
     /// The producer has accepted: data flow until one of the two ends it.
     async fn subscribed(
         &mut self,
         entry: PeerEntry,
         mut control: SubscriptionControl,
         mut slot: BulkSlot,
-        place: StreamOffset,
+        offset: StreamOffset,
     ) -> (ResubscribeTrigger, SubscribeError) {
         let channel = Arc::new(Channel {
             stream: self.core.config.stream_id,
             name: self.core.config.name.clone(),
             criteria: self.core.config.criteria.clone(),
             producer: *entry.id(),
-            consumer: self.means.transport.id(),
+            consumer: self.context.transport.id(),
             stats: Stats::new(),
         });
-        let place = self.core.config.group.is_none().then_some(place);
-        if let Some(place) = place {
-            self.core.reader().expect(self.number, place);
+        let offset = self.core.config.group.is_none().then_some(offset);
+        if let Some(offset) = offset {
+            self.core.reader.lock().expect(self.number, offset);
         }
         let (info, state) = ChannelInfo::new(channel.clone(), entry.clone());
-        self.tell(Some(info.clone()));
+        self.report_channel(Some(info.clone()));
         let Some(stream) = arrival(&mut slot, &mut control).await else {
             state.send_replace(State::Terminated);
-            self.tell(None);
-            let over = match control.said.take() {
-                Some(said) => self.heard(entry, Ok(Some(said))).await,
+            self.report_channel(None);
+            let ended_by = match control.pending.take() {
+                Some(message) => self.handle_end(entry, Ok(Some(message))).await,
                 None => broken(CloseReason::Timeout),
             };
-            self.part(control, over.ending);
-            return (over.until, over.error);
+            self.close(control, ended_by.ending);
+            return (ended_by.until, ended_by.error);
         };
         let taken = control.taken.clone();
-        let parts = DatumSourceParts {
+        let parts = ItemSourceParts {
             stream,
             slot,
             channel: channel.clone(),
-            place,
+            offset,
             taken: taken.clone(),
         };
-        let (source, told) = DatumSource::new(parts);
-        let mut ended = DataEnd::new(told);
+        let (source, outcome) = ItemSource::new(parts);
+        let mut ended = DataEnd::new(outcome);
         channel.stats.start();
         state.send_replace(State::Connected);
         self.core.add_source(self.number, source);
-        self.tell_refusal(*entry.id(), None);
-        self.core.events.tell(Event::Connected { producer: channel.producer });
-        self.introduced = None;
-        self.live = false;
-        self.tell(Some(info));
-        let over = self.until_ended(entry, &mut control, &mut ended, &taken).await;
-        if channel.stats.uptime() >= Some(STABLE_AFTER) {
-            self.pauses.reset();
-        }
+        self.report_refusal(*entry.id(), None);
+        self.core.events.emit(Event::Connected { producer: channel.producer });
+        self.retry.on_connected();
+        self.report_channel(Some(info));
+        let ended_by = self.until_ended(entry, &mut control, &mut ended, &taken).await;
+        self.retry.on_disconnected(channel.stats.uptime());
         state.send_replace(State::Terminated);
-        self.tell(None);
-        let error = over.error.clone();
-        self.core.events.tell(Event::Disconnected { producer: channel.producer, error });
-        let complete = self.part(control, over.ending);
+        self.report_channel(None);
+        let error = ended_by.error.clone();
+        self.core.events.emit(Event::Disconnected { producer: channel.producer, error });
+        let complete = self.close(control, ended_by.ending);
         self.drain(complete, ended, taken).await;
-        (over.until, over.error)
+        (ended_by.until, ended_by.error)
     }
 
     /// Ends the subscription. Returns the control stream if it is still needed for
     /// acknowledgements.
-    fn part(
+    fn close(
         &self,
         mut control: SubscriptionControl,
         ending: SubscriptionEndKind,
@@ -322,7 +261,7 @@ impl Subscription {
         }
         if self.core.config.group.is_some() {
             // Others in the group get what has not been acknowledged.
-            self.core.reader().abandon(self.number);
+            self.core.reader.lock().abandon(self.number);
         }
         if ending == SubscriptionEndKind::Broken {
             control.writer.reset(CloseReason::UnexpectedClose);
@@ -339,17 +278,17 @@ impl Subscription {
         ended: DataEnd,
         taken: Arc<TakenSignal>,
     ) {
-        self.core.reader().settle(self.number);
+        self.core.reader.lock().poll_ended(self.number);
         let (done, drained) = oneshot::channel();
         let lingering = linger(self.core.clone(), self.number, control, ended, taken);
-        self.means.tasks.spawn("streams.unread", async move {
+        self.context.tasks.spawn("streams.unread", async move {
             lingering.await;
             // The subscription may have ended for good.
             let _ = done.send(());
         });
         let Some(mut earlier) = self.draining.replace(drained) else { return };
-        while timeout(SETTLE_INTERVAL, &mut earlier).await.is_err() {
-            self.core.reader().settle(self.number);
+        while timeout(END_CHECK_INTERVAL, &mut earlier).await.is_err() {
+            self.core.reader.lock().poll_ended(self.number);
         }
     }
 
@@ -362,10 +301,10 @@ impl Subscription {
     ) -> SubscriptionEnd {
         let (core, number) = (self.core.clone(), self.number);
         let other_preferred = self.other_preferred(*entry.id());
-        let SubscriptionControl { writer, reader, said, .. } = control;
+        let SubscriptionControl { writer, reader, pending, .. } = control;
         let end = tokio::select! {
-            said = SubscriptionControl::next_of(reader, said, taken, &core.meter) => {
-                return self.heard(entry, said).await;
+            message = SubscriptionControl::next_of(reader, pending, taken, &core.meter) => {
+                return self.handle_end(entry, message).await;
             }
             // This ends only when a write fails; the control stream then gives the reason.
             () = acknowledge(&core, number, writer, taken, false) => None,
@@ -381,21 +320,21 @@ impl Subscription {
             Some(SourceEnd::Lost(reason)) => return broken(reason),
             // The control stream says why, or is gone as well.
             Some(SourceEnd::Complete | SourceEnd::Cut(_)) | None => {
-                let said = timeout(ANSWER_TIMEOUT, control.next()).await;
-                return match said {
-                    Ok(said) => self.heard(entry, said).await,
+                let message = timeout(RESPONSE_TIMEOUT, control.next()).await;
+                return match message {
+                    Ok(message) => self.handle_end(entry, message).await,
                     Err(_) => broken(CloseReason::Timeout),
                 };
             }
         };
-        let (until, error) = self.refused(entry, error, None).await;
+        let until = self.retry.after_refusal(&entry, &error, None, &self.context.discovery).await;
         SubscriptionEnd { ending: SubscriptionEndKind::Cut, until, error }
     }
 
     /// Resolves when another producer is chosen instead of `followed`. If that has withdrawn the
     /// stream, it first gets time to send its last data.
     fn other_preferred(&self, followed: PeerId) -> impl Future<Output = ()> + use<> {
-        let (mut peer, discovery) = (self.peer.clone(), self.means.discovery.clone());
+        let (mut peer, discovery) = (self.peer.clone(), self.context.discovery.clone());
         let (stream, prefers) =
             (self.core.config.stream_id, self.core.config.preferences.is_some());
         async move {
@@ -407,18 +346,18 @@ impl Subscription {
             }
             let catalog = discovery.catalog();
             if !catalog.get(&followed).is_some_and(|entry| entry.streams().contains(&stream)) {
-                tokio::time::sleep(ANSWER_TIMEOUT).await;
+                tokio::time::sleep(RESPONSE_TIMEOUT).await;
             }
         }
     }
 
     /// Interprets the control message or error that ended the subscription.
-    async fn heard(
+    async fn handle_end(
         &mut self,
         entry: PeerEntry,
-        said: Result<Option<ProducerMessage>, MessageError>,
+        message: Result<Option<ProducerMessage>, MessageError>,
     ) -> SubscriptionEnd {
-        let reason = match said {
+        let reason = match message {
             Ok(Some(ProducerMessage::Ended { code })) => CloseReason::from_code(code),
             Ok(None) => return broken(CloseReason::UnexpectedClose),
             Ok(Some(_)) => return broken(CloseReason::ProtocolViolation),
@@ -430,75 +369,25 @@ impl Subscription {
         } else {
             SubscriptionEndKind::Cut
         };
-        let (until, error) = match error {
+        let until = match error {
             // After a new request the producer will send an invitation when this changes.
             SubscribeError::NotAllowed | SubscribeError::TicketsPending => {
-                (ResubscribeTrigger::Pause, error)
+                ResubscribeTrigger::Pause
             }
-            error => self.refused(entry, error, None).await,
+            _ => self.retry.after_refusal(&entry, &error, None, &self.context.discovery).await,
         };
         SubscriptionEnd { ending, until, error }
     }
 
-    /// Tells the worker about the channel.
-    fn tell(&self, channel: Option<ChannelInfo>) {
-        let _ = self.means.reports.unbounded_send(Report::Channel { number: self.number, channel });
+    /// Reports the subscription's channel to the worker.
+    fn report_channel(&self, channel: Option<ChannelInfo>) {
+        self.context.report(Report::Channel { number: self.number, channel });
     }
 
-    /// Tells the worker why the producer is not subscribed to, or that it is.
-    fn tell_refusal(&self, peer: PeerId, error: Option<SubscribeError>) {
+    /// Reports why the producer is not subscribed to, or that it is.
+    fn report_refusal(&self, peer: PeerId, error: Option<SubscribeError>) {
         let refused = Report::Refused { number: self.number, peer, error };
-        let _ = self.means.reports.unbounded_send(refused);
-    }
-
-    /// Waits for the time of the next attempt; at most until the producer announces the stream no
-    /// more.
-    async fn wait(&mut self, until: ResubscribeTrigger, version: PeerEntryVersion) {
-        let newer = |entry: &Option<PeerEntry>| {
-            entry.as_ref().is_none_or(|entry| entry.update_version() != version)
-        };
-        match until {
-            ResubscribeTrigger::Now => {}
-            ResubscribeTrigger::Pause => {
-                // A restarted producer may have a new address, or be healthy again.
-                let restarted = |entry: &Option<PeerEntry>| {
-                    let start = entry.as_ref().map(|entry| entry.update_version().started_at());
-                    start != Some(version.started_at())
-                };
-                let pause = self.pauses.next();
-                let peer = self.peer.borrow().as_ref().map(|entry| *entry.id());
-                tokio::select! {
-                    _ = self.peer.wait_for(restarted) => self.pauses.reset(),
-                    // Another subscription has reached the peer: all go on with its link.
-                    () = linked(&self.means.transport, peer) => {}
-                    () = tokio::time::sleep(pause) => {}
-                }
-            }
-            ResubscribeTrigger::Change(control, at_most) => {
-                tokio::select! {
-                    _ = self.peer.wait_for(newer) => {}
-                    () = invited(control) => {}
-                    () = tokio::time::sleep(at_most) => {}
-                }
-            }
-        }
-    }
-}
-
-/// Resolves when a link to the peer goes up; never if there is one.
-async fn linked(transport: &Transport, peer: Option<PeerId>) {
-    let mut events = transport.events();
-    let Some(peer) = peer.filter(|peer| transport.link(peer).is_none()) else {
-        return std::future::pending().await;
-    };
-    loop {
-        match events.recv().await {
-            Ok(LinkEvent::Up(link)) if link.peer() == peer => return,
-            Ok(_) => {}
-            Err(RecvError::Lagged(_)) if transport.link(&peer).is_some() => return,
-            Err(RecvError::Lagged(_)) => {}
-            Err(RecvError::Closed) => return std::future::pending().await,
-        }
+        self.context.report(refused);
     }
 }
 
@@ -511,12 +400,9 @@ fn lost(reason: CloseReason) -> (ResubscribeTrigger, SubscribeError) {
     (ResubscribeTrigger::Pause, SubscribeError::Lost(reason))
 }
 
-pub(super) fn reason_of(error: &MessageError) -> CloseReason {
+fn reason_of(error: &MessageError) -> CloseReason {
     match error {
         MessageError::Stream(error) => error.reason().unwrap_or(CloseReason::Cancelled),
         _ => CloseReason::ProtocolViolation,
     }
 }
-
-/// The latest error for each producer, for [`Consumer::refusals`](super::Consumer::refusals).
-pub(super) type ProducerRefusals = std::collections::BTreeMap<PeerId, SubscribeError>;
