@@ -1,12 +1,29 @@
-//! The canonical encoding, for keys and for values compared by their bytes. It is postcard's
-//! format, except that equal hash maps and sets give equal bytes whatever their iteration order.
+//! Canonical encodings: equal values give equal bytes, whatever the iteration order of their hash
+//! maps and sets. Keys and digests are compared across releases, so the bytes must never change.
 
-use std::{any::type_name, fmt::Display, ops::Range};
+use std::{any::type_name, fmt::Display};
 
-use bytes::BytesMut;
+use bytes::{BufMut, BytesMut};
 use serde::{Serialize, Serializer, ser};
 
 use super::codec::{Append, EncodeError};
+
+/// The two canonical formats, which differ only in this:
+///
+/// | | `Postcard` | `Digest` |
+/// | --- | --- | --- |
+/// | numbers, lengths, `char` | as in postcard | fixed width, little-endian |
+/// | count of a sequence or map | declared by the type, or an error | counted |
+/// | count of a tuple or struct | none | counted |
+/// | sorted sequences | by [`is_unordered`] | those whose name ends in `HashSet` |
+/// | sorted maps | by [`is_unordered`] | all |
+#[derive(Clone, Copy, PartialEq)]
+enum Format {
+    /// For keys, and values that are compared by their bytes. It decodes as postcard.
+    Postcard,
+    /// For the digests of states. It is only hashed, never decoded.
+    Digest,
+}
 
 /// Appends an encoded value to `buf`; on an error `buf` is as it was.
 ///
@@ -18,15 +35,22 @@ pub(crate) fn encode_canonical_into<T: Serialize + ?Sized>(
     buf: &mut BytesMut,
 ) -> Result<(), EncodeError> {
     let start = buf.len();
-    put(buf, value).map_err(|error| {
+    put(buf, Format::Postcard, value).map_err(|error| {
         buf.truncate(start);
         error.into()
     })
 }
 
+/// Encodes a state in the format that its digest is taken of.
+pub(crate) fn encode_for_digest<T: Serialize + ?Sized>(value: &T) -> Result<BytesMut, EncodeError> {
+    let mut out = BytesMut::new();
+    put(&mut out, Format::Digest, value)?;
+    Ok(out)
+}
+
 /// Strips pointers, the module path and parameters from a type name. The name is needed because
 /// serde distinguishes neither sets from lists nor ordered from unordered maps.
-pub(crate) fn own_name(name: &str) -> &str {
+fn own_name(name: &str) -> &str {
     const POINTERS: [&str; 5] =
         ["&mut ", "&", "alloc::boxed::Box<", "alloc::sync::Arc<", "alloc::rc::Rc<"];
     let mut name = name;
@@ -43,31 +67,68 @@ fn is_unordered(name: &str) -> bool {
     matches!(own_name(name), "HashMap" | "HashSet" | "GenericHashMap" | "GenericHashSet")
 }
 
-fn put<T: Serialize + ?Sized>(out: &mut BytesMut, value: &T) -> postcard::Result<()> {
-    value.serialize(CanonicalEncoder { out, name: type_name::<T> })
+fn put<T: Serialize + ?Sized>(
+    out: &mut BytesMut,
+    format: Format,
+    value: &T,
+) -> postcard::Result<()> {
+    value.serialize(CanonicalEncoder { out, format, name: type_name::<T> })
 }
 
 /// Writes one value.
 struct CanonicalEncoder<'a> {
     out: &'a mut BytesMut,
+    format: Format,
     /// Returns the name of the value's type.
     name: fn() -> &'static str,
 }
 
 impl<'a> CanonicalEncoder<'a> {
-    /// Begins a sequence or map by writing its length.
-    fn counted(self, count: Option<usize>) -> postcard::Result<CompoundEncoder<'a>> {
-        let count = count.ok_or(postcard::Error::SerializeSeqLengthUnknown)?;
-        let begun = is_unordered((self.name)()).then(Vec::new);
-        put(self.out, &(count as u64))?;
-        Ok(CompoundEncoder { out: self.out, begun })
+    fn put<T: Serialize + ?Sized>(&mut self, value: &T) -> postcard::Result<()> {
+        put(self.out, self.format, value)
+    }
+
+    fn postcard(self) -> postcard::Serializer<Append<'a>> {
+        postcard::Serializer { output: Append(self.out) }
+    }
+
+    /// Begins a sequence or map.
+    fn collection(
+        mut self,
+        len: Option<usize>,
+        is_map: bool,
+    ) -> postcard::Result<CompoundEncoder<'a>> {
+        let name = (self.name)();
+        let is_sorted = match self.format {
+            Format::Postcard => {
+                self.put(&(len.ok_or(postcard::Error::SerializeSeqLengthUnknown)? as u64))?;
+                is_unordered(name)
+            }
+            Format::Digest => is_map || own_name(name).ends_with("HashSet"),
+        };
+        Ok(CompoundEncoder { starts: is_sorted.then(Vec::new), ..self.compound() })
+    }
+
+    /// Begins a compound value whose parts stay in order.
+    fn compound(self) -> CompoundEncoder<'a> {
+        let Self { out, format, .. } = self;
+        let count_at = (format == Format::Digest).then(|| {
+            out.put_u64_le(0);
+            out.len() - 8
+        });
+        CompoundEncoder { out, format, count: 0, count_at, starts: None }
     }
 }
 
-macro_rules! as_postcard {
-    ($($name:ident: $value:ty),* $(,)?) => {$(
-        fn $name(self, value: $value) -> postcard::Result<()> {
-            (&mut postcard::Serializer { output: Append(self.out) }).$name(value)
+// Floats are written by their bits: members must not differ even in the sign of a zero.
+macro_rules! numbers {
+    ($($name:ident: $number:ty),* $(,)?) => {$(
+        fn $name(self, number: $number) -> postcard::Result<()> {
+            match self.format {
+                Format::Postcard => self.postcard().$name(number)?,
+                Format::Digest => self.out.extend_from_slice(&number.to_le_bytes()),
+            }
+            Ok(())
         }
     )*};
 }
@@ -83,24 +144,47 @@ impl<'a> Serializer for CanonicalEncoder<'a> {
     type SerializeStruct = CompoundEncoder<'a>;
     type SerializeStructVariant = CompoundEncoder<'a>;
 
-    as_postcard! {
-        serialize_bool: bool, serialize_i8: i8, serialize_i16: i16, serialize_i32: i32,
-        serialize_i64: i64, serialize_i128: i128, serialize_u8: u8, serialize_u16: u16,
-        serialize_u32: u32, serialize_u64: u64, serialize_u128: u128, serialize_f32: f32,
-        serialize_f64: f64, serialize_char: char, serialize_str: &str, serialize_bytes: &[u8],
+    numbers! {
+        serialize_i8: i8, serialize_i16: i16, serialize_i32: i32, serialize_i64: i64,
+        serialize_i128: i128, serialize_u8: u8, serialize_u16: u16, serialize_u32: u32,
+        serialize_u64: u64, serialize_u128: u128, serialize_f32: f32, serialize_f64: f64,
+    }
+
+    fn serialize_bool(self, value: bool) -> postcard::Result<()> {
+        self.serialize_u8(value.into())
+    }
+
+    fn serialize_char(self, value: char) -> postcard::Result<()> {
+        match self.format {
+            Format::Postcard => self.postcard().serialize_char(value),
+            Format::Digest => self.serialize_u32(value.into()),
+        }
+    }
+
+    fn serialize_str(self, value: &str) -> postcard::Result<()> {
+        self.serialize_bytes(value.as_bytes())
+    }
+
+    fn serialize_bytes(mut self, value: &[u8]) -> postcard::Result<()> {
+        self.put(&(value.len() as u64))?;
+        self.out.extend_from_slice(value);
+        Ok(())
     }
 
     fn collect_str<T: Display + ?Sized>(self, value: &T) -> postcard::Result<()> {
-        (&mut postcard::Serializer { output: Append(self.out) }).collect_str(value)
+        match self.format {
+            Format::Postcard => self.postcard().collect_str(value),
+            Format::Digest => self.serialize_str(&value.to_string()),
+        }
     }
 
     fn serialize_none(self) -> postcard::Result<()> {
         self.serialize_u8(0)
     }
 
-    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> postcard::Result<()> {
+    fn serialize_some<T: Serialize + ?Sized>(mut self, value: &T) -> postcard::Result<()> {
         self.out.extend_from_slice(&[1]);
-        put(self.out, value)
+        self.put(value)
     }
 
     fn serialize_unit(self) -> postcard::Result<()> {
@@ -121,30 +205,30 @@ impl<'a> Serializer for CanonicalEncoder<'a> {
     }
 
     fn serialize_newtype_struct<T: Serialize + ?Sized>(
-        self,
+        mut self,
         _: &'static str,
         value: &T,
     ) -> postcard::Result<()> {
-        put(self.out, value)
+        self.put(value)
     }
 
     fn serialize_newtype_variant<T: Serialize + ?Sized>(
-        self,
+        mut self,
         _: &'static str,
         index: u32,
         _: &'static str,
         value: &T,
     ) -> postcard::Result<()> {
-        put(self.out, &index)?;
-        put(self.out, value)
+        self.put(&index)?;
+        self.put(value)
     }
 
     fn serialize_seq(self, len: Option<usize>) -> postcard::Result<CompoundEncoder<'a>> {
-        self.counted(len)
+        self.collection(len, false)
     }
 
     fn serialize_tuple(self, _: usize) -> postcard::Result<CompoundEncoder<'a>> {
-        Ok(CompoundEncoder::in_order(self.out))
+        Ok(self.compound())
     }
 
     fn serialize_tuple_struct(
@@ -152,37 +236,37 @@ impl<'a> Serializer for CanonicalEncoder<'a> {
         _: &'static str,
         _: usize,
     ) -> postcard::Result<CompoundEncoder<'a>> {
-        Ok(CompoundEncoder::in_order(self.out))
+        Ok(self.compound())
     }
 
     fn serialize_tuple_variant(
-        self,
+        mut self,
         _: &'static str,
         index: u32,
         _: &'static str,
         _: usize,
     ) -> postcard::Result<CompoundEncoder<'a>> {
-        put(self.out, &index)?;
-        Ok(CompoundEncoder::in_order(self.out))
+        self.put(&index)?;
+        Ok(self.compound())
     }
 
     fn serialize_map(self, len: Option<usize>) -> postcard::Result<CompoundEncoder<'a>> {
-        self.counted(len)
+        self.collection(len, true)
     }
 
     fn serialize_struct(self, _: &'static str, _: usize) -> postcard::Result<CompoundEncoder<'a>> {
-        Ok(CompoundEncoder::in_order(self.out))
+        Ok(self.compound())
     }
 
     fn serialize_struct_variant(
-        self,
+        mut self,
         _: &'static str,
         index: u32,
         _: &'static str,
         _: usize,
     ) -> postcard::Result<CompoundEncoder<'a>> {
-        put(self.out, &index)?;
-        Ok(CompoundEncoder::in_order(self.out))
+        self.put(&index)?;
+        Ok(self.compound())
     }
 
     fn is_human_readable(&self) -> bool {
@@ -193,30 +277,35 @@ impl<'a> Serializer for CanonicalEncoder<'a> {
 /// Writes the parts of a compound value.
 struct CompoundEncoder<'a> {
     out: &'a mut BytesMut,
+    format: Format,
+    count: u64,
+    /// The offset of the eight bytes that are reserved for `count`, if it is written.
+    count_at: Option<usize>,
     /// The start offset of each part, if the parts must be sorted.
-    begun: Option<Vec<usize>>,
+    starts: Option<Vec<usize>>,
 }
 
-impl<'a> CompoundEncoder<'a> {
-    fn in_order(out: &'a mut BytesMut) -> Self {
-        Self { out, begun: None }
-    }
-
+impl CompoundEncoder<'_> {
     fn part<T: Serialize + ?Sized>(&mut self, value: &T) -> postcard::Result<()> {
-        if let Some(begun) = &mut self.begun {
-            begun.push(self.out.len());
+        self.count += 1;
+        if let Some(starts) = &mut self.starts {
+            starts.push(self.out.len());
         }
-        put(self.out, value)
+        put(self.out, self.format, value)
     }
 
     fn finish(self) {
-        let Self { out, begun: Some(begun) } = self else { return };
-        let Some(start) = begun.first().copied() else { return };
-        let ends = begun.iter().skip(1).copied().chain([out.len()]);
-        let mut parts: Vec<Range<usize>> = begun.iter().zip(ends).map(|(b, e)| *b..e).collect();
-        parts.sort_unstable_by(|a, b| out[a.clone()].cmp(&out[b.clone()]));
-        let sorted: Vec<u8> = parts.into_iter().flat_map(|part| &out[part]).copied().collect();
-        out[start..].copy_from_slice(&sorted);
+        let Self { out, count, count_at, starts, .. } = self;
+        if let Some(at) = count_at {
+            out[at..at + 8].copy_from_slice(&count.to_le_bytes());
+        }
+        let Some(starts @ [first, ..]) = starts.as_deref() else { return };
+        let ends = starts[1..].iter().copied().chain([out.len()]);
+        let mut parts: Vec<&[u8]> =
+            starts.iter().zip(ends).map(|(start, end)| &out[*start..end]).collect();
+        parts.sort_unstable();
+        let sorted = parts.concat();
+        out[*first..].copy_from_slice(&sorted);
     }
 }
 
@@ -261,7 +350,7 @@ impl ser::SerializeMap for CompoundEncoder<'_> {
     }
 
     fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> postcard::Result<()> {
-        put(self.out, value)
+        put(self.out, self.format, value)
     }
 
     fn end(self) -> postcard::Result<()> {
@@ -271,96 +360,4 @@ impl ser::SerializeMap for CompoundEncoder<'_> {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::collections::{BTreeMap, HashMap, HashSet};
-
-    use serde::Deserialize;
-
-    use super::*;
-    use crate::schema;
-
-    fn canonical<T: Serialize>(value: &T) -> BytesMut {
-        let mut out = BytesMut::new();
-        encode_canonical_into(value, &mut out).unwrap();
-        out
-    }
-
-    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-    enum Shape {
-        Unit,
-        One(f64),
-        Two(char, i128),
-        Named { text: String, more: Option<Box<Shape>> },
-    }
-
-    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-    struct Ordered {
-        shapes: Vec<Shape>,
-        map: BTreeMap<i64, (u16, f32, bool)>,
-        unit: (),
-        address: std::net::IpAddr,
-    }
-
-    #[test]
-    fn what_has_an_order_is_encoded_as_always() {
-        let named = Shape::Named { text: "ä".into(), more: Some(Box::new(Shape::Unit)) };
-        let value = Ordered {
-            shapes: vec![Shape::Unit, Shape::One(-0.5), Shape::Two('ö', i128::MIN), named],
-            map: (-300..300).map(|n| (n, (n as u16, 0.5, n > 0))).collect(),
-            unit: (),
-            address: [127, 0, 0, 1].into(),
-        };
-        assert_eq!(canonical(&value)[..], schema::encode(&value).unwrap()[..]);
-    }
-
-    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-    struct Hashed {
-        maps: HashMap<String, HashMap<u64, Vec<u8>>>,
-        set: Option<HashSet<u64>>,
-    }
-
-    fn hashed(numbers: impl Iterator<Item = u64> + Clone) -> Hashed {
-        let inner: HashMap<_, _> = numbers.clone().map(|n| (n, vec![n as u8; 3])).collect();
-        Hashed {
-            maps: numbers.clone().map(|n| (n.to_string(), inner.clone())).collect(),
-            set: Some(numbers.collect()),
-        }
-    }
-
-    #[test]
-    fn equal_hash_maps_and_sets_are_equal_bytes_which_can_be_read() {
-        let (one, other) = (hashed(0..300), hashed((0..300).rev()));
-        let encoded = canonical(&one);
-        assert_eq!(encoded, canonical(&other));
-        assert_ne!(encoded, canonical(&hashed(1..301)));
-        assert_eq!(schema::decode::<Hashed>(&encoded).unwrap(), one);
-    }
-
-    #[test]
-    fn hash_maps_and_sets_are_known_by_their_names() {
-        assert!(is_unordered(type_name::<HashSet<Vec<u8>>>()));
-        assert!(is_unordered(type_name::<&Box<HashMap<u8, u8>>>()));
-        assert!(is_unordered(type_name::<imbl::HashSet<u8>>()));
-        assert!(is_unordered(type_name::<imbl::HashMap<u8, u8>>()));
-        assert!(!is_unordered(type_name::<Vec<HashSet<u8>>>()));
-        assert!(!is_unordered(type_name::<BTreeMap<u8, HashSet<u8>>>()));
-        assert!(!is_unordered("linked::LinkedHashMap<u8, u8>"), "its order counts");
-    }
-
-    /// A sequence that does not tell its length.
-    struct Endless;
-
-    impl Serialize for Endless {
-        fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-            ser::SerializeSeq::end(serializer.serialize_seq(None)?)
-        }
-    }
-
-    #[test]
-    fn what_cannot_be_encoded_leaves_nothing_behind() {
-        let mut out = BytesMut::from("before");
-        let refused = encode_canonical_into(&(7, Endless), &mut out);
-        assert_eq!(refused, Err(EncodeError::LengthUnknown));
-        assert_eq!(&out[..], b"before");
-    }
-}
+mod tests;

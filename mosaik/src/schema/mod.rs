@@ -23,7 +23,7 @@ pub(crate) mod varint;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use canonical::{encode_canonical_into, own_name};
+pub(crate) use canonical::{encode_canonical_into, encode_for_digest};
 pub use codec::{EncodeError, decode, encode, encode_into};
 pub(crate) use codec::{decode_prefix, take};
 pub use datum::{Datum, Payload};
