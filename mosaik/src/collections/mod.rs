@@ -32,7 +32,6 @@ mod raw_command;
 mod renew;
 mod scratch;
 mod set;
-mod single;
 mod slot;
 mod store;
 mod table;

@@ -3,7 +3,6 @@
 use bytes::{BufMut, BytesMut};
 use serde::{Deserialize, Serialize};
 
-use super::state::op;
 use crate::{
     collections::{
         command::Command,
@@ -11,6 +10,18 @@ use crate::{
     },
     schema::EncodeError,
 };
+
+/// Opcodes: the first byte of a command.
+pub(in crate::collections) mod op {
+    pub(in crate::collections) const WRITE: u8 = 0;
+    pub(in crate::collections) const CLEAR: u8 = 1;
+    pub(in crate::collections) const COMPARE_EXCHANGE: u8 = 2;
+    /// This and the following opcodes are read-only.
+    pub(in crate::collections) const GET: u8 = 3;
+    pub(in crate::collections) const IS_SOME: u8 = 4;
+    /// Opcode flag that requests the previous value in the response.
+    pub(in crate::collections) use crate::collections::command::ANSWER;
+}
 
 /// A write of a [`Cell`](super::Cell) as a value. Each variant acts like the method of the same
 /// name.

@@ -1,6 +1,6 @@
 //! Commands of a cell.
 
-use super::{CellKind, state::op};
+use super::{CellKind, command::op};
 use crate::collections::{
     fuzzing::{CommandSamples, Tree},
     raw_command::{RawCommand, words},

@@ -14,6 +14,7 @@ pub use self::{
     state::{CellChange, CellKind, CellState},
     tx::CellTx,
 };
+pub(super) use self::{command::op, state::CellEvent};
 use super::{handle::handle, store::Port, value::Value, version::Version};
 
 /// A single value shared by all nodes that open it, such as a setting, a flag or a decision.

@@ -4,37 +4,24 @@ use std::{borrow::Cow, fmt, sync::Arc};
 
 use bytes::BytesMut;
 
-use super::command::CellCommand;
+use super::command::{CellCommand, op};
 use crate::{
     collections::{
         changes::ChangeSource,
-        element::{Element, tell_flag},
-        single::OptionalElement,
+        element::{Element, tell, tell_flag},
         store::{
             CollectionKind, Columns, CommandContext, RowChange, RowInput, RowSink, row_command,
             row_removal,
         },
         value::Value,
-        wire::Malformed,
+        wire::{CommandReader, Malformed},
     },
     groups::content::RowCommand,
     schema::{DecodeError, Schema, checked_schema_of},
 };
 
-/// Opcodes: the first byte of a command.
-pub(super) mod op {
-    pub(in crate::collections::cell) const WRITE: u8 = 0;
-    pub(in crate::collections::cell) const CLEAR: u8 = 1;
-    pub(in crate::collections::cell) const COMPARE_EXCHANGE: u8 = 2;
-    /// This and the following opcodes are read-only.
-    pub(in crate::collections::cell) const GET: u8 = 3;
-    pub(in crate::collections::cell) const IS_SOME: u8 = 4;
-    /// Opcode flag that requests the previous value in the response.
-    pub(in crate::collections::cell) use crate::collections::command::ANSWER;
-}
-
 /// The contents of a cell at one version: a plain value that is cheap to clone.
-pub struct CellState<T>(OptionalElement<T>);
+pub struct CellState<T>(Option<Arc<Element<T>>>);
 
 /// A change of a cell.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,7 +71,7 @@ impl<T: Value> CollectionKind for CellKind<T> {
     }
 
     fn rows(state: &Self::State, row: RowSink<'_>) {
-        state.0.encoded().into_iter().all(|value| row(&[value]));
+        state.encoded().into_iter().all(|value| row(&[value]));
     }
 
     fn row_change(event: &Self::Event) -> RowChange {
@@ -103,17 +90,16 @@ impl<T: Value> CollectionKind for CellKind<T> {
 
     fn step(
         state: &mut CellState<T>,
-        step: CommandContext<'_, CellEvent<T>>,
+        mut step: CommandContext<'_, CellEvent<T>>,
     ) -> Result<(), Malformed> {
-        state.step(step)
+        state.apply(step.input.byte()?, step)
     }
 
     fn adopt(
         state: &mut Self::State,
         step: CommandContext<'_, Self::Event>,
     ) -> Result<(), Malformed> {
-        let OptionalElement(value) =
-            OptionalElement::decode(step.input.0).map_err(|_| Malformed)?;
+        let CellState(value) = CellState::decode(step.input.0)?;
         if state.is_none() {
             state.put(value, step.events);
         }
@@ -125,15 +111,16 @@ impl<T: Value> CollectionKind for CellKind<T> {
     }
 
     fn size(state: &CellState<T>) -> usize {
-        state.0.size()
+        1 + state.encoded().map_or(0, <[u8]>::len)
     }
 
     fn encode(state: &CellState<T>, out: &mut BytesMut) {
-        state.0.encode(out);
+        state.encode(out);
     }
 
     fn decode(bytes: &[u8]) -> Result<CellState<T>, DecodeError> {
-        OptionalElement::decode(bytes).map(CellState)
+        CellState::decode(bytes)
+            .map_err(|Malformed| serde::de::Error::custom("neither a value nor none"))
     }
 
     fn event_bytes(event: &CellEvent<T>) -> usize {
@@ -164,12 +151,12 @@ impl<T: Value> CellState<T> {
     /// The value, if there is one.
     #[must_use]
     pub fn get(&self) -> Option<T> {
-        self.0.value().cloned()
+        self.0.as_ref().map(|element| element.value.clone())
     }
 
     /// Returns the value and its stored encoding.
     pub(super) fn keep(&self) -> Option<(T, Vec<u8>)> {
-        self.get().zip(self.0.encoded().map(<[u8]>::to_vec))
+        self.get().zip(self.encoded().map(<[u8]>::to_vec))
     }
 
     /// Returns true if there is a value.
@@ -184,10 +171,32 @@ impl<T: Value> CellState<T> {
         !self.is_some()
     }
 
-    /// Applies a command.
-    fn step(&mut self, step: CommandContext<'_, CellEvent<T>>) -> Result<(), Malformed> {
+    /// Returns the stored encoding of the value.
+    fn encoded(&self) -> Option<&[u8]> {
+        self.0.as_deref().map(Element::encoded)
+    }
+
+    /// Appends 0, or 1 and the value.
+    pub(in crate::collections) fn encode(&self, out: &mut BytesMut) {
+        tell(out, self.0.as_ref());
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
+        let mut input = CommandReader(bytes);
+        if input.flag()? {
+            return Ok(Self(Some(Element::decode(input.0)?)));
+        }
+        input.finish()?;
+        Ok(Self(None))
+    }
+
+    /// Applies a command whose opcode has been read.
+    pub(in crate::collections) fn apply(
+        &mut self,
+        op: u8,
+        step: CommandContext<'_, CellEvent<T>>,
+    ) -> Result<(), Malformed> {
         let CommandContext { mut input, answer, events, .. } = step;
-        let op = input.byte()?;
         let answers = op & op::ANSWER != 0;
         let new = match op & !op::ANSWER {
             op::WRITE => {
@@ -203,7 +212,7 @@ impl<T: Value> CellState<T> {
                 let (current, new) = (input.option()?, input.option()?);
                 input.finish()?;
                 let new = new.map(Element::take).transpose()?;
-                let is_equal = self.0.encoded() == current;
+                let is_equal = self.encoded() == current;
                 if is_equal {
                     self.put(new, events);
                 }
@@ -212,7 +221,7 @@ impl<T: Value> CellState<T> {
             }
             op::GET => {
                 input.finish()?;
-                self.0.tell(answer);
+                self.encode(answer);
                 return Ok(());
             }
             op::IS_SOME => {
@@ -223,14 +232,19 @@ impl<T: Value> CellState<T> {
             _ => return Err(Malformed),
         };
         if answers {
-            self.0.tell(answer);
+            self.encode(answer);
         }
         self.put(new, events);
         Ok(())
     }
 
-    fn put(&mut self, new: Option<Arc<Element<T>>>, events: &mut dyn FnMut(CellEvent<T>)) {
-        let before = std::mem::replace(&mut self.0.0, new.clone());
+    /// Replaces the value and emits the change, if there is one.
+    pub(in crate::collections) fn put(
+        &mut self,
+        new: Option<Arc<Element<T>>>,
+        events: &mut dyn FnMut(CellEvent<T>),
+    ) {
+        let before = std::mem::replace(&mut self.0, new.clone());
         match (new, before) {
             (Some(element), before) => events(CellEvent::Written { element, before }),
             (None, Some(before)) => events(CellEvent::Cleared(before)),
@@ -256,12 +270,12 @@ impl<T> Eq for CellState<T> {}
 
 impl<T> Default for CellState<T> {
     fn default() -> Self {
-        Self(OptionalElement::default())
+        Self(None)
     }
 }
 
 impl<T: fmt::Debug> fmt::Debug for CellState<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
+        self.0.as_ref().map(|element| &element.value).fmt(f)
     }
 }

@@ -4,7 +4,7 @@ use bytes::{BufMut, BytesMut};
 use proptest::{collection::vec, prelude::*};
 use serde::de::DeserializeOwned;
 
-use super::{CellChange, CellKind, CellState, state::op};
+use super::{CellChange, CellKind, CellState, command::op};
 use crate::{
     collections::{
         changes::ChangeSource,

@@ -1,6 +1,6 @@
 //! A cell within a transaction; and any value as a cell.
 
-use super::{Cell, CellCommand, CellKind, state::op};
+use super::{Cell, CellCommand, CellKind, command::op};
 use crate::collections::{
     collection::{Collection, in_transactions},
     store::{FieldTx, Port, TxCore},

@@ -1,6 +1,6 @@
 //! Commands of a value that is written once.
 
-use super::{OnceKind, state::op};
+use super::{OnceKind, command::op};
 use crate::collections::{
     fuzzing::CommandSamples,
     raw_command::{RawCommand, words},

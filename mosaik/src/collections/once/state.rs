@@ -1,15 +1,15 @@
-//! The state of a value that is written once: a plain value, and what commands do to it.
+//! The state of a `Once`: that of a cell, with commands that cannot replace or remove the value.
 
-use std::{borrow::Cow, fmt, sync::Arc};
+use std::{borrow::Cow, sync::Arc};
 
 use bytes::BytesMut;
 
-use super::command::OnceCommand;
+use super::command::{OnceCommand, op};
 use crate::{
     collections::{
+        cell::{self, CellEvent, CellKind, CellState},
         changes::ChangeSource,
         element::{Element, tell_flag},
-        single::OptionalElement,
         store::{
             CollectionKind, Columns, CommandContext, RowChange, RowInput, RowSink, row_command,
         },
@@ -17,21 +17,13 @@ use crate::{
         wire::Malformed,
     },
     groups::content::RowCommand,
-    schema::{DecodeError, Schema, checked_schema_of},
+    schema::{DecodeError, Schema},
 };
 
-/// Opcodes: the first byte of a command.
-pub(super) mod op {
-    pub(in crate::collections::once) const WRITE: u8 = 0;
-    /// This and the following opcodes are read-only.
-    pub(in crate::collections::once) const GET: u8 = 1;
-    pub(in crate::collections::once) const IS_SOME: u8 = 2;
-    /// Opcode flag that makes a write return the previous value, not just whether it was first.
-    pub(in crate::collections::once) use crate::collections::command::ANSWER;
-}
-
 /// The contents of a `Once` at one version: a plain value that is cheap to clone.
-pub struct OnceState<T>(OptionalElement<T>);
+#[derive(derive_more::Debug)]
+#[debug("{_0:?}")]
+pub struct OnceState<T>(CellState<T>);
 
 /// A change of a `Once`. There is at most one.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,13 +40,9 @@ pub enum OnceChange<T> {
 #[derive(Debug)]
 pub struct OnceKind<T>(std::marker::PhantomData<fn() -> T>);
 
-/// The event that the value was written. Cheap to clone.
-#[derive(Clone, Debug)]
-pub struct OnceEvent<T>(Arc<Element<T>>);
-
 impl<T: Value> CollectionKind for OnceKind<T> {
     type State = OnceState<T>;
-    type Event = OnceEvent<T>;
+    type Event = CellEvent<T>;
 
     const METHODS: &[&str] = &["write"];
 
@@ -63,19 +51,19 @@ impl<T: Value> CollectionKind for OnceKind<T> {
     }
 
     fn schemas() -> Vec<Arc<Schema>> {
-        vec![checked_schema_of::<T>()]
+        CellKind::<T>::schemas()
     }
 
     fn columns() -> Columns {
-        vec![("value", checked_schema_of::<T>())]
+        CellKind::<T>::columns()
     }
 
     fn rows(state: &Self::State, row: RowSink<'_>) {
-        state.0.encoded().into_iter().all(|value| row(&[value]));
+        CellKind::rows(&state.0, row);
     }
 
     fn row_change(event: &Self::Event) -> RowChange {
-        RowChange::new("written", &[event.0.encoded()])
+        CellKind::row_change(event)
     }
 
     fn command_of_row(row: &mut RowInput<'_>) -> Result<RowCommand, String> {
@@ -87,51 +75,67 @@ impl<T: Value> CollectionKind for OnceKind<T> {
     }
 
     fn step(
-        state: &mut OnceState<T>,
-        step: CommandContext<'_, OnceEvent<T>>,
+        OnceState(cell): &mut Self::State,
+        mut step: CommandContext<'_, Self::Event>,
     ) -> Result<(), Malformed> {
-        state.step(step)
+        let op = step.input.byte()?;
+        match op & !op::ANSWER {
+            op::WRITE => {
+                let encoded = step.input.bytes()?;
+                step.input.finish()?;
+                // Always decode: a command's validity must not depend on which write came first.
+                let element = Element::take(encoded)?;
+                if op & op::ANSWER != 0 {
+                    cell.encode(step.answer);
+                } else {
+                    tell_flag(step.answer, cell.is_none());
+                }
+                if cell.is_none() {
+                    cell.put(Some(element), step.events);
+                }
+                Ok(())
+            }
+            op::GET => cell.apply(cell::op::GET, step),
+            op::IS_SOME => cell.apply(cell::op::IS_SOME, step),
+            _ => Err(Malformed),
+        }
     }
 
     fn adopt(
         state: &mut Self::State,
         step: CommandContext<'_, Self::Event>,
     ) -> Result<(), Malformed> {
-        let OptionalElement(value) =
-            OptionalElement::decode(step.input.0).map_err(|_| Malformed)?;
-        if let Some(value) = value.filter(|_| state.is_none()) {
-            state.0 = OptionalElement(Some(value.clone()));
-            (step.events)(OnceEvent(value));
-        }
-        Ok(())
+        CellKind::adopt(&mut state.0, step)
     }
 
-    fn len(state: &OnceState<T>) -> usize {
-        usize::from(state.is_some())
+    fn len(state: &Self::State) -> usize {
+        CellKind::len(&state.0)
     }
 
-    fn size(state: &OnceState<T>) -> usize {
-        state.0.size()
+    fn size(state: &Self::State) -> usize {
+        CellKind::size(&state.0)
     }
 
-    fn encode(state: &OnceState<T>, out: &mut BytesMut) {
+    fn encode(state: &Self::State, out: &mut BytesMut) {
         state.0.encode(out);
     }
 
-    fn decode(bytes: &[u8]) -> Result<OnceState<T>, DecodeError> {
-        OptionalElement::decode(bytes).map(OnceState)
+    fn decode(bytes: &[u8]) -> Result<Self::State, DecodeError> {
+        CellKind::decode(bytes).map(OnceState)
     }
 
-    fn event_bytes(event: &OnceEvent<T>) -> usize {
-        event.0.bytes()
+    fn event_bytes(event: &Self::Event) -> usize {
+        CellKind::event_bytes(event)
     }
 }
 
 impl<T: Value> ChangeSource for OnceKind<T> {
     type Change = OnceChange<T>;
 
-    fn show(event: OnceEvent<T>) -> OnceChange<T> {
-        OnceChange::Written { value: event.0.value.clone() }
+    fn show(event: CellEvent<T>) -> OnceChange<T> {
+        // No command of a `Once` clears its cell.
+        let (CellEvent::Written { element, .. } | CellEvent::Cleared(element)) = event;
+        OnceChange::Written { value: element.value.clone() }
     }
 }
 
@@ -139,7 +143,7 @@ impl<T: Value> OnceState<T> {
     /// The value, if it was written.
     #[must_use]
     pub fn get(&self) -> Option<T> {
-        self.0.value().cloned()
+        self.0.get()
     }
 
     /// Returns true if the value has been written.
@@ -152,39 +156,6 @@ impl<T: Value> OnceState<T> {
     #[must_use]
     pub fn is_none(&self) -> bool {
         !self.is_some()
-    }
-
-    /// Applies a command.
-    fn step(&mut self, step: CommandContext<'_, OnceEvent<T>>) -> Result<(), Malformed> {
-        let CommandContext { mut input, answer, events, .. } = step;
-        let op = input.byte()?;
-        match op & !op::ANSWER {
-            op::WRITE => {
-                let encoded = input.bytes()?;
-                input.finish()?;
-                // Always decode: a command's validity must not depend on which write came first.
-                let element = Element::take(encoded)?;
-                if op & op::ANSWER != 0 {
-                    self.0.tell(answer);
-                } else {
-                    tell_flag(answer, self.is_none());
-                }
-                if self.is_none() {
-                    self.0 = OptionalElement(Some(element.clone()));
-                    events(OnceEvent(element));
-                }
-            }
-            op::GET => {
-                input.finish()?;
-                self.0.tell(answer);
-            }
-            op::IS_SOME => {
-                input.finish()?;
-                tell_flag(answer, self.is_some());
-            }
-            _ => return Err(Malformed),
-        }
-        Ok(())
     }
 }
 
@@ -205,12 +176,6 @@ impl<T> Eq for OnceState<T> {}
 
 impl<T> Default for OnceState<T> {
     fn default() -> Self {
-        Self(OptionalElement::default())
-    }
-}
-
-impl<T: fmt::Debug> fmt::Debug for OnceState<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
+        Self(CellState::default())
     }
 }

@@ -4,7 +4,7 @@ use bytes::{BufMut, BytesMut};
 use proptest::{collection::vec, prelude::*};
 use serde::de::DeserializeOwned;
 
-use super::{OnceChange, OnceKind, OnceState, state::op};
+use super::{OnceChange, OnceKind, OnceState, command::op};
 use crate::{
     collections::{
         changes::ChangeSource,

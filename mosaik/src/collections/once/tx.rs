@@ -1,6 +1,6 @@
 //! A value that is written once, within a transaction.
 
-use super::{Once, OnceCommand, OnceKind, state::op};
+use super::{Once, OnceCommand, OnceKind, command::op};
 use crate::collections::{collection::in_transactions, value::Value};
 
 in_transactions! {
