@@ -4,7 +4,7 @@ use std::{pin::Pin, time::Duration};
 
 use tokio::time::Instant;
 
-use super::Store;
+use super::member::Store;
 
 /// The most attempts. Beyond it, the write fails with `Conflict`.
 const TRIES: u32 = 8;

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use bytes::BytesMut;
 
 use super::{
-    CollectionKind, Port, Store,
+    kind::CollectionKind,
     machine::TRANSACTION,
-    port,
+    member::Store,
+    port::{self, Port},
     transaction::{self, DONE, RecordedStep},
 };
 use crate::{

@@ -1,9 +1,40 @@
 //! Entries that expire at a deadline or when the node that owns them is gone.
 
+use bytes::BytesMut;
 use imbl::{OrdMap, OrdSet};
 
-use super::kind::{ExpiryTrigger, Owner};
-use crate::id::PeerId;
+use crate::{
+    collections::wire::{CommandReader, Malformed, put_number},
+    id::PeerId,
+};
+
+/// Selects the entries to expire.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ExpiryTrigger {
+    /// Entries whose deadline is at or before this time, in microseconds since 1970.
+    Until(u64),
+    /// Entries owned by this node, which is gone.
+    Of(Owner),
+}
+
+/// One run of a node: its peer id and its start time (`life`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Owner {
+    pub(crate) peer: PeerId,
+    pub(crate) life: u64,
+}
+
+pub(crate) fn put_owner(out: &mut BytesMut, owner: &Owner) {
+    out.extend_from_slice(owner.peer.as_bytes());
+    put_number(out, owner.life);
+}
+
+pub(crate) fn take_owner(input: &mut CommandReader<'_>) -> Result<Owner, Malformed> {
+    let (peer, rest) = input.0.split_first_chunk::<32>().ok_or(Malformed)?;
+    input.0 = rest;
+    let peer = PeerId::from_bytes(peer).map_err(|_| Malformed)?;
+    Ok(Owner { peer, life: input.number()? })
+}
 
 /// The condition on which an entry expires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,8 +9,8 @@ use bytes::{Bytes, BytesMut};
 use tokio::time::{Instant, sleep};
 
 use super::{
-    kind::Owner,
-    machine::{EXPIRE, GONE, put_owner},
+    expiry::{Owner, put_owner},
+    machine::{EXPIRE, GONE},
     root::PublishedStore,
 };
 use crate::{

@@ -1,9 +1,8 @@
-//! The mutable side of a field: the state that log entries are applied to, and the changes since it
-//! was last published.
+//! A field of any kind: its published state, and the working state that log entries are applied to,
+//! with the changes since it was last published.
 
 use std::{
-    any::{Any, TypeId},
-    borrow::Cow,
+    any::Any,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::Arc,
 };
@@ -12,65 +11,97 @@ use bytes::BytesMut;
 
 use super::{
     change_buffer::ChangeBuffer,
-    kind::{CollectionKind, CommandContext, CommandOrigin, ExpiryTrigger},
+    expiry::{ExpiryIndex, ExpiryTrigger},
+    jobs::WorkCounts,
+    kind::{CollectionKind, CommandContext, CommandOrigin, ElementSearch, EntrySink},
     refusal::WriteRefusal,
-    replay::ElementSearch,
-    root::{FieldState, TypedFieldState, is_much_more},
-    rows::{Columns, RowInput, changes_of},
+    rows::RowSink,
 };
 use crate::{
     collections::{
         command::ANSWER,
         wire::{CommandReader, Malformed},
     },
-    groups::{ChangeCursor, Index, content::RowCommand},
-    schema::{DecodeError, Schema},
+    groups::Index,
+    id::PeerId,
+    schema::DecodeError,
     system::tasks::panic_text,
 };
 
-/// The type-erased kind of a field, used to open a store.
-#[derive(Clone, Copy)]
-pub(crate) struct FieldKind {
-    pub(super) name: fn() -> Cow<'static, str>,
-    pub(super) kind: fn() -> TypeId,
-    pub(super) schemas: fn() -> Vec<Arc<Schema>>,
-    pub(super) columns: fn() -> Columns,
-    pub(super) changes: fn(Arc<dyn Any + Send + Sync>, u32, Index) -> ChangeCursor,
-    pub(super) command_of_row: fn(&mut RowInput<'_>) -> Result<RowCommand, String>,
-    make: fn() -> (Arc<dyn FieldState>, Arc<dyn Any + Send + Sync>),
-    work: fn(Arc<dyn Any + Send + Sync>) -> Box<dyn WorkingField>,
+/// A field's state, of whatever kind.
+pub(super) trait FieldState: Send + Sync {
+    fn as_any(&self) -> &dyn Any;
+    fn size(&self) -> usize;
+    /// Returns the number of entries.
+    fn weight(&self) -> usize;
+    fn encode(&self, out: &mut BytesMut);
+    fn encode_in_parts(&self, out: &mut BytesMut, part: &mut dyn FnMut(&mut BytesMut));
+    /// Appends all entries, or those of one owner, for [`CollectionKind::adopt`].
+    fn restate(&self, owner: Option<PeerId>, out: &mut BytesMut, part: EntrySink<'_>);
+
+    fn rows(&self, row: RowSink<'_>);
+    fn lives(&self) -> Option<&ExpiryIndex>;
+    fn jobs(&self) -> Option<WorkCounts>;
+    /// Returns a copy to try commands on. Its changes reach no listener.
+    fn trial(&self) -> Box<dyn WorkingField>;
 }
 
-impl FieldKind {
-    pub(crate) const fn of<K: CollectionKind>() -> Self {
-        Self {
-            name: K::name,
-            kind: TypeId::of::<K>,
-            schemas: K::schemas,
-            columns: K::columns,
-            changes: changes_of::<K>,
-            command_of_row: K::command_of_row,
-            make: || {
-                let outlet = Arc::new(ChangeBuffer::<K::Event>::default());
-                (Arc::new(TypedFieldState::<K>(K::State::default())), outlet)
-            },
-            work: |outlet| {
-                let outlet = outlet.downcast::<ChangeBuffer<K::Event>>();
-                let outlet = outlet.expect("it was made of the same kind");
-                Box::new(DoubleBufferedField::<K>::new(outlet))
-            },
+pub(super) struct TypedFieldState<K: CollectionKind>(pub(super) K::State);
+
+impl<K: CollectionKind> FieldState for TypedFieldState<K> {
+    fn as_any(&self) -> &dyn Any {
+        &self.0
+    }
+
+    fn size(&self) -> usize {
+        K::size(&self.0)
+    }
+
+    fn weight(&self) -> usize {
+        K::len(&self.0)
+    }
+
+    fn encode(&self, out: &mut BytesMut) {
+        K::encode(&self.0, out);
+    }
+
+    fn encode_in_parts(&self, out: &mut BytesMut, part: &mut dyn FnMut(&mut BytesMut)) {
+        K::encode_in_parts(&self.0, out, part);
+    }
+
+    fn restate(&self, owner: Option<PeerId>, out: &mut BytesMut, part: EntrySink<'_>) {
+        match owner {
+            Some(owner) => K::restate_owned(&self.0, owner, out, part),
+            None => K::restate(&self.0, out, part),
         }
     }
 
-    /// Creates the initial state and the change buffer.
-    pub(super) fn make(&self) -> (Arc<dyn FieldState>, Arc<dyn Any + Send + Sync>) {
-        (self.make)()
+    fn rows(&self, row: RowSink<'_>) {
+        K::rows(&self.0, row);
     }
 
-    pub(super) fn work(&self, outlet: Arc<dyn Any + Send + Sync>) -> Box<dyn WorkingField> {
-        (self.work)(outlet)
+    fn lives(&self) -> Option<&ExpiryIndex> {
+        K::lives(&self.0)
+    }
+
+    fn jobs(&self) -> Option<WorkCounts> {
+        K::jobs(&self.0)
+    }
+
+    fn trial(&self) -> Box<dyn WorkingField> {
+        DoubleBufferedField::<K>::new(Arc::default()).with(self.0.clone())
     }
 }
+
+/// The number of entries by which an old state may exceed the new one and still be dropped inline.
+/// A larger one is slow to drop, so it is dropped on a separate thread.
+const MUCH_MORE: usize = 10_000;
+
+pub(super) fn is_much_more(old: &dyn FieldState, new: &dyn FieldState) -> bool {
+    old.weight() > new.weight() + MUCH_MORE
+}
+
+pub(super) type WorkingFields = Vec<Box<dyn WorkingField>>;
 
 /// The mutable side of a field of any kind.
 pub(super) trait WorkingField: Send + Sync {
@@ -143,7 +174,7 @@ pub(super) trait WorkingField: Send + Sync {
 /// ([`CollectionKind::REDO`]) and becomes the working state, provided no reader holds it. Otherwise
 /// a copy of the published state is used. (This is left-right concurrency control without the wait
 /// for readers.)
-struct DoubleBufferedField<K: CollectionKind> {
+pub(super) struct DoubleBufferedField<K: CollectionKind> {
     /// The working state; `None` from publication until the next command.
     state: Option<K::State>,
     /// The published state; `None` before the first publication.
@@ -158,7 +189,7 @@ struct DoubleBufferedField<K: CollectionKind> {
 }
 
 impl<K: CollectionKind> DoubleBufferedField<K> {
-    fn new(outlet: Arc<ChangeBuffer<K::Event>>) -> Self {
+    pub(super) fn new(outlet: Arc<ChangeBuffer<K::Event>>) -> Self {
         let state = Some(K::State::default());
         Self {
             state,
@@ -197,11 +228,6 @@ type StateChange<'a, K> = dyn FnMut(
         CommandContext<'_, <K as CollectionKind>::Event>,
     ) -> Result<(), Malformed>
     + 'a;
-
-/// A copy of a state to try commands on.
-pub(super) fn trial<K: CollectionKind>(state: K::State) -> Box<dyn WorkingField> {
-    DoubleBufferedField::<K>::new(Arc::default()).with(state)
-}
 
 /// Returns a callback that records each event with its version and size.
 fn keep<K: CollectionKind>(

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 
 use super::{
-    field::FieldKind,
-    kind::Owner,
-    machine::{EXPIRE, GONE, StoreMachine, TRANSACTION, put_owner},
+    expiry::{Owner, put_owner},
+    machine::{EXPIRE, GONE, StoreMachine, TRANSACTION},
     root::{PublishedStore, Root},
+    spec::FieldKind,
     transaction::{self, RecordedStep, digest},
 };
 use crate::{

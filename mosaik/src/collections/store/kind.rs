@@ -1,13 +1,16 @@
 //! The interface of a collection kind: a state, encoded commands and events.
 
-use std::{borrow::Cow, sync::Arc};
+use std::{
+    borrow::Cow,
+    collections::{BTreeSet, HashSet},
+    sync::Arc,
+};
 
 use bytes::BytesMut;
 
 use super::{
-    expiry::ExpiryIndex,
+    expiry::{ExpiryIndex, ExpiryTrigger},
     jobs::WorkCounts,
-    replay::{ElementSearch, EntrySink},
     rows::{Columns, RowChange, RowInput, RowSink},
 };
 use crate::{
@@ -137,22 +140,6 @@ pub trait CollectionKind: Sized + 'static {
     fn end(_: &mut Self::State, _: &ExpiryTrigger, _: &mut dyn FnMut(Self::Event)) {}
 }
 
-/// Selects the entries to expire.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ExpiryTrigger {
-    /// Entries whose deadline is at or before this time, in microseconds since 1970.
-    Until(u64),
-    /// Entries owned by this node, which is gone.
-    Of(Owner),
-}
-
-/// One run of a node: its peer id and its start time (`life`).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Owner {
-    pub(crate) peer: PeerId,
-    pub(crate) life: u64,
-}
-
 /// The input and outputs of a command that is being applied.
 #[allow(missing_debug_implementations, reason = "it borrows a closure")]
 pub struct CommandContext<'a, E> {
@@ -178,4 +165,20 @@ impl CommandOrigin {
     pub(crate) fn later(&self, span_us: u64) -> Option<u64> {
         (span_us > 0).then(|| self.time_us.saturating_add(span_us))
     }
+}
+
+/// Receives a buffer after each entry that is appended to it, and may drain it.
+pub(crate) type EntrySink<'a> = &'a mut dyn FnMut(&mut BytesMut);
+
+/// Speeds up the search for elements that have moved. It lasts for one log entry, so that it is equal on
+/// all members, whichever snapshot they started from.
+#[derive(Debug, Default)]
+pub struct ElementSearch {
+    pub(super) entry: u64,
+    /// The distance from its first position to the last element that was found.
+    pub(crate) shift: isize,
+    /// The hashes of all values, and of some that are gone. Built when a search first fails.
+    pub(crate) present: Option<HashSet<u64>>,
+    /// The identity and id of each job, and of some that are gone. Built by the first search.
+    pub(crate) jobs: Option<BTreeSet<(u64, u64)>>,
 }

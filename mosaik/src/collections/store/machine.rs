@@ -3,7 +3,7 @@
 //!
 //! A command is a field number followed by bytes that the field's kind interprets. The four
 //! numbers after the last field denote a [transaction](super::transaction), the two expiry commands, and
-//! the adoption of [restated](super::replay) entries.
+//! the adoption of [restated](restate) entries.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -13,11 +13,13 @@ use std::{
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::{
-    field::{FieldKind, WorkingField},
-    kind::{CommandOrigin, ExpiryTrigger, Owner},
+    expiry::{ExpiryTrigger, take_owner},
+    field::{WorkingFields, is_much_more},
+    kind::CommandOrigin,
     refusal::WriteRefusal,
     replay::Execution,
-    root::{PublishedStore, Root, is_much_more},
+    root::{PublishedStore, Root},
+    spec::FieldKind,
     transaction,
 };
 use crate::{
@@ -40,7 +42,8 @@ pub(super) const EXPIRE: u64 = 1;
 pub(super) const GONE: u64 = 2;
 pub(super) const ADOPT: u64 = 3;
 
-pub(super) type WorkingFields = Vec<Box<dyn WorkingField>>;
+/// The size from which restated entries are split into several commands.
+const RESTATED_BYTES: usize = 64 * 1024;
 
 pub(super) struct StoreMachine {
     fields: WorkingFields,
@@ -204,18 +207,6 @@ impl StoreMachine {
     }
 }
 
-pub(crate) fn put_owner(out: &mut BytesMut, owner: &Owner) {
-    out.extend_from_slice(owner.peer.as_bytes());
-    put_number(out, owner.life);
-}
-
-pub(crate) fn take_owner(input: &mut CommandReader<'_>) -> Result<Owner, Malformed> {
-    let (peer, rest) = input.0.split_first_chunk::<32>().ok_or(Malformed)?;
-    input.0 = rest;
-    let peer = PeerId::from_bytes(peer).map_err(|_| Malformed)?;
-    Ok(Owner { peer, life: input.number()? })
-}
-
 impl ErasedMachine for StoreMachine {
     fn apply(
         &mut self,
@@ -332,11 +323,11 @@ impl FrozenMachine for Arc<Root> {
     }
 
     fn rebuild(&self) -> Option<Vec<Bytes>> {
-        Some(self.restate(None))
+        Some(restate(self, None))
     }
 
     fn reclaim(&self, owner: PeerId) -> Vec<Bytes> {
-        self.restate(Some(owner))
+        restate(self, Some(owner))
     }
 
     /// Hashes the encoding in chunks, since the state may be large.
@@ -360,6 +351,26 @@ impl FrozenMachine for Arc<Root> {
         };
         guarded(digest).map_err(|_| EncodeError::Refused)
     }
+}
+
+/// Returns the commands that add all entries, or those of one owner, where they are missing.
+fn restate(root: &Root, owner: Option<PeerId>) -> Vec<Bytes> {
+    let mut commands = Vec::new();
+    for (number, field) in root.fields.iter().enumerate().filter(|(_, it)| it.weight() > 0) {
+        let mut flush = |entries: &mut BytesMut, least: usize| {
+            if entries.len() >= least {
+                let mut command = BytesMut::new();
+                put_number(&mut command, root.fields.len() as u64 + ADOPT);
+                put_number(&mut command, number as u64);
+                command.put(entries.split());
+                commands.push(command.freeze());
+            }
+        };
+        let mut entries = BytesMut::new();
+        field.restate(owner, &mut entries, &mut |entries| flush(entries, RESTATED_BYTES));
+        flush(&mut entries, 1);
+    }
+    commands
 }
 
 fn decode(fields: &WorkingFields, mut bytes: &[u8]) -> Result<WorkingFields, DecodeError> {
@@ -386,7 +397,7 @@ mod tests {
     use super::*;
     use crate::collections::{
         map::MapKind,
-        store::root::{FieldState, TypedFieldState},
+        store::field::{FieldState, TypedFieldState},
         table::op,
         testing::{carry_out, words},
     };

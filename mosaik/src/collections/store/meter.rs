@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::{
-    open::FieldSpec,
     root::{PublishedStore, Root},
+    spec::FieldSpec,
 };
 use crate::{
     id::GroupId,

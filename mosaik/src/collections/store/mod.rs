@@ -2,9 +2,18 @@
 //!
 //! A stand-alone collection is a store with one field; a replicated struct is a store with several.
 //! Handles are [ports](port::Port): a store, and the number of a field.
+//!
+//! A file imports only from those that come before it here:
+//! - the interface of a kind: `expiry`, `jobs`, `rows`, `kind`;
+//! - the state: `refusal`, `change_buffer`, `field`, `root`, `spec`;
+//! - the state machine: `replay`, `transaction`, `machine`;
+//! - the users of the published state: `content`, `meter`, `expiry_task`;
+//! - the handles' side: `member`, `open`, `conflict`, `pending`, `port`, `execute`, `tx`,
+//!   `transacting`.
 
 mod change_buffer;
 mod conflict;
+mod content;
 mod execute;
 mod expiry;
 mod expiry_task;
@@ -14,6 +23,7 @@ pub(super) mod fuzzing;
 mod jobs;
 mod kind;
 mod machine;
+mod member;
 mod meter;
 mod open;
 mod pending;
@@ -22,129 +32,31 @@ mod refusal;
 mod replay;
 mod root;
 mod rows;
+mod spec;
 mod transacting;
 mod transaction;
 mod tx;
 
-use std::{
-    any::Any,
-    fmt,
-    sync::{
-        Arc, Weak,
-        atomic::{AtomicBool, AtomicU64, Ordering},
-    },
-};
-
-use tokio_util::sync::DropGuard;
-
 pub(crate) use self::{
     conflict::{ConflictBackoff, ConflictPause},
-    expiry::{EntryExpiry, ExpiryIndex},
-    field::FieldKind,
-    kind::CommandOrigin,
-    machine::{put_owner, take_owner},
-    open::{FieldSpec, StoreSpec},
-    pending::{PendingCall, StoreCallError, ask, insist},
-    port::{EncodedWrite, Listener},
-    replay::{ElementSearch, EntrySink},
+    expiry::{EntryExpiry, ExpiryIndex, put_owner, take_owner},
+    kind::{CommandOrigin, ElementSearch, EntrySink},
+    member::Store,
+    open::StoreSpec,
+    pending::{EncodedWrite, PendingCall, StoreCallError, ask, insist},
+    port::Listener,
     root::{PublishedStore, Root},
     rows::{Columns, NO_ENTRY, RowInput, RowSink, cell, row_command, row_removal},
+    spec::{FieldKind, FieldSpec},
     tx::FieldTx,
 };
 pub use self::{
     execute::Part,
+    expiry::{ExpiryTrigger, Owner},
     jobs::WorkCounts,
-    kind::{CollectionKind, CommandContext, ExpiryTrigger, Owner},
+    kind::{CollectionKind, CommandContext},
     port::Port,
     rows::RowChange,
     transacting::Transaction,
     tx::{Abort, TxCore, TxError},
 };
-use super::{events::CollectionEvents, when::When};
-use crate::{groups::MemberState, id::GroupId, schema::sealed, util::sync::Mutex};
-
-/// A member, shared by all handles of a collection on this node.
-pub(crate) struct Store {
-    core: Arc<MemberState>,
-    published: Arc<PublishedStore>,
-    when: When,
-    /// The number of fields.
-    fields: u64,
-    /// This node's start time, by which other members distinguish its restarts.
-    life: u64,
-    /// The number of the next job assignment.
-    next_turn: AtomicU64,
-    /// True for each field from which this node has requested a job.
-    has_taken: Box<[AtomicBool]>,
-    /// The state that the handles of each field share, while one exists.
-    shared: Box<[Mutex<Option<Weak<dyn Any + Send + Sync>>>]>,
-    /// The member leaves when it is dropped.
-    _leave: DropGuard,
-}
-
-impl Store {
-    pub(crate) fn core(&self) -> &Arc<MemberState> {
-        &self.core
-    }
-
-    pub(crate) fn published(&self) -> &Arc<PublishedStore> {
-        &self.published
-    }
-
-    /// This node's start time, by which other members distinguish its restarts.
-    pub(crate) fn life(&self) -> u64 {
-        self.life
-    }
-
-    /// Returns a job assignment number that is unique on this node.
-    pub(crate) fn next_turn(&self) -> u64 {
-        self.next_turn.fetch_add(1, Ordering::Relaxed)
-    }
-
-    /// Returns true the first time for a field.
-    pub(crate) fn is_first_take(&self, field: u32) -> bool {
-        self.has_taken.get(field as usize).is_some_and(|it| !it.swap(true, Ordering::Relaxed))
-    }
-
-    /// Returns the state that all handles of a field share.
-    fn shared<S: Default + Send + Sync + 'static>(&self, field: u32) -> Arc<S> {
-        let mut known = self.shared[field as usize].lock();
-        known.as_ref().and_then(|it| it.upgrade()?.downcast().ok()).unwrap_or_else(|| {
-            let shared = Arc::new(S::default());
-            *known = Some(Arc::downgrade(&shared) as _);
-            shared
-        })
-    }
-
-    pub(crate) fn when(&self) -> &When {
-        &self.when
-    }
-
-    pub(crate) fn events(&self) -> CollectionEvents {
-        CollectionEvents::new(self.core.events())
-    }
-
-    /// Runs `run` in the group's trust zone, to encode for or decode from other members.
-    pub(crate) fn within_zone<R>(&self, run: impl FnOnce() -> R) -> R {
-        sealed::within(self.core.config().zone, run)
-    }
-
-    pub(crate) fn id(&self) -> &GroupId {
-        self.core.config().group_id()
-    }
-}
-
-impl AsRef<Arc<MemberState>> for Store {
-    fn as_ref(&self) -> &Arc<MemberState> {
-        &self.core
-    }
-}
-
-impl fmt::Debug for Store {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Store")
-            .field("group", self.id())
-            .field("version", &self.published.look().version())
-            .finish_non_exhaustive()
-    }
-}

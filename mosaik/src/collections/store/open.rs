@@ -8,8 +8,14 @@ use std::{
 };
 
 use super::{
-    Store, expiry_task::ExpiryTask, field::FieldKind, kind::Owner, machine::StoreMachine,
-    meter::StoreMeter, root::PublishedStore, rows::StoreRows,
+    content::StoreRows,
+    expiry::Owner,
+    expiry_task::ExpiryTask,
+    machine::StoreMachine,
+    member::Store,
+    meter::StoreMeter,
+    root::PublishedStore,
+    spec::{FieldKind, FieldSpec},
 };
 use crate::{
     collections::{config::CollectionConfig, when::When},
@@ -19,27 +25,10 @@ use crate::{
     },
     id::{Digest, UniqueId},
     network::Network,
-    schema::Schema,
     system::tasks::Tasks,
 };
 
 const KEY_CONTEXT: &str = "mosaik 2026 collection";
-
-/// A field: its name, if it has one, and its kind.
-#[derive(Clone, Copy)]
-pub(crate) struct FieldSpec {
-    pub(crate) name: &'static str,
-    pub(crate) kind: FieldKind,
-}
-
-impl FieldSpec {
-    fn columns(&self) -> impl Iterator<Item = (String, Arc<Schema>)> {
-        (self.kind.columns)().into_iter().map(|(role, schema)| match self.name {
-            "" => (role.to_owned(), schema),
-            name => (format!("{role} of the {} `{name}`", (self.kind.name)()), schema),
-        })
-    }
-}
 
 /// The identity and fields of a store.
 pub(crate) struct StoreSpec<'a> {

@@ -3,11 +3,20 @@
 
 use std::sync::Arc;
 
-use super::{Store, port::refused};
+use bytes::Bytes;
+
+use super::member::Store;
 use crate::{
-    collections::{error::Error, store::EncodedWrite},
-    groups::{CallAbort, CallOutcome, EncodedCall, Index, Kind, MemberState, Reply},
+    collections::error::Error,
+    groups::{
+        CallAbort, CallOutcome, EncodedCall, Index, InvalidCall, Kind, MAX_COMMAND_BYTES,
+        MemberState, Reply,
+    },
+    schema::EncodeError,
 };
+
+/// The result of encoding a command, including its field number.
+pub(crate) type EncodedWrite = Result<Bytes, EncodeError>;
 
 /// A call that has timed out but is still pending. Dropping it discards the response and does not
 /// cancel the call.
@@ -70,6 +79,14 @@ pub(crate) fn insist(
                 Ok(_) | Err(StoreCallError::Failed(_)) => return,
             };
         }
+    }
+}
+
+pub(super) fn refused<T>(unmade: InvalidCall, value: T) -> Error<T> {
+    match unmade {
+        InvalidCall::Encoding(error) => Error::Encoding(value, error),
+        InvalidCall::TooLarge(size) => Error::TooLarge { value, size, limit: MAX_COMMAND_BYTES },
+        InvalidCall::Empty | InvalidCall::TooMany => Error::Refused(value),
     }
 }
 

@@ -7,14 +7,14 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use serde::de::DeserializeOwned;
 
 use super::{
-    Store,
     change_buffer::{ChangeBuffer, ChangeLookup},
     kind::CollectionKind,
-    pending::PendingCall,
+    member::Store,
+    pending::{EncodedWrite, PendingCall, refused},
 };
 use crate::{
     collections::{
@@ -25,15 +25,9 @@ use crate::{
         wire::put_number,
         writing::{WriteOutcome, Writing},
     },
-    groups::{
-        CallAbort, CallOutcome, EncodedCall, Index, InvalidCall, Kind as CallKind,
-        MAX_COMMAND_BYTES, Reply,
-    },
+    groups::{CallAbort, CallOutcome, EncodedCall, Index, InvalidCall, Kind as CallKind, Reply},
     schema::{EncodeError, check_sent},
 };
-
-/// The result of encoding a command, including its field number.
-pub(crate) type EncodedWrite = Result<Bytes, EncodeError>;
 
 /// Encodes a command for this field number. `put` appends the body.
 pub(super) fn encode(
@@ -222,14 +216,6 @@ impl Store {
             Err(CallAbort::Ended) => Error::NetworkDown,
         };
         (Err(error), None)
-    }
-}
-
-pub(super) fn refused<T>(unmade: InvalidCall, value: T) -> Error<T> {
-    match unmade {
-        InvalidCall::Encoding(error) => Error::Encoding(value, error),
-        InvalidCall::TooLarge(size) => Error::TooLarge { value, size, limit: MAX_COMMAND_BYTES },
-        InvalidCall::Empty | InvalidCall::TooMany => Error::Refused(value),
     }
 }
 

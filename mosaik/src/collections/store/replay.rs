@@ -4,23 +4,10 @@
 //! write is not replayed, since its caller may have tried again. Otherwise the note names the element that
 //! the write acted on, so that a replay acts on the same one.
 
-use std::collections::{BTreeSet, HashSet};
+use bytes::{BufMut, BytesMut};
 
-use bytes::{BufMut, Bytes, BytesMut};
-
-use super::{
-    field::WorkingField, kind::CommandOrigin, machine::ADOPT, refusal::WriteRefusal, root::Root,
-};
-use crate::{
-    collections::wire::{CommandReader, put_number},
-    id::PeerId,
-};
-
-/// The size from which restated entries are split into several commands.
-const RESTATED_BYTES: usize = 64 * 1024;
-
-/// Receives a buffer after each entry that is appended to it, and may drain it.
-pub(crate) type EntrySink<'a> = &'a mut dyn FnMut(&mut BytesMut);
+use super::{field::WorkingField, kind::CommandOrigin, refusal::WriteRefusal};
+use crate::collections::wire::{CommandReader, put_number};
 
 /// The run of a write.
 pub(super) enum Execution<'a> {
@@ -33,19 +20,6 @@ pub(super) enum Execution<'a> {
 /// Returns true if a note has more than the byte that marks a change.
 pub(super) const fn names_an_element(note: &[u8]) -> bool {
     note.len() > 1
-}
-
-/// Speeds up the search for elements that have moved. It lasts for one log entry, so that it is equal on
-/// all members, whichever snapshot they started from.
-#[derive(Debug, Default)]
-pub struct ElementSearch {
-    pub(super) entry: u64,
-    /// The distance from its first position to the last element that was found.
-    pub(crate) shift: isize,
-    /// The hashes of all values, and of some that are gone. Built when a search first fails.
-    pub(crate) present: Option<HashSet<u64>>,
-    /// The identity and id of each job, and of some that are gone. Built by the first search.
-    pub(crate) jobs: Option<BTreeSet<(u64, u64)>>,
 }
 
 impl Execution<'_> {
@@ -77,27 +51,5 @@ impl Execution<'_> {
             put_number(answer, before.saturating_sub(field.len()) as u64);
         }
         Ok(())
-    }
-}
-
-impl Root {
-    /// Returns the commands that add all entries, or those of one owner, where they are missing.
-    pub(super) fn restate(&self, owner: Option<PeerId>) -> Vec<Bytes> {
-        let mut commands = Vec::new();
-        for (number, field) in self.fields.iter().enumerate().filter(|(_, it)| it.weight() > 0) {
-            let mut flush = |entries: &mut BytesMut, least: usize| {
-                if entries.len() >= least {
-                    let mut command = BytesMut::new();
-                    put_number(&mut command, self.fields.len() as u64 + ADOPT);
-                    put_number(&mut command, number as u64);
-                    command.put(entries.split());
-                    commands.push(command.freeze());
-                }
-            };
-            let mut entries = BytesMut::new();
-            field.restate(owner, &mut entries, &mut |entries| flush(entries, RESTATED_BYTES));
-            flush(&mut entries, 1);
-        }
-        commands
     }
 }

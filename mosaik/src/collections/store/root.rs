@@ -6,92 +6,12 @@ use std::{
 };
 
 use arc_swap::{ArcSwap, Guard};
-use bytes::BytesMut;
 use tokio::sync::{Notify, watch};
 
 use super::{
-    change_buffer::ChangeBuffer,
-    expiry::ExpiryIndex,
-    field::{self, WorkingField},
-    jobs::WorkCounts,
-    kind::CollectionKind,
-    replay::EntrySink,
-    rows::RowSink,
+    change_buffer::ChangeBuffer, expiry::ExpiryIndex, field::FieldState, kind::CollectionKind,
 };
-use crate::{groups::Index, id::PeerId};
-
-/// A field's state, of whatever kind.
-pub(super) trait FieldState: Send + Sync {
-    fn as_any(&self) -> &dyn Any;
-    fn size(&self) -> usize;
-    /// Returns the number of entries.
-    fn weight(&self) -> usize;
-    fn encode(&self, out: &mut BytesMut);
-    fn encode_in_parts(&self, out: &mut BytesMut, part: &mut dyn FnMut(&mut BytesMut));
-    /// Appends all entries, or those of one owner, for [`CollectionKind::adopt`].
-    fn restate(&self, owner: Option<PeerId>, out: &mut BytesMut, part: EntrySink<'_>);
-
-    fn rows(&self, row: RowSink<'_>);
-    fn lives(&self) -> Option<&ExpiryIndex>;
-    fn jobs(&self) -> Option<WorkCounts>;
-    /// Returns a copy to try commands on. Its changes reach no listener.
-    fn trial(&self) -> Box<dyn WorkingField>;
-}
-
-pub(super) struct TypedFieldState<K: CollectionKind>(pub(super) K::State);
-
-impl<K: CollectionKind> FieldState for TypedFieldState<K> {
-    fn as_any(&self) -> &dyn Any {
-        &self.0
-    }
-
-    fn size(&self) -> usize {
-        K::size(&self.0)
-    }
-
-    fn weight(&self) -> usize {
-        K::len(&self.0)
-    }
-
-    fn encode(&self, out: &mut BytesMut) {
-        K::encode(&self.0, out);
-    }
-
-    fn encode_in_parts(&self, out: &mut BytesMut, part: &mut dyn FnMut(&mut BytesMut)) {
-        K::encode_in_parts(&self.0, out, part);
-    }
-
-    fn restate(&self, owner: Option<PeerId>, out: &mut BytesMut, part: EntrySink<'_>) {
-        match owner {
-            Some(owner) => K::restate_owned(&self.0, owner, out, part),
-            None => K::restate(&self.0, out, part),
-        }
-    }
-
-    fn rows(&self, row: RowSink<'_>) {
-        K::rows(&self.0, row);
-    }
-
-    fn lives(&self) -> Option<&ExpiryIndex> {
-        K::lives(&self.0)
-    }
-
-    fn jobs(&self) -> Option<WorkCounts> {
-        K::jobs(&self.0)
-    }
-
-    fn trial(&self) -> Box<dyn WorkingField> {
-        field::trial::<K>(self.0.clone())
-    }
-}
-
-/// The number of entries by which an old state may exceed the new one and still be dropped inline.
-/// A larger one is slow to drop, so it is dropped on a separate thread.
-const MUCH_MORE: usize = 10_000;
-
-pub(super) fn is_much_more(old: &dyn FieldState, new: &dyn FieldState) -> bool {
-    old.weight() > new.weight() + MUCH_MORE
-}
+use crate::groups::Index;
 
 /// All fields at one version. It does not change.
 pub struct Root {

@@ -10,15 +10,14 @@ use std::{
 use bytes::BytesMut;
 
 use super::{
-    ConflictBackoff, ConflictPause, Store,
+    conflict::{ConflictBackoff, ConflictPause},
+    machine::TRANSACTION,
+    member::Store,
     pending::{PendingCall, StoreCallError, ask},
     transaction::{self, DONE},
     tx::{Abort, Trial, TxCore, TxError},
 };
-use crate::{
-    collections::{store::machine::TRANSACTION, wire::put_number},
-    groups::Reply,
-};
+use crate::{collections::wire::put_number, groups::Reply};
 
 /// A transaction of a replicated struct: a future of what its closure returns.
 ///

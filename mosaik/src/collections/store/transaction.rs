@@ -11,9 +11,8 @@ use std::collections::BTreeSet;
 use bytes::{BufMut, BytesMut};
 
 use super::{
-    field::WorkingField,
+    field::{WorkingField, WorkingFields},
     kind::CommandOrigin,
-    machine::WorkingFields,
     refusal::WriteRefusal,
     replay::{Execution, names_an_element},
 };

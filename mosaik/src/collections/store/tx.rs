@@ -11,9 +11,9 @@ use serde::de::DeserializeOwned;
 use thiserror::Error;
 
 use super::{
-    Store,
     field::WorkingField,
     kind::CommandOrigin,
+    member::Store,
     root::Root,
     transaction::{self, RecordedStep},
 };

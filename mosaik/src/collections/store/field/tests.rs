@@ -4,6 +4,7 @@ use super::*;
 use crate::collections::{
     fuzzing::place,
     map::{MapKind, MapState},
+    store::FieldKind,
     table::op,
     testing::{carry_out, ending, words},
 };

@@ -1,0 +1,96 @@
+//! Lets operators read and write a store, as [rows](super::rows).
+
+use std::sync::Arc;
+
+use bytes::BytesMut;
+use tokio::sync::watch;
+
+use super::{root::PublishedStore, rows::RowInput, spec::FieldSpec};
+use crate::{
+    collections::wire::{put_bytes, put_number},
+    groups::{
+        ChangeCursor, CollectionContent, EncodedField, FieldReport, Index, RowFilter,
+        content::{RowCommand, RowWrite},
+    },
+    id::GroupId,
+    schema::declaration::Declarations,
+};
+
+/// The size from which an entry that does not fit is passed over, in bytes.
+const LARGE_ENTRY: usize = 1024 * 1024;
+
+/// The published state of a store, with the names and kinds of its fields.
+pub(super) struct StoreRows {
+    pub(super) fields: Vec<FieldSpec>,
+    pub(super) published: Arc<PublishedStore>,
+}
+
+impl CollectionContent for StoreRows {
+    fn fields(&self, group: GroupId, declarations: &mut Declarations) -> Vec<FieldReport> {
+        let root = self.published.root();
+        let fields = self.fields.iter().zip(&root.fields).map(|(field, state)| {
+            let columns = (field.kind.columns)().into_iter();
+            FieldReport {
+                name: field.name.to_owned(),
+                kind: (field.kind.name)().into(),
+                len: state.weight() as u64,
+                columns: columns.map(|(it, ty)| declarations.type_report(group, it, &ty)).collect(),
+            }
+        });
+        fields.collect()
+    }
+
+    fn read(&self, filter: &RowFilter, mut bytes: usize) -> (Index, Vec<EncodedField>) {
+        let root = self.published.root();
+        let selected = (0..).zip(&root.fields).filter(|(field, _)| filter.selects_field(*field));
+        let fields = selected.map(|(field, state)| {
+            let (mut cells, mut count) = (BytesMut::new(), 0);
+            state.rows(&mut |row| {
+                if !row.first().is_some_and(|key| filter.selects_key(key)) {
+                    return true;
+                }
+                // Each cell's length takes at most four bytes.
+                let size = row.iter().map(|cell| cell.len() + 4).sum();
+                let left = bytes.checked_sub(size).filter(|_| count < filter.limit);
+                // A large entry does not hide the small ones after it.
+                let Some(left) = left else { return count < filter.limit && size > LARGE_ENTRY };
+                (bytes, count) = (left, count + 1);
+                row.iter().for_each(|cell| put_bytes(&mut cells, cell));
+                filter.key.is_none()
+            });
+            EncodedField { field, len: state.weight() as u64, cells: cells.freeze() }
+        });
+        (root.version(), fields.collect())
+    }
+
+    fn command(&self, write: &RowWrite) -> Result<RowCommand, String> {
+        let field = self.fields.get(write.field as usize).ok_or("there is no such field")?;
+        let mut input = RowInput { is_removal: write.is_removal, cells: write.cells.iter() };
+        let command = (field.kind.command_of_row)(&mut input)?;
+        if input.cells.next().is_some() {
+            return Err("the entry has too many parts".into());
+        }
+        let mut out = BytesMut::new();
+        put_number(&mut out, u64::from(write.field));
+        out.extend_from_slice(&command.encoded);
+        Ok(RowCommand { encoded: out.freeze(), ..command })
+    }
+
+    fn changes_after(&self, version: Index) -> ChangeCursor {
+        let fields = (0..).zip(self.fields.iter().zip(self.published.outlets()));
+        let cursors =
+            fields.map(|(at, (it, outlet))| (it.kind.changes)(outlet.clone(), at, version));
+        let mut cursors: Vec<ChangeCursor> = cursors.collect();
+        Box::new(move |until| {
+            let changes: Vec<_> =
+                cursors.iter_mut().map(|next| next(until)).collect::<Option<_>>()?;
+            let mut changes = changes.concat();
+            changes.sort_by_key(|change| change.version);
+            Some(changes)
+        })
+    }
+
+    fn versions(&self) -> watch::Receiver<Index> {
+        self.published.watch()
+    }
+}

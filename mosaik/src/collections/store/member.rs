@@ -1,0 +1,107 @@
+//! This node's member of a store's group, and the state that its handles share.
+
+use std::{
+    any::Any,
+    fmt,
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
+};
+
+use tokio_util::sync::DropGuard;
+
+use super::root::PublishedStore;
+use crate::{
+    collections::{events::CollectionEvents, when::When},
+    groups::MemberState,
+    id::GroupId,
+    schema::sealed,
+    util::sync::Mutex,
+};
+
+/// A member, shared by all handles of a collection on this node.
+pub(crate) struct Store {
+    pub(super) core: Arc<MemberState>,
+    pub(super) published: Arc<PublishedStore>,
+    pub(super) when: When,
+    /// The number of fields.
+    pub(super) fields: u64,
+    /// This node's start time, by which other members distinguish its restarts.
+    pub(super) life: u64,
+    /// The number of the next job assignment.
+    pub(super) next_turn: AtomicU64,
+    /// True for each field from which this node has requested a job.
+    pub(super) has_taken: Box<[AtomicBool]>,
+    /// The state that the handles of each field share, while one exists.
+    pub(super) shared: Box<[Mutex<Option<Weak<dyn Any + Send + Sync>>>]>,
+    /// The member leaves when it is dropped.
+    pub(super) _leave: DropGuard,
+}
+
+impl Store {
+    pub(crate) fn core(&self) -> &Arc<MemberState> {
+        &self.core
+    }
+
+    pub(crate) fn published(&self) -> &Arc<PublishedStore> {
+        &self.published
+    }
+
+    /// This node's start time, by which other members distinguish its restarts.
+    pub(crate) fn life(&self) -> u64 {
+        self.life
+    }
+
+    /// Returns a job assignment number that is unique on this node.
+    pub(crate) fn next_turn(&self) -> u64 {
+        self.next_turn.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// Returns true the first time for a field.
+    pub(crate) fn is_first_take(&self, field: u32) -> bool {
+        self.has_taken.get(field as usize).is_some_and(|it| !it.swap(true, Ordering::Relaxed))
+    }
+
+    /// Returns the state that all handles of a field share.
+    pub(super) fn shared<S: Default + Send + Sync + 'static>(&self, field: u32) -> Arc<S> {
+        let mut known = self.shared[field as usize].lock();
+        known.as_ref().and_then(|it| it.upgrade()?.downcast().ok()).unwrap_or_else(|| {
+            let shared = Arc::new(S::default());
+            *known = Some(Arc::downgrade(&shared) as _);
+            shared
+        })
+    }
+
+    pub(crate) fn when(&self) -> &When {
+        &self.when
+    }
+
+    pub(crate) fn events(&self) -> CollectionEvents {
+        CollectionEvents::new(self.core.events())
+    }
+
+    /// Runs `run` in the group's trust zone, to encode for or decode from other members.
+    pub(crate) fn within_zone<R>(&self, run: impl FnOnce() -> R) -> R {
+        sealed::within(self.core.config().zone, run)
+    }
+
+    pub(crate) fn id(&self) -> &GroupId {
+        self.core.config().group_id()
+    }
+}
+
+impl AsRef<Arc<MemberState>> for Store {
+    fn as_ref(&self) -> &Arc<MemberState> {
+        &self.core
+    }
+}
+
+impl fmt::Debug for Store {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Store")
+            .field("group", self.id())
+            .field("version", &self.published.look().version())
+            .finish_non_exhaustive()
+    }
+}

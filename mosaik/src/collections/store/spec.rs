@@ -1,0 +1,109 @@
+//! The type-erased description of a field, from which a store is opened.
+
+use std::{
+    any::{Any, TypeId},
+    borrow::Cow,
+    sync::Arc,
+};
+
+use super::{
+    change_buffer::{ChangeBuffer, ChangeLookup},
+    field::{DoubleBufferedField, FieldState, TypedFieldState, WorkingField},
+    kind::CollectionKind,
+    rows::{Columns, RowChange, RowInput},
+};
+use crate::{
+    groups::{ChangeCursor, EncodedChange, Index, content::RowCommand},
+    schema::Schema,
+};
+
+/// A field: its name, if it has one, and its kind.
+#[derive(Clone, Copy)]
+pub(crate) struct FieldSpec {
+    pub(crate) name: &'static str,
+    pub(crate) kind: FieldKind,
+}
+
+impl FieldSpec {
+    pub(super) fn columns(&self) -> impl Iterator<Item = (String, Arc<Schema>)> {
+        (self.kind.columns)().into_iter().map(|(role, schema)| match self.name {
+            "" => (role.to_owned(), schema),
+            name => (format!("{role} of the {} `{name}`", (self.kind.name)()), schema),
+        })
+    }
+}
+
+/// The type-erased kind of a field, used to open a store.
+#[derive(Clone, Copy)]
+pub(crate) struct FieldKind {
+    pub(super) name: fn() -> Cow<'static, str>,
+    pub(super) kind: fn() -> TypeId,
+    pub(super) schemas: fn() -> Vec<Arc<Schema>>,
+    pub(super) columns: fn() -> Columns,
+    pub(super) changes: fn(Arc<dyn Any + Send + Sync>, u32, Index) -> ChangeCursor,
+    pub(super) command_of_row: fn(&mut RowInput<'_>) -> Result<RowCommand, String>,
+    make: fn() -> (Arc<dyn FieldState>, Arc<dyn Any + Send + Sync>),
+    work: fn(Arc<dyn Any + Send + Sync>) -> Box<dyn WorkingField>,
+}
+
+impl FieldKind {
+    pub(crate) const fn of<K: CollectionKind>() -> Self {
+        Self {
+            name: K::name,
+            kind: TypeId::of::<K>,
+            schemas: K::schemas,
+            columns: K::columns,
+            changes: changes_of::<K>,
+            command_of_row: K::command_of_row,
+            make: || {
+                let outlet = Arc::new(ChangeBuffer::<K::Event>::default());
+                (Arc::new(TypedFieldState::<K>(K::State::default())), outlet)
+            },
+            work: |outlet| {
+                let outlet = outlet.downcast::<ChangeBuffer<K::Event>>();
+                let outlet = outlet.expect("it was made of the same kind");
+                Box::new(DoubleBufferedField::<K>::new(outlet))
+            },
+        }
+    }
+
+    /// Creates the initial state and the change buffer.
+    pub(super) fn make(&self) -> (Arc<dyn FieldState>, Arc<dyn Any + Send + Sync>) {
+        (self.make)()
+    }
+
+    pub(super) fn work(&self, outlet: Arc<dyn Any + Send + Sync>) -> Box<dyn WorkingField> {
+        (self.work)(outlet)
+    }
+}
+
+/// Returns a cursor over the changes of one field after a version.
+fn changes_of<K: CollectionKind>(
+    outlet: Arc<dyn Any + Send + Sync>,
+    field: u32,
+    after: Index,
+) -> ChangeCursor {
+    let outlet = outlet.downcast::<ChangeBuffer<K::Event>>().ok();
+    let mut place = outlet.as_ref().and_then(|outlet| outlet.place_after(after));
+    Box::new(move |until| {
+        let (outlet, place) = (outlet.as_ref()?, place.as_mut()?);
+        let mut changes = Vec::new();
+        loop {
+            match outlet.next(place) {
+                ChangeLookup::Event(version, _) if version <= after => {}
+                // Other fields may not have the changes of that version yet.
+                ChangeLookup::Event(version, _) if version > until => {
+                    *place -= 1;
+                    break;
+                }
+                ChangeLookup::Event(Index(version), event) => {
+                    let RowChange { change, cells } = K::row_change(&event);
+                    changes.push(EncodedChange { version, field, change: change.into(), cells });
+                }
+                ChangeLookup::Lagged => return None,
+                ChangeLookup::Nothing => break,
+            }
+        }
+        Some(changes)
+    })
+}
