@@ -71,8 +71,10 @@ pub trait CollectionWriter {
 }
 
 /// The handle by which a defined collection is read.
+#[doc(hidden)]
 pub type ReaderOf<C> = <C as CollectionReader>::Reader;
 /// The handle by which a defined collection is written.
+#[doc(hidden)]
 pub type WriterOf<C> = <C as CollectionWriter>::Writer;
 
 macro_rules! definition {

@@ -12,21 +12,22 @@ macro_rules! handle {
             /// node all handles share one replica. It is opened with [the
             /// defaults](crate::collections::CollectionConfig).
             #[must_use]
-            pub fn writer(network: &crate::network::Network, store_id: impl Into<crate::id::UniqueId>) -> Self {
-                Self::writer_with_config(network, store_id, crate::collections::CollectionConfig::default())
-            }
-
-            /// The same as `writer`.
-            #[must_use]
             pub fn new(network: &crate::network::Network, store_id: impl Into<crate::id::UniqueId>) -> Self {
-                Self::writer(network, store_id)
+                Self::new_with_config(network, store_id, crate::collections::CollectionConfig::default())
             }
 
-            /// Like `writer`, with custom tickets, quorum or timeouts. If a node opens several
+            /// The same as `new`.
+            #[doc(hidden)]
+            #[must_use]
+            pub fn writer(network: &crate::network::Network, store_id: impl Into<crate::id::UniqueId>) -> Self {
+                Self::new(network, store_id)
+            }
+
+            /// Like `new`, with custom tickets, quorum or timeouts. If a node opens several
             /// handles, the options of the first apply, and the others must require the same
             /// tickets and quorum.
             #[must_use]
-            pub fn writer_with_config(
+            pub fn new_with_config(
                 network: &crate::network::Network,
                 store_id: impl Into<crate::id::UniqueId>,
                 config: impl Into<crate::collections::CollectionConfig>,
@@ -34,18 +35,19 @@ macro_rules! handle {
                 Self { port: crate::collections::handle::open(network, store_id.into(), config.into(), false) }
             }
 
-            /// The same as `writer_with_config`.
+            /// The same as `new_with_config`.
+            #[doc(hidden)]
             #[must_use]
-            pub fn new_with_config(
+            pub fn writer_with_config(
                 network: &crate::network::Network,
                 store_id: impl Into<crate::id::UniqueId>,
                 config: impl Into<crate::collections::CollectionConfig>,
             ) -> Self {
-                Self::writer_with_config(network, store_id, config)
+                Self::new_with_config(network, store_id, config)
             }
 
             /// Opens the collection for reading only: this node never votes, and is online only
-            /// while there are writers.
+            /// while there are writers. The handle has `IS_WRITER = false`, and no write methods.
             #[must_use]
             pub fn reader(
                 network: &crate::network::Network,

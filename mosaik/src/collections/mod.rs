@@ -1,12 +1,25 @@
-//! Replicated collections: a map, a vector, a set, a cell, a write-once value and a priority queue,
-//! each shared by all nodes that open it under the same id, and structs of these whose fields
-//! change together (`#[mosaik::replicated]`). Unless it is [on disk](crate::guide::storage), a
-//! collection lives in the memory of its writers. If one of two writers is killed, the other
-//! reports a [`CollectionEvent`], and [writes again](crate::guide::quorums) after 15 s.
+//! Replicated collections, each shared by all nodes that open it under the same id.
+//!
+//! | type | holds |
+//! | --- | --- |
+//! | [`Map`] | values by key |
+//! | [`Vec`] | a sequence, changed at both ends and by index |
+//! | [`Set`] | values without order |
+//! | [`Cell`] | one value, or none |
+//! | [`Once`] | one value, written once |
+//! | [`PriorityQueue`] | values by key, ordered by priority |
+//! | [`WorkQueue`] | jobs, each held by one worker at a time |
+//!
+//! Open one with [`new`](Map::new) to read and write it, or with [`reader`](Map::reader) to read it
+//! only. `#[mosaik::replicated]` makes a struct of collections whose fields change together.
 //!
 //! Each collection has its own consensus group: the writers agree on the order of all writes, and
 //! readers observe it. Reads return this node's replica at once. A write's future resolves when the
-//! write is committed and visible on this node. See the [guide](crate::guide::collections).
+//! write is committed and visible on this node.
+//!
+//! Unless it is [on disk](crate::guide::storage), a collection lives in the memory of its writers.
+//! If one of two writers is killed, the other reports a [`CollectionEvent`], and
+//! [writes again](crate::guide::quorums) after 15 s. See the [guide](crate::guide::collections).
 
 #![allow(clippy::type_complexity, reason = "futures say in full what they resolve to")]
 

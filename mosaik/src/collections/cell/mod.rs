@@ -26,7 +26,7 @@ use super::{handle::handle, store::Port, value::Value, version::Version};
 /// value they have not seen.
 ///
 /// ```
-/// use mosaik::{Network, collections::{Cell, CellReader}};
+/// use mosaik::{Network, collections::Cell};
 ///
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> anyhow::Result<()> {
@@ -37,7 +37,7 @@ use super::{handle::handle, store::Port, value::Value, version::Version};
 ///
 /// // Elsewhere:
 /// # let there = Network::builder("cell-docs").offline().build().await?;
-/// let limit: CellReader<u64> = Cell::<u64>::reader(&there, "limit");
+/// let limit = Cell::<u64>::reader(&there, "limit");
 /// limit.when().reaches(version).await;
 /// assert_eq!(limit.read(), Some(100));
 /// # Ok(())
@@ -48,8 +48,10 @@ pub struct Cell<T: Value, const IS_WRITER: bool = true> {
 }
 
 /// A [`Cell`] that can be written.
+#[doc(hidden)]
 pub type CellWriter<T> = Cell<T, true>;
 /// A [`Cell`] that can only be read.
+#[doc(hidden)]
 pub type CellReader<T> = Cell<T, false>;
 
 handle!([T: Value] Cell [T] of CellKind<T>, CellCommand<T>);
@@ -62,6 +64,7 @@ impl<T: Value, const IS_WRITER: bool> Cell<T, IS_WRITER> {
     }
 
     /// The same as [`Cell::read`].
+    #[doc(hidden)]
     #[must_use]
     pub fn get(&self) -> Option<T> {
         self.read()
@@ -80,6 +83,7 @@ impl<T: Value, const IS_WRITER: bool> Cell<T, IS_WRITER> {
     }
 
     /// The same as [`Cell::is_none`].
+    #[doc(hidden)]
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.is_none()

@@ -42,6 +42,7 @@ impl<T: Value> CellTx<'_, T> {
     }
 
     /// The same as `get`.
+    #[doc(hidden)]
     #[must_use]
     pub fn read(&self) -> Option<T> {
         self.get()
@@ -65,6 +66,7 @@ impl<T: Value> CellTx<'_, T> {
     }
 
     /// The same as `set`.
+    #[doc(hidden)]
     pub fn write(&self, value: T) {
         self.set(value);
     }

@@ -29,9 +29,7 @@ impl<T: Value> Cell<T, true> {
     }
 
     /// The same as [`Cell::write`].
-    ///
-    /// # Errors
-    /// See [`Error`].
+    #[doc(hidden)]
     pub fn set(&self, value: T) -> Writing<Version, T> {
         self.write(value)
     }

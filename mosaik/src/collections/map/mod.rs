@@ -35,7 +35,7 @@ use super::{
 /// arbitrary but the same on all nodes; [`iter_sorted`](Map::iter_sorted) sorts.
 ///
 /// ```
-/// use mosaik::{Network, collections::{Map, MapReader}};
+/// use mosaik::{Network, collections::Map};
 ///
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> anyhow::Result<()> {
@@ -46,7 +46,7 @@ use super::{
 ///
 /// // Elsewhere:
 /// # let there = Network::builder("map-docs").offline().build().await?;
-/// let scores: MapReader<String, u64> = Map::<String, u64>::reader(&there, "scores");
+/// let scores = Map::<String, u64>::reader(&there, "scores");
 /// scores.when().reaches(version).await;
 /// assert_eq!(scores.get(&"alice".into()), Some(100));
 /// # Ok(())
@@ -57,8 +57,10 @@ pub struct Map<K: Key, V: Value, const IS_WRITER: bool = true> {
 }
 
 /// A [`Map`] that can be written.
+#[doc(hidden)]
 pub type MapWriter<K, V> = Map<K, V, true>;
 /// A [`Map`] that can only be read.
+#[doc(hidden)]
 pub type MapReader<K, V> = Map<K, V, false>;
 
 handle!([K: Key, V: Value] Map [K, V] of MapKind<K, V>, MapCommand<K, V>);

@@ -25,7 +25,7 @@ use crate::{groups::GroupFailure, lifecycle::Wait};
 /// split can have its own winner, of which one stays, unless the [quorum](crate::guide::quorums) is strict.
 ///
 /// ```
-/// use mosaik::{Network, collections::{Once, OnceReader}};
+/// use mosaik::{Network, collections::Once};
 ///
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> anyhow::Result<()> {
@@ -37,7 +37,7 @@ use crate::{groups::GroupFailure, lifecycle::Wait};
 ///
 /// // Elsewhere:
 /// # let there = Network::builder("once-docs").offline().build().await?;
-/// let seed: OnceReader<u64> = Once::<u64>::reader(&there, "seed");
+/// let seed = Once::<u64>::reader(&there, "seed");
 /// assert_eq!(seed.await_value().await, 4);
 /// # Ok(())
 /// # }
@@ -47,8 +47,10 @@ pub struct Once<T: Value, const IS_WRITER: bool = true> {
 }
 
 /// A [`Once`] that can be written.
+#[doc(hidden)]
 pub type OnceWriter<T> = Once<T, true>;
 /// A [`Once`] that can only be read.
+#[doc(hidden)]
 pub type OnceReader<T> = Once<T, false>;
 
 handle!([T: Value] Once [T] of OnceKind<T>, OnceCommand<T>);
@@ -61,6 +63,7 @@ impl<T: Value, const IS_WRITER: bool> Once<T, IS_WRITER> {
     }
 
     /// The same as [`Once::read`].
+    #[doc(hidden)]
     #[must_use]
     pub fn get(&self) -> Option<T> {
         self.read()
@@ -79,6 +82,7 @@ impl<T: Value, const IS_WRITER: bool> Once<T, IS_WRITER> {
     }
 
     /// The same as [`Once::is_none`].
+    #[doc(hidden)]
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.is_none()

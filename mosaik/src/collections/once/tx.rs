@@ -16,6 +16,7 @@ impl<T: Value> OnceTx<'_, T> {
     }
 
     /// The same as `get`.
+    #[doc(hidden)]
     #[must_use]
     pub fn read(&self) -> Option<T> {
         self.get()
@@ -39,6 +40,7 @@ impl<T: Value> OnceTx<'_, T> {
     }
 
     /// The same as `set`.
+    #[doc(hidden)]
     pub fn write(&self, value: T) {
         self.set(value);
     }

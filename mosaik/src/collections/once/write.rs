@@ -27,9 +27,7 @@ impl<T: Value> Once<T, true> {
     }
 
     /// The same as [`Once::write`].
-    ///
-    /// # Errors
-    /// See [`Error`].
+    #[doc(hidden)]
     pub fn set(&self, value: T) -> Writing<Version, T> {
         self.write(value)
     }

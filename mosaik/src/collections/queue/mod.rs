@@ -77,15 +77,19 @@ pub struct PriorityQueue<
 }
 
 /// A [`PriorityQueue`] that can be written.
+#[doc(hidden)]
 pub type PriorityQueueWriter<P, K, V, const CAP: u64 = { u64::MAX }> =
     PriorityQueue<P, K, V, CAP, true>;
 /// A [`PriorityQueue`] that can only be read.
+#[doc(hidden)]
 pub type PriorityQueueReader<P, K, V, const CAP: u64 = { u64::MAX }> =
     PriorityQueue<P, K, V, CAP, false>;
 /// A [`PriorityQueue`] without a bound.
+#[doc(hidden)]
 pub type UnboundedPriorityQueue<P, K, V, const IS_WRITER: bool = true> =
     PriorityQueue<P, K, V, { u64::MAX }, IS_WRITER>;
 /// A [`PriorityQueue`] with a bound.
+#[doc(hidden)]
 pub type BoundedPriorityQueue<P, K, V, const CAP: u64, const IS_WRITER: bool = true> =
     PriorityQueue<P, K, V, CAP, IS_WRITER>;
 
@@ -157,17 +161,18 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
         self.port.read(QueueState::max_priority)
     }
 
-    /// The same as [`PriorityQueue::iter_asc`].
-    #[must_use]
-    pub fn iter(&self) -> QueueIter<P, K, V> {
-        self.iter_asc()
-    }
-
     /// Iterates over a snapshot of the entries, lowest priority first and oldest first among
     /// equals. Later writes do not affect it.
     #[must_use]
-    pub fn iter_asc(&self) -> QueueIter<P, K, V> {
+    pub fn iter(&self) -> QueueIter<P, K, V> {
         QueueIter::new(self.port.keep(), false)
+    }
+
+    /// The same as [`PriorityQueue::iter`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn iter_asc(&self) -> QueueIter<P, K, V> {
+        self.iter()
     }
 
     /// Iterates over a snapshot of the entries, highest priority first and oldest first among
@@ -178,7 +183,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
     }
 
     /// Iterates over a snapshot of the entries with these priorities, in the order of
-    /// [`PriorityQueue::iter_asc`]. A range that ends before it begins is empty.
+    /// [`PriorityQueue::iter`]. A range that ends before it begins is empty.
     #[must_use]
     pub fn range(&self, priorities: impl RangeBounds<P>) -> QueueRange<P, K, V> {
         QueueRange::new(self.port.keep(), range::places(&priorities))

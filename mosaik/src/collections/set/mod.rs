@@ -28,7 +28,7 @@ use super::{handle::handle, store::Port, value::Key, version::Version};
 /// is arbitrary but the same on all nodes; [`iter_sorted`](Set::iter_sorted) sorts.
 ///
 /// ```
-/// use mosaik::{Network, collections::{Set, SetReader}};
+/// use mosaik::{Network, collections::Set};
 ///
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> anyhow::Result<()> {
@@ -39,7 +39,7 @@ use super::{handle::handle, store::Port, value::Key, version::Version};
 ///
 /// // Elsewhere:
 /// # let there = Network::builder("set-docs").offline().build().await?;
-/// let banned: SetReader<String> = Set::<String>::reader(&there, "banned");
+/// let banned = Set::<String>::reader(&there, "banned");
 /// banned.when().reaches(version).await;
 /// assert!(banned.contains(&"mallory".into()));
 /// # Ok(())
@@ -50,8 +50,10 @@ pub struct Set<T: Key, const IS_WRITER: bool = true> {
 }
 
 /// A [`Set`] that can be written.
+#[doc(hidden)]
 pub type SetWriter<T> = Set<T, true>;
 /// A [`Set`] that can only be read.
+#[doc(hidden)]
 pub type SetReader<T> = Set<T, false>;
 
 handle!([T: Key] Set [T] of SetKind<T>, SetCommand<T>);

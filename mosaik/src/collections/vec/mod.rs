@@ -30,7 +30,7 @@ use super::{handle::handle, store::Port, value::Value, version::Version};
 /// writers, it may by then refer to a different element.
 ///
 /// ```
-/// use mosaik::{Network, collections::{Vec, VecReader}};
+/// use mosaik::{Network, collections::Vec};
 ///
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> anyhow::Result<()> {
@@ -42,7 +42,7 @@ use super::{handle::handle, store::Port, value::Value, version::Version};
 ///
 /// // Elsewhere:
 /// # let there = Network::builder("vec-docs").offline().build().await?;
-/// let there: VecReader<String> = Vec::<String>::reader(&there, "jobs");
+/// let there = Vec::<String>::reader(&there, "jobs");
 /// there.when().reaches(version).await;
 /// assert_eq!(there.get(1), Some("mop".into()));
 ///
@@ -57,8 +57,10 @@ pub struct Vec<T: Value, const IS_WRITER: bool = true> {
 }
 
 /// A [`Vec`] that can be written.
+#[doc(hidden)]
 pub type VecWriter<T> = Vec<T, true>;
 /// A [`Vec`] that can only be read.
+#[doc(hidden)]
 pub type VecReader<T> = Vec<T, false>;
 
 handle!([T: Value] Vec [T] of VecKind<T>, VecCommand<T>);
@@ -89,6 +91,7 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
     }
 
     /// The same as [`Vec::front`].
+    #[doc(hidden)]
     #[must_use]
     pub fn head(&self) -> Option<T> {
         self.front()
@@ -101,6 +104,7 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
     }
 
     /// The same as [`Vec::back`].
+    #[doc(hidden)]
     #[must_use]
     pub fn last(&self) -> Option<T> {
         self.back()

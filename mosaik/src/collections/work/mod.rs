@@ -59,8 +59,10 @@ pub struct WorkQueue<T: Value, const IS_WRITER: bool = true> {
 }
 
 /// A [`WorkQueue`] that can be written.
+#[doc(hidden)]
 pub type WorkQueueWriter<T> = WorkQueue<T, true>;
 /// A [`WorkQueue`] that can only be read.
+#[doc(hidden)]
 pub type WorkQueueReader<T> = WorkQueue<T, false>;
 
 handle!([T: Value] WorkQueue [T] of WorkKind<T>, WorkCommand<T>);
