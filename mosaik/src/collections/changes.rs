@@ -1,7 +1,6 @@
 //! Changes of a collection as a stream.
 
 use std::{
-    fmt,
     pin::Pin,
     task::{Context, Poll, ready},
 };
@@ -54,10 +53,13 @@ pub trait ChangeSource: CollectionKind {
 ///
 /// To read the current contents and then every later change, take a snapshot with `iter()` and call
 /// `changes_since(iter.version())`.
+#[derive(derive_more::Debug)]
 #[must_use = "streams do nothing unless polled"]
 pub struct Changes<K: ChangeSource> {
+    #[debug("{:?}", listener.port())]
     listener: Listener<K>,
     /// Waits for the next version. Yields false once no more versions can come.
+    #[debug(skip)]
     waiting: ReusableBoxFuture<'static, (bool, watch::Receiver<Index>)>,
 }
 
@@ -101,11 +103,5 @@ impl<K: ChangeSource> Stream for Changes<K> {
                 return Poll::Ready(None);
             }
         }
-    }
-}
-
-impl<K: ChangeSource> fmt::Debug for Changes<K> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Changes").field("of", self.listener.port()).finish_non_exhaustive()
     }
 }

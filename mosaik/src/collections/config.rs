@@ -1,6 +1,6 @@
 //! Options for opening a collection.
 
-use std::{fmt, ops::RangeInclusive, sync::Arc, time::Duration};
+use std::{ops::RangeInclusive, sync::Arc, time::Duration};
 
 use crate::{
     groups::{
@@ -24,8 +24,9 @@ const MEMBER_TIMEOUT: RangeInclusive<Duration> = Duration::from_secs(2)..=Durati
 ///
 /// let config = CollectionConfig::default().with_quorum(Quorum::Strict(3));
 /// ```
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
 #[must_use]
+#[debug("CollectionConfig {{ validators: {validators:?}, quorum: {quorum:?}, .. }}")]
 pub struct CollectionConfig {
     pub(crate) validators: Vec<Arc<dyn TicketValidator>>,
     pub(crate) quorum: Quorum,
@@ -165,15 +166,6 @@ impl CollectionConfig {
     #[expect(deprecated)]
     pub const fn with_sync(self, _: SyncConfig) -> Self {
         self
-    }
-}
-
-impl fmt::Debug for CollectionConfig {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("CollectionConfig")
-            .field("validators", &self.validators)
-            .field("quorum", &self.quorum)
-            .finish_non_exhaustive()
     }
 }
 

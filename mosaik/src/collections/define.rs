@@ -1,6 +1,6 @@
 //! Collection definitions, which are independent of any network.
 
-use std::{fmt, marker::PhantomData};
+use std::marker::PhantomData;
 
 use super::{config::CollectionConfig, handle::Handle};
 use crate::{id::UniqueId, network::Network};
@@ -80,10 +80,13 @@ pub type WriterOf<C> = <C as CollectionWriter>::Writer;
 macro_rules! definition {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
+        #[derive(derive_more::Debug)]
         pub struct $name<C> {
             /// The collection's id.
             pub store_id: UniqueId,
+            #[debug(skip)]
             config: fn() -> CollectionConfig,
+            #[debug(skip)]
             collection: PhantomData<fn() -> C>,
         }
 
@@ -110,11 +113,6 @@ macro_rules! definition {
 
         impl<C> Copy for $name<C> {}
 
-        impl<C> fmt::Debug for $name<C> {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.debug_tuple(stringify!($name)).field(&self.store_id).finish()
-            }
-        }
     };
 }
 

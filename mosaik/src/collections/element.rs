@@ -1,6 +1,6 @@
 //! Stored values: decoded once and kept with their original encoding.
 
-use std::{fmt, sync::Arc};
+use std::sync::Arc;
 
 use bytes::BytesMut;
 
@@ -8,6 +8,8 @@ use super::{slot::StoredEncoding, value::Value, wire::Malformed};
 use crate::schema;
 
 /// A decoded value and its original encoding.
+#[derive(derive_more::Debug)]
+#[debug("element of {} bytes", encoded.len())]
 pub struct Element<T> {
     pub(super) value: T,
     encoded: StoredEncoding,
@@ -79,13 +81,6 @@ impl<T> PartialEq for Element<T> {
 }
 
 impl<T> Eq for Element<T> {}
-
-/// Values need not be `Debug`.
-impl<T> fmt::Debug for Element<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "element of {} bytes", self.encoded.len())
-    }
-}
 
 #[cfg(test)]
 mod tests {

@@ -135,13 +135,9 @@ impl<K, V> TableEvent<K, V> {
 }
 
 /// A reference-counted entry.
+#[derive(derive_more::Debug)]
+#[debug("entry of {} bytes", _0.encoded.len())]
 pub struct SharedTableEntry<K, V>(pub(super) Arc<TableEntry<K, V>>);
-
-impl<K, V> fmt::Debug for SharedTableEntry<K, V> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "entry of {} bytes", self.0.encoded.len())
-    }
-}
 
 impl<K, V> Clone for SharedTableEntry<K, V> {
     fn clone(&self) -> Self {

@@ -1,6 +1,6 @@
 //! Conditions of a collection that can be awaited.
 
-use std::{fmt, sync::Arc};
+use std::sync::Arc;
 
 use tokio::sync::watch;
 
@@ -15,7 +15,8 @@ use crate::{
 ///
 /// Once the collection has ended on this node it is offline for ever, and [`Wait::or_ended`] of
 /// `online`, `updated` and `reaches` fails with the reason.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("When({group:?})")]
 pub struct When {
     core: Arc<MemberState>,
     group: GroupWhen,
@@ -57,11 +58,5 @@ async fn until(version: &mut watch::Receiver<Index>, is_it: impl FnMut(Index) ->
     let mut is_it = is_it;
     if version.wait_for(|now| is_it(*now)).await.is_err() {
         std::future::pending::<()>().await;
-    }
-}
-
-impl fmt::Debug for When {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("When").field(&self.group).finish()
     }
 }

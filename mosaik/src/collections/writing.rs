@@ -1,7 +1,6 @@
 //! The futures of writes, which can be awaited again after a timeout.
 
 use std::{
-    fmt,
     future::poll_fn,
     panic::{RefUnwindSafe, UnwindSafe},
     pin::Pin,
@@ -43,7 +42,9 @@ pub(super) type WriteOutcome<R, T> = (Result<R, Error<T>>, Option<Writing<R, T>>
 ///
 /// # Panics
 /// If it is awaited again after any other outcome.
+#[derive(derive_more::Debug)]
 #[must_use = "the outcome of the write is known only if it is awaited"]
+#[debug("Writing {{ .. }}")]
 pub struct Writing<R, T>(Pin<Box<dyn Future<Output = WriteOutcome<R, T>> + Send + Sync>>);
 
 impl<R: 'static, T: 'static> Writing<R, T> {
@@ -85,12 +86,6 @@ impl<R, T> Future for Writing<R, T> {
 // A panic in a poll leaves no state that another poll could see half changed.
 impl<R, T> UnwindSafe for Writing<R, T> {}
 impl<R, T> RefUnwindSafe for Writing<R, T> {}
-
-impl<R, T> fmt::Debug for Writing<R, T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Writing").finish_non_exhaustive()
-    }
-}
 
 /// Repeats an exchange until it succeeds. `attempt` submits one, and returns the value that it
 /// writes; `first` is one that was submitted already. Like a [`Writing`], the future can be awaited

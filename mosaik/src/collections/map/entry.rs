@@ -1,7 +1,5 @@
 //! Read-modify-write of a map entry.
 
-use std::fmt;
-
 use super::{Map, command::put_exchange};
 use crate::{
     collections::{
@@ -14,8 +12,10 @@ use crate::{
 };
 
 /// A key of a map; see [`Map::entry`].
+#[derive(derive_more::Debug)]
 pub struct MapEntry<'m, K: Key, V: Value> {
     map: &'m Map<K, V, true>,
+    #[debug(skip)]
     key: K,
 }
 
@@ -64,11 +64,5 @@ impl<'m, K: Key, V: Value> MapEntry<'m, K, V> {
             let command = check_sent(&after).and(command);
             (after, map.port.write_if(key.clone(), command, Error::Mismatch))
         })
-    }
-}
-
-impl<K: Key, V: Value> fmt::Debug for MapEntry<'_, K, V> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("MapEntry").field("map", self.map).finish_non_exhaustive()
     }
 }

@@ -1,6 +1,6 @@
 //! Iterators over a map at one version.
 
-use std::{fmt, iter::FusedIterator};
+use std::iter::FusedIterator;
 
 use super::MapState;
 use crate::collections::{
@@ -10,7 +10,9 @@ use crate::collections::{
 };
 
 /// The entries of a map at one version; see [`Map::iter`](super::Map::iter).
+#[derive(derive_more::Debug)]
 pub struct MapIter<K, V> {
+    #[debug(skip)]
     entries: TableIter<K, V>,
     version: Version,
 }
@@ -42,12 +44,6 @@ impl<K: Key, V: Value> Iterator for MapIter<K, V> {
 
 impl<K: Key, V: Value> ExactSizeIterator for MapIter<K, V> {}
 impl<K: Key, V: Value> FusedIterator for MapIter<K, V> {}
-
-impl<K, V> fmt::Debug for MapIter<K, V> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("MapIter").field("version", &self.version).finish_non_exhaustive()
-    }
-}
 
 /// The keys of a map at one version; see [`Map::keys`](super::Map::keys).
 #[derive(Debug)]

@@ -1,6 +1,6 @@
 //! A queue entry and its change events.
 
-use std::{fmt, sync::Arc};
+use std::sync::Arc;
 
 use bytes::{BufMut, BytesMut};
 
@@ -157,13 +157,9 @@ pub(super) fn put_answer<E>(
 }
 
 /// A reference-counted entry.
+#[derive(derive_more::Debug)]
+#[debug("entry of {} bytes", _0.encoded.len())]
 pub struct SharedQueueEntry<P, K, V>(pub(super) Arc<QueueEntry<P, K, V>>);
-
-impl<P, K, V> fmt::Debug for SharedQueueEntry<P, K, V> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "entry of {} bytes", self.0.encoded.len())
-    }
-}
 
 impl<P, K, V> Clone for SharedQueueEntry<P, K, V> {
     fn clone(&self) -> Self {

@@ -1,6 +1,6 @@
 //! Iterators over a queue at one version.
 
-use std::{collections::VecDeque, fmt, iter::FusedIterator, ops::Bound, sync::Arc};
+use std::{collections::VecDeque, iter::FusedIterator, ops::Bound, sync::Arc};
 
 use super::{
     QueueState,
@@ -86,7 +86,9 @@ impl<P: OrderedKey, K: Key, V: Value> QueueCursor<P, K, V> {
 
 /// The entries of a queue at one version; see
 /// [`PriorityQueue::iter`](super::PriorityQueue::iter).
+#[derive(derive_more::Debug)]
 pub struct QueueIter<P, K, V> {
+    #[debug(skip)]
     cursor: QueueCursor<P, K, V>,
     version: Version,
 }
@@ -122,15 +124,11 @@ impl<P: OrderedKey, K: Key, V: Value> Iterator for QueueIter<P, K, V> {
 impl<P: OrderedKey, K: Key, V: Value> ExactSizeIterator for QueueIter<P, K, V> {}
 impl<P: OrderedKey, K: Key, V: Value> FusedIterator for QueueIter<P, K, V> {}
 
-impl<P, K, V> fmt::Debug for QueueIter<P, K, V> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("QueueIter").field("version", &self.version).finish_non_exhaustive()
-    }
-}
-
 /// The entries of a queue in a range of priorities, at one version; see
 /// [`PriorityQueue::range`](super::PriorityQueue::range).
+#[derive(derive_more::Debug)]
 pub struct QueueRange<P, K, V> {
+    #[debug(skip)]
     cursor: Option<QueueCursor<P, K, V>>,
     version: Version,
 }
@@ -164,9 +162,3 @@ impl<P: OrderedKey, K: Key, V: Value> Iterator for QueueRange<P, K, V> {
 }
 
 impl<P: OrderedKey, K: Key, V: Value> FusedIterator for QueueRange<P, K, V> {}
-
-impl<P, K, V> fmt::Debug for QueueRange<P, K, V> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("QueueRange").field("version", &self.version).finish_non_exhaustive()
-    }
-}

@@ -1,12 +1,14 @@
 //! Iterators over a set at one version.
 
-use std::{fmt, iter::FusedIterator};
+use std::iter::FusedIterator;
 
 use super::SetState;
 use crate::collections::{table::TableIter, value::Key, version::Version};
 
 /// The values of a set at one version; see [`Set::iter`](super::Set::iter).
+#[derive(derive_more::Debug)]
 pub struct SetIter<T> {
+    #[debug(skip)]
     entries: TableIter<T, ()>,
     version: Version,
 }
@@ -37,9 +39,3 @@ impl<T: Key> Iterator for SetIter<T> {
 
 impl<T: Key> ExactSizeIterator for SetIter<T> {}
 impl<T: Key> FusedIterator for SetIter<T> {}
-
-impl<T> fmt::Debug for SetIter<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SetIter").field("version", &self.version).finish_non_exhaustive()
-    }
-}

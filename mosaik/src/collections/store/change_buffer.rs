@@ -1,6 +1,6 @@
 //! Buffers the recent changes of a collection for its listeners.
 
-use std::{collections::VecDeque, sync::MutexGuard};
+use std::collections::VecDeque;
 
 use crate::{groups::Index, util::sync::Mutex};
 
@@ -40,14 +40,10 @@ impl<E> Default for ChangeBuffer<E> {
 }
 
 impl<E: Clone> ChangeBuffer<E> {
-    fn lock(&self) -> MutexGuard<'_, ChangeRing<E>> {
-        self.0.lock()
-    }
-
     /// Adds changes, each with its version and its size in memory.
     pub(crate) fn push(&self, events: &mut Vec<(Index, usize, E)>) {
         let mut dropped = Vec::new();
-        let mut ring = self.lock();
+        let mut ring = self.0.lock();
         for event in events.drain(..) {
             ring.bytes += event.1;
             ring.events.push_back(event);
@@ -64,7 +60,7 @@ impl<E: Clone> ChangeBuffer<E> {
 
     /// Clears the buffer because the whole state was replaced at `version`.
     pub(crate) fn reset(&self, version: Index) {
-        let mut ring = self.lock();
+        let mut ring = self.0.lock();
         // Skip one position, so that even a listener that was up to date lags.
         ring.first += ring.events.len() as u64 + 1;
         ring.bytes = 0;
@@ -76,14 +72,14 @@ impl<E: Clone> ChangeBuffer<E> {
 
     /// Returns the position of the first change after `version`, or `None` if some were dropped.
     pub(crate) fn place_after(&self, version: Index) -> Option<u64> {
-        let ring = self.lock();
+        let ring = self.0.lock();
         let before = ring.events.partition_point(|(at, _, _)| *at <= version);
         (version >= ring.since).then_some(ring.first + before as u64)
     }
 
     /// Returns the change at the position `place` and advances that position.
     pub(crate) fn next(&self, place: &mut u64) -> ChangeLookup<E> {
-        let ring = self.lock();
+        let ring = self.0.lock();
         let Some(offset) = place.checked_sub(ring.first) else {
             return ChangeLookup::Lagged;
         };

@@ -2,7 +2,6 @@
 
 use std::{
     any::Any,
-    fmt,
     marker::PhantomData,
     sync::{Arc, OnceLock},
 };
@@ -40,11 +39,14 @@ pub(super) fn encode(
 }
 
 /// A field of a store. Clones share the store.
+#[derive(derive_more::Debug)]
 pub struct Port<K: CollectionKind> {
     store: Arc<Store>,
     field: u32,
+    #[debug(skip)]
     kind: PhantomData<fn() -> K>,
     /// Keeps the state alive that the field's handles share, for kinds that need it.
+    #[debug(skip)]
     shared: Arc<OnceLock<Arc<dyn Any + Send + Sync>>>,
 }
 
@@ -222,12 +224,6 @@ impl Store {
 impl<K: CollectionKind> Clone for Port<K> {
     fn clone(&self) -> Self {
         Self { shared: self.shared.clone(), ..Self::new(self.store.clone(), self.field) }
-    }
-}
-
-impl<K: CollectionKind> fmt::Debug for Port<K> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Port").field("store", &self.store).field("field", &self.field).finish()
     }
 }
 

@@ -1,7 +1,6 @@
 //! The future that submits a transaction and retries it on conflict.
 
 use std::{
-    fmt,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
@@ -52,7 +51,9 @@ use crate::{collections::wire::put_number, groups::Reply};
 ///
 /// # Panics
 /// If it is awaited again after any other outcome.
+#[derive(derive_more::Debug)]
 #[must_use = "a transaction does nothing unless it is awaited"]
+#[debug("Transaction {{ .. }}")]
 pub struct Transaction<R, F> {
     store: Arc<Store>,
     run: F,
@@ -158,9 +159,3 @@ impl<R, F: Fn(&TxCore) -> Result<R, Abort>> Future for Transaction<R, F> {
 
 /// No field is structurally pinned: the inner future is boxed.
 impl<R, F> Unpin for Transaction<R, F> {}
-
-impl<R, F> fmt::Debug for Transaction<R, F> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Transaction").finish_non_exhaustive()
-    }
-}

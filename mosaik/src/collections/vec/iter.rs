@@ -1,6 +1,6 @@
 //! Iterators over a vector at one version.
 
-use std::{fmt, iter::FusedIterator, sync::Arc};
+use std::{iter::FusedIterator, sync::Arc};
 
 use imbl::{shared_ptr::DefaultSharedPtr, vector::ConsumingIter};
 
@@ -8,7 +8,9 @@ use super::VecState;
 use crate::collections::{element::Element, value::Value, version::Version};
 
 /// The elements of a vector at one version; see [`Vec::iter`](super::Vec::iter).
+#[derive(derive_more::Debug)]
 pub struct VecIter<T> {
+    #[debug(skip)]
     elements: ConsumingIter<Arc<Element<T>>, DefaultSharedPtr>,
     version: Version,
 }
@@ -45,9 +47,3 @@ impl<T: Value> DoubleEndedIterator for VecIter<T> {
 
 impl<T: Value> ExactSizeIterator for VecIter<T> {}
 impl<T: Value> FusedIterator for VecIter<T> {}
-
-impl<T> fmt::Debug for VecIter<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("VecIter").field("version", &self.version).finish_non_exhaustive()
-    }
-}

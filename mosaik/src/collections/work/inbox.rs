@@ -9,7 +9,7 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
-    sync::{Arc, MutexGuard},
+    sync::Arc,
     time::Duration,
 };
 
@@ -64,21 +64,13 @@ pub(super) struct JobWaiter<T: Value> {
 }
 
 impl<T: Value> JobInbox<T> {
-    fn lines(&self) -> MutexGuard<'_, BTreeMap<u64, LeaseWaiters<T>>> {
-        self.lines.lock()
-    }
-
-    fn backoff(&self) -> MutexGuard<'_, TakeBackoff> {
-        self.backoff.lock()
-    }
-
     pub(super) fn set_pause(&self, pause: Duration) {
-        *self.backoff() = TakeBackoff { pause, since: None };
+        *self.backoff.lock() = TakeBackoff { pause, since: None };
     }
 
     /// Returns the end of the pause before a request for one of `jobs` waiting jobs, while it lasts.
     pub(super) fn paused_until(&self, jobs: usize) -> Option<Instant> {
-        let mut backoff = self.backoff();
+        let mut backoff = self.backoff.lock();
         if jobs == 0 || backoff.pause.is_zero() {
             backoff.since = None;
             return None;
@@ -89,7 +81,7 @@ impl<T: Value> JobInbox<T> {
 
     /// Updates the waiters for a lease duration, and removes their record once it is empty.
     fn change<R>(&self, lease: u64, change: impl FnOnce(&mut LeaseWaiters<T>) -> R) -> R {
-        let mut lines = self.lines();
+        let mut lines = self.lines.lock();
         let line = lines.entry(lease).or_default();
         let done = change(line);
         if line.waiting == 0 && line.asked == 0 && line.come.is_empty() {
@@ -100,7 +92,7 @@ impl<T: Value> JobInbox<T> {
 
     /// Returns the number of job requests that await a response.
     pub(super) fn requests(&self) -> usize {
-        self.lines().values().map(|line| line.asked).sum()
+        self.lines.lock().values().map(|line| line.asked).sum()
     }
 
     pub(super) fn wait(self: &Arc<Self>, lease: u64) -> JobWaiter<T> {

@@ -1,6 +1,6 @@
 //! A job held by a worker.
 
-use std::{fmt, ops::Deref, sync::Arc, thread, time::Duration};
+use std::{ops::Deref, sync::Arc, thread, time::Duration};
 
 use futures::future::join_all;
 use tokio::time::timeout;
@@ -30,7 +30,9 @@ const GRACE: Duration = Duration::from_millis(20);
 ///
 /// Dropping it gives the job back, as soon as the group is reachable. That counts as an attempt,
 /// unless the node is shutting down or starts to within 20 ms. It keeps the queue open.
+#[derive(derive_more::Debug)]
 #[must_use = "a job that is dropped is given back"]
+#[debug("Job {{ id: {id}, attempt: {attempt}, .. }}")]
 pub struct Job<T: Value> {
     value: T,
     id: u64,
@@ -241,14 +243,5 @@ impl<T: Value> Drop for Job<T> {
             insist(store, if is_attempt { give_back } else { put_back }).await;
             drop(work);
         });
-    }
-}
-
-impl<T: Value> fmt::Debug for Job<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Job")
-            .field("id", &self.id)
-            .field("attempt", &self.attempt)
-            .finish_non_exhaustive()
     }
 }

@@ -52,8 +52,7 @@ impl SendTimeCheck {
         let Some(difference) = ShapeChecker::examine(value, self.schema.parts()) else {
             return Ok(());
         };
-        let known = || self.differences.lock();
-        let before = known().get(&difference).copied();
+        let before = self.differences.lock().get(&difference).copied();
         let is_harmless = before.unwrap_or_else(|| {
             // This runs the type's own code, which may panic on mutated values.
             let journey = AssertUnwindSafe(|| comes_back(value));
@@ -61,7 +60,7 @@ impl SendTimeCheck {
             if !is_harmless {
                 tracing::error!("refusing to send values that would decode wrongly: {difference}");
             }
-            let mut known = known();
+            let mut known = self.differences.lock();
             if known.len() < MAX_DIFFERENCES {
                 known.insert(difference.clone(), is_harmless);
             }
