@@ -45,7 +45,7 @@ pub trait ChangeSource: CollectionKind {
     type Change: Send + 'static;
 
     /// Converts an event into a change.
-    fn show(event: Self::Event) -> Self::Change;
+    fn to_change(event: Self::Event) -> Self::Change;
 }
 
 /// A stream of a collection's changes, in commit order. A slow listener blocks nothing: it misses
@@ -90,7 +90,7 @@ impl<K: ChangeSource> Stream for Changes<K> {
         loop {
             match self.listener.next() {
                 Some(Ok((version, event))) => {
-                    let change = K::show(event);
+                    let change = K::to_change(event);
                     return Poll::Ready(Some(Ok(Change { version: Version(version), change })));
                 }
                 Some(Err(version)) => return Poll::Ready(Some(Err(Lagged { version }))),

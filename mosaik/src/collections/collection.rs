@@ -99,16 +99,16 @@ impl Replicated {
         Snapshot(self.0.published().root())
     }
 
-    /// Watches a value that `look` derives from a snapshot of all fields. Yields it now and
+    /// Watches a value that `project` derives from a snapshot of all fields. Yields it now and
     /// whenever it changes.
     pub fn watch<T: Clone + PartialEq + Send + 'static>(
         &self,
-        look: impl Fn(&Snapshot) -> T + Send + 'static,
+        project: impl Fn(&Snapshot) -> T + Send + 'static,
     ) -> Watching<T> {
         let (changes, ended) =
             (changes(self.0.published().watch()), self.0.core().tasks().token().clone());
         let published = self.0.published().clone();
-        Watching::new(move || look(&Snapshot(published.root())), changes, ended)
+        Watching::new(move || project(&Snapshot(published.root())), changes, ended)
     }
 
     /// A transaction that runs once it is awaited.
@@ -152,7 +152,7 @@ impl Replicated {
     /// Returns the version that local reads currently see.
     #[must_use]
     pub fn version(&self) -> Version {
-        Version(self.0.published().look().version())
+        Version(self.0.published().load().version())
     }
 
     /// Returns the id of the consensus group.

@@ -5,7 +5,7 @@ use bytes::BytesMut;
 use crate::schema::EncodeError;
 
 /// Opcode flag that requests the previous value in the response.
-pub(super) const ANSWER: u8 = 0x80;
+pub(super) const RETURN_PREVIOUS: u8 = 0x80;
 
 /// A write as a value. It can be stored, sent to a writer node, and executed atomically with other
 /// commands.

@@ -58,7 +58,7 @@ pub(super) fn take<T: Value>(encoded: &[u8]) -> Result<T, Malformed> {
 }
 
 /// Appends an element in postcard's `Option` encoding.
-pub(super) fn tell<T>(out: &mut BytesMut, element: Option<&Arc<Element<T>>>) {
+pub(super) fn put_element<T>(out: &mut BytesMut, element: Option<&Arc<Element<T>>>) {
     match element {
         None => out.extend_from_slice(&[0]),
         Some(element) => {
@@ -69,7 +69,7 @@ pub(super) fn tell<T>(out: &mut BytesMut, element: Option<&Arc<Element<T>>>) {
 }
 
 /// Appends a boolean.
-pub(super) fn tell_flag(out: &mut BytesMut, flag: bool) {
+pub(super) fn put_flag(out: &mut BytesMut, flag: bool) {
     out.extend_from_slice(&[u8::from(flag)]);
 }
 
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_value_is_refused() {
+    fn invalid_encodings_are_refused() {
         assert!(Element::<u64>::decode(&[1, 2]).is_err(), "bytes are left");
         assert!(Element::<u64>::decode(&[]).is_err());
         assert!(Element::<bool>::decode(&[2]).is_err());

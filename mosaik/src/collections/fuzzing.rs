@@ -54,7 +54,7 @@ impl Tree {
 }
 
 /// Returns the log metadata used for every fuzzed command.
-pub(super) fn place() -> CommandOrigin {
+pub(super) fn origin() -> CommandOrigin {
     // Cached, because deriving the key takes longer than the code under test.
     static CALLER: OnceLock<PeerId> = OnceLock::new();
     let caller = *CALLER.get_or_init(|| iroh::SecretKey::from_bytes(&[7; 32]).public());
@@ -72,13 +72,17 @@ fn encoded<K: CollectionKind>(state: &K::State) -> BytesMut {
 /// Applies a command, and checks that a malformed one causes no change, response or event.
 fn step<K: CollectionKind>(state: &mut K::State, command: &[u8]) -> bool {
     let before = encoded::<K>(state);
-    let (mut answer, mut told) = (BytesMut::new(), 0);
-    let events = &mut |event| told += K::event_bytes(&event).max(1);
-    let step =
-        CommandContext { input: CommandReader(command), at: &place(), answer: &mut answer, events };
+    let (mut response, mut event_bytes) = (BytesMut::new(), 0);
+    let events = &mut |event| event_bytes += K::event_bytes(&event).max(1);
+    let step = CommandContext {
+        input: CommandReader(command),
+        at: &origin(),
+        response: &mut response,
+        events,
+    };
     let done = K::step(state, step);
     if let Err(Malformed) = done {
-        assert_eq!((told, answer.len()), (0, 0), "nothing was said");
+        assert_eq!((event_bytes, response.len()), (0, 0), "nothing was said");
         assert_eq!(encoded::<K>(state), before, "nothing has changed");
     }
     done.is_ok()
@@ -90,7 +94,7 @@ fn compare<K: CommandSamples>(mut state: K::State) {
     K::end(&mut state, &ExpiryTrigger::Until(u64::MAX - 1), &mut |_| {});
     K::end(&mut copy, &ExpiryTrigger::Until(u64::MAX - 1), &mut |_| {});
     assert_eq!(encoded::<K>(&copy), encoded::<K>(&state), "both end the same entries");
-    assert_eq!((K::len(&copy), K::lives(&copy)), (K::len(&state), K::lives(&state)));
+    assert_eq!((K::len(&copy), K::expiries(&copy)), (K::len(&state), K::expiries(&state)));
 }
 
 fn take_command<K: CommandSamples>(bytes: &[u8]) -> bool {

@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::{
     error::Error,
     store::{CollectionKind, FieldTx, Port},
-    table::{op, renewal, there},
+    table::{op, present_response, renewal},
     version::Version,
     wire::{put_bytes, put_value},
     writing::{Writing, update},
@@ -45,8 +45,8 @@ fn attempt<K: CollectionKind, T: Clone + Send + Sync + 'static>(
     value_of: ValueOf<K::State>,
 ) -> (bool, Writing<Version, T>) {
     let value = port.read(|state| value_of(state, key));
-    let (command, answer) = match &value {
-        Some(value) => (renewal(key, value, ttl), there(value)),
+    let (command, response) = match &value {
+        Some(value) => (renewal(key, value, ttl), present_response(value)),
         None => {
             let mut get = BytesMut::new();
             get.put_u8(op::GET);
@@ -54,17 +54,17 @@ fn attempt<K: CollectionKind, T: Clone + Send + Sync + 'static>(
             (get, vec![0])
         }
     };
-    (value.is_some(), port.execute_if(returned, command, &answer))
+    (value.is_some(), port.execute_if(returned, command, &response))
 }
 
 /// Renews an entry within a transaction and returns whether it exists.
 pub(super) fn renew_in<T: Serialize>(field: &FieldTx<'_>, key: &T, ttl: Duration) -> bool {
     let mut encoded = BytesMut::new();
-    let answer = field.look_at_bytes(op::GET, |out| {
+    let response = field.query_encoded(op::GET, |out| {
         put_value(out, key)?;
         schema::encode_canonical_into(key, &mut encoded)
     });
-    let Some((1, value)) = answer.split_first() else { return false };
+    let Some((1, value)) = response.split_first() else { return false };
     field.repeat(&renewal(&encoded, value, ttl));
     true
 }

@@ -7,8 +7,8 @@ use bytes::BytesMut;
 use super::value::Key;
 use crate::schema::{self, sealed};
 
-/// Calls `look` with the encoding of `key`. Returns `None` if the key cannot be encoded.
-pub(super) fn with_encoded<K: Key, R>(key: &K, look: impl FnOnce(&[u8]) -> R) -> Option<R> {
+/// Calls `read` with the encoding of `key`. Returns `None` if the key cannot be encoded.
+pub(super) fn with_encoded<K: Key, R>(key: &K, read: impl FnOnce(&[u8]) -> R) -> Option<R> {
     // Most keys are short, so the buffer is kept for reuse.
     thread_local! {
         static SCRATCH: RefCell<BytesMut> = RefCell::default();
@@ -18,10 +18,10 @@ pub(super) fn with_encoded<K: Key, R>(key: &K, look: impl FnOnce(&[u8]) -> R) ->
         let Ok(mut scratch) = scratch.try_borrow_mut() else {
             let mut encoded = BytesMut::new();
             sealed::locally(|| schema::encode_canonical_into(key, &mut encoded)).ok()?;
-            return Some(look(&encoded));
+            return Some(read(&encoded));
         };
         scratch.clear();
         sealed::locally(|| schema::encode_canonical_into(key, &mut scratch)).ok()?;
-        Some(look(&scratch))
+        Some(read(&scratch))
     })
 }

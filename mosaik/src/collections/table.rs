@@ -46,7 +46,7 @@ pub(super) mod op {
         "insert_while_member",
     ];
     /// Opcode flag that requests the previous value in the response.
-    pub(in crate::collections) use crate::collections::command::ANSWER;
+    pub(in crate::collections) use crate::collections::command::RETURN_PREVIOUS;
 }
 
 /// Converts a time to live to microseconds, its unit on the wire.
@@ -58,10 +58,10 @@ pub(super) fn micros(ttl: Duration) -> u64 {
 ///
 /// The command includes the value, because members on older releases would not know an opcode
 /// without it. They see an insertion. It is sent only as a transaction step that expects the
-/// response [`there`], so nothing but the entry's expiry changes.
+/// response [`present_response`], so nothing but the entry's expiry changes.
 pub(super) fn renewal(key: &[u8], value: &[u8], ttl: Duration) -> BytesMut {
     let mut command = BytesMut::with_capacity(key.len() + value.len() + 24);
-    command.put_u8(op::INSERT_FOR | op::ANSWER);
+    command.put_u8(op::INSERT_FOR | op::RETURN_PREVIOUS);
     put_bytes(&mut command, key);
     put_bytes(&mut command, value);
     put_number(&mut command, micros(ttl));
@@ -69,7 +69,7 @@ pub(super) fn renewal(key: &[u8], value: &[u8], ttl: Duration) -> BytesMut {
 }
 
 /// Returns the response for a key that has this value, in postcard's `Option` encoding.
-pub(super) fn there(value: &[u8]) -> Vec<u8> {
+pub(super) fn present_response(value: &[u8]) -> Vec<u8> {
     [&[1], value].concat()
 }
 
@@ -81,7 +81,7 @@ pub(super) struct TableEntry<K, V> {
     key_len: u32,
     /// The key, then the value.
     encoded: StoredEncoding,
-    life: Option<Box<EntryExpiry>>,
+    expiry: Option<Box<EntryExpiry>>,
 }
 
 impl<K, V> TableEntry<K, V> {
@@ -89,8 +89,8 @@ impl<K, V> TableEntry<K, V> {
         self.encoded.get(self.key_len as usize..).unwrap_or_default()
     }
 
-    fn life(&self) -> Option<EntryExpiry> {
-        self.life.as_deref().copied()
+    fn expiry(&self) -> Option<EntryExpiry> {
+        self.expiry.as_deref().copied()
     }
 
     /// Returns the approximate memory use in bytes.
@@ -175,18 +175,18 @@ pub(super) struct EntryTable<K, V> {
     entries: OrdSet<HashedEntry<TableEntry<K, V>>>,
     /// The total encoded length of the entries, in bytes.
     bytes: usize,
-    lives: ExpiryIndex,
+    expiries: ExpiryIndex,
 }
 
 impl<K, V> Clone for EntryTable<K, V> {
     fn clone(&self) -> Self {
-        Self { entries: self.entries.clone(), bytes: self.bytes, lives: self.lives.clone() }
+        Self { entries: self.entries.clone(), bytes: self.bytes, expiries: self.expiries.clone() }
     }
 }
 
 impl<K, V> Default for EntryTable<K, V> {
     fn default() -> Self {
-        Self { entries: OrdSet::new(), bytes: 0, lives: ExpiryIndex::default() }
+        Self { entries: OrdSet::new(), bytes: 0, expiries: ExpiryIndex::default() }
     }
 }
 
@@ -255,14 +255,14 @@ impl<K: Key, V: Value> EntryTable<K, V> {
     /// Inserts an entry and returns the one it replaces.
     fn set(&mut self, entry: Arc<TableEntry<K, V>>) -> Option<Arc<TableEntry<K, V>>> {
         self.bytes += entry.encoded.len();
-        if let Some(life) = entry.life() {
-            self.lives.add(life, entry.key_bytes());
+        if let Some(expiry) = entry.expiry() {
+            self.expiries.add(expiry, entry.key_bytes());
         }
         let before = self.entries.insert(HashedEntry::new(entry.clone())).map(|before| before.slot);
         if let Some(before) = &before {
             self.bytes -= before.encoded.len();
-            if let Some(life) = before.life().filter(|life| Some(*life) != entry.life()) {
-                self.lives.remove(life, before.key_bytes());
+            if let Some(expiry) = before.expiry().filter(|expiry| Some(*expiry) != entry.expiry()) {
+                self.expiries.remove(expiry, before.key_bytes());
             }
         }
         before
@@ -278,8 +278,8 @@ impl<K: Key, V: Value> EntryTable<K, V> {
     fn unset(&mut self, key: &[u8]) -> Option<Arc<TableEntry<K, V>>> {
         let HashedEntry { slot, .. } = self.entries.remove(&Probe::new(key) as &dyn Keyed)?;
         self.bytes -= slot.encoded.len();
-        if let Some(life) = slot.life() {
-            self.lives.remove(life, key);
+        if let Some(expiry) = slot.expiry() {
+            self.expiries.remove(expiry, key);
         }
         Some(slot)
     }
@@ -298,13 +298,13 @@ impl<K: Key, V: Value> EntryTable<K, V> {
         &mut self,
         step: CommandContext<'_, TableEvent<K, V>>,
     ) -> Result<(), Malformed> {
-        let CommandContext { mut input, at, answer, events } = step;
+        let CommandContext { mut input, at, response, events } = step;
         let op = input.byte()?;
-        let answers = op & op::ANSWER != 0;
-        match op & !op::ANSWER {
+        let returns_previous = op & op::RETURN_PREVIOUS != 0;
+        match op & !op::RETURN_PREVIOUS {
             op @ (op::INSERT | op::INSERT_FOR | op::INSERT_WHILE_MEMBER) => {
                 let (key, value) = (input.bytes()?, input.bytes()?);
-                let life = match op {
+                let expiry = match op {
                     op::INSERT_FOR => {
                         Some(EntryExpiry::Until(at.time_us.saturating_add(input.number()?)))
                     }
@@ -314,11 +314,11 @@ impl<K: Key, V: Value> EntryTable<K, V> {
                     _ => None,
                 };
                 input.finish()?;
-                let entry = entry(key, value, life)?;
-                if answers {
-                    self.tell(answer, key);
+                let entry = entry(key, value, expiry)?;
+                if returns_previous {
+                    self.put_value_of(response, key);
                 }
-                match op == op::INSERT_FOR && answers {
+                match op == op::INSERT_FOR && returns_previous {
                     true => self.renew(entry, events),
                     false => self.put(entry, events),
                 }
@@ -333,8 +333,8 @@ impl<K: Key, V: Value> EntryTable<K, V> {
             op::REMOVE => {
                 let key = input.bytes()?;
                 input.finish()?;
-                if answers {
-                    self.tell(answer, key);
+                if returns_previous {
+                    self.put_value_of(response, key);
                 }
                 self.take(key, events);
             }
@@ -365,19 +365,19 @@ impl<K: Key, V: Value> EntryTable<K, V> {
                         None => self.take(key, events),
                     }
                 }
-                answer.extend_from_slice(&[u8::from(is_equal)]);
+                response.extend_from_slice(&[u8::from(is_equal)]);
             }
             op::GET => {
-                self.tell(answer, input.bytes()?);
+                self.put_value_of(response, input.bytes()?);
             }
             op::CONTAINS => {
                 let found = self.find(input.bytes()?).is_some();
-                answer.extend_from_slice(&[u8::from(found)]);
+                response.extend_from_slice(&[u8::from(found)]);
             }
-            op::LEN => put_number(answer, self.len() as u64),
+            op::LEN => put_number(response, self.len() as u64),
             op::ALL => self.iter().for_each(|entry| {
-                put_bytes(answer, entry.key_bytes());
-                put_bytes(answer, entry.value_bytes());
+                put_bytes(response, entry.key_bytes());
+                put_bytes(response, entry.value_bytes());
             }),
             _ => return Err(Malformed),
         }
@@ -385,22 +385,26 @@ impl<K: Key, V: Value> EntryTable<K, V> {
     }
 
     /// Appends the value of `key` to the response, in postcard's `Option` encoding.
-    fn tell(&self, answer: &mut BytesMut, key: &[u8]) {
+    fn put_value_of(&self, response: &mut BytesMut, key: &[u8]) {
         match self.find(key) {
-            None => answer.extend_from_slice(&[0]),
+            None => response.extend_from_slice(&[0]),
             Some(entry) => {
-                answer.extend_from_slice(&[1]);
-                answer.extend_from_slice(entry.value_bytes());
+                response.extend_from_slice(&[1]);
+                response.extend_from_slice(entry.value_bytes());
             }
         }
     }
 
-    pub(super) fn lives(&self) -> &ExpiryIndex {
-        &self.lives
+    pub(super) fn expiries(&self) -> &ExpiryIndex {
+        &self.expiries
     }
 
-    pub(super) fn end(&mut self, ending: &ExpiryTrigger, events: &mut dyn FnMut(TableEvent<K, V>)) {
-        for key in self.lives.ending(ending) {
+    pub(super) fn end(
+        &mut self,
+        trigger: &ExpiryTrigger,
+        events: &mut dyn FnMut(TableEvent<K, V>),
+    ) {
+        for key in self.expiries.expired_keys(trigger) {
             self.take(&key, events);
         }
     }
@@ -439,17 +443,17 @@ impl<K: Key, V: Value> IntoIterator for EntryTable<K, V> {
 fn entry<K: Key, V: Value>(
     key: &[u8],
     value: &[u8],
-    life: Option<EntryExpiry>,
+    expiry: Option<EntryExpiry>,
 ) -> Result<TableEntry<K, V>, Malformed> {
     let decoded = (element::take(key)?, element::take(value)?);
-    keep(decoded, (key, value), life)
+    keep(decoded, (key, value), expiry)
 }
 
 /// Builds an entry from a decoded key and value and their encodings.
 fn keep<K, V>(
     decoded: (K, V),
     (key, value): (&[u8], &[u8]),
-    life: Option<EntryExpiry>,
+    expiry: Option<EntryExpiry>,
 ) -> Result<TableEntry<K, V>, Malformed> {
     let mut encoded = StoredEncoding::with_capacity(key.len() + value.len());
     encoded.extend_from_slice(key);
@@ -460,7 +464,7 @@ fn keep<K, V>(
         hash: super::slot::hash(key),
         key_len: u32::try_from(key.len()).map_err(|_| Malformed)?,
         encoded,
-        life: life.map(Box::new),
+        expiry: expiry.map(Box::new),
     })
 }
 

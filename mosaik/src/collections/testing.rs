@@ -6,33 +6,34 @@ mod replica;
 use bytes::BytesMut;
 
 pub(super) use self::{
-    expiry::{EntryLifetime, ExpiryModel, ending},
+    expiry::{EntryLifetime, ExpiryModel, trigger},
     replica::CollectionReplica,
 };
 pub(super) use super::raw_command::{RawCommand, words};
 use super::{
-    fuzzing::place,
+    fuzzing::origin,
     store::{CollectionKind, CommandContext, CommandOrigin},
     wire::{CommandReader, Malformed},
 };
 
 /// Applies a command and returns its response and events.
-pub(super) fn carry_out<K: CollectionKind>(
+pub(super) fn apply_command<K: CollectionKind>(
     state: &mut K::State,
     command: &[u8],
 ) -> Result<(BytesMut, Vec<K::Event>), Malformed> {
-    let at = CommandOrigin { index: 1, time_us: 1_000_000, ..place() };
-    let mut answer = BytesMut::new();
-    let mut told = Vec::new();
-    let mut events = |event| told.push(event);
+    let at = CommandOrigin { index: 1, time_us: 1_000_000, ..origin() };
+    let mut response = BytesMut::new();
+    let mut emitted = Vec::new();
+    let mut events = |event| emitted.push(event);
     let step = CommandContext {
         input: CommandReader(command),
         at: &at,
-        answer: &mut answer,
+        response: &mut response,
         events: &mut events,
     };
     let done = K::step(state, step);
-    done.inspect_err(|_| assert!(told.is_empty() && answer.is_empty())).map(|()| (answer, told))
+    done.inspect_err(|_| assert!(emitted.is_empty() && response.is_empty()))
+        .map(|()| (response, emitted))
 }
 
 /// Returns the snapshot encoding of a state and checks its declared size.

@@ -121,7 +121,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_was_written_is_read(
+        fn values_round_trip(
             number: u64,
             bytes: Vec<u8>,
             value in proptest::option::of(proptest::collection::vec(any::<u64>(), 0..60)),
@@ -139,7 +139,7 @@ mod tests {
         }
 
         #[test]
-        fn other_bytes_do_no_harm(bytes: Vec<u8>) {
+        fn malformed_commands_change_nothing(bytes: Vec<u8>) {
             let mut input = CommandReader(&bytes);
             while input.bytes().is_ok() && !input.is_empty() {}
             let _ = (input.number(), input.option());
@@ -147,9 +147,9 @@ mod tests {
     }
 
     #[test]
-    fn values_of_any_length_are_put_where_there_is_room() {
+    fn put_value_does_not_reallocate() {
         let mut out = BytesMut::with_capacity(200_000);
-        let (place, mut expected) = (out.as_ptr(), BytesMut::new());
+        let (address, mut expected) = (out.as_ptr(), BytesMut::new());
         for len in [0, 1, 125, 126, 127, 128, 16_381, 16_382, 16_383, 100_000] {
             let value = vec![len as u8; len];
             put_value(&mut out, &value).unwrap();
@@ -157,11 +157,11 @@ mod tests {
         }
         assert_eq!(out, expected);
         // Reallocating for each value would copy all the values before it.
-        assert_eq!(out.as_ptr(), place);
+        assert_eq!(out.as_ptr(), address);
     }
 
     #[test]
-    fn other_forms_of_numbers_are_refused() {
+    fn padded_and_truncated_varints_are_refused() {
         for bytes in [&[0x80, 0][..], &[0x80], &[0xff; 10]] {
             assert_eq!(CommandReader(bytes).number(), Err(Malformed), "{bytes:x?}");
         }

@@ -41,8 +41,12 @@ pub struct TypeReport {
 }
 
 impl TypeReport {
-    /// Describes the first difference between two lists of types. `place` says where the second is.
-    pub(crate) fn first_difference(ours: &[Self], theirs: &[Self], place: &str) -> Option<String> {
+    /// Describes the first difference between two lists of types. `location` says where the second is.
+    pub(crate) fn first_difference(
+        ours: &[Self],
+        theirs: &[Self],
+        location: &str,
+    ) -> Option<String> {
         let differs = |at: &usize| {
             let [ours, theirs] =
                 [ours, theirs].map(|it| it.get(*at).map(|it| (&it.role, it.fingerprint)));
@@ -54,10 +58,10 @@ impl TypeReport {
                 let schemas = ours.schema.as_ref().zip(theirs.schema.as_ref());
                 match schemas.and_then(|(ours, theirs)| ours.difference(theirs)) {
                     Some(it) => format!(
-                        "in the {}, {} is {} here and {} {place}",
+                        "in the {}, {} is {} here and {} {location}",
                         ours.role, it.path, it.left, it.right
                     ),
-                    None => format!("the {} has another type {place}", ours.role),
+                    None => format!("the {} has another type {location}", ours.role),
                 }
             }
             (ours, theirs) => {

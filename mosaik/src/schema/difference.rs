@@ -105,7 +105,7 @@ impl SchemaComparison<'_> {
                 .or_else(|| self.within("value", |walk| walk.shapes(x, y))),
             (Shape::Tuple(a), Shape::Tuple(b)) => self.tuples(a, b),
             (a, b) if a == b => None,
-            (a, b) => self.differ(in_words(a, self.left), in_words(b, self.right)),
+            (a, b) => self.differ(describe(a, self.left), describe(b, self.right)),
         }
     }
 
@@ -142,15 +142,15 @@ impl SchemaComparison<'_> {
                     }
                 }
                 (Some(a), Some(b)) => {
-                    let place = |field: &Field| format!("`{}` as field {i}", field.name);
-                    return self.differ(place(a), place(b));
+                    let describe_field = |field: &Field| format!("`{}` as field {i}", field.name);
+                    return self.differ(describe_field(a), describe_field(b));
                 }
                 (Some(field), None) => {
-                    let shape = in_words(&field.shape, self.left);
+                    let shape = describe(&field.shape, self.left);
                     return self.within(&field.name, |walk| walk.differ(shape, "no field"));
                 }
                 (None, Some(field)) => {
-                    let shape = in_words(&field.shape, self.right);
+                    let shape = describe(&field.shape, self.right);
                     return self.within(&field.name, |walk| walk.differ("no field", shape));
                 }
                 (None, None) => {}
@@ -212,7 +212,7 @@ fn variant_kind(content: &VariantContent) -> &'static str {
     }
 }
 
-fn in_words(shape: &Shape, parts: &Parts) -> String {
+fn describe(shape: &Shape, parts: &Parts) -> String {
     match shape {
         Shape::Unknown => "unknown".into(),
         Shape::Dynamic => "self-describing".into(),
@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn what_differs_too_deep_does_not_overflow_the_stack() {
+    fn deep_differences_do_not_overflow_the_stack() {
         let ours = schema_of::<Chain>();
         assert_eq!(difference(&chain(1_000_000), ours.parts()), None);
         let found = difference(&chain(20), ours.parts()).expect("they differ");

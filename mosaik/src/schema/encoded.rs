@@ -1,4 +1,4 @@
-//! A datum inside a serde type.
+//! An item inside a serde type.
 
 use std::{
     fmt,
@@ -9,9 +9,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 
 use super::{Datum, decode::one_level_deeper};
 
-/// Carries a [`Datum`] inside a serde type as an opaque byte string, in the datum's own encoding.
+/// Carries a [`Datum`] inside a serde type as an opaque byte string, in the item's own encoding.
 ///
-/// It lets a hand-written datum without serde support be a field of a serde type. It counts as one
+/// It lets a hand-written item type without serde support be a field of a serde type. It counts as one
 /// level of nesting when decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Encoded<T>(pub T);

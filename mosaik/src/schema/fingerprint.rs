@@ -50,7 +50,7 @@ pub(super) fn of(parts: &Parts) -> Fingerprint {
 /// its number, so a type is renumbered a logarithmic number of times, even in a schema that a peer
 /// crafted to be slow.
 fn classes(parts: &Parts) -> Vec<u32> {
-    let (mut classes, mentions) = at_first_sight(parts);
+    let (mut classes, mentions) = initial_classes(parts);
     let mut mentioned_by = vec![BTreeSet::new(); classes.len()];
     let mut members =
         vec![BTreeSet::new(); classes.iter().max().map_or(0, |max| *max as usize + 1)];
@@ -74,7 +74,7 @@ fn classes(parts: &Parts) -> Vec<u32> {
             }
         }
         for (class, groups) in groups {
-            for part in leaving(&members[class as usize], groups.into_values().collect()) {
+            for part in split_off_groups(&members[class as usize], groups.into_values().collect()) {
                 for ty in &part {
                     members[class as usize].remove(ty);
                     classes[*ty as usize] = members.len() as u32;
@@ -88,7 +88,7 @@ fn classes(parts: &Parts) -> Vec<u32> {
 }
 
 /// Returns each type's initial class, which ignores the types it refers to, and those references.
-fn at_first_sight(parts: &Parts) -> (Vec<u32>, Vec<Vec<u32>>) {
+fn initial_classes(parts: &Parts) -> (Vec<u32>, Vec<Vec<u32>>) {
     let mut texts = HashMap::new();
     let of_type = |ty: &NamedType| {
         let (mut out, mut mentions) = (Vec::new(), Vec::new());
@@ -105,7 +105,7 @@ fn at_first_sight(parts: &Parts) -> (Vec<u32>, Vec<Vec<u32>>) {
 
 /// Returns the parts of a split class that need a new number: all but the largest of `groups` and
 /// the class's remainder.
-fn leaving(class: &BTreeSet<u32>, mut groups: Vec<Vec<u32>>) -> Vec<Vec<u32>> {
+fn split_off_groups(class: &BTreeSet<u32>, mut groups: Vec<Vec<u32>>) -> Vec<Vec<u32>> {
     groups.sort_by_key(Vec::len);
     let left = class.len() - groups.iter().map(Vec::len).sum::<usize>();
     if groups.last().is_some_and(|largest| largest.len() > left) {

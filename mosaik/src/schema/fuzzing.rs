@@ -1,4 +1,4 @@
-//! Fuzz targets for decoding schemas, and datums that cover every kind of value.
+//! Fuzz targets for decoding schemas, and items that cover every kind of value.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -139,7 +139,7 @@ fn schema_decoders() -> [Decoder; 2] {
         chain(100, |shape| shape),
         chain(50, option),
     ];
-    let mut schemas = Decoder::new("schema/schema", again::<Schema>);
+    let mut schemas = Decoder::new("schema/schema", round_trips::<Schema>);
     schemas.samples = samples.to_vec();
     schemas.refused = vec![chain(54_000, |shape| shape)];
     let mut differences = Decoder::new("schema/difference", |bytes| {
@@ -153,15 +153,16 @@ fn schema_decoders() -> [Decoder; 2] {
 }
 
 pub(crate) fn decoders() -> Vec<Decoder> {
-    let datum = Decoder::new("schema/datum", again::<Everything>).sample(encoded(&everything()));
-    let nested_datum = Decoder::new("schema/nested-datum", again::<Tree>)
+    let datum =
+        Decoder::new("schema/datum", round_trips::<Everything>).sample(encoded(&everything()));
+    let nested_datum = Decoder::new("schema/nested-datum", round_trips::<Tree>)
         .sample(encoded(&tree(3)))
         .sample(encoded(&tree(20)))
         .sample(encoded(&Tree::Pair(Box::new((tree(2), tree(5))))));
-    let empty = Decoder::new("schema/empty-elements", again::<Vec<Vec<()>>>)
+    let empty = Decoder::new("schema/empty-elements", round_trips::<Vec<Vec<()>>>)
         .sample(encoded(&vec![vec![(); 9]; 9]))
         .sample(encoded(&vec![vec![(); 4000]]));
-    let mut own = Decoder::new("schema/nested-encoding", again::<Nested>)
+    let mut own = Decoder::new("schema/nested-encoding", round_trips::<Nested>)
         .sample(encoded(&nested(3)))
         .sample(encoded(&nested(30)))
         .sample(encoded(&Nested((0..9).map(|levels| nested(levels).into()).collect())));
@@ -175,7 +176,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
 
 /// Decodes a value, and asserts that it encodes and decodes again. The bytes are not compared: each
 /// value has one encoding, but sets and maps may have been out of order.
-fn again<T: Serialize + serde::de::DeserializeOwned>(bytes: &[u8]) -> bool {
+fn round_trips<T: Serialize + serde::de::DeserializeOwned>(bytes: &[u8]) -> bool {
     let Ok(value) = decode::<T>(bytes) else { return false };
     let encoded = encode(&value).expect("what was decoded can be encoded");
     assert!(decode::<T>(&encoded).is_ok(), "what was decoded comes out again");

@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn the_type_of_a_sealed_value_is_another_one() {
+    fn sealing_changes_the_schema() {
         let sealed = schema::checked_schema_of::<Sealed<String>>();
         assert!(sealed.fault().is_none() && sealed.is_complete());
         let open = schema::checked_schema_of::<String>();
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_of_the_content_is_shown_and_leaving_is_counted() {
+    fn debug_hides_the_content_and_declassify_is_counted() {
         let value = Sealed::new(zone("shown"), "secret".to_owned());
         assert_eq!(format!("{:?} {:#?}", value, value.as_ref()).matches("secret").count(), 0);
         let before = zone("shown").declassified();

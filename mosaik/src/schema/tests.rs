@@ -118,22 +118,22 @@ fn standard_types_have_ids_of_their_own() {
     assert_eq!(String::TYPE_ID, UniqueId::from("std::String"));
 }
 
-fn goes_there_and_back<T: Datum + PartialEq + std::fmt::Debug>(value: T) {
+fn assert_round_trip<T: Datum + PartialEq + std::fmt::Debug>(value: T) {
     assert_eq!(T::decode(&value.encode().unwrap()).unwrap(), value);
     assert!(T::schema().unwrap().is_complete(), "{:?}", T::schema());
 }
 
 #[test]
 fn standard_types_are_datums() {
-    goes_there_and_back((1u8, -1i128, 2usize, 'x', true, 0.5f32, (), String::from("text")));
-    goes_there_and_back(Some(vec![Box::new([1u64; 32])]));
-    goes_there_and_back(BTreeMap::from([(1u8, HashSet::from([Some(2i16)]))]));
-    goes_there_and_back(std::net::SocketAddr::from(([127, 0, 0, 1], 80)));
-    goes_there_and_back(std::net::IpAddr::from([1, 2, 3, 4]));
-    goes_there_and_back(std::time::Duration::from_millis(1500));
-    goes_there_and_back(chrono::DateTime::<chrono::Utc>::UNIX_EPOCH);
-    goes_there_and_back((Bytes::from_static(b"x"), UniqueId::zero()));
-    goes_there_and_back(iroh::SecretKey::from_bytes(&[1; 32]).public());
+    assert_round_trip((1u8, -1i128, 2usize, 'x', true, 0.5f32, (), String::from("text")));
+    assert_round_trip(Some(vec![Box::new([1u64; 32])]));
+    assert_round_trip(BTreeMap::from([(1u8, HashSet::from([Some(2i16)]))]));
+    assert_round_trip(std::net::SocketAddr::from(([127, 0, 0, 1], 80)));
+    assert_round_trip(std::net::IpAddr::from([1, 2, 3, 4]));
+    assert_round_trip(std::time::Duration::from_millis(1500));
+    assert_round_trip(chrono::DateTime::<chrono::Utc>::UNIX_EPOCH);
+    assert_round_trip((Bytes::from_static(b"x"), UniqueId::zero()));
+    assert_round_trip(iroh::SecretKey::from_bytes(&[1; 32]).public());
 }
 
 #[test]
@@ -161,7 +161,7 @@ impl Datum for Matryoshka {
 }
 
 /// So many of them in each other, without the recursion that encoding them takes.
-fn matryoshka(levels: usize) -> Bytes {
+fn nested_encodings(levels: usize) -> Bytes {
     (1..levels).fold(Bytes::from_static(&[0]), |inner, _| {
         [&[1], &encode(&inner).unwrap()[..]].concat().into()
     })
@@ -170,18 +170,21 @@ fn matryoshka(levels: usize) -> Bytes {
 #[test]
 fn encodings_within_encodings_share_the_levels_of_nesting() {
     // Each is a newtype, a sequence and an encoding.
-    assert!(decode::<Matryoshka>(&matryoshka(43)).is_ok());
+    assert!(decode::<Matryoshka>(&nested_encodings(43)).is_ok());
     for levels in [44, 100, 30_000] {
-        let error = decode::<Matryoshka>(&matryoshka(levels)).unwrap_err();
+        let error = decode::<Matryoshka>(&nested_encodings(levels)).unwrap_err();
         assert_eq!(error, DecodeError::Refused("the value is nested too deeply".into()));
     }
-    assert!(decode::<Matryoshka>(&matryoshka(43)).is_ok(), "the next one has all levels again");
+    assert!(
+        decode::<Matryoshka>(&nested_encodings(43)).is_ok(),
+        "the next one has all levels again"
+    );
 }
 
 #[test]
-fn what_an_encoding_within_an_encoding_announces_is_not_made_room_for_again() {
-    /// How much room was made for in all.
-    static ROOM: std::sync::atomic::AtomicUsize = std::sync::atomic::AtomicUsize::new(0);
+fn nested_encodings_share_the_capacity_budget() {
+    /// The total capacity that was reserved.
+    static RESERVED: std::sync::atomic::AtomicUsize = std::sync::atomic::AtomicUsize::new(0);
 
     struct Greedy;
 
@@ -193,8 +196,8 @@ fn what_an_encoding_within_an_encoding_announces_is_not_made_room_for_again() {
         }
 
         fn visit_seq<A: serde::de::SeqAccess<'de>>(self, mut seq: A) -> Result<Self, A::Error> {
-            let room = seq.size_hint().unwrap_or(0);
-            ROOM.fetch_add(room, std::sync::atomic::Ordering::Relaxed);
+            let capacity = seq.size_hint().unwrap_or(0);
+            RESERVED.fetch_add(capacity, std::sync::atomic::Ordering::Relaxed);
             while seq.next_element::<Encoded<Self>>()?.is_some() {}
             Ok(self)
         }
@@ -225,6 +228,6 @@ fn what_an_encoding_within_an_encoding_announces_is_not_made_room_for_again() {
         [encode(&(inner.len() as u64)).unwrap(), inner].concat()
     });
     assert!(decode::<Greedy>(&bytes).is_err());
-    let room = ROOM.load(std::sync::atomic::Ordering::Relaxed);
-    assert!(room <= bytes.len(), "{room} for {} bytes", bytes.len());
+    let capacity = RESERVED.load(std::sync::atomic::Ordering::Relaxed);
+    assert!(capacity <= bytes.len(), "{capacity} for {} bytes", bytes.len());
 }

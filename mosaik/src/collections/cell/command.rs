@@ -20,7 +20,7 @@ pub(in crate::collections) mod op {
     pub(in crate::collections) const GET: u8 = 3;
     pub(in crate::collections) const IS_SOME: u8 = 4;
     /// Opcode flag that requests the previous value in the response.
-    pub(in crate::collections) use crate::collections::command::ANSWER;
+    pub(in crate::collections) use crate::collections::command::RETURN_PREVIOUS;
 }
 
 /// A write of a [`Cell`](super::Cell) as a value. Each variant acts like the method of the same

@@ -16,9 +16,9 @@ impl CommandSamples for CellKind<Tree> {
         let (old, new) = (Tree::of(3), Tree::of(9));
         vec![
             words(op::WRITE).value(&old),
-            words(op::WRITE | op::ANSWER).value(&new),
+            words(op::WRITE | op::RETURN_PREVIOUS).value(&new),
             words(op::CLEAR),
-            words(op::CLEAR | op::ANSWER),
+            words(op::CLEAR | op::RETURN_PREVIOUS),
             exchange().option(Some(&old)).option(Some(&new)),
             exchange().option(Some(&old)).option(None::<&Tree>),
             exchange().option(None::<&Tree>).option(Some(&new)),

@@ -8,7 +8,7 @@ use super::command::{CellCommand, op};
 use crate::{
     collections::{
         changes::ChangeSource,
-        element::{Element, tell, tell_flag},
+        element::{Element, put_element, put_flag},
         store::{
             CollectionKind, Columns, CommandContext, RowChange, RowInput, RowSink, row_command,
             row_removal,
@@ -136,7 +136,7 @@ impl<T: Value> CollectionKind for CellKind<T> {
 impl<T: Value> ChangeSource for CellKind<T> {
     type Change = CellChange<T>;
 
-    fn show(event: CellEvent<T>) -> CellChange<T> {
+    fn to_change(event: CellEvent<T>) -> CellChange<T> {
         match event {
             CellEvent::Written { element, before } => CellChange::Written {
                 value: element.value.clone(),
@@ -178,7 +178,7 @@ impl<T: Value> CellState<T> {
 
     /// Appends 0, or 1 and the value.
     pub(in crate::collections) fn encode(&self, out: &mut BytesMut) {
-        tell(out, self.0.as_ref());
+        put_element(out, self.0.as_ref());
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
@@ -196,9 +196,9 @@ impl<T: Value> CellState<T> {
         op: u8,
         step: CommandContext<'_, CellEvent<T>>,
     ) -> Result<(), Malformed> {
-        let CommandContext { mut input, answer, events, .. } = step;
-        let answers = op & op::ANSWER != 0;
-        let new = match op & !op::ANSWER {
+        let CommandContext { mut input, response, events, .. } = step;
+        let returns_previous = op & op::RETURN_PREVIOUS != 0;
+        let new = match op & !op::RETURN_PREVIOUS {
             op::WRITE => {
                 let encoded = input.bytes()?;
                 input.finish()?;
@@ -216,23 +216,23 @@ impl<T: Value> CellState<T> {
                 if is_equal {
                     self.put(new, events);
                 }
-                tell_flag(answer, is_equal);
+                put_flag(response, is_equal);
                 return Ok(());
             }
             op::GET => {
                 input.finish()?;
-                self.encode(answer);
+                self.encode(response);
                 return Ok(());
             }
             op::IS_SOME => {
                 input.finish()?;
-                tell_flag(answer, self.is_some());
+                put_flag(response, self.is_some());
                 return Ok(());
             }
             _ => return Err(Malformed),
         };
-        if answers {
-            self.encode(answer);
+        if returns_previous {
+            self.encode(response);
         }
         self.put(new, events);
         Ok(())

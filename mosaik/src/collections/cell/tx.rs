@@ -38,7 +38,7 @@ impl<T: Value> CellTx<'_, T> {
     /// The value.
     #[must_use]
     pub fn get(&self) -> Option<T> {
-        self.0.look(op::GET, |_| Ok(()))
+        self.0.query(op::GET, |_| Ok(()))
     }
 
     /// The same as `get`.
@@ -51,7 +51,7 @@ impl<T: Value> CellTx<'_, T> {
     /// Returns true if there is a value. The transaction does not depend on the value itself.
     #[must_use]
     pub fn is_some(&self) -> bool {
-        self.0.look(op::IS_SOME, |_| Ok(()))
+        self.0.query(op::IS_SOME, |_| Ok(()))
     }
 
     /// Returns true if there is no value.
@@ -83,7 +83,7 @@ impl<T: Value> CellTx<'_, T> {
 
     /// As [`Cell::try_exchange`].
     pub fn try_exchange(&self, current: Option<&T>, new: Option<&T>) -> bool {
-        self.0.sending(new).ask(&CellCommand::CompareExchange(current, new))
+        self.0.sending(new).request(&CellCommand::CompareExchange(current, new))
     }
 
     /// Removes the value.

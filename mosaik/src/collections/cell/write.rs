@@ -39,8 +39,8 @@ impl<T: Value> Cell<T, true> {
     /// # Errors
     /// See [`Error`].
     pub fn write_and_get(&self, value: T) -> Writing<(Version, Option<T>), T> {
-        let command = self.port.asking(&CellCommand::Write(&value));
-        self.port.ask(value, command)
+        let command = self.port.command_returning_previous(&CellCommand::Write(&value));
+        self.port.request(value, command)
     }
 
     /// Removes the value, if there is one.
@@ -57,8 +57,8 @@ impl<T: Value> Cell<T, true> {
     /// # Errors
     /// See [`Error`].
     pub fn clear_and_get(&self) -> Writing<(Version, Option<T>), ()> {
-        let command = self.port.asking(&CellCommand::<T>::Clear);
-        self.port.ask((), command)
+        let command = self.port.command_returning_previous(&CellCommand::<T>::Clear);
+        self.port.request((), command)
     }
 
     /// Sets the cell to `new` if it holds `current`; `None` means an empty cell. Values are
@@ -97,7 +97,7 @@ impl<T: Value> Cell<T, true> {
     ) -> Writing<(Version, bool), CellExchange<T>> {
         let command =
             self.port.command(&CellCommand::CompareExchange(current.as_ref(), new.as_ref()));
-        self.port.ask((current, new), command)
+        self.port.request((current, new), command)
     }
 
     /// Replaces the value with the result of `change` and returns the new value. `None` means no

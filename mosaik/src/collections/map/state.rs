@@ -133,7 +133,7 @@ impl<K: Key, V: Value> CollectionKind for MapKind<K, V> {
     }
 
     /// Listeners do not receive a change of expiry alone.
-    fn is_told(event: &Self::Event) -> bool {
+    fn is_emitted(event: &Self::Event) -> bool {
         !matches!(event, TableEvent::Inserted { renews: true, .. })
     }
 
@@ -141,23 +141,23 @@ impl<K: Key, V: Value> CollectionKind for MapKind<K, V> {
         event.bytes()
     }
 
-    fn lives(state: &MapState<K, V>) -> Option<&ExpiryIndex> {
-        Some(state.0.lives())
+    fn expiries(state: &MapState<K, V>) -> Option<&ExpiryIndex> {
+        Some(state.0.expiries())
     }
 
     fn end(
         state: &mut MapState<K, V>,
-        ending: &ExpiryTrigger,
+        trigger: &ExpiryTrigger,
         events: &mut dyn FnMut(Self::Event),
     ) {
-        state.0.end(ending, events);
+        state.0.end(trigger, events);
     }
 }
 
 impl<K: Key, V: Value> ChangeSource for MapKind<K, V> {
     type Change = MapChange<K, V>;
 
-    fn show(event: TableEvent<K, V>) -> MapChange<K, V> {
+    fn to_change(event: TableEvent<K, V>) -> MapChange<K, V> {
         match event {
             TableEvent::Inserted { entry, before, .. } => MapChange::Inserted {
                 key: entry.0.key.clone(),

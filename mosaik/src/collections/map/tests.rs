@@ -8,7 +8,7 @@ use super::{MapChange, MapKind};
 use crate::collections::{
     store::{CollectionKind, CommandOrigin, ExpiryTrigger},
     table::op,
-    testing::{CollectionReplica, EntryLifetime, ExpiryModel, RawCommand, ending, words},
+    testing::{CollectionReplica, EntryLifetime, ExpiryModel, RawCommand, trigger, words},
     wire::CommandReader,
 };
 
@@ -25,7 +25,7 @@ struct Model {
 enum Command {
     Insert(String, u16),
     InsertAndGet(String, u16),
-    InsertAndStay(String, u16, EntryLifetime),
+    InsertExpiring(String, u16, EntryLifetime),
     /// With the value that is expected to be there.
     Renew(String, u16, u64),
     Extend(Vec<(String, u16)>),
@@ -51,8 +51,8 @@ fn commands() -> impl Strategy<Value = Vec<Command>> {
     let command = prop_oneof![
         6 => (key(), value()).prop_map(|(key, value)| Command::Insert(key, value)),
         2 => (key(), value()).prop_map(|(key, value)| Command::InsertAndGet(key, value)),
-        4 => (key(), value(), EntryLifetime::any()).prop_map(|(key, value, stay)| {
-            Command::InsertAndStay(key, value, stay)
+        4 => (key(), value(), EntryLifetime::any()).prop_map(|(key, value, lifetime)| {
+            Command::InsertExpiring(key, value, lifetime)
         }),
         3 => (key(), value(), 0..3_u64).prop_map(|(key, value, time)| {
             Command::Renew(key, value, time * 1_000_000_000)
@@ -69,7 +69,7 @@ fn commands() -> impl Strategy<Value = Vec<Command>> {
         1 => key().prop_map(Command::Contains),
         1 => Just(Command::Len),
         1 => Just(Command::All),
-        2 => ending().prop_map(Command::End),
+        2 => trigger().prop_map(Command::End),
         2 => Just(Command::Restore),
     ];
     vec(command, 0..80)
@@ -78,15 +78,17 @@ fn commands() -> impl Strategy<Value = Vec<Command>> {
 fn encode(command: &Command) -> RawCommand {
     match command {
         Command::Insert(key, value) => words(op::INSERT).value(key).value(value),
-        Command::InsertAndGet(key, value) => words(op::INSERT | op::ANSWER).value(key).value(value),
-        Command::InsertAndStay(key, value, EntryLifetime::For(time)) => {
+        Command::InsertAndGet(key, value) => {
+            words(op::INSERT | op::RETURN_PREVIOUS).value(key).value(value)
+        }
+        Command::InsertExpiring(key, value, EntryLifetime::For(time)) => {
             words(op::INSERT_FOR).value(key).value(value).number(*time)
         }
-        Command::InsertAndStay(key, value, EntryLifetime::WhileMember(life)) => {
+        Command::InsertExpiring(key, value, EntryLifetime::WhileMember(life)) => {
             words(op::INSERT_WHILE_MEMBER).value(key).value(value).number(*life)
         }
         Command::Renew(key, value, time) => {
-            words(op::INSERT_FOR | op::ANSWER).value(key).value(value).number(*time)
+            words(op::INSERT_FOR | op::RETURN_PREVIOUS).value(key).value(value).number(*time)
         }
         Command::Extend(entries) => {
             let all = words(op::EXTEND);
@@ -97,7 +99,7 @@ fn encode(command: &Command) -> RawCommand {
             exchange.option(expected.as_ref()).option(new.as_ref())
         }
         Command::Remove(key) => words(op::REMOVE).value(key),
-        Command::RemoveAndGet(key) => words(op::REMOVE | op::ANSWER).value(key),
+        Command::RemoveAndGet(key) => words(op::REMOVE | op::RETURN_PREVIOUS).value(key),
         Command::RemoveMany(keys) => {
             keys.iter().fold(words(op::REMOVE_MANY), |all, key| all.value(key))
         }
@@ -120,7 +122,7 @@ impl Model {
         Some(MapChange::Removed { key: key.to_owned(), value })
     }
 
-    /// Carries a command out; returns what is told of it.
+    /// Applies a command and returns the changes that it should emit.
     fn step(&mut self, command: &Command, at: &CommandOrigin) -> Vec<MapChange<String, u16>> {
         if let Command::Renew(key, value, time) = command {
             let change = self.put(key, *value);
@@ -132,8 +134,8 @@ impl Model {
         let changes = self.change(command);
         for change in &changes {
             match (change, command) {
-                (MapChange::Inserted { key, .. }, Command::InsertAndStay(_, _, stay)) => {
-                    self.ends.write(key, Some(*stay), at);
+                (MapChange::Inserted { key, .. }, Command::InsertExpiring(_, _, lifetime)) => {
+                    self.ends.write(key, Some(*lifetime), at);
                 }
                 (MapChange::Inserted { key, .. }, _) => self.ends.write(key, None, at),
                 (MapChange::Removed { key, .. }, _) => self.ends.remove(key),
@@ -147,7 +149,7 @@ impl Model {
         match command {
             Command::Insert(key, value)
             | Command::InsertAndGet(key, value)
-            | Command::InsertAndStay(key, value, _) => vec![self.put(key, *value)],
+            | Command::InsertExpiring(key, value, _) => vec![self.put(key, *value)],
             Command::Extend(entries) => {
                 entries.iter().map(|(key, value)| self.put(key, *value)).collect()
             }
@@ -167,16 +169,16 @@ impl Model {
                 self.entries.clear();
                 cleared.into_iter().collect()
             }
-            Command::End(ending) => {
-                let ended = self.ends.end(ending);
+            Command::End(trigger) => {
+                let ended = self.ends.end(trigger);
                 ended.iter().filter_map(|key| self.take(key)).collect()
             }
             _ => Vec::new(),
         }
     }
 
-    /// What is answered, given what was there before.
-    fn answer(before: &HashMap<String, u16>, command: &Command) -> Option<Vec<u8>> {
+    /// Returns the expected response, given the state before the command.
+    fn response(before: &HashMap<String, u16>, command: &Command) -> Option<Vec<u8>> {
         let encode = |value| crate::schema::encode(&value).unwrap().to_vec();
         Some(match command {
             Command::InsertAndGet(key, _)
@@ -204,8 +206,8 @@ fn listed(map: &Map) -> Vec<(String, u16)> {
     map.state.iter().map(|(key, value)| (key.clone(), *value)).collect()
 }
 
-/// All entries as they are answered, in that order.
-fn answered(mut bytes: CommandReader<'_>) -> Vec<(String, u16)> {
+/// Decodes the entries of a response, in order.
+fn decoded_entries(mut bytes: CommandReader<'_>) -> Vec<(String, u16)> {
     let mut entries = Vec::new();
     while !bytes.is_empty() {
         let [key, value] = [bytes.bytes().unwrap(), bytes.bytes().unwrap()];
@@ -216,16 +218,16 @@ fn answered(mut bytes: CommandReader<'_>) -> Vec<(String, u16)> {
 
 proptest! {
     #[test]
-    fn a_map_is_one(commands in commands()) {
+    fn map_matches_reference_model(commands in commands()) {
         let (mut one, mut other) = (Map::new(), Map::new());
         let mut model = Model::default();
         for command in &commands {
             let before = (model.entries.clone(), one.state.clone());
             if let Command::Restore = command {
                 other = one.restored();
-            } else if let Command::End(ending) = command {
-                let mut changes = one.end(ending);
-                prop_assert_eq!(&other.end(ending), &changes);
+            } else if let Command::End(trigger) = command {
+                let mut changes = one.end(trigger);
+                prop_assert_eq!(&other.end(trigger), &changes);
                 // By their deadlines, or by what the keys are encoded to.
                 changes.sort_by_key(|change| format!("{change:?}"));
                 let mut expected = model.step(command, &one.at());
@@ -236,9 +238,9 @@ proptest! {
                 let done = one.run(words.bytes()).unwrap();
                 let changes = model.step(command, &one.at());
                 prop_assert_eq!(&done.changes, &changes);
-                match Model::answer(&before.0, command) {
-                    Some(answer) => prop_assert_eq!(done.bytes(), &answer[..]),
-                    None => prop_assert_eq!(answered(CommandReader(done.bytes())), listed(&one)),
+                match Model::response(&before.0, command) {
+                    Some(response) => prop_assert_eq!(done.bytes(), &response[..]),
+                    None => prop_assert_eq!(decoded_entries(CommandReader(done.bytes())), listed(&one)),
                 }
                 let same = other.run(words.bytes()).unwrap();
                 prop_assert_eq!((&same.changes, same.bytes()), (&changes, done.bytes()));
@@ -247,7 +249,7 @@ proptest! {
             prop_assert!(one.state == other.state);
             prop_assert_eq!(one.state == before.1, model.entries == before.0);
             prop_assert_eq!(one.encoded(), other.encoded());
-            prop_assert_eq!(MapKind::<String, u16>::lives(&one.state), MapKind::lives(&other.state));
+            prop_assert_eq!(MapKind::<String, u16>::expiries(&one.state), MapKind::expiries(&other.state));
             let mut sorted = listed(&one);
             sorted.sort_unstable();
             prop_assert_eq!(sorted, model.sorted());
@@ -261,7 +263,7 @@ proptest! {
     }
 
     #[test]
-    fn what_is_no_command_changes_nothing(
+    fn arbitrary_commands_fail_without_changes(
         commands in commands(),
         random in vec(vec(any::<u8>(), 0..20), 0..20),
         cut: Index,
@@ -287,7 +289,7 @@ proptest! {
     }
 
     #[test]
-    fn other_bytes_are_no_state(bytes: Vec<u8>) {
+    fn decoding_arbitrary_bytes_does_not_panic(bytes: Vec<u8>) {
         let _ = MapKind::<String, u16>::decode(&bytes);
     }
 }

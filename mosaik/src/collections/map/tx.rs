@@ -20,13 +20,13 @@ impl<K: Key, V: Value> MapTx<'_, K, V> {
     /// The value of a key.
     #[must_use]
     pub fn get(&self, key: &K) -> Option<V> {
-        self.0.look(op::GET, |out| put_value(out, key))
+        self.0.query(op::GET, |out| put_value(out, key))
     }
 
     /// Returns true if the key is present. The transaction does not depend on its value.
     #[must_use]
     pub fn contains_key(&self, key: &K) -> bool {
-        self.0.look(op::CONTAINS, |out| put_value(out, key))
+        self.0.query(op::CONTAINS, |out| put_value(out, key))
     }
 
     /// Returns the number of keys.
@@ -44,7 +44,7 @@ impl<K: Key, V: Value> MapTx<'_, K, V> {
     /// Returns all entries. A concurrent change to any of them is a conflict.
     #[must_use]
     pub fn entries(&self) -> Vec<(K, V)> {
-        let all = self.0.look_at_bytes(op::ALL, |_| Ok(()));
+        let all = self.0.query_encoded(op::ALL, |_| Ok(()));
         let mut input = CommandReader(&all);
         let next = || -> Option<(K, V)> {
             let (key, value) = (input.bytes().ok()?, input.bytes().ok()?);
@@ -100,7 +100,7 @@ impl<K: Key, V: Value> MapTx<'_, K, V> {
 
     /// As [`Map::try_exchange`].
     pub fn try_exchange(&self, key: &K, expected: Option<&V>, new: Option<&V>) -> bool {
-        self.0.sending([key]).sending(new).ask(&MapCommand::CompareExchange(key, expected, new))
+        self.0.sending([key]).sending(new).request(&MapCommand::CompareExchange(key, expected, new))
     }
 
     /// Removes all keys.

@@ -33,8 +33,8 @@ impl<K: Key, V: Value> Map<K, V, true> {
     /// # Errors
     /// See [`Error`].
     pub fn insert_and_get(&self, key: K, value: V) -> Writing<(Version, Option<V>), (K, V)> {
-        let command = self.port.asking(&MapCommand::Insert(&key, &value));
-        self.port.ask((key, value), command)
+        let command = self.port.command_returning_previous(&MapCommand::Insert(&key, &value));
+        self.port.request((key, value), command)
     }
 
     /// Inserts an entry that expires after `ttl`, by the leader's clock. The leader removes it
@@ -148,7 +148,7 @@ impl<K: Key, V: Value> Map<K, V, true> {
     ) -> Writing<(Version, bool), (K, Option<V>, Option<V>)> {
         let command =
             self.port.command(&MapCommand::CompareExchange(&key, expected.as_ref(), new.as_ref()));
-        self.port.ask((key, expected, new), command)
+        self.port.request((key, expected, new), command)
     }
 
     /// Removes a key, if it is there.
@@ -165,8 +165,8 @@ impl<K: Key, V: Value> Map<K, V, true> {
     /// # Errors
     /// See [`Error`].
     pub fn remove_and_get(&self, key: &K) -> Writing<(Version, Option<V>), K> {
-        let command = self.port.asking(&MapCommand::<_, V>::Remove(key));
-        self.port.ask(key.clone(), command)
+        let command = self.port.command_returning_previous(&MapCommand::<_, V>::Remove(key));
+        self.port.request(key.clone(), command)
     }
 
     /// Removes the given keys, ignoring absent ones. Otherwise as [`Map::extend`].

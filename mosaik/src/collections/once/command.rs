@@ -15,7 +15,7 @@ pub(super) mod op {
     pub(in crate::collections::once) const GET: u8 = 1;
     pub(in crate::collections::once) const IS_SOME: u8 = 2;
     /// Opcode flag that makes a write return the previous value, not just whether it was first.
-    pub(in crate::collections::once) use crate::collections::command::ANSWER;
+    pub(in crate::collections::once) use crate::collections::command::RETURN_PREVIOUS;
 }
 
 /// A write of a [`Once`](super::Once) as a value. Each variant acts like the method of the same

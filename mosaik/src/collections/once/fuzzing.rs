@@ -14,7 +14,7 @@ impl CommandSamples for OnceKind<String> {
     fn samples() -> Vec<RawCommand> {
         vec![
             words(op::WRITE).value(&"first"),
-            words(op::WRITE | op::ANSWER).value(&"second"),
+            words(op::WRITE | op::RETURN_PREVIOUS).value(&"second"),
             words(op::GET),
             words(op::IS_SOME),
         ]

@@ -9,7 +9,7 @@ use crate::{
     collections::{
         cell::{self, CellEvent, CellKind, CellState},
         changes::ChangeSource,
-        element::{Element, tell_flag},
+        element::{Element, put_flag},
         store::{
             CollectionKind, Columns, CommandContext, RowChange, RowInput, RowSink, row_command,
         },
@@ -79,16 +79,16 @@ impl<T: Value> CollectionKind for OnceKind<T> {
         mut step: CommandContext<'_, Self::Event>,
     ) -> Result<(), Malformed> {
         let op = step.input.byte()?;
-        match op & !op::ANSWER {
+        match op & !op::RETURN_PREVIOUS {
             op::WRITE => {
                 let encoded = step.input.bytes()?;
                 step.input.finish()?;
                 // Always decode: a command's validity must not depend on which write came first.
                 let element = Element::take(encoded)?;
-                if op & op::ANSWER != 0 {
-                    cell.encode(step.answer);
+                if op & op::RETURN_PREVIOUS != 0 {
+                    cell.encode(step.response);
                 } else {
-                    tell_flag(step.answer, cell.is_none());
+                    put_flag(step.response, cell.is_none());
                 }
                 if cell.is_none() {
                     cell.put(Some(element), step.events);
@@ -132,7 +132,7 @@ impl<T: Value> CollectionKind for OnceKind<T> {
 impl<T: Value> ChangeSource for OnceKind<T> {
     type Change = OnceChange<T>;
 
-    fn show(event: CellEvent<T>) -> OnceChange<T> {
+    fn to_change(event: CellEvent<T>) -> OnceChange<T> {
         // No command of a `Once` clears its cell.
         let (CellEvent::Written { element, .. } | CellEvent::Cleared(element)) = event;
         OnceChange::Written { value: element.value.clone() }

@@ -12,7 +12,7 @@ impl<T: Value> OnceTx<'_, T> {
     /// The value.
     #[must_use]
     pub fn get(&self) -> Option<T> {
-        self.0.look(op::GET, |_| Ok(()))
+        self.0.query(op::GET, |_| Ok(()))
     }
 
     /// The same as `get`.
@@ -25,7 +25,7 @@ impl<T: Value> OnceTx<'_, T> {
     /// Returns true if there is a value. The transaction does not depend on the value itself.
     #[must_use]
     pub fn is_some(&self) -> bool {
-        self.0.look(op::IS_SOME, |_| Ok(()))
+        self.0.query(op::IS_SOME, |_| Ok(()))
     }
 
     /// Returns true if there is no value.

@@ -38,7 +38,7 @@ impl<T: Value> Once<T, true> {
     /// See [`Error`].
     pub fn try_write(&self, value: T) -> Writing<(Version, bool), T> {
         let command = self.port.command(&OnceCommand::Write(&value));
-        self.port.ask(value, command)
+        self.port.request(value, command)
     }
 
     /// Like [`Once::write`], and returns the existing value, which stays, or `None` if this write
@@ -47,7 +47,7 @@ impl<T: Value> Once<T, true> {
     /// # Errors
     /// See [`Error`].
     pub fn write_and_get(&self, value: T) -> Writing<(Version, Option<T>), T> {
-        let command = self.port.asking(&OnceCommand::Write(&value));
-        self.port.ask(value, command)
+        let command = self.port.command_returning_previous(&OnceCommand::Write(&value));
+        self.port.request(value, command)
     }
 }

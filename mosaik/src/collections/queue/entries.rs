@@ -88,9 +88,9 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
     /// Returns the entries in this range of positions.
     pub(super) fn within(
         &self,
-        places: QueuePositionRange<P>,
+        positions: QueuePositionRange<P>,
     ) -> impl DoubleEndedIterator<Item = &Arc<QueueEntry<P, K, V>>> + '_ {
-        self.by_priority.range(places).map(|(_, entry)| entry)
+        self.by_priority.range(positions).map(|(_, entry)| entry)
     }
 
     pub(super) fn into_order(self) -> Order<P, K, V> {
@@ -105,11 +105,11 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
     ) {
         entry.seq = self.next;
         self.next += 1;
-        self.place(entry, events);
+        self.insert_positioned(entry, events);
     }
 
     /// Inserts an entry at its own position, replacing any entry with the same key.
-    pub(super) fn place(
+    pub(super) fn insert_positioned(
         &mut self,
         entry: QueueEntry<P, K, V>,
         events: QueueEventSink<'_, P, K, V>,

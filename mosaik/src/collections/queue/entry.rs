@@ -146,13 +146,13 @@ impl<P, K, V> Keyed for QueueEntry<P, K, V> {
 
 /// Appends the part of an entry that `put` writes, in postcard's `Option` encoding.
 pub(super) fn put_answer<E>(
-    answer: &mut BytesMut,
+    response: &mut BytesMut,
     entry: Option<&E>,
     put: impl FnOnce(&E, &mut BytesMut),
 ) {
-    answer.put_u8(u8::from(entry.is_some()));
+    response.put_u8(u8::from(entry.is_some()));
     if let Some(entry) = entry {
-        put(entry, answer);
+        put(entry, response);
     }
 }
 

@@ -28,7 +28,7 @@ impl<const CAP: u64> CommandSamples for QueueKind<i32, String, u16, CAP> {
             exchange().option(Some(&300_u16)),
             exchange().option(None::<&u16>),
             key(op::REMOVE, "resize"),
-            key(op::REMOVE | op::ANSWER, "alert"),
+            key(op::REMOVE | op::RETURN_PREVIOUS, "alert"),
             key(op::REMOVE_KEYS, "alert").value(&"nobody"),
             range(op::REMOVE_RANGE),
             words(op::REMOVE_RANGE).byte(0).byte(0),

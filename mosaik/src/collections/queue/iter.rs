@@ -21,7 +21,7 @@ struct QueueCursor<P, K, V> {
     order: Order<P, K, V>,
     fetched: VecDeque<Arc<QueueEntry<P, K, V>>>,
     /// The range of positions not yet fetched.
-    places: QueuePositionRange<P>,
+    positions: QueuePositionRange<P>,
     /// When descending, the last position fetched, if more entries may have its priority.
     after: Option<QueuePosition<P>>,
     is_descending: bool,
@@ -31,9 +31,9 @@ struct QueueCursor<P, K, V> {
 }
 
 impl<P: OrderedKey, K: Key, V: Value> QueueCursor<P, K, V> {
-    fn new(order: Order<P, K, V>, places: QueuePositionRange<P>, is_descending: bool) -> Self {
+    fn new(order: Order<P, K, V>, positions: QueuePositionRange<P>, is_descending: bool) -> Self {
         let left = order.len();
-        Self { order, fetched: VecDeque::new(), places, after: None, is_descending, left }
+        Self { order, fetched: VecDeque::new(), positions, after: None, is_descending, left }
     }
 
     fn next(&mut self) -> Option<(P, K, V)> {
@@ -49,10 +49,10 @@ impl<P: OrderedKey, K: Key, V: Value> QueueCursor<P, K, V> {
     }
 
     fn fetch_ascending(&mut self) {
-        let found = self.order.range(self.places.clone()).take(CHUNK);
+        let found = self.order.range(self.positions.clone()).take(CHUNK);
         self.fetched.extend(found.map(|(_, entry)| entry.clone()));
         if let Some(last) = self.fetched.back() {
-            self.places.0 = Bound::Excluded((last.priority.clone(), last.seq));
+            self.positions.0 = Bound::Excluded((last.priority.clone(), last.seq));
         }
     }
 
@@ -64,7 +64,7 @@ impl<P: OrderedKey, K: Key, V: Value> QueueCursor<P, K, V> {
             let (priority, start) = match after {
                 Some(after) => (after.0.clone(), Bound::Excluded(after)),
                 None => {
-                    let highest = self.order.range(self.places.clone()).next_back();
+                    let highest = self.order.range(self.positions.clone()).next_back();
                     let Some(((priority, _), _)) = highest else { return };
                     (priority.clone(), Bound::Included((priority.clone(), 0)))
                 }
@@ -78,7 +78,7 @@ impl<P: OrderedKey, K: Key, V: Value> QueueCursor<P, K, V> {
                 // The `Ord` of the priorities is inconsistent.
                 _ if is_new && count == 0 => return,
                 Some(last) if count == CHUNK => self.after = Some((priority, last.seq)),
-                _ => self.places.1 = Bound::Excluded((priority, 0)),
+                _ => self.positions.1 = Bound::Excluded((priority, 0)),
             }
         }
     }
@@ -136,9 +136,10 @@ pub struct QueueRange<P, K, V> {
 impl<P: OrderedKey, K: Key, V: Value> QueueRange<P, K, V> {
     pub(super) fn new(
         (state, version): (QueueState<P, K, V>, Version),
-        places: Option<QueuePositionRange<P>>,
+        positions: Option<QueuePositionRange<P>>,
     ) -> Self {
-        let cursor = places.map(|places| QueueCursor::new(state.0.into_order(), places, false));
+        let cursor =
+            positions.map(|positions| QueueCursor::new(state.0.into_order(), positions, false));
         Self { cursor, version }
     }
 

@@ -186,7 +186,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
     /// [`PriorityQueue::iter`]. A range that ends before it begins is empty.
     #[must_use]
     pub fn range(&self, priorities: impl RangeBounds<P>) -> QueueRange<P, K, V> {
-        QueueRange::new(self.port.keep(), range::places(&priorities))
+        QueueRange::new(self.port.keep(), range::positions(&priorities))
     }
 
     /// Returns the current state as a plain value, with its version.

@@ -18,7 +18,9 @@ pub(super) type QueuePositionRange<P> = (Bound<QueuePosition<P>>, Bound<QueuePos
 
 /// Converts a range of priorities to a range of positions. Returns `None` for an empty range, such
 /// as `5..5` or `7..3`.
-pub(super) fn places<P: Ord + Clone>(range: &impl RangeBounds<P>) -> Option<QueuePositionRange<P>> {
+pub(super) fn positions<P: Ord + Clone>(
+    range: &impl RangeBounds<P>,
+) -> Option<QueuePositionRange<P>> {
     use Bound::{Excluded, Included, Unbounded};
     let (start, end) = (range.start_bound(), range.end_bound());
     let is_empty = match (start, end) {

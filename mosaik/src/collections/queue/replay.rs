@@ -40,7 +40,7 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
         let (key, value) = (note.bytes()?, note.bytes()?);
         // With another value, the key is an entry that the caller has not seen.
         let found = self.find(key).filter(|entry| entry.value_bytes() == value);
-        put_answer(step.answer, found, |entry, answer| entry.put_triple(answer));
+        put_answer(step.response, found, |entry, response| entry.put_triple(response));
         if found.is_some() {
             self.remove(key, step.events);
         }

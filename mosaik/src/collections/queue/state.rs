@@ -184,7 +184,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> CollectionKind for QueueKi
 impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> ChangeSource for QueueKind<P, K, V, CAP> {
     type Change = QueueChange<P, K, V>;
 
-    fn show(event: QueueEvent<P, K, V>) -> QueueChange<P, K, V> {
+    fn to_change(event: QueueEvent<P, K, V>) -> QueueChange<P, K, V> {
         match event {
             QueueEvent::Inserted { entry, before } => {
                 let (priority, key, value) = entry.0.triple();

@@ -7,7 +7,7 @@ use bytes::BytesMut;
 use super::{
     entries::{Entries, QueueEventSink},
     entry::{QueueEntry, QueueEvent, accept_priority, put_answer},
-    range::{places, take_range},
+    range::{positions, take_range},
 };
 use crate::collections::{
     element,
@@ -40,7 +40,7 @@ pub(super) mod op {
     pub(in super::super) const MIN: u8 = 17;
     pub(in super::super) const MAX: u8 = 18;
     /// Opcode flag that requests the previous value in the response.
-    pub(in super::super) use crate::collections::command::ANSWER;
+    pub(in super::super) use crate::collections::command::RETURN_PREVIOUS;
 }
 
 /// Reads a byte string that must end the input.
@@ -56,7 +56,7 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
         step: CommandContext<'_, QueueEvent<P, K, V>>,
         capacity: u64,
     ) -> Result<(), Malformed> {
-        let CommandContext { mut input, answer, events, .. } = step;
+        let CommandContext { mut input, response, events, .. } = step;
         let op = input.byte()?;
         match op {
             op::INSERT => {
@@ -75,14 +75,14 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
             }
             op::UPDATE_PRIORITY => self.update_priority(input, events)?,
             op::UPDATE_VALUE => self.update_value(input, events)?,
-            op::COMPARE_EXCHANGE => self.exchange(input, answer, events)?,
-            _ if op & !op::ANSWER == op::REMOVE => {
+            op::COMPARE_EXCHANGE => self.exchange(input, response, events)?,
+            _ if op & !op::RETURN_PREVIOUS == op::REMOVE => {
                 let key = last(&mut input)?;
-                if op & op::ANSWER != 0 {
-                    put_answer(answer, self.find(key), |entry, answer| {
+                if op & op::RETURN_PREVIOUS != 0 {
+                    put_answer(response, self.find(key), |entry, response| {
                         let [priority, _, value] = entry.parts();
-                        answer.extend_from_slice(priority);
-                        answer.extend_from_slice(value);
+                        response.extend_from_slice(priority);
+                        response.extend_from_slice(value);
                     });
                 }
                 self.remove(key, events);
@@ -105,54 +105,56 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
                 input.finish()?;
                 let first = if op == op::POP_MIN { self.min() } else { self.max() };
                 let first = first.cloned();
-                put_answer(answer, first.as_ref(), |entry, answer| entry.put_triple(answer));
+                put_answer(response, first.as_ref(), |entry, response| entry.put_triple(response));
                 if let Some(entry) = first {
                     self.remove(entry.key_bytes(), events);
                 }
             }
-            _ => self.look(op, input, answer)?,
+            _ => self.query(op, input, response)?,
         }
         Ok(())
     }
 
     /// Applies a read-only command.
-    fn look(
+    fn query(
         &self,
         op: u8,
         mut input: CommandReader<'_>,
-        answer: &mut BytesMut,
+        response: &mut BytesMut,
     ) -> Result<(), Malformed> {
         match op {
             op::GET => {
                 let found = self.find(last(&mut input)?);
-                put_answer(answer, found, |entry, answer| {
-                    answer.extend_from_slice(entry.value_bytes());
+                put_answer(response, found, |entry, response| {
+                    response.extend_from_slice(entry.value_bytes());
                 });
             }
             op::GET_PRIORITY => {
                 let found = self.find(last(&mut input)?);
-                put_answer(answer, found, |entry, answer| {
-                    answer.extend_from_slice(entry.parts()[0]);
+                put_answer(response, found, |entry, response| {
+                    response.extend_from_slice(entry.parts()[0]);
                 });
             }
             op::CONTAINS => {
                 let found = self.find(last(&mut input)?).is_some();
-                answer.extend_from_slice(&[u8::from(found)]);
+                response.extend_from_slice(&[u8::from(found)]);
             }
             op::RANGE => {
                 let range = take_range::<P>(&mut input)?;
                 input.finish()?;
-                let found = places(&range).map(|places| self.within(places));
+                let found = positions(&range).map(|positions| self.within(positions));
                 let found = found.into_iter().flatten();
-                found.for_each(|entry| answer.extend_from_slice(entry.encoded()));
+                found.for_each(|entry| response.extend_from_slice(entry.encoded()));
             }
             op::LEN | op::ALL | op::MIN | op::MAX => {
                 input.finish()?;
                 match op {
-                    op::LEN => put_number(answer, self.len() as u64),
-                    op::ALL => self.encode(answer, &mut |_| {}),
-                    op::MIN => put_answer(answer, self.min(), |min, answer| min.put_triple(answer)),
-                    _ => put_answer(answer, self.max(), |max, answer| max.put_triple(answer)),
+                    op::LEN => put_number(response, self.len() as u64),
+                    op::ALL => self.encode(response, &mut |_| {}),
+                    op::MIN => {
+                        put_answer(response, self.min(), |min, response| min.put_triple(response))
+                    }
+                    _ => put_answer(response, self.max(), |max, response| max.put_triple(response)),
                 }
             }
             _ => return Err(Malformed),
@@ -185,7 +187,7 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
         let value = element::take(bytes)?;
         if let Some(entry) = self.find(key) {
             let entry = entry.with_value(value, bytes);
-            self.place(entry, events);
+            self.insert_positioned(entry, events);
         }
         Ok(())
     }
@@ -195,18 +197,18 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
     fn exchange(
         &mut self,
         mut input: CommandReader<'_>,
-        answer: &mut BytesMut,
+        response: &mut BytesMut,
         events: QueueEventSink<'_, P, K, V>,
     ) -> Result<(), Malformed> {
         let (key, expected, new) = (input.bytes()?, input.bytes()?, input.option()?);
         input.finish()?;
         let new = new.map(|bytes| element::take(bytes).map(|value| (value, bytes))).transpose()?;
         let found = self.find(key).filter(|entry| entry.value_bytes() == expected);
-        answer.extend_from_slice(&[u8::from(found.is_some())]);
+        response.extend_from_slice(&[u8::from(found.is_some())]);
         match (found, new) {
             (Some(entry), Some((value, bytes))) => {
                 let entry = entry.with_value(value, bytes);
-                self.place(entry, events);
+                self.insert_positioned(entry, events);
             }
             (Some(_), None) => self.remove(key, events),
             (None, _) => {}
@@ -223,8 +225,8 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
         input.finish()?;
         if let (Bound::Unbounded, Bound::Unbounded) = range {
             self.clear(events);
-        } else if let Some(places) = places(&range) {
-            let gone: Vec<_> = self.within(places).cloned().collect();
+        } else if let Some(positions) = positions(&range) {
+            let gone: Vec<_> = self.within(positions).cloned().collect();
             gone.iter().for_each(|entry| self.remove(entry.key_bytes(), events));
         }
         Ok(())

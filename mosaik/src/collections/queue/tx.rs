@@ -55,19 +55,19 @@ impl<P: OrderedKey, K: Key, V: Value> QueueTx<'_, P, K, V> {
     /// The value of a key.
     #[must_use]
     pub fn get(&self, key: &K) -> Option<V> {
-        self.0.look(op::GET, |out| put_value(out, key))
+        self.0.query(op::GET, |out| put_value(out, key))
     }
 
     /// The priority of a key.
     #[must_use]
     pub fn get_priority(&self, key: &K) -> Option<P> {
-        self.0.look(op::GET_PRIORITY, |out| put_value(out, key))
+        self.0.query(op::GET_PRIORITY, |out| put_value(out, key))
     }
 
     /// Returns true if the key is present.
     #[must_use]
     pub fn contains_key(&self, key: &K) -> bool {
-        self.0.look(op::CONTAINS, |out| put_value(out, key))
+        self.0.query(op::CONTAINS, |out| put_value(out, key))
     }
 
     /// Returns the number of entries.
@@ -85,27 +85,27 @@ impl<P: OrderedKey, K: Key, V: Value> QueueTx<'_, P, K, V> {
     /// The entry with the lowest priority.
     #[must_use]
     pub fn get_min(&self) -> Option<(P, K, V)> {
-        self.0.look(op::MIN, |_| Ok(()))
+        self.0.query(op::MIN, |_| Ok(()))
     }
 
     /// The entry with the highest priority.
     #[must_use]
     pub fn get_max(&self) -> Option<(P, K, V)> {
-        self.0.look(op::MAX, |_| Ok(()))
+        self.0.query(op::MAX, |_| Ok(()))
     }
 
     /// Returns all entries, lowest priority first and oldest first among equals. A concurrent
     /// change to any of them is a conflict.
     #[must_use]
     pub fn entries(&self) -> Vec<(P, K, V)> {
-        triples(&self.0, &self.0.look_at_bytes(op::ALL, |_| Ok(())))
+        triples(&self.0, &self.0.query_encoded(op::ALL, |_| Ok(())))
     }
 
     /// Returns the entries with a priority in this range, in the order of `entries`. Only a
     /// concurrent change within the range is a conflict.
     #[must_use]
     pub fn range(&self, priorities: impl RangeBounds<P>) -> Vec<(P, K, V)> {
-        triples(&self.0, &self.0.look_at_bytes(op::RANGE, |out| put_range(out, &priorities)))
+        triples(&self.0, &self.0.query_encoded(op::RANGE, |out| put_range(out, &priorities)))
     }
 
     /// Sets the priority and value of a key, replacing any previous ones.
@@ -136,17 +136,19 @@ impl<P: OrderedKey, K: Key, V: Value> QueueTx<'_, P, K, V> {
 
     /// As [`PriorityQueue::try_exchange_value`].
     pub fn try_exchange_value(&self, key: &K, expected: &V, new: Option<&V>) -> bool {
-        self.0.sending(new).ask(&QueueCommand::<P, _, _>::CompareExchangeValue(key, expected, new))
+        self.0
+            .sending(new)
+            .request(&QueueCommand::<P, _, _>::CompareExchangeValue(key, expected, new))
     }
 
     /// Removes and returns the entry with the lowest priority, which counts as a read.
     pub fn pop_min(&self) -> Option<(P, K, V)> {
-        self.0.ask(&QueueCommand::<P, K, V>::PopMin)
+        self.0.request(&QueueCommand::<P, K, V>::PopMin)
     }
 
     /// Removes and returns the entry with the highest priority, which counts as a read.
     pub fn pop_max(&self) -> Option<(P, K, V)> {
-        self.0.ask(&QueueCommand::<P, K, V>::PopMax)
+        self.0.request(&QueueCommand::<P, K, V>::PopMax)
     }
 
     /// Removes a key, if it is there.

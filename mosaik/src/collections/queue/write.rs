@@ -108,7 +108,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
             &expected,
             new.as_ref(),
         ));
-        self.port.ask(key.clone(), check_sent(&new).and(command))
+        self.port.request(key.clone(), check_sent(&new).and(command))
     }
 
     /// Removes the oldest entry with the lowest priority, and returns it. Each entry is returned to
@@ -119,7 +119,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     /// without reaching any caller.
     pub fn pop_min_and_get(&self) -> Writing<(Version, Option<(P, K, V)>), ()> {
         let command = self.port.command(&QueueCommand::<P, K, V>::PopMin);
-        self.port.ask((), command)
+        self.port.request((), command)
     }
 
     /// Removes the oldest entry with the highest priority, and returns it. Each entry is returned
@@ -129,7 +129,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     /// As [`PriorityQueue::pop_min_and_get`].
     pub fn pop_max_and_get(&self) -> Writing<(Version, Option<(P, K, V)>), ()> {
         let command = self.port.command(&QueueCommand::<P, K, V>::PopMax);
-        self.port.ask((), command)
+        self.port.request((), command)
     }
 
     /// Removes a key, if it is there.
@@ -146,8 +146,8 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     /// # Errors
     /// See [`Error`].
     pub fn remove_and_get(&self, key: &K) -> Writing<(Version, Option<(P, V)>), K> {
-        let command = self.port.asking(&QueueCommand::<P, _, V>::Remove(key));
-        self.port.ask(key.clone(), command)
+        let command = self.port.command_returning_previous(&QueueCommand::<P, _, V>::Remove(key));
+        self.port.request(key.clone(), command)
     }
 
     /// Removes the given keys, ignoring absent ones. Otherwise as [`PriorityQueue::extend`].

@@ -18,11 +18,11 @@ impl CommandSamples for SetKind<u64> {
         let value = |op, value: u64| words(op).value(&value);
         vec![
             entry(op::INSERT, 4),
-            entry(op::INSERT | op::ANSWER, 1),
+            entry(op::INSERT | op::RETURN_PREVIOUS, 1),
             entry(op::INSERT_FOR, 1).number(u64::MAX),
             entry(op::INSERT_WHILE_MEMBER, 300).number(7),
             value(op::REMOVE, 1),
-            value(op::REMOVE | op::ANSWER, 300),
+            value(op::REMOVE | op::RETURN_PREVIOUS, 300),
             value(op::REMOVE_MANY, 1).value(&2_u64),
             words(op::CLEAR),
             value(op::CONTAINS, 1),

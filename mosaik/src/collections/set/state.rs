@@ -121,7 +121,7 @@ impl<T: Key> CollectionKind for SetKind<T> {
     }
 
     /// Listeners do not receive a change of expiry alone.
-    fn is_told(event: &Self::Event) -> bool {
+    fn is_emitted(event: &Self::Event) -> bool {
         !matches!(event, TableEvent::Inserted { before: Some(_), .. })
     }
 
@@ -129,19 +129,19 @@ impl<T: Key> CollectionKind for SetKind<T> {
         event.bytes()
     }
 
-    fn lives(state: &SetState<T>) -> Option<&ExpiryIndex> {
-        Some(state.0.lives())
+    fn expiries(state: &SetState<T>) -> Option<&ExpiryIndex> {
+        Some(state.0.expiries())
     }
 
-    fn end(state: &mut SetState<T>, ending: &ExpiryTrigger, events: &mut dyn FnMut(Self::Event)) {
-        state.0.end(ending, events);
+    fn end(state: &mut SetState<T>, trigger: &ExpiryTrigger, events: &mut dyn FnMut(Self::Event)) {
+        state.0.end(trigger, events);
     }
 }
 
 impl<T: Key> ChangeSource for SetKind<T> {
     type Change = SetChange<T>;
 
-    fn show(event: TableEvent<T, ()>) -> SetChange<T> {
+    fn to_change(event: TableEvent<T, ()>) -> SetChange<T> {
         match event {
             TableEvent::Inserted { entry, .. } => SetChange::Inserted(entry.0.key.clone()),
             TableEvent::Removed(entry) => SetChange::Removed(entry.0.key.clone()),

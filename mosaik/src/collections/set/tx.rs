@@ -20,7 +20,7 @@ impl<T: Key> SetTx<'_, T> {
     /// Returns true if the set contains `value`.
     #[must_use]
     pub fn contains(&self, value: &T) -> bool {
-        self.0.look(op::CONTAINS, |out| put_value(out, value))
+        self.0.query(op::CONTAINS, |out| put_value(out, value))
     }
 
     /// Returns the number of elements.
@@ -38,7 +38,7 @@ impl<T: Key> SetTx<'_, T> {
     /// Returns all elements. A concurrent change to any of them is a conflict.
     #[must_use]
     pub fn elements(&self) -> Vec<T> {
-        let all = self.0.look_at_bytes(op::ALL, |_| Ok(()));
+        let all = self.0.query_encoded(op::ALL, |_| Ok(()));
         let mut input = CommandReader(&all);
         let next = || -> Option<T> {
             let (value, _) = (input.bytes().ok()?, input.bytes().ok()?);

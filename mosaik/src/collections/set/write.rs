@@ -34,9 +34,9 @@ impl<T: Key> Set<T, true> {
     /// # Errors
     /// See [`Error`].
     pub fn try_insert(&self, value: T) -> Writing<(Version, bool), T> {
-        let command = self.port.asking(&SetCommand::Insert(&value));
+        let command = self.port.command_returning_previous(&SetCommand::Insert(&value));
         self.port
-            .ask::<_, Option<()>>(value, command)
+            .request::<_, Option<()>>(value, command)
             .map(|(version, before)| (version, before.is_none()))
     }
 
@@ -107,9 +107,9 @@ impl<T: Key> Set<T, true> {
     /// # Errors
     /// See [`Error`].
     pub fn try_remove(&self, value: &T) -> Writing<(Version, bool), T> {
-        let command = self.port.asking(&SetCommand::Remove(value));
+        let command = self.port.command_returning_previous(&SetCommand::Remove(value));
         self.port
-            .ask::<_, Option<()>>(value.clone(), command)
+            .request::<_, Option<()>>(value.clone(), command)
             .map(|(version, before)| (version, before.is_some()))
     }
 

@@ -71,21 +71,21 @@ impl<E: Clone> ChangeBuffer<E> {
     }
 
     /// Returns the position of the first change after `version`, or `None` if some were dropped.
-    pub(crate) fn place_after(&self, version: Index) -> Option<u64> {
+    pub(crate) fn position_after(&self, version: Index) -> Option<u64> {
         let ring = self.0.lock();
         let before = ring.events.partition_point(|(at, _, _)| *at <= version);
         (version >= ring.since).then_some(ring.first + before as u64)
     }
 
-    /// Returns the change at the position `place` and advances that position.
-    pub(crate) fn next(&self, place: &mut u64) -> ChangeLookup<E> {
+    /// Returns the change at `position`, and advances the position.
+    pub(crate) fn next(&self, position: &mut u64) -> ChangeLookup<E> {
         let ring = self.0.lock();
-        let Some(offset) = place.checked_sub(ring.first) else {
+        let Some(offset) = position.checked_sub(ring.first) else {
             return ChangeLookup::Lagged;
         };
         match usize::try_from(offset).ok().and_then(|offset| ring.events.get(offset)) {
             Some((version, _, event)) => {
-                *place += 1;
+                *position += 1;
                 ChangeLookup::Event(*version, event.clone())
             }
             None => ChangeLookup::Nothing,
@@ -97,54 +97,54 @@ impl<E: Clone> ChangeBuffer<E> {
 mod tests {
     use super::*;
 
-    fn push(outlet: &ChangeBuffer<u32>, versions: std::ops::RangeInclusive<u64>, bytes: usize) {
+    fn push(buffer: &ChangeBuffer<u32>, versions: std::ops::RangeInclusive<u64>, bytes: usize) {
         let events = versions.map(|version| (Index(version), bytes, version as u32));
-        outlet.push(&mut events.collect());
+        buffer.push(&mut events.collect());
     }
 
     #[test]
-    fn whoever_keeps_up_hears_all_from_any_version_that_is_kept() {
-        let outlet = ChangeBuffer::default();
-        push(&outlet, 1..=3, 1);
-        let mut place = outlet.place_after(Index(1)).unwrap();
-        assert_eq!(outlet.next(&mut place), ChangeLookup::Event(Index(2), 2));
-        assert_eq!(outlet.next(&mut place), ChangeLookup::Event(Index(3), 3));
-        assert_eq!(outlet.next(&mut place), ChangeLookup::Nothing);
-        push(&outlet, 7..=7, 1);
-        assert_eq!(outlet.next(&mut place), ChangeLookup::Event(Index(7), 7));
+    fn listener_receives_all_changes_after_a_buffered_version() {
+        let buffer = ChangeBuffer::default();
+        push(&buffer, 1..=3, 1);
+        let mut position = buffer.position_after(Index(1)).unwrap();
+        assert_eq!(buffer.next(&mut position), ChangeLookup::Event(Index(2), 2));
+        assert_eq!(buffer.next(&mut position), ChangeLookup::Event(Index(3), 3));
+        assert_eq!(buffer.next(&mut position), ChangeLookup::Nothing);
+        push(&buffer, 7..=7, 1);
+        assert_eq!(buffer.next(&mut position), ChangeLookup::Event(Index(7), 7));
     }
 
     #[test]
-    fn whoever_is_too_slow_or_too_late_hears_that() {
-        let outlet = ChangeBuffer::default();
-        let mut place = outlet.place_after(Index(0)).unwrap();
-        push(&outlet, 1..=MAX_EVENTS as u64 + 10, 1);
-        assert_eq!(outlet.next(&mut place), ChangeLookup::Lagged);
-        assert_eq!(outlet.place_after(Index(9)), None);
-        assert!(outlet.place_after(Index(10)).is_some());
-        let mut place = outlet.place_after(Index(10)).unwrap();
-        assert_eq!(outlet.next(&mut place), ChangeLookup::Event(Index(11), 11));
+    fn listener_lags_when_changes_were_dropped() {
+        let buffer = ChangeBuffer::default();
+        let mut position = buffer.position_after(Index(0)).unwrap();
+        push(&buffer, 1..=MAX_EVENTS as u64 + 10, 1);
+        assert_eq!(buffer.next(&mut position), ChangeLookup::Lagged);
+        assert_eq!(buffer.position_after(Index(9)), None);
+        assert!(buffer.position_after(Index(10)).is_some());
+        let mut position = buffer.position_after(Index(10)).unwrap();
+        assert_eq!(buffer.next(&mut position), ChangeLookup::Event(Index(11), 11));
     }
 
     #[test]
     fn large_changes_are_not_kept_for_long() {
-        let outlet = ChangeBuffer::default();
-        push(&outlet, 1..=10, MAX_BYTES / 4);
-        assert_eq!(outlet.place_after(Index(5)), None);
-        assert!(outlet.place_after(Index(6)).is_some());
+        let buffer = ChangeBuffer::default();
+        push(&buffer, 1..=10, MAX_BYTES / 4);
+        assert_eq!(buffer.position_after(Index(5)), None);
+        assert!(buffer.position_after(Index(6)).is_some());
     }
 
     #[test]
-    fn another_state_is_no_change() {
-        let outlet = ChangeBuffer::default();
-        push(&outlet, 1..=3, 1);
-        let mut place = outlet.place_after(Index(3)).unwrap();
-        outlet.reset(Index(100));
-        assert_eq!(outlet.next(&mut place), ChangeLookup::Lagged);
-        assert_eq!(outlet.place_after(Index(3)), None);
-        let mut place = outlet.place_after(Index(100)).unwrap();
-        assert_eq!(outlet.next(&mut place), ChangeLookup::Nothing);
-        push(&outlet, 101..=101, 1);
-        assert_eq!(outlet.next(&mut place), ChangeLookup::Event(Index(101), 101));
+    fn reset_makes_listeners_lag() {
+        let buffer = ChangeBuffer::default();
+        push(&buffer, 1..=3, 1);
+        let mut position = buffer.position_after(Index(3)).unwrap();
+        buffer.reset(Index(100));
+        assert_eq!(buffer.next(&mut position), ChangeLookup::Lagged);
+        assert_eq!(buffer.position_after(Index(3)), None);
+        let mut position = buffer.position_after(Index(100)).unwrap();
+        assert_eq!(buffer.next(&mut position), ChangeLookup::Nothing);
+        push(&buffer, 101..=101, 1);
+        assert_eq!(buffer.next(&mut position), ChangeLookup::Event(Index(101), 101));
     }
 }

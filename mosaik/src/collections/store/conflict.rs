@@ -17,7 +17,7 @@ pub(crate) type ConflictPause = Pin<Box<dyn Future<Output = ()> + Send + Sync>>;
 /// at once, and later ones after a random pause that quadruples, from two round trips on average.
 pub(crate) struct ConflictBackoff {
     conflicts: u32,
-    begun_at: Instant,
+    started_at: Instant,
     /// The duration of the first attempt.
     latency: Duration,
 }
@@ -25,7 +25,7 @@ pub(crate) struct ConflictBackoff {
 impl ConflictBackoff {
     /// Call it when the first attempt is submitted.
     pub(crate) fn new() -> Self {
-        Self { conflicts: 0, begun_at: Instant::now(), latency: Duration::ZERO }
+        Self { conflicts: 0, started_at: Instant::now(), latency: Duration::ZERO }
     }
 
     /// Counts a conflict, and returns the pause before the next attempt; `None` after the last.
@@ -34,7 +34,7 @@ impl ConflictBackoff {
         match self.conflicts {
             1 => {
                 self.latency =
-                    self.begun_at.elapsed().clamp(Duration::from_micros(500), LONGEST_PAUSE);
+                    self.started_at.elapsed().clamp(Duration::from_micros(500), LONGEST_PAUSE);
                 Some(Box::pin(std::future::ready(())))
             }
             TRIES.. => None,

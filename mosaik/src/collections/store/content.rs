@@ -33,7 +33,7 @@ impl CollectionContent for StoreRows {
             FieldReport {
                 name: field.name.to_owned(),
                 kind: (field.kind.name)().into(),
-                len: state.weight() as u64,
+                len: state.entry_count() as u64,
                 columns: columns.map(|(it, ty)| declarations.type_report(group, it, &ty)).collect(),
             }
         });
@@ -58,7 +58,7 @@ impl CollectionContent for StoreRows {
                 row.iter().for_each(|cell| put_bytes(&mut cells, cell));
                 filter.key.is_none()
             });
-            EncodedField { field, len: state.weight() as u64, cells: cells.freeze() }
+            EncodedField { field, len: state.entry_count() as u64, cells: cells.freeze() }
         });
         (root.version(), fields.collect())
     }
@@ -77,9 +77,9 @@ impl CollectionContent for StoreRows {
     }
 
     fn changes_after(&self, version: Index) -> ChangeCursor {
-        let fields = (0..).zip(self.fields.iter().zip(self.published.outlets()));
+        let fields = (0..).zip(self.fields.iter().zip(self.published.buffers()));
         let cursors =
-            fields.map(|(at, (it, outlet))| (it.kind.changes)(outlet.clone(), at, version));
+            fields.map(|(at, (it, buffer))| (it.kind.changes)(buffer.clone(), at, version));
         let mut cursors: Vec<ChangeCursor> = cursors.collect();
         Box::new(move |until| {
             let changes: Vec<_> =

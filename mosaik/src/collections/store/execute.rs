@@ -42,7 +42,7 @@ impl Store {
         part: fn(&C) -> Part<'_>,
     ) -> Writing<Version, Vec<C>> {
         let steps = commands.iter().map(|command| self.record(part(command))).collect();
-        self.together(commands, steps)
+        self.submit_atomically(commands, steps)
     }
 
     fn record(&self, (field, inner): Part<'_>) -> Result<RecordedStep, EncodeError> {
@@ -51,7 +51,7 @@ impl Store {
         Ok(RecordedStep { field, command, seen: None })
     }
 
-    fn together<C: Sent + Clone + Send + Sync>(
+    fn submit_atomically<C: Sent + Clone + Send + Sync>(
         self: &Arc<Self>,
         commands: Vec<C>,
         steps: Result<Vec<RecordedStep>, EncodeError>,
@@ -64,7 +64,7 @@ impl Store {
         });
         // An empty list creates no log entry and yields the current version.
         if commands.is_empty() {
-            return Writing::ready(Ok(Version(self.published.look().version())));
+            return Writing::ready(Ok(Version(self.published.load().version())));
         }
         self.write(commands, encoded)
     }
@@ -80,15 +80,15 @@ impl<K: CollectionKind> Port<K> {
         self.write(command, encoded)
     }
 
-    /// Executes a command only if its response equals `answer`; otherwise fails with `Mismatch`.
+    /// Executes a command only if its response equals `response`; otherwise fails with `Mismatch`.
     pub(crate) fn execute_if<T: Clone + Send + Sync + 'static>(
         &self,
         value: T,
         command: BytesMut,
-        answer: &[u8],
+        response: &[u8],
     ) -> Writing<Version, T> {
         let (store, field) = (self.store(), self.field());
-        let step = RecordedStep { field, command, seen: Some(transaction::digest(answer)) };
+        let step = RecordedStep { field, command, seen: Some(transaction::digest(response)) };
         let mut out = BytesMut::new();
         put_number(&mut out, store.fields + TRANSACTION);
         transaction::encode(&mut out, true, &[step]);
@@ -108,6 +108,6 @@ impl<K: CollectionKind> Port<K> {
     ) -> Writing<Version, Vec<C>> {
         let (store, field) = (self.store(), self.field());
         let steps = commands.iter().map(|command| store.record((field, command))).collect();
-        store.together(commands, steps)
+        store.submit_atomically(commands, steps)
     }
 }

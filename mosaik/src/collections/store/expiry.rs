@@ -52,8 +52,8 @@ pub struct ExpiryIndex {
 }
 
 impl ExpiryIndex {
-    pub(crate) fn add(&mut self, life: EntryExpiry, key: &[u8]) {
-        match life {
+    pub(crate) fn add(&mut self, expiry: EntryExpiry, key: &[u8]) {
+        match expiry {
             EntryExpiry::Until(deadline) => {
                 self.deadlines.insert((deadline, key.into()));
             }
@@ -63,8 +63,8 @@ impl ExpiryIndex {
         }
     }
 
-    pub(crate) fn remove(&mut self, life: EntryExpiry, key: &[u8]) {
-        match life {
+    pub(crate) fn remove(&mut self, expiry: EntryExpiry, key: &[u8]) {
+        match expiry {
             EntryExpiry::Until(deadline) => {
                 self.deadlines.remove(&(deadline, key.into()));
             }
@@ -80,8 +80,8 @@ impl ExpiryIndex {
     }
 
     /// Returns the keys that this trigger expires.
-    pub(crate) fn ending(&self, ending: &ExpiryTrigger) -> Vec<Box<[u8]>> {
-        match ending {
+    pub(crate) fn expired_keys(&self, trigger: &ExpiryTrigger) -> Vec<Box<[u8]>> {
+        match trigger {
             ExpiryTrigger::Until(now) => {
                 let due = self.deadlines.iter().take_while(|(deadline, _)| deadline <= now);
                 due.map(|(_, key)| key.clone()).collect()

@@ -25,9 +25,9 @@ const HEARTBEATS: u32 = 4;
 /// silence, its entries are removed.
 const LEFT: Duration = Duration::from_secs(1);
 /// The interval between liveness checks of the nodes that own entries.
-const LOOK: Duration = Duration::from_millis(500);
+const LIVENESS_INTERVAL: Duration = Duration::from_millis(500);
 /// The delay before the leader retries a removal command that failed.
-const AGAIN: Duration = Duration::from_millis(5);
+const RETRY_DELAY: Duration = Duration::from_millis(5);
 
 pub(super) struct ExpiryTask {
     pub(super) core: Arc<MemberState>,
@@ -62,15 +62,16 @@ impl ExpiryTask {
 
     /// Expires entries for as long as this member is the leader.
     async fn lead(&self) {
-        let mut heard = HashMap::new();
+        let mut last_seen = HashMap::new();
         loop {
-            let changed = self.published.lives_changed();
+            let changed = self.published.expiries_changed();
             let (deadline, owners) = {
-                let root = self.published.look();
-                let owners: Vec<Owner> = root.lives().flat_map(|lives| lives.owners()).collect();
+                let root = self.published.load();
+                let owners: Vec<Owner> =
+                    root.expiries().flat_map(|expiries| expiries.owners()).collect();
                 (root.next_deadline(), owners)
             };
-            if let Some(gone) = self.first_gone(&owners, &mut heard) {
+            if let Some(gone) = self.first_gone(&owners, &mut last_seen) {
                 tracing::debug!(peer = %gone.peer.fmt_short(), "removing the entries of a peer that left, restarted or timed out");
                 self.command(GONE, |out| put_owner(out, &gone)).await;
                 continue;
@@ -80,8 +81,8 @@ impl ExpiryTask {
                 self.command(EXPIRE, |_| {}).await;
                 continue;
             }
-            let look = (!owners.is_empty()).then_some(LOOK);
-            let pause = due.into_iter().chain(look).min();
+            let liveness_check = (!owners.is_empty()).then_some(LIVENESS_INTERVAL);
+            let pause = due.into_iter().chain(liveness_check).min();
             tokio::select! {
                 () = changed => {}
                 () = sleep(pause.unwrap_or_default()), if pause.is_some() => {}
@@ -94,8 +95,12 @@ impl ExpiryTask {
         Duration::from_micros(deadline_us.saturating_sub(u64::try_from(now).unwrap_or(0)))
     }
 
-    fn first_gone(&self, owners: &[Owner], heard: &mut HashMap<Owner, Instant>) -> Option<Owner> {
-        heard.retain(|owner, _| owners.contains(owner));
+    fn first_gone(
+        &self,
+        owners: &[Owner],
+        last_seen: &mut HashMap<Owner, Instant>,
+    ) -> Option<Owner> {
+        last_seen.retain(|owner, _| owners.contains(owner));
         if owners.is_empty() {
             return None;
         }
@@ -118,7 +123,7 @@ impl ExpiryTask {
             }
             let of = progress.iter().filter(|other| other.member.is_of(&owner.peer));
             let age = of.filter_map(|other| other.acknowledged).min();
-            let last = heard.entry(*owner).or_insert(now);
+            let last = last_seen.entry(*owner).or_insert(now);
             if let Some(at) = age.and_then(|age| now.checked_sub(age)) {
                 *last = (*last).max(at);
             }
@@ -136,15 +141,15 @@ impl ExpiryTask {
         put_number(&mut command, self.fields + number);
         rest(&mut command);
         if !self.call(command.freeze()).await {
-            sleep(AGAIN).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 
     async fn call(&self, command: Bytes) -> bool {
-        let Ok(made) = self.core.make(EncodedCall::One(command), CallKind::Execute) else {
+        let Ok(submitted) = self.core.make(EncodedCall::One(command), CallKind::Execute) else {
             return false;
         };
-        match self.core.settle(made, CallKind::Execute).await {
+        match self.core.settle(submitted, CallKind::Execute).await {
             Ok((_, CallOutcome::Applied { .. })) => true,
             Ok((id, CallOutcome::Timeout)) => {
                 self.core.queue().forget(id);

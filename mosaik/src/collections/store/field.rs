@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     collections::{
-        command::ANSWER,
+        command::RETURN_PREVIOUS,
         wire::{CommandReader, Malformed},
     },
     groups::Index,
@@ -33,14 +33,14 @@ pub(super) trait FieldState: Send + Sync {
     fn as_any(&self) -> &dyn Any;
     fn size(&self) -> usize;
     /// Returns the number of entries.
-    fn weight(&self) -> usize;
+    fn entry_count(&self) -> usize;
     fn encode(&self, out: &mut BytesMut);
     fn encode_in_parts(&self, out: &mut BytesMut, part: &mut dyn FnMut(&mut BytesMut));
     /// Appends all entries, or those of one owner, for [`CollectionKind::adopt`].
     fn restate(&self, owner: Option<PeerId>, out: &mut BytesMut, part: EntrySink<'_>);
 
     fn rows(&self, row: RowSink<'_>);
-    fn lives(&self) -> Option<&ExpiryIndex>;
+    fn expiries(&self) -> Option<&ExpiryIndex>;
     fn jobs(&self) -> Option<WorkCounts>;
     /// Returns a copy to try commands on. Its changes reach no listener.
     fn trial(&self) -> Box<dyn WorkingField>;
@@ -57,7 +57,7 @@ impl<K: CollectionKind> FieldState for TypedFieldState<K> {
         K::size(&self.0)
     }
 
-    fn weight(&self) -> usize {
+    fn entry_count(&self) -> usize {
         K::len(&self.0)
     }
 
@@ -80,8 +80,8 @@ impl<K: CollectionKind> FieldState for TypedFieldState<K> {
         K::rows(&self.0, row);
     }
 
-    fn lives(&self) -> Option<&ExpiryIndex> {
-        K::lives(&self.0)
+    fn expiries(&self) -> Option<&ExpiryIndex> {
+        K::expiries(&self.0)
     }
 
     fn jobs(&self) -> Option<WorkCounts> {
@@ -98,7 +98,7 @@ impl<K: CollectionKind> FieldState for TypedFieldState<K> {
 const MUCH_MORE: usize = 10_000;
 
 pub(super) fn is_much_more(old: &dyn FieldState, new: &dyn FieldState) -> bool {
-    old.weight() > new.weight() + MUCH_MORE
+    old.entry_count() > new.entry_count() + MUCH_MORE
 }
 
 pub(super) type WorkingFields = Vec<Box<dyn WorkingField>>;
@@ -110,7 +110,7 @@ pub(super) trait WorkingField: Send + Sync {
         &mut self,
         command: CommandReader<'_>,
         at: &CommandOrigin,
-        answer: &mut BytesMut,
+        response: &mut BytesMut,
     ) -> Result<(), WriteRefusal>;
 
     /// Like `step`, and appends the command's note. Returns true if it has changed an entry.
@@ -118,7 +118,7 @@ pub(super) trait WorkingField: Send + Sync {
         &mut self,
         command: CommandReader<'_>,
         at: &CommandOrigin,
-        answer: &mut BytesMut,
+        response: &mut BytesMut,
         note: &mut BytesMut,
     ) -> Result<bool, WriteRefusal>;
 
@@ -127,7 +127,7 @@ pub(super) trait WorkingField: Send + Sync {
         &mut self,
         command: CommandReader<'_>,
         at: &CommandOrigin,
-        answer: &mut BytesMut,
+        response: &mut BytesMut,
         replay: (&[u8], u64),
     ) -> Result<(), WriteRefusal>;
 
@@ -145,19 +145,19 @@ pub(super) trait WorkingField: Send + Sync {
     /// Drops the published changes, instead of passing them to listeners.
     fn forget_changes(&mut self);
 
-    fn end(&mut self, ending: &ExpiryTrigger, at: &CommandOrigin);
+    fn end(&mut self, trigger: &ExpiryTrigger, at: &CommandOrigin);
 
     /// Starts a transaction by saving the current state.
     fn begin(&mut self);
 
     /// Keeps the changes since `begin`, or rolls them back.
-    fn settle(&mut self, keep: bool);
+    fn finish(&mut self, keep: bool);
 
     /// The state to be published.
     fn state(&mut self) -> Arc<dyn FieldState>;
 
     /// Passes the published changes to listeners.
-    fn tell(&mut self);
+    fn emit_changes(&mut self);
 
     /// Returns a new field with the decoded state. Emits no changes.
     fn decode(&self, bytes: &[u8]) -> Result<Box<dyn WorkingField>, DecodeError>;
@@ -185,11 +185,11 @@ pub(super) struct DoubleBufferedField<K: CollectionKind> {
     /// The rollback point of an open transaction: the state and the number of changes.
     before: Option<(K::State, usize)>,
     search: Option<Box<ElementSearch>>,
-    outlet: Arc<ChangeBuffer<K::Event>>,
+    buffer: Arc<ChangeBuffer<K::Event>>,
 }
 
 impl<K: CollectionKind> DoubleBufferedField<K> {
-    pub(super) fn new(outlet: Arc<ChangeBuffer<K::Event>>) -> Self {
+    pub(super) fn new(buffer: Arc<ChangeBuffer<K::Event>>) -> Self {
         let state = Some(K::State::default());
         Self {
             state,
@@ -198,13 +198,13 @@ impl<K: CollectionKind> DoubleBufferedField<K> {
             last: None,
             changes: Vec::new(),
             before: None,
-            outlet,
+            buffer,
         }
     }
 
     fn with(&self, state: K::State) -> Box<dyn WorkingField> {
-        let outlet = self.outlet.clone();
-        Box::new(Self { state: Some(state), ..Self::new(outlet) })
+        let buffer = self.buffer.clone();
+        Box::new(Self { state: Some(state), ..Self::new(buffer) })
     }
 
     /// Returns the previously published state, brought up to date, unless a reader still holds it.
@@ -244,26 +244,26 @@ impl<K: CollectionKind> DoubleBufferedField<K> {
         &mut self,
         input: CommandReader<'_>,
         at: &CommandOrigin,
-        answer: &mut BytesMut,
+        response: &mut BytesMut,
         change: &mut StateChange<'_, K>,
     ) -> Result<(), WriteRefusal> {
         let (state, changes) = self.work();
         let before = K::is_fragile().then(|| state.clone());
-        let (told, answered) = (changes.len(), answer.len());
+        let (event_count, response_len) = (changes.len(), response.len());
         let step = AssertUnwindSafe(|| {
             let mut events = keep::<K>(changes, at);
-            change(state, CommandContext { input, at, answer, events: &mut events })
+            change(state, CommandContext { input, at, response, events: &mut events })
         });
         let done = catch_unwind(step);
         // Only a replay keeps it up to date.
-        self.search.take_if(|_| self.changes.len() > told);
+        self.search.take_if(|_| self.changes.len() > event_count);
         done.map_or_else(
             |panic| {
                 if let Some(before) = before {
                     self.state = Some(before);
                 }
-                self.changes.truncate(told);
-                answer.truncate(answered);
+                self.changes.truncate(event_count);
+                response.truncate(response_len);
                 Err(WriteRefusal::Panicked(panic_text(&*panic).to_owned()))
             },
             |done| done.map_err(WriteRefusal::from),
@@ -276,20 +276,20 @@ impl<K: CollectionKind> WorkingField for DoubleBufferedField<K> {
         &mut self,
         command: CommandReader<'_>,
         at: &CommandOrigin,
-        answer: &mut BytesMut,
+        response: &mut BytesMut,
     ) -> Result<(), WriteRefusal> {
-        self.guarded(command, at, answer, &mut K::step)
+        self.guarded(command, at, response, &mut K::step)
     }
 
     fn record(
         &mut self,
         command: CommandReader<'_>,
         at: &CommandOrigin,
-        answer: &mut BytesMut,
+        response: &mut BytesMut,
         note: &mut BytesMut,
     ) -> Result<bool, WriteRefusal> {
         let before = self.changes.len();
-        self.guarded(command, at, answer, &mut |state, step| {
+        self.guarded(command, at, response, &mut |state, step| {
             K::note(state, &step, note);
             K::step(state, step)
         })?;
@@ -300,13 +300,13 @@ impl<K: CollectionKind> WorkingField for DoubleBufferedField<K> {
         &mut self,
         command: CommandReader<'_>,
         at: &CommandOrigin,
-        answer: &mut BytesMut,
+        response: &mut BytesMut,
         (note, entry): (&[u8], u64),
     ) -> Result<(), WriteRefusal> {
         let mut search =
             self.search.take().filter(|search| search.entry == entry).unwrap_or_default();
         search.entry = entry;
-        self.guarded(command, at, answer, &mut |state, step| {
+        self.guarded(command, at, response, &mut |state, step| {
             K::replay(state, step, note, &mut search)
         })?;
         self.search = Some(search);
@@ -329,7 +329,7 @@ impl<K: CollectionKind> WorkingField for DoubleBufferedField<K> {
         command
             .0
             .first()
-            .and_then(|op| K::METHODS.get(usize::from(op & !ANSWER)))
+            .and_then(|op| K::METHODS.get(usize::from(op & !RETURN_PREVIOUS)))
             .unwrap_or(&"read")
     }
 
@@ -341,9 +341,9 @@ impl<K: CollectionKind> WorkingField for DoubleBufferedField<K> {
         self.changes.clear();
     }
 
-    fn end(&mut self, ending: &ExpiryTrigger, at: &CommandOrigin) {
+    fn end(&mut self, trigger: &ExpiryTrigger, at: &CommandOrigin) {
         let (state, changes) = self.work();
-        K::end(state, ending, &mut keep::<K>(changes, at));
+        K::end(state, trigger, &mut keep::<K>(changes, at));
     }
 
     fn begin(&mut self) {
@@ -351,7 +351,7 @@ impl<K: CollectionKind> WorkingField for DoubleBufferedField<K> {
         self.before = Some((state.clone(), changes.len()));
     }
 
-    fn settle(&mut self, keep: bool) {
+    fn finish(&mut self, keep: bool) {
         if let Some((state, changes)) = self.before.take().filter(|_| !keep) {
             self.search.take_if(|_| self.changes.len() > changes);
             self.state = Some(state);
@@ -373,10 +373,10 @@ impl<K: CollectionKind> WorkingField for DoubleBufferedField<K> {
         self.published.get_or_insert_with(|| Arc::new(TypedFieldState(K::State::default()))).clone()
     }
 
-    fn tell(&mut self) {
-        self.changes.retain(|(_, _, event)| K::is_told(event));
+    fn emit_changes(&mut self) {
+        self.changes.retain(|(_, _, event)| K::is_emitted(event));
         if !self.changes.is_empty() {
-            self.outlet.push(&mut self.changes);
+            self.buffer.push(&mut self.changes);
         }
     }
 
@@ -390,7 +390,7 @@ impl<K: CollectionKind> WorkingField for DoubleBufferedField<K> {
 
     fn reset(&mut self, version: Index) {
         self.changes.clear();
-        self.outlet.reset(version);
+        self.buffer.reset(version);
     }
 }
 

@@ -14,7 +14,7 @@ use super::{
 use crate::{
     collections::{
         cell::CellKind,
-        fuzzing::{CommandSamples, Tree, place},
+        fuzzing::{CommandSamples, Tree, origin},
         map::MapKind,
         once::OnceKind,
         queue::QueueKind,
@@ -54,9 +54,9 @@ pub(super) struct Member {
 
 impl Member {
     pub(super) fn new(kinds: &[FieldKind]) -> Self {
-        let (states, outlets): (Vec<_>, Vec<_>) = kinds.iter().map(FieldKind::make).unzip();
+        let (states, buffers): (Vec<_>, Vec<_>) = kinds.iter().map(FieldKind::create).unzip();
         let types: Vec<_> = kinds.iter().map(|kind| (kind.kind)()).collect();
-        let published = PublishedStore::new(states.into(), outlets.into(), types.into());
+        let published = PublishedStore::new(states.into(), buffers.into(), types.into());
         let published = Arc::new(published);
         let machine = StoreMachine::new(kinds, published.clone(), Tasks::new());
         Self { machine, published }
@@ -80,15 +80,15 @@ impl Member {
     pub(super) fn apply(&mut self, run: &EncodedRun) -> Vec<(Index, MachineResponse)> {
         let mut ctx = ApplyContext::new(GroupId::zero(), NetworkId::zero());
         let before = self.root().version();
-        ctx.begin(Cursor::new(Term(1), before), Term(1), run.commands(), place().time_us);
-        ctx.set_caller(place().caller);
-        let mut answers = Vec::new();
+        ctx.begin(Cursor::new(Term(1), before), Term(1), run.commands(), origin().time_us);
+        ctx.set_caller(origin().caller);
+        let mut responses = Vec::new();
         if let Some(run) = run.view() {
-            let answered = &mut |index, answer, _: &[u8]| answers.push((index, answer));
-            self.machine.apply(run.calls, &mut ctx, answered).expect("nothing panics");
+            let on_response = &mut |index, response, _: &[u8]| responses.push((index, response));
+            self.machine.apply(run.calls, &mut ctx, on_response).expect("nothing panics");
         }
         self.machine.publish(before + run.commands());
-        answers
+        responses
     }
 }
 
@@ -142,7 +142,7 @@ fn of_all(number: u64, rest: &[u8]) -> BytesMut {
 /// Returns sample transactions and expiry commands.
 fn commands_of_all() -> Vec<BytesMut> {
     let mut owner = BytesMut::new();
-    put_owner(&mut owner, &Owner { peer: place().caller, life: 7 });
+    put_owner(&mut owner, &Owner { peer: origin().caller, life: 7 });
     let transaction = |keep, seen: Option<&[u8]>| {
         let step = |(field, words): (usize, RawCommand)| {
             let field = u32::try_from(field).unwrap_or_default();

@@ -119,7 +119,7 @@ pub trait CollectionKind: Sized + 'static {
     fn decode(bytes: &[u8]) -> Result<Self::State, DecodeError>;
 
     /// Returns true if listeners receive this event.
-    fn is_told(_: &Self::Event) -> bool {
+    fn is_emitted(_: &Self::Event) -> bool {
         true
     }
 
@@ -132,11 +132,11 @@ pub trait CollectionKind: Sized + 'static {
     }
 
     /// Returns the index of expiring entries, if the kind has one.
-    fn lives(_: &Self::State) -> Option<&ExpiryIndex> {
+    fn expiries(_: &Self::State) -> Option<&ExpiryIndex> {
         None
     }
 
-    /// Expires the entries of [`Self::lives`] that the trigger selects.
+    /// Expires the entries of [`Self::expiries`] that the trigger selects.
     fn end(_: &mut Self::State, _: &ExpiryTrigger, _: &mut dyn FnMut(Self::Event)) {}
 }
 
@@ -146,7 +146,7 @@ pub struct CommandContext<'a, E> {
     pub(crate) input: CommandReader<'a>,
     pub(crate) at: &'a CommandOrigin,
     /// The buffer for the response.
-    pub(crate) answer: &'a mut BytesMut,
+    pub(crate) response: &'a mut BytesMut,
     /// The callback that receives each change.
     pub(crate) events: &'a mut dyn FnMut(E),
 }

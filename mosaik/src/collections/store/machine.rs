@@ -50,14 +50,14 @@ pub(super) struct StoreMachine {
     published: Arc<PublishedStore>,
     /// Drops large old states in the background.
     tasks: Tasks,
-    answer: BytesMut,
+    response: BytesMut,
     note: BytesMut,
     /// The names of the fields; empty for a stand-alone collection.
     names: Vec<&'static str>,
     /// The published state, until `reveal` shows it to readers.
     hidden: Option<Arc<Root>>,
     /// True if the next published state does not follow from the last one.
-    anew: bool,
+    is_replaced: bool,
     /// True from a panic until the next `publish`: readers keep the last published state.
     is_torn: bool,
     /// A refused command was logged since the state was last published; further ones are not.
@@ -69,18 +69,18 @@ pub(super) struct StoreMachine {
 impl StoreMachine {
     /// Creates a machine with an empty state that publishes to the existing readers.
     pub(super) fn new(kinds: &[FieldKind], published: Arc<PublishedStore>, tasks: Tasks) -> Self {
-        let outlets = published.outlets();
-        let fields = kinds.iter().zip(outlets).map(|(kind, outlet)| kind.work(outlet.clone()));
-        let (fields, answer) = (fields.collect(), BytesMut::new());
+        let buffers = published.buffers();
+        let fields = kinds.iter().zip(buffers).map(|(kind, buffer)| kind.work(buffer.clone()));
+        let (fields, response) = (fields.collect(), BytesMut::new());
         Self {
             fields,
             published,
             tasks,
-            answer,
+            response,
             note: BytesMut::new(),
             names: Vec::new(),
             hidden: None,
-            anew: false,
+            is_replaced: false,
             is_torn: false,
             warned: false,
             zone: None,
@@ -103,23 +103,23 @@ impl StoreMachine {
     }
 
     /// `replay` holds the note of a replayed command, and the last index of its log entry.
-    fn carry_out(
+    fn apply_command(
         &mut self,
         command: &[u8],
         at: &CommandOrigin,
         replay: Option<(&[u8], u64)>,
     ) -> Result<(), WriteRefusal> {
-        let Self { fields, answer, note, .. } = self;
+        let Self { fields, response, note, .. } = self;
         let execution = replay
             .map_or(Execution::First(note), |(note, entry)| Execution::Replay { note, entry });
         let mut input = CommandReader(command);
         let number = input.number()?;
         let field = usize::try_from(number).ok().and_then(|number| fields.get_mut(number));
         if let Some(field) = field {
-            return execution.apply(&mut **field, input, at, answer);
+            return execution.apply(&mut **field, input, at, response);
         }
         match number - fields.len() as u64 {
-            TRANSACTION => transaction::apply(fields, input, at, answer, execution),
+            TRANSACTION => transaction::apply(fields, input, at, response, execution),
             EXPIRE => {
                 input.finish()?;
                 note.put_u8(1);
@@ -149,16 +149,18 @@ impl StoreMachine {
             time_us: u64::try_from(ctx.timestamp().timestamp_micros()).unwrap_or(0),
             caller: ctx.caller(),
         };
-        self.answer.clear();
+        self.response.clear();
         self.note.clear();
-        let Some(first) = ctx.first_execution() else { return self.carry_out(command, &at, None) };
+        let Some(first) = ctx.first_execution() else {
+            return self.apply_command(command, &at, None);
+        };
         if first.note.is_empty() {
-            self.answer.extend_from_slice(ctx.first_response().unwrap_or_default());
+            self.response.extend_from_slice(ctx.first_response().unwrap_or_default());
             return Ok(());
         }
         // Deadlines stay where they were.
         at.time_us = first.time_us;
-        self.carry_out(command, &at, Some((&first.note, ctx.log_position().index().0)))
+        self.apply_command(command, &at, Some((&first.note, ctx.log_position().index().0)))
     }
 
     fn warn(&mut self, refusal: &WriteRefusal, ctx: &ApplyContext) {
@@ -170,7 +172,7 @@ impl StoreMachine {
 
     /// Publishes a state that replaces the previous one as a whole. Emits no changes.
     fn begin(&mut self, version: Index) {
-        self.anew = self.is_torn;
+        self.is_replaced = self.is_torn;
         if self.is_torn {
             return;
         }
@@ -178,9 +180,9 @@ impl StoreMachine {
             self.hidden = Some(self.root(version));
             return self.fields.iter_mut().for_each(|field| field.forget_changes());
         }
-        self.show(version);
+        self.swap_root(version);
         self.fields.iter_mut().for_each(|field| field.reset(version));
-        self.published.tell(version);
+        self.published.notify(version);
     }
 
     fn root(&mut self, version: Index) -> Arc<Root> {
@@ -190,14 +192,14 @@ impl StoreMachine {
         })
     }
 
-    fn show(&mut self, version: Index) {
+    fn swap_root(&mut self, version: Index) {
         let root = self.root(version);
         self.drop_elsewhere(self.published.put(root));
     }
 
     /// Drops a much larger old state in the background, so that the next command does not wait.
     fn drop_elsewhere(&self, before: Arc<Root>) {
-        let now = self.published.look();
+        let now = self.published.load();
         if before.fields.iter().zip(&now.fields).any(|(old, new)| is_much_more(&**old, &**new)) {
             let tasks = self.tasks.clone();
             self.tasks.spawn_uncancelled("collections.drop", async move {
@@ -212,12 +214,12 @@ impl ErasedMachine for StoreMachine {
         &mut self,
         calls: CallsReader<'_>,
         ctx: &mut ApplyContext,
-        answered: ResponseSink<'_>,
+        on_response: ResponseSink<'_>,
     ) -> Result<(), MachinePanic> {
         for call in calls {
             let index = ctx.index();
             let many = call.count_left() != 1;
-            let mut answers = BytesMut::new();
+            let mut responses = BytesMut::new();
             let mut malformed = false;
             for command in call {
                 let zone = self.zone;
@@ -229,36 +231,38 @@ impl ErasedMachine for StoreMachine {
                     self.warn(&refusal, ctx);
                 }
                 ctx.skip(1);
-                if many && answers.len() <= MAX_COMMAND_BYTES {
-                    put_bytes(&mut answers, &self.answer);
+                if many && responses.len() <= MAX_COMMAND_BYTES {
+                    put_bytes(&mut responses, &self.response);
                 }
             }
-            let answer = match (malformed, many) {
+            let response = match (malformed, many) {
                 (true, _) => MachineResponse::Undecodable,
                 // The limit is needed because each of many short commands can request the whole
                 // state.
-                (false, true) if answers.len() > MAX_COMMAND_BYTES => MachineResponse::Unencodable,
-                (false, true) => MachineResponse::Applied(Reply::new(&answers)),
-                (false, false) => MachineResponse::Applied(Reply::new(&self.answer)),
+                (false, true) if responses.len() > MAX_COMMAND_BYTES => {
+                    MachineResponse::Unencodable
+                }
+                (false, true) => MachineResponse::Applied(Reply::new(&responses)),
+                (false, false) => MachineResponse::Applied(Reply::new(&self.response)),
             };
             // No handle makes a call of several commands.
-            answered(index, answer, if many { &[] } else { &self.note });
+            on_response(index, response, if many { &[] } else { &self.note });
         }
         Ok(())
     }
 
     fn publish(&mut self, version: Index) {
         (self.warned, self.is_torn) = (false, false);
-        if self.anew || self.hidden.is_some() {
+        if self.is_replaced || self.hidden.is_some() {
             return self.begin(version);
         }
         // Nothing new has been applied, so there is nothing to publish.
-        if version == self.published.look().version {
+        if version == self.published.load().version {
             return;
         }
-        self.show(version);
-        self.fields.iter_mut().for_each(|field| field.tell());
-        self.published.tell(version);
+        self.swap_root(version);
+        self.fields.iter_mut().for_each(|field| field.emit_changes());
+        self.published.notify(version);
     }
 
     fn freeze(&self) -> Box<dyn FrozenMachine> {
@@ -278,7 +282,7 @@ impl ErasedMachine for StoreMachine {
     fn reveal(&mut self) {
         let Some(version) = self.hidden.take().map(|hidden| hidden.version) else { return };
         // Listeners of a state that was empty and still is have missed nothing.
-        if !version.is_zero() || !self.published.look().version.is_zero() {
+        if !version.is_zero() || !self.published.load().version.is_zero() {
             self.begin(version);
         }
     }
@@ -356,7 +360,7 @@ impl FrozenMachine for Arc<Root> {
 /// Returns the commands that add all entries, or those of one owner, where they are missing.
 fn restate(root: &Root, owner: Option<PeerId>) -> Vec<Bytes> {
     let mut commands = Vec::new();
-    for (number, field) in root.fields.iter().enumerate().filter(|(_, it)| it.weight() > 0) {
+    for (number, field) in root.fields.iter().enumerate().filter(|(_, it)| it.entry_count() > 0) {
         let mut flush = |entries: &mut BytesMut, least: usize| {
             if entries.len() >= least {
                 let mut command = BytesMut::new();
@@ -399,7 +403,7 @@ mod tests {
         map::MapKind,
         store::field::{FieldState, TypedFieldState},
         table::op,
-        testing::{carry_out, words},
+        testing::{apply_command, words},
     };
 
     #[test]
@@ -409,7 +413,7 @@ mod tests {
             let mut state = Default::default();
             for key in 0..count {
                 let insert = words(op::INSERT).value(&key).value(&vec![key as u8; 1000]);
-                carry_out::<Blobs>(&mut state, insert.bytes()).unwrap();
+                apply_command::<Blobs>(&mut state, insert.bytes()).unwrap();
             }
             let field: Arc<dyn FieldState> = Arc::new(TypedFieldState::<Blobs>(state));
             let root = Arc::new(Root { version: Index(1), fields: [field.clone(), field].into() });

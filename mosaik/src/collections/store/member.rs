@@ -30,7 +30,7 @@ pub(crate) struct Store {
     /// This node's start time, by which other members distinguish its restarts.
     pub(super) life: u64,
     /// The number of the next job assignment.
-    pub(super) next_turn: AtomicU64,
+    pub(super) next_assignment: AtomicU64,
     /// True for each field from which this node has requested a job.
     pub(super) has_taken: Box<[AtomicBool]>,
     /// The state that the handles of each field share, while one exists.
@@ -54,8 +54,8 @@ impl Store {
     }
 
     /// Returns a job assignment number that is unique on this node.
-    pub(crate) fn next_turn(&self) -> u64 {
-        self.next_turn.fetch_add(1, Ordering::Relaxed)
+    pub(crate) fn next_assignment(&self) -> u64 {
+        self.next_assignment.fetch_add(1, Ordering::Relaxed)
     }
 
     /// Returns true the first time for a field.
@@ -101,7 +101,7 @@ impl fmt::Debug for Store {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Store")
             .field("group", self.id())
-            .field("version", &self.published.look().version())
+            .field("version", &self.published.load().version())
             .finish_non_exhaustive()
     }
 }

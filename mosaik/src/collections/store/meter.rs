@@ -34,8 +34,8 @@ impl StoreMeter {
         for (metric, field) in self.sizes.iter().zip(&root.fields) {
             let Some(metric) = *metric else { continue };
             match totals.iter_mut().find(|(known, _)| *known == metric) {
-                Some((_, total)) => *total += field.weight(),
-                None => totals.push((metric, field.weight())),
+                Some((_, total)) => *total += field.entry_count(),
+                None => totals.push((metric, field.entry_count())),
             }
         }
         for (metric, total) in totals {
@@ -63,7 +63,7 @@ impl StoreMeter {
 
 impl Metered for StoreMeter {
     fn sample(&self, sample: &mut Sample) {
-        let root = self.published.look();
+        let root = self.published.load();
         self.sample_sizes(&root, sample);
         self.sample_jobs(&root, sample);
     }

@@ -43,7 +43,7 @@ pub(crate) use self::{
     kind::{CommandOrigin, ElementSearch, EntrySink},
     member::Store,
     open::StoreSpec,
-    pending::{EncodedWrite, PendingCall, StoreCallError, ask, insist},
+    pending::{EncodedWrite, PendingCall, StoreCallError, submit, submit_until_applied},
     port::Listener,
     root::{PublishedStore, Root},
     rows::{Columns, NO_ENTRY, RowInput, RowSink, cell, row_command, row_removal},

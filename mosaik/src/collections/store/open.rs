@@ -139,14 +139,14 @@ impl Store {
         let (checked, member_timeout) = (config.check(), config.member_timeout);
         let config = spec.config(config, network.groups(), observer);
         let life = life(network);
-        let make = |begun: NewMemberParts, tasks: Tasks| {
-            Self::make(spec, life, member_timeout, begun, tasks)
+        let create = |parts: NewMemberParts, tasks: Tasks| {
+            Self::create(spec, life, member_timeout, parts, tasks)
         };
         let checked = checked.and_then(|()| spec.check(observer));
         let joined = checked.map_err(FailureCause::Declaration).and_then(|()| {
-            Ok(network.groups().join_with(config.clone(), |begun| {
-                let tasks = begun.core.tasks().clone();
-                make(begun, tasks)
+            Ok(network.groups().join_with(config.clone(), |parts| {
+                let tasks = parts.core.tasks().clone();
+                create(parts, tasks)
             })?)
         });
         let refused = match joined {
@@ -163,40 +163,40 @@ impl Store {
         };
         let (group, name) = (config.group_id(), &config.title.name);
         tracing::error!(group = %group.fmt_short(), error = %refused, "{name} is not opened");
-        network.groups().ended_with(config, refused, |begun| {
-            let tasks = begun.core.tasks().clone();
-            make(begun, tasks).0
+        network.groups().ended_with(config, refused, |parts| {
+            let tasks = parts.core.tasks().clone();
+            create(parts, tasks).0
         })
     }
 
-    fn make(
+    fn create(
         spec: &StoreSpec<'_>,
         life: u64,
         member_timeout: Duration,
-        begun: NewMemberParts,
+        parts: NewMemberParts,
         tasks: Tasks,
     ) -> (Self, MakeMachine) {
-        let NewMemberParts { core, leave } = begun;
+        let NewMemberParts { core, leave } = parts;
         let kinds: Vec<FieldKind> = spec.fields.iter().map(|field| field.kind).collect();
-        let (states, outlets): (Vec<_>, Vec<_>) = kinds.iter().map(FieldKind::make).unzip();
+        let (states, buffers): (Vec<_>, Vec<_>) = kinds.iter().map(FieldKind::create).unzip();
         let published =
-            Arc::new(PublishedStore::new(states.into(), outlets.into(), spec.kinds().into()));
+            Arc::new(PublishedStore::new(states.into(), buffers.into(), spec.kinds().into()));
         let names: Vec<_> = spec.fields.iter().map(|field| field.name).collect();
-        let shown = published.clone();
+        let visible = published.clone();
         let zone = core.config().zone;
-        let make: MakeMachine = Box::new(move || {
-            let machine = StoreMachine::new(&kinds, shown.clone(), tasks.clone());
+        let factory: MakeMachine = Box::new(move || {
+            let machine = StoreMachine::new(&kinds, visible.clone(), tasks.clone());
             Box::new(machine.in_zone(zone).with_names(names.clone()).hide())
         });
         let when = When::new(core.clone(), published.clone());
-        let keeper = ExpiryTask {
+        let expiry_task = ExpiryTask {
             core: core.clone(),
             published: published.clone(),
             me: Owner { peer: core.local(), life },
             fields: spec.fields.len() as u64,
             member_timeout,
         };
-        core.tasks().spawn("collections.keeper", keeper.run());
+        core.tasks().spawn("collections.keeper", expiry_task.run());
         let group = *core.config().group_id();
         core.measure(Arc::new(StoreMeter::new(group, published.clone(), spec.fields)));
         core.show(Arc::new(StoreRows {
@@ -206,8 +206,8 @@ impl Store {
         let fields = spec.fields.len() as u64;
         // Start from the current time, so that numbers exceed those of an earlier handle on this
         // node.
-        let begun = core.discovery().date().timestamp_micros();
-        let next_turn = AtomicU64::new(u64::try_from(begun).unwrap_or(0));
+        let now_us = core.discovery().date().timestamp_micros();
+        let next_assignment = AtomicU64::new(u64::try_from(now_us).unwrap_or(0));
         let has_taken = spec.fields.iter().map(|_| Default::default()).collect();
         let shared = spec.fields.iter().map(|_| Default::default()).collect();
         (
@@ -217,12 +217,12 @@ impl Store {
                 when,
                 fields,
                 life,
-                next_turn,
+                next_assignment,
                 has_taken,
                 shared,
                 _leave: leave,
             },
-            make,
+            factory,
         )
     }
 }

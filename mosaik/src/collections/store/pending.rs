@@ -39,19 +39,19 @@ pub(crate) enum StoreCallError {
 
 /// Submits a call now and waits for its response up to the write timeout. Does not keep the
 /// collection open.
-pub(crate) fn ask(
+pub(crate) fn submit(
     core: &Arc<MemberState>,
     command: EncodedWrite,
 ) -> impl Future<Output = Result<Reply, StoreCallError>> + Send + Sync + 'static + use<> {
     let encoded = command.map_err(|error| Error::Encoding((), error));
-    let made = encoded.and_then(|command| {
-        core.make(EncodedCall::One(command), Kind::Answer).map_err(|unmade| refused(unmade, ()))
+    let submitted = encoded.and_then(|command| {
+        core.make(EncodedCall::One(command), Kind::Answer).map_err(|invalid| refused(invalid, ()))
     });
     let core = core.clone();
     async move {
-        let made = made.map_err(StoreCallError::Failed)?;
-        let settled = core.settle(made, Kind::Answer).await;
-        answered(core, settled)
+        let submitted = submitted.map_err(StoreCallError::Failed)?;
+        let resolved = core.settle(submitted, Kind::Answer).await;
+        response_of(core, resolved)
     }
 }
 
@@ -59,22 +59,22 @@ pub(crate) fn ask(
 /// commands.
 ///
 /// Keeps the collection open for at most the write timeout.
-pub(crate) fn insist(
+pub(crate) fn submit_until_applied(
     store: Arc<Store>,
     command: EncodedWrite,
 ) -> impl Future<Output = ()> + Send + 'static {
     let (core, when) = (store.core.clone(), store.when.clone());
-    let first = ask(&core, command.clone());
+    let first = submit(&core, command.clone());
     async move {
-        let mut answer = first.await;
+        let mut response = first.await;
         // If this closes the collection, the other members soon consider this node gone.
         drop(store);
         loop {
-            answer = match answer {
+            response = match response {
                 Err(StoreCallError::Pending(call)) => call.wait().await,
                 Err(StoreCallError::Unknown(_) | StoreCallError::Failed(Error::Offline(()))) => {
                     let Ok(()) = when.online().or_ended().await else { return };
-                    ask(&core, command.clone()).await
+                    submit(&core, command.clone()).await
                 }
                 Ok(_) | Err(StoreCallError::Failed(_)) => return,
             };
@@ -82,20 +82,20 @@ pub(crate) fn insist(
     }
 }
 
-pub(super) fn refused<T>(unmade: InvalidCall, value: T) -> Error<T> {
-    match unmade {
+pub(super) fn refused<T>(invalid: InvalidCall, value: T) -> Error<T> {
+    match invalid {
         InvalidCall::Encoding(error) => Error::Encoding(value, error),
         InvalidCall::TooLarge(size) => Error::TooLarge { value, size, limit: MAX_COMMAND_BYTES },
         InvalidCall::Empty | InvalidCall::TooMany => Error::Refused(value),
     }
 }
 
-fn answered(
+fn response_of(
     core: Arc<MemberState>,
-    settled: Result<(u64, CallOutcome), CallAbort>,
+    resolved: Result<(u64, CallOutcome), CallAbort>,
 ) -> Result<Reply, StoreCallError> {
     let failed = |error| Err(StoreCallError::Failed(error));
-    match settled {
+    match resolved {
         Ok((_, CallOutcome::Applied { reply, .. })) => Ok(reply),
         Ok((id, CallOutcome::Timeout)) => Err(StoreCallError::Pending(PendingCall::new(core, id))),
         Ok((
@@ -121,7 +121,7 @@ impl PendingCall {
     /// Waits for the response again, up to the write timeout. Waiting again never applies the call
     /// twice.
     pub(crate) async fn wait(self) -> Result<Reply, StoreCallError> {
-        answered(self.core.clone(), self.resume(Kind::Answer).await)
+        response_of(self.core.clone(), self.resume(Kind::Answer).await)
     }
 
     /// Like [`PendingCall::wait`], with the outcome as the group gives it.

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     collections::{
-        command::{ANSWER, Command},
+        command::{Command, RETURN_PREVIOUS},
         error::Error,
         value::Value,
         version::Version,
@@ -73,7 +73,7 @@ impl<K: CollectionKind> Port<K> {
     /// Calls `read` with the current state.
     #[inline]
     pub(crate) fn read<R>(&self, read: impl FnOnce(&K::State) -> R) -> R {
-        read(self.store.published.look().state::<K>(self.field))
+        read(self.store.published.load().state::<K>(self.field))
     }
 
     /// Returns a clone of the current state, and its version.
@@ -83,11 +83,11 @@ impl<K: CollectionKind> Port<K> {
     }
 
     pub(crate) fn version(&self) -> Version {
-        Version(self.store.published.look().version())
+        Version(self.store.published.load().version())
     }
 
-    pub(crate) fn outlet(&self) -> Arc<ChangeBuffer<K::Event>> {
-        self.store.published.outlet::<K>(self.field)
+    pub(crate) fn buffer(&self) -> Arc<ChangeBuffer<K::Event>> {
+        self.store.published.buffer::<K>(self.field)
     }
 
     /// Encodes a command for this field.
@@ -96,11 +96,11 @@ impl<K: CollectionKind> Port<K> {
     }
 
     /// Encodes a command for this field that also returns the previous value.
-    pub(crate) fn asking(&self, command: &impl Command) -> EncodedWrite {
+    pub(crate) fn command_returning_previous(&self, command: &impl Command) -> EncodedWrite {
         self.encode(|out| {
             let op = out.len();
             command.put(out, self.store.life)?;
-            out[op] |= ANSWER;
+            out[op] |= RETURN_PREVIOUS;
             Ok(())
         })
     }
@@ -121,7 +121,7 @@ impl<K: CollectionKind> Port<K> {
     }
 
     /// Like `write`, and also decodes the response.
-    pub(crate) fn ask<T: Value, A: DeserializeOwned + 'static>(
+    pub(crate) fn request<T: Value, A: DeserializeOwned + 'static>(
         &self,
         value: T,
         command: EncodedWrite,
@@ -129,8 +129,9 @@ impl<K: CollectionKind> Port<K> {
         let checked = check_sent(&value).and(command);
         self.store.call(value, checked, CallKind::Answer, |store, version, reply, value| {
             // This should not fail: members with different element schemas refuse each other.
-            let answer = store.within_zone(|| reply.decode()).map_err(|_| Error::Refused(value))?;
-            Ok((version, answer))
+            let response =
+                store.within_zone(|| reply.decode()).map_err(|_| Error::Refused(value))?;
+            Ok((version, response))
         })
     }
 
@@ -171,29 +172,29 @@ impl Store {
         kind: CallKind,
         finish: impl FnOnce(&Self, Version, Reply, T) -> Result<R, Error<T>> + Send + Sync + 'static,
     ) -> Writing<R, T> {
-        let made = match command {
+        let submitted = match command {
             Ok(command) => self.core.make(EncodedCall::One(command), kind),
             Err(error) => Err(InvalidCall::Encoding(error)),
         };
         // The future of a write keeps the collection open.
         let store = self.clone();
         Writing::new(async move {
-            let settled = match made {
-                Ok(made) => store.core.settle(made, kind).await,
-                Err(unmade) => return (Err(refused(unmade, value)), None),
+            let resolved = match submitted {
+                Ok(submitted) => store.core.settle(submitted, kind).await,
+                Err(invalid) => return (Err(refused(invalid, value)), None),
             };
-            store.outcome(settled, kind, value, finish)
+            store.outcome(resolved, kind, value, finish)
         })
     }
 
     fn outcome<R: 'static, T: Clone + Send + Sync + 'static>(
         self: Arc<Self>,
-        settled: Result<(u64, CallOutcome), CallAbort>,
+        resolved: Result<(u64, CallOutcome), CallAbort>,
         kind: CallKind,
         value: T,
         finish: impl FnOnce(&Self, Version, Reply, T) -> Result<R, Error<T>> + Send + Sync + 'static,
     ) -> WriteOutcome<R, T> {
-        let error = match settled {
+        let error = match resolved {
             Ok((_, CallOutcome::Applied { index, reply })) => {
                 return (finish(&self, Version(index), reply, value), None);
             }
@@ -230,37 +231,37 @@ impl<K: CollectionKind> Clone for Port<K> {
 /// A listener's position in the changes of a field.
 pub(crate) struct Listener<K: CollectionKind> {
     port: Port<K>,
-    outlet: Arc<ChangeBuffer<K::Event>>,
-    place: Option<u64>,
+    buffer: Arc<ChangeBuffer<K::Event>>,
+    position: Option<u64>,
     /// Changes up to this version are skipped.
-    heard: Index,
+    skip_until: Index,
 }
 
 impl<K: CollectionKind> Listener<K> {
     /// Creates a listener for the changes after `version`.
     pub(crate) fn after(port: Port<K>, version: Version) -> Self {
-        let outlet = port.outlet();
-        let place = outlet.place_after(version.0);
-        Self { port, outlet, place, heard: version.0 }
+        let buffer = port.buffer();
+        let position = buffer.position_after(version.0);
+        Self { port, buffer, position, skip_until: version.0 }
     }
 
     /// Returns the next change, if one is ready. If changes were dropped, returns the version after
     /// which the listener resumes as an error.
     pub(crate) fn next(&mut self) -> Option<Result<(Index, K::Event), Version>> {
         loop {
-            let heard = match &mut self.place {
-                Some(place) => self.outlet.next(place),
+            let lookup = match &mut self.position {
+                Some(position) => self.buffer.next(position),
                 None => ChangeLookup::Lagged,
             };
-            match heard {
-                ChangeLookup::Event(version, _) if version <= self.heard => {}
+            match lookup {
+                ChangeLookup::Event(version, _) if version <= self.skip_until => {}
                 ChangeLookup::Event(version, event) => return Some(Ok((version, event))),
                 ChangeLookup::Nothing => return None,
                 ChangeLookup::Lagged => {
                     // Changes published after the version is read are still in the buffer.
                     let version = self.port.version();
-                    self.heard = version.0;
-                    self.place = self.outlet.place_after(version.0);
+                    self.skip_until = version.0;
+                    self.position = self.buffer.position_after(version.0);
                     return Some(Err(version));
                 }
             }

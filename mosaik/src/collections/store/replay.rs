@@ -30,25 +30,25 @@ impl Execution<'_> {
         field: &mut dyn WorkingField,
         command: CommandReader<'_>,
         at: &CommandOrigin,
-        answer: &mut BytesMut,
+        response: &mut BytesMut,
     ) -> Result<(), WriteRefusal> {
         let before = field.is_bulk_removal(command).then(|| field.len());
         match self {
             Self::First(note) => {
                 let start = note.len();
                 note.put_u8(1);
-                let has_changed = field.record(command, at, answer, note)?;
+                let has_changed = field.record(command, at, response, note)?;
                 if !has_changed && note.len() == start + 1 {
                     note.truncate(start);
                 }
             }
             Self::Replay { note: [], .. } => {}
             Self::Replay { note: [_, note @ ..], entry } => {
-                field.replay(command, at, answer, (note, entry))?
+                field.replay(command, at, response, (note, entry))?
             }
         }
         if let Some(before) = before {
-            put_number(answer, before.saturating_sub(field.len()) as u64);
+            put_number(response, before.saturating_sub(field.len()) as u64);
         }
         Ok(())
     }

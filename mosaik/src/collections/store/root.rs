@@ -32,11 +32,11 @@ impl Root {
 
     /// Returns the earliest deadline of all fields, in microseconds since 1970.
     pub(super) fn next_deadline(&self) -> Option<u64> {
-        self.lives().filter_map(ExpiryIndex::next_deadline).min()
+        self.expiries().filter_map(ExpiryIndex::next_deadline).min()
     }
 
-    pub(super) fn lives(&self) -> impl Iterator<Item = &ExpiryIndex> + '_ {
-        self.fields.iter().filter_map(|field| field.lives())
+    pub(super) fn expiries(&self) -> impl Iterator<Item = &ExpiryIndex> + '_ {
+        self.fields.iter().filter_map(|field| field.expiries())
     }
 }
 
@@ -46,27 +46,27 @@ pub(crate) struct PublishedStore {
     /// The version of the root, sent after the root is visible.
     version: watch::Sender<Index>,
     /// A `ChangeBuffer` for each field.
-    outlets: Box<[Arc<dyn Any + Send + Sync>]>,
+    buffers: Box<[Arc<dyn Any + Send + Sync>]>,
     kinds: Box<[TypeId]>,
     /// Notified when expiring entries exist and may have changed.
-    lives: Notify,
+    expiries: Notify,
 }
 
 impl PublishedStore {
     pub(super) fn new(
         fields: Box<[Arc<dyn FieldState>]>,
-        outlets: Box<[Arc<dyn Any + Send + Sync>]>,
+        buffers: Box<[Arc<dyn Any + Send + Sync>]>,
         kinds: Box<[TypeId]>,
     ) -> Self {
         let root = Root { version: Index::zero(), fields };
         let version = watch::Sender::new(Index::zero());
-        let lives = Notify::new();
-        Self { root: ArcSwap::from_pointee(root), version, outlets, kinds, lives }
+        let expiries = Notify::new();
+        Self { root: ArcSwap::from_pointee(root), version, buffers, kinds, expiries }
     }
 
     /// Borrows the current state. Do not hold the guard for long.
     #[inline]
-    pub(crate) fn look(&self) -> Guard<Arc<Root>> {
+    pub(crate) fn load(&self) -> Guard<Arc<Root>> {
         self.root.load()
     }
 
@@ -79,13 +79,13 @@ impl PublishedStore {
         self.version.subscribe()
     }
 
-    pub(crate) fn outlet<K: CollectionKind>(&self, field: u32) -> Arc<ChangeBuffer<K::Event>> {
-        let outlet = self.outlets.get(field as usize).and_then(|it| it.clone().downcast().ok());
-        outlet.expect("field kinds are checked when the store is opened")
+    pub(crate) fn buffer<K: CollectionKind>(&self, field: u32) -> Arc<ChangeBuffer<K::Event>> {
+        let buffer = self.buffers.get(field as usize).and_then(|it| it.clone().downcast().ok());
+        buffer.expect("field kinds are checked when the store is opened")
     }
 
-    pub(super) fn outlets(&self) -> &[Arc<dyn Any + Send + Sync>] {
-        &self.outlets
+    pub(super) fn buffers(&self) -> &[Arc<dyn Any + Send + Sync>] {
+        &self.buffers
     }
 
     /// Returns true if the fields have these kinds and element types.
@@ -100,14 +100,14 @@ impl PublishedStore {
 
     /// Resolves when the expiring entries may have changed since this call or the previous one.
     /// Supports one waiter only.
-    pub(super) fn lives_changed(&self) -> impl Future<Output = ()> + '_ {
-        self.lives.notified()
+    pub(super) fn expiries_changed(&self) -> impl Future<Output = ()> + '_ {
+        self.expiries.notified()
     }
 
     /// Notifies waiters that a new state is published.
-    pub(super) fn tell(&self, version: Index) {
-        if self.look().lives().any(|lives| !lives.is_empty()) {
-            self.lives.notify_one();
+    pub(super) fn notify(&self, version: Index) {
+        if self.load().expiries().any(|expiries| !expiries.is_empty()) {
+            self.expiries.notify_one();
         }
         self.version.send_replace(version);
     }

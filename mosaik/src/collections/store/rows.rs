@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
-    collections::command::{ANSWER, Command},
+    collections::command::{Command, RETURN_PREVIOUS},
     groups::content::RowCommand,
     schema::{self, Schema},
 };
@@ -66,7 +66,7 @@ pub(crate) fn row_command(command: &impl Command) -> Result<RowCommand, String> 
 /// Encodes a removal so that it responds with the removed entry.
 pub(crate) fn row_removal(command: &impl Command) -> Result<RowCommand, String> {
     let mut out = BytesMut::from(row_command(command)?.encoded);
-    out[0] |= ANSWER;
+    out[0] |= RETURN_PREVIOUS;
     Ok(RowCommand { encoded: out.freeze(), unchanged: Some(NO_ENTRY) })
 }
 

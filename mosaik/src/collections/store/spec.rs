@@ -42,7 +42,7 @@ pub(crate) struct FieldKind {
     pub(super) columns: fn() -> Columns,
     pub(super) changes: fn(Arc<dyn Any + Send + Sync>, u32, Index) -> ChangeCursor,
     pub(super) command_of_row: fn(&mut RowInput<'_>) -> Result<RowCommand, String>,
-    make: fn() -> (Arc<dyn FieldState>, Arc<dyn Any + Send + Sync>),
+    create: fn() -> (Arc<dyn FieldState>, Arc<dyn Any + Send + Sync>),
     work: fn(Arc<dyn Any + Send + Sync>) -> Box<dyn WorkingField>,
 }
 
@@ -55,45 +55,45 @@ impl FieldKind {
             columns: K::columns,
             changes: changes_of::<K>,
             command_of_row: K::command_of_row,
-            make: || {
-                let outlet = Arc::new(ChangeBuffer::<K::Event>::default());
-                (Arc::new(TypedFieldState::<K>(K::State::default())), outlet)
+            create: || {
+                let buffer = Arc::new(ChangeBuffer::<K::Event>::default());
+                (Arc::new(TypedFieldState::<K>(K::State::default())), buffer)
             },
-            work: |outlet| {
-                let outlet = outlet.downcast::<ChangeBuffer<K::Event>>();
-                let outlet = outlet.expect("it was made of the same kind");
-                Box::new(DoubleBufferedField::<K>::new(outlet))
+            work: |buffer| {
+                let buffer = buffer.downcast::<ChangeBuffer<K::Event>>();
+                let buffer = buffer.expect("it was made of the same kind");
+                Box::new(DoubleBufferedField::<K>::new(buffer))
             },
         }
     }
 
     /// Creates the initial state and the change buffer.
-    pub(super) fn make(&self) -> (Arc<dyn FieldState>, Arc<dyn Any + Send + Sync>) {
-        (self.make)()
+    pub(super) fn create(&self) -> (Arc<dyn FieldState>, Arc<dyn Any + Send + Sync>) {
+        (self.create)()
     }
 
-    pub(super) fn work(&self, outlet: Arc<dyn Any + Send + Sync>) -> Box<dyn WorkingField> {
-        (self.work)(outlet)
+    pub(super) fn work(&self, buffer: Arc<dyn Any + Send + Sync>) -> Box<dyn WorkingField> {
+        (self.work)(buffer)
     }
 }
 
 /// Returns a cursor over the changes of one field after a version.
 fn changes_of<K: CollectionKind>(
-    outlet: Arc<dyn Any + Send + Sync>,
+    buffer: Arc<dyn Any + Send + Sync>,
     field: u32,
     after: Index,
 ) -> ChangeCursor {
-    let outlet = outlet.downcast::<ChangeBuffer<K::Event>>().ok();
-    let mut place = outlet.as_ref().and_then(|outlet| outlet.place_after(after));
+    let buffer = buffer.downcast::<ChangeBuffer<K::Event>>().ok();
+    let mut position = buffer.as_ref().and_then(|buffer| buffer.position_after(after));
     Box::new(move |until| {
-        let (outlet, place) = (outlet.as_ref()?, place.as_mut()?);
+        let (buffer, position) = (buffer.as_ref()?, position.as_mut()?);
         let mut changes = Vec::new();
         loop {
-            match outlet.next(place) {
+            match buffer.next(position) {
                 ChangeLookup::Event(version, _) if version <= after => {}
                 // Other fields may not have the changes of that version yet.
                 ChangeLookup::Event(version, _) if version > until => {
-                    *place -= 1;
+                    *position -= 1;
                     break;
                 }
                 ChangeLookup::Event(Index(version), event) => {

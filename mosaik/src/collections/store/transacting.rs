@@ -12,7 +12,7 @@ use super::{
     conflict::{ConflictBackoff, ConflictPause},
     machine::TRANSACTION,
     member::Store,
-    pending::{PendingCall, StoreCallError, ask},
+    pending::{PendingCall, StoreCallError, submit},
     transaction::{self, DONE},
     tx::{Abort, Trial, TxCore, TxError},
 };
@@ -98,8 +98,8 @@ impl<R, F: Fn(&TxCore) -> Result<R, Abort>> Transaction<R, F> {
         let mut command = BytesMut::new();
         put_number(&mut command, self.store.fields + TRANSACTION);
         transaction::encode(&mut command, result.is_ok(), &steps);
-        let answer = ask(&self.store.core, Ok(command.freeze()));
-        self.phase = TxPhase::Sent(result, Box::pin(answer));
+        let response = submit(&self.store.core, Ok(command.freeze()));
+        self.phase = TxPhase::Sent(result, Box::pin(response));
         None
     }
 }
@@ -126,12 +126,12 @@ impl<R, F: Fn(&TxCore) -> Result<R, Abort>> Future for Transaction<R, F> {
                 TxPhase::Late(result, call) => {
                     this.phase = TxPhase::Sent(result, Box::pin(call.wait()))
                 }
-                TxPhase::Sent(result, mut answer) => {
-                    let Poll::Ready(answer) = answer.as_mut().poll(cx) else {
-                        this.phase = TxPhase::Sent(result, answer);
+                TxPhase::Sent(result, mut response) => {
+                    let Poll::Ready(response) = response.as_mut().poll(cx) else {
+                        this.phase = TxPhase::Sent(result, response);
                         return Poll::Pending;
                     };
-                    return Poll::Ready(match answer {
+                    return Poll::Ready(match response {
                         Ok(reply) if reply.as_bytes() == [DONE] => result.map_err(TxError::from),
                         Ok(_) => {
                             let backoff = this.backoff.as_mut();

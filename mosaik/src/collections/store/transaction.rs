@@ -24,9 +24,9 @@ const DIGEST: usize = 16;
 pub(super) const CONFLICT: u8 = 0;
 pub(super) const DONE: u8 = 1;
 
-pub(super) fn digest(answer: &[u8]) -> [u8; DIGEST] {
+pub(super) fn digest(response: &[u8]) -> [u8; DIGEST] {
     let mut digest = [0; DIGEST];
-    digest.copy_from_slice(&blake3::hash(answer).as_bytes()[..DIGEST]);
+    digest.copy_from_slice(&blake3::hash(response).as_bytes()[..DIGEST]);
     digest
 }
 
@@ -56,20 +56,20 @@ pub(super) fn apply(
     fields: &mut WorkingFields,
     mut input: CommandReader<'_>,
     at: &CommandOrigin,
-    answer: &mut BytesMut,
+    response: &mut BytesMut,
     mut execution: Execution<'_>,
 ) -> Result<(), WriteRefusal> {
     let keep = input.flag()?;
     let mut touched = BTreeSet::new();
     let done = run(fields, &mut touched, input, at, &mut execution);
     let keep = keep && done == Ok(true);
-    touched.into_iter().for_each(|number| fields[number].settle(keep));
+    touched.into_iter().for_each(|number| fields[number].finish(keep));
     if let Execution::First(notes) = execution
         && !(keep && has_changes(CommandReader(notes)))
     {
         notes.clear();
     }
-    answer.put_u8(if done? { DONE } else { CONFLICT });
+    response.put_u8(if done? { DONE } else { CONFLICT });
     Ok(())
 }
 
@@ -87,7 +87,7 @@ fn run(
     at: &CommandOrigin,
     execution: &mut Execution<'_>,
 ) -> Result<bool, WriteRefusal> {
-    let mut said = BytesMut::new();
+    let mut step_response = BytesMut::new();
     while !input.is_empty() {
         let number = usize::try_from(input.number()?).map_err(|_| Malformed)?;
         let seen = if input.flag()? {
@@ -102,9 +102,9 @@ fn run(
         if touched.insert(number) {
             field.begin();
         }
-        said.clear();
-        let is_as_before = run_step(&mut **field, command, at, &mut said, execution)?;
-        if !is_as_before || seen.is_some_and(|seen| *seen != digest(&said)) {
+        step_response.clear();
+        let is_as_before = run_step(&mut **field, command, at, &mut step_response, execution)?;
+        if !is_as_before || seen.is_some_and(|seen| *seen != digest(&step_response)) {
             return Ok(false);
         }
     }
@@ -118,16 +118,16 @@ fn run_step(
     field: &mut dyn WorkingField,
     command: CommandReader<'_>,
     at: &CommandOrigin,
-    said: &mut BytesMut,
+    step_response: &mut BytesMut,
     execution: &mut Execution<'_>,
 ) -> Result<bool, WriteRefusal> {
     let is_bulk = field.is_bulk_removal(command);
     match execution {
         Execution::First(notes) => {
             let mut note = BytesMut::new();
-            Execution::First(&mut note).apply(field, command, at, said)?;
+            Execution::First(&mut note).apply(field, command, at, step_response)?;
             put_bytes(notes, &note);
-            put_bytes(notes, if is_bulk { said } else { &[] });
+            put_bytes(notes, if is_bulk { step_response } else { &[] });
             Ok(true)
         }
         Execution::Replay { note: notes, entry } => {
@@ -140,8 +140,8 @@ fn run_step(
                 [] => Execution::First(&mut fresh),
                 note => Execution::Replay { note, entry: *entry },
             };
-            execution.apply(field, command, at, said)?;
-            Ok(!names_an_element(&fresh) && (!is_bulk || removed == &said[..]))
+            execution.apply(field, command, at, step_response)?;
+            Ok(!names_an_element(&fresh) && (!is_bulk || removed == &step_response[..]))
         }
     }
 }

@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     collections::{
-        command::{ANSWER, Command},
+        command::{Command, RETURN_PREVIOUS},
         error::Error as WriteError,
         wire::CommandReader,
     },
@@ -147,16 +147,16 @@ impl TxCore {
     fn step(
         &self,
         field: u32,
-        look: bool,
+        is_read: bool,
         put: impl FnOnce(&mut BytesMut) -> Result<(), EncodeError>,
     ) -> Option<BytesMut> {
-        sealed::within(self.zone, || self.step_within(field, look, put))
+        sealed::within(self.zone, || self.step_within(field, is_read, put))
     }
 
     fn step_within(
         &self,
         field: u32,
-        look: bool,
+        is_read: bool,
         put: impl FnOnce(&mut BytesMut) -> Result<(), EncodeError>,
     ) -> Option<BytesMut> {
         let mut command = BytesMut::new();
@@ -164,18 +164,18 @@ impl TxCore {
             self.failed.set(Some(TxError::Encoding(error)));
             return None;
         }
-        let mut answer = BytesMut::new();
+        let mut response = BytesMut::new();
         let mut fields = self.fields.borrow_mut();
         let copy = fields.get_mut(field as usize)?;
         let copy = copy.get_or_insert_with(|| self.root.fields[field as usize].trial());
-        if copy.step(CommandReader(&command), &self.at, &mut answer).is_err() {
+        if copy.step(CommandReader(&command), &self.at, &mut response).is_err() {
             // A value encodes but does not decode. The members would refuse it too.
             self.failed.set(Some(TxError::Refused));
             return None;
         }
-        let seen = look.then(|| transaction::digest(&answer));
+        let seen = is_read.then(|| transaction::digest(&response));
         self.steps.borrow_mut().push(RecordedStep { field, command, seen });
-        Some(answer)
+        Some(response)
     }
 
     /// Ends the transaction with this message unless the condition holds.
@@ -245,27 +245,27 @@ impl<'t> FieldTx<'t> {
     }
 
     /// Like [`run`](Self::run), and returns the response, which is validated at commit.
-    pub(crate) fn ask<A: DeserializeOwned + Default>(&self, command: &impl Command) -> A {
-        self.answer(|out| command.put(out, self.core.life))
+    pub(crate) fn request<A: DeserializeOwned + Default>(&self, command: &impl Command) -> A {
+        self.response(|out| command.put(out, self.core.life))
     }
 
-    /// Like [`ask`](Self::ask), with the previous value as the response.
+    /// Like [`request`](Self::request), with the previous value as the response.
     pub(crate) fn take<A: DeserializeOwned + Default>(&self, command: &impl Command) -> A {
-        self.answer(|out| {
+        self.response(|out| {
             command.put(out, self.core.life)?;
-            out[0] |= ANSWER;
+            out[0] |= RETURN_PREVIOUS;
             Ok(())
         })
     }
 
     /// Runs an operation and returns its response, which is validated at commit. `rest` appends the
     /// arguments after the opcode.
-    pub(crate) fn look<A: DeserializeOwned + Default>(
+    pub(crate) fn query<A: DeserializeOwned + Default>(
         &self,
         op: u8,
         rest: impl FnOnce(&mut BytesMut) -> Result<(), EncodeError>,
     ) -> A {
-        self.answer(|out| {
+        self.response(|out| {
             out.put_u8(op);
             rest(out)
         })
@@ -273,12 +273,12 @@ impl<'t> FieldTx<'t> {
 
     /// Runs a step and decodes its response. If the command cannot be encoded, returns the default,
     /// and the transaction fails.
-    fn answer<A: DeserializeOwned + Default>(
+    fn response<A: DeserializeOwned + Default>(
         &self,
         put: impl FnOnce(&mut BytesMut) -> Result<(), EncodeError>,
     ) -> A {
-        let answer = self.core.step(self.field, true, put);
-        answer.and_then(|answer| self.decode(&answer)).unwrap_or_default()
+        let response = self.core.step(self.field, true, put);
+        response.and_then(|response| self.decode(&response)).unwrap_or_default()
     }
 
     /// Decodes a value from a response.
@@ -290,8 +290,8 @@ impl<'t> FieldTx<'t> {
         sealed::within(self.core.zone, decode)
     }
 
-    /// Like [`look`](Self::look), but returns the encoded response.
-    pub(crate) fn look_at_bytes(
+    /// Like [`query`](Self::query), but returns the encoded response.
+    pub(crate) fn query_encoded(
         &self,
         op: u8,
         rest: impl FnOnce(&mut BytesMut) -> Result<(), EncodeError>,
@@ -305,7 +305,7 @@ impl<'t> FieldTx<'t> {
 
     /// Returns the number of entries.
     pub(crate) fn len(&self, op: u8) -> usize {
-        let len: u64 = self.look(op, |_| Ok(()));
+        let len: u64 = self.query(op, |_| Ok(()));
         len as usize
     }
 }

@@ -18,12 +18,12 @@ impl<K: Key, V: Value> EntryTable<K, V> {
     pub(crate) fn size(&self) -> usize {
         let of = |entry: &TableEntry<K, V>| {
             let (key, value) = (entry.key_len as u64, entry.value_bytes().len() as u64);
-            let life = match entry.life() {
+            let expiry = match entry.expiry() {
                 None => 0,
                 Some(EntryExpiry::Until(deadline)) => number_len(deadline),
                 Some(EntryExpiry::Of(owner)) => 32 + number_len(owner.life),
             };
-            number_len(key) + number_len(value) + 1 + life
+            number_len(key) + number_len(value) + 1 + expiry
         };
         self.bytes + self.iter().map(of).sum::<usize>()
     }
@@ -36,7 +36,7 @@ impl<K: Key, V: Value> EntryTable<K, V> {
     /// Like [`Self::encode`], for the entries that last while `owner` is a member.
     pub(crate) fn encode_owned(&self, owner: PeerId, out: &mut BytesMut, part: EntrySink<'_>) {
         Self::encode_entries(
-            self.lives.owned_by(owner).filter_map(|key| Some(&**self.find(key)?)),
+            self.expiries.owned_by(owner).filter_map(|key| Some(&**self.find(key)?)),
             out,
             part,
         );
@@ -63,7 +63,7 @@ impl<K: Key, V: Value> EntryTable<K, V> {
         for entry in entries {
             put_bytes(out, entry.key_bytes());
             put_bytes(out, entry.value_bytes());
-            match entry.life() {
+            match entry.expiry() {
                 None => out.extend_from_slice(&[0]),
                 Some(EntryExpiry::Until(deadline)) => {
                     out.extend_from_slice(&[1]);
@@ -95,7 +95,7 @@ fn take_entry<K: Key, V: Value>(
     input: &mut CommandReader<'_>,
 ) -> Result<TableEntry<K, V>, Malformed> {
     let (key, value) = (input.bytes()?, input.bytes()?);
-    let life = match input.byte()? {
+    let expiry = match input.byte()? {
         0 => None,
         1 => Some(EntryExpiry::Until(input.number()?)),
         2 => {
@@ -107,5 +107,5 @@ fn take_entry<K: Key, V: Value>(
         _ => return Err(Malformed),
     };
     let decode = || Some((schema::decode(key).ok()?, schema::decode(value).ok()?));
-    keep(decode().ok_or(Malformed)?, (key, value), life)
+    keep(decode().ok_or(Malformed)?, (key, value), expiry)
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::super::{
-    fuzzing::place,
+    fuzzing::origin,
     store::{CommandOrigin, EntryExpiry, ExpiryTrigger, Owner},
 };
 
@@ -29,10 +29,10 @@ impl EntryLifetime {
 }
 
 /// Generates a trigger that expires some of the entries inserted with [`EntryLifetime::any`].
-pub(in crate::collections) fn ending() -> impl Strategy<Value = ExpiryTrigger> {
+pub(in crate::collections) fn trigger() -> impl Strategy<Value = ExpiryTrigger> {
     let time =
         prop_oneof![5 => (0..3_u64).prop_map(|time| time * LONG + LONG / 2), 1 => Just(u64::MAX)];
-    let owner = |life| ExpiryTrigger::Of(Owner { peer: place().caller, life });
+    let owner = |life| ExpiryTrigger::Of(Owner { peer: origin().caller, life });
     prop_oneof![3 => time.prop_map(ExpiryTrigger::Until), 2 => (0..2_u64).prop_map(owner)]
 }
 
@@ -51,10 +51,10 @@ impl<K: Ord + Clone> ExpiryModel<K> {
     pub(in crate::collections) fn write(
         &mut self,
         key: &K,
-        stay: Option<EntryLifetime>,
+        lifetime: Option<EntryLifetime>,
         at: &CommandOrigin,
     ) {
-        let life = stay.map(|stay| match stay {
+        let life = lifetime.map(|lifetime| match lifetime {
             EntryLifetime::For(time) => EntryExpiry::Until(at.time_us.saturating_add(time)),
             EntryLifetime::WhileMember(life) => EntryExpiry::Of(Owner { peer: at.caller, life }),
         });
@@ -71,8 +71,8 @@ impl<K: Ord + Clone> ExpiryModel<K> {
     }
 
     /// Removes and returns the keys that this trigger expires.
-    pub(in crate::collections) fn end(&mut self, ending: &ExpiryTrigger) -> Vec<K> {
-        let ends = |life: &EntryExpiry| match (life, ending) {
+    pub(in crate::collections) fn end(&mut self, trigger: &ExpiryTrigger) -> Vec<K> {
+        let ends = |life: &EntryExpiry| match (life, trigger) {
             (EntryExpiry::Until(deadline), ExpiryTrigger::Until(now)) => deadline <= now,
             (EntryExpiry::Of(owner), ExpiryTrigger::Of(gone)) => owner == gone,
             _ => false,

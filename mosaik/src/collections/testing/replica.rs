@@ -23,17 +23,17 @@ pub(in crate::collections) struct CollectionReplica<K: CollectionKind> {
 
 /// The response and changes of a command.
 pub(in crate::collections) struct CommandEffects<C> {
-    answer: BytesMut,
+    response: BytesMut,
     pub(in crate::collections) changes: Vec<C>,
 }
 
 impl<C> CommandEffects<C> {
-    pub(in crate::collections) fn answer<A: DeserializeOwned>(&self) -> A {
-        schema::decode(&self.answer).unwrap()
+    pub(in crate::collections) fn response<A: DeserializeOwned>(&self) -> A {
+        schema::decode(&self.response).unwrap()
     }
 
     pub(in crate::collections) fn bytes(&self) -> &[u8] {
-        &self.answer
+        &self.response
     }
 }
 
@@ -57,28 +57,28 @@ impl<K: ChangeSource> CollectionReplica<K> {
 
     /// Returns the log metadata of the last command.
     pub(in crate::collections) fn at(&self) -> CommandOrigin {
-        CommandOrigin { index: self.index, time_us: self.index * 1000, ..fuzzing::place() }
+        CommandOrigin { index: self.index, time_us: self.index * 1000, ..fuzzing::origin() }
     }
 
     /// Expires entries and returns the resulting changes.
-    pub(in crate::collections) fn end(&mut self, ending: &ExpiryTrigger) -> Vec<K::Change> {
+    pub(in crate::collections) fn end(&mut self, trigger: &ExpiryTrigger) -> Vec<K::Change> {
         let mut events = Vec::new();
-        K::end(&mut self.state, ending, &mut |event| events.push(event));
-        self.tell(events)
+        K::end(&mut self.state, trigger, &mut |event| events.push(event));
+        self.changes_from(events)
     }
 
     /// Checks that replaying the events gives the same state, and returns the changes for
     /// listeners.
-    fn tell(&mut self, mut events: Vec<K::Event>) -> Vec<K::Change> {
+    fn changes_from(&mut self, mut events: Vec<K::Event>) -> Vec<K::Change> {
         if let Some(redo) = K::REDO {
             events.iter().for_each(|event| redo(&mut self.redone, event));
             let mut out = BytesMut::new();
             K::encode(&self.redone, &mut out);
             assert_eq!(out, self.encoded(), "what is told is all that has changed");
-            assert_eq!(K::lives(&self.redone), K::lives(&self.state));
+            assert_eq!(K::expiries(&self.redone), K::expiries(&self.state));
         }
-        events.retain(K::is_told);
-        events.into_iter().map(K::show).collect()
+        events.retain(K::is_emitted);
+        events.into_iter().map(K::to_change).collect()
     }
 
     pub(in crate::collections) fn run(
@@ -87,12 +87,16 @@ impl<K: ChangeSource> CollectionReplica<K> {
     ) -> Result<CommandEffects<K::Change>, Malformed> {
         self.index += 1;
         let at = self.at();
-        let (mut answer, mut told) = (BytesMut::new(), Vec::new());
-        let events = &mut |event| told.push(event);
-        let step =
-            CommandContext { input: CommandReader(command), at: &at, answer: &mut answer, events };
+        let (mut response, mut emitted) = (BytesMut::new(), Vec::new());
+        let events = &mut |event| emitted.push(event);
+        let step = CommandContext {
+            input: CommandReader(command),
+            at: &at,
+            response: &mut response,
+            events,
+        };
         K::step(&mut self.state, step)?;
-        Ok(CommandEffects { answer, changes: self.tell(told) })
+        Ok(CommandEffects { response, changes: self.changes_from(emitted) })
     }
 
     /// Runs a command and returns whether it was valid. Checks that an invalid one changes nothing.

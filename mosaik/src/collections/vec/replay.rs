@@ -7,7 +7,7 @@ use super::{
     step::op,
 };
 use crate::collections::{
-    element::tell,
+    element::put_element,
     slot::hash,
     store::{CommandContext, ElementSearch},
     value::Value,
@@ -17,7 +17,7 @@ use crate::collections::{
 impl<T: Value> VecState<T> {
     /// Returns the index that a command removes, if it is a removal.
     fn target(&self, mut command: CommandReader<'_>) -> Option<u64> {
-        match command.byte().ok()? & !op::ANSWER {
+        match command.byte().ok()? & !op::RETURN_PREVIOUS {
             op::REMOVE => command.number().ok(),
             op::POP_FRONT => Some(0),
             op::POP_BACK => Some((self.len() as u64).saturating_sub(1)),
@@ -38,7 +38,7 @@ impl<T: Value> VecState<T> {
         search: &mut ElementSearch,
     ) -> Result<(), Malformed> {
         let Some(target) = self.target(step.input) else {
-            let CommandContext { input, at, answer, events } = step;
+            let CommandContext { input, at, response, events } = step;
             let events = &mut |event| {
                 if let (VecEvent::<T>::Inserted(_, element), Some(present)) =
                     (&event, &mut search.present)
@@ -47,12 +47,12 @@ impl<T: Value> VecState<T> {
                 }
                 events(event);
             };
-            return self.step(CommandContext { input, at, answer, events });
+            return self.step(CommandContext { input, at, response, events });
         };
         let found = self.locate(CommandReader(note).bytes()?, target, search);
         let removed = found.and_then(|index| self.remove(index, step.events));
-        if step.input.byte()? & op::ANSWER != 0 {
-            tell(step.answer, removed.as_ref());
+        if step.input.byte()? & op::RETURN_PREVIOUS != 0 {
+            put_element(step.response, removed.as_ref());
         }
         Ok(())
     }

@@ -204,7 +204,7 @@ impl<T: Value> CollectionKind for VecKind<T> {
 impl<T: Value> ChangeSource for VecKind<T> {
     type Change = VecChange<T>;
 
-    fn show(event: VecEvent<T>) -> VecChange<T> {
+    fn to_change(event: VecEvent<T>) -> VecChange<T> {
         match event {
             VecEvent::Inserted(index, element) => {
                 VecChange::Inserted { index, value: element.value.clone() }

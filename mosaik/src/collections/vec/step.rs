@@ -6,7 +6,7 @@ use bytes::BytesMut;
 
 use super::state::{VecEvent, VecState};
 use crate::collections::{
-    element::{Element, tell, tell_flag},
+    element::{Element, put_element, put_flag},
     store::CommandContext,
     value::Value,
     wire::{CommandReader, Malformed, put_bytes, put_number},
@@ -32,7 +32,7 @@ pub(super) mod op {
     pub(in crate::collections::vec) const LEN: u8 = 14;
     pub(in crate::collections::vec) const ALL: u8 = 15;
     /// Opcode flag that makes a removal return the removed element.
-    pub(in crate::collections::vec) use crate::collections::command::ANSWER;
+    pub(in crate::collections::vec) use crate::collections::command::RETURN_PREVIOUS;
 }
 
 type VecEventSink<'a, T> = &'a mut dyn FnMut(VecEvent<T>);
@@ -40,17 +40,17 @@ type VecEventSink<'a, T> = &'a mut dyn FnMut(VecEvent<T>);
 impl<T: Value> VecState<T> {
     /// Applies a command.
     pub(super) fn step(&mut self, step: CommandContext<'_, VecEvent<T>>) -> Result<(), Malformed> {
-        let CommandContext { mut input, answer, events, .. } = step;
+        let CommandContext { mut input, response, events, .. } = step;
         let op = input.byte()?;
-        let answers = op & op::ANSWER != 0;
-        let removed = match op & !op::ANSWER {
+        let returns_previous = op & op::RETURN_PREVIOUS != 0;
+        let removed = match op & !op::RETURN_PREVIOUS {
             op::PUSH_BACK => return take(input).map(|element| self.push_back(element, events)),
             op::PUSH_FRONT => return take(input).map(|element| self.put(0, element, events)),
             op::EXTEND => return self.extend(input, events),
             op::INSERT => {
                 let index = input.number()?;
                 let element = take(input)?;
-                tell_flag(answer, self.insert(index, element, events));
+                put_flag(response, self.insert(index, element, events));
                 return Ok(());
             }
             op::SWAP => {
@@ -74,43 +74,43 @@ impl<T: Value> VecState<T> {
                 input.finish()?;
                 self.remove(0, events)
             }
-            op => return self.look(op, input, answer),
+            op => return self.query(op, input, response),
         };
-        if answers {
-            tell(answer, removed.as_ref());
+        if returns_previous {
+            put_element(response, removed.as_ref());
         }
         Ok(())
     }
 
     /// Applies a read-only command.
-    fn look(
+    fn query(
         &self,
         op: u8,
         mut input: CommandReader<'_>,
-        answer: &mut BytesMut,
+        response: &mut BytesMut,
     ) -> Result<(), Malformed> {
         match op {
-            op::GET => tell(answer, self.at(number(input)?)),
+            op::GET => put_element(response, self.at(number(input)?)),
             op::BACK => {
                 input.finish()?;
-                tell(answer, self.elements.back());
+                put_element(response, self.elements.back());
             }
             op @ (op::CONTAINS | op::INDEX_OF) => {
                 let encoded = input.bytes()?;
                 input.finish()?;
                 let index = self.elements.iter().position(|element| element.encoded() == encoded);
-                tell_flag(answer, index.is_some());
+                put_flag(response, index.is_some());
                 if let Some(index) = index.filter(|_| op == op::INDEX_OF) {
-                    put_number(answer, index as u64);
+                    put_number(response, index as u64);
                 }
             }
             op::LEN => {
                 input.finish()?;
-                put_number(answer, self.len() as u64);
+                put_number(response, self.len() as u64);
             }
             op::ALL => {
                 input.finish()?;
-                self.elements.iter().for_each(|element| put_bytes(answer, element.encoded()));
+                self.elements.iter().for_each(|element| put_bytes(response, element.encoded()));
             }
             _ => return Err(Malformed),
         }

@@ -9,7 +9,7 @@ use crate::{
     collections::{
         changes::ChangeSource,
         store::CollectionKind,
-        testing::{carry_out, copied, encoded},
+        testing::{apply_command, copied, encoded},
         value::Value,
         wire::{CommandReader, put_number, put_value},
     },
@@ -18,7 +18,7 @@ use crate::{
 
 type Plain<T> = std::vec::Vec<T>;
 
-/// Everything that can be asked of a vector.
+/// The commands of a vector.
 #[derive(Clone, Debug)]
 enum Command {
     PushBack(u16),
@@ -74,47 +74,47 @@ fn command(op: u8, numbers: &[u64], values: &[u16]) -> BytesMut {
     out
 }
 
-fn answered<T: DeserializeOwned>(answer: &[u8]) -> T {
-    schema::decode(answer).unwrap()
+fn decoded<T: DeserializeOwned>(response: &[u8]) -> T {
+    schema::decode(response).unwrap()
 }
 
-/// A vector on two members, std's beside it, and one that only hears of changes.
+/// A vector on two members, std's beside it, and a mirror built from its changes.
 #[derive(Default)]
 struct Twins {
     state: VecState<u16>,
     other: VecState<u16>,
     plain: Plain<u16>,
-    told: Plain<u16>,
+    mirror: Plain<u16>,
 }
 
 impl Twins {
     fn send(&mut self, command: &[u8]) -> BytesMut {
         let before = self.state.clone();
-        let [(answer, events), (same, others)] = [&mut self.state, &mut self.other]
-            .map(|state| carry_out::<VecKind<u16>>(state, command).unwrap());
-        let shown: Plain<_> = events.into_iter().map(VecKind::show).collect();
+        let [(response, events), (same, others)] = [&mut self.state, &mut self.other]
+            .map(|state| apply_command::<VecKind<u16>>(state, command).unwrap());
+        let changes: Plain<_> = events.into_iter().map(VecKind::to_change).collect();
         assert_eq!(
-            (&same, others.into_iter().map(VecKind::show).collect()),
-            (&answer, shown.clone())
+            (&same, others.into_iter().map(VecKind::to_change).collect()),
+            (&response, changes.clone())
         );
         assert_eq!(self.state == before, self.state.iter().eq(before.iter()));
-        for change in shown {
+        for change in changes {
             match change {
-                VecChange::Inserted { index, value } => self.told.insert(index as usize, value),
+                VecChange::Inserted { index, value } => self.mirror.insert(index as usize, value),
                 VecChange::Removed { index, value } => {
-                    assert_eq!(self.told.remove(index as usize), value);
+                    assert_eq!(self.mirror.remove(index as usize), value);
                 }
-                VecChange::Swapped { one, other } => self.told.swap(one as usize, other as usize),
-                VecChange::Truncated { len } => self.told.truncate(len as usize),
-                VecChange::Cleared => self.told.clear(),
+                VecChange::Swapped { one, other } => self.mirror.swap(one as usize, other as usize),
+                VecChange::Truncated { len } => self.mirror.truncate(len as usize),
+                VecChange::Cleared => self.mirror.clear(),
             }
         }
-        answer
+        response
     }
 
-    /// Carries out a command on both, and compares what they answer.
+    /// Applies a command to the vector and the model, and compares their responses.
     fn run(&mut self, what: &Command) {
-        let (len, answer) = (self.plain.len() as u64, op::ANSWER);
+        let (len, response) = (self.plain.len() as u64, op::RETURN_PREVIOUS);
         match what {
             Command::PushBack(value) => {
                 assert!(self.send(&command(op::PUSH_BACK, &[], &[*value])).is_empty());
@@ -129,16 +129,16 @@ impl Twins {
                 self.plain.extend(values);
             }
             Command::Insert(index, value) => {
-                let said = self.send(&command(op::INSERT, &[*index], &[*value]));
-                assert_eq!(answered::<bool>(&said), *index <= len);
+                let reply = self.send(&command(op::INSERT, &[*index], &[*value]));
+                assert_eq!(decoded::<bool>(&reply), *index <= len);
                 if *index <= len {
                     self.plain.insert(*index as usize, *value);
                 }
             }
             Command::Remove(index) => {
-                let said = self.send(&command(op::REMOVE | answer, &[*index], &[]));
+                let reply = self.send(&command(op::REMOVE | response, &[*index], &[]));
                 let removed = (*index < len).then(|| self.plain.remove(*index as usize));
-                assert_eq!(answered::<Option<u16>>(&said), removed);
+                assert_eq!(decoded::<Option<u16>>(&reply), removed);
             }
             Command::Swap(one, other) => {
                 assert!(self.send(&command(op::SWAP, &[*one, *other], &[])).is_empty());
@@ -151,53 +151,53 @@ impl Twins {
                 self.plain.truncate(usize::try_from(*len).unwrap_or(usize::MAX));
             }
             Command::PopBack => {
-                let said = self.send(&command(op::POP_BACK | answer, &[], &[]));
-                assert_eq!(answered::<Option<u16>>(&said), self.plain.pop());
+                let reply = self.send(&command(op::POP_BACK | response, &[], &[]));
+                assert_eq!(decoded::<Option<u16>>(&reply), self.plain.pop());
             }
             Command::PopFront => {
-                let said = self.send(&command(op::POP_FRONT | answer, &[], &[]));
+                let reply = self.send(&command(op::POP_FRONT | response, &[], &[]));
                 let first = (len > 0).then(|| self.plain.remove(0));
-                assert_eq!(answered::<Option<u16>>(&said), first);
+                assert_eq!(decoded::<Option<u16>>(&reply), first);
             }
             Command::Clear => {
                 assert!(self.send(&command(op::CLEAR, &[], &[])).is_empty());
                 self.plain.clear();
             }
             Command::Snapshot => self.other = copied::<VecKind<u16>>(&self.state),
-            what => self.look(what),
+            what => self.query(what),
         }
     }
 
-    fn look(&mut self, what: &Command) {
+    fn query(&mut self, what: &Command) {
         let plain = self.plain.clone();
         match what {
             Command::Get(index) => {
-                let said = self.send(&command(op::GET, &[*index], &[]));
+                let reply = self.send(&command(op::GET, &[*index], &[]));
                 let found = usize::try_from(*index).ok().and_then(|index| plain.get(index));
-                assert_eq!(answered::<Option<u16>>(&said), found.copied());
+                assert_eq!(decoded::<Option<u16>>(&reply), found.copied());
             }
             Command::Back => {
-                let said = self.send(&command(op::BACK, &[], &[]));
-                assert_eq!(answered::<Option<u16>>(&said), plain.last().copied());
+                let reply = self.send(&command(op::BACK, &[], &[]));
+                assert_eq!(decoded::<Option<u16>>(&reply), plain.last().copied());
             }
             Command::Contains(value) => {
-                let said = self.send(&command(op::CONTAINS, &[], &[*value]));
-                assert_eq!(answered::<bool>(&said), plain.contains(value));
+                let reply = self.send(&command(op::CONTAINS, &[], &[*value]));
+                assert_eq!(decoded::<bool>(&reply), plain.contains(value));
             }
             Command::IndexOf(value) => {
-                let said = self.send(&command(op::INDEX_OF, &[], &[*value]));
+                let reply = self.send(&command(op::INDEX_OF, &[], &[*value]));
                 let index = plain.iter().position(|element| element == value);
-                assert_eq!(answered::<Option<u64>>(&said), index.map(|index| index as u64));
+                assert_eq!(decoded::<Option<u64>>(&reply), index.map(|index| index as u64));
             }
             Command::Len => {
-                let said = self.send(&command(op::LEN, &[], &[]));
-                assert_eq!(answered::<u64>(&said), plain.len() as u64);
+                let reply = self.send(&command(op::LEN, &[], &[]));
+                assert_eq!(decoded::<u64>(&reply), plain.len() as u64);
             }
             Command::All => {
-                let said = self.send(&command(op::ALL, &[], &[]));
-                let mut input = CommandReader(&said);
+                let reply = self.send(&command(op::ALL, &[], &[]));
+                let mut input = CommandReader(&reply);
                 for value in plain {
-                    assert_eq!(answered::<u16>(input.bytes().unwrap()), value);
+                    assert_eq!(decoded::<u16>(input.bytes().unwrap()), value);
                 }
                 assert!(input.is_empty());
             }
@@ -205,10 +205,10 @@ impl Twins {
         }
     }
 
-    /// Whether all three are the same, however it is asked.
+    /// Asserts that every read gives the same result on all three.
     fn compare(&self) {
-        let Self { state, other, plain, told } = self;
-        assert!(state.iter().eq(plain) && told == plain && state == other);
+        let Self { state, other, plain, mirror } = self;
+        assert!(state.iter().eq(plain) && mirror == plain && state == other);
         assert_eq!(encoded::<VecKind<u16>>(other), encoded::<VecKind<u16>>(state));
         assert_eq!((state.len(), state.is_empty()), (plain.len(), plain.is_empty()));
         assert_eq!(state.front(), plain.first().copied());
@@ -227,22 +227,22 @@ impl Twins {
 /// Random bytes, of which many begin like a command.
 fn bytes() -> impl Strategy<Value = Plain<u8>> {
     let like = (0_u8..17, any::<bool>(), vec(prop_oneof![0_u8..6, any::<u8>()], 0..12));
-    let like = like.prop_map(|(op, answer, mut rest)| {
-        rest.insert(0, op | if answer { op::ANSWER } else { 0 });
+    let like = like.prop_map(|(op, response, mut rest)| {
+        rest.insert(0, op | if response { op::RETURN_PREVIOUS } else { 0 });
         rest
     });
     prop_oneof![like, vec(any::<u8>(), 0..20)]
 }
 
 /// What is no command changes nothing, and what is one leaves a state of its size.
-fn withstands<T: Value>(begin: &Plain<T>, commands: &[Plain<u8>]) {
+fn check_malformed_commands<T: Value>(begin: &Plain<T>, commands: &[Plain<u8>]) {
     let mut state = VecState::<T>::default();
     let mut extend = BytesMut::from(&[op::EXTEND][..]);
     begin.iter().for_each(|value| put_value(&mut extend, value).unwrap());
-    carry_out::<VecKind<T>>(&mut state, &extend).unwrap();
+    apply_command::<VecKind<T>>(&mut state, &extend).unwrap();
     for command in commands {
         let before = encoded::<VecKind<T>>(&state);
-        let done = carry_out::<VecKind<T>>(&mut state, command);
+        let done = apply_command::<VecKind<T>>(&mut state, command);
         let after = encoded::<VecKind<T>>(&state);
         assert!(done.is_ok() || before == after);
         assert!(done.is_err() || state.len() == copied::<VecKind<T>>(&state).len());
@@ -253,7 +253,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
     #[test]
-    fn it_does_what_stds_does(commands in vec(commands(40, 30), 0..60)) {
+    fn matches_std_vec(commands in vec(commands(40, 30), 0..60)) {
         let mut twins = Twins::default();
         for command in &commands {
             twins.run(command);
@@ -262,18 +262,18 @@ proptest! {
     }
 
     #[test]
-    fn other_bytes_do_no_harm(
+    fn malformed_commands_change_nothing(
         texts in vec(".{0,3}", 0..6),
         numbers in vec(any::<u64>(), 0..6),
         commands in vec(bytes(), 0..20),
     ) {
-        withstands::<String>(&texts, &commands);
-        withstands::<u64>(&numbers, &commands);
-        withstands::<()>(&vec![(); numbers.len()], &commands);
+        check_malformed_commands::<String>(&texts, &commands);
+        check_malformed_commands::<u64>(&numbers, &commands);
+        check_malformed_commands::<()>(&vec![(); numbers.len()], &commands);
     }
 
     #[test]
-    fn other_snapshots_do_no_harm(bytes in vec(prop_oneof![0_u8..4, any::<u8>()], 0..30)) {
+    fn accepted_snapshots_encode_to_the_same_bytes(bytes in vec(prop_oneof![0_u8..4, any::<u8>()], 0..30)) {
         if let Ok(state) = VecKind::<String>::decode(&bytes) {
             prop_assert_eq!(&encoded::<VecKind<String>>(&state)[..], &bytes);
         }
@@ -285,7 +285,7 @@ proptest! {
 
     /// The tree is several levels high.
     #[test]
-    fn long_ones_do_what_stds_do(commands in vec(commands(9000, 3000), 0..40)) {
+    fn long_vectors_match_std_vec(commands in vec(commands(9000, 3000), 0..40)) {
         let mut twins = Twins::default();
         twins.run(&Command::Extend((0..9000).collect()));
         for command in commands.iter().filter(|what| !matches!(what, Command::Clear)) {
@@ -296,9 +296,9 @@ proptest! {
 }
 
 #[test]
-fn a_command_that_goes_on_is_none() {
+fn overlong_and_truncated_commands_are_malformed() {
     let mut state = VecState::<u16>::default();
-    carry_out::<VecKind<u16>>(&mut state, &command(op::EXTEND, &[], &[1, 2, 3])).unwrap();
+    apply_command::<VecKind<u16>>(&mut state, &command(op::EXTEND, &[], &[1, 2, 3])).unwrap();
     let commands = [
         command(op::PUSH_BACK, &[], &[1]),
         command(op::PUSH_FRONT, &[], &[1]),
@@ -318,15 +318,15 @@ fn a_command_that_goes_on_is_none() {
         command(op::ALL, &[], &[]),
     ];
     for mut command in commands {
-        assert!(carry_out::<VecKind<u16>>(&mut state.clone(), &command).is_ok(), "{command:?}");
+        assert!(apply_command::<VecKind<u16>>(&mut state.clone(), &command).is_ok(), "{command:?}");
         command.put_u8(0);
-        assert!(carry_out::<VecKind<u16>>(&mut state, &command).is_err(), "{command:?}");
+        assert!(apply_command::<VecKind<u16>>(&mut state, &command).is_err(), "{command:?}");
         command.truncate(command.len() - 2);
-        assert!(carry_out::<VecKind<u16>>(&mut state, &command).is_err(), "{command:?}");
+        assert!(apply_command::<VecKind<u16>>(&mut state, &command).is_err(), "{command:?}");
     }
     // The first elements are good.
     let mut extend = command(op::EXTEND, &[], &[7, 8]);
     extend.extend_from_slice(&[1, 0x80]);
-    assert!(carry_out::<VecKind<u16>>(&mut state, &extend).is_err());
+    assert!(apply_command::<VecKind<u16>>(&mut state, &extend).is_err());
     assert!(state.iter().eq(&[1, 2, 3]));
 }

@@ -16,7 +16,7 @@ impl<T: Value> VecTx<'_, T> {
     /// The element at this index, counted from 0.
     #[must_use]
     pub fn get(&self, index: u64) -> Option<T> {
-        self.0.look(op::GET, |out| {
+        self.0.query(op::GET, |out| {
             put_number(out, index);
             Ok(())
         })
@@ -31,19 +31,19 @@ impl<T: Value> VecTx<'_, T> {
     /// The last element.
     #[must_use]
     pub fn back(&self) -> Option<T> {
-        self.0.look(op::BACK, |_| Ok(()))
+        self.0.query(op::BACK, |_| Ok(()))
     }
 
     /// Returns true if an element has the same encoding as `value`.
     #[must_use]
     pub fn contains(&self, value: &T) -> bool {
-        self.0.look(op::CONTAINS, |out| put_value(out, value))
+        self.0.query(op::CONTAINS, |out| put_value(out, value))
     }
 
     /// Returns the index of the first element with the same encoding as `value`.
     #[must_use]
     pub fn index_of(&self, value: &T) -> Option<u64> {
-        self.0.look(op::INDEX_OF, |out| put_value(out, value))
+        self.0.query(op::INDEX_OF, |out| put_value(out, value))
     }
 
     /// Returns the number of elements.
@@ -61,7 +61,7 @@ impl<T: Value> VecTx<'_, T> {
     /// Returns all elements in order. A concurrent change to any of them is a conflict.
     #[must_use]
     pub fn elements(&self) -> std::vec::Vec<T> {
-        let all = self.0.look_at_bytes(op::ALL, |_| Ok(()));
+        let all = self.0.query_encoded(op::ALL, |_| Ok(()));
         let mut input = CommandReader(&all);
         std::iter::from_fn(|| self.0.decode(input.bytes().ok()?)).collect()
     }
@@ -84,7 +84,7 @@ impl<T: Value> VecTx<'_, T> {
     /// Inserts an element at `index`, shifting later ones right. Returns false if the index is out
     /// of range.
     pub fn insert(&self, index: u64, value: T) -> bool {
-        self.0.sending([&value]).ask(&VecCommand::Insert(index, &value))
+        self.0.sending([&value]).request(&VecCommand::Insert(index, &value))
     }
 
     /// Removes the element at this index, if there is one.

@@ -73,8 +73,8 @@ impl<T: Value> Vec<T, true> {
     /// # Errors
     /// See [`Error`].
     pub fn remove_and_get(&self, index: u64) -> Writing<(Version, Option<T>), u64> {
-        let command = self.port.asking(&VecCommand::<T>::Remove(index));
-        self.port.ask(index, command)
+        let command = self.port.command_returning_previous(&VecCommand::<T>::Remove(index));
+        self.port.request(index, command)
     }
 
     /// Swaps two elements. Changes nothing if an index is out of range or both are equal.
@@ -109,7 +109,7 @@ impl<T: Value> Vec<T, true> {
     /// # Errors
     /// See [`Error`].
     pub fn pop_back_and_get(&self) -> Writing<(Version, Option<T>), ()> {
-        self.ask_plain(&VecCommand::PopBack)
+        self.request_element(&VecCommand::PopBack)
     }
 
     /// Removes the first element, if there is one.
@@ -125,7 +125,7 @@ impl<T: Value> Vec<T, true> {
     /// # Errors
     /// See [`Error`].
     pub fn pop_front_and_get(&self) -> Writing<(Version, Option<T>), ()> {
-        self.ask_plain(&VecCommand::PopFront)
+        self.request_element(&VecCommand::PopFront)
     }
 
     /// Removes all elements.
@@ -140,7 +140,7 @@ impl<T: Value> Vec<T, true> {
         self.port.write((), self.port.command(command))
     }
 
-    fn ask_plain(&self, command: &VecCommand<T>) -> Writing<(Version, Option<T>), ()> {
-        self.port.ask((), self.port.asking(command))
+    fn request_element(&self, command: &VecCommand<T>) -> Writing<(Version, Option<T>), ()> {
+        self.port.request((), self.port.command_returning_previous(command))
     }
 }

@@ -101,7 +101,7 @@ impl<T> Clone for WorkEvent<T> {
 impl<T: Value> ChangeSource for WorkKind<T> {
     type Change = WorkChange<T>;
 
-    fn show(event: WorkEvent<T>) -> WorkChange<T> {
+    fn to_change(event: WorkEvent<T>) -> WorkChange<T> {
         match event {
             WorkEvent::Pushed(id, value) => WorkChange::Pushed { id, value: value.value.clone() },
             WorkEvent::Taken(id, by) => WorkChange::Taken { id, by },

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::{BufMut, BytesMut};
 
 use crate::collections::{
-    element::{Element, tell_flag},
+    element::{Element, put_flag},
     store::{EntryExpiry, Owner, put_owner, take_owner},
     value::Value,
     wire::{CommandReader, Malformed, put_number},
@@ -53,11 +53,11 @@ impl JobPhase {
     }
 
     /// Returns the conditions on which this phase expires.
-    pub(super) fn lives(&self) -> impl Iterator<Item = EntryExpiry> {
+    pub(super) fn expiries(&self) -> impl Iterator<Item = EntryExpiry> {
         let (until, owner) = match self {
             Self::Waiting | Self::Dead => (None, None),
             Self::Delayed(until) => (Some(*until), None),
-            Self::Taken(turn) => (turn.until, Some(turn.owner)),
+            Self::Taken(assignment) => (assignment.until, Some(assignment.owner)),
         };
         until.map(EntryExpiry::Until).into_iter().chain(owner.map(EntryExpiry::Of))
     }
@@ -87,7 +87,7 @@ impl<T> JobEntry<T> {
                 out.put_u8(flag | 2);
                 put_number(out, *number);
                 put_owner(out, owner);
-                tell_flag(out, until.is_some());
+                put_flag(out, until.is_some());
                 until.iter().for_each(|until| put_number(out, *until));
             }
             JobPhase::Dead => out.put_u8(flag | 3),

@@ -16,16 +16,16 @@ impl CommandSamples for WorkKind<String> {
     }
 
     fn samples() -> Vec<RawCommand> {
-        let turn = 7;
+        let assignment = 7;
         vec![
             push(7, 0).value(&"third"),
             push(u64::from(u32::MAX), 1000).value(&"later"),
-            words(op::TAKE).number(1).number(turn).number(0),
-            words(op::TAKE).number(1).number(turn).number(1000),
-            words(op::PROLONG).number(2).number(turn).number(9),
-            words(op::DONE).number(2).number(turn),
-            words(op::GIVE_BACK).number(0).number(turn).number(0),
-            words(op::PUT_BACK).number(1).number(turn),
+            words(op::TAKE).number(1).number(assignment).number(0),
+            words(op::TAKE).number(1).number(assignment).number(1000),
+            words(op::PROLONG).number(2).number(assignment).number(9),
+            words(op::DONE).number(2).number(assignment),
+            words(op::GIVE_BACK).number(0).number(assignment).number(0),
+            words(op::PUT_BACK).number(1).number(assignment),
             words(op::PUSH_AGAIN).number(0),
             words(op::COUNTS),
             words(op::REMOVE).number(1),

@@ -23,10 +23,10 @@ use crate::{
 
 pub(super) struct JobInbox<T: Value> {
     /// The waiters for each lease duration, in microseconds.
-    lines: Mutex<BTreeMap<u64, LeaseWaiters<T>>>,
+    by_lease: Mutex<BTreeMap<u64, LeaseWaiters<T>>>,
     backoff: Mutex<TakeBackoff>,
     /// Notified when a response arrives.
-    pub(super) news: Notify,
+    pub(super) arrival: Notify,
 }
 
 #[derive(Default)]
@@ -41,19 +41,19 @@ struct LeaseWaiters<T: Value> {
     /// The number of callers now waiting.
     waiting: usize,
     /// The number of job requests that await a response.
-    asked: usize,
-    come: VecDeque<Result<Job<T>, Error<()>>>,
+    requested: usize,
+    arrived: VecDeque<Result<Job<T>, Error<()>>>,
 }
 
 impl<T: Value> Default for LeaseWaiters<T> {
     fn default() -> Self {
-        Self { waiting: 0, asked: 0, come: VecDeque::new() }
+        Self { waiting: 0, requested: 0, arrived: VecDeque::new() }
     }
 }
 
 impl<T: Value> Default for JobInbox<T> {
     fn default() -> Self {
-        Self { lines: Mutex::default(), backoff: Mutex::default(), news: Notify::new() }
+        Self { by_lease: Mutex::default(), backoff: Mutex::default(), arrival: Notify::new() }
     }
 }
 
@@ -81,68 +81,69 @@ impl<T: Value> JobInbox<T> {
 
     /// Updates the waiters for a lease duration, and removes their record once it is empty.
     fn change<R>(&self, lease: u64, change: impl FnOnce(&mut LeaseWaiters<T>) -> R) -> R {
-        let mut lines = self.lines.lock();
-        let line = lines.entry(lease).or_default();
-        let done = change(line);
-        if line.waiting == 0 && line.asked == 0 && line.come.is_empty() {
-            lines.remove(&lease);
+        let mut by_lease = self.by_lease.lock();
+        let waiters = by_lease.entry(lease).or_default();
+        let done = change(waiters);
+        if waiters.waiting == 0 && waiters.requested == 0 && waiters.arrived.is_empty() {
+            by_lease.remove(&lease);
         }
         done
     }
 
     /// Returns the number of job requests that await a response.
     pub(super) fn requests(&self) -> usize {
-        self.lines.lock().values().map(|line| line.asked).sum()
+        self.by_lease.lock().values().map(|waiters| waiters.requested).sum()
     }
 
     pub(super) fn wait(self: &Arc<Self>, lease: u64) -> JobWaiter<T> {
-        self.change(lease, |line| line.waiting += 1);
+        self.change(lease, |waiters| waiters.waiting += 1);
         JobWaiter { inbox: self.clone(), lease }
     }
 
     /// Delivers the response to a job request. An error is kept only if a caller is waiting.
     pub(super) fn put(&self, lease: u64, taken: Result<Option<Job<T>>, Error<()>>) {
-        self.change(lease, |line| {
-            line.asked -= 1;
-            let is_for_somebody = taken.is_ok() || line.waiting > 0;
-            line.come.extend(taken.transpose().filter(|_| is_for_somebody));
+        self.change(lease, |waiters| {
+            waiters.requested -= 1;
+            let is_wanted = taken.is_ok() || waiters.waiting > 0;
+            waiters.arrived.extend(taken.transpose().filter(|_| is_wanted));
         });
-        self.news.notify_waiters();
+        self.arrival.notify_waiters();
     }
 
     /// Removes and returns a buffered job that no caller has claimed.
-    pub(super) fn unwanted(&self, lease: u64, id: u64) -> Option<Job<T>> {
-        self.change(lease, |line| {
-            let is_it = |come: &Result<Job<T>, _>| come.as_ref().is_ok_and(|job| job.id() == id);
-            let place = line.come.iter().position(is_it)?;
-            line.come.remove(place)?.ok()
+    pub(super) fn take_unclaimed(&self, lease: u64, id: u64) -> Option<Job<T>> {
+        self.change(lease, |waiters| {
+            let is_it =
+                |arrived: &Result<Job<T>, _>| arrived.as_ref().is_ok_and(|job| job.id() == id);
+            let position = waiters.arrived.iter().position(is_it)?;
+            waiters.arrived.remove(position)?.ok()
         })
     }
 }
 
 impl<T: Value> JobWaiter<T> {
     pub(super) fn next(&self) -> Option<Result<Job<T>, Error<()>>> {
-        self.inbox.change(self.lease, |line| line.come.pop_front())
+        self.inbox.change(self.lease, |waiters| waiters.arrived.pop_front())
     }
 
     /// Returns true if another request for one of `jobs` waiting jobs is needed, and counts it. The
     /// caller must then send it.
-    pub(super) fn asks(&self, jobs: usize) -> bool {
-        let asked = self.inbox.requests();
-        self.inbox.change(self.lease, |line| {
-            let asks = line.asked < line.waiting && asked < jobs;
-            line.asked += usize::from(asks);
-            asks
+    pub(super) fn should_request(&self, jobs: usize) -> bool {
+        let requested = self.inbox.requests();
+        self.inbox.change(self.lease, |waiters| {
+            let should_request = waiters.requested < waiters.waiting && requested < jobs;
+            waiters.requested += usize::from(should_request);
+            should_request
         })
     }
 }
 
 impl<T: Value> Drop for JobWaiter<T> {
     fn drop(&mut self) {
-        self.inbox.change(self.lease, |line| {
-            line.waiting -= 1;
-            if line.waiting == 0 {
-                line.come.retain(Result::is_ok);
+        self.inbox.change(self.lease, |waiters| {
+            waiters.waiting -= 1;
+            if waiters.waiting == 0 {
+                waiters.arrived.retain(Result::is_ok);
             }
         });
     }

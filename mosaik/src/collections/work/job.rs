@@ -8,12 +8,12 @@ use tokio::time::timeout;
 use super::{
     WorkKind,
     inbox::JobInbox,
-    step::{op, said},
+    step::{op, status},
 };
 use crate::{
     collections::{
         error::Error,
-        store::{EncodedWrite, PendingCall, Port, StoreCallError, ask, insist},
+        store::{EncodedWrite, PendingCall, Port, StoreCallError, submit, submit_until_applied},
         table::micros,
         value::Value,
         wire::put_number,
@@ -38,14 +38,14 @@ pub struct Job<T: Value> {
     id: u64,
     attempt: u32,
     /// The number of the assignment by which this node holds the job.
-    turn: u64,
+    assignment: u64,
     port: Port<WorkKind<T>>,
     /// True if the job must be given back on drop.
     is_held: bool,
     /// True once the caller has received the job.
     is_seen: bool,
     /// The opcode and call of a command that timed out.
-    unanswered: Option<(u8, PendingCall)>,
+    timed_out: Option<(u8, PendingCall)>,
     /// True if a `DONE` command was sent and its response was lost.
     may_be_done: bool,
     /// Makes a draining node wait until the job is done or given back.
@@ -55,7 +55,7 @@ pub struct Job<T: Value> {
 impl<T: Value> Job<T> {
     pub(super) fn new(
         port: Port<WorkKind<T>>,
-        turn: u64,
+        assignment: u64,
         (id, attempt, value): (u64, u32, T),
         work: WorkGuard,
     ) -> Self {
@@ -63,11 +63,11 @@ impl<T: Value> Job<T> {
             value,
             id,
             attempt,
-            turn,
+            assignment,
             port,
             is_held: true,
             is_seen: false,
-            unanswered: None,
+            timed_out: None,
             may_be_done: false,
             work,
         }
@@ -92,25 +92,25 @@ impl<T: Value> Job<T> {
     }
 
     /// Returns the job id and the assignment number.
-    pub(super) fn place(&self) -> (u64, u64) {
-        (self.id, self.turn)
+    pub(super) fn assignment(&self) -> (u64, u64) {
+        (self.id, self.assignment)
     }
 
     fn command(&self, op: u8, more: Option<Duration>) -> EncodedWrite {
-        command(&self.port, op, self.place(), more)
+        command(&self.port, op, self.assignment(), more)
     }
 
     /// Sends a command for this job. If the same operation timed out before, resumes waiting for it
     /// instead.
-    async fn say(&mut self, op: u8, more: Option<Duration>) -> Result<u8, Error<()>> {
-        let answer = match self.unanswered.take_if(|(said, _)| *said == op) {
+    async fn send(&mut self, op: u8, more: Option<Duration>) -> Result<u8, Error<()>> {
+        let response = match self.timed_out.take_if(|(sent, _)| *sent == op) {
             Some((_, call)) => call.wait().await,
-            None => ask(self.port.store().core(), self.command(op, more)).await,
+            None => submit(self.port.store().core(), self.command(op, more)).await,
         };
-        match answer {
+        match response {
             Ok(reply) => reply.decode().map_err(|_| Error::Refused(())),
             Err(StoreCallError::Pending(call)) => {
-                self.unanswered = Some((op, call));
+                self.timed_out = Some((op, call));
                 Err(Error::Timeout(()))
             }
             Err(StoreCallError::Unknown(_)) => Err(Error::Lost(())),
@@ -125,10 +125,10 @@ impl<T: Value> Job<T> {
     /// # Errors
     /// See [`Error`]. The error contains the job, so the caller can try again.
     pub async fn done(mut self) -> Result<bool, Error<Self>> {
-        match self.say(op::DONE, None).await {
-            Ok(answer) => {
+        match self.send(op::DONE, None).await {
+            Ok(response) => {
                 self.is_held = false;
-                Ok(answer == said::DONE || answer == said::UNKNOWN && self.may_be_done)
+                Ok(response == status::DONE || response == status::UNKNOWN && self.may_be_done)
             }
             Err(error) => {
                 self.may_be_done |= matches!(error, Error::Lost(()));
@@ -156,10 +156,10 @@ impl<T: Value> Job<T> {
     }
 
     async fn release(mut self, op: u8, delay: Option<Duration>) -> Result<bool, Error<Self>> {
-        match self.say(op, delay).await {
-            Ok(answer) => {
+        match self.send(op, delay).await {
+            Ok(response) => {
                 self.is_held = false;
-                Ok(answer == said::DONE)
+                Ok(response == status::DONE)
             }
             Err(error) => Err(error.map(|()| self)),
         }
@@ -173,7 +173,7 @@ impl<T: Value> Job<T> {
     pub async fn prolong(&self, lease: Duration) -> Result<bool, Error<()>> {
         // Zero would mean a job without a lease.
         let lease = lease.max(Duration::from_micros(1));
-        let prolonged = self.port.ask((), self.command(op::PROLONG, Some(lease))).await;
+        let prolonged = self.port.request((), self.command(op::PROLONG, Some(lease))).await;
         prolonged.map(|(_, is_prolonged)| is_prolonged)
     }
 }
@@ -182,13 +182,13 @@ impl<T: Value> Job<T> {
 fn command<T: Value>(
     port: &Port<WorkKind<T>>,
     op: u8,
-    (id, turn): (u64, u64),
+    (id, assignment): (u64, u64),
     more: Option<Duration>,
 ) -> EncodedWrite {
     port.encode(|out| {
         out.extend_from_slice(&[op]);
         put_number(out, id);
-        put_number(out, turn);
+        put_number(out, assignment);
         more.iter().for_each(|span| put_number(out, micros(*span)));
         Ok(())
     })
@@ -240,7 +240,7 @@ impl<T: Value> Drop for Job<T> {
                 is_seen && (has_panicked || timeout(GRACE, shutdown.started()).await.is_err());
             // Retry until it is applied: while this node is alive, no other worker gets the job
             // before that.
-            insist(store, if is_attempt { give_back } else { put_back }).await;
+            submit_until_applied(store, if is_attempt { give_back } else { put_back }).await;
             drop(work);
         });
     }

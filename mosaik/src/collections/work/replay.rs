@@ -9,7 +9,7 @@ use super::{
     change::WorkEvent,
     entry::{JobEntry, JobPhase},
     state::WorkState,
-    step::{op, said},
+    step::{op, status},
 };
 use crate::collections::{
     slot::hash,
@@ -36,9 +36,9 @@ impl<T: Value> WorkState<T> {
         let id = command.number().ok()?;
         match op {
             op::TAKE => self.next_waiting(),
-            op::DONE | op::PROLONG => {
-                self.of_turn(id, at.caller, command.number().ok()?).map(|(id, job, _)| (id, job))
-            }
+            op::DONE | op::PROLONG => self
+                .by_assignment(id, at.caller, command.number().ok()?)
+                .map(|(id, job, _)| (id, job)),
             op::REMOVE => Some((id, self.jobs.get(&id)?)),
             op::PUSH_AGAIN => {
                 Some((id, self.jobs.get(&id).filter(|job| job.phase == JobPhase::Dead)?))
@@ -62,7 +62,7 @@ impl<T: Value> WorkState<T> {
         note: &[u8],
         search: &mut ElementSearch,
     ) -> Result<(), Malformed> {
-        let CommandContext { input, at, answer, events } = step;
+        let CommandContext { input, at, response, events } = step;
         let (mut rest, mut note) = (input, CommandReader(note));
         match rest.byte()? {
             op::TAKE => {
@@ -71,13 +71,13 @@ impl<T: Value> WorkState<T> {
                 // The worker's handle keeps the first id, and finds its job by the assignment.
                 self.assign(
                     found.map(|id| (id, first.0)),
-                    CommandContext { input: rest, at, answer, events },
+                    CommandContext { input: rest, at, response, events },
                 )
             }
             // The work is done, even if this half has given the job to another worker.
             op::DONE if self.target(input, at).is_none() => {
                 let found = self.locate((note.number()?, note.number()?), search, |_| true);
-                answer.put_u8(if found.is_some() { said::DONE } else { said::UNKNOWN });
+                response.put_u8(if found.is_some() { status::DONE } else { status::UNKNOWN });
                 if let Some(id) = found {
                     self.set(id, None);
                     events(WorkEvent::Done(id));
@@ -89,11 +89,11 @@ impl<T: Value> WorkState<T> {
                 let found = self.locate((note.number()?, note.number()?), search, fits);
                 let mut command = BytesMut::from(&[op][..]);
                 put_number(&mut command, found.unwrap_or(NO_JOB));
-                self.step(CommandContext { input: CommandReader(&command), at, answer, events })
+                self.step(CommandContext { input: CommandReader(&command), at, response, events })
             }
             op::PUSH | op::EXTEND => {
                 let (first_id, start) = (note.number()?, self.next);
-                self.step(CommandContext { input, at, answer, events })?;
+                self.step(CommandContext { input, at, response, events })?;
                 for id in start..self.next {
                     let Some(job) = self.jobs.get_mut(&id) else { continue };
                     job.first_id = first_id.wrapping_add(id - start);
@@ -101,7 +101,7 @@ impl<T: Value> WorkState<T> {
                 }
                 Ok(())
             }
-            _ => self.step(CommandContext { input, at, answer, events }),
+            _ => self.step(CommandContext { input, at, response, events }),
         }
     }
 

@@ -30,7 +30,7 @@ pub struct WorkState<T> {
     pub(super) jobs: OrdMap<u64, JobEntry<T>>,
     /// The jobs that can be taken, in the order they are handed out.
     waiting: OrdSet<(Reverse<i32>, u64)>,
-    lives: ExpiryIndex,
+    expiries: ExpiryIndex,
     /// The id of the next job.
     pub(super) next: u64,
     taken: usize,
@@ -169,14 +169,18 @@ impl<T: Value> CollectionKind for WorkKind<T> {
         }
     }
 
-    fn lives(state: &WorkState<T>) -> Option<&ExpiryIndex> {
-        Some(&state.lives)
+    fn expiries(state: &WorkState<T>) -> Option<&ExpiryIndex> {
+        Some(&state.expiries)
     }
 
-    fn end(state: &mut WorkState<T>, ending: &ExpiryTrigger, events: &mut dyn FnMut(WorkEvent<T>)) {
-        for key in state.lives.ending(ending) {
+    fn end(
+        state: &mut WorkState<T>,
+        trigger: &ExpiryTrigger,
+        events: &mut dyn FnMut(WorkEvent<T>),
+    ) {
+        for key in state.expiries.expired_keys(trigger) {
             if let Ok(id) = <[u8; 8]>::try_from(&key[..]) {
-                state.go_on(u64::from_be_bytes(id), None, events);
+                state.requeue(u64::from_be_bytes(id), None, events);
             }
         }
     }
@@ -216,10 +220,10 @@ impl<T> WorkState<T> {
     /// Returns the id and the assignment number of each job that node `by` holds.
     pub(super) fn held_by(&self, by: PeerId) -> Vec<(u64, u64)> {
         let held = |id| match self.jobs.get(&id)?.phase {
-            JobPhase::Taken(turn) => Some((id, turn.number)),
+            JobPhase::Taken(assignment) => Some((id, assignment.number)),
             _ => None,
         };
-        let keys = self.lives.owned_by(by);
+        let keys = self.expiries.owned_by(by);
         keys.filter_map(|key| held(u64::from_be_bytes(key.try_into().ok()?))).collect()
     }
 
@@ -237,10 +241,10 @@ impl<T> WorkState<T> {
     /// Sets the job with this id. `None` removes it.
     pub(super) fn set(&mut self, id: u64, entry: Option<JobEntry<T>>) {
         let key = id.to_be_bytes();
-        let place = |entry: &JobEntry<T>| (Reverse(entry.priority), id);
+        let position = |entry: &JobEntry<T>| (Reverse(entry.priority), id);
         if let Some(entry) = &entry {
             match &entry.phase {
-                JobPhase::Waiting => drop(self.waiting.insert(place(entry))),
+                JobPhase::Waiting => drop(self.waiting.insert(position(entry))),
                 JobPhase::Taken(_) => self.taken += 1,
                 JobPhase::Dead => self.dead += 1,
                 JobPhase::Delayed(_) => {}
@@ -254,19 +258,19 @@ impl<T> WorkState<T> {
         if let Some(before) = before {
             match &before.phase {
                 JobPhase::Waiting if now == Some(JobPhase::Waiting) => {}
-                JobPhase::Waiting => drop(self.waiting.remove(&place(&before))),
+                JobPhase::Waiting => drop(self.waiting.remove(&position(&before))),
                 JobPhase::Taken(_) => self.taken -= 1,
                 JobPhase::Dead => self.dead -= 1,
                 JobPhase::Delayed(_) => {}
             }
-            before.phase.lives().for_each(|life| self.lives.remove(life, &key));
+            before.phase.expiries().for_each(|expiry| self.expiries.remove(expiry, &key));
         }
-        now.iter().flat_map(JobPhase::lives).for_each(|life| self.lives.add(life, &key));
+        now.iter().flat_map(JobPhase::expiries).for_each(|expiry| self.expiries.add(expiry, &key));
     }
 
     /// Makes a taken or delayed job available, at once or from the time `later`. A job that has
     /// used all its attempts becomes dead instead.
-    pub(super) fn go_on(
+    pub(super) fn requeue(
         &mut self,
         id: u64,
         later: Option<u64>,
@@ -291,7 +295,7 @@ impl<T> WorkState<T> {
 
     /// Returns the job that node `by` holds under this assignment number, with its id. That is `id`, unless a
     /// replay has given it another.
-    pub(super) fn of_turn(
+    pub(super) fn by_assignment(
         &self,
         id: u64,
         by: PeerId,
@@ -299,17 +303,20 @@ impl<T> WorkState<T> {
     ) -> Option<(u64, &JobEntry<T>, JobAssignment)> {
         let held = |id| {
             let entry = self.jobs.get(&id)?;
-            let JobPhase::Taken(turn) = entry.phase else { return None };
-            ((turn.owner.peer, turn.number) == (by, number)).then_some((id, entry, turn))
+            let JobPhase::Taken(assignment) = entry.phase else { return None };
+            ((assignment.owner.peer, assignment.number) == (by, number))
+                .then_some((id, entry, assignment))
         };
         held(id).or_else(|| {
-            self.lives.owned_by(by).find_map(|key| held(u64::from_be_bytes(key.try_into().ok()?)))
+            self.expiries
+                .owned_by(by)
+                .find_map(|key| held(u64::from_be_bytes(key.try_into().ok()?)))
         })
     }
 
-    /// Like [`WorkState::of_turn`], for a job whose id is unknown.
-    pub(super) fn find_turn(&self, by: PeerId, number: u64) -> Option<(u64, &JobEntry<T>)> {
-        self.of_turn(0, by, number).map(|(id, job, _)| (id, job))
+    /// Like [`WorkState::by_assignment`], for a job whose id is unknown.
+    pub(super) fn find_assignment(&self, by: PeerId, number: u64) -> Option<(u64, &JobEntry<T>)> {
+        self.by_assignment(0, by, number).map(|(id, job, _)| (id, job))
     }
 }
 
@@ -334,7 +341,7 @@ impl<T> Clone for WorkState<T> {
         Self {
             jobs: self.jobs.clone(),
             waiting: self.waiting.clone(),
-            lives: self.lives.clone(),
+            expiries: self.expiries.clone(),
             ..*self
         }
     }
@@ -354,7 +361,7 @@ impl<T> Default for WorkState<T> {
         Self {
             jobs: OrdMap::new(),
             waiting: OrdSet::new(),
-            lives: ExpiryIndex::default(),
+            expiries: ExpiryIndex::default(),
             next: 0,
             taken: 0,
             dead: 0,

@@ -11,7 +11,7 @@ use super::{
     state::WorkState,
 };
 use crate::collections::{
-    element::{Element, tell_flag},
+    element::{Element, put_flag},
     store::{CommandContext, Owner, WorkCounts},
     value::Value,
     wire::{Malformed, put_number},
@@ -36,9 +36,9 @@ pub(super) mod op {
 }
 
 /// Responses to a worker's commands on its job. The first two also decode as a boolean.
-pub(super) mod said {
+pub(super) mod status {
     /// The worker no longer holds the job.
-    pub(in crate::collections::work) const ANOTHERS: u8 = 0;
+    pub(in crate::collections::work) const HELD_BY_ANOTHER: u8 = 0;
     pub(in crate::collections::work) const DONE: u8 = 1;
     /// The job cannot be completed because it does not exist.
     pub(in crate::collections::work) const UNKNOWN: u8 = 2;
@@ -83,7 +83,7 @@ impl<T: Value> WorkState<T> {
         op: u8,
         step: CommandContext<'_, WorkEvent<T>>,
     ) -> Result<(), Malformed> {
-        let CommandContext { mut input, at, answer, events } = step;
+        let CommandContext { mut input, at, response, events } = step;
         let (options, delay) = JobOptions::take(&mut input)?;
         let mut values = Vec::new();
         while !input.is_empty() {
@@ -95,7 +95,7 @@ impl<T: Value> WorkState<T> {
         for value in values {
             let id = self.push(value, (&options, at.later(delay)), events);
             if op == op::PUSH {
-                put_number(answer, id);
+                put_number(response, id);
             }
         }
         Ok(())
@@ -107,19 +107,20 @@ impl<T: Value> WorkState<T> {
         job: Option<(u64, u64)>,
         step: CommandContext<'_, WorkEvent<T>>,
     ) -> Result<(), Malformed> {
-        let CommandContext { mut input, at, answer, events } = step;
+        let CommandContext { mut input, at, response, events } = step;
         let (life, number, lease) = (input.number()?, input.number()?, input.number()?);
         input.finish()?;
-        let next = job.and_then(|(id, shown)| Some((id, shown, self.jobs.get(&id)?.clone())));
-        tell_flag(answer, next.is_some());
-        if let Some((id, shown, entry)) = next {
+        let next =
+            job.and_then(|(id, reported_id)| Some((id, reported_id, self.jobs.get(&id)?.clone())));
+        put_flag(response, next.is_some());
+        if let Some((id, reported_id, entry)) = next {
             let owner = Owner { peer: at.caller, life };
-            let turn = JobAssignment { number, owner, until: at.later(lease) };
+            let assignment = JobAssignment { number, owner, until: at.later(lease) };
             let attempts = entry.attempts.saturating_add(1);
-            put_number(answer, shown);
-            put_number(answer, u64::from(attempts));
-            answer.extend_from_slice(entry.value.encoded());
-            self.set(id, Some(JobEntry { attempts, ..entry.at(JobPhase::Taken(turn)) }));
+            put_number(response, reported_id);
+            put_number(response, u64::from(attempts));
+            response.extend_from_slice(entry.value.encoded());
+            self.set(id, Some(JobEntry { attempts, ..entry.at(JobPhase::Taken(assignment)) }));
             events(WorkEvent::Taken(id, at.caller));
         }
         Ok(())
@@ -131,32 +132,34 @@ impl<T: Value> WorkState<T> {
         op: u8,
         step: CommandContext<'_, WorkEvent<T>>,
     ) -> Result<(), Malformed> {
-        let CommandContext { mut input, at, answer, events } = step;
+        let CommandContext { mut input, at, response, events } = step;
         let (id, number) = (input.number()?, input.number()?);
         let has_span = op == op::GIVE_BACK || op == op::PROLONG;
         let later = if has_span { at.later(input.number()?) } else { None };
         input.finish()?;
-        let Some((id, entry, turn)) = self.of_turn(id, at.caller, number) else {
-            answer.put_u8(match op {
-                op::DONE if !self.jobs.contains_key(&id) => said::UNKNOWN,
-                _ => said::ANOTHERS,
+        let Some((id, entry, assignment)) = self.by_assignment(id, at.caller, number) else {
+            response.put_u8(match op {
+                op::DONE if !self.jobs.contains_key(&id) => status::UNKNOWN,
+                _ => status::HELD_BY_ANOTHER,
             });
             return Ok(());
         };
-        answer.put_u8(said::DONE);
+        response.put_u8(status::DONE);
         match op {
             op::DONE => {
                 self.set(id, None);
                 events(WorkEvent::Done(id));
             }
-            op::GIVE_BACK => self.go_on(id, later, events),
+            op::GIVE_BACK => self.requeue(id, later, events),
             op::PUT_BACK => {
                 let attempts = entry.attempts.saturating_sub(1);
                 self.set(id, Some(JobEntry { attempts, ..entry.at(JobPhase::Waiting) }));
                 events(WorkEvent::GivenBack(id));
             }
-            _ => self
-                .set(id, Some(entry.at(JobPhase::Taken(JobAssignment { until: later, ..turn })))),
+            _ => self.set(
+                id,
+                Some(entry.at(JobPhase::Taken(JobAssignment { until: later, ..assignment }))),
+            ),
         }
         Ok(())
     }
@@ -167,14 +170,14 @@ impl<T: Value> WorkState<T> {
         op: u8,
         step: CommandContext<'_, WorkEvent<T>>,
     ) -> Result<(), Malformed> {
-        let CommandContext { mut input, answer, events, .. } = step;
+        let CommandContext { mut input, response, events, .. } = step;
         match op {
             op::PUSH_AGAIN => {
                 let id = input.number()?;
                 input.finish()?;
                 let dead =
                     self.jobs.get(&id).filter(|entry| entry.phase == JobPhase::Dead).cloned();
-                tell_flag(answer, dead.is_some());
+                put_flag(response, dead.is_some());
                 if let Some(entry) = dead {
                     events(WorkEvent::Pushed(id, entry.value.clone()));
                     self.set(id, Some(JobEntry { attempts: 0, ..entry.at(JobPhase::Waiting) }));
@@ -183,9 +186,9 @@ impl<T: Value> WorkState<T> {
             op::REMOVE => {
                 let id = input.number()?;
                 input.finish()?;
-                let is_there = self.jobs.contains_key(&id);
-                tell_flag(answer, is_there);
-                if is_there {
+                let exists = self.jobs.contains_key(&id);
+                put_flag(response, exists);
+                if exists {
                     self.set(id, None);
                     events(WorkEvent::Removed(id));
                 }
@@ -201,7 +204,7 @@ impl<T: Value> WorkState<T> {
                 input.finish()?;
                 let WorkCounts { waiting, delayed, taken, dead } = self.counts();
                 for count in [waiting, delayed, taken, dead] {
-                    put_number(answer, count as u64);
+                    put_number(response, count as u64);
                 }
             }
             _ => return Err(Malformed),

@@ -4,7 +4,7 @@ use proptest::{collection::vec, prelude::*};
 
 use super::{
     WorkChange, WorkCounts, WorkKind,
-    step::{op, said},
+    step::{op, status},
 };
 use crate::collections::{
     raw_command::{RawCommand, words},
@@ -24,7 +24,7 @@ enum Action {
         life: u64,
         lease: u64,
     },
-    /// Of the turns so far, the one with this number, as far round as need be.
+    /// The assignment with this index, modulo the number of assignments so far.
     Done(usize),
     GiveBack(usize, u64),
     PutBack(usize),
@@ -40,16 +40,16 @@ enum Action {
 }
 
 fn actions() -> impl Strategy<Value = Action> {
-    let (turn, id, life) = (any::<usize>(), 0..12_u64, 1..3_u64);
+    let (assignment, id, life) = (any::<usize>(), 0..12_u64, 1..3_u64);
     let time = prop_oneof![Just(0_u64), 1..9000_u64];
     prop_oneof![
         6 => (-1..2_i32, time.clone(), 0..3_u32)
             .prop_map(|(priority, delay, attempts)| Action::Push { priority, delay, attempts }),
         8 => (life.clone(), time.clone()).prop_map(|(life, lease)| Action::Take { life, lease }),
-        3 => turn.prop_map(Action::Done),
-        3 => (turn, time.clone()).prop_map(|(turn, delay)| Action::GiveBack(turn, delay)),
-        1 => turn.prop_map(Action::PutBack),
-        2 => (turn, time.clone()).prop_map(|(turn, lease)| Action::Prolong(turn, lease)),
+        3 => assignment.prop_map(Action::Done),
+        3 => (assignment, time.clone()).prop_map(|(assignment, delay)| Action::GiveBack(assignment, delay)),
+        1 => assignment.prop_map(Action::PutBack),
+        2 => (assignment, time.clone()).prop_map(|(assignment, lease)| Action::Prolong(assignment, lease)),
         2 => id.clone().prop_map(Action::PushAgain),
         1 => id.prop_map(Action::Remove),
         1 => Just(Action::Clear),
@@ -63,7 +63,7 @@ fn actions() -> impl Strategy<Value = Action> {
 enum At {
     Waiting,
     Delayed(u64),
-    Taken { turn: u64, life: u64, until: Option<u64> },
+    Taken { assignment: u64, life: u64, until: Option<u64> },
     Dead,
 }
 
@@ -83,9 +83,10 @@ struct Model {
 }
 
 impl Model {
-    fn of_turn(&mut self, (id, turn): (u64, u64)) -> Option<&mut Plain> {
+    fn by_assignment(&mut self, (id, assignment): (u64, u64)) -> Option<&mut Plain> {
         let is_it = |job: &&mut Plain| {
-            job.id == id && matches!(job.at, At::Taken { turn: taken, .. } if taken == turn)
+            job.id == id
+                && matches!(job.at, At::Taken { assignment: taken, .. } if taken == assignment)
         };
         self.jobs.iter_mut().find(is_it)
     }
@@ -117,22 +118,22 @@ impl Plain {
     }
 }
 
-/// The job of a turn, and the turn's place in the log.
-fn turn_of(turns: &[(u64, u64)], number: usize) -> (u64, u64) {
-    turns.get(number % turns.len().max(1)).copied().unwrap_or((99, 99))
+/// Returns the job id and the number of an assignment.
+fn assignment_of(assignments: &[(u64, u64)], number: usize) -> (u64, u64) {
+    assignments.get(number % assignments.len().max(1)).copied().unwrap_or((99, 99))
 }
 
 struct Twins {
     queue: CollectionReplica<WorkKind<String>>,
     model: Model,
-    turns: Vec<(u64, u64)>,
-    next_turn: u64,
+    assignments: Vec<(u64, u64)>,
+    next_assignment: u64,
 }
 
 impl Twins {
-    fn of_turn(&self, op: u8, number: usize) -> (RawCommand, (u64, u64)) {
-        let turn = turn_of(&self.turns, number);
-        (words(op).number(turn.0).number(turn.1), turn)
+    fn by_assignment(&self, op: u8, number: usize) -> (RawCommand, (u64, u64)) {
+        let assignment = assignment_of(&self.assignments, number);
+        (words(op).number(assignment.0).number(assignment.1), assignment)
     }
 
     fn run(&mut self, action: &Action) {
@@ -144,7 +145,7 @@ impl Twins {
                 let push = push.number(*delay).number(u64::from(*attempts));
                 let text = self.model.next.to_string();
                 let done = self.queue.run(push.value(&text).bytes()).unwrap();
-                assert_eq!(done.answer::<u64>(), self.model.next);
+                assert_eq!(done.response::<u64>(), self.model.next);
                 assert_eq!(done.changes, [WorkChange::Pushed { id: self.model.next, value: text }]);
                 let at = later(&self.queue, *delay).map_or(At::Waiting, At::Delayed);
                 let (id, priority) = (self.model.next, *priority);
@@ -152,60 +153,61 @@ impl Twins {
                 self.model.next += 1;
             }
             Action::Take { life, lease } => {
-                let turn = self.next_turn;
-                self.next_turn += 1;
-                let take = words(op::TAKE).number(*life).number(turn).number(*lease);
+                let assignment = self.next_assignment;
+                self.next_assignment += 1;
+                let take = words(op::TAKE).number(*life).number(assignment).number(*lease);
                 let taken = self.queue.run(take.bytes()).unwrap();
-                let taken = taken.answer::<Option<(u64, u32, String)>>();
+                let taken = taken.response::<Option<(u64, u32, String)>>();
                 let until = later(&self.queue, *lease);
                 let expected = self.model.next().map(|job| {
                     job.attempts += 1;
-                    job.at = At::Taken { turn, life: *life, until };
+                    job.at = At::Taken { assignment, life: *life, until };
                     (job.id, job.attempts, job.id.to_string())
                 });
                 assert_eq!(taken, expected);
-                let found = self.queue.state.find_turn(self.queue.at().caller, turn);
+                let found = self.queue.state.find_assignment(self.queue.at().caller, assignment);
                 let found = found.map(|(id, job)| (id, job.attempts, job.value.value.clone()));
                 assert_eq!(found, taken);
-                self.turns.extend(taken.map(|(id, ..)| (id, turn)));
+                self.assignments.extend(taken.map(|(id, ..)| (id, assignment)));
             }
             Action::Done(number) => {
-                let (done, turn) = self.of_turn(op::DONE, *number);
-                let answer = self.queue.run(done.bytes()).unwrap().answer::<u8>();
-                let is_mine = self.model.of_turn(turn).is_some();
-                let is_there = self.model.jobs.iter().any(|job| job.id == turn.0);
-                let expected = match (is_mine, is_there) {
-                    (true, _) => said::DONE,
-                    (false, true) => said::ANOTHERS,
-                    (false, false) => said::UNKNOWN,
+                let (done, assignment) = self.by_assignment(op::DONE, *number);
+                let response = self.queue.run(done.bytes()).unwrap().response::<u8>();
+                let is_mine = self.model.by_assignment(assignment).is_some();
+                let exists = self.model.jobs.iter().any(|job| job.id == assignment.0);
+                let expected = match (is_mine, exists) {
+                    (true, _) => status::DONE,
+                    (false, true) => status::HELD_BY_ANOTHER,
+                    (false, false) => status::UNKNOWN,
                 };
-                assert_eq!(answer, expected);
-                self.model.jobs.retain(|job| !is_mine || job.id != turn.0);
+                assert_eq!(response, expected);
+                self.model.jobs.retain(|job| !is_mine || job.id != assignment.0);
             }
             Action::GiveBack(number, delay) => {
-                let (back, turn) = self.of_turn(op::GIVE_BACK, *number);
-                let answer = self.queue.run(back.number(*delay).bytes()).unwrap().answer::<bool>();
+                let (back, assignment) = self.by_assignment(op::GIVE_BACK, *number);
+                let response =
+                    self.queue.run(back.number(*delay).bytes()).unwrap().response::<bool>();
                 let later = later(&self.queue, *delay);
-                let job = self.model.of_turn(turn);
-                assert_eq!(answer, job.is_some());
+                let job = self.model.by_assignment(assignment);
+                assert_eq!(response, job.is_some());
                 job.into_iter().for_each(|job| job.give_back(later));
             }
             Action::PutBack(number) => {
-                let (back, turn) = self.of_turn(op::PUT_BACK, *number);
-                let answer = self.queue.run(back.bytes()).unwrap().answer::<bool>();
-                let job = self.model.of_turn(turn);
-                assert_eq!(answer, job.is_some());
+                let (back, assignment) = self.by_assignment(op::PUT_BACK, *number);
+                let response = self.queue.run(back.bytes()).unwrap().response::<bool>();
+                let job = self.model.by_assignment(assignment);
+                assert_eq!(response, job.is_some());
                 if let Some(job) = job {
                     job.attempts -= 1;
                     job.at = At::Waiting;
                 }
             }
             Action::Prolong(number, lease) => {
-                let (prolong, turn) = self.of_turn(op::PROLONG, *number);
-                let answer = self.queue.run(prolong.number(*lease).bytes()).unwrap();
+                let (prolong, assignment) = self.by_assignment(op::PROLONG, *number);
+                let response = self.queue.run(prolong.number(*lease).bytes()).unwrap();
                 let now = later(&self.queue, *lease);
-                let job = self.model.of_turn(turn);
-                assert_eq!(answer.answer::<bool>(), job.is_some());
+                let job = self.model.by_assignment(assignment);
+                assert_eq!(response.response::<bool>(), job.is_some());
                 if let Some(At::Taken { until, .. }) = job.map(|job| &mut job.at) {
                     *until = now;
                 }
@@ -214,7 +216,7 @@ impl Twins {
                 let again = self.queue.run(words(op::PUSH_AGAIN).number(*id).bytes()).unwrap();
                 let is_dead = |job: &&mut Plain| job.id == *id && job.at == At::Dead;
                 let job = self.model.jobs.iter_mut().find(is_dead);
-                assert_eq!(again.answer::<bool>(), job.is_some());
+                assert_eq!(again.response::<bool>(), job.is_some());
                 if let Some(job) = job {
                     (job.attempts, job.at) = (0, At::Waiting);
                 }
@@ -223,7 +225,7 @@ impl Twins {
                 let removed = self.queue.run(words(op::REMOVE).number(*id).bytes()).unwrap();
                 let before = self.model.jobs.len();
                 self.model.jobs.retain(|job| job.id != *id);
-                assert_eq!(removed.answer::<bool>(), self.model.jobs.len() < before);
+                assert_eq!(removed.response::<bool>(), self.model.jobs.len() < before);
             }
             Action::Clear => {
                 self.queue.run(words(op::CLEAR).bytes()).unwrap();
@@ -274,12 +276,12 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
 
     #[test]
-    fn jobs_are_where_they_should_be(actions in vec(actions(), 0..60)) {
+    fn work_queue_matches_reference_model(actions in vec(actions(), 0..60)) {
         let mut twins = Twins {
             queue: CollectionReplica::new(),
             model: Model::default(),
-            turns: Vec::new(),
-            next_turn: 0,
+            assignments: Vec::new(),
+            next_assignment: 0,
         };
         for action in &actions {
             twins.run(action);
@@ -288,15 +290,15 @@ proptest! {
     }
 
     #[test]
-    fn what_is_no_command_changes_nothing(
+    fn arbitrary_commands_fail_without_changes(
         begin in vec(actions(), 0..20),
         commands in vec(vec(prop_oneof![0_u8..12, any::<u8>()], 0..9), 0..30),
     ) {
         let mut twins = Twins {
             queue: CollectionReplica::new(),
             model: Model::default(),
-            turns: Vec::new(),
-            next_turn: 0,
+            assignments: Vec::new(),
+            next_assignment: 0,
         };
         begin.iter().for_each(|action| twins.run(action));
         for command in &commands {

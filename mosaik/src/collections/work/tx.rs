@@ -2,7 +2,7 @@
 
 use super::{
     Job, JobOptions, WorkCommand, WorkCounts, WorkKind, WorkQueue,
-    step::{op, said},
+    step::{op, status},
 };
 use crate::collections::{collection::in_transactions, value::Value, wire::put_number};
 
@@ -25,19 +25,19 @@ impl<T: Value> WorkTx<'_, T> {
     /// Completes the job atomically with the transaction's other writes. Returns false if this
     /// worker no longer holds it; abort the transaction with `require` in that case.
     pub fn done(&self, job: &Job<T>) -> bool {
-        let (id, turn) = job.place();
-        let answer: u8 = self.0.look(op::DONE, |out| {
+        let (id, assignment) = job.assignment();
+        let response: u8 = self.0.query(op::DONE, |out| {
             put_number(out, id);
-            put_number(out, turn);
+            put_number(out, assignment);
             Ok(())
         });
-        answer == said::DONE
+        response == status::DONE
     }
 
     /// The numbers of waiting, delayed, taken and dead jobs.
     #[must_use]
     pub fn counts(&self) -> WorkCounts {
-        let (waiting, delayed, taken, dead) = self.0.look(op::COUNTS, |_| Ok(()));
+        let (waiting, delayed, taken, dead) = self.0.query(op::COUNTS, |_| Ok(()));
         WorkCounts { waiting, delayed, taken, dead }
     }
 }

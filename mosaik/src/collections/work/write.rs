@@ -17,7 +17,7 @@ use crate::{
     collections::{
         error::Error,
         extend::{Extending, extend_with},
-        store::{Port, PublishedStore, StoreCallError, ask},
+        store::{Port, PublishedStore, StoreCallError, submit},
         table::micros,
         value::Value,
         version::Version,
@@ -54,7 +54,7 @@ impl<T: Value> WorkQueue<T, true> {
     /// See [`Error`].
     pub fn push_with(&self, job: T, options: JobOptions) -> Writing<u64, T> {
         let command = self.port.command(&WorkCommand::Push(&job, options));
-        self.port.ask(job, command).map(|(_, id)| id)
+        self.port.request(job, command).map(|(_, id)| id)
     }
 
     /// Adds jobs in order. Up to 4 MiB form one atomic write. Larger input is split into
@@ -101,17 +101,17 @@ impl<T: Value> WorkQueue<T, true> {
         let (store, inbox) = (self.port.store(), self.port.shared::<JobInbox<T>>());
         let ended = store.core().tasks().token();
         let mut versions = store.published().watch();
-        let place = inbox.wait(micros(lease));
+        let waiter = inbox.wait(micros(lease));
         loop {
             // Register before checking, so that no notification is missed.
-            let mut news = pin!(inbox.news.notified());
-            news.as_mut().enable();
+            let mut arrival = pin!(inbox.arrival.notified());
+            arrival.as_mut().enable();
             versions.borrow_and_update();
             if store.core().shutdown().has_started() {
                 ended.cancelled().await;
                 return Err(Error::NetworkDown);
             }
-            match place.next() {
+            match waiter.next() {
                 Some(Ok(job)) => return Ok(job.seen()),
                 Some(Err(Error::Offline(()))) => {
                     self.when().online().or_ended().await.map_err(|_| Error::NetworkDown)?;
@@ -125,12 +125,12 @@ impl<T: Value> WorkQueue<T, true> {
             if jobs > 0
                 && paused_until.is_none()
                 && let Some(work) = store.core().shutdown().admit()
-                && place.asks(jobs)
+                && waiter.should_request(jobs)
             {
-                self.ask_for(lease, &inbox, work);
+                self.request_job(lease, &inbox, work);
             }
             select! {
-                () = news => {}
+                () = arrival => {}
                 Some(()) = OptionFuture::from(paused_until.map(sleep_until)) => {}
                 changed = versions.changed() => changed.map_err(|_| Error::NetworkDown)?,
                 () = ended.cancelled() => return Err(Error::NetworkDown),
@@ -140,20 +140,20 @@ impl<T: Value> WorkQueue<T, true> {
 
     /// Requests the next job for the waiting callers. A caller can be cancelled at any time without
     /// losing the job: a separate task takes it, and puts it back if no caller claims it.
-    fn ask_for(&self, lease: Duration, inbox: &Arc<JobInbox<T>>, work: WorkGuard) {
+    fn request_job(&self, lease: Duration, inbox: &Arc<JobInbox<T>>, work: WorkGuard) {
         let (store, field) = (self.port.store().clone(), self.port.field());
-        let (turn, asked_at) = (store.next_turn(), Instant::now());
+        let (assignment, requested_at) = (store.next_assignment(), Instant::now());
         put_back_on_leaving(&self.port);
         let command = self.port.encode(|out| {
             out.extend_from_slice(&[op::TAKE]);
             put_number(out, store.life());
-            put_number(out, turn);
+            put_number(out, assignment);
             put_number(out, micros(lease));
             Ok(())
         });
-        let answer = ask(store.core(), command);
-        let turn = JobRequest {
-            number: turn,
+        let response = submit(store.core(), command);
+        let request = JobRequest {
+            number: assignment,
             by: store.core().local(),
             field,
             when: store.when().clone(),
@@ -162,21 +162,22 @@ impl<T: Value> WorkQueue<T, true> {
         };
         let inbox = Arc::downgrade(inbox);
         store.core().tasks().clone().spawn("collections.take", async move {
-            let answer = answer.await;
+            let response = response.await;
             // A job can be given back only while the queue is open. This task does not keep it open
             // through an outage: once it closes, the group considers this node gone.
             let weak_store = Arc::downgrade(&store);
-            let kept = answer.is_ok().then_some(store);
-            let taken = turn.taken(answer).await;
+            let kept = response.is_ok().then_some(store);
+            let taken = request.taken(response).await;
             let Some(store) = kept.or_else(|| weak_store.upgrade()) else { return };
             let random = store.core().random().clone();
-            let job =
-                |taken: (u64, u32, T)| Job::new(Port::new(store, field), turn.number, taken, work);
+            let job = |taken: (u64, u32, T)| {
+                Job::new(Port::new(store, field), request.number, taken, work)
+            };
             let taken = taken.map(|taken| taken.map(job));
             let id = taken.as_ref().ok().and_then(|job| Some(job.as_ref()?.id()));
             let lease_us = micros(lease);
             let pause = match taken {
-                Ok(None) => pause_after(asked_at.elapsed(), &random),
+                Ok(None) => pause_after(requested_at.elapsed(), &random),
                 _ => Duration::ZERO,
             };
             let put = |inbox: Arc<JobInbox<T>>| {
@@ -187,7 +188,7 @@ impl<T: Value> WorkQueue<T, true> {
             let Some(()) = inbox.upgrade().map(put) else { return };
             if let Some(id) = id {
                 sleep(if lease.is_zero() { KEPT } else { KEPT.min(lease / 2) }).await;
-                drop(inbox.upgrade().and_then(|inbox| inbox.unwanted(lease_us, id)));
+                drop(inbox.upgrade().and_then(|inbox| inbox.take_unclaimed(lease_us, id)));
             }
         });
     }
@@ -197,7 +198,7 @@ impl<T: Value> WorkQueue<T, true> {
     /// # Errors
     /// See [`Error`].
     pub fn push_again(&self, id: u64) -> Writing<bool, ()> {
-        self.ask_of(&WorkCommand::PushAgain(id))
+        self.request_flag(&WorkCommand::PushAgain(id))
     }
 
     /// Removes a job, even if a worker holds it. Returns false if it does not exist.
@@ -205,7 +206,7 @@ impl<T: Value> WorkQueue<T, true> {
     /// # Errors
     /// See [`Error`].
     pub fn remove(&self, id: u64) -> Writing<bool, ()> {
-        self.ask_of(&WorkCommand::Remove(id))
+        self.request_flag(&WorkCommand::Remove(id))
     }
 
     /// Removes all jobs.
@@ -216,8 +217,8 @@ impl<T: Value> WorkQueue<T, true> {
         self.port.write((), self.port.command(&WorkCommand::<T>::Clear))
     }
 
-    fn ask_of(&self, command: &WorkCommand<T>) -> Writing<bool, ()> {
-        self.port.ask((), self.port.command(command)).map(|(_, answer)| answer)
+    fn request_flag(&self, command: &WorkCommand<T>) -> Writing<bool, ()> {
+        self.port.request((), self.port.command(command)).map(|(_, response)| response)
     }
 }
 
@@ -242,23 +243,23 @@ impl JobRequest {
     /// late or lost response, since every taken job needs a guard.
     async fn taken<T: Value>(
         &self,
-        mut answer: Result<Reply, StoreCallError>,
+        mut response: Result<Reply, StoreCallError>,
     ) -> Result<Option<(u64, u32, T)>, Error<()>> {
         loop {
-            match answer {
+            match response {
                 Ok(reply) => {
                     let taken = sealed::within(self.zone, || reply.decode());
                     return taken.map_err(|_| Error::Refused(()));
                 }
-                Err(StoreCallError::Pending(call)) => answer = call.wait().await,
+                Err(StoreCallError::Pending(call)) => response = call.wait().await,
                 Err(StoreCallError::Unknown(by)) => {
                     // Once the local state has caught up with the group, it shows the assignment.
                     let (reached, online) = (self.when.reaches(Version(by)), self.when.online());
                     let caught_up = try_join(reached.or_ended(), online.or_ended()).await;
                     caught_up.map_err(|_| Error::NetworkDown)?;
-                    let root = self.published.look();
+                    let root = self.published.load();
                     let found =
-                        root.state::<WorkKind<T>>(self.field).find_turn(self.by, self.number);
+                        root.state::<WorkKind<T>>(self.field).find_assignment(self.by, self.number);
                     return Ok(found.map(|(id, job)| (id, job.attempts, job.value.value.clone())));
                 }
                 Err(StoreCallError::Failed(error)) => return Err(error),

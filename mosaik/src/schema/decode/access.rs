@@ -35,7 +35,7 @@ pub(super) struct SequenceDecoder<'a, 'de> {
     decoder: &'a mut BoundedDecoder<'de>,
     left: usize,
     /// The cap on the size hint: the number of elements that the remaining bytes can hold.
-    room: usize,
+    capacity: usize,
 }
 
 impl<'a, 'de> SequenceDecoder<'a, 'de> {
@@ -43,9 +43,9 @@ impl<'a, 'de> SequenceDecoder<'a, 'de> {
     pub(super) fn new(decoder: &'a mut BoundedDecoder<'de>, count: usize) -> Self {
         // The remaining elements of enclosing sequences need bytes too. Without this, each of 128
         // nested sequences could preallocate for the whole rest of the input.
-        let room = count.min(decoder.input.len().saturating_sub(decoder.elements_to_come));
+        let capacity = count.min(decoder.input.len().saturating_sub(decoder.elements_to_come));
         decoder.elements_to_come = decoder.elements_to_come.saturating_add(count);
-        Self { decoder, left: count, room }
+        Self { decoder, left: count, capacity }
     }
 
     /// Reads one element by `read`, unless all have been read.
@@ -76,7 +76,7 @@ impl<'a, 'de> SequenceDecoder<'a, 'de> {
 
     #[inline]
     fn hint(&self) -> Option<usize> {
-        Some(self.left.min(self.room))
+        Some(self.left.min(self.capacity))
     }
 }
 

@@ -83,12 +83,12 @@ struct TruncatingWriter(String);
 
 impl Write for TruncatingWriter {
     fn write_str(&mut self, text: &str) -> fmt::Result {
-        let room = MAX_COMPLAINT - self.0.len();
-        if text.len() <= room {
+        let capacity = MAX_COMPLAINT - self.0.len();
+        if text.len() <= capacity {
             self.0.push_str(text);
             return Ok(());
         }
-        let end = (0..=room).rev().find(|&end| text.is_char_boundary(end)).unwrap_or(0);
+        let end = (0..=capacity).rev().find(|&end| text.is_char_boundary(end)).unwrap_or(0);
         self.0.push_str(&text[..end]);
         Err(fmt::Error)
     }

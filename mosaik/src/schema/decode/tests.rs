@@ -199,10 +199,10 @@ fn elements_without_bytes_are_limited_in_number() {
 }
 
 thread_local! {
-    static ROOM: Cell<usize> = const { Cell::new(0) };
+    static RESERVED: Cell<usize> = const { Cell::new(0) };
 }
 
-/// Nested lists that add up how much room they were told to make.
+/// Nested lists that add up their size hints.
 struct Greedy;
 
 impl<'de> Deserialize<'de> for Greedy {
@@ -219,7 +219,7 @@ impl<'de> Deserialize<'de> for Greedy {
                 self,
                 mut elements: A,
             ) -> std::result::Result<Greedy, A::Error> {
-                ROOM.set(ROOM.get() + elements.size_hint().unwrap());
+                RESERVED.set(RESERVED.get() + elements.size_hint().unwrap());
                 while elements.next_element::<Greedy>()?.is_some() {}
                 Ok(Greedy)
             }
@@ -229,16 +229,16 @@ impl<'de> Deserialize<'de> for Greedy {
 }
 
 #[test]
-fn nested_lists_make_room_in_proportion_to_the_bytes() {
+fn nested_lists_reserve_in_proportion_to_the_bytes() {
     // Each of a hundred nested lists claims all the bytes that follow it.
     let mut bytes = vec![0; 10_000];
     for _ in 0..100 {
         let len = varint(bytes.len() as u64);
         bytes.splice(0..0, len);
     }
-    ROOM.set(0);
+    RESERVED.set(0);
     assert!(decode::<Greedy>(&bytes).is_err());
-    assert!(ROOM.get() <= bytes.len(), "{} for {} bytes", ROOM.get(), bytes.len());
+    assert!(RESERVED.get() <= bytes.len(), "{} for {} bytes", RESERVED.get(), bytes.len());
 }
 
 #[test]
@@ -265,7 +265,7 @@ fn invalid_values_are_refused() {
 }
 
 #[test]
-fn complaints_that_quote_the_bytes_are_cut() {
+fn long_error_messages_are_truncated() {
     let long = encode(&"ä".repeat(10_000)).unwrap();
     let Err(DecodeError::Refused(text)) = decode::<iroh::RelayUrl>(&long) else {
         return;

@@ -73,7 +73,7 @@ proptest! {
 }
 
 #[test]
-fn what_json_lacks_has_a_form_of_its_own() {
+fn values_without_json_equivalent_have_a_text_form() {
     assert_eq!(shown(&Bytes::from_static(&[0, 0xab])), r#""00ab""#);
     assert_eq!(shown(&[0x1f_u8; 16]), format!("\"{}\"", "1f".repeat(16)));
     assert_eq!(shown(&[1_u8, 2, 3]), "[1,2,3]");

@@ -202,7 +202,7 @@ fn collections_of_one_kind_look_the_same() {
 }
 
 #[test]
-fn a_schema_travels() {
+fn schema_round_trips() {
     let schema = schema_of::<Statement>();
     let bytes = encode(&*schema).unwrap();
     let back: Schema = decode(&bytes).unwrap();
@@ -232,7 +232,7 @@ fn a_schema_with_too_many_types_or_bytes_is_refused() {
 }
 
 #[test]
-fn what_others_would_not_take_is_not_sent() {
+fn oversized_schemas_are_not_sent() {
     let schema = |types: u32| {
         let content = Content::Newtype(Shape::Leaf(Leaf::U8));
         let ty = NamedType { name: String::new(), content };

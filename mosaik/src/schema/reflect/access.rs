@@ -46,12 +46,12 @@ pub(super) struct SamplePairs<'a> {
     /// Taken by the key.
     ahead: Option<Scope<'a>>,
     /// Taken by the value.
-    begun: Option<Scope<'a>>,
+    current: Option<Scope<'a>>,
 }
 
 impl<'a> SamplePairs<'a> {
     pub(super) fn new(pair: Option<Scope<'a>>) -> Self {
-        Self { ahead: pair, begun: None }
+        Self { ahead: pair, current: None }
     }
 }
 
@@ -60,12 +60,12 @@ impl<'de> MapAccess<'de> for SamplePairs<'_> {
 
     fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
         let Some(scope) = self.ahead.take() else { return Ok(None) };
-        self.begun = Some(scope);
+        self.current = Some(scope);
         scope.seed(0, seed).map(Some)
     }
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value> {
-        self.begun.take().ok_or(TraceError::Incomplete)?.seed(1, seed)
+        self.current.take().ok_or(TraceError::Incomplete)?.seed(1, seed)
     }
 
     fn size_hint(&self) -> Option<usize> {
@@ -89,15 +89,15 @@ pub(super) fn read_fields<'de, V: Visitor<'de>>(
         return visitor.visit_seq(SampleElements::new(scope, count));
     }
     let mut fields =
-        SampleFields { scope, names, ahead: order.into_iter(), given: None, asked: false };
+        SampleFields { scope, names, ahead: order.into_iter(), given: None, requested: false };
     let result = visitor.visit_map(&mut fields);
-    let (given, asked) = (fields.given, fields.asked);
+    let (given, requested) = (fields.given, fields.requested);
     let mut plan = scope.plan.borrow_mut();
     match (&result, given) {
         (Err(TraceError::DuplicateField(name)), Some(field)) => {
             plan.field_given_before(scope.group, field, names[field as usize] == *name);
         }
-        (Err(_), _) if !asked => plan.feed_as_seq(scope.group),
+        (Err(_), _) if !requested => plan.feed_as_seq(scope.group),
         _ => {}
     }
     result
@@ -111,14 +111,14 @@ struct SampleFields<'a> {
     /// The field whose name was supplied and whose value has not been requested yet.
     given: Option<u32>,
     /// True once the visitor has requested a name.
-    asked: bool,
+    requested: bool,
 }
 
 impl<'de> MapAccess<'de> for SampleFields<'_> {
     type Error = TraceError;
 
     fn next_key_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<Option<S::Value>> {
-        self.asked = true;
+        self.requested = true;
         let Some(field) = self.ahead.next() else { return Ok(None) };
         self.given = Some(field);
         let name = self.names[field as usize];
@@ -147,8 +147,8 @@ impl<'a> SampleVariant<'a> {
         Self { scope: scope.with_group(PositionGroup::Variant(ty, index)), ty, index }
     }
 
-    fn note(&self, asked: RequestedVariant) {
-        self.scope.plan.borrow_mut().note_variant(self.ty, self.index, asked);
+    fn note(&self, requested: RequestedVariant) {
+        self.scope.plan.borrow_mut().note_variant(self.ty, self.index, requested);
     }
 }
 

@@ -58,13 +58,17 @@ impl Builder<'_> {
             .filter(|(_, (_, plan))| plan.state != VariantState::Absent)
             .map(|(index, (name, plan))| Variant {
                 name: if has_aliases { index.to_string() } else { (*name).to_owned() },
-                content: self.variant(PositionGroup::Variant(ty, index), plan.asked),
+                content: self.variant(PositionGroup::Variant(ty, index), plan.requested),
             })
             .collect()
     }
 
-    fn variant(&mut self, group: PositionGroup, asked: Option<RequestedVariant>) -> VariantContent {
-        match asked {
+    fn variant(
+        &mut self,
+        group: PositionGroup,
+        requested: Option<RequestedVariant>,
+    ) -> VariantContent {
+        match requested {
             None => VariantContent::Unknown,
             Some(RequestedVariant::Unit) => VariantContent::Unit,
             Some(RequestedVariant::Newtype) => VariantContent::Newtype(self.shape(group, 0)),
@@ -93,13 +97,13 @@ impl Builder<'_> {
     }
 
     fn shape(&mut self, group: PositionGroup, index: u32) -> Shape {
-        let Some(place) = self.plan.find_place(group, index) else { return Shape::Unknown };
-        self.shape_at(place)
+        let Some(position) = self.plan.find_position(group, index) else { return Shape::Unknown };
+        self.shape_at(position)
     }
 
-    fn shape_at(&mut self, place: PositionId) -> Shape {
-        let inside = PositionGroup::Inside(place);
-        match self.plan.places[place].asked {
+    fn shape_at(&mut self, position: PositionId) -> Shape {
+        let inside = PositionGroup::Inside(position);
+        match self.plan.positions[position].requested {
             None => Shape::Unknown,
             Some(RequestedShape::Dynamic) => Shape::Dynamic,
             Some(RequestedShape::Leaf(leaf)) => Shape::Leaf(leaf),

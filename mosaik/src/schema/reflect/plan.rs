@@ -51,7 +51,7 @@ pub(super) enum RequestedShape {
 
 #[derive(Debug, Default)]
 pub(super) struct TracedPosition {
-    pub(super) asked: Option<RequestedShape>,
+    pub(super) requested: Option<RequestedShape>,
     /// An option or a list whose content cannot be built.
     left_empty: bool,
     /// True once a pass has supplied the alternative value: `None`, an empty list or `true`.
@@ -89,7 +89,7 @@ pub(super) struct TracedType {
 /// The last sample supplied, which is blamed first when an enclosing type refuses.
 #[derive(Debug, Clone, Copy)]
 struct LastSample {
-    place: PositionId,
+    position: PositionId,
     time: u32,
     sample: usize,
     samples: usize,
@@ -98,8 +98,8 @@ struct LastSample {
 /// The state that is kept from pass to pass.
 #[derive(Debug, Default)]
 pub(super) struct Plan {
-    pub(super) places: Vec<TracedPosition>,
-    place_ids: HashMap<(PositionGroup, u32), PositionId>,
+    pub(super) positions: Vec<TracedPosition>,
+    position_ids: HashMap<(PositionGroup, u32), PositionId>,
     pub(super) types: Vec<TracedType>,
     type_ids: HashMap<TypeKey, TypeId>,
     fields: HashMap<PositionGroup, FieldsPlan>,
@@ -138,7 +138,7 @@ impl Plan {
         if std::mem::replace(&mut self.varies, true) {
             return false;
         }
-        self.types.iter_mut().flat_map(|ty| &mut ty.variants).for_each(VariantPlan::unstick);
+        self.types.iter_mut().flat_map(|ty| &mut ty.variants).for_each(VariantPlan::allow_retry);
         self.progress = true;
         self.begin_pass()
     }
@@ -163,8 +163,8 @@ impl Plan {
     /// Returns true if nothing in the type refused all samples.
     pub(super) fn has_built_all(&self) -> bool {
         let mut variants = self.types.iter().flat_map(|ty| &ty.variants);
-        variants.all(VariantPlan::is_settled)
-            && !self.places.iter().any(|place| place.left_empty)
+        variants.all(VariantPlan::is_resolved)
+            && !self.positions.iter().any(|position| position.left_empty)
             && self.fields.values().all(FieldsPlan::has_all)
     }
 
@@ -178,21 +178,21 @@ impl Plan {
         self.time
     }
 
-    pub(super) fn place(&mut self, group: PositionGroup, index: u32) -> PositionId {
-        *self.place_ids.entry((group, index)).or_insert_with(|| {
-            self.places.push(TracedPosition::default());
-            self.places.len() - 1
+    pub(super) fn position(&mut self, group: PositionGroup, index: u32) -> PositionId {
+        *self.position_ids.entry((group, index)).or_insert_with(|| {
+            self.positions.push(TracedPosition::default());
+            self.positions.len() - 1
         })
     }
 
-    pub(super) fn find_place(&self, group: PositionGroup, index: u32) -> Option<PositionId> {
-        self.place_ids.get(&(group, index)).copied()
+    pub(super) fn find_position(&self, group: PositionGroup, index: u32) -> Option<PositionId> {
+        self.position_ids.get(&(group, index)).copied()
     }
 
-    pub(super) fn note(&mut self, place: PositionId, asked: RequestedShape) {
-        let known = &mut self.places[place].asked;
+    pub(super) fn note(&mut self, position: PositionId, requested: RequestedShape) {
+        let known = &mut self.positions[position].requested;
         if known.is_none() {
-            *known = Some(asked);
+            *known = Some(requested);
             self.progress = true;
         }
     }
@@ -214,30 +214,30 @@ impl Plan {
         }
     }
 
-    pub(super) fn leave_empty(&mut self, place: PositionId) {
-        self.give_up(|plan| plan.places[place].left_empty = true);
+    pub(super) fn leave_empty(&mut self, position: PositionId) {
+        self.give_up(|plan| plan.positions[position].left_empty = true);
     }
 
     /// Returns true if an option or list stays empty in this pass.
-    pub(super) fn is_empty_now(&mut self, place: PositionId) -> bool {
-        self.is_other_now(place) || self.places[place].left_empty
+    pub(super) fn is_empty_now(&mut self, position: PositionId) -> bool {
+        self.is_other_now(position) || self.positions[position].left_empty
     }
 
     /// Returns true, and records it, if this pass supplies the alternative value at this position.
-    pub(super) fn is_other_now(&mut self, place: PositionId) -> bool {
-        let is_other = !self.has_varied && self.is_to_vary(place);
+    pub(super) fn is_other_now(&mut self, position: PositionId) -> bool {
+        let is_other = !self.has_varied && self.is_to_vary(position);
         if is_other {
-            self.places[place].was_other = true;
+            self.positions[position].was_other = true;
             self.has_varied = true;
             self.progress = true;
         }
         is_other
     }
 
-    fn is_to_vary(&self, place: PositionId) -> bool {
-        let TracedPosition { asked, left_empty, was_other, .. } = self.places[place];
+    fn is_to_vary(&self, position: PositionId) -> bool {
+        let TracedPosition { requested, left_empty, was_other, .. } = self.positions[position];
         let has_other = matches!(
-            asked,
+            requested,
             Some(
                 RequestedShape::Option
                     | RequestedShape::Seq
@@ -253,16 +253,16 @@ impl Plan {
     /// Chooses the sample for this position; `None` if all were refused.
     pub(super) fn choose_sample(
         &mut self,
-        place: PositionId,
+        position: PositionId,
         rust_name: &'static str,
         samples: usize,
     ) -> Option<usize> {
         let usual = self.accepted.get(rust_name).copied().unwrap_or(0);
-        let sample = self.places[place].sample.unwrap_or(usual);
+        let sample = self.positions[position].sample.unwrap_or(usual);
         if sample >= samples {
             return None;
         }
-        self.given = Some(LastSample { place, time: self.time, sample, samples });
+        self.given = Some(LastSample { position, time: self.time, sample, samples });
         Some(sample)
     }
 
@@ -271,12 +271,14 @@ impl Plan {
     }
 
     /// Records a refused sample, so that the next pass tries the next one, if any.
-    pub(super) fn sample_refused(&mut self, place: PositionId, sample: usize) {
-        self.change(|plan| plan.places[place].sample = Some(plan.sample_after(place, sample)));
+    pub(super) fn sample_refused(&mut self, position: PositionId, sample: usize) {
+        self.change(|plan| {
+            plan.positions[position].sample = Some(plan.sample_after(position, sample))
+        });
     }
 
-    fn sample_after(&self, place: PositionId, sample: usize) -> usize {
-        match self.places[place].sample {
+    fn sample_after(&self, position: PositionId, sample: usize) -> usize {
+        match self.positions[position].sample {
             // The usual sample of the type was refused, which need not be the first.
             None if sample > 0 => 0,
             _ => sample + 1,
@@ -287,15 +289,15 @@ impl Plan {
     /// supplied at or after `time` and another remains to be tried.
     pub(super) fn blame_value_since(&mut self, time: u32) {
         let Some(given) = self.given.filter(|given| given.time >= time) else { return };
-        if self.sample_after(given.place, given.sample) < given.samples {
-            self.sample_refused(given.place, given.sample);
+        if self.sample_after(given.position, given.sample) < given.samples {
+            self.sample_refused(given.position, given.sample);
         }
     }
 
     /// Treats a panic as a refusal of the last sample.
     pub(super) fn panicked(&mut self) {
         if let Some(given) = self.given {
-            self.sample_refused(given.place, given.sample);
+            self.sample_refused(given.position, given.sample);
         }
     }
 

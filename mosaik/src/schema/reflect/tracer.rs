@@ -21,7 +21,7 @@ type Result<T> = std::result::Result<T, TraceError>;
 #[derive(Clone, Copy)]
 pub(super) struct Tracer<'a> {
     plan: &'a RefCell<Plan>,
-    place: PositionId,
+    position: PositionId,
     explore: bool,
     depth: u8,
 }
@@ -42,8 +42,8 @@ impl<'a> Scope<'a> {
         if self.depth >= MAX_DEPTH || !plan.tick() {
             return Err(TraceError::Incomplete);
         }
-        let place = plan.place(self.group, index);
-        Ok(Tracer { plan: self.plan, place, explore: self.explore, depth: self.depth + 1 })
+        let position = plan.position(self.group, index);
+        Ok(Tracer { plan: self.plan, position, explore: self.explore, depth: self.depth + 1 })
     }
 
     /// Builds the value at `index` with `read`. A refusal is blamed on the last sample supplied.
@@ -75,16 +75,16 @@ impl<'a> Scope<'a> {
 
 impl<'a> Tracer<'a> {
     pub(super) fn at_root(plan: &'a RefCell<Plan>) -> Self {
-        let place = plan.borrow_mut().place(PositionGroup::Root, 0);
-        Self { plan, place, explore: true, depth: 0 }
+        let position = plan.borrow_mut().position(PositionGroup::Root, 0);
+        Self { plan, position, explore: true, depth: 0 }
     }
 
-    fn note(&self, asked: RequestedShape) {
-        self.plan.borrow_mut().note(self.place, asked);
+    fn note(&self, requested: RequestedShape) {
+        self.plan.borrow_mut().note(self.position, requested);
     }
 
     fn inside(&self) -> Scope<'a> {
-        let group = PositionGroup::Inside(self.place);
+        let group = PositionGroup::Inside(self.position);
         Scope { plan: self.plan, group, explore: self.explore, depth: self.depth }
     }
 
@@ -101,16 +101,17 @@ impl<'a> Tracer<'a> {
             true => samples.len(),
             false => count_for_schema(leaf, samples.len()),
         };
-        let chosen = self.plan.borrow_mut().choose_sample(self.place, rust_name, count);
+        let chosen = self.plan.borrow_mut().choose_sample(self.position, rust_name, count);
         let mut sample = chosen.ok_or(TraceError::Incomplete)?;
-        if leaf == Leaf::Bool && self.explore && self.plan.borrow_mut().is_other_now(self.place) {
+        if leaf == Leaf::Bool && self.explore && self.plan.borrow_mut().is_other_now(self.position)
+        {
             sample = 1;
         }
         let result = visit(visitor, samples[sample]);
         let mut plan = self.plan.borrow_mut();
         match &result {
             Ok(_) => plan.sample_accepted(rust_name, sample),
-            Err(_) => plan.sample_refused(self.place, sample),
+            Err(_) => plan.sample_refused(self.position, sample),
         }
         result
     }
@@ -132,16 +133,16 @@ impl<'a> Tracer<'a> {
     /// Builds an option, sequence or map: with content if the plan allows it, else empty.
     fn optional<T>(
         self,
-        asked: RequestedShape,
+        requested: RequestedShape,
         read: impl FnOnce(Option<Scope<'a>>) -> Result<T>,
     ) -> Result<T> {
-        self.note(asked);
-        if !self.explore || self.plan.borrow_mut().is_empty_now(self.place) {
+        self.note(requested);
+        if !self.explore || self.plan.borrow_mut().is_empty_now(self.position) {
             return read(None);
         }
         let result = read(Some(self.inside()));
         if result.is_err() {
-            self.plan.borrow_mut().leave_empty(self.place);
+            self.plan.borrow_mut().leave_empty(self.position);
         }
         result
     }

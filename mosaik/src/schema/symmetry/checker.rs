@@ -24,7 +24,7 @@ pub(super) struct ShapeChecker<'a> {
     parts: &'a Parts,
     found: &'a RefCell<AsymmetryReport>,
     expected: ExpectedShape<'a>,
-    place: ValueLocation,
+    location: ValueLocation,
 }
 
 /// The location of a value for error messages: a type and one of its members.
@@ -61,20 +61,20 @@ impl<'a> ShapeChecker<'a> {
     /// Describes the most informative mismatch, if there is one.
     pub(super) fn examine<T: Serialize>(value: &T, parts: &'a Parts) -> Option<String> {
         let found = RefCell::default();
-        let (expected, place) =
+        let (expected, location) =
             (ExpectedShape::at(parts, &parts.root), ValueLocation::whole("the type"));
-        let written = value.serialize(ShapeChecker { parts, found: &found, expected, place });
+        let written = value.serialize(ShapeChecker { parts, found: &found, expected, location });
         // A value that fails to serialize is never sent.
         written.ok().and_then(|()| found.into_inner().into_text())
     }
 
     /// Records that `written` is not the shape that is read here.
     fn differs(&self, written: &str) {
-        let (place, read) = (self.place, self.expected.in_words());
+        let (location, read) = (self.location, self.expected.describe());
         self.found.borrow_mut().add(
             AsymmetryKind::OtherEncoding,
             format!(
-                "{place} is written as {written} and read as {read}: what writes it and what reads \
+                "{location} is written as {written} and read as {read}: what writes it and what reads \
                  it (`with`, `into` and `from`, or the impls of serde's traits) must be a pair"
             ),
         );
@@ -87,10 +87,10 @@ impl<'a> ShapeChecker<'a> {
         Ok(())
     }
 
-    fn at(self, shape: Option<&'a Shape>, place: ValueLocation) -> Self {
+    fn at(self, shape: Option<&'a Shape>, location: ValueLocation) -> Self {
         let expected =
             shape.map_or(ExpectedShape::Anything, |shape| ExpectedShape::at(self.parts, shape));
-        Self { expected, place, ..self }
+        Self { expected, location, ..self }
     }
 
     /// Returns the expected members of a tuple or struct; records a mismatch for any other shape.
@@ -106,7 +106,7 @@ impl<'a> ShapeChecker<'a> {
     }
 
     fn tuple(self, len: usize, ty: Option<&'static str>) -> CompoundChecker<'a> {
-        let checker = Self { place: ty.map_or(self.place, ValueLocation::whole), ..self };
+        let checker = Self { location: ty.map_or(self.location, ValueLocation::whole), ..self };
         let members = checker.members("a tuple").filter(|members| {
             if members.len() != len {
                 checker.differs(&format!("a tuple of {len}"));
@@ -120,7 +120,7 @@ impl<'a> ShapeChecker<'a> {
     }
 
     fn structure(self, ty: &'static str) -> CompoundChecker<'a> {
-        let checker = Self { place: ValueLocation::whole(ty), ..self };
+        let checker = Self { location: ValueLocation::whole(ty), ..self };
         let members = checker.members("a struct");
         CompoundChecker::new(
             checker,
@@ -130,7 +130,7 @@ impl<'a> ShapeChecker<'a> {
 
     /// Checks a variant's index and returns the checker for its content.
     fn variant(self, ty: &'static str, index: u32, written: &'static str) -> CompoundChecker<'a> {
-        let checker = Self { place: ValueLocation::whole(ty), ..self };
+        let checker = Self { location: ValueLocation::whole(ty), ..self };
         let contents = match self.expected {
             ExpectedShape::Enum(variants) => match variants.get(index as usize) {
                 Some(read) if read.name == written => MemberShapes::of_variant(&read.content),
@@ -181,26 +181,26 @@ impl<'a> CompoundChecker<'a> {
         let index = self.count;
         self.count += 1;
         self.names.extend(name);
-        let place = self.checker.place;
-        let (shape, place) = match self.contents {
-            ExpectedContents::Anything => (None, place),
-            ExpectedContents::Elements(shape) => (Some(shape), place),
-            ExpectedContents::Pairs(key, _) if index.is_multiple_of(2) => (Some(key), place),
-            ExpectedContents::Pairs(_, value) => (Some(value), place),
+        let location = self.checker.location;
+        let (shape, location) = match self.contents {
+            ExpectedContents::Anything => (None, location),
+            ExpectedContents::Elements(shape) => (Some(shape), location),
+            ExpectedContents::Pairs(key, _) if index.is_multiple_of(2) => (Some(key), location),
+            ExpectedContents::Pairs(_, value) => (Some(value), location),
             ExpectedContents::Members(members) => {
                 // Match fields by name, so that a shifted field is still compared with itself.
                 let same = name.and_then(|name| members.names().position(|read| read == name));
                 let member = name.map_or(MemberName::Index(index), MemberName::Field);
-                (members.get(same.unwrap_or(index)), ValueLocation { member, ..place })
+                (members.get(same.unwrap_or(index)), ValueLocation { member, ..location })
             }
         };
-        value.serialize(self.checker.at(shape, place))
+        value.serialize(self.checker.at(shape, location))
     }
 
     /// Compares the written field names with those that are read.
     fn finish_struct(self) {
         if let ExpectedContents::Members(members) = self.contents
-            && let Some((kind, text)) = fields(self.checker.place.ty, &self.names, members)
+            && let Some((kind, text)) = fields(self.checker.location.ty, &self.names, members)
         {
             self.checker.found.borrow_mut().add(kind, text);
         }
@@ -260,7 +260,7 @@ impl<'a> Serializer for ShapeChecker<'a> {
         self.serialize_none()?;
         let inner =
             if let ExpectedShape::Option(inner) = self.expected { Some(inner) } else { None };
-        value.serialize(self.at(inner, self.place))
+        value.serialize(self.at(inner, self.location))
     }
 
     fn serialize_unit(self) -> Result<()> {
@@ -288,7 +288,7 @@ impl<'a> Serializer for ShapeChecker<'a> {
         ty: &'static str,
         value: &T,
     ) -> Result<()> {
-        value.serialize(Self { place: ValueLocation::whole(ty), ..self })
+        value.serialize(Self { location: ValueLocation::whole(ty), ..self })
     }
 
     fn serialize_newtype_variant<T: Serialize + ?Sized>(

@@ -109,7 +109,7 @@ impl<'a> ExpectedShape<'a> {
         }
     }
 
-    pub(super) fn in_words(self) -> String {
+    pub(super) fn describe(self) -> String {
         match self {
             Self::Anything => "anything".into(),
             Self::Leaf(leaf) => name(leaf).into(),

@@ -113,12 +113,12 @@ fn fault_of<T: Sent>(parts: &Parts) -> Result<(), SymmetryFailure> {
 
 fn examine<T: Serialize + DeserializeOwned>(value: &T, parts: &Parts) -> Option<String> {
     let difference = ShapeChecker::examine(value, parts)?;
-    (!comes_back(value)).then_some(difference)
+    (!round_trips(value)).then_some(difference)
 }
 
 /// Returns true if the value and its mutations round-trip. A value that cannot be encoded passes,
 /// because it is never sent.
-fn comes_back<T: Serialize + DeserializeOwned>(value: &T) -> bool {
+fn round_trips<T: Serialize + DeserializeOwned>(value: &T) -> bool {
     let Ok(bytes) = written(value) else { return true };
     if written(value).as_ref() != Ok(&bytes) {
         // The encoding changes between calls, so nothing can be compared.

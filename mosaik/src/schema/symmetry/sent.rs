@@ -12,7 +12,7 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::{ShapeChecker, checked, comes_back};
+use super::{ShapeChecker, checked, round_trips};
 use crate::{
     schema::{
         Schema,
@@ -55,8 +55,8 @@ impl SendTimeCheck {
         let before = self.differences.lock().get(&difference).copied();
         let is_harmless = before.unwrap_or_else(|| {
             // This runs the type's own code, which may panic on mutated values.
-            let journey = AssertUnwindSafe(|| comes_back(value));
-            let is_harmless = catch_unwind(journey).unwrap_or(true);
+            let round_trip = AssertUnwindSafe(|| round_trips(value));
+            let is_harmless = catch_unwind(round_trip).unwrap_or(true);
             if !is_harmless {
                 tracing::error!("refusing to send values that would decode wrongly: {difference}");
             }

@@ -67,7 +67,7 @@ struct Order {
 }
 
 #[test]
-fn what_is_beside_a_value_that_cannot_be_made_up_is_checked_when_it_is_sent() {
+fn siblings_of_unsampled_fields_are_checked_when_sent() {
     assert_sound::<Order>();
     let order = |command| Order {
         id: Checksummed("1-7".into()),
@@ -157,7 +157,7 @@ enum AliasedAndSkipped {
 }
 
 #[test]
-fn variants_with_aliases_are_looked_at_too() {
+fn variants_with_aliases_are_checked() {
     let text = found::<AliasedAndSkipped>();
     assert!(text.contains("`AliasedAndSkipped::Three` is read as another variant"), "{text}");
 }
@@ -288,7 +288,7 @@ impl From<BothWays> for LatLon {
 struct BothWays(f64, f64);
 
 #[test]
-fn what_writes_and_what_reads_must_be_a_pair() {
+fn mismatched_serialize_and_deserialize_are_reported() {
     let text = found::<Price>();
     assert!(text.contains("`Price.cents` is written as a string and read as u64"), "{text}");
     let text = found::<LonLat>();
@@ -366,7 +366,7 @@ impl From<Email> for String {
 }
 
 #[test]
-fn a_type_that_is_hard_to_build_is_looked_at() {
+fn a_type_that_is_hard_to_build_is_checked() {
     assert!(found::<(Email, Command)>().contains("`Command::Stop`"));
     assert_sound::<(Email, u8)>();
 }

@@ -1,7 +1,7 @@
 //! Transactions on several fields, beside the same on std's types.
 //!
 //! Each runs at a caller that may be behind; it must be done if, and only if, everything that it
-//! has looked at is the same where it is applied.
+//! has read is the same where it is applied.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use super::{
 use crate::{
     collections::{
         Cell, Collection, Map, PriorityQueue, Set, StateOf, Vec as List,
-        fuzzing::place,
+        fuzzing::origin,
         store::{
             FieldKind,
             fuzzing::{Member, calls},
@@ -40,7 +40,7 @@ const FIELDS: [FieldKind; 5] = [
     FieldKind::of::<<Jobs as Collection>::Kind>(),
 ];
 
-/// A part of a transaction, in which what is written may depend on what was looked at.
+/// A part of a transaction, in which what is written may depend on what was read.
 #[derive(Clone, Debug)]
 enum Step {
     /// Only writes.
@@ -153,21 +153,21 @@ struct Model {
 }
 
 impl Model {
-    /// Returns all that was looked at.
+    /// Returns all that was read.
     fn run(&mut self, step: &Step) -> Vec<String> {
-        let mut looked = Vec::new();
+        let mut reads = Vec::new();
         match step {
             Step::Put(key, value) => drop(self.scores.insert(key.clone(), *value)),
             Step::Move(key) => {
                 let value = self.scores.remove(key);
-                looked.push(format!("{value:?}"));
+                reads.push(format!("{value:?}"));
                 self.names.extend(value.map(|value| format!("{key}{value}")));
             }
             Step::Plan => {
                 let name = (!self.names.is_empty()).then(|| self.names.remove(0));
-                looked.push(format!("{name:?}"));
+                reads.push(format!("{name:?}"));
                 if let Some(name) = name {
-                    looked.push(self.seen.len().to_string());
+                    reads.push(self.seen.len().to_string());
                     self.plan(self.seen.len() as u16, name);
                 }
             }
@@ -175,16 +175,16 @@ impl Model {
                 let highest = self.jobs.last().map(|last| last.0);
                 let first = self.jobs.iter().position(|job| Some(job.0) == highest);
                 let job = first.map(|first| self.jobs.remove(first));
-                looked.push(format!("{job:?}"));
+                reads.push(format!("{job:?}"));
                 if let Some((priority, _)) = job {
                     let before = self.last.replace(priority);
-                    looked.push(format!("{before:?}"));
+                    reads.push(format!("{before:?}"));
                     self.seen.extend(before);
                 }
             }
             Step::Toggle(value) => {
                 let is_new = self.seen.insert(*value);
-                looked.push(is_new.to_string());
+                reads.push(is_new.to_string());
                 if !is_new {
                     self.seen.remove(value);
                 }
@@ -202,7 +202,7 @@ impl Model {
             Step::Due(limit) => {
                 let due = self.jobs.iter().take_while(|(priority, _)| priority <= limit);
                 let due: Vec<_> = due.cloned().collect();
-                looked.push(format!("{due:?}"));
+                reads.push(format!("{due:?}"));
                 self.names.extend(due.into_iter().map(|(_, name)| name));
             }
             Step::Clear => {
@@ -210,7 +210,7 @@ impl Model {
                 self.last = None;
             }
         }
-        looked
+        reads
     }
 
     fn plan(&mut self, priority: u16, name: String) {
@@ -244,7 +244,7 @@ impl Model {
 
 proptest! {
     #[test]
-    fn a_transaction_is_done_if_what_it_looked_at_is_so(events in events()) {
+    fn transaction_commits_only_if_its_reads_are_unchanged(events in events()) {
         let (mut one, mut other) = (Member::new(&FIELDS), Member::new(&FIELDS));
         let mut model = Model::default();
         // What callers may still see.
@@ -256,7 +256,7 @@ proptest! {
                 continue;
             };
             let (root, mut seen) = past[past.len().saturating_sub(behind + 1)].clone();
-            let tx = TxCore::new(root, place(), 1, None);
+            let tx = TxCore::new(root, origin(), 1, None);
             steps.iter().for_each(|step| run(step, &tx));
             let mut command = bytes::BytesMut::new();
             put_number(&mut command, FIELDS.len() as u64 + TRANSACTION);
@@ -267,9 +267,9 @@ proptest! {
             if is_so && !aborts {
                 model = now;
             }
-            let answers = one.apply(&calls([&command]));
-            prop_assert_eq!(&other.apply(&calls([&command])), &answers);
-            let [(_, MachineResponse::Applied(reply))] = &answers[..] else { panic!("{answers:?}") };
+            let responses = one.apply(&calls([&command]));
+            prop_assert_eq!(&other.apply(&calls([&command])), &responses);
+            let [(_, MachineResponse::Applied(reply))] = &responses[..] else { panic!("{responses:?}") };
             prop_assert_eq!(reply.as_bytes() == [DONE], is_so);
             prop_assert_eq!(Model::of(&one.root()), model.clone());
             prop_assert_eq!(Model::of(&other.root()), model.clone());
@@ -279,9 +279,9 @@ proptest! {
     }
 }
 
-/// A call of many short commands, each of which asks for all that there is.
+/// A call of many short commands, each of which reads the whole state.
 #[test]
-fn answers_without_end_are_not_kept() {
+fn responses_of_one_call_are_limited_in_size() {
     use crate::{
         collections::{raw_command::words, table::op},
         groups::{RunBuilder, SessionId},
@@ -294,11 +294,11 @@ fn answers_without_end_are_not_kept() {
     for (times, is_answered) in [(3, true), (30, false)] {
         let mut run = RunBuilder::new(SessionId(7), 1, 1);
         run.push_many(&vec![command(&[op::ALL]); times]);
-        let answers = member.apply(&run.finish());
+        let responses = member.apply(&run.finish());
         assert_eq!(
-            matches!(answers[..], [(_, MachineResponse::Applied(_))]),
+            matches!(responses[..], [(_, MachineResponse::Applied(_))]),
             is_answered,
-            "{answers:?}"
+            "{responses:?}"
         );
     }
 }

@@ -6,7 +6,7 @@ use super::{Form, Plan, PositionGroup, PositionId, RequestedShape, TypeId};
 
 #[derive(Debug, Default)]
 pub(crate) struct VariantPlan {
-    pub(crate) asked: Option<RequestedVariant>,
+    pub(crate) requested: Option<RequestedVariant>,
     pub(crate) state: VariantState,
     /// True if revisiting the variant to explore its content made no progress.
     stuck: bool,
@@ -14,12 +14,12 @@ pub(crate) struct VariantPlan {
 
 impl VariantPlan {
     /// Returns true if the variant was built or does not exist.
-    pub(super) fn is_settled(&self) -> bool {
+    pub(super) fn is_resolved(&self) -> bool {
         matches!(self.state, VariantState::Built | VariantState::Absent)
     }
 
     /// Allows the variant to be revisited.
-    pub(super) fn unstick(&mut self) {
+    pub(super) fn allow_retry(&mut self) {
         self.stuck = false;
     }
 }
@@ -70,7 +70,7 @@ impl Plan {
 
     /// Returns true if the group leads to an untried variant or to a position still to be varied.
     fn leads_to_untried(&self, group: PositionGroup, seen: &mut HashSet<TypeId>) -> bool {
-        self.places_of(group).any(|place| match self.places[place].asked {
+        self.positions_of(group).any(|position| match self.positions[position].requested {
             Some(RequestedShape::Named(ty)) => {
                 self.types[ty].explored_in != self.pass
                     && seen.insert(ty)
@@ -82,11 +82,11 @@ impl Plan {
                 | RequestedShape::Map
                 | RequestedShape::Tuple(_),
             ) => {
-                !self.places[place].left_empty
-                    && (self.is_to_vary(place)
-                        || self.leads_to_untried(PositionGroup::Inside(place), seen))
+                !self.positions[position].left_empty
+                    && (self.is_to_vary(position)
+                        || self.leads_to_untried(PositionGroup::Inside(position), seen))
             }
-            Some(RequestedShape::Leaf(_)) => self.is_to_vary(place),
+            Some(RequestedShape::Leaf(_)) => self.is_to_vary(position),
             Some(RequestedShape::Dynamic) | None => false,
         })
     }
@@ -100,15 +100,15 @@ impl Plan {
     }
 
     /// The group's known positions, in order. Fields that were left out leave gaps.
-    fn places_of(&self, group: PositionGroup) -> impl Iterator<Item = PositionId> {
-        (0..self.group_len(group)).filter_map(move |index| self.find_place(group, index))
+    fn positions_of(&self, group: PositionGroup) -> impl Iterator<Item = PositionId> {
+        (0..self.group_len(group)).filter_map(move |index| self.find_position(group, index))
     }
 
     fn group_len(&self, group: PositionGroup) -> u32 {
         let of_fields = |names: &[&str]| names.len() as u32;
         match group {
             PositionGroup::Root => 1,
-            PositionGroup::Inside(place) => match self.places[place].asked {
+            PositionGroup::Inside(position) => match self.positions[position].requested {
                 Some(RequestedShape::Tuple(len)) => len,
                 _ => 2,
             },
@@ -119,7 +119,7 @@ impl Plan {
                 Form::Enum(_) => 0,
             },
             PositionGroup::Variant(ty, variant) => {
-                match self.types[ty].variants[variant as usize].asked {
+                match self.types[ty].variants[variant as usize].requested {
                     Some(RequestedVariant::Newtype) => 1,
                     Some(RequestedVariant::Tuple(len)) => len,
                     Some(RequestedVariant::Struct(names)) => of_fields(names),
@@ -134,10 +134,10 @@ impl Plan {
         self.types[ty].variants[variant as usize].stuck = true;
     }
 
-    pub(crate) fn note_variant(&mut self, ty: TypeId, variant: u32, asked: RequestedVariant) {
-        let known = &mut self.types[ty].variants[variant as usize].asked;
+    pub(crate) fn note_variant(&mut self, ty: TypeId, variant: u32, requested: RequestedVariant) {
+        let known = &mut self.types[ty].variants[variant as usize].requested;
         if known.is_none() {
-            *known = Some(asked);
+            *known = Some(requested);
             self.progress = true;
         }
     }
@@ -175,7 +175,7 @@ impl Plan {
                 variant.state = VariantState::Untried;
             }
         }
-        self.places.iter_mut().for_each(|place| place.left_empty = false);
+        self.positions.iter_mut().for_each(|position| position.left_empty = false);
         self.fields.values_mut().for_each(|fields| fields.refused.clear());
         self.progress = true;
     }
