@@ -1,6 +1,6 @@
 //! A cell within a transaction; and any value as a cell.
 
-use super::{Cell, CellCommand, CellKind, state::op};
+use super::{Cell, CellCommand, CellKind, command::op};
 use crate::collections::{
     collection::{Collection, in_transactions},
     store::{FieldTx, Port, TxCore},
@@ -38,10 +38,11 @@ impl<T: Value> CellTx<'_, T> {
     /// The value.
     #[must_use]
     pub fn get(&self) -> Option<T> {
-        self.0.look(op::GET, |_| Ok(()))
+        self.0.query(op::GET, |_| Ok(()))
     }
 
     /// The same as `get`.
+    #[doc(hidden)]
     #[must_use]
     pub fn read(&self) -> Option<T> {
         self.get()
@@ -50,7 +51,7 @@ impl<T: Value> CellTx<'_, T> {
     /// Returns true if there is a value. The transaction does not depend on the value itself.
     #[must_use]
     pub fn is_some(&self) -> bool {
-        self.0.look(op::IS_SOME, |_| Ok(()))
+        self.0.query(op::IS_SOME, |_| Ok(()))
     }
 
     /// Returns true if there is no value.
@@ -65,6 +66,7 @@ impl<T: Value> CellTx<'_, T> {
     }
 
     /// The same as `set`.
+    #[doc(hidden)]
     pub fn write(&self, value: T) {
         self.set(value);
     }
@@ -81,7 +83,7 @@ impl<T: Value> CellTx<'_, T> {
 
     /// As [`Cell::try_exchange`].
     pub fn try_exchange(&self, current: Option<&T>, new: Option<&T>) -> bool {
-        self.0.sending(new).ask(&CellCommand::CompareExchange(current, new))
+        self.0.sending(new).request(&CellCommand::CompareExchange(current, new))
     }
 
     /// Removes the value.

@@ -1,6 +1,6 @@
 //! A value that is written once, within a transaction.
 
-use super::{Once, OnceCommand, OnceKind, state::op};
+use super::{Once, OnceCommand, OnceKind, command::op};
 use crate::collections::{collection::in_transactions, value::Value};
 
 in_transactions! {
@@ -12,10 +12,11 @@ impl<T: Value> OnceTx<'_, T> {
     /// The value.
     #[must_use]
     pub fn get(&self) -> Option<T> {
-        self.0.look(op::GET, |_| Ok(()))
+        self.0.query(op::GET, |_| Ok(()))
     }
 
     /// The same as `get`.
+    #[doc(hidden)]
     #[must_use]
     pub fn read(&self) -> Option<T> {
         self.get()
@@ -24,7 +25,7 @@ impl<T: Value> OnceTx<'_, T> {
     /// Returns true if there is a value. The transaction does not depend on the value itself.
     #[must_use]
     pub fn is_some(&self) -> bool {
-        self.0.look(op::IS_SOME, |_| Ok(()))
+        self.0.query(op::IS_SOME, |_| Ok(()))
     }
 
     /// Returns true if there is no value.
@@ -39,6 +40,7 @@ impl<T: Value> OnceTx<'_, T> {
     }
 
     /// The same as `set`.
+    #[doc(hidden)]
     pub fn write(&self, value: T) {
         self.set(value);
     }

@@ -1,6 +1,6 @@
 //! A queue entry and its change events.
 
-use std::{fmt, sync::Arc};
+use std::sync::Arc;
 
 use bytes::{BufMut, BytesMut};
 
@@ -146,24 +146,20 @@ impl<P, K, V> Keyed for QueueEntry<P, K, V> {
 
 /// Appends the part of an entry that `put` writes, in postcard's `Option` encoding.
 pub(super) fn put_answer<E>(
-    answer: &mut BytesMut,
+    response: &mut BytesMut,
     entry: Option<&E>,
     put: impl FnOnce(&E, &mut BytesMut),
 ) {
-    answer.put_u8(u8::from(entry.is_some()));
+    response.put_u8(u8::from(entry.is_some()));
     if let Some(entry) = entry {
-        put(entry, answer);
+        put(entry, response);
     }
 }
 
 /// A reference-counted entry.
+#[derive(derive_more::Debug)]
+#[debug("entry of {} bytes", _0.encoded.len())]
 pub struct SharedQueueEntry<P, K, V>(pub(super) Arc<QueueEntry<P, K, V>>);
-
-impl<P, K, V> fmt::Debug for SharedQueueEntry<P, K, V> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "entry of {} bytes", self.0.encoded.len())
-    }
-}
 
 impl<P, K, V> Clone for SharedQueueEntry<P, K, V> {
     fn clone(&self) -> Self {

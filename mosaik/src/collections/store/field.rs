@@ -1,9 +1,8 @@
-//! The mutable side of a field: the state that log entries are applied to, and the changes since it
-//! was last published.
+//! A field of any kind: its published state, and the working state that log entries are applied to,
+//! with the changes since it was last published.
 
 use std::{
-    any::{Any, TypeId},
-    borrow::Cow,
+    any::Any,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::Arc,
 };
@@ -12,65 +11,97 @@ use bytes::BytesMut;
 
 use super::{
     change_buffer::ChangeBuffer,
-    kind::{CollectionKind, CommandContext, CommandOrigin, ExpiryTrigger},
+    expiry::{ExpiryIndex, ExpiryTrigger},
+    jobs::WorkCounts,
+    kind::{CollectionKind, CommandContext, CommandOrigin, ElementSearch, EntrySink},
     refusal::WriteRefusal,
-    replay::ElementSearch,
-    root::{FieldState, TypedFieldState, is_much_more},
-    rows::{Columns, RowInput, changes_of},
+    rows::RowSink,
 };
 use crate::{
     collections::{
-        command::ANSWER,
+        command::RETURN_PREVIOUS,
         wire::{CommandReader, Malformed},
     },
-    groups::{ChangeCursor, Index, content::RowCommand},
-    schema::{DecodeError, Schema},
+    groups::Index,
+    id::PeerId,
+    schema::DecodeError,
     system::tasks::panic_text,
 };
 
-/// The type-erased kind of a field, used to open a store.
-#[derive(Clone, Copy)]
-pub(crate) struct FieldKind {
-    pub(super) name: fn() -> Cow<'static, str>,
-    pub(super) kind: fn() -> TypeId,
-    pub(super) schemas: fn() -> Vec<Arc<Schema>>,
-    pub(super) columns: fn() -> Columns,
-    pub(super) changes: fn(Arc<dyn Any + Send + Sync>, u32, Index) -> ChangeCursor,
-    pub(super) command_of_row: fn(&mut RowInput<'_>) -> Result<RowCommand, String>,
-    make: fn() -> (Arc<dyn FieldState>, Arc<dyn Any + Send + Sync>),
-    work: fn(Arc<dyn Any + Send + Sync>) -> Box<dyn WorkingField>,
+/// A field's state, of whatever kind.
+pub(super) trait FieldState: Send + Sync {
+    fn as_any(&self) -> &dyn Any;
+    fn size(&self) -> usize;
+    /// Returns the number of entries.
+    fn entry_count(&self) -> usize;
+    fn encode(&self, out: &mut BytesMut);
+    fn encode_in_parts(&self, out: &mut BytesMut, part: &mut dyn FnMut(&mut BytesMut));
+    /// Appends all entries, or those of one owner, for [`CollectionKind::adopt`].
+    fn restate(&self, owner: Option<PeerId>, out: &mut BytesMut, part: EntrySink<'_>);
+
+    fn rows(&self, row: RowSink<'_>);
+    fn expiries(&self) -> Option<&ExpiryIndex>;
+    fn jobs(&self) -> Option<WorkCounts>;
+    /// Returns a copy to try commands on. Its changes reach no listener.
+    fn trial(&self) -> Box<dyn WorkingField>;
 }
 
-impl FieldKind {
-    pub(crate) const fn of<K: CollectionKind>() -> Self {
-        Self {
-            name: K::name,
-            kind: TypeId::of::<K>,
-            schemas: K::schemas,
-            columns: K::columns,
-            changes: changes_of::<K>,
-            command_of_row: K::command_of_row,
-            make: || {
-                let outlet = Arc::new(ChangeBuffer::<K::Event>::default());
-                (Arc::new(TypedFieldState::<K>(K::State::default())), outlet)
-            },
-            work: |outlet| {
-                let outlet = outlet.downcast::<ChangeBuffer<K::Event>>();
-                let outlet = outlet.expect("it was made of the same kind");
-                Box::new(DoubleBufferedField::<K>::new(outlet))
-            },
+pub(super) struct TypedFieldState<K: CollectionKind>(pub(super) K::State);
+
+impl<K: CollectionKind> FieldState for TypedFieldState<K> {
+    fn as_any(&self) -> &dyn Any {
+        &self.0
+    }
+
+    fn size(&self) -> usize {
+        K::size(&self.0)
+    }
+
+    fn entry_count(&self) -> usize {
+        K::len(&self.0)
+    }
+
+    fn encode(&self, out: &mut BytesMut) {
+        K::encode(&self.0, out);
+    }
+
+    fn encode_in_parts(&self, out: &mut BytesMut, part: &mut dyn FnMut(&mut BytesMut)) {
+        K::encode_in_parts(&self.0, out, part);
+    }
+
+    fn restate(&self, owner: Option<PeerId>, out: &mut BytesMut, part: EntrySink<'_>) {
+        match owner {
+            Some(owner) => K::restate_owned(&self.0, owner, out, part),
+            None => K::restate(&self.0, out, part),
         }
     }
 
-    /// Creates the initial state and the change buffer.
-    pub(super) fn make(&self) -> (Arc<dyn FieldState>, Arc<dyn Any + Send + Sync>) {
-        (self.make)()
+    fn rows(&self, row: RowSink<'_>) {
+        K::rows(&self.0, row);
     }
 
-    pub(super) fn work(&self, outlet: Arc<dyn Any + Send + Sync>) -> Box<dyn WorkingField> {
-        (self.work)(outlet)
+    fn expiries(&self) -> Option<&ExpiryIndex> {
+        K::expiries(&self.0)
+    }
+
+    fn jobs(&self) -> Option<WorkCounts> {
+        K::jobs(&self.0)
+    }
+
+    fn trial(&self) -> Box<dyn WorkingField> {
+        DoubleBufferedField::<K>::new(Arc::default()).with(self.0.clone())
     }
 }
+
+/// The number of entries by which an old state may exceed the new one and still be dropped inline.
+/// A larger one is slow to drop, so it is dropped on a separate thread.
+const MUCH_MORE: usize = 10_000;
+
+pub(super) fn is_much_more(old: &dyn FieldState, new: &dyn FieldState) -> bool {
+    old.entry_count() > new.entry_count() + MUCH_MORE
+}
+
+pub(super) type WorkingFields = Vec<Box<dyn WorkingField>>;
 
 /// The mutable side of a field of any kind.
 pub(super) trait WorkingField: Send + Sync {
@@ -79,7 +110,7 @@ pub(super) trait WorkingField: Send + Sync {
         &mut self,
         command: CommandReader<'_>,
         at: &CommandOrigin,
-        answer: &mut BytesMut,
+        response: &mut BytesMut,
     ) -> Result<(), WriteRefusal>;
 
     /// Like `step`, and appends the command's note. Returns true if it has changed an entry.
@@ -87,7 +118,7 @@ pub(super) trait WorkingField: Send + Sync {
         &mut self,
         command: CommandReader<'_>,
         at: &CommandOrigin,
-        answer: &mut BytesMut,
+        response: &mut BytesMut,
         note: &mut BytesMut,
     ) -> Result<bool, WriteRefusal>;
 
@@ -96,7 +127,7 @@ pub(super) trait WorkingField: Send + Sync {
         &mut self,
         command: CommandReader<'_>,
         at: &CommandOrigin,
-        answer: &mut BytesMut,
+        response: &mut BytesMut,
         replay: (&[u8], u64),
     ) -> Result<(), WriteRefusal>;
 
@@ -114,19 +145,19 @@ pub(super) trait WorkingField: Send + Sync {
     /// Drops the published changes, instead of passing them to listeners.
     fn forget_changes(&mut self);
 
-    fn end(&mut self, ending: &ExpiryTrigger, at: &CommandOrigin);
+    fn end(&mut self, trigger: &ExpiryTrigger, at: &CommandOrigin);
 
     /// Starts a transaction by saving the current state.
     fn begin(&mut self);
 
     /// Keeps the changes since `begin`, or rolls them back.
-    fn settle(&mut self, keep: bool);
+    fn finish(&mut self, keep: bool);
 
     /// The state to be published.
     fn state(&mut self) -> Arc<dyn FieldState>;
 
     /// Passes the published changes to listeners.
-    fn tell(&mut self);
+    fn emit_changes(&mut self);
 
     /// Returns a new field with the decoded state. Emits no changes.
     fn decode(&self, bytes: &[u8]) -> Result<Box<dyn WorkingField>, DecodeError>;
@@ -143,7 +174,7 @@ pub(super) trait WorkingField: Send + Sync {
 /// ([`CollectionKind::REDO`]) and becomes the working state, provided no reader holds it. Otherwise
 /// a copy of the published state is used. (This is left-right concurrency control without the wait
 /// for readers.)
-struct DoubleBufferedField<K: CollectionKind> {
+pub(super) struct DoubleBufferedField<K: CollectionKind> {
     /// The working state; `None` from publication until the next command.
     state: Option<K::State>,
     /// The published state; `None` before the first publication.
@@ -154,11 +185,11 @@ struct DoubleBufferedField<K: CollectionKind> {
     /// The rollback point of an open transaction: the state and the number of changes.
     before: Option<(K::State, usize)>,
     search: Option<Box<ElementSearch>>,
-    outlet: Arc<ChangeBuffer<K::Event>>,
+    buffer: Arc<ChangeBuffer<K::Event>>,
 }
 
 impl<K: CollectionKind> DoubleBufferedField<K> {
-    fn new(outlet: Arc<ChangeBuffer<K::Event>>) -> Self {
+    pub(super) fn new(buffer: Arc<ChangeBuffer<K::Event>>) -> Self {
         let state = Some(K::State::default());
         Self {
             state,
@@ -167,13 +198,13 @@ impl<K: CollectionKind> DoubleBufferedField<K> {
             last: None,
             changes: Vec::new(),
             before: None,
-            outlet,
+            buffer,
         }
     }
 
     fn with(&self, state: K::State) -> Box<dyn WorkingField> {
-        let outlet = self.outlet.clone();
-        Box::new(Self { state: Some(state), ..Self::new(outlet) })
+        let buffer = self.buffer.clone();
+        Box::new(Self { state: Some(state), ..Self::new(buffer) })
     }
 
     /// Returns the previously published state, brought up to date, unless a reader still holds it.
@@ -198,11 +229,6 @@ type StateChange<'a, K> = dyn FnMut(
     ) -> Result<(), Malformed>
     + 'a;
 
-/// A copy of a state to try commands on.
-pub(super) fn trial<K: CollectionKind>(state: K::State) -> Box<dyn WorkingField> {
-    DoubleBufferedField::<K>::new(Arc::default()).with(state)
-}
-
 /// Returns a callback that records each event with its version and size.
 fn keep<K: CollectionKind>(
     changes: &mut Vec<(Index, usize, K::Event)>,
@@ -218,26 +244,26 @@ impl<K: CollectionKind> DoubleBufferedField<K> {
         &mut self,
         input: CommandReader<'_>,
         at: &CommandOrigin,
-        answer: &mut BytesMut,
+        response: &mut BytesMut,
         change: &mut StateChange<'_, K>,
     ) -> Result<(), WriteRefusal> {
         let (state, changes) = self.work();
         let before = K::is_fragile().then(|| state.clone());
-        let (told, answered) = (changes.len(), answer.len());
+        let (event_count, response_len) = (changes.len(), response.len());
         let step = AssertUnwindSafe(|| {
             let mut events = keep::<K>(changes, at);
-            change(state, CommandContext { input, at, answer, events: &mut events })
+            change(state, CommandContext { input, at, response, events: &mut events })
         });
         let done = catch_unwind(step);
         // Only a replay keeps it up to date.
-        self.search.take_if(|_| self.changes.len() > told);
+        self.search.take_if(|_| self.changes.len() > event_count);
         done.map_or_else(
             |panic| {
                 if let Some(before) = before {
                     self.state = Some(before);
                 }
-                self.changes.truncate(told);
-                answer.truncate(answered);
+                self.changes.truncate(event_count);
+                response.truncate(response_len);
                 Err(WriteRefusal::Panicked(panic_text(&*panic).to_owned()))
             },
             |done| done.map_err(WriteRefusal::from),
@@ -250,20 +276,20 @@ impl<K: CollectionKind> WorkingField for DoubleBufferedField<K> {
         &mut self,
         command: CommandReader<'_>,
         at: &CommandOrigin,
-        answer: &mut BytesMut,
+        response: &mut BytesMut,
     ) -> Result<(), WriteRefusal> {
-        self.guarded(command, at, answer, &mut K::step)
+        self.guarded(command, at, response, &mut K::step)
     }
 
     fn record(
         &mut self,
         command: CommandReader<'_>,
         at: &CommandOrigin,
-        answer: &mut BytesMut,
+        response: &mut BytesMut,
         note: &mut BytesMut,
     ) -> Result<bool, WriteRefusal> {
         let before = self.changes.len();
-        self.guarded(command, at, answer, &mut |state, step| {
+        self.guarded(command, at, response, &mut |state, step| {
             K::note(state, &step, note);
             K::step(state, step)
         })?;
@@ -274,13 +300,13 @@ impl<K: CollectionKind> WorkingField for DoubleBufferedField<K> {
         &mut self,
         command: CommandReader<'_>,
         at: &CommandOrigin,
-        answer: &mut BytesMut,
+        response: &mut BytesMut,
         (note, entry): (&[u8], u64),
     ) -> Result<(), WriteRefusal> {
         let mut search =
             self.search.take().filter(|search| search.entry == entry).unwrap_or_default();
         search.entry = entry;
-        self.guarded(command, at, answer, &mut |state, step| {
+        self.guarded(command, at, response, &mut |state, step| {
             K::replay(state, step, note, &mut search)
         })?;
         self.search = Some(search);
@@ -303,7 +329,7 @@ impl<K: CollectionKind> WorkingField for DoubleBufferedField<K> {
         command
             .0
             .first()
-            .and_then(|op| K::METHODS.get(usize::from(op & !ANSWER)))
+            .and_then(|op| K::METHODS.get(usize::from(op & !RETURN_PREVIOUS)))
             .unwrap_or(&"read")
     }
 
@@ -315,9 +341,9 @@ impl<K: CollectionKind> WorkingField for DoubleBufferedField<K> {
         self.changes.clear();
     }
 
-    fn end(&mut self, ending: &ExpiryTrigger, at: &CommandOrigin) {
+    fn end(&mut self, trigger: &ExpiryTrigger, at: &CommandOrigin) {
         let (state, changes) = self.work();
-        K::end(state, ending, &mut keep::<K>(changes, at));
+        K::end(state, trigger, &mut keep::<K>(changes, at));
     }
 
     fn begin(&mut self) {
@@ -325,7 +351,7 @@ impl<K: CollectionKind> WorkingField for DoubleBufferedField<K> {
         self.before = Some((state.clone(), changes.len()));
     }
 
-    fn settle(&mut self, keep: bool) {
+    fn finish(&mut self, keep: bool) {
         if let Some((state, changes)) = self.before.take().filter(|_| !keep) {
             self.search.take_if(|_| self.changes.len() > changes);
             self.state = Some(state);
@@ -347,10 +373,10 @@ impl<K: CollectionKind> WorkingField for DoubleBufferedField<K> {
         self.published.get_or_insert_with(|| Arc::new(TypedFieldState(K::State::default()))).clone()
     }
 
-    fn tell(&mut self) {
-        self.changes.retain(|(_, _, event)| K::is_told(event));
+    fn emit_changes(&mut self) {
+        self.changes.retain(|(_, _, event)| K::is_emitted(event));
         if !self.changes.is_empty() {
-            self.outlet.push(&mut self.changes);
+            self.buffer.push(&mut self.changes);
         }
     }
 
@@ -364,7 +390,7 @@ impl<K: CollectionKind> WorkingField for DoubleBufferedField<K> {
 
     fn reset(&mut self, version: Index) {
         self.changes.clear();
-        self.outlet.reset(version);
+        self.buffer.reset(version);
     }
 }
 

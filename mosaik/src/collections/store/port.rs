@@ -2,38 +2,31 @@
 
 use std::{
     any::Any,
-    fmt,
     marker::PhantomData,
     sync::{Arc, OnceLock},
 };
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use serde::de::DeserializeOwned;
 
 use super::{
-    Store,
     change_buffer::{ChangeBuffer, ChangeLookup},
     kind::CollectionKind,
-    pending::PendingCall,
+    member::Store,
+    pending::{EncodedWrite, PendingCall, refused},
 };
 use crate::{
     collections::{
-        command::{ANSWER, Command},
+        command::{Command, RETURN_PREVIOUS},
         error::Error,
         value::Value,
         version::Version,
         wire::put_number,
         writing::{WriteOutcome, Writing},
     },
-    groups::{
-        CallAbort, CallOutcome, EncodedCall, Index, InvalidCall, Kind as CallKind,
-        MAX_COMMAND_BYTES, Reply,
-    },
+    groups::{CallAbort, CallOutcome, EncodedCall, Index, InvalidCall, Kind as CallKind, Reply},
     schema::{EncodeError, check_sent},
 };
-
-/// The result of encoding a command, including its field number.
-pub(crate) type EncodedWrite = Result<Bytes, EncodeError>;
 
 /// Encodes a command for this field number. `put` appends the body.
 pub(super) fn encode(
@@ -46,11 +39,14 @@ pub(super) fn encode(
 }
 
 /// A field of a store. Clones share the store.
+#[derive(derive_more::Debug)]
 pub struct Port<K: CollectionKind> {
     store: Arc<Store>,
     field: u32,
+    #[debug(skip)]
     kind: PhantomData<fn() -> K>,
     /// Keeps the state alive that the field's handles share, for kinds that need it.
+    #[debug(skip)]
     shared: Arc<OnceLock<Arc<dyn Any + Send + Sync>>>,
 }
 
@@ -77,7 +73,7 @@ impl<K: CollectionKind> Port<K> {
     /// Calls `read` with the current state.
     #[inline]
     pub(crate) fn read<R>(&self, read: impl FnOnce(&K::State) -> R) -> R {
-        read(self.store.published.look().state::<K>(self.field))
+        read(self.store.published.load().state::<K>(self.field))
     }
 
     /// Returns a clone of the current state, and its version.
@@ -87,11 +83,11 @@ impl<K: CollectionKind> Port<K> {
     }
 
     pub(crate) fn version(&self) -> Version {
-        Version(self.store.published.look().version())
+        Version(self.store.published.load().version())
     }
 
-    pub(crate) fn outlet(&self) -> Arc<ChangeBuffer<K::Event>> {
-        self.store.published.outlet::<K>(self.field)
+    pub(crate) fn buffer(&self) -> Arc<ChangeBuffer<K::Event>> {
+        self.store.published.buffer::<K>(self.field)
     }
 
     /// Encodes a command for this field.
@@ -100,11 +96,11 @@ impl<K: CollectionKind> Port<K> {
     }
 
     /// Encodes a command for this field that also returns the previous value.
-    pub(crate) fn asking(&self, command: &impl Command) -> EncodedWrite {
+    pub(crate) fn command_returning_previous(&self, command: &impl Command) -> EncodedWrite {
         self.encode(|out| {
             let op = out.len();
             command.put(out, self.store.life)?;
-            out[op] |= ANSWER;
+            out[op] |= RETURN_PREVIOUS;
             Ok(())
         })
     }
@@ -125,7 +121,7 @@ impl<K: CollectionKind> Port<K> {
     }
 
     /// Like `write`, and also decodes the response.
-    pub(crate) fn ask<T: Value, A: DeserializeOwned + 'static>(
+    pub(crate) fn request<T: Value, A: DeserializeOwned + 'static>(
         &self,
         value: T,
         command: EncodedWrite,
@@ -133,8 +129,9 @@ impl<K: CollectionKind> Port<K> {
         let checked = check_sent(&value).and(command);
         self.store.call(value, checked, CallKind::Answer, |store, version, reply, value| {
             // This should not fail: members with different element schemas refuse each other.
-            let answer = store.within_zone(|| reply.decode()).map_err(|_| Error::Refused(value))?;
-            Ok((version, answer))
+            let response =
+                store.within_zone(|| reply.decode()).map_err(|_| Error::Refused(value))?;
+            Ok((version, response))
         })
     }
 
@@ -175,29 +172,29 @@ impl Store {
         kind: CallKind,
         finish: impl FnOnce(&Self, Version, Reply, T) -> Result<R, Error<T>> + Send + Sync + 'static,
     ) -> Writing<R, T> {
-        let made = match command {
+        let submitted = match command {
             Ok(command) => self.core.make(EncodedCall::One(command), kind),
             Err(error) => Err(InvalidCall::Encoding(error)),
         };
         // The future of a write keeps the collection open.
         let store = self.clone();
         Writing::new(async move {
-            let settled = match made {
-                Ok(made) => store.core.settle(made, kind).await,
-                Err(unmade) => return (Err(refused(unmade, value)), None),
+            let resolved = match submitted {
+                Ok(submitted) => store.core.settle(submitted, kind).await,
+                Err(invalid) => return (Err(refused(invalid, value)), None),
             };
-            store.outcome(settled, kind, value, finish)
+            store.outcome(resolved, kind, value, finish)
         })
     }
 
     fn outcome<R: 'static, T: Clone + Send + Sync + 'static>(
         self: Arc<Self>,
-        settled: Result<(u64, CallOutcome), CallAbort>,
+        resolved: Result<(u64, CallOutcome), CallAbort>,
         kind: CallKind,
         value: T,
         finish: impl FnOnce(&Self, Version, Reply, T) -> Result<R, Error<T>> + Send + Sync + 'static,
     ) -> WriteOutcome<R, T> {
-        let error = match settled {
+        let error = match resolved {
             Ok((_, CallOutcome::Applied { index, reply })) => {
                 return (finish(&self, Version(index), reply, value), None);
             }
@@ -225,60 +222,46 @@ impl Store {
     }
 }
 
-pub(super) fn refused<T>(unmade: InvalidCall, value: T) -> Error<T> {
-    match unmade {
-        InvalidCall::Encoding(error) => Error::Encoding(value, error),
-        InvalidCall::TooLarge(size) => Error::TooLarge { value, size, limit: MAX_COMMAND_BYTES },
-        InvalidCall::Empty | InvalidCall::TooMany => Error::Refused(value),
-    }
-}
-
 impl<K: CollectionKind> Clone for Port<K> {
     fn clone(&self) -> Self {
         Self { shared: self.shared.clone(), ..Self::new(self.store.clone(), self.field) }
     }
 }
 
-impl<K: CollectionKind> fmt::Debug for Port<K> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Port").field("store", &self.store).field("field", &self.field).finish()
-    }
-}
-
 /// A listener's position in the changes of a field.
 pub(crate) struct Listener<K: CollectionKind> {
     port: Port<K>,
-    outlet: Arc<ChangeBuffer<K::Event>>,
-    place: Option<u64>,
+    buffer: Arc<ChangeBuffer<K::Event>>,
+    position: Option<u64>,
     /// Changes up to this version are skipped.
-    heard: Index,
+    skip_until: Index,
 }
 
 impl<K: CollectionKind> Listener<K> {
     /// Creates a listener for the changes after `version`.
     pub(crate) fn after(port: Port<K>, version: Version) -> Self {
-        let outlet = port.outlet();
-        let place = outlet.place_after(version.0);
-        Self { port, outlet, place, heard: version.0 }
+        let buffer = port.buffer();
+        let position = buffer.position_after(version.0);
+        Self { port, buffer, position, skip_until: version.0 }
     }
 
     /// Returns the next change, if one is ready. If changes were dropped, returns the version after
     /// which the listener resumes as an error.
     pub(crate) fn next(&mut self) -> Option<Result<(Index, K::Event), Version>> {
         loop {
-            let heard = match &mut self.place {
-                Some(place) => self.outlet.next(place),
+            let lookup = match &mut self.position {
+                Some(position) => self.buffer.next(position),
                 None => ChangeLookup::Lagged,
             };
-            match heard {
-                ChangeLookup::Event(version, _) if version <= self.heard => {}
+            match lookup {
+                ChangeLookup::Event(version, _) if version <= self.skip_until => {}
                 ChangeLookup::Event(version, event) => return Some(Ok((version, event))),
                 ChangeLookup::Nothing => return None,
                 ChangeLookup::Lagged => {
                     // Changes published after the version is read are still in the buffer.
                     let version = self.port.version();
-                    self.heard = version.0;
-                    self.place = self.outlet.place_after(version.0);
+                    self.skip_until = version.0;
+                    self.position = self.buffer.position_after(version.0);
                     return Some(Err(version));
                 }
             }

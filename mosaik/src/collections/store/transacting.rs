@@ -1,7 +1,6 @@
 //! The future that submits a transaction and retries it on conflict.
 
 use std::{
-    fmt,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
@@ -10,15 +9,14 @@ use std::{
 use bytes::BytesMut;
 
 use super::{
-    ConflictBackoff, ConflictPause, Store,
-    pending::{PendingCall, StoreCallError, ask},
+    conflict::{ConflictBackoff, ConflictPause},
+    machine::TRANSACTION,
+    member::Store,
+    pending::{PendingCall, StoreCallError, submit},
     transaction::{self, DONE},
     tx::{Abort, Trial, TxCore, TxError},
 };
-use crate::{
-    collections::{store::machine::TRANSACTION, wire::put_number},
-    groups::Reply,
-};
+use crate::{collections::wire::put_number, groups::Reply};
 
 /// A transaction of a replicated struct: a future of what its closure returns.
 ///
@@ -53,7 +51,9 @@ use crate::{
 ///
 /// # Panics
 /// If it is awaited again after any other outcome.
+#[derive(derive_more::Debug)]
 #[must_use = "a transaction does nothing unless it is awaited"]
+#[debug("Transaction {{ .. }}")]
 pub struct Transaction<R, F> {
     store: Arc<Store>,
     run: F,
@@ -98,8 +98,8 @@ impl<R, F: Fn(&TxCore) -> Result<R, Abort>> Transaction<R, F> {
         let mut command = BytesMut::new();
         put_number(&mut command, self.store.fields + TRANSACTION);
         transaction::encode(&mut command, result.is_ok(), &steps);
-        let answer = ask(&self.store.core, Ok(command.freeze()));
-        self.phase = TxPhase::Sent(result, Box::pin(answer));
+        let response = submit(&self.store.core, Ok(command.freeze()));
+        self.phase = TxPhase::Sent(result, Box::pin(response));
         None
     }
 }
@@ -126,12 +126,12 @@ impl<R, F: Fn(&TxCore) -> Result<R, Abort>> Future for Transaction<R, F> {
                 TxPhase::Late(result, call) => {
                     this.phase = TxPhase::Sent(result, Box::pin(call.wait()))
                 }
-                TxPhase::Sent(result, mut answer) => {
-                    let Poll::Ready(answer) = answer.as_mut().poll(cx) else {
-                        this.phase = TxPhase::Sent(result, answer);
+                TxPhase::Sent(result, mut response) => {
+                    let Poll::Ready(response) = response.as_mut().poll(cx) else {
+                        this.phase = TxPhase::Sent(result, response);
                         return Poll::Pending;
                     };
-                    return Poll::Ready(match answer {
+                    return Poll::Ready(match response {
                         Ok(reply) if reply.as_bytes() == [DONE] => result.map_err(TxError::from),
                         Ok(_) => {
                             let backoff = this.backoff.as_mut();
@@ -159,9 +159,3 @@ impl<R, F: Fn(&TxCore) -> Result<R, Abort>> Future for Transaction<R, F> {
 
 /// No field is structurally pinned: the inner future is boxed.
 impl<R, F> Unpin for Transaction<R, F> {}
-
-impl<R, F> fmt::Debug for Transaction<R, F> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Transaction").finish_non_exhaustive()
-    }
-}
