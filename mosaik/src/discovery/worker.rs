@@ -1,18 +1,20 @@
 //! The task that keeps a node in its network: it finds neighbours, announces, syncs, heals and
 //! purges.
+//!
+//! Each subject is a value that owns its state and returns what to do. The [`Worker`] passes events
+//! to them, and hands the resulting dials and requests to [`Jobs`].
 
 mod candidates;
 mod fetches;
+mod jobs;
 mod neighbors;
-mod notices;
+mod own_run;
 mod sync_limiter;
 mod syncs;
 mod tickets;
 mod upkeep;
 
-use std::{collections::BTreeSet, pin::pin, sync::Arc, time::Duration};
-
-use futures::{StreamExt, stream::FuturesUnordered};
+use std::{sync::Arc, time::Duration};
 
 use iroh::EndpointAddr;
 use tokio::{
@@ -20,21 +22,33 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
+use self::{
+    candidates::Candidates,
+    fetches::{FetchAction, Fetches},
+    jobs::Jobs,
+    neighbors::{NeighborChooser, random_peers},
+    own_run::OwnRun,
+    syncs::Syncs,
+    tickets::{OwnTickets, TicketFetches},
+    upkeep::UpkeepTimer,
+};
+pub(super) use self::{
+    candidates::SourceName, sync_limiter::CatalogSyncLimiter, syncs::answer_sync,
+};
 use super::{
     catalog::{CatalogState, News},
     config::Config,
     entry::MAX_ADDRESSES,
-    gossip::{AnnounceSchedule, DueAnnouncement, Gossip, say_goodbye},
-    incarnation::Incarnation,
+    gossip::{self, AnnounceSchedule, DueAnnouncement, Gossip, Neighbors},
     purged::PurgedPeers,
     reach::PeerConnector,
     shared::{DiscoveryState, Notice},
-    sync::LearnedPeers,
+    sync::{LearnedPeers, MAX_LEARNED},
 };
 use crate::{
     id::PeerId,
     system::{random::Random, tasks::Tasks},
-    transport::{CloseReason, Link, LinkEvent},
+    transport::{CloseReason, Link, LinkEvent, Transport},
 };
 
 /// The delay before a sync with a peer that connected for another reason. If it becomes a neighbour
@@ -42,17 +56,14 @@ use crate::{
 const SYNC_DELAY: Duration = Duration::from_secs(1);
 /// The extra delay on the side with the greater id, so that the other side initiates the sync.
 const SYNC_TURN: Duration = Duration::from_millis(500);
-
-pub(super) use candidates::SourceName;
-pub(super) use sync_limiter::CatalogSyncLimiter;
-pub(super) use syncs::answer_sync;
-
-use candidates::Candidates;
-use fetches::Fetches;
-use neighbors::NeighborBackoffs;
-use syncs::Syncs;
-use tickets::{OwnTickets, TicketFetches};
-use upkeep::UpkeepTimer;
+/// The interval between syncs with a connected peer that cannot gossip with this node.
+const COMPARE_PAUSE: Duration = Duration::from_secs(2);
+/// The interval between checks for too few neighbours.
+const HEAL_INTERVAL: Duration = Duration::from_secs(5);
+/// The neighbour count below which healing dials the peers that sources found.
+const NEIGHBORS_MIN: usize = 3;
+/// The fraction by which the redial delays of purged peers vary at random.
+const RETRIES_JITTER: f64 = 0.2;
 
 /// A message to the worker.
 #[derive(Debug)]
@@ -93,26 +104,21 @@ pub(super) struct DiscoveryInputs {
 
 pub(super) struct Worker {
     shared: Arc<DiscoveryState>,
-    reach: PeerConnector,
+    neighbors: Arc<Neighbors>,
     random: Random,
-    tasks: Tasks,
-    announce_jitter: f64,
-    incarnation: Incarnation,
-    gossip: Gossip,
-    refusing: NeighborBackoffs,
-    /// When a peer may be asked again to become a neighbour, if there are too few others.
-    ask_again_at: Option<Instant>,
+    jobs: Jobs,
+    own_run: OwnRun,
     schedule: AnnounceSchedule,
+    announce_jitter: f64,
+    candidates: Candidates,
+    purged: PurgedPeers,
+    chooser: NeighborChooser,
     healing: UpkeepTimer,
-    random_syncs: UpkeepTimer,
     syncs: Syncs,
+    random_syncs: UpkeepTimer,
     fetches: Fetches,
     tickets: TicketFetches,
     own_tickets: OwnTickets,
-    purged: PurgedPeers,
-    candidates: Candidates,
-    /// The last reading of the monotonic clock and the wall clock, to detect jumps.
-    dated: (Instant, u64),
 }
 
 impl Worker {
@@ -125,144 +131,202 @@ impl Worker {
     ) -> Self {
         let now = Instant::now();
         let shared = reach.shared().clone();
-        let jitter = f64::from(config.announce_jitter);
+        let announce_jitter = f64::from(config.announce_jitter);
+        let first_announcement = now + random.jittered(config.announce_interval, announce_jitter);
         Self {
-            gossip,
-            refusing: NeighborBackoffs::default(),
-            ask_again_at: None,
-            schedule: AnnounceSchedule::new(
-                now + random.jittered(config.announce_interval, jitter),
-            ),
-            healing: UpkeepTimer::new(now, upkeep::HEAL_INTERVAL),
-            random_syncs: UpkeepTimer::new(now, syncs::INTERVAL),
-            announce_jitter: jitter,
-            incarnation: Incarnation::new(now),
+            neighbors: gossip.neighbors.clone(),
+            own_run: OwnRun::new(shared.clone(), reach.transport.clone(), now),
+            shared,
+            random,
+            jobs: Jobs { reach, gossip, tasks },
+            schedule: AnnounceSchedule::new(first_announcement),
+            announce_jitter,
+            candidates: Candidates::default(),
+            purged: PurgedPeers::default(),
+            chooser: NeighborChooser::default(),
+            healing: UpkeepTimer::new(now, HEAL_INTERVAL),
             syncs: Syncs::default(),
+            random_syncs: UpkeepTimer::new(now, syncs::INTERVAL),
             fetches: Fetches::default(),
             tickets: TicketFetches::default(),
             own_tickets: OwnTickets::default(),
-            purged: PurgedPeers::default(),
-            candidates: Candidates::default(),
-            dated: (now, shared.now()),
-            shared,
-            reach,
-            random,
-            tasks,
         }
     }
 
     /// Runs until the owner is cancelled, the node departs, or a newer run supersedes it.
     pub(super) async fn run(mut self, mut inputs: DiscoveryInputs) {
-        let neighbors = self.gossip.neighbors.clone();
-        let lost = &neighbors.lost;
         loop {
             let deadline = self.next_deadline();
             tokio::select! {
                 Some(command) = inputs.commands.recv() => {
-                    if let Command::Depart(heard) = command {
-                        self.depart().await;
-                        let _ = heard.send(());
+                    if let Command::Depart(done) = command {
+                        self.jobs.depart().await;
+                        let _ = done.send(());
                         return;
                     }
-                    self.command(command);
+                    self.on_command(command, Instant::now());
                 }
-                () = lost.notified() => self.lost_neighbor(Instant::now()),
-                Ok(event) = inputs.links.recv() => self.link(event),
-                Some(notice) = inputs.notices.recv() => {
-                    if !self.notice(notice) {
-                        return;
+                () = self.neighbors.lost.notified() => self.on_lost_neighbor(Instant::now()),
+                Ok(event) = inputs.links.recv() => self.on_link(event, Instant::now()),
+                Some(notice) = inputs.notices.recv() => match notice {
+                    Notice::NewStart(peer, start) if peer == self.shared.me() => {
+                        if !self.own_run.on_newer_run(start) {
+                            return;
+                        }
                     }
-                }
-                () = self.shared.wanted.notified() => self.take_wanted(Instant::now()),
-                () = self.shared.edited.notified() => {
-                    self.schedule.prompt(Instant::now());
-                    self.tell_tickets(Instant::now());
-                }
+                    Notice::NewStart(peer, start) => self.transport().saw_incarnation(&peer, start),
+                    Notice::Skew(skew) => self.jobs.report_skew(skew),
+                },
+                () = self.shared.wanted.notified() => self.on_wanted(Instant::now()),
+                () = self.shared.edited.notified() => self.on_edit(Instant::now()),
                 Ok(()) = inputs.addresses.changed() => {
                     let address = inputs.addresses.borrow_and_update().clone();
-                    self.address(address);
+                    self.on_address(address);
                 }
                 () = sleep_until(deadline) => {}
             }
-            self.tick();
-            self.shared.counts.neighbors(neighbors.count());
+            self.tick(Instant::now());
+            self.shared.counts.neighbors(self.neighbors.count());
         }
     }
 
-    fn command(&mut self, command: Command) {
-        let now = Instant::now();
+    fn on_command(&mut self, command: Command, now: Instant) {
         match command {
             Command::Contacted(peer) => {
                 self.candidates.reached(&peer);
                 // The sync provides the peers to choose neighbours from.
                 self.syncs.want(peer, now);
             }
-            Command::NeighborUp(peer) => self.neighbor_up(peer, now),
-            Command::NotNeighbor(peer) => self.not_neighbor(peer, now),
-            Command::TooMuchTold(peer) => self.compare_with_another(&peer, now),
-            Command::Missing { peer, from } => self.fetch(peer, from),
-            Command::Found(source, address) => self.found(source, address),
+            Command::NeighborUp(peer) => {
+                self.chooser.on_accepted(&peer);
+                // A sync delivers the updates that were gossiped earlier.
+                self.syncs.want(peer, now);
+            }
+            Command::NotNeighbor(peer) => {
+                self.chooser.on_refused(peer, now);
+                self.choose_neighbors(now);
+            }
+            Command::TooMuchTold(peer) => {
+                let others = self.neighbors_except(&peer);
+                if !others.is_empty() {
+                    self.syncs.want(others[self.random.below(others.len())], now + SYNC_DELAY);
+                }
+            }
+            Command::Missing { peer, from } => match self.fetches.on_missing(peer, now) {
+                Some(FetchAction::Fetch) => self.jobs.fetch_record(peer, from),
+                Some(FetchAction::SyncAt(at)) => self.syncs.want(from, at),
+                None => {}
+            },
+            Command::Fetched { peer, from, fetched } => {
+                self.fetches.ended(&peer);
+                if !fetched {
+                    self.syncs.want(from, now);
+                }
+            }
+            Command::Found(_, address) if address.id == self.shared.me() => {}
+            Command::Found(source, address) => {
+                let dial = self.candidates.on_found(source, address, &self.neighbors, &self.random);
+                if let Some(address) = dial {
+                    self.jobs.contact(address);
+                }
+            }
             Command::Unreachable(peer) => {
                 self.candidates.failed(&peer);
-                if self.gossip.neighbors.count() == 0 {
+                if self.neighbors.count() == 0 {
                     self.contact_candidates();
                 }
             }
             Command::Synced(peer, learned) => {
                 self.syncs.ended(peer, now);
                 if let Some(learned) = learned {
-                    self.compared(peer, &learned, now);
+                    self.on_synced(peer, &learned, now);
                 }
             }
             Command::SyncedBy(peer, learned) => {
                 self.syncs.ended_by(peer, now);
-                self.compared(peer, &learned, now);
+                self.on_synced(peer, &learned, now);
             }
-            Command::Fetched { peer, from, fetched } => self.fetched(peer, from, fetched),
-            Command::TicketsFetched(peer) => self.tickets_fetched(peer, now),
+            Command::TicketsFetched(peer) => {
+                let is_lacking = !self.shared.lacking_tickets(&peer).is_empty();
+                self.tickets.ended(peer, is_lacking, now);
+            }
             Command::Depart(_) => {}
         }
     }
 
-    fn link(&mut self, event: LinkEvent) {
+    /// Handles a completed sync that delivered new records of the `learned` peers.
+    fn on_synced(&mut self, peer: PeerId, learned: &[PeerId], now: Instant) {
+        self.syncs.compared(peer, self.start_of(&peer), now);
+        // The peer may have led to a part of the network that the neighbours know nothing of.
+        learned.iter().for_each(|learned| self.pass_on(learned, Some(peer)));
+        if learned.len() >= MAX_LEARNED {
+            self.neighbors_except(&peer).into_iter().for_each(|other| self.syncs.want(other, now));
+        }
+        if self.transport().link(&peer).is_some_and(|link| link.version() < gossip::SINCE_VERSION) {
+            self.syncs.want(peer, now + COMPARE_PAUSE);
+        }
+        self.choose_neighbors(now);
+    }
+
+    fn on_lost_neighbor(&mut self, now: Instant) {
+        if self.neighbors.count() == 0 {
+            self.healing.restart(now);
+        }
+        self.choose_neighbors(now);
+    }
+
+    fn on_link(&mut self, event: LinkEvent, now: Instant) {
         match event {
             LinkEvent::Up(link) => {
-                let (peer, now) = (link.peer(), Instant::now());
+                let peer = link.peer();
                 self.shared.change(|state, _| state.set_met(&peer, true));
                 // The hello may have carried a record that the neighbours lack.
                 self.pass_on(&peer, None);
-                let at = now + SYNC_DELAY + self.turn(&peer);
-                self.syncs.meet(peer, self.start_of(&peer), at, now);
-                self.compare_clocks(&link);
-                self.tell_tickets_to(link, Instant::now());
+                let stagger = if self.shared.me() < peer { Duration::ZERO } else { SYNC_TURN };
+                self.syncs.meet(peer, self.start_of(&peer), now + SYNC_DELAY + stagger, now);
+                self.own_run.compare_clocks(&link);
+                if self.own_tickets.changed_during_hello(now) {
+                    self.jobs.report_tickets(link);
+                }
                 if !self.shared.lacking_tickets(&peer).is_empty() {
                     self.shared.want_tickets(peer);
                 }
             }
             LinkEvent::Down { peer, reason } => {
                 tracing::debug!(peer = %peer.fmt_short(), %reason, "a link went down");
-                if self.reach.transport.link(&peer).is_none() {
+                if self.transport().link(&peer).is_none() {
                     self.shared.change(|state, _| state.set_met(&peer, false));
                 }
+                // The peer's claim that this run is superseded is no proof. A sync delivers one.
                 if reason == CloseReason::Superseded {
-                    self.doubted_by(peer);
+                    self.syncs.want(peer, now);
                 }
             }
         }
     }
 
-    /// When the newest known run of a peer began.
-    fn start_of(&self, peer: &PeerId) -> Option<u64> {
-        let entry = self.shared.read(|state| state.record(peer))?;
-        Some(entry.update_version().start())
+    /// Schedules the fetches requested since the last call.
+    fn on_wanted(&mut self, now: Instant) {
+        let wanted = self.shared.take_wanted();
+        for peer in wanted.entries {
+            self.tickets.want_entry(peer, now);
+        }
+        for peer in wanted.tickets {
+            let version = self.shared.read(|state| state.version(&peer));
+            self.tickets.want_tickets(peer, version, now);
+        }
     }
 
-    /// Returns this side's extra delay, which keeps both sides from initiating at once.
-    fn turn(&self, peer: &PeerId) -> Duration {
-        if self.shared.me() < *peer { Duration::ZERO } else { SYNC_TURN }
+    /// Handles a change of this node's record.
+    fn on_edit(&mut self, now: Instant) {
+        self.schedule.prompt(now);
+        let shown = self.shared.read(|state| state.local().tickets().keys().copied().collect());
+        if self.own_tickets.update(shown, now) {
+            self.transport().links().into_iter().for_each(|link| self.jobs.report_tickets(link));
+        }
     }
 
-    fn address(&mut self, mut address: EndpointAddr) {
+    fn on_address(&mut self, mut address: EndpointAddr) {
         // More would be refused by the others.
         while address.addrs.len() > MAX_ADDRESSES {
             address.addrs.pop_last();
@@ -277,59 +341,88 @@ impl Worker {
         if let Err(error) = edited {
             tracing::warn!(%error, "the new address of this node is not announced");
         }
-        self.choose_neighbors_anew(Instant::now());
-    }
-
-    /// Gossips a pending update about a peer to all neighbours except its sender, `from`.
-    fn pass_on(&self, peer: &PeerId, from: Option<PeerId>) {
-        if let Some(news) = self.shared.tell(peer) {
-            self.gossip.neighbors.spread(*peer, news, from);
-        }
+        self.chooser.on_address_change();
+        self.choose_neighbors(Instant::now());
     }
 
     fn next_deadline(&self) -> Instant {
-        let fixed = [self.schedule.next(), self.healing.at, self.random_syncs.at];
+        let fixed = self.schedule.next().min(self.healing.next()).min(self.random_syncs.next());
         let expiry = self.shared.read(|state| state.next_expiry()).map(|at| {
             let left = at.saturating_add(1).saturating_sub(self.shared.now());
             // Wait at least 1 ms: the wall clock may stand still while the timer runs.
             Instant::now() + Duration::from_micros(left.clamp(1000, 3_600_000_000))
         });
-        let soonest =
-            [self.syncs.next(), self.tickets.next(), self.purged.next(), self.ask_again_at, expiry];
-        let soonest = soonest.into_iter().flatten();
-        soonest.chain(fixed).min().unwrap_or(self.healing.at)
+        let others = [
+            self.syncs.next(),
+            self.tickets.next(),
+            self.purged.next(),
+            self.chooser.next(),
+            expiry,
+        ];
+        others.into_iter().flatten().fold(fixed, Instant::min)
     }
 
-    fn tick(&mut self) {
-        let now = Instant::now();
-        self.look_at_clock(now);
+    /// Does all that is due.
+    fn tick(&mut self, now: Instant) {
+        if self.own_run.detect_clock_jump(now) {
+            self.purged.hurry(now);
+        }
         self.purge(now);
-        self.retry_purged(now);
         if self.healing.is_due(now, &self.random) {
-            self.heal(now);
-        }
-        if self.ask_again_at.is_some_and(|at| at <= now) {
             self.choose_neighbors(now);
-        }
-        if self.random_syncs.is_due(now, &self.random) {
-            // Correct the connected flags after failed hellos and missed events.
-            let links = self.reach.transport.links();
-            let met = links.iter().map(Link::peer).collect();
-            self.shared.change(|state, _| state.set_all_met(&met));
-            // A new node syncs only with connected peers: they know as much and cost no dial.
-            let is_steady = self.random_syncs.is_steady();
-            let is_at_hand = |peer: &PeerId| self.reach.transport.link(peer).is_some();
-            let catalog = self.shared.catalog();
-            let peers = self.random_peers(&catalog, 1, |peer| is_steady || is_at_hand(peer));
-            peers.into_iter().for_each(|peer| self.syncs.want(peer, now));
-            // A candidate may belong to a partition that no known peer has seen.
-            if is_steady {
+            if self.neighbors.count() < NEIGHBORS_MIN {
                 self.contact_candidates();
             }
         }
-        self.start_syncs(now);
-        self.start_ticket_fetches(now);
+        if self.chooser.next().is_some_and(|at| at <= now) {
+            self.choose_neighbors(now);
+        }
+        if self.random_syncs.is_due(now, &self.random) {
+            self.sync_with_random_peer(now);
+        }
+        for peer in self.syncs.begin(now) {
+            self.jobs.sync_with(peer);
+        }
+        for (peer, wanted) in self.tickets.begin(now) {
+            self.jobs.fetch_tickets(peer, wanted);
+        }
         self.announce(now);
+    }
+
+    /// Drops peers that were silent for too long. They may be behind a partition, so those that are
+    /// due are redialled.
+    fn purge(&mut self, now: Instant) {
+        let date = self.shared.now();
+        let silent: Vec<_> = self.shared.change(|state, effects| {
+            state.purge(date, effects);
+            let gone = effects.changes.iter().filter(|change| change.new.is_none());
+            gone.filter_map(|change| Some(change.old.as_ref()?.address().clone())).collect()
+        });
+        silent.into_iter().for_each(|address| self.purged.add(address, now));
+        let catalog = self.shared.catalog();
+        let is_back = |peer: &PeerId| catalog.get_signed(peer).is_some();
+        let jitter = |pause| self.random.jittered(pause, RETRIES_JITTER);
+        for address in self.purged.due(now, is_back, jitter) {
+            if self.candidates.begin_dial(address.id, None, &self.neighbors) {
+                self.jobs.contact(address);
+            }
+        }
+    }
+
+    fn sync_with_random_peer(&mut self, now: Instant) {
+        // Correct the connected flags after failed hellos and missed events.
+        let met = self.transport().links().iter().map(Link::peer).collect();
+        self.shared.change(|state, _| state.set_all_met(&met));
+        // A new node syncs only with connected peers: they know as much and cost no dial.
+        let is_steady = self.random_syncs.is_steady();
+        let is_eligible = |peer: &PeerId| is_steady || self.transport().link(peer).is_some();
+        for peer in random_peers(&self.shared.catalog(), 1, is_eligible, &self.random) {
+            self.syncs.want(peer, now);
+        }
+        // A candidate may belong to a partition that no known peer has seen.
+        if is_steady {
+            self.contact_candidates();
+        }
     }
 
     fn announce(&mut self, now: Instant) {
@@ -344,29 +437,41 @@ impl Worker {
             DueAnnouncement::Entry => News::Record,
             DueAnnouncement::Beat => News::Beat,
         };
-        self.gossip.neighbors.spread(self.shared.me(), news, None);
+        self.neighbors.spread(self.shared.me(), news, None);
     }
 
-    /// Sends this node's departure to all connected peers and waits for their acknowledgements.
-    async fn depart(&mut self) {
-        let departure = self.shared.departure();
-        let transport = self.reach.transport.clone();
-        let mut settled = pin!(transport.settle());
-        let mut is_settled = false;
-        // Not only the neighbours: a new node has none yet, but its connected peers know it.
-        let mut told = BTreeSet::new();
-        let mut goodbyes = FuturesUnordered::new();
-        loop {
-            // Peers that admitted this node a moment ago know it as well.
-            let links = transport.links().into_iter().filter(|link| told.insert(link.peer()));
-            goodbyes.extend(links.map(|link| say_goodbye(link, departure.clone())));
-            if is_settled && goodbyes.is_empty() {
-                return;
-            }
-            tokio::select! {
-                () = &mut settled, if !is_settled => is_settled = true,
-                Some(()) = goodbyes.next() => {}
-            }
+    fn choose_neighbors(&mut self, now: Instant) {
+        let (catalog, is_steady) = (self.shared.catalog(), self.healing.is_steady());
+        for peer in self.chooser.choose(&catalog, &self.neighbors, is_steady, now, &self.random) {
+            self.jobs.gossip_with(peer);
         }
+    }
+
+    fn contact_candidates(&mut self) {
+        let catalog = self.shared.catalog();
+        for address in self.candidates.dial_unknown(&catalog, &self.neighbors, &self.random) {
+            self.jobs.contact(address);
+        }
+    }
+
+    /// Gossips a pending update about a peer to all neighbours except its sender, `from`.
+    fn pass_on(&self, peer: &PeerId, from: Option<PeerId>) {
+        if let Some(news) = self.shared.tell(peer) {
+            self.neighbors.spread(*peer, news, from);
+        }
+    }
+
+    /// When the newest known run of a peer began.
+    fn start_of(&self, peer: &PeerId) -> Option<u64> {
+        let entry = self.shared.read(|state| state.record(peer))?;
+        Some(entry.update_version().start())
+    }
+
+    fn neighbors_except(&self, peer: &PeerId) -> Vec<PeerId> {
+        self.neighbors.peers().into_iter().filter(|neighbor| neighbor != peer).collect()
+    }
+
+    fn transport(&self) -> &Transport {
+        &self.jobs.reach.transport
     }
 }

@@ -5,10 +5,16 @@ use std::collections::{BTreeMap, HashMap};
 
 use iroh::EndpointAddr;
 
-use crate::{id::PeerId, system::random::Random};
+use crate::{
+    discovery::{catalog::Catalog, gossip::Neighbors},
+    id::PeerId,
+    system::random::Random,
+};
 
 pub(in crate::discovery) type SourceName = &'static str;
 
+/// The neighbour count below which a newly found peer is dialled at once.
+const FIRST_NEIGHBORS: usize = 2;
 /// The most addresses kept for one source. Beyond it, a random one is dropped.
 const MAX_CANDIDATES: usize = 512;
 /// The most concurrent dials for one source. Further peers wait.
@@ -32,8 +38,52 @@ struct DialCandidate {
 }
 
 impl Candidates {
+    /// Adds a peer that a source found. Returns its address if it must be dialled at once.
+    pub(super) fn on_found(
+        &mut self,
+        source: SourceName,
+        address: EndpointAddr,
+        neighbors: &Neighbors,
+        random: &Random,
+    ) -> Option<EndpointAddr> {
+        self.add(source, address.clone(), random);
+        // The first neighbours lead to more.
+        let is_needed = neighbors.count() + self.contacts(source) < FIRST_NEIGHBORS;
+        (is_needed && self.begin_dial(address.id, Some(source), neighbors)).then_some(address)
+    }
+
+    /// Returns the addresses to dial: for each source, one peer that is not in the catalog.
+    pub(super) fn dial_unknown(
+        &mut self,
+        catalog: &Catalog,
+        neighbors: &Neighbors,
+        random: &Random,
+    ) -> Vec<EndpointAddr> {
+        let mut dials = Vec::new();
+        for source in self.found.keys().copied().collect::<Vec<_>>() {
+            if self.has_room(source)
+                && let Some(address) = self.pick(source, |peer| catalog.get(peer).is_none(), random)
+                && self.begin_dial(address.id, Some(source), neighbors)
+            {
+                dials.push(address);
+            }
+        }
+        dials
+    }
+
+    /// Registers a dial, charged to `source`. Returns false if the peer is a neighbour or is being
+    /// dialled already.
+    pub(super) fn begin_dial(
+        &mut self,
+        peer: PeerId,
+        source: Option<SourceName>,
+        neighbors: &Neighbors,
+    ) -> bool {
+        !neighbors.contains(&peer) && self.begin(peer, source)
+    }
+
     /// Adds a peer that a source found. At the limit, another peer of that source is dropped.
-    pub(super) fn add(&mut self, source: SourceName, address: EndpointAddr, random: &Random) {
+    fn add(&mut self, source: SourceName, address: EndpointAddr, random: &Random) {
         let found = self.found.entry(source).or_default();
         let peer = address.id;
         if found.get(&peer).is_some_and(|known| known.address == address) {
@@ -49,13 +99,8 @@ impl Candidates {
         found.insert(peer, DialCandidate { address, failures: 0 });
     }
 
-    /// The sources that have found anybody.
-    pub(super) fn sources(&self) -> Vec<SourceName> {
-        self.found.keys().copied().collect()
-    }
-
     /// Picks a random wanted peer of a source, among those with the fewest failures.
-    pub(super) fn pick(
+    fn pick(
         &self,
         source: SourceName,
         is_wanted: impl Fn(&PeerId) -> bool,
@@ -73,17 +118,17 @@ impl Candidates {
     }
 
     /// Returns the number of dials in progress for a source.
-    pub(super) fn contacts(&self, source: SourceName) -> usize {
+    fn contacts(&self, source: SourceName) -> usize {
         self.contacting.values().filter(|by| **by == Some(source)).count()
     }
 
     /// Returns true if a source may start another dial.
-    pub(super) fn has_room(&self, source: SourceName) -> bool {
+    fn has_room(&self, source: SourceName) -> bool {
         self.contacts(source) < MAX_CONTACTS
     }
 
     /// A peer is about to be contacted; false if it is being contacted already.
-    pub(super) fn begin(&mut self, peer: PeerId, source: Option<SourceName>) -> bool {
+    fn begin(&mut self, peer: PeerId, source: Option<SourceName>) -> bool {
         let is_new = !self.contacting.contains_key(&peer);
         if is_new {
             self.contacting.insert(peer, source);

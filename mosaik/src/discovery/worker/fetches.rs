@@ -4,20 +4,20 @@ use std::{collections::HashSet, time::Duration};
 
 use tokio::time::{Instant, sleep};
 
-use super::{Command, Worker};
 use crate::{
     discovery::{
         ask::{DiscoveryRequest, ask},
         reach::PeerConnector,
     },
     id::PeerId,
+    util::backoff::Backoff,
 };
 
 /// The delay before a fetch, which lets a record already in transit arrive first.
 const DELAY: Duration = Duration::from_millis(200);
 /// The number of requests to a neighbour that lacks the record too, with a doubling delay. A
 /// catalog sync follows if all fail.
-const ATTEMPTS: u32 = 4;
+const ATTEMPTS: usize = 4;
 /// Records that are fetched at once; beyond that, catalogs are compared as a whole.
 const MAX_AT_ONCE: usize = 16;
 
@@ -25,39 +25,37 @@ const MAX_AT_ONCE: usize = 16;
 #[derive(Debug, Default)]
 pub(super) struct Fetches(HashSet<PeerId>);
 
-impl Worker {
-    /// Starts to fetch the missing record of `peer` from the neighbour `from`.
-    pub(super) fn fetch(&mut self, peer: PeerId, from: PeerId) {
-        if self.fetches.0.contains(&peer) {
-            return;
+impl Fetches {
+    /// Registers a fetch of a peer's missing record, and returns what to do for it.
+    pub(super) fn on_missing(&mut self, peer: PeerId, now: Instant) -> Option<FetchAction> {
+        if self.0.contains(&peer) {
+            None
+        } else if self.0.len() >= MAX_AT_ONCE {
+            Some(FetchAction::SyncAt(now + DELAY))
+        } else {
+            self.0.insert(peer);
+            Some(FetchAction::Fetch)
         }
-        if self.fetches.0.len() >= MAX_AT_ONCE {
-            return self.syncs.want(from, Instant::now() + DELAY);
-        }
-        self.fetches.0.insert(peer);
-        let reach = self.reach.clone();
-        self.tasks.for_peer(&peer).spawn("discovery.fetch", async move {
-            let fetched = fetch(&reach, peer, from).await;
-            // When the worker is gone, the node is shutting down.
-            let _ = reach.commands.send(Command::Fetched { peer, from, fetched }).await;
-        });
     }
 
-    pub(super) fn fetched(&mut self, peer: PeerId, from: PeerId, fetched: bool) {
-        self.fetches.0.remove(&peer);
-        if !fetched {
-            self.syncs.want(from, Instant::now());
-        }
+    pub(super) fn ended(&mut self, peer: &PeerId) {
+        self.0.remove(peer);
     }
 }
 
+/// The way to get a missing record from the neighbour that announced it.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum FetchAction {
+    Fetch,
+    /// Too many fetches are in progress: sync with the neighbour instead.
+    SyncAt(Instant),
+}
+
 /// Requests the record that the peer's last heartbeat names. Returns true once it has arrived.
-async fn fetch(reach: &PeerConnector, peer: PeerId, from: PeerId) -> bool {
+pub(super) async fn fetch(reach: &PeerConnector, peer: PeerId, from: PeerId) -> bool {
     let shared = reach.shared();
-    let mut pause = DELAY;
-    for _ in 0..ATTEMPTS {
+    for pause in Backoff::new(DELAY, Duration::MAX).take(ATTEMPTS) {
         sleep(pause).await;
-        pause *= 2;
         if !shared.read(|state| state.is_missing(&peer)) {
             return true;
         }
@@ -76,4 +74,24 @@ async fn fetch(reach: &PeerConnector, peer: PeerId, from: PeerId) -> bool {
         }
     }
     false
+}
+
+#[cfg(test)]
+mod tests {
+    use iroh::SecretKey;
+
+    use super::*;
+
+    #[test]
+    fn each_record_is_fetched_once_and_a_sync_replaces_fetches_beyond_the_limit() {
+        let peer = |seed| SecretKey::from_bytes(&[seed; 32]).public();
+        let (mut fetches, now) = (Fetches::default(), Instant::now());
+        for seed in 0..MAX_AT_ONCE as u8 {
+            assert_eq!(fetches.on_missing(peer(seed), now), Some(FetchAction::Fetch));
+        }
+        assert_eq!(fetches.on_missing(peer(0), now), None);
+        assert_eq!(fetches.on_missing(peer(100), now), Some(FetchAction::SyncAt(now + DELAY)));
+        fetches.ended(&peer(0));
+        assert_eq!(fetches.on_missing(peer(100), now), Some(FetchAction::Fetch));
+    }
 }

@@ -66,17 +66,14 @@ impl CatalogSyncLimiter {
     pub(super) async fn turn(&self, peer: PeerId) -> Option<CatalogSyncPermit> {
         let turn = async {
             // The semaphores are never closed.
-            let of_peer = self.with(|peers| share(peers, peer).one.clone());
+            let of_peer = share(&mut self.peers.lock(), peer).one.clone();
             let of_peer = of_peer.acquire_owned().await.ok()?;
-            sleep_until(self.with(|peers| pay(peers, peer, Instant::now()))).await;
+            let start = pay(&mut self.peers.lock(), peer, Instant::now());
+            sleep_until(start).await;
             let slot = self.slots.clone().acquire_owned().await.ok()?;
             Some(CatalogSyncPermit { _of_peer: of_peer, _slot: slot })
         };
         timeout(MAX_WAIT, turn).await.ok().flatten()
-    }
-
-    fn with<T>(&self, f: impl FnOnce(&mut HashMap<PeerId, CatalogSyncQuota>) -> T) -> T {
-        f(&mut self.peers.lock())
     }
 }
 
@@ -129,7 +126,7 @@ mod tests {
         assert_eq!(begun.elapsed().as_secs(), 3, "another peer has a share of its own");
         tokio::time::sleep(PAUSE * (BURST + 1)).await;
         drop(turns.turn(peer(3)).await);
-        assert_eq!(turns.with(|peers| peers.len()), 1, "what is paid for is forgotten");
+        assert_eq!(turns.peers.lock().len(), 1, "what is paid for is forgotten");
     }
 
     #[tokio::test(start_paused = true)]

@@ -5,10 +5,9 @@ use std::{
     time::Duration,
 };
 
-use iroh::EndpointAddr;
 use tokio::{sync::mpsc, time::Instant};
 
-use super::{CatalogSyncLimiter, Command, Worker};
+use super::{CatalogSyncLimiter, Command};
 use crate::{
     discovery::{refusal::Refusal, shared::DiscoveryState, sync},
     id::PeerId,
@@ -75,27 +74,13 @@ impl Syncs {
     }
 
     /// Takes out those that are due.
-    fn begin(&mut self, now: Instant) -> Vec<PeerId> {
+    pub(super) fn begin(&mut self, now: Instant) -> Vec<PeerId> {
         self.ended.retain(|_, last| *last + PAUSE > now);
         self.compared.retain(|_, (last, _)| *last + INTERVAL > now);
         let is_due = |peer: &PeerId, at: &mut Instant| *at <= now && !self.under_way.contains(peer);
         let due: Vec<_> = self.due.extract_if(.., is_due).map(|(peer, _)| peer).collect();
         self.under_way.extend(&due);
         due
-    }
-}
-
-impl Worker {
-    /// Begins the syncs that are due, each in a task of its own.
-    pub(super) fn start_syncs(&mut self, now: Instant) {
-        for peer in self.syncs.begin(now) {
-            let reach = self.reach.clone();
-            self.tasks.for_peer(&peer).spawn("discovery.sync", async move {
-                if let Err(error) = reach.sync_with(EndpointAddr::new(peer)).await {
-                    tracing::debug!(peer = %peer.fmt_short(), %error, "a sync failed");
-                }
-            });
-        }
     }
 }
 

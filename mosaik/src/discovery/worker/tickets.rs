@@ -5,10 +5,8 @@ use std::{
     time::Duration,
 };
 
-use iroh::EndpointAddr;
 use tokio::time::Instant;
 
-use super::{Command, Worker};
 use crate::{
     discovery::{
         ask::{AskError, DiscoveryRequest, DiscoveryResponse, ask},
@@ -17,12 +15,14 @@ use crate::{
     },
     id::{PeerId, UniqueId},
     transport::Link,
+    util::backoff::Backoff,
 };
 
 /// The delay after the first incomplete fetch. It doubles with each attempt.
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 /// The longest delay between attempts.
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+const BACKOFF: Backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
 /// The most concurrent ticket fetches. The others wait.
 const MAX_AT_ONCE: usize = 16;
 
@@ -36,9 +36,26 @@ pub(super) struct OwnTickets {
     changed_at: Option<Instant>,
 }
 
+impl OwnTickets {
+    /// Stores the ids of this node's tickets. Returns true if they changed. Connected peers must
+    /// then be notified: those that check the tickets should not wait for gossip.
+    pub(super) fn update(&mut self, shown: BTreeSet<UniqueId>, now: Instant) -> bool {
+        let has_changed = shown != self.shown;
+        if has_changed {
+            *self = Self { shown, changed_at: Some(now) };
+        }
+        has_changed
+    }
+
+    /// Returns true if a hello that ends at `now` may predate the last change.
+    pub(super) fn changed_during_hello(&self, now: Instant) -> bool {
+        self.changed_at.is_some_and(|at| now.duration_since(at) < HELLO_AT_MOST)
+    }
+}
+
 /// The data to fetch from a peer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct TicketFetchScope {
+pub(super) struct TicketFetchScope {
     /// Its record, of which there is a newer version.
     entry: bool,
     /// Its missing ticket bodies, which this node needs.
@@ -49,7 +66,7 @@ struct TicketFetchScope {
 #[derive(Debug, Default)]
 pub(super) struct TicketFetches {
     due: BTreeMap<PeerId, ScheduledTicketFetch>,
-    under_way: BTreeMap<PeerId, TicketFetchAttempt>,
+    under_way: BTreeMap<PeerId, ScheduledTicketFetch>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -58,21 +75,24 @@ struct ScheduledTicketFetch {
     wanted: TicketFetchScope,
     /// The version of the peer's record whose tickets are wanted.
     version: Option<PeerEntryVersion>,
-    /// The delay before the next attempt, if this one is incomplete.
-    pause: Duration,
+    /// The delays before the next attempts, if this one is incomplete.
+    backoff: Backoff,
 }
 
-/// A fetch in progress, with the values that it was scheduled with.
-type TicketFetchAttempt = ScheduledTicketFetch;
+impl ScheduledTicketFetch {
+    fn next_pause(mut self) -> Duration {
+        self.backoff.pause()
+    }
+}
 
 impl TicketFetches {
     /// Schedules an immediate fetch of a peer's newer record.
-    fn want_entry(&mut self, peer: PeerId, now: Instant) {
+    pub(super) fn want_entry(&mut self, peer: PeerId, now: Instant) {
         let new = ScheduledTicketFetch {
             at: now,
             wanted: TicketFetchScope::default(),
             version: None,
-            pause: FIRST_PAUSE,
+            backoff: BACKOFF,
         };
         let due = self.due.entry(peer).or_insert(new);
         due.at = now.min(due.at);
@@ -81,31 +101,35 @@ impl TicketFetches {
 
     /// Schedules a fetch of the tickets that this record version names. It is immediate the first
     /// time; repeated calls do not shorten the backoff.
-    fn want_tickets(&mut self, peer: PeerId, version: Option<PeerEntryVersion>, now: Instant) {
+    pub(super) fn want_tickets(
+        &mut self,
+        peer: PeerId,
+        version: Option<PeerEntryVersion>,
+        now: Instant,
+    ) {
         let is_same = |due: &ScheduledTicketFetch| due.wanted.tickets && due.version == version;
         let is_retried = self.due.get(&peer).is_some_and(is_same);
         let is_asked = self.under_way.get(&peer).is_some_and(is_same);
         if !is_retried && !is_asked {
             let entry = self.due.get(&peer).is_some_and(|due| due.wanted.entry);
             let wanted = TicketFetchScope { entry, tickets: true };
-            self.due.insert(
-                peer,
-                ScheduledTicketFetch { at: now, wanted, version, pause: FIRST_PAUSE },
-            );
+            self.due
+                .insert(peer, ScheduledTicketFetch { at: now, wanted, version, backoff: BACKOFF });
         }
     }
 
     /// Ends an attempt, and schedules a retry if tickets are still missing.
-    fn ended(&mut self, peer: PeerId, is_lacking: bool, now: Instant) {
-        let Some(attempt) = self.under_way.remove(&peer) else { return };
+    pub(super) fn ended(&mut self, peer: PeerId, is_lacking: bool, now: Instant) {
+        let Some(mut attempt) = self.under_way.remove(&peer) else { return };
         if !attempt.wanted.tickets || !is_lacking {
             return;
         }
+        let pause = attempt.backoff.pause();
         let again = ScheduledTicketFetch {
-            at: now + attempt.pause,
+            at: now + pause,
             wanted: TicketFetchScope { entry: false, tickets: true },
             version: attempt.version,
-            pause: LONGEST_PAUSE.min(attempt.pause * 2),
+            backoff: attempt.backoff,
         };
         let due = self.due.entry(peer).or_insert(again);
         // A fetch requested meanwhile is scheduled already. If it is only for the record, add the
@@ -129,13 +153,13 @@ impl TicketFetches {
     }
 
     /// Takes those that are due.
-    fn begin(&mut self, now: Instant) -> Vec<(PeerId, TicketFetchScope)> {
+    pub(super) fn begin(&mut self, now: Instant) -> Vec<(PeerId, TicketFetchScope)> {
         let room = MAX_AT_ONCE.saturating_sub(self.under_way.len());
         let is_due = |(peer, due): &(&PeerId, &ScheduledTicketFetch)| {
             due.at <= now && !self.under_way.contains_key(*peer)
         };
         let due = self.due.iter().filter(is_due);
-        let mut due: Vec<_> = due.map(|(peer, due)| (due.pause, due.at, *peer)).collect();
+        let mut due: Vec<_> = due.map(|(peer, due)| (due.next_pause(), due.at, *peer)).collect();
         // Shortest backoff first, so that unresponsive peers do not delay the others.
         due.sort_unstable();
         let mut begun = Vec::new();
@@ -149,77 +173,8 @@ impl TicketFetches {
     }
 }
 
-impl Worker {
-    /// Schedules the fetches requested since the last call.
-    pub(super) fn take_wanted(&mut self, now: Instant) {
-        let wanted = self.shared.take_wanted();
-        for peer in wanted.entries {
-            self.tickets.want_entry(peer, now);
-        }
-        for peer in wanted.tickets {
-            let version = self.shared.read(|state| state.version(&peer));
-            self.tickets.want_tickets(peer, version, now);
-        }
-    }
-
-    /// Begins the fetches that are due, each in a task of its own.
-    pub(super) fn start_ticket_fetches(&mut self, now: Instant) {
-        for (peer, wanted) in self.tickets.begin(now) {
-            let reach = self.reach.clone();
-            self.tasks.for_peer(&peer).spawn("discovery.tickets", async move {
-                // The hello of a new connection delivers the record and all tickets.
-                match reach.connect(EndpointAddr::new(peer)).await {
-                    Ok(link) => {
-                        if let Err(error) = fetch(&reach, &link, wanted).await {
-                            tracing::debug!(peer = %peer.fmt_short(), %error, "tickets were not fetched");
-                        }
-                    }
-                    Err(error) => tracing::debug!(peer = %peer.fmt_short(), %error, "tickets cannot be fetched"),
-                }
-                // When the worker is gone, the node is shutting down.
-                let _ = reach.commands.send(Command::TicketsFetched(peer)).await;
-            });
-        }
-    }
-
-    pub(super) fn tickets_fetched(&mut self, peer: PeerId, now: Instant) {
-        let is_lacking = !self.shared.lacking_tickets(&peer).is_empty();
-        self.tickets.ended(peer, is_lacking, now);
-    }
-
-    /// Notifies all connected peers at once if this node's tickets changed. The peers that check
-    /// them are connected and should not wait for gossip.
-    pub(super) fn tell_tickets(&mut self, now: Instant) {
-        let local = self.shared.read(|state| state.local().clone());
-        let shown: BTreeSet<_> = local.tickets().keys().copied().collect();
-        if shown != self.own_tickets.shown {
-            self.own_tickets = OwnTickets { shown, changed_at: Some(now) };
-            self.reach.transport.links().into_iter().for_each(|link| self.tell(link));
-        }
-    }
-
-    /// Notifies a newly connected peer if its hello may predate a change of this node's tickets.
-    pub(super) fn tell_tickets_to(&self, link: Link, now: Instant) {
-        let changed_at = self.own_tickets.changed_at;
-        if changed_at.is_some_and(|at| now.duration_since(at) < HELLO_AT_MOST) {
-            self.tell(link);
-        }
-    }
-
-    fn tell(&self, link: Link) {
-        let shared = self.shared.clone();
-        let version = shared.read(|state| state.local().update_version());
-        self.tasks.for_peer(&link.peer()).spawn("discovery.tell_tickets", async move {
-            let request = DiscoveryRequest::TicketsChanged(version);
-            if let Err(error) = ask(&shared, &link, &request).await {
-                tracing::debug!(peer = %link.peer().fmt_short(), %error, "failed to report changed tickets");
-            }
-        });
-    }
-}
-
-/// Asks a peer for its record and its tickets.
-async fn fetch(
+/// Requests the record and the tickets of a peer.
+pub(super) async fn fetch(
     reach: &PeerConnector,
     link: &Link,
     wanted: TicketFetchScope,

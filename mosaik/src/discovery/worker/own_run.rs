@@ -1,0 +1,87 @@
+//! Keeps the dates of this node's run acceptable to its peers, through clock jumps and conflicts
+//! with other runs of the same key.
+
+use std::sync::Arc;
+
+use tokio::time::Instant;
+
+use crate::{
+    discovery::{
+        incarnation::{Incarnation, RunConflictAction},
+        shared::DiscoveryState,
+        skew::ClockSkew,
+        version::span_micros,
+    },
+    transport::{Link, Transport},
+};
+
+/// Redates this node's run, in its record and in the transport alike.
+pub(super) struct OwnRun {
+    shared: Arc<DiscoveryState>,
+    transport: Transport,
+    incarnation: Incarnation,
+    /// The last reading of the monotonic clock and the wall clock, to detect jumps.
+    dated: (Instant, u64),
+}
+
+impl OwnRun {
+    pub(super) fn new(shared: Arc<DiscoveryState>, transport: Transport, now: Instant) -> Self {
+        Self { incarnation: Incarnation::new(now), dated: (now, shared.now()), shared, transport }
+    }
+
+    /// Handles a later-dated run with this node's key; see [`RunConflictAction`]. Returns false if
+    /// this node must stop.
+    pub(super) fn on_newer_run(&mut self, theirs: u64) -> bool {
+        let ours = self.transport.start();
+        match self.incarnation.meet(ours, theirs, Instant::now()) {
+            RunConflictAction::Nothing => true,
+            RunConflictAction::Renew(start) => {
+                tracing::info!(
+                    start,
+                    "a previous run of this node has a later start date; redating this run"
+                );
+                if let Err(error) = self.shared.renew(start) {
+                    tracing::warn!(%error, "the entry of this node was not changed");
+                }
+                self.transport.renew(start);
+                true
+            }
+            RunConflictAction::Stop => {
+                tracing::error!(
+                    "another node with this node's key has started later: this one stops"
+                );
+                self.shared.superseded().cancel();
+                false
+            }
+        }
+    }
+
+    /// Returns true if the clock jumped back by more than `max_time_drift`. The record is then signed
+    /// again, because peers refuse the earlier one.
+    pub(super) fn detect_clock_jump(&mut self, now: Instant) -> bool {
+        let (at, before) = std::mem::replace(&mut self.dated, (now, self.shared.now()));
+        let expected = before.saturating_add(span_micros(now.saturating_duration_since(at)));
+        if self.dated.1.saturating_add(self.shared.max_time_drift()) >= expected {
+            return false;
+        }
+        tracing::info!("the clock was set back: this node signs its entry again");
+        self.sign_again();
+        true
+    }
+
+    /// Checks the clocks in a new connection's hello. If they agree but this run is dated in the
+    /// future, the previous run's clock was wrong, and the record is signed again.
+    pub(super) fn compare_clocks(&self, link: &Link) {
+        if !self.shared.compare_clocks(ClockSkew::between(link)) && self.shared.is_ahead() {
+            self.sign_again();
+        }
+    }
+
+    fn sign_again(&self) {
+        match self.shared.set_back() {
+            Ok(start) if start != self.transport.start() => self.transport.renew(start),
+            Ok(_) => {}
+            Err(error) => tracing::warn!(%error, "the entry of this node was not changed"),
+        }
+    }
+}
