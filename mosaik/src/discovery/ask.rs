@@ -222,7 +222,9 @@ impl DiscoveryState {
     fn answer(&self, from: &PeerId, question: DiscoveryRequest) -> DiscoveryResponse {
         match question {
             DiscoveryRequest::Ping => DiscoveryResponse::Heard,
-            DiscoveryRequest::Describe(id) => DiscoveryResponse::Description(self.description(&id)),
+            DiscoveryRequest::Describe(id) => {
+                DiscoveryResponse::Description(self.descriptions.get(&id))
+            }
             DiscoveryRequest::Fetch(peer) => {
                 let record = self.read(|state| state.record(&peer));
                 DiscoveryResponse::Entry(record.map(|record| record.to_raw()))

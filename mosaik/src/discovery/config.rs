@@ -12,7 +12,10 @@ use super::{
 use crate::{
     discovery::ticket::Ticket,
     id::{PeerId, Tag},
-    util::many::IntoIterOrSingle,
+    util::{
+        config::{config_error, validate},
+        many::IntoIterOrSingle,
+    },
 };
 
 /// The longest configurable duration: a year. A longer one fails validation.
@@ -156,17 +159,7 @@ impl IntoConfig for ConfigBuilder {
 #[must_use]
 pub struct ConfigBuilder(Config);
 
-/// An invalid configuration. Nothing was started.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum ConfigBuilderError {
-    /// A field without a default was not set. At present every field has a default.
-    #[error("{0} is not set")]
-    UninitializedField(&'static str),
-    /// A value is outside its range; the text says which, and what is allowed.
-    #[error("{0}")]
-    ValidationError(String),
-}
+config_error!(ConfigBuilderError);
 
 impl ConfigBuilder {
     /// Sets how many events a slow listener may fall behind.
@@ -258,11 +251,13 @@ impl ConfigBuilder {
     }
 
     /// The same as `with_dht(false)`.
+    #[doc(hidden)]
     pub fn no_dht_bootstrap(self) -> Self {
         self.with_dht(false)
     }
 
     /// The opposite of [`with_dht`](Self::with_dht).
+    #[doc(hidden)]
     pub fn with_no_dht_bootstrap(self, no_dht: bool) -> Self {
         self.with_dht(!no_dht)
     }
@@ -327,10 +322,8 @@ impl ConfigBuilder {
                  would drop this node between its signs of life",
             ),
         ];
-        match checks.into_iter().find(|(holds, _)| !holds) {
-            Some((_, text)) => Err(ConfigBuilderError::ValidationError(text.into())),
-            None => Ok(config),
-        }
+        validate(&checks).map_err(ConfigBuilderError::ValidationError)?;
+        Ok(config)
     }
 }
 

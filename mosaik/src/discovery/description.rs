@@ -1,9 +1,6 @@
 //! Descriptions of ids. Names and schemas are not gossiped, but sent on request.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, MutexGuard},
-};
+use std::{collections::HashMap, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
@@ -58,19 +55,15 @@ pub(super) struct Descriptions(Mutex<HashMap<UniqueId, Description>>);
 
 impl Descriptions {
     pub(super) fn insert(&self, id: UniqueId, description: Description) {
-        self.lock().insert(id, description);
+        self.0.lock().insert(id, description);
     }
 
     pub(super) fn remove(&self, id: &UniqueId) {
-        self.lock().remove(id);
+        self.0.lock().remove(id);
     }
 
     pub(super) fn get(&self, id: &UniqueId) -> Option<Description> {
-        self.lock().get(id).cloned()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<UniqueId, Description>> {
-        self.0.lock()
+        self.0.lock().get(id).cloned()
     }
 }
 

@@ -22,6 +22,7 @@ pub enum Event {
 }
 
 /// A node's announcement about itself, which programs can convert into an [`Event`].
+#[doc(hidden)]
 #[derive(Clone, derive_more::Debug, PartialEq, Eq)]
 #[allow(clippy::large_enum_variant, reason = "programs match on what is in it")]
 pub enum AnnounceEvent {

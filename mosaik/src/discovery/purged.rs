@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, time::Duration};
 use iroh::EndpointAddr;
 use tokio::time::Instant;
 
-use crate::id::PeerId;
+use crate::{id::PeerId, util::backoff::Backoff};
 
 /// The most purged peers remembered. Beyond it, the oldest is dropped.
 const MAX_PEERS: usize = 256;
@@ -32,7 +32,7 @@ struct PurgedPeer {
     address: EndpointAddr,
     since: Instant,
     next: Instant,
-    pause: Duration,
+    backoff: Backoff,
 }
 
 impl PurgedPeers {
@@ -42,14 +42,17 @@ impl PurgedPeers {
             let oldest = self.peers.iter().min_by_key(|(_, lost)| lost.since).map(|(id, _)| *id);
             oldest.map(|id| self.peers.remove(&id));
         }
-        let lost = PurgedPeer { since: now, next: now + PAUSE_FIRST, pause: PAUSE_FIRST, address };
+        let mut backoff = Backoff::new(PAUSE_FIRST, PAUSE_LONGEST);
+        let next = now + backoff.pause();
+        let lost = PurgedPeer { since: now, next, backoff, address };
         self.peers.insert(lost.address.id, lost);
     }
 
     /// Resets every backoff, for when this node was the cause of the silence.
     pub(super) fn hurry(&mut self, now: Instant) {
         for lost in self.peers.values_mut() {
-            (lost.next, lost.pause) = (now + PAUSE_FIRST, PAUSE_FIRST);
+            lost.backoff.reset();
+            lost.next = now + lost.backoff.pause();
         }
     }
 
@@ -75,8 +78,7 @@ impl PurgedPeers {
                 lost.next = now + jitter(NO_ROOM);
                 continue;
             }
-            lost.pause = PAUSE_LONGEST.min(lost.pause * 2);
-            lost.next = now + jitter(lost.pause);
+            lost.next = now + jitter(lost.backoff.pause());
             due.push(lost.address.clone());
         }
         due

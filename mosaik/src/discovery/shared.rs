@@ -1,46 +1,40 @@
 //! The state shared by the handle, the worker, hellos and syncs: the catalog behind a briefly held
 //! lock, and the channels that publish its changes.
 
+mod indexed;
+#[cfg(test)]
+mod tests;
 mod tickets;
 
-use std::{
-    collections::BTreeSet,
-    fmt,
-    sync::{Arc, MutexGuard},
-    time::Duration,
-};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use chrono::{DateTime, Utc};
 use iroh::{EndpointAddr, SecretKey};
-use tokio::{
-    sync::{Notify, broadcast, watch},
-    time::Instant,
-};
+use tokio::sync::{Notify, broadcast, watch};
 use tokio_util::sync::CancellationToken;
 
-pub(super) use tickets::PeerFetchRequests;
-
+use self::indexed::IndexedCatalog;
 use super::{
     beat::{Beat, Departure, Raw},
     catalog::{
         Catalog, CatalogChange, CatalogMergeOutcome, CatalogState, Effects, News, PeerDeltas,
-        PeerIndex, PeerUpdate, RetentionHints, Rules, SyncItem,
+        PeerUpdate, RetentionHints, Rules, SyncItem,
     },
     config::Config,
     derived::NetworkTag,
-    description::{Description, Descriptions},
+    description::Descriptions,
     entry::{PeerEntry, RawEntry, SignedPeerEntry},
     error::Error,
     event::Event,
     gate::CatalogGate,
     meter::DiscoveryCounters,
     refusal::{Refusal, Refusals},
-    skew::{ClockSkew, Skews},
+    skew::{ClockSkew, SkewReporter},
     ticket_refusals::TicketRefusals,
     version::{PeerEntryVersion, date, micros, span_micros},
 };
 use crate::{
-    id::{FunctionId, GroupId, NetworkId, PeerId, StreamId, UniqueId},
+    id::{FunctionId, GroupId, NetworkId, PeerId, StreamId},
     lifecycle::{EventSender, StateSender},
     system::clock::Clock,
     util::sync::Mutex,
@@ -74,6 +68,8 @@ enum EventMode {
 }
 
 /// The catalog, key and channels that all of a node's discovery tasks share.
+#[derive(derive_more::Debug)]
+#[debug("DiscoveryState {{ me: {:?}, .. }}", self.me())]
 pub(super) struct DiscoveryState {
     key: SecretKey,
     tag: NetworkTag,
@@ -95,19 +91,10 @@ pub(super) struct DiscoveryState {
     pub(super) wanted: Notify,
     gate: Option<Box<dyn CatalogGate>>,
     on_notice: Box<OnNotice>,
-    skews: Mutex<Skews>,
-    skew: StateSender<Option<ClockSkew>>,
+    pub(super) skews: SkewReporter,
     /// Cancelled when a later node with the same key stops this one.
     superseded: CancellationToken,
-    descriptions: Descriptions,
-}
-
-struct IndexedCatalog {
-    state: CatalogState,
-    streams: PeerIndex,
-    functions: PeerIndex,
-    groups: PeerIndex,
-    wanted: PeerFetchRequests,
+    pub(super) descriptions: Descriptions,
 }
 
 impl DiscoveryState {
@@ -141,13 +128,7 @@ impl DiscoveryState {
             max_time_drift: span_micros(config.max_time_drift),
             catalog: StateSender::new(state.catalog()),
             record: watch::Sender::new(state.local().entry().clone()),
-            state: Mutex::new(IndexedCatalog {
-                state,
-                streams: PeerIndex::of_streams(),
-                functions: PeerIndex::of_functions(),
-                groups: PeerIndex::of_groups(),
-                wanted: PeerFetchRequests::default(),
-            }),
+            state: Mutex::new(IndexedCatalog::new(state)),
             events: EventSender::new(config.events_backlog),
             refusals: Arc::default(),
             counts: DiscoveryCounters::default(),
@@ -156,8 +137,7 @@ impl DiscoveryState {
             wanted: Notify::new(),
             gate: None,
             on_notice: Box::new(on_notice),
-            skews: Mutex::default(),
-            skew: StateSender::new(None),
+            skews: SkewReporter::new(),
             superseded: CancellationToken::new(),
             descriptions: Descriptions::default(),
         })
@@ -205,12 +185,12 @@ impl DiscoveryState {
     pub(super) fn close(&self) {
         self.catalog.close();
         self.events.close();
-        self.skew.close();
+        self.skews.close();
     }
 
     /// Reads the catalog state under the lock.
     pub(super) fn read<T>(&self, read: impl FnOnce(&CatalogState) -> T) -> T {
-        read(&self.lock().state)
+        read(&self.state.lock().state)
     }
 
     /// Changes the catalog state and publishes the effects in order.
@@ -225,13 +205,9 @@ impl DiscoveryState {
     ) -> T {
         let mut effects = Effects::default();
         let result = {
-            let mut guard = self.lock();
+            let mut guard = self.state.lock();
             let result = change(&mut guard.state, &mut effects);
-            for change in &effects.changes {
-                guard.streams.apply(change);
-                guard.functions.apply(change);
-                guard.groups.apply(change);
-            }
+            guard.index(&effects.changes);
             if !effects.changes.is_empty() {
                 self.catalog.set(guard.state.catalog());
                 guard.want_tickets_of_met(&effects.changes, &self.wanted);
@@ -312,39 +288,9 @@ impl DiscoveryState {
     }
 
     fn notice_skew(&self, skew: ClockSkew) {
-        let mut skews = self.skews.lock();
-        if skews.is_news(&skew.peer, Instant::now()) {
-            drop(skews);
-            tracing::warn!("{skew}: set the clock that is wrong");
-            self.skew.set(Some(skew));
+        if self.skews.report(skew) {
             (self.on_notice)(Notice::Skew(skew));
         }
-    }
-
-    pub(super) fn clock_skew(&self) -> watch::Receiver<Option<ClockSkew>> {
-        self.skew.subscribe()
-    }
-
-    pub(super) fn description(&self, id: &UniqueId) -> Option<Description> {
-        self.descriptions.get(id)
-    }
-
-    pub(super) fn describe(&self, id: UniqueId, description: Description) {
-        self.descriptions.insert(id, description);
-    }
-
-    pub(super) fn forget_description(&self, id: &UniqueId) {
-        self.descriptions.remove(id);
-    }
-
-    /// The round-trip time to a peer, as it was measured last.
-    pub(super) fn rtt(&self, peer: &PeerId) -> Option<Duration> {
-        self.read(|state| state.rtt(peer))
-    }
-
-    /// Returns the round-trip time last reported to watchers.
-    pub(super) fn told_rtt(&self, peer: &PeerId) -> Option<Duration> {
-        self.read(|state| state.told_rtt(peer))
     }
 
     /// Adds a round-trip time sample, and notifies watchers of a change.
@@ -354,13 +300,23 @@ impl DiscoveryState {
 
     /// Returns the addresses of the peers that this node could use.
     pub(super) fn used_peers(&self) -> Vec<EndpointAddr> {
-        // Group members need no probes: their connections measure the round-trip time.
-        let IndexedCatalog { state, streams, functions, .. } = &*self.lock();
-        state.used_peers(&[streams, functions])
+        self.state.lock().used_peers()
     }
 
     pub(super) fn followed_streams(&self) -> BTreeSet<StreamId> {
-        self.lock().streams.followed()
+        self.state.lock().followed_streams()
+    }
+
+    pub(super) fn stream_peers(&self, stream: StreamId) -> PeerDeltas {
+        self.state.lock().stream_peers(stream)
+    }
+
+    pub(super) fn function_peers(&self, function: FunctionId) -> PeerDeltas {
+        self.state.lock().function_peers(function)
+    }
+
+    pub(super) fn group_peers(&self, group: GroupId) -> PeerDeltas {
+        self.state.lock().group_peers(group)
     }
 
     pub(super) fn superseded(&self) -> &CancellationToken {
@@ -426,7 +382,7 @@ impl DiscoveryState {
     /// Returns the update about a peer not yet gossiped, and marks it as gossiped.
     pub(super) fn tell(&self, peer: &PeerId) -> Option<News> {
         let now = self.now();
-        self.lock().state.tell(peer, now)
+        self.state.lock().state.tell(peer, now)
     }
 
     /// Runs the checks that precede verification, and returns the peer that an update is about.
@@ -501,7 +457,7 @@ impl DiscoveryState {
     /// The node's own record with a recent heartbeat.
     pub(super) fn local(&self) -> SignedPeerEntry {
         let now = self.now();
-        let mut guard = self.lock();
+        let mut guard = self.state.lock();
         let local = guard.state.local();
         let interval = guard.state.announce_interval();
         let is_recent = |time: u64| time.saturating_add(guard.state.beat_step()) > now;
@@ -527,30 +483,5 @@ impl DiscoveryState {
     pub(super) fn departure(&self) -> Departure {
         let version = self.read(|state| state.local().update_version());
         Departure::sign(&self.key, &self.tag, version, self.now())
-    }
-
-    pub(super) fn stream_peers(&self, stream: StreamId) -> PeerDeltas {
-        let IndexedCatalog { state, streams, .. } = &mut *self.lock();
-        streams.subscribe(stream, &state.catalog())
-    }
-
-    pub(super) fn function_peers(&self, function: FunctionId) -> PeerDeltas {
-        let IndexedCatalog { state, functions, .. } = &mut *self.lock();
-        functions.subscribe(function, &state.catalog())
-    }
-
-    pub(super) fn group_peers(&self, group: GroupId) -> PeerDeltas {
-        let IndexedCatalog { state, groups, .. } = &mut *self.lock();
-        groups.subscribe(group, &state.catalog())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, IndexedCatalog> {
-        self.state.lock()
-    }
-}
-
-impl fmt::Debug for DiscoveryState {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("DiscoveryState").field("me", &self.me()).finish_non_exhaustive()
     }
 }

@@ -3,11 +3,13 @@
 use std::{collections::HashMap, fmt, time::Duration};
 
 use chrono::{DateTime, Utc};
-use tokio::time::Instant;
+use tokio::{sync::watch, time::Instant};
 
 use crate::{
     id::PeerId,
+    lifecycle::StateSender,
     transport::{Clocks, Link},
+    util::sync::Mutex,
 };
 
 /// The interval at which persistent skew is reported again.
@@ -50,13 +52,13 @@ impl fmt::Display for ClockSkew {
 
 /// The peers whose skew was reported recently.
 #[derive(Debug, Default)]
-pub(super) struct Skews {
+struct Skews {
     told: HashMap<PeerId, Instant>,
 }
 
 impl Skews {
     /// Returns true if skew should be reported: once for each peer in [`TELL_AGAIN`].
-    pub(super) fn is_news(&mut self, peer: &PeerId, now: Instant) -> bool {
+    fn is_news(&mut self, peer: &PeerId, now: Instant) -> bool {
         if self.told.get(peer).is_some_and(|at| *at + TELL_AGAIN > now) {
             return false;
         }
@@ -65,6 +67,36 @@ impl Skews {
         }
         // With that many in an hour, one more line of log helps nobody.
         self.told.len() < MAX_PEERS && self.told.insert(*peer, now).is_none_or(|at| at < now)
+    }
+}
+
+/// Logs clock skew and publishes the latest one.
+pub(super) struct SkewReporter {
+    reported: Mutex<Skews>,
+    latest: StateSender<Option<ClockSkew>>,
+}
+
+impl SkewReporter {
+    pub(super) fn new() -> Self {
+        Self { reported: Mutex::default(), latest: StateSender::new(None) }
+    }
+
+    /// Reports skew. Returns false, and does nothing, if that of the peer was reported recently.
+    pub(super) fn report(&self, skew: ClockSkew) -> bool {
+        let is_news = self.reported.lock().is_news(&skew.peer, Instant::now());
+        if is_news {
+            tracing::warn!("{skew}: set the clock that is wrong");
+            self.latest.set(Some(skew));
+        }
+        is_news
+    }
+
+    pub(super) fn subscribe(&self) -> watch::Receiver<Option<ClockSkew>> {
+        self.latest.subscribe()
+    }
+
+    pub(super) fn close(&self) {
+        self.latest.close();
     }
 }
 

@@ -81,7 +81,8 @@ pub enum Error {
     },
 }
 
-/// An alias of the error type, which the published API also has.
+/// The name of the error type in mosaik 0.4.
+#[doc(hidden)]
 pub type NetworkError = Error;
 
 /// Returns advice to append to a data directory error.

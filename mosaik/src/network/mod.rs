@@ -3,6 +3,7 @@
 mod admission;
 mod builder;
 mod config;
+#[doc(hidden)]
 pub mod error;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
@@ -10,6 +11,7 @@ mod goodbye;
 mod identity;
 mod local;
 mod simulated;
+mod start;
 mod startup_log;
 #[cfg(feature = "tdx")]
 pub(crate) mod tdx;
@@ -19,13 +21,15 @@ mod topology;
 
 use std::{fmt, sync::Arc};
 
+#[doc(hidden)]
+pub use self::error::NetworkError;
 #[cfg(feature = "main")]
 pub(crate) use self::identity::read_key_file;
 pub(crate) use self::simulated::SimulatedNode;
 pub use self::{
     builder::NetworkBuilder,
     config::NetworkConfig,
-    error::{Error, NetworkError},
+    error::Error,
     local::LocalNode,
     topology::{Flow, NodeRoles, Topology},
 };
@@ -226,7 +230,7 @@ impl Network {
     /// timeout](NetworkBuilder::with_shutdown_timeout). Calls and jobs in progress are cut off, unless
     /// a [drain](Network::drain) has begun.
     ///
-    /// Every datum whose `send` has returned reaches the connected consumers, even if they read it
+    /// Every item whose `send` has returned reaches the connected consumers, even if they read it
     /// later: their nodes buffer up to 32 MiB for each consumer. Delivery to a consumer is
     /// abandoned if its node is unresponsive for 500 ms (`graceful_departure_window`; eight round
     /// trips, if that is longer).

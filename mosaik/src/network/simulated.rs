@@ -1,22 +1,22 @@
 //! The state that lets a simulated node crash, restart and have a skewed clock.
 
-use std::{
-    fmt,
-    sync::{Arc, atomic::AtomicI64},
-};
+use std::sync::{Arc, atomic::AtomicI64};
 
 use super::NetworkBuilder;
 use crate::{id::PeerId, system::clock::Clock, transport::sim::SimNet};
 
 /// The simulation state of one node, which survives its restarts.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
 pub(crate) struct SimulatedNode {
     net: SimNet,
     /// The simulation's clock, without skew.
+    #[debug(skip)]
     date: Clock,
     /// The offset of the node's clock, in microseconds; positive is ahead.
+    #[debug(skip)]
     skew: Arc<AtomicI64>,
     /// The builder for restarts, without simulation state. It is set at the first start.
+    #[debug(skip)]
     builder: Option<Box<NetworkBuilder>>,
 }
 
@@ -56,11 +56,5 @@ impl SimulatedNode {
     pub(crate) fn builder(&self, others: impl Iterator<Item = PeerId>) -> NetworkBuilder {
         let builder = self.builder.as_deref().cloned().unwrap_or_default();
         builder.with_acquaintances(others.collect()).at(self.clone())
-    }
-}
-
-impl fmt::Debug for SimulatedNode {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SimulatedNode").field("net", &self.net).finish_non_exhaustive()
     }
 }

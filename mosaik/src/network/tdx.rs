@@ -1,7 +1,5 @@
 //! The published interface to Intel TDX, which blocks its thread.
 
-use std::fmt;
-
 use super::{
     Network,
     tee::{Tee, TeeError},
@@ -34,7 +32,8 @@ impl NetworkTdxExt for Network {
 
 /// Issues quotes and tickets of a trust domain. All but [`available`](Self::available) block for as long as the
 /// hardware takes, up to some seconds.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, derive_more::Debug)]
+#[debug("NetworkTdxOps {{ .. }}")]
 pub struct NetworkTdxOps<'n>(&'n Tee);
 
 macro_rules! registers {
@@ -102,12 +101,6 @@ impl NetworkTdxOps<'_> {
         rtmr1 "second register (`RTMR1`)"
         rtmr2 "third register (`RTMR2`)"
         rtmr3 "fourth register (`RTMR3`)"
-    }
-}
-
-impl fmt::Debug for NetworkTdxOps<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("NetworkTdxOps").finish_non_exhaustive()
     }
 }
 

@@ -1,10 +1,6 @@
 //! Issues and renews the attested ticket of this node.
 
-use std::{
-    fmt,
-    sync::{Arc, MutexGuard},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use chrono::{DateTime, Utc};
 use tokio::time::{sleep, timeout};
@@ -19,7 +15,7 @@ use crate::{
     tickets::tee::{
         self, Endorsements, EvidenceError, EvidenceSource, MeasurementListing, Platform,
     },
-    util::sync::Mutex,
+    util::{backoff::Backoff, sync::Mutex},
 };
 
 /// The default lifetime of a ticket.
@@ -61,10 +57,13 @@ pub enum TeeError {
 /// # Ok(())
 /// # }
 /// ```
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
 pub struct Tee {
+    #[debug(skip)]
     inputs: Arc<Mutex<TicketInputs>>,
+    #[debug(skip)]
     discovery: Discovery,
+    #[debug(skip)]
     tasks: Tasks,
     lifetime: Duration,
 }
@@ -108,13 +107,13 @@ impl Tee {
 
     /// Sets the node's source of evidence. Default: the kernel's [`ConfigFs`](crate::tee::ConfigFs).
     pub fn set_evidence_source(&self, source: impl EvidenceSource) {
-        self.inputs().source = Some(Arc::new(source));
+        self.inputs.lock().source = Some(Arc::new(source));
     }
 
     /// Sets the node's endorsements. Its tickets carry those about its processor, so that peers need none of
     /// their own. Default: none.
     pub fn set_endorsements(&self, endorsements: Endorsements) {
-        let mut inputs = self.inputs();
+        let mut inputs = self.inputs.lock();
         inputs.endorsements = endorsements;
         inputs.replacements += 1;
     }
@@ -160,16 +159,12 @@ impl Tee {
         self.install(self.on_thread(Self::issue).await?)
     }
 
-    fn inputs(&self) -> MutexGuard<'_, TicketInputs> {
-        self.inputs.lock()
-    }
-
     pub(super) fn source(&self) -> Arc<dyn EvidenceSource> {
-        self.inputs().source.get_or_insert_with(tee::local_source).clone()
+        self.inputs.lock().source.get_or_insert_with(tee::local_source).clone()
     }
 
     fn endorsements_version(&self) -> (u64, u64) {
-        let inputs = self.inputs();
+        let inputs = self.inputs.lock();
         (inputs.replacements, inputs.endorsements.changes())
     }
 
@@ -195,7 +190,7 @@ impl Tee {
             return Err(TeeError::Expired);
         }
         let endorsements_version = self.endorsements_version();
-        let endorsements = self.inputs().endorsements.clone();
+        let endorsements = self.inputs.lock().endorsements.clone();
         let ticket =
             tee::issue(&self.discovery.me(), &*self.source(), &endorsements, (issued_at, until))?;
         Ok(OwnTicket { ticket, issued_at, endorsements_version })
@@ -211,7 +206,9 @@ impl Tee {
     async fn renew(self, own: OwnTicket) {
         let is_shown =
             || self.discovery.me().tickets_of(own.ticket.class).any(|it| *it == own.ticket);
-        let mut pause = (self.lifetime / 30).clamp(MIN_CHECK_INTERVAL, CHECK_INTERVAL);
+        let interval = (self.lifetime / 30).clamp(MIN_CHECK_INTERVAL, CHECK_INTERVAL);
+        let mut backoff = Backoff::new(interval, MAX_RETRY_PAUSE);
+        let mut pause = backoff.pause();
         while is_shown() {
             sleep(pause).await;
             if !self.is_due(&own) {
@@ -222,7 +219,7 @@ impl Tee {
                 return;
             }
             let Err(error) = next.and_then(|next| self.install(next)) else { return };
-            pause = (pause * 2).min(MAX_RETRY_PAUSE);
+            pause = backoff.pause();
             tracing::warn!(
                 "the node's attested ticket was not renewed: {error}; next attempt in {pause:.0?}"
             );
@@ -233,11 +230,5 @@ impl Tee {
         // A clock that was set back makes the age negative; peers refuse a ticket from the future.
         let age = (self.discovery.date() - own.issued_at).to_std().unwrap_or(Duration::MAX);
         age >= self.lifetime / 3 * 2 || own.endorsements_version != self.endorsements_version()
-    }
-}
-
-impl fmt::Debug for Tee {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Tee").field("lifetime", &self.lifetime).finish_non_exhaustive()
     }
 }

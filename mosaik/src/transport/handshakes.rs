@@ -8,7 +8,7 @@
 use std::{
     collections::{BTreeMap, HashMap},
     net::{IpAddr, Ipv6Addr},
-    sync::{Arc, MutexGuard},
+    sync::Arc,
     time::Duration,
 };
 
@@ -58,7 +58,7 @@ impl HandshakeLimiter {
     /// handshakes hold all permits and no address has more than its share.
     pub(super) fn admit(&self, from: Option<IpAddr>, now: Instant) -> Option<HandshakePermit> {
         let from = from.map(site_of);
-        let mut inner = self.lock();
+        let mut inner = self.0.lock();
         if inner.places.len() >= inner.max {
             let number = inner.who_gives_way(from, now)?;
             inner.places.remove(&number)?.gives_way.cancel();
@@ -73,12 +73,8 @@ impl HandshakeLimiter {
 
     /// Returns true if at least half of the permits are taken.
     pub(super) fn is_crowded(&self) -> bool {
-        let inner = self.lock();
+        let inner = self.0.lock();
         2 * inner.places.len() >= inner.max
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HandshakeTable> {
-        self.0.lock()
     }
 }
 
@@ -115,7 +111,7 @@ impl HandshakePermit {
 
 impl Drop for HandshakePermit {
     fn drop(&mut self) {
-        self.strangers.lock().places.remove(&self.number);
+        self.strangers.0.lock().places.remove(&self.number);
     }
 }
 
@@ -140,7 +136,7 @@ mod tests {
         assert_eq!(other.during(async { 7 }).await, Some(7));
         assert_eq!(newcomer.during(async { 7 }).await, Some(7));
         drop(slow);
-        assert_eq!(strangers.lock().places.len(), 2);
+        assert_eq!(strangers.0.lock().places.len(), 2);
     }
 
     #[tokio::test]

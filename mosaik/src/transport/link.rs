@@ -1,7 +1,6 @@
 //! An admitted peer: its control connection, its streams, and whether anything uses it.
 
 use std::{
-    fmt,
     net::IpAddr,
     pin::pin,
     sync::{
@@ -45,7 +44,8 @@ pub(crate) struct Clocks {
 
 /// One admitted peer. Clones share it; it lives until one side closes it, or nothing has used it
 /// for a while.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Link {{ peer: {:?}, .. }}", self.peer())]
 pub(crate) struct Link(pub(super) Arc<LinkState>);
 
 pub(super) struct LinkState {
@@ -254,12 +254,6 @@ impl Link {
                 None => sleep(span).await,
             }
         }
-    }
-}
-
-impl fmt::Debug for Link {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Link").field("peer", &self.peer()).finish_non_exhaustive()
     }
 }
 

@@ -5,7 +5,6 @@
 
 use std::{
     collections::HashMap,
-    fmt,
     sync::{Arc, OnceLock},
     time::Duration,
 };
@@ -243,7 +242,8 @@ pub(crate) struct TransportSetup {
 }
 
 /// The node's connections. Clones share them.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Transport {{ id: {:?}, .. }}", _0.id)]
 pub(crate) struct Transport(Arc<TransportState>);
 
 struct TransportState {
@@ -433,11 +433,5 @@ impl Transport {
 
     fn holds(&self, peer: &PeerId) -> Option<ConnectionTag> {
         self.0.peers.lock().holds(peer)
-    }
-}
-
-impl fmt::Debug for Transport {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Transport").field("id", &self.0.id).finish_non_exhaustive()
     }
 }

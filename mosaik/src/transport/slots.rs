@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::{
-        Arc, MutexGuard,
+        Arc,
         atomic::{AtomicU32, AtomicU64, Ordering},
     },
 };
@@ -44,12 +44,8 @@ pub(super) struct SlotQueue {
 }
 
 impl SlotQueue {
-    fn lock(&self) -> MutexGuard<'_, VecDeque<(SendStream, RecvStream)>> {
-        self.streams.lock()
-    }
-
     fn push(&self, streams: (SendStream, RecvStream)) {
-        let mut waiting = self.lock();
+        let mut waiting = self.streams.lock();
         let oldest = if waiting.len() >= MAX_WAITING { waiting.pop_front() } else { None };
         waiting.push_back(streams);
         drop(waiting);
@@ -61,7 +57,7 @@ impl SlotQueue {
     /// Waits for the oldest queued stream. Supports a single receiver. Cancel safe.
     pub(super) async fn next(&self) -> (SendStream, RecvStream) {
         loop {
-            let first = self.lock().pop_front();
+            let first = self.streams.lock().pop_front();
             match first {
                 Some(streams) => return streams,
                 None => self.arrived.notified().await,
@@ -88,17 +84,13 @@ impl Slots {
         self.reserved.load(Ordering::Relaxed)
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, SlotTarget>> {
-        self.expected.lock()
-    }
-
     /// Delivers a stream to its slot, or refuses it with `StreamNotFound`.
     pub(super) fn hand_over(
         &self,
         id: u64,
         mut arrival: SideLaneStream,
     ) -> Result<(), CloseReason> {
-        let mut expected = self.lock();
+        let mut expected = self.expected.lock();
         match (expected.get(&id), arrival.send.take()) {
             (Some(SlotTarget::Again(waiting)), Some(send)) => {
                 let waiting = waiting.clone();
@@ -211,7 +203,7 @@ impl SlotReservation {
 impl Drop for SlotReservation {
     fn drop(&mut self) {
         let slots = &self.link.0.side(self.side).slots;
-        let slot = slots.lock().remove(&self.id);
+        let slot = slots.expected.lock().remove(&self.id);
         // Dropped outside the lock, because that resets the streams still queued.
         drop(slot);
         slots.reserved.fetch_sub(1, Ordering::Relaxed);
@@ -223,7 +215,7 @@ impl Link {
     pub(super) fn reserve(&self, side: SideLaneKind, slot: SlotTarget) -> SlotReservation {
         let lane = self.0.side(side);
         let id = lane.slots.next.fetch_add(1, Ordering::Relaxed);
-        lane.slots.lock().insert(id, slot);
+        lane.slots.expected.lock().insert(id, slot);
         let reserved = lane.slots.reserved.fetch_add(1, Ordering::Relaxed) + 1;
         if reserved.is_power_of_two() {
             lane.allow_more();

@@ -3,7 +3,7 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, MutexGuard, Weak},
+    sync::{Arc, Weak},
 };
 
 use super::{
@@ -31,15 +31,11 @@ impl Tokens {
         Self { given: Mutex::default(), random }
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<ConnectionTag, IssuedLaneToken>> {
-        self.given.lock()
-    }
-
     /// Issues the link's token for a lane, or returns the outstanding one. Repeated requests
     /// therefore get the same token and cost no memory.
     pub(super) fn issue(&self, side: SideLaneKind, link: &Arc<LinkState>) -> ConnectionTag {
         let fresh = self.random.bytes();
-        let mut given = self.lock();
+        let mut given = self.given.lock();
         given.retain(|_, known| known.link.strong_count() > 0);
         let is_of = |known: &IssuedLaneToken| {
             known.side == side && std::ptr::eq(known.link.as_ptr(), Arc::as_ptr(link))
@@ -60,7 +56,7 @@ impl Tokens {
         side: SideLaneKind,
         peer: &PeerId,
     ) -> Option<Link> {
-        let given = self.lock().remove(token)?;
+        let given = self.given.lock().remove(token)?;
         let link = Link(given.link.upgrade()?);
         (given.side == side && link.peer() == *peer && !link.is_closed()).then_some(link)
     }

@@ -1,6 +1,7 @@
 //! Small general types that know nothing of nodes.
 
 pub(crate) mod backoff;
+pub(crate) mod config;
 pub(crate) mod fmt;
 pub(crate) mod many;
 pub(crate) mod sync;

@@ -5,10 +5,12 @@ mod exchange;
 mod gate;
 mod index;
 mod known;
+mod round_trips;
 mod rules;
 mod state;
 #[cfg(test)]
 mod tests;
+mod update;
 
 use std::{fmt, sync::Arc};
 
@@ -18,9 +20,8 @@ pub(crate) use exchange::{CatalogDigests, CatalogParts, Summary, SyncItem, Want}
 pub(crate) use index::{PeerDelta, PeerDeltas, PeerIndex};
 pub(crate) use known::News;
 pub(crate) use rules::Rules;
-pub(crate) use state::{
-    CatalogChange, CatalogMergeOutcome, CatalogState, Effects, PeerUpdate, RetentionHints,
-};
+pub(crate) use state::CatalogState;
+pub(crate) use update::{CatalogChange, CatalogMergeOutcome, Effects, PeerUpdate, RetentionHints};
 
 use super::entry::{PeerEntry, SignedPeerEntry};
 use crate::{

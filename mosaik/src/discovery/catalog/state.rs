@@ -2,23 +2,25 @@
 //! effects. It uses no clock, I/O or randomness.
 
 use std::{
-    cmp::{Reverse, max},
-    collections::{BTreeMap, BTreeSet, BinaryHeap, HashMap},
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet, BinaryHeap},
     time::Duration,
 };
 
-use imbl::{OrdMap, OrdSet};
+use imbl::OrdMap;
 use iroh::EndpointAddr;
 
 use super::{
     Catalog, PeerIndex,
     capacity::{CatalogCapacity, CatalogLimits, RetentionPriority},
     known::{CatalogPeer, News, PeerMergeOutcome},
+    round_trips::RoundTrips,
     rules::Rules,
+    update::{CatalogChange, CatalogMergeOutcome, Effects, PeerUpdate, RetentionHints},
 };
 use crate::{
     discovery::{
-        beat::{Beat, Departure},
+        beat::Beat,
         entry::{PeerEntry, RawPeerId, SignedPeerEntry},
         event::Event,
         refusal::Refusal,
@@ -34,58 +36,6 @@ const MAX_PEERS: usize = 50_000;
 /// Heartbeats closer together than the announce interval divided by this are redundant.
 const BEAT_STEPS: u64 = 4;
 
-/// A verified update about a peer.
-#[derive(Clone, Debug)]
-pub(crate) enum PeerUpdate {
-    /// A record, with the heartbeat that came with it.
-    Entry(SignedPeerEntry),
-    Beat(Beat),
-    Departure(Departure),
-}
-
-/// Facts that raise an update's priority in a full catalog.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct RetentionHints {
-    /// The peer sent the update itself.
-    pub(crate) is_met: bool,
-    /// The gate would admit the peer.
-    pub(crate) is_let_in: bool,
-}
-
-/// The outcome of merging an accepted update.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum CatalogMergeOutcome {
-    /// Something new.
-    New,
-    /// Nothing new.
-    Known,
-    /// A heartbeat that names a version of the record that is missing.
-    Missing(PeerId),
-}
-
-/// The effects of a catalog change, for the caller to carry out.
-#[derive(Debug, Default)]
-pub(crate) struct Effects {
-    pub(crate) events: Vec<Event>,
-    pub(crate) changes: Vec<CatalogChange>,
-    /// Peers that the gate must validate; see [`CatalogState::judged`].
-    pub(crate) judge: Vec<PeerId>,
-    /// The start of a run that signed, with this node's key, a newer version than this node's own.
-    pub(crate) newer_self: Option<u64>,
-}
-
-/// A peer's record before and after.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct CatalogChange {
-    pub(crate) peer: PeerId,
-    pub(crate) old: Option<PeerEntry>,
-    pub(crate) new: Option<PeerEntry>,
-    /// True if the peer must not be used because its round-trip time exceeds `max_rtt`.
-    pub(crate) hidden: bool,
-    /// True if the change is to the round-trip time.
-    pub(crate) measured: bool,
-}
-
 /// A node's full knowledge of its peers. [`CatalogState::catalog`] returns the visible part.
 #[derive(Debug)]
 pub(crate) struct CatalogState {
@@ -94,9 +44,7 @@ pub(crate) struct CatalogState {
     known: BTreeMap<PeerId, CatalogPeer>,
     signed: OrdMap<PeerId, SignedPeerEntry>,
     unsigned: OrdMap<PeerId, PeerEntry>,
-    rtts: HashMap<PeerId, Estimate>,
-    /// The peers whose round-trip time exceeds `max_rtt`.
-    slow: OrdSet<PeerId>,
+    rtts: RoundTrips,
     room: CatalogCapacity,
     /// One item for each known peer, at its next expiry or earlier.
     expiries: BinaryHeap<Reverse<(u64, PeerId)>>,
@@ -114,8 +62,7 @@ impl CatalogState {
             known: BTreeMap::new(),
             signed: OrdMap::new(),
             unsigned: OrdMap::new(),
-            rtts: HashMap::new(),
-            slow: OrdSet::new(),
+            rtts: RoundTrips::default(),
             room: CatalogCapacity::default(),
             expiries: BinaryHeap::new(),
             gated: false,
@@ -133,7 +80,7 @@ impl CatalogState {
 
     pub(crate) fn catalog(&self) -> Catalog {
         let (signed, unsigned) = (self.signed.clone(), self.unsigned.clone());
-        Catalog::new(self.local.clone(), signed, unsigned, self.slow.clone())
+        Catalog::new(self.local.clone(), signed, unsigned, self.rtts.slow().clone())
     }
 
     /// The version of a peer's record.
@@ -199,7 +146,7 @@ impl CatalogState {
         old: Option<PeerEntry>,
         new: Option<PeerEntry>,
     ) -> CatalogChange {
-        CatalogChange { peer, old, new, hidden: self.slow.contains(&peer), measured: false }
+        CatalogChange { peer, old, new, hidden: self.rtts.slow().contains(&peer), measured: false }
     }
 
     /// The round-trip time to a peer, as it was measured last.
@@ -217,23 +164,10 @@ impl CatalogState {
     pub(crate) fn sample_rtt(&mut self, peer: &PeerId, sample: Duration, effects: &mut Effects) {
         let signed = self.signed.get(peer).map(SignedPeerEntry::entry);
         let Some(entry) = signed.or_else(|| self.unsigned.get(peer)).cloned() else { return };
-        let mut is_news = true;
-        let estimate = self.rtts.entry(*peer).and_modify(|known| is_news = known.take(sample));
-        let rtt = estimate.or_insert_with(|| Estimate::of(sample)).smoothed();
-        let is_slow = self.rules.max_rtt.is_some_and(|max| rtt > max);
-        let was_slow = match is_slow {
-            true => self.slow.insert(*peer).is_some(),
-            false => self.slow.remove(peer).is_some(),
-        };
-        if is_news || is_slow != was_slow {
+        if self.rtts.sample(peer, sample, self.rules.max_rtt) {
             let change = self.change(*peer, Some(entry.clone()), Some(entry));
             effects.changes.push(CatalogChange { measured: true, ..change });
         }
-    }
-
-    fn forget_rtt(&mut self, peer: &PeerId) {
-        self.rtts.remove(peer);
-        self.slow.remove(peer);
     }
 
     /// Returns the peers that advertise an id watched in `indexes`, including those beyond
@@ -445,7 +379,7 @@ impl CatalogState {
         let old = self.unsigned.remove(peer);
         let removed = old.is_some();
         if removed {
-            self.forget_rtt(peer);
+            self.rtts.remove(peer);
             effects.changes.push(self.change(*peer, old, None));
         }
         removed
@@ -455,7 +389,7 @@ impl CatalogState {
     pub(crate) fn clear_unsigned(&mut self, effects: &mut Effects) -> bool {
         let unsigned = std::mem::take(&mut self.unsigned);
         let removed = !unsigned.is_empty();
-        unsigned.keys().for_each(|peer| self.forget_rtt(peer));
+        unsigned.keys().for_each(|peer| self.rtts.remove(peer));
         let changes = unsigned.into_iter().map(|(peer, old)| self.change(peer, Some(old), None));
         effects.changes.extend(changes);
         removed
@@ -550,64 +484,11 @@ impl CatalogState {
         let shown = new.as_ref().map(|entry| entry.entry().clone());
         effects.changes.push(self.change(peer, old.or(replaced), shown));
         if new.is_none() {
-            self.forget_rtt(&peer);
+            self.rtts.remove(&peer);
         }
         match new {
             Some(entry) => self.signed.insert(peer, entry),
             None => self.signed.remove(&peer),
         };
-    }
-}
-
-impl PeerUpdate {
-    pub(crate) fn peer(&self) -> &PeerId {
-        match self {
-            Self::Entry(entry) => entry.id(),
-            Self::Beat(beat) => beat.peer(),
-            Self::Departure(departure) => departure.peer(),
-        }
-    }
-
-    fn version(&self) -> PeerEntryVersion {
-        match self {
-            Self::Entry(entry) => {
-                let of_beat = entry.beat().map(Beat::version).unwrap_or_default();
-                max(entry.update_version(), of_beat)
-            }
-            Self::Beat(beat) => beat.version(),
-            Self::Departure(departure) => departure.version(),
-        }
-    }
-
-    /// The latest date in it, in microseconds since 1970.
-    pub(crate) fn latest_date(&self) -> u64 {
-        let version = self.version();
-        let dated = match self {
-            Self::Entry(entry) => entry.beat().map_or(0, Beat::time),
-            Self::Beat(beat) => beat.time(),
-            Self::Departure(departure) => departure.time(),
-        };
-        max(dated, max(version.start(), version.update()))
-    }
-
-    /// Refuses what is dated in the future, or more than `purge_after` ago.
-    fn check_dates(&self, now: u64, rules: &Rules, size: usize) -> Result<(), Refusal> {
-        let interval = |beat: Option<&Beat>| beat.map_or(0, Beat::interval);
-        let (alive, patience) = match self {
-            Self::Entry(entry) => {
-                let alive =
-                    max(entry.update_version().update(), entry.beat().map_or(0, Beat::time));
-                (alive, rules.patience(interval(entry.beat()), size))
-            }
-            Self::Beat(beat) => (beat.time(), rules.patience(interval(Some(beat)), size)),
-            Self::Departure(departure) => (departure.time(), rules.memory(size)),
-        };
-        if self.latest_date() > rules.latest(now) {
-            Err(Refusal::Future)
-        } else if alive.saturating_add(patience) < now {
-            Err(Refusal::Stale)
-        } else {
-            Ok(())
-        }
     }
 }

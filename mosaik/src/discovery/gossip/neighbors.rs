@@ -1,10 +1,6 @@
 //! The table of a node's neighbours.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, MutexGuard},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use tokio::{sync::Notify, time::Instant};
 
@@ -54,30 +50,30 @@ impl Neighbors {
     }
 
     pub(in crate::discovery) fn count(&self) -> usize {
-        let table = self.lock();
+        let table = self.table.lock();
         table.neighbors.values().filter(|neighbor| neighbor.outbox.is_some()).count()
     }
 
     /// All neighbours.
     pub(in crate::discovery) fn peers(&self) -> Vec<PeerId> {
-        let table = self.lock();
+        let table = self.table.lock();
         let agreed = table.neighbors.iter().filter(|(_, neighbor)| neighbor.outbox.is_some());
         agreed.map(|(peer, _)| *peer).collect()
     }
 
     /// Returns the number of neighbours that this node chose, including those yet to respond.
     pub(in crate::discovery) fn chosen(&self) -> usize {
-        self.lock().neighbors.values().filter(|neighbor| neighbor.is_chosen).count()
+        self.table.lock().neighbors.values().filter(|neighbor| neighbor.is_chosen).count()
     }
 
     /// Returns true if the peer is a neighbour, or is being asked.
     pub(in crate::discovery) fn contains(&self, peer: &PeerId) -> bool {
-        self.lock().neighbors.contains_key(peer)
+        self.table.lock().neighbors.contains_key(peer)
     }
 
     /// Queues an update about `peer` for all neighbours except its sender, `from`.
     pub(in crate::discovery) fn spread(&self, peer: PeerId, news: News, from: Option<PeerId>) {
-        for (neighbor, Neighbor { outbox, .. }) in &self.lock().neighbors {
+        for (neighbor, Neighbor { outbox, .. }) in &self.table.lock().neighbors {
             // A peer needs no update about itself.
             if *neighbor != peer
                 && Some(*neighbor) != from
@@ -91,14 +87,14 @@ impl Neighbors {
     /// Charges one update to a peer's quota.
     pub(super) fn take_share(&self, peer: PeerId) -> GossipQuotaStatus {
         let now = Instant::now();
-        let shares = &mut self.lock().shares;
+        let shares = &mut self.table.lock().shares;
         shares.expire(now);
         shares.take(peer, now)
     }
 
     /// Registers an outgoing `Join`. Returns `None` if the peer is in the table already.
     pub(super) fn ask(self: &Arc<Self>, peer: PeerId) -> Option<NeighborGuard> {
-        let mut table = self.lock();
+        let mut table = self.table.lock();
         let is_new = !table.neighbors.contains_key(&peer);
         is_new.then(|| self.enter(&mut table, peer, true, None))
     }
@@ -108,7 +104,7 @@ impl Neighbors {
         self: &Arc<Self>,
         peer: PeerId,
     ) -> Result<(NeighborGuard, Arc<Outbox>), CloseReason> {
-        let mut table = self.lock();
+        let mut table = self.table.lock();
         match table.neighbors.get(&peer) {
             // Both sent `Join`: the request from the smaller id wins.
             Some(Neighbor { outbox: None, .. }) if self.me < peer => {
@@ -135,10 +131,6 @@ impl Neighbors {
         table.neighbors.insert(peer, Neighbor { stream, is_chosen, outbox });
         NeighborGuard { neighbors: self.clone(), peer, stream }
     }
-
-    fn lock(&self) -> MutexGuard<'_, NeighborTable> {
-        self.table.lock()
-    }
 }
 
 /// Keeps a peer in the neighbour table until dropped.
@@ -152,7 +144,7 @@ pub(super) struct NeighborGuard {
 impl NeighborGuard {
     /// Marks the `Join` as accepted. Returns `None` if the peer's own `Join` has replaced it.
     pub(super) fn agreed(&self) -> Option<Arc<Outbox>> {
-        let mut table = self.neighbors.lock();
+        let mut table = self.neighbors.table.lock();
         let neighbor = table.neighbors.get_mut(&self.peer)?;
         (neighbor.stream == self.stream).then(|| {
             let outbox = Arc::new(Outbox::new(self.neighbors.beats_pause));
@@ -163,7 +155,7 @@ impl NeighborGuard {
 
 impl Drop for NeighborGuard {
     fn drop(&mut self) {
-        let mut table = self.neighbors.lock();
+        let mut table = self.neighbors.table.lock();
         let is_current = |neighbor: &Neighbor| neighbor.stream == self.stream;
         if table.neighbors.get(&self.peer).is_some_and(is_current) {
             let removed = table.neighbors.remove(&self.peer);

@@ -1,6 +1,6 @@
 //! The updates waiting to be sent to one neighbour.
 
-use std::{collections::BTreeSet, sync::MutexGuard, time::Duration};
+use std::{collections::BTreeSet, time::Duration};
 
 use tokio::{
     sync::Notify,
@@ -28,22 +28,22 @@ impl Outbox {
 
     /// Queues an update about a peer.
     pub(super) fn add(&self, peer: PeerId, news: News) {
-        self.lock().add(peer, news, Instant::now());
+        self.pending.lock().add(peer, news, Instant::now());
         self.added.notify_one();
     }
 
     /// Cancels an update that the neighbour already has.
     pub(super) fn remove(&self, peer: &PeerId, news: News) {
-        self.lock().remove(peer, news);
+        self.pending.lock().remove(peer, news);
     }
 
     /// Waits until updates are due, then removes and returns them.
     pub(super) async fn next(&self) -> Vec<(PeerId, News)> {
         loop {
             let now = Instant::now();
-            let due = self.lock().due();
+            let due = self.pending.lock().due();
             match due {
-                Some(at) if at <= now => return self.lock().take(now),
+                Some(at) if at <= now => return self.pending.lock().take(now),
                 Some(at) => tokio::select! {
                     () = sleep_until(at) => {}
                     () = self.added.notified() => {}
@@ -51,10 +51,6 @@ impl Outbox {
                 None => self.added.notified().await,
             }
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, PendingGossip> {
-        self.pending.lock()
     }
 }
 

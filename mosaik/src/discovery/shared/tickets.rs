@@ -2,13 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use tokio::sync::Notify;
-
-use super::{DiscoveryState, EventMode, IndexedCatalog};
+use super::{DiscoveryState, EventMode, indexed::PeerFetchRequests};
 use crate::{
     discovery::{
-        catalog::{CatalogChange, RetentionHints},
-        entry::{PeerEntry, SignedPeerEntry},
+        catalog::RetentionHints,
+        entry::SignedPeerEntry,
         gate::CatalogGate,
         refusal::Refusal,
         ticket::{Denial, Ticket},
@@ -16,31 +14,6 @@ use crate::{
     },
     id::{PeerId, UniqueId},
 };
-
-/// The records and tickets to fetch directly from their peers.
-#[derive(Debug, Default)]
-pub(in crate::discovery) struct PeerFetchRequests {
-    /// Peers that say that there is a newer version of their records.
-    pub(in crate::discovery) entries: BTreeSet<PeerId>,
-    /// Peers whose tickets are needed but missing.
-    pub(in crate::discovery) tickets: BTreeSet<PeerId>,
-}
-
-impl IndexedCatalog {
-    /// Schedules fetches of the tickets that connected peers name in new records. A hello delivers
-    /// all of a peer's tickets, so readers expect later ones as well.
-    pub(super) fn want_tickets_of_met(&mut self, changes: &[CatalogChange], wanted: &Notify) {
-        let lacking = changes.iter().filter(|change| {
-            let lacks_tickets = change.new.as_ref().is_some_and(PeerEntry::lacks_tickets);
-            lacks_tickets && self.state.is_met(&change.peer)
-        });
-        let before = self.wanted.tickets.len();
-        self.wanted.tickets.extend(lacking.map(|change| change.peer));
-        if self.wanted.tickets.len() > before {
-            wanted.notify_one();
-        }
-    }
-}
 
 impl DiscoveryState {
     /// Admits only peers that pass this gate, if there is one.
@@ -70,7 +43,7 @@ impl DiscoveryState {
 
     /// Schedules a fetch of a peer's missing tickets.
     pub(in crate::discovery) fn want_tickets(&self, peer: PeerId) {
-        self.lock().wanted.tickets.insert(peer);
+        self.state.lock().wanted.tickets.insert(peer);
         self.wanted.notify_one();
     }
 
@@ -78,14 +51,14 @@ impl DiscoveryState {
     pub(in crate::discovery) fn want_newer(&self, peer: PeerId, version: PeerEntryVersion) {
         let known = self.read(|state| state.record(&peer).map(|entry| entry.update_version()));
         if known < Some(version) {
-            self.lock().wanted.entries.insert(peer);
+            self.state.lock().wanted.entries.insert(peer);
             self.wanted.notify_one();
         }
     }
 
     /// Takes the fetches requested since the last call.
     pub(in crate::discovery) fn take_wanted(&self) -> PeerFetchRequests {
-        std::mem::take(&mut self.lock().wanted)
+        std::mem::take(&mut self.state.lock().wanted)
     }
 
     /// The ids of a peer's tickets that are missing.

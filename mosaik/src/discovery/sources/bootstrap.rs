@@ -2,7 +2,6 @@
 
 use std::{io, time::Duration};
 
-use backon::{BackoffBuilder, ExponentialBuilder};
 use futures::future::{BoxFuture, join_all};
 use iroh::EndpointAddr;
 use tokio::{
@@ -19,6 +18,7 @@ use crate::{
     id::PeerId,
     system::random::Random,
     transport::{CloseReason, DialError, Link},
+    util::backoff::Backoff,
 };
 
 const DELAY_MIN: Duration = Duration::from_millis(250);
@@ -135,12 +135,8 @@ fn id_of(node: &Bootstrap) -> PeerId {
     }
 }
 
-fn delays() -> impl Iterator<Item = Duration> {
-    ExponentialBuilder::new()
-        .with_min_delay(DELAY_MIN)
-        .with_max_delay(DELAY_MAX)
-        .without_max_times()
-        .build()
+fn delays() -> Backoff {
+    Backoff::new(DELAY_MIN, DELAY_MAX)
 }
 
 /// The attempts that have failed since the node was reached last.

@@ -1,6 +1,6 @@
 //! Nodes that have nothing in common but the network's name and a DHT.
 
-use std::{collections::HashMap, sync::MutexGuard};
+use std::collections::HashMap;
 
 use super::{
     super::sources::{DhtClient, DhtError, DhtSource, PeerSource, StoredValue},
@@ -37,10 +37,6 @@ impl Table {
         self.1.below(3) > 0
     }
 
-    fn lock(&self) -> MutexGuard<'_, Stored> {
-        self.0.lock()
-    }
-
     /// Lets a node look for others here.
     fn find(&self, node: &Node) {
         let random = Random::from_seed(u64::from(node.id().as_bytes()[1]));
@@ -61,7 +57,7 @@ impl Table {
 impl DhtClient for Table {
     async fn read(&mut self, seeds: &[[u8; 32]]) -> Result<Vec<Vec<StoredValue>>, DhtError> {
         sleep(LOOKUP).await;
-        let mut stored = self.lock();
+        let mut stored = self.0.lock();
         stored.requests += seeds.len();
         // `mainline` sends a ping with each `get`.
         stored.packets.extend(seeds.iter().flat_map(|seed| [(*seed, Instant::now()); 2]));
@@ -78,7 +74,7 @@ impl DhtClient for Table {
     async fn write(&mut self, seed: &[u8; 32], value: StoredValue) -> bool {
         assert!(value.value.len() <= 996);
         sleep(LOOKUP / 10).await;
-        let mut stored = self.lock();
+        let mut stored = self.0.lock();
         stored.requests += 1;
         stored.packets.push((*seed, Instant::now()));
         let spoils = stored.spoils.clone();
@@ -123,7 +119,7 @@ async fn nodes_behind_one_address_stay_below_the_rate_limit() {
         };
         sleep(20 * SECOND).await;
         converged(&nodes, SECOND).await;
-        let packets = table.lock().packets.clone();
+        let packets = table.0.lock().packets.clone();
         let in_ten_seconds = |(key, start): &([u8; 32], Instant)| {
             let window = *start..*start + 10 * SECOND;
             packets.iter().filter(|(other, at)| other == key && window.contains(at)).count()
@@ -152,10 +148,10 @@ async fn a_node_is_found_after_hours_and_asks_little_meanwhile() {
     let (world, table) = (World::new(802), Table::new());
     let mut nodes = table.nodes(&world, 1..4);
     converged(&nodes, 30 * SECOND).await;
-    let before = table.lock().requests;
+    let before = table.0.lock().requests;
     sleep(2 * 3600 * SECOND).await;
     // Three nodes that look into two slots a minute, and write four times an hour.
-    let requests = table.lock().requests - before;
+    let requests = table.0.lock().requests - before;
     assert!((400..800).contains(&requests), "{requests}");
     nodes.extend(table.nodes(&world, 50..51));
     converged(&nodes, 10 * SECOND).await;
@@ -166,14 +162,14 @@ async fn a_spoilt_slot_keeps_nobody_from_the_next_one() {
     let (world, table) = (World::new(803), Table::new());
     // Whoever spoils it knows the key, and so the network's id.
     for sequence in [1, i64::MAX] {
-        table.lock().spoils = Some(StoredValue { sequence, value: vec![7; 5000] });
+        table.0.lock().spoils = Some(StoredValue { sequence, value: vec![7; 5000] });
         let first = table.nodes(&world, 1..2);
         sleep(4 * SECOND).await;
-        assert!(!table.lock().values.is_empty());
-        table.lock().spoils = None;
+        assert!(!table.0.lock().values.is_empty());
+        table.0.lock().spoils = None;
         let nodes: Vec<_> = first.into_iter().chain(table.nodes(&world, 2..4)).collect();
         converged(&nodes, 60 * SECOND).await;
-        table.lock().values.clear();
+        table.0.lock().values.clear();
         for node in nodes {
             node.kill().await;
         }
@@ -188,7 +184,7 @@ async fn a_valid_value_with_the_highest_sequence_number_keeps_nobody_out() {
     for node in dead {
         node.kill().await;
     }
-    for copies in table.lock().values.values_mut() {
+    for copies in table.0.lock().values.values_mut() {
         let valid = copies.iter().flatten().next().cloned();
         copies.fill(valid.map(|valid| StoredValue { sequence: i64::MAX, ..valid }));
     }
@@ -208,12 +204,12 @@ async fn nodes_meet_across_the_end_of_an_hour() {
 #[tokio::test(start_paused = true)]
 async fn without_an_answer_a_node_asks_ever_more_rarely() {
     let (world, table) = (World::new(804), Table::new());
-    table.lock().is_silent = true;
+    table.0.lock().is_silent = true;
     let nodes = table.nodes(&world, 1..3);
     sleep(3600 * SECOND).await;
-    let requests = table.lock().requests;
+    let requests = table.0.lock().requests;
     // Two nodes, each of which looks into two slots twelve times.
     assert!((20..80).contains(&requests), "{requests}");
-    table.lock().is_silent = false;
+    table.0.lock().is_silent = false;
     converged(&nodes, 1800 * SECOND).await;
 }

@@ -45,3 +45,27 @@ async fn a_node_whose_neighbours_all_died_finds_others() {
         .until(10 * SECOND, |catalog| catalog.get(&id).is_some_and(|entry| entry.tags().len() == 1))
         .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_partition_heals() {
+    let world = World::new(14);
+    let nodes = world.nodes(8);
+    converged(&nodes, 5 * SECOND).await;
+    sleep(10 * SECOND).await;
+    let ids: Vec<_> = nodes.iter().map(Node::id).collect();
+    world.net.partition(&[ids[..4].to_vec(), ids[4..].to_vec()]);
+    sleep(60 * SECOND).await;
+    nodes[1].discovery.add_tags("left");
+    nodes[6].discovery.add_tags("right");
+    sleep(10 * SECOND).await;
+    let tagged = |index: usize| {
+        let id = ids[index];
+        move |catalog: &Catalog| catalog.get(&id).is_some_and(|entry| entry.tags().len() == 1)
+    };
+    assert!(!tagged(6)(&nodes[1].discovery.catalog()));
+    world.net.heal();
+    for node in &nodes {
+        node.until(60 * SECOND, tagged(1)).await;
+        node.until(60 * SECOND, tagged(6)).await;
+    }
+}

@@ -36,3 +36,49 @@ async fn a_source_that_finds_dead_addresses_keeps_no_other_from_being_heard() {
     reach.found("local", b.id().into()).await;
     a.until(SECOND, |catalog| catalog.peers_count() == 1).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_others_stay_together_when_the_bootstrap_node_is_gone() {
+    let world = World::new(4);
+    let mut nodes = world.nodes(10);
+    converged(&nodes, 5 * SECOND).await;
+    nodes.remove(0).kill().await;
+    sleep(30 * SECOND).await;
+    nodes[2].discovery.add_tags("after");
+    let id = nodes[2].id();
+    for node in &nodes {
+        node.until(5 * SECOND, |catalog| catalog.get(&id).unwrap().tags().len() == 1).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_bootstrap_node_that_is_down_at_start_is_found_when_it_comes() {
+    let world = World::new(5);
+    let id = SecretKey::from_bytes(&[1; 32]).public();
+    let early = world.node(2, Config::builder().with_bootstrap(id));
+    sleep(60 * SECOND).await;
+    assert_eq!(early.discovery.catalog().peers_count(), 0);
+    let late = world.node(1, Config::builder());
+    late.until(60 * SECOND, |catalog| catalog.peers_count() == 1).await;
+    early.until(SECOND, |catalog| catalog.peers_count() == 1).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_bootstrap_node_that_restarts_is_found_again() {
+    let world = World::new(6);
+    let mut nodes = world.nodes(4);
+    converged(&nodes, 5 * SECOND).await;
+    let first = nodes.remove(0);
+    let started = first.discovery.me().started_at();
+    first.kill().await;
+    sleep(SECOND).await;
+    let again = world.node(1, Config::builder());
+    again.until(20 * SECOND, |catalog| catalog.peers_count() == 3).await;
+    let id = again.id();
+    for node in &nodes {
+        node.until(20 * SECOND, |catalog| {
+            catalog.get(&id).is_some_and(|entry| entry.started_at() > started)
+        })
+        .await;
+    }
+}

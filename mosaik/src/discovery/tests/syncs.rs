@@ -136,3 +136,87 @@ async fn no_node_is_missed_while_the_interval_stretches_after_a_common_start() {
         sleep(SECOND / 2).await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn after_a_sync_both_sides_hold_each_other_and_all_that_either_knew() {
+    let world = World::new(7);
+    let [a, b, c] = [1, 2, 3].map(|seed| world.node(seed, Config::builder()));
+    a.discovery.sync_with(c.id()).await.unwrap();
+    assert!(a.knows(&c) && c.knows(&a));
+    b.discovery.sync_with(a.id()).await.unwrap();
+    assert!(a.knows(&b) && b.knows(&a));
+    assert!(b.knows(&c), "what the other side knew came along");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sync_goes_to_the_newest_run_of_a_peer() {
+    let world = World::new(19);
+    let (a, old) = (world.node(1, Config::builder()), world.node(2, Config::builder()));
+    a.discovery.sync_with(old.id()).await.unwrap();
+    sleep(SECOND).await;
+    let new = world.node(2, Config::builder());
+    // It begins on the link to the old run, which ends when the new run becomes known.
+    let sync = a.discovery.sync_with(new.id());
+    sleep(Duration::from_millis(1)).await;
+    assert!(a.discovery.feed(new.discovery.me()));
+    sync.await.unwrap();
+    assert!(new.knows(&a));
+}
+
+#[tokio::test(start_paused = true)]
+async fn all_pairs_can_sync_at_once() {
+    let world = World::new(8);
+    let nodes: Vec<_> = (1..=6).map(|seed| world.node(seed, Config::builder())).collect();
+    let syncs = nodes.iter().flat_map(|a| nodes.iter().map(move |b| (a, b.id())));
+    let syncs = syncs.filter(|(a, b)| a.id() != *b);
+    let syncs = join_all(syncs.map(|(a, b)| a.discovery.sync_with(b)));
+    let outcomes = timeout(5 * SECOND, syncs).await.expect("within 5 s");
+    assert!(outcomes.iter().all(Result::is_ok), "{outcomes:?}");
+    converged(&nodes, SECOND).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sync_with_another_network_adds_nothing_and_is_no_error() {
+    let world = World::new(9);
+    let a = world.node(1, Config::builder());
+    let b = world.node_of("other", SecretKey::from_bytes(&[2; 32]), Config::builder());
+    a.discovery.sync_with(b.id()).await.unwrap();
+    assert_eq!(a.discovery.catalog().peers_count(), 0);
+    assert_eq!(b.discovery.catalog().peers_count(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sync_with_nobody_says_who_is_unreachable() {
+    let world = World::new(10);
+    let a = world.node(1, Config::builder());
+    let nobody = SecretKey::from_bytes(&[9; 32]).public();
+    let outcome = timeout(10 * SECOND, a.discovery.sync_with(nobody)).await.unwrap();
+    assert!(matches!(outcome, Err(Error::Unreachable { peer, .. }) if peer == nobody));
+}
+
+#[tokio::test(start_paused = true)]
+async fn dial_joins_two_networks_of_nodes() {
+    let world = World::new(11);
+    let mut nodes = world.nodes(4);
+    let (fifth, sixth) = (world.node(50, Config::builder()), world.node(51, Config::builder()));
+    sixth.discovery.dial(fifth.id()).await;
+    assert!(fifth.knows(&sixth));
+    converged(&nodes, 5 * SECOND).await;
+    fifth.discovery.dial(nodes[0].id()).await;
+    nodes.extend([fifth, sixth]);
+    converged(&nodes, SECOND).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn dial_returns_in_time_when_the_peer_does_not_answer_the_sync() {
+    let world = World::new(20);
+    let [a, b] = [1, 2].map(|seed| world.node(seed, Config::builder()));
+    b.transport.serve(StreamKind::Sync, |_, send, recv| async move {
+        let _streams = (send, recv);
+        std::future::pending().await
+    });
+    let begun = Instant::now();
+    a.discovery.dial(b.id()).await;
+    assert!(begun.elapsed() <= 5 * SECOND, "{:?}", begun.elapsed());
+    assert!(a.knows(&b), "the hello has told of it");
+}

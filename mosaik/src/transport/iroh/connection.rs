@@ -1,7 +1,6 @@
 //! iroh's connections and streams in the transport's own terms.
 
 use std::{
-    fmt,
     future::Future,
     net::IpAddr,
     pin::pin,
@@ -32,9 +31,10 @@ const LOOK_AGAIN: Duration = Duration::from_millis(1);
 #[error("the TLS session has no secrets to export")]
 pub(super) struct NoSecrets;
 
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
 pub(in crate::transport) struct IrohConnection {
     inner: endpoint::Connection,
+    #[debug(skip)]
     secrets: Secrets,
 }
 
@@ -60,13 +60,6 @@ impl Secrets {
             name: export(Binding::Name)?,
             group: export(Binding::Group)?,
         })
-    }
-}
-
-impl fmt::Debug for IrohConnection {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Without the secrets.
-        f.debug_tuple("Connection").field(&self.inner).finish()
     }
 }
 

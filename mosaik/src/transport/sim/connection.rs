@@ -1,7 +1,7 @@
 //! A simulated connection and its two ends.
 
 use std::{
-    sync::{Arc, MutexGuard, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
@@ -88,7 +88,11 @@ impl SimConnectionState {
             Some(since) => since.min(now),
             None => now + path.latency(),
         });
-        self.pipes(side).iter().filter_map(Weak::upgrade).for_each(|pipe| pipe.lose_after(limit));
+        self.pipes[side]
+            .lock()
+            .iter()
+            .filter_map(Weak::upgrade)
+            .for_each(|pipe| pipe.lose_after(limit));
         let queues = &self.queues[1 - side];
         drop(queues.bi.lose_after(limit));
         drop(queues.uni.lose_after(limit));
@@ -96,7 +100,7 @@ impl SimConnectionState {
 
     fn wake(&self, side: usize) {
         for side in [side, 1 - side] {
-            let pipes: Vec<_> = self.pipes(side).iter().filter_map(Weak::upgrade).collect();
+            let pipes: Vec<_> = self.pipes[side].lock().iter().filter_map(Weak::upgrade).collect();
             pipes.iter().for_each(|pipe| pipe.wake_all());
         }
         self.queues[side].bi.wake();
@@ -115,21 +119,17 @@ impl SimConnectionState {
 
     /// Delays data from `side` that was due at or after `since` until at least `again`.
     pub(super) fn delay(&self, side: usize, since: Instant, again: Instant) {
-        let pipes: Vec<_> = self.pipes(side).iter().filter_map(Weak::upgrade).collect();
+        let pipes: Vec<_> = self.pipes[side].lock().iter().filter_map(Weak::upgrade).collect();
         pipes.iter().for_each(|pipe| pipe.delay(since, again));
-        let pipes: Vec<_> = self.pipes(1 - side).iter().filter_map(Weak::upgrade).collect();
+        let pipes: Vec<_> = self.pipes[1 - side].lock().iter().filter_map(Weak::upgrade).collect();
         pipes.iter().for_each(|pipe| pipe.delay_stop(since, again));
         self.queues[1 - side].bi.delay(since, again);
         self.queues[1 - side].uni.delay(since, again);
     }
 
-    fn pipes(&self, side: usize) -> MutexGuard<'_, Vec<Weak<Pipe>>> {
-        self.pipes[side].lock()
-    }
-
     fn pipe(&self, sender: usize) -> Arc<Pipe> {
         let pipe = Arc::new(Pipe::default());
-        let mut pipes = self.pipes(sender);
+        let mut pipes = self.pipes[sender].lock();
         // Amortised: the list is swept each time it has doubled.
         if pipes.len().is_power_of_two() {
             pipes.retain(|pipe| pipe.strong_count() > 0);

@@ -51,7 +51,7 @@ impl SimNet {
 
     /// Sets the quality of all current and future links.
     pub(crate) fn set_links(&self, quality: &LinkQuality) {
-        self.lock().quality = quality.clone();
+        self.world.lock().quality = quality.clone();
         for (from, to) in self.known_paths() {
             self.set_link(from, to, quality);
         }
@@ -67,7 +67,7 @@ impl SimNet {
         if self.remove(&id, |_| true) {
             self.record(&id, &id, Event::Crashed);
         }
-        let connections = self.lock().connections();
+        let connections = self.world.lock().connections();
         for connection in connections {
             if let Some(side) = connection.side_of(id) {
                 connection.die(side);
@@ -77,7 +77,7 @@ impl SimNet {
     }
 
     fn known_paths(&self) -> BTreeSet<(PeerId, PeerId)> {
-        self.lock().paths.keys().copied().collect()
+        self.world.lock().paths.keys().copied().collect()
     }
 
     fn change(&self, from: PeerId, to: PeerId, set: impl FnOnce(&mut Path, Instant) -> PathChange) {
@@ -86,7 +86,7 @@ impl SimNet {
         if change == PathChange::None {
             return;
         }
-        let connections = self.lock().connections();
+        let connections = self.world.lock().connections();
         for connection in connections {
             let Some(side) = connection.side_of(to) else { continue };
             if connection.side_of(from) != Some(1 - side) {

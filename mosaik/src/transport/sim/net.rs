@@ -2,9 +2,8 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
-    fmt,
     ops::RangeInclusive,
-    sync::{Arc, MutexGuard, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
@@ -42,9 +41,10 @@ impl Default for SimConfig {
 }
 
 /// One simulated network, shared by the nodes on it.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("SimNet {{ config: {config:?}, .. }}")]
 pub(crate) struct SimNet {
-    world: Arc<Mutex<SimNetState>>,
+    pub(super) world: Arc<Mutex<SimNetState>>,
     digest: Arc<Mutex<EventDigest>>,
     config: Arc<SimConfig>,
     seed: u64,
@@ -114,19 +114,19 @@ impl SimNet {
     /// Creates the random source of a starting node. It is independent of other nodes and differs
     /// for each start.
     pub(crate) fn node_random(&self, id: PeerId) -> Random {
-        let start = count(&mut self.lock().starts, id);
+        let start = count(&mut self.world.lock().starts, id);
         Random::from_seed(self.seed_of(b"node", id, id).wrapping_add(start))
     }
 
     /// Derives the shared secret of a new connection.
     pub(super) fn binding(&self, near: PeerId, far: PeerId) -> [u8; 32] {
-        let dial = count(&mut self.lock().dials, (near, far));
+        let dial = count(&mut self.world.lock().dials, (near, far));
         Random::from_seed(self.seed_of(b"binding", near, far).wrapping_add(dial)).bytes()
     }
 
     /// A node's outgoing traffic over all of its runs.
     pub(crate) fn traffic(&self, node: &PeerId) -> Traffic {
-        self.lock().counters.get(node).map(|counters| counters.traffic()).unwrap_or_default()
+        self.world.lock().counters.get(node).map(|counters| counters.traffic()).unwrap_or_default()
     }
 
     /// A hash of everything that happened so far, and when.
@@ -149,7 +149,7 @@ impl SimNet {
 
     /// The path from one node to another, created on first use.
     pub(super) fn path(&self, from: PeerId, to: PeerId) -> Arc<Mutex<Path>> {
-        let mut world = self.lock();
+        let mut world = self.world.lock();
         if let Some(path) = world.paths.get(&(from, to)) {
             return path.clone();
         }
@@ -190,7 +190,7 @@ impl SimNet {
     ) -> (u64, mpsc::UnboundedReceiver<(LaneKind, SimConnection)>) {
         let (incoming, receiver) = mpsc::unbounded_channel();
         self.record(&id, &id, Event::Joined);
-        let mut world = self.lock();
+        let mut world = self.world.lock();
         world.joined += 1;
         let number = world.joined;
         world.nodes.insert(id, SimRegistration { number, incoming });
@@ -206,7 +206,7 @@ impl SimNet {
 
     /// Takes a node off the network.
     pub(super) fn remove(&self, id: &PeerId, is_meant: impl Fn(&SimRegistration) -> bool) -> bool {
-        let mut world = self.lock();
+        let mut world = self.world.lock();
         let is_there = world.nodes.get(id).is_some_and(is_meant);
         // Dropped without the lock: connections in it close.
         let node = is_there.then(|| world.nodes.remove(id));
@@ -217,7 +217,7 @@ impl SimNet {
 
     /// Hands the far end of a new connection to the dialled node; false if that node is absent.
     pub(super) fn deliver(&self, to: PeerId, lane: LaneKind, far: SimConnection) -> bool {
-        let mut world = self.lock();
+        let mut world = self.world.lock();
         let Some(incoming) = world.nodes.get(&to).map(|node| node.incoming.clone()) else {
             return false;
         };
@@ -228,10 +228,6 @@ impl SimNet {
         self.record(&far.remote_id(), &to, Event::Dialled);
         incoming.send((lane, far)).is_ok()
     }
-
-    pub(super) fn lock(&self) -> MutexGuard<'_, SimNetState> {
-        self.world.lock()
-    }
 }
 
 /// Increments a counter and returns its previous value.
@@ -239,10 +235,4 @@ fn count<K: Ord>(counts: &mut BTreeMap<K, u64>, key: K) -> u64 {
     let count = counts.entry(key).or_default();
     *count += 1;
     *count - 1
-}
-
-impl fmt::Debug for SimNet {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SimNet").field("config", &self.config).finish_non_exhaustive()
-    }
 }

@@ -4,7 +4,7 @@ use std::{
     collections::VecDeque,
     future::Future,
     pin::Pin,
-    sync::{Arc, MutexGuard},
+    sync::Arc,
     task::{Context, Poll, Waker},
 };
 
@@ -43,13 +43,9 @@ impl PipeState {
 }
 
 impl Pipe {
-    fn lock(&self) -> MutexGuard<'_, PipeState> {
-        self.0.lock()
-    }
-
     /// Wakes the reader and the writer after a change of state.
     pub(super) fn wake_all(&self) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         let wakers = [state.reader.take(), state.writer.take()];
         drop(state);
         wakers.into_iter().flatten().for_each(Waker::wake);
@@ -57,7 +53,7 @@ impl Pipe {
 
     /// Drops data due after `limit`.
     pub(super) fn lose_after(&self, limit: Instant) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         let kept = state.chunks.partition_point(|(at, _)| *at <= limit);
         state.chunks.truncate(kept);
         state.end.take_if(|(at, _)| *at > limit);
@@ -65,7 +61,7 @@ impl Pipe {
 
     /// Delays data due at or after `since` until at least `again`.
     pub(super) fn delay(&self, since: Instant, again: Instant) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         for (at, _) in state.chunks.iter_mut().filter(|(at, _)| *at >= since) {
             *at = again.max(*at);
         }
@@ -78,7 +74,7 @@ impl Pipe {
 
     /// As [`Pipe::delay`], for the reader's stop signal, which travels the other way.
     pub(super) fn delay_stop(&self, since: Instant, again: Instant) {
-        if let Some((at, _)) = self.lock().stopped.as_mut().filter(|(at, _)| *at >= since) {
+        if let Some((at, _)) = self.0.lock().stopped.as_mut().filter(|(at, _)| *at >= since) {
             *at = again.max(*at);
         }
         self.wake_all();
@@ -105,7 +101,7 @@ impl SimSendStream {
         if let Some(reason) = self.end.closed_now() {
             return Poll::Ready(Err(StreamError::Lost(reason)));
         }
-        let mut state = self.pipe.lock();
+        let mut state = self.pipe.0.lock();
         if let Some(reason) = self.timer.stopped(&mut state, &self.end, cx) {
             return Poll::Ready(Err(StreamError::Stopped(reason)));
         }
@@ -142,7 +138,7 @@ impl SimSendStream {
         if self.end.closed_now().is_some() {
             return;
         }
-        let mut state = self.pipe.lock();
+        let mut state = self.pipe.0.lock();
         let arrival = self.end.arrival();
         // A reset need not wait for the data that it discards.
         let arrival = if reason.is_none() { state.in_order(arrival) } else { arrival };
@@ -196,7 +192,7 @@ impl SimRecvStream {
             }
             let now = Instant::now();
             let is_here = |at: Instant| at <= now && !self.end.holds(at);
-            let mut state = self.pipe.lock();
+            let mut state = self.pipe.0.lock();
             if let Some((at, Some(reason))) = state.end
                 && is_here(at)
             {
@@ -234,7 +230,7 @@ impl SimRecvStream {
     pub(in crate::transport) fn stop(&mut self, reason: CloseReason) {
         if !std::mem::replace(&mut self.done, true) && self.end.closed_now().is_none() {
             let arrival = self.end.arrival();
-            let mut state = self.pipe.lock();
+            let mut state = self.pipe.0.lock();
             state.stopped.get_or_insert((arrival, reason));
             state.chunks.clear();
             drop(state);

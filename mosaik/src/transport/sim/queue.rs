@@ -1,6 +1,6 @@
 //! Streams that the other end has opened and nobody has accepted yet.
 
-use std::{collections::VecDeque, sync::MutexGuard};
+use std::collections::VecDeque;
 
 use tokio::{
     sync::Notify,
@@ -22,12 +22,8 @@ impl<T> Arrivals<T> {
         Self { items: Mutex::default(), changed: Notify::new() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, VecDeque<(Instant, T)>> {
-        self.items.lock()
-    }
-
     pub(super) fn push(&self, at: Instant, item: T) {
-        let mut items = self.lock();
+        let mut items = self.items.lock();
         // As in QUIC, a stream that arrives opens those that were opened before it.
         items.iter_mut().rev().take_while(|(before, _)| *before > at).for_each(|(before, _)| {
             *before = at;
@@ -42,7 +38,7 @@ impl<T> Arrivals<T> {
     pub(super) async fn next(&self, path: &Mutex<Path>) -> T {
         loop {
             let next = {
-                let mut items = self.lock();
+                let mut items = self.items.lock();
                 let path = path.lock();
                 let at = items.front().map(|(at, _)| *at);
                 match at {
@@ -67,7 +63,7 @@ impl<T> Arrivals<T> {
 
     /// Delays items due at or after `since` until at least `again`.
     pub(super) fn delay(&self, since: Instant, again: Instant) {
-        self.lock().iter_mut().filter(|(at, _)| *at >= since).for_each(|(at, _)| {
+        self.items.lock().iter_mut().filter(|(at, _)| *at >= since).for_each(|(at, _)| {
             *at = again.max(*at);
         });
         self.changed.notify_one();
@@ -80,12 +76,12 @@ impl<T> Arrivals<T> {
 
     /// Removes and returns the items due after `limit`.
     pub(super) fn lose_after(&self, limit: Instant) -> Vec<T> {
-        let mut items = self.lock();
+        let mut items = self.items.lock();
         let kept = items.partition_point(|(at, _)| *at <= limit);
         items.split_off(kept).into_iter().map(|(_, item)| item).collect()
     }
 
     pub(super) fn drain(&self) -> VecDeque<(Instant, T)> {
-        std::mem::take(&mut *self.lock())
+        std::mem::take(&mut *self.items.lock())
     }
 }

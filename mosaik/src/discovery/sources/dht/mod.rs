@@ -28,6 +28,7 @@ use super::{PeerConnector, PeerSource};
 use crate::{
     discovery::catalog::Catalog,
     system::{random::Random, tasks::panic_text},
+    util::backoff::Backoff,
 };
 
 /// Looks up a random key through these nodes, or the public ones. The error says why none answered.
@@ -109,11 +110,12 @@ impl<C: DhtClient> PeerSource for DhtSource<C> {
 #[derive(Debug)]
 struct LookPauses {
     answered: Duration,
-    unanswered: Duration,
+    unanswered: Backoff,
 }
 
 impl LookPauses {
-    const FIRST: Self = Self { answered: PAUSE_MIN, unanswered: SILENCE_MIN };
+    const FIRST: Self =
+        Self { answered: PAUSE_MIN, unanswered: Backoff::new(SILENCE_MIN, SILENCE_MAX) };
 
     /// Returns the delay after a successful lookup, given the number of known peers.
     fn after_answer(&mut self, peers: usize) -> Duration {
@@ -121,12 +123,6 @@ impl LookPauses {
         let longest = each.clamp(PAUSE_MAX, PAUSE_OF_MANY);
         let pause = self.answered.min(longest);
         *self = Self { answered: (pause * 3 / 2).min(longest), ..Self::FIRST };
-        pause
-    }
-
-    fn after_silence(&mut self) -> Duration {
-        let pause = self.unanswered;
-        self.unanswered = (pause * 2).min(SILENCE_MAX);
         pause
     }
 
@@ -178,7 +174,8 @@ impl<C: DhtClient> DhtSource<C> {
     /// Returns the delay until the next lookup, and closes the sockets unless it is short.
     async fn pause_after(&mut self, look: Result<(), DhtError>, reach: &PeerConnector) -> Duration {
         if let Err(error) = look {
-            let is_first = self.pauses.unanswered == SILENCE_MIN;
+            let pause = self.pauses.unanswered.pause();
+            let is_first = pause == SILENCE_MIN;
             // The client reports unusable nodes itself.
             if self.is_own && is_first && !matches!(error, DhtError::Unusable(_)) {
                 tracing::warn!(
@@ -190,7 +187,7 @@ impl<C: DhtClient> DhtSource<C> {
             }
             // The client may know no live node, or its thread may have ended.
             self.client.reset();
-            return self.pauses.after_silence();
+            return pause;
         }
         let pause = self.pauses.after_answer(company(reach));
         if pause > CLOSED_PAUSE

@@ -8,7 +8,7 @@ use std::{
     env, io,
     path::{Path, PathBuf},
     sync::{
-        Arc, MutexGuard,
+        Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
 };
@@ -62,7 +62,7 @@ impl LocalDirectory {
     pub(in crate::discovery) fn keep(&self, entry: &SignedPeerEntry) -> io::Result<()> {
         let _writing = self.writing.lock();
         let held = {
-            let places = self.places();
+            let places = self.places.lock();
             if places.has_left {
                 return Ok(());
             }
@@ -105,7 +105,7 @@ impl LocalDirectory {
 
     /// Stores a new registration. Returns false if this node has left meanwhile.
     fn take(&self, at: usize, place: &Arc<LocalRegistration>) -> bool {
-        let mut places = self.places();
+        let mut places = self.places.lock();
         if !places.has_left {
             places.held[at] = Some(place.clone());
         }
@@ -114,7 +114,7 @@ impl LocalDirectory {
 
     /// Returns the current registrations.
     pub(super) fn held(&self) -> Vec<Arc<LocalRegistration>> {
-        self.places().held.iter().flatten().cloned().collect()
+        self.places.lock().held.iter().flatten().cloned().collect()
     }
 
     /// The records of all living nodes but this one; those of dead ones are removed.
@@ -149,14 +149,10 @@ impl LocalDirectory {
 
     /// Removes this node's files and prevents further registrations.
     pub(in crate::discovery) fn leave(&self) {
-        self.places().has_left = true;
+        self.places.lock().has_left = true;
         let _writing = self.writing.lock();
-        let held = self.places().held.clone();
+        let held = self.places.lock().held.clone();
         held.iter().flatten().for_each(|place| place.leave());
-    }
-
-    fn places(&self) -> MutexGuard<'_, LocalRegistrations> {
-        self.places.lock()
     }
 }
 

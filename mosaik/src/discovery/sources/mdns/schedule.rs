@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::util::backoff::Backoff;
+
 /// The interval after the first query. It doubles with each query.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 /// The longest interval between two queries.
@@ -23,7 +25,7 @@ pub(super) struct DueMdnsPackets {
 #[derive(Debug)]
 pub(super) struct MdnsSchedule {
     question_at: Instant,
-    pause: Duration,
+    backoff: Backoff,
     answer_at: Option<Instant>,
     answered_at: Option<Instant>,
     announcements: u32,
@@ -34,7 +36,7 @@ impl MdnsSchedule {
     pub(super) fn new(now: Instant, delay: Duration) -> Self {
         Self {
             question_at: now + delay,
-            pause: FIRST_PAUSE,
+            backoff: Backoff::new(FIRST_PAUSE, LONGEST_PAUSE),
             answer_at: Some(now + delay),
             answered_at: None,
             announcements: ANNOUNCEMENTS,
@@ -69,8 +71,7 @@ impl MdnsSchedule {
             answer: self.answer_at.is_some_and(|at| at <= now),
         };
         if due.question {
-            self.question_at = now + self.pause;
-            self.pause = LONGEST_PAUSE.min(self.pause * 2);
+            self.question_at = now + self.backoff.pause();
         }
         if due.answer {
             self.announcements = self.announcements.saturating_sub(1);

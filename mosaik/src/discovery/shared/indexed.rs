@@ -1,0 +1,88 @@
+//! The data behind discovery's lock: the catalog, its indexes and the fetches that it needs.
+
+use std::collections::BTreeSet;
+
+use iroh::EndpointAddr;
+use tokio::sync::Notify;
+
+use crate::{
+    discovery::{
+        catalog::{CatalogChange, CatalogState, PeerDeltas, PeerIndex},
+        entry::PeerEntry,
+    },
+    id::{FunctionId, GroupId, PeerId, StreamId},
+};
+
+/// The records and tickets to fetch directly from their peers.
+#[derive(Debug, Default)]
+pub(in crate::discovery) struct PeerFetchRequests {
+    /// Peers that say that there is a newer version of their records.
+    pub(in crate::discovery) entries: BTreeSet<PeerId>,
+    /// Peers whose tickets are needed but missing.
+    pub(in crate::discovery) tickets: BTreeSet<PeerId>,
+}
+
+/// The catalog, with its peers indexed by the streams, functions and groups that they advertise.
+pub(super) struct IndexedCatalog {
+    pub(super) state: CatalogState,
+    pub(super) wanted: PeerFetchRequests,
+    streams: PeerIndex,
+    functions: PeerIndex,
+    groups: PeerIndex,
+}
+
+impl IndexedCatalog {
+    pub(super) fn new(state: CatalogState) -> Self {
+        Self {
+            state,
+            wanted: PeerFetchRequests::default(),
+            streams: PeerIndex::of_streams(),
+            functions: PeerIndex::of_functions(),
+            groups: PeerIndex::of_groups(),
+        }
+    }
+
+    /// Applies changes of the catalog to the indexes.
+    pub(super) fn index(&mut self, changes: &[CatalogChange]) {
+        for change in changes {
+            self.streams.apply(change);
+            self.functions.apply(change);
+            self.groups.apply(change);
+        }
+    }
+
+    pub(super) fn stream_peers(&mut self, stream: StreamId) -> PeerDeltas {
+        self.streams.subscribe(stream, &self.state.catalog())
+    }
+
+    pub(super) fn function_peers(&mut self, function: FunctionId) -> PeerDeltas {
+        self.functions.subscribe(function, &self.state.catalog())
+    }
+
+    pub(super) fn group_peers(&mut self, group: GroupId) -> PeerDeltas {
+        self.groups.subscribe(group, &self.state.catalog())
+    }
+
+    pub(super) fn followed_streams(&self) -> BTreeSet<StreamId> {
+        self.streams.followed()
+    }
+
+    pub(super) fn used_peers(&self) -> Vec<EndpointAddr> {
+        // Group members need no probes: their connections measure the round-trip time.
+        self.state.used_peers(&[&self.streams, &self.functions])
+    }
+
+    /// Schedules fetches of the tickets that connected peers name in new records. A hello delivers
+    /// all of a peer's tickets, so readers expect later ones as well.
+    pub(super) fn want_tickets_of_met(&mut self, changes: &[CatalogChange], wanted: &Notify) {
+        let lacking = changes.iter().filter(|change| {
+            let lacks_tickets = change.new.as_ref().is_some_and(PeerEntry::lacks_tickets);
+            lacks_tickets && self.state.is_met(&change.peer)
+        });
+        let before = self.wanted.tickets.len();
+        self.wanted.tickets.extend(lacking.map(|change| change.peer));
+        if self.wanted.tickets.len() > before {
+            wanted.notify_one();
+        }
+    }
+}
