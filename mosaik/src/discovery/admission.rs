@@ -86,7 +86,7 @@ impl HelloSections {
     }
 
     /// Processes a peer's proof that a newer run of this node exists.
-    pub(crate) fn hear_of_newer_run(&self, proof: &[u8]) {
+    pub(crate) fn on_newer_run(&self, proof: &[u8]) {
         if let Some(item) = newer_run(proof) {
             // The merge checks for a newer run, then refuses it like any update about this node.
             let _ = self.shared.take(item);
@@ -106,7 +106,7 @@ impl HelloSections {
     ) -> Result<(), CloseReason> {
         let offer: Offer = decode(their_offer)?;
         if !their_bodies.is_empty() {
-            self.take_in(peer, &offer, decode(their_bodies)?)?;
+            self.merge_bodies(peer, &offer, decode(their_bodies)?)?;
         }
         self.shared.admits(peer).map_err(|denial| match denial {
             Denial::Pending => CloseReason::TicketsPending,
@@ -114,7 +114,12 @@ impl HelloSections {
         })
     }
 
-    fn take_in(&self, peer: &PeerId, offer: &Offer, bodies: Bodies) -> Result<(), CloseReason> {
+    fn merge_bodies(
+        &self,
+        peer: &PeerId,
+        offer: &Offer,
+        bodies: Bodies,
+    ) -> Result<(), CloseReason> {
         let Bodies { entry: raw, tickets } = bodies;
         let Some(mut raw) = raw else {
             self.shared.attach_tickets(peer, tickets);

@@ -30,15 +30,15 @@ use crate::{
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The largest request, in bytes: enough for the ids of all tickets of a peer. A larger one is not
 /// read, and counts as a refusal.
-const QUESTION_LIMIT: usize = 40 * 1024;
+const REQUEST_LIMIT: usize = 40 * 1024;
 /// The largest response, in bytes: a record of the largest size with its attachments. A larger one
 /// is not read, and counts as a refusal.
-const ANSWER_LIMIT: usize = 320 * 1024;
+const RESPONSE_LIMIT: usize = 320 * 1024;
 /// The largest response to `Describe`, in bytes. A larger one is not read, and counts as a refusal.
 const DESCRIPTION_LIMIT: usize = 64 * 1024;
 /// The largest acknowledgement, in bytes; a later version may add fields. A larger one is not read,
 /// and counts as a refusal.
-const HEARD_LIMIT: usize = 1024;
+const ACK_LIMIT: usize = 1024;
 
 /// A request to a peer. Later versions append variants, and fields to variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -82,7 +82,7 @@ enum DiscoveryResponseKind {
 
 impl DiscoveryRequest {
     /// Returns the kind of response expected from a peer that knows this request.
-    fn answer_kind(&self) -> DiscoveryResponseKind {
+    fn response_kind(&self) -> DiscoveryResponseKind {
         match self {
             Self::Ping | Self::Skew { .. } | Self::TicketsChanged(_) => {
                 DiscoveryResponseKind::Heard
@@ -94,18 +94,18 @@ impl DiscoveryRequest {
     }
 
     /// Returns the size limit of the response, in bytes.
-    fn answer_limit(&self) -> usize {
-        match self.answer_kind() {
-            DiscoveryResponseKind::Unknown | DiscoveryResponseKind::Heard => HEARD_LIMIT,
+    fn response_limit(&self) -> usize {
+        match self.response_kind() {
+            DiscoveryResponseKind::Unknown | DiscoveryResponseKind::Heard => ACK_LIMIT,
             DiscoveryResponseKind::Description => DESCRIPTION_LIMIT,
-            DiscoveryResponseKind::Entry | DiscoveryResponseKind::Tickets => ANSWER_LIMIT,
+            DiscoveryResponseKind::Entry | DiscoveryResponseKind::Tickets => RESPONSE_LIMIT,
         }
     }
 }
 
 /// The reason why a request failed.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum AskError {
+pub(super) enum DiscoveryRequestError {
     #[error(transparent)]
     Open(#[from] OpenError),
     #[error(transparent)]
@@ -122,7 +122,7 @@ pub(super) enum AskError {
     TimedOut,
 }
 
-impl AskError {
+impl DiscoveryRequestError {
     /// Returns the refusal to count, if the peer is at fault.
     fn refusal(&self) -> Option<Refusal> {
         match self {
@@ -135,7 +135,7 @@ impl AskError {
     }
 }
 
-impl From<RequestError> for AskError {
+impl From<RequestError> for DiscoveryRequestError {
     fn from(error: RequestError) -> Self {
         match error {
             RequestError::Open(error) => Self::Open(error),
@@ -151,39 +151,39 @@ impl From<RequestError> for AskError {
 pub(super) async fn ask(
     shared: &DiscoveryState,
     link: &Link,
-    question: &DiscoveryRequest,
-) -> Result<(DiscoveryResponse, Duration), AskError> {
+    request: &DiscoveryRequest,
+) -> Result<(DiscoveryResponse, Duration), DiscoveryRequestError> {
     let exchange = async {
-        let request = schema::encode(question).map_err(|_| MessageError::Encoding)?;
-        let limits = ReceiveLimits { bytes: question.answer_limit(), time: TIMEOUT };
-        let (bytes, took) = link.request(StreamKind::Ask, request, limits).await?;
+        let encoded = schema::encode(request).map_err(|_| MessageError::Encoding)?;
+        let limits = ReceiveLimits { bytes: request.response_limit(), time: TIMEOUT };
+        let (bytes, took) = link.request(StreamKind::Ask, encoded, limits).await?;
         // Decode the payload only if the response is of the expected kind.
         let kind: DiscoveryResponseKind = decode_message(&bytes)?;
         if kind == DiscoveryResponseKind::Unknown {
-            return Err(AskError::Unknown);
+            return Err(DiscoveryRequestError::Unknown);
         }
-        if kind != question.answer_kind() {
-            return Err(AskError::Mismatch);
+        if kind != request.response_kind() {
+            return Err(DiscoveryRequestError::Mismatch);
         }
-        let answer: DiscoveryResponse = decode_message(&bytes)?;
-        match (question, &answer) {
+        let response: DiscoveryResponse = decode_message(&bytes)?;
+        match (request, &response) {
             (DiscoveryRequest::Fetch(peer), DiscoveryResponse::Entry(Some(entry)))
                 if entry.peer() != Some(*peer.as_bytes()) =>
             {
-                Err(AskError::Mismatch)
+                Err(DiscoveryRequestError::Mismatch)
             }
-            _ => Ok((answer, took)),
+            _ => Ok((response, took)),
         }
     };
     let outcome = exchange.await;
-    if let Some(refusal) = outcome.as_ref().err().and_then(AskError::refusal) {
+    if let Some(refusal) = outcome.as_ref().err().and_then(DiscoveryRequestError::refusal) {
         shared.refusals().count(refusal);
     }
     outcome
 }
 
 /// Serves one request of a peer. Unreadable and unknown requests count as refusals.
-pub(super) async fn answer(
+pub(super) async fn serve(
     shared: &DiscoveryState,
     link: &Link,
     send: SendStream,
@@ -192,19 +192,19 @@ pub(super) async fn answer(
     let count = |refusal: Option<Refusal>| {
         refusal.into_iter().for_each(|refusal| shared.refusals().count(refusal));
     };
-    let limits = ReceiveLimits { bytes: QUESTION_LIMIT, time: TIMEOUT };
+    let limits = ReceiveLimits { bytes: REQUEST_LIMIT, time: TIMEOUT };
     let exchange = async {
         let mut exchange = Exchange::new(StreamKind::Ask, link.clone(), (send, recv));
-        let Some(question) = exchange.receive_within(limits).await? else { return Ok(()) };
-        let answer = match decode_message(&question) {
-            Ok(question) => shared.answer(&link.peer(), question),
+        let Some(request) = exchange.receive_within(limits).await? else { return Ok(()) };
+        let response = match decode_message(&request) {
+            Ok(request) => shared.handle_request(&link.peer(), request),
             Err(error) => {
                 count(Refusal::of_message(&error));
                 DiscoveryResponse::Unknown
             }
         };
-        let answer = schema::encode(&answer).map_err(|_| CloseReason::ProtocolViolation);
-        exchange.respond(answer, Instant::now() + TIMEOUT).await
+        let response = schema::encode(&response).map_err(|_| CloseReason::ProtocolViolation);
+        exchange.respond(response, Instant::now() + TIMEOUT).await
     };
     let outcome: Result<(), RequestError> = exchange.await;
     if let Err(error) = outcome {
@@ -219,8 +219,8 @@ pub(super) async fn answer(
 
 impl DiscoveryState {
     /// Handles a request and returns the response.
-    fn answer(&self, from: &PeerId, question: DiscoveryRequest) -> DiscoveryResponse {
-        match question {
+    fn handle_request(&self, from: &PeerId, request: DiscoveryRequest) -> DiscoveryResponse {
+        match request {
             DiscoveryRequest::Ping => DiscoveryResponse::Heard,
             DiscoveryRequest::Describe(id) => {
                 DiscoveryResponse::Description(self.descriptions.get(&id))
@@ -247,8 +247,8 @@ impl DiscoveryState {
     }
 
     /// Merges a fetched record. Returns true if it was accepted.
-    pub(super) fn take_fetched(&self, answer: DiscoveryResponse) -> bool {
-        match answer {
+    pub(super) fn take_fetched(&self, response: DiscoveryResponse) -> bool {
+        match response {
             DiscoveryResponse::Entry(Some(entry)) => self.take(SyncItem::Entry(entry)).is_ok(),
             _ => false,
         }
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn questions_of_a_later_version_are_understood_as_far_as_they_are_known() {
+    fn requests_of_a_later_version_decode_their_known_prefix() {
         let decode = |later: &Later| {
             schema::decode_prefix::<DiscoveryRequest>(&schema::encode(later).unwrap())
         };
@@ -290,9 +290,9 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_known_by_its_first_byte() {
-        let kind = |answer: DiscoveryResponse| {
-            schema::decode_prefix::<DiscoveryResponseKind>(&schema::encode(&answer).unwrap())
+    fn response_kind_is_its_first_byte() {
+        let kind = |response: DiscoveryResponse| {
+            schema::decode_prefix::<DiscoveryResponseKind>(&schema::encode(&response).unwrap())
                 .unwrap()
         };
         assert_eq!(kind(DiscoveryResponse::Unknown), DiscoveryResponseKind::Unknown);

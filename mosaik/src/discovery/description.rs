@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn a_description_comes_out_as_it_went_in() {
+    fn description_round_trips() {
         let schema = schema_of::<(u8, String)>();
         let description = Description::new("pairs").with_schema(Some(schema));
         assert!(description.schema().is_some());

@@ -127,10 +127,10 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         .iter()
         .map(encoded)
         .collect();
-    let mut questions = Decoder::new("discovery/question", |bytes| {
+    let mut requests = Decoder::new("discovery/question", |bytes| {
         schema::decode_prefix::<DiscoveryRequest>(bytes).is_ok()
     });
-    questions.samples = [
+    requests.samples = [
         DiscoveryRequest::Ping,
         DiscoveryRequest::Describe(network()),
         DiscoveryRequest::Fetch(key(1).public()),
@@ -142,13 +142,13 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     .map(encoded)
     .collect();
     let described = Description::new("a stream").with_schema(Some(schema_of::<(u8, String)>()));
-    let mut answers = Decoder::new("discovery/answer", |bytes| {
-        schema::decode_prefix::<DiscoveryResponse>(bytes).is_ok_and(|answer| match answer {
+    let mut responses = Decoder::new("discovery/answer", |bytes| {
+        schema::decode_prefix::<DiscoveryResponse>(bytes).is_ok_and(|response| match response {
             DiscoveryResponse::Entry(Some(raw)) => verifies(raw),
             _ => true,
         })
     });
-    answers.samples = [
+    responses.samples = [
         DiscoveryResponse::Heard,
         DiscoveryResponse::Description(Some(described)),
         DiscoveryResponse::Description(None),
@@ -191,8 +191,8 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         offers,
         pages,
         items,
-        questions,
-        answers,
+        requests,
+        responses,
         gossip,
         tickets,
         bootstrap,

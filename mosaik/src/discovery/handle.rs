@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     Catalog, ClockSkew, Config, Description, Error, Event, HelloSections, Label, PeerDeltas,
     PeerEntry, PeerInfo, Refusals, SignedPeerEntry, TicketRefusals,
-    ask::{AskError, DiscoveryRequest, DiscoveryResponse, ask},
+    ask::{DiscoveryRequest, DiscoveryRequestError, DiscoveryResponse, ask},
     meter::DiscoveryMeter,
     reach::PeerConnector,
     rtt::Probes,
@@ -268,8 +268,8 @@ impl Discovery {
         match ask(self.shared(), &link, &DiscoveryRequest::Describe(id)).await {
             Ok((DiscoveryResponse::Description(description), _)) => Ok(description),
             // The peer's release does not know this request.
-            Ok(_) | Err(AskError::Unknown) => Ok(None),
-            Err(AskError::TimedOut) => Err(Error::Timeout(to)),
+            Ok(_) | Err(DiscoveryRequestError::Unknown) => Ok(None),
+            Err(DiscoveryRequestError::TimedOut) => Err(Error::Timeout(to)),
             Err(source) => Err(Error::Interrupted { peer: to, source: source.into() }),
         }
     }
@@ -316,7 +316,7 @@ impl Discovery {
     /// Returns the round-trip time last reported to watchers. Predicates use it because they run
     /// again only when it changes, not when the live value does.
     pub(crate) fn told_rtt(&self, peer: &PeerId) -> Option<Duration> {
-        self.shared().read(|state| state.told_rtt(peer))
+        self.shared().read(|state| state.reported_rtt(peer))
     }
 
     /// Returns true if the round-trip time to a peer is known to exceed `max_rtt`.
@@ -414,8 +414,8 @@ impl Discovery {
         let Some(directory) = self.reach.book.local.clone() else { return BTreeMap::new() };
         let shared = self.shared().clone();
         let died = move |peer| Some((peer, directory.died(&peer, &shared)?));
-        let look = move || peers.into_iter().filter_map(died).collect();
-        self.tasks.blocking("discovery.local.died", look).await.unwrap_or_default()
+        let check = move || peers.into_iter().filter_map(died).collect();
+        self.tasks.blocking("discovery.local.died", check).await.unwrap_or_default()
     }
 
     /// Schedules a fetch of a peer's missing tickets: at once, then with a backoff of up to 30 s
@@ -462,9 +462,9 @@ impl Discovery {
             let leave = move || directory.leave();
             self.tasks.blocking("discovery.local.leave", leave).await;
         }
-        let (heard, departed) = oneshot::channel();
+        let (done, departed) = oneshot::channel();
         let goodbye = async {
-            if self.reach.commands.send(Command::Depart(heard)).await.is_ok() {
+            if self.reach.commands.send(Command::Depart(done)).await.is_ok() {
                 let _ = departed.await;
             }
         };

@@ -36,7 +36,7 @@ impl Incarnation {
     }
 
     /// Resolves a conflict between this run, started at `ours`, and one started at `theirs`.
-    pub(super) fn meet(&mut self, ours: u64, theirs: u64, now: Instant) -> RunConflictAction {
+    pub(super) fn resolve(&mut self, ours: u64, theirs: u64, now: Instant) -> RunConflictAction {
         if theirs < ours {
             return RunConflictAction::Nothing;
         }
@@ -58,28 +58,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_young_node_takes_its_past_life_s_start_and_one_more_once() {
+    fn young_node_redates_its_run_once() {
         let born = Instant::now();
         let mut run = Incarnation::new(born);
-        assert_eq!(run.meet(10, 9, born), RunConflictAction::Nothing);
-        assert_eq!(run.meet(10, 20, born + YOUNG / 2), RunConflictAction::Renew(21));
+        assert_eq!(run.resolve(10, 9, born), RunConflictAction::Nothing);
+        assert_eq!(run.resolve(10, 20, born + YOUNG / 2), RunConflictAction::Renew(21));
         // The same record by another way.
-        assert_eq!(run.meet(21, 20, born + YOUNG / 2), RunConflictAction::Nothing);
-        assert_eq!(run.meet(21, 22, born + YOUNG / 2), RunConflictAction::Stop);
+        assert_eq!(run.resolve(21, 20, born + YOUNG / 2), RunConflictAction::Nothing);
+        assert_eq!(run.resolve(21, 22, born + YOUNG / 2), RunConflictAction::Stop);
     }
 
     #[test]
     fn an_older_node_stops_at_once() {
         let born = Instant::now();
-        assert_eq!(Incarnation::new(born).meet(10, 11, born + YOUNG), RunConflictAction::Stop);
-        assert_eq!(Incarnation::new(born).meet(10, u64::MAX, born), RunConflictAction::Stop);
+        assert_eq!(Incarnation::new(born).resolve(10, 11, born + YOUNG), RunConflictAction::Stop);
+        assert_eq!(Incarnation::new(born).resolve(10, u64::MAX, born), RunConflictAction::Stop);
     }
 
     proptest! {
         /// In any order of events, at most one of two twins is stopped by the other's final record,
         /// and both settle after a few steps.
         #[test]
-        fn two_never_fight(
+        fn twins_converge_with_one_stopped(
             starts in (0_u64..1000, 0_u64..1000),
             ages in (0_u64..120, 0_u64..120),
             order in prop::collection::vec(any::<bool>(), 1..20),
@@ -96,7 +96,7 @@ mod tests {
                 if stopped.is_some() {
                     break;
                 }
-                match runs[me].meet(starts[me], starts[other], now) {
+                match runs[me].resolve(starts[me], starts[other], now) {
                     RunConflictAction::Nothing => {}
                     RunConflictAction::Renew(start) => {
                         starts[me] = start;

@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_peer_can_have_is_refused_with_the_reason() {
+    fn impossible_values_are_refused_with_a_reason() {
         assert_eq!(refused("zone"), "the label \"zone\" is refused: it is written as `name=value`");
         assert!(refused("=eu").ends_with("its name is empty"));
         assert!(refused("zone=e\nu").ends_with("it contains a control character"));

@@ -30,7 +30,7 @@ impl DiscoveryCounters {
     }
 
     /// Counts an emitted event.
-    pub(super) fn told(&self, event: &Event) {
+    pub(super) fn count_event(&self, event: &Event) {
         let counter = match event {
             Event::PeerDiscovered(_) => &self.discovered,
             Event::PeerUpdated(_) => &self.updated,

@@ -19,7 +19,7 @@ const PAUSE_LONGEST: Duration = Duration::from_secs(10 * 60);
 /// The most purged peers dialled at once. The others wait.
 const MAX_DIALS: usize = 8;
 /// The delay for dials beyond [`MAX_DIALS`].
-const NO_ROOM: Duration = Duration::from_secs(1);
+const DIAL_DELAY: Duration = Duration::from_secs(1);
 
 /// The peers that were purged, and when each is to be tried.
 #[derive(Debug, Default)]
@@ -49,7 +49,7 @@ impl PurgedPeers {
     }
 
     /// Resets every backoff, for when this node was the cause of the silence.
-    pub(super) fn hurry(&mut self, now: Instant) {
+    pub(super) fn reset_backoffs(&mut self, now: Instant) {
         for lost in self.peers.values_mut() {
             lost.backoff.reset();
             lost.next = now + lost.backoff.pause();
@@ -75,7 +75,7 @@ impl PurgedPeers {
         let mut due = Vec::new();
         for lost in self.peers.values_mut().filter(|lost| lost.next <= now) {
             if due.len() == MAX_DIALS {
-                lost.next = now + jitter(NO_ROOM);
+                lost.next = now + jitter(DIAL_DELAY);
                 continue;
             }
             lost.next = now + jitter(lost.backoff.pause());
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_back_is_forgotten() {
+    fn returned_peer_is_forgotten() {
         let mut purged = PurgedPeers::default();
         let now = Instant::now();
         purged.add(address(1), now);
@@ -140,6 +140,6 @@ mod tests {
         let late = now + 2 * PAUSE_FIRST;
         assert_eq!(due(&mut purged, late), MAX_DIALS);
         assert_eq!(due(&mut purged, late), 0);
-        assert_eq!(due(&mut purged, late + NO_ROOM), MAX_DIALS);
+        assert_eq!(due(&mut purged, late + DIAL_DELAY), MAX_DIALS);
     }
 }

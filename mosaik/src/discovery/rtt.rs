@@ -25,21 +25,21 @@ const CHANGE: f64 = 0.1;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Estimate {
     smoothed: Duration,
-    told: Duration,
+    reported: Duration,
 }
 
 impl Estimate {
     pub(super) fn of(sample: Duration) -> Self {
-        Self { smoothed: sample, told: sample }
+        Self { smoothed: sample, reported: sample }
     }
 
     /// Adds a sample. Returns true if the estimate changed noticeably since it was last reported.
     pub(super) fn take(&mut self, sample: Duration) -> bool {
         self.smoothed = self.smoothed * 7 / 8 + sample / 8;
-        let change = self.smoothed.abs_diff(self.told).as_secs_f64();
-        let is_noticeable = change > self.told.as_secs_f64() * CHANGE;
+        let change = self.smoothed.abs_diff(self.reported).as_secs_f64();
+        let is_noticeable = change > self.reported.as_secs_f64() * CHANGE;
         if is_noticeable {
-            self.told = self.smoothed;
+            self.reported = self.smoothed;
         }
         is_noticeable
     }
@@ -48,8 +48,8 @@ impl Estimate {
         self.smoothed
     }
 
-    pub(super) fn told(&self) -> Duration {
-        self.told
+    pub(super) fn reported(&self) -> Duration {
+        self.reported
     }
 }
 
@@ -67,7 +67,7 @@ impl Probes {
             let _ = self.0.subscribe().wait_for(|probed| !probed.contains(&peer)).await;
             return;
         }
-        let _place = RttProbeGuard { probes: self, peer };
+        let _guard = RttProbeGuard { probes: self, peer };
         if let Some(sample) = measure(reach, to).await {
             reach.shared().sample_rtt(&peer, sample);
         }
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_noticeable_change_is_told_again() {
+    fn only_a_noticeable_change_is_reported() {
         let mut estimate = Estimate::of(100 * MS);
         assert!(!estimate.take(150 * MS));
         assert!(estimate.take(150 * MS), "now it is 11 % more");

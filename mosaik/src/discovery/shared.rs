@@ -63,8 +63,8 @@ pub(super) struct GossipOutcome {
 /// Selects whether a change emits events.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum EventMode {
-    Told,
-    Untold,
+    Emit,
+    Silent,
 }
 
 /// The catalog, key and channels that all of a node's discovery tasks share.
@@ -195,7 +195,7 @@ impl DiscoveryState {
 
     /// Changes the catalog state and publishes the effects in order.
     pub(super) fn change<T>(&self, change: impl FnOnce(&mut CatalogState, &mut Effects) -> T) -> T {
-        self.change_and(EventMode::Told, change)
+        self.change_and(EventMode::Emit, change)
     }
 
     fn change_and<T>(
@@ -212,9 +212,9 @@ impl DiscoveryState {
                 self.catalog.set(guard.state.catalog());
                 guard.want_tickets_of_met(&effects.changes, &self.wanted);
             }
-            if events == EventMode::Told {
+            if events == EventMode::Emit {
                 for event in &effects.events {
-                    self.counts.told(event);
+                    self.counts.count_event(event);
                     self.events.send(event.clone());
                 }
             }
@@ -231,7 +231,7 @@ impl DiscoveryState {
         if let Some(start) = effects.newer_self {
             (self.on_notice)(Notice::NewStart(self.me(), start));
         }
-        effects.judge.iter().for_each(|peer| self.judge(peer, events));
+        effects.to_validate.iter().for_each(|peer| self.validate(peer, events));
         result
     }
 
@@ -242,7 +242,10 @@ impl DiscoveryState {
 
     /// As [`DiscoveryState::merge`], for a record that the peer sent itself.
     pub(super) fn meet(&self, entry: SignedPeerEntry) -> Result<CatalogMergeOutcome, Refusal> {
-        self.merge_with(RetentionHints { is_met: true, is_let_in: false }, PeerUpdate::Entry(entry))
+        self.merge_with(
+            RetentionHints { is_met: true, is_admitted: false },
+            PeerUpdate::Entry(entry),
+        )
     }
 
     fn merge_with(
@@ -262,9 +265,9 @@ impl DiscoveryState {
         let mut merged = merge(claim, input);
         if merged == Err(Refusal::Full)
             && let Some(entry) = entry
-            && self.would_let_in(&entry)
+            && self.would_admit(&entry)
         {
-            merged = merge(RetentionHints { is_let_in: true, ..claim }, PeerUpdate::Entry(entry));
+            merged = merge(RetentionHints { is_admitted: true, ..claim }, PeerUpdate::Entry(entry));
         }
         if merged == Err(Refusal::Future) {
             self.notice_skew(ClockSkew { peer, ours: date(now), theirs: date(dated) });
@@ -355,7 +358,7 @@ impl DiscoveryState {
         let version = entry.update_version();
         let peer = *entry.id();
         let known = |state: &CatalogState| state.record(&peer).map(|entry| entry.update_version());
-        let (before, merged) = self.change_and(EventMode::Untold, |state, effects| {
+        let (before, merged) = self.change_and(EventMode::Silent, |state, effects| {
             (known(state), state.merge(PeerUpdate::Entry(entry), now, effects))
         });
         self.counted(merged).is_ok() && before != Some(version)
@@ -373,16 +376,16 @@ impl DiscoveryState {
 
     /// As [`DiscoveryState::take`], for a gossiped update that will be forwarded. It is refused if
     /// its peer is over the rate limit or if it carries unsigned data.
-    pub(super) fn hear(&self, item: SyncItem) -> Result<GossipOutcome, Refusal> {
+    pub(super) fn merge_gossip(&self, item: SyncItem) -> Result<GossipOutcome, Refusal> {
         let peer = self.counted(self.inspect_news(&item))?;
         let merged = self.take(item)?;
-        Ok(GossipOutcome { peer, merged, news: self.tell(&peer) })
+        Ok(GossipOutcome { peer, merged, news: self.take_news(&peer) })
     }
 
     /// Returns the update about a peer not yet gossiped, and marks it as gossiped.
-    pub(super) fn tell(&self, peer: &PeerId) -> Option<News> {
+    pub(super) fn take_news(&self, peer: &PeerId) -> Option<News> {
         let now = self.now();
-        self.state.lock().state.tell(peer, now)
+        self.state.lock().state.take_news(peer, now)
     }
 
     /// Runs the checks that precede verification, and returns the peer that an update is about.
@@ -396,8 +399,8 @@ impl DiscoveryState {
         // Prefer the catalog's copy of the id, because validating a key is slow.
         let peer = known.or_else(|| PeerId::from_bytes(&peer).ok()).ok_or(Refusal::Malformed)?;
         let now = self.now();
-        let may_tell = self.read(|state| state.may_tell(&peer, now));
-        if may_tell { Ok(peer) } else { Err(Refusal::Flooded) }
+        let may_gossip = self.read(|state| state.may_gossip(&peer, now));
+        if may_gossip { Ok(peer) } else { Err(Refusal::Flooded) }
     }
 
     /// Verifies a heartbeat; one that is known already costs no signature check.

@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// The interval at which persistent skew is reported again.
-const TELL_AGAIN: Duration = Duration::from_secs(60 * 60);
+const REPORT_INTERVAL: Duration = Duration::from_secs(60 * 60);
 /// The most peers with skew that are tracked. Further ones are not reported.
 const MAX_PEERS: usize = 1024;
 
@@ -53,20 +53,21 @@ impl fmt::Display for ClockSkew {
 /// The peers whose skew was reported recently.
 #[derive(Debug, Default)]
 struct Skews {
-    told: HashMap<PeerId, Instant>,
+    reported: HashMap<PeerId, Instant>,
 }
 
 impl Skews {
-    /// Returns true if skew should be reported: once for each peer in [`TELL_AGAIN`].
+    /// Returns true if skew should be reported: once for each peer in [`REPORT_INTERVAL`].
     fn is_news(&mut self, peer: &PeerId, now: Instant) -> bool {
-        if self.told.get(peer).is_some_and(|at| *at + TELL_AGAIN > now) {
+        if self.reported.get(peer).is_some_and(|at| *at + REPORT_INTERVAL > now) {
             return false;
         }
-        if self.told.len() >= MAX_PEERS {
-            self.told.retain(|_, at| *at + TELL_AGAIN > now);
+        if self.reported.len() >= MAX_PEERS {
+            self.reported.retain(|_, at| *at + REPORT_INTERVAL > now);
         }
         // With that many in an hour, one more line of log helps nobody.
-        self.told.len() < MAX_PEERS && self.told.insert(*peer, now).is_none_or(|at| at < now)
+        self.reported.len() < MAX_PEERS
+            && self.reported.insert(*peer, now).is_none_or(|at| at < now)
     }
 }
 
@@ -107,17 +108,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_peer_is_told_of_once_in_a_while() {
+    fn skew_reports_are_rate_limited_for_each_peer() {
         let id = |seed| SecretKey::from_bytes(&[seed; 32]).public();
         let (mut skews, now) = (Skews::default(), Instant::now());
         assert!(skews.is_news(&id(1), now));
-        assert!(!skews.is_news(&id(1), now + TELL_AGAIN / 2));
+        assert!(!skews.is_news(&id(1), now + REPORT_INTERVAL / 2));
         assert!(skews.is_news(&id(2), now));
-        assert!(skews.is_news(&id(1), now + TELL_AGAIN));
+        assert!(skews.is_news(&id(1), now + REPORT_INTERVAL));
     }
 
     #[test]
-    fn the_text_says_who_is_ahead_and_by_how_much() {
+    fn display_names_the_clock_ahead_and_the_offset() {
         let peer = SecretKey::from_bytes(&[1; 32]).public();
         let ours: DateTime<Utc> = "2026-01-01T00:00:00Z".parse().unwrap();
         let theirs = ours + Duration::from_secs(90);

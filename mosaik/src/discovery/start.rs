@@ -88,7 +88,7 @@ impl Discovery {
     }
 
     /// Begins to look for peers; to be called once the transport admits them.
-    pub(crate) fn look_for_peers(&self, random: &Random) {
+    pub(crate) fn start_sources(&self, random: &Random) {
         run_sources(&self.reach, &self.config, random, &self.tasks);
     }
 }
@@ -124,18 +124,18 @@ fn serve(reach: &PeerConnector, gossip: Gossip) {
     }));
     reach.transport.serve(StreamKind::Gossip, move |link, send, recv| {
         let gossip = gossip.clone();
-        async move { gossip.answer(link, send, recv).await }
+        async move { gossip.serve(link, send, recv).await }
     });
     let (shared, commands) = (reach.shared().clone(), reach.commands.clone());
-    let turns = Arc::new(CatalogSyncLimiter::new());
+    let limiter = Arc::new(CatalogSyncLimiter::new());
     reach.transport.serve(StreamKind::Sync, move |link, send, recv| {
-        let (shared, commands, turns) = (shared.clone(), commands.clone(), turns.clone());
-        async move { worker::answer_sync(&shared, &turns, &commands, link, send, recv).await }
+        let (shared, commands, limiter) = (shared.clone(), commands.clone(), limiter.clone());
+        async move { worker::serve_sync(&shared, &limiter, &commands, link, send, recv).await }
     });
     let shared = reach.shared().clone();
     reach.transport.serve(StreamKind::Ask, move |link, send, recv| {
         let shared = shared.clone();
-        async move { ask::answer(&shared, &link, send, recv).await }
+        async move { ask::serve(&shared, &link, send, recv).await }
     });
 }
 

@@ -123,12 +123,12 @@ pub(super) async fn initiate(
 /// Answers a sync that a peer began.
 pub(super) async fn accept(
     shared: &DiscoveryState,
-    turns: &CatalogSyncLimiter,
+    limiter: &CatalogSyncLimiter,
     link: &Link,
     send: SendStream,
     recv: RecvStream,
 ) -> Result<LearnedPeers, SyncError> {
-    let mut exchange = CatalogSync::new(shared, link.peer(), send, recv, MAX_STALL, Some(turns));
+    let mut exchange = CatalogSync::new(shared, link.peer(), send, recv, MAX_STALL, Some(limiter));
     let outcome = timeout(MAX_TIME, exchange.accept()).await.unwrap_or(Err(SyncError::TimedOut));
     count(shared, &outcome);
     if outcome.is_err() {
@@ -151,7 +151,7 @@ struct CatalogSync<'a> {
     /// The timeout for each step of the peer.
     patience: Duration,
     /// Throttles merging across incoming syncs. `None` if this node is the initiator.
-    turns: Option<&'a CatalogSyncLimiter>,
+    limiter: Option<&'a CatalogSyncLimiter>,
     learned: LearnedPeers,
 }
 
@@ -190,7 +190,7 @@ impl<'a> CatalogSync<'a> {
         send: SendStream,
         recv: RecvStream,
         patience: Duration,
-        turns: Option<&'a CatalogSyncLimiter>,
+        limiter: Option<&'a CatalogSyncLimiter>,
     ) -> Self {
         Self {
             shared,
@@ -198,7 +198,7 @@ impl<'a> CatalogSync<'a> {
             writer: MessageWriter::new(send),
             reader: MessageReader::new(recv, MAX_MESSAGE_BYTES),
             patience,
-            turns,
+            limiter,
             learned: Vec::new(),
         }
     }
@@ -209,9 +209,9 @@ impl<'a> CatalogSync<'a> {
         self.shared.local();
         let summary = if by_parts && self.shared.catalog().signed_peers_count() > MAX_SMALL {
             let digests = self.shared.read(|state| state.digests());
-            self.say(&Page::Digests(digests.to_bytes())).await?;
-            self.end_turn().await?;
-            let parts = self.hear().await?.differing.ok_or(SyncError::OutOfTurn)?;
+            self.send_page(&Page::Digests(digests.to_bytes())).await?;
+            self.end_round().await?;
+            let parts = self.receive().await?.differing.ok_or(SyncError::OutOfTurn)?;
             let now = self.shared.now();
             let summary = self.shared.read(|state| state.summary_of_parts(parts, now));
             if parts.is_empty() && summary.is_empty() {
@@ -224,29 +224,29 @@ impl<'a> CatalogSync<'a> {
         };
         let offered = summary.len();
         for page in summary.chunks(PAGE_ITEMS) {
-            self.say(&Page::Summary(page.to_vec())).await?;
+            self.send_page(&Page::Summary(page.to_vec())).await?;
         }
         drop(summary);
-        self.end_turn().await?;
-        let turn = self.hear().await?;
-        let wants = Want::once_each(turn.wants, offered).ok_or(SyncError::TooMuch)?;
+        self.end_round().await?;
+        let round = self.receive().await?;
+        let wants = Want::once_each(round.wants, offered).ok_or(SyncError::TooMuch)?;
         self.send_wanted(&wants).await?;
-        self.end_turn().await?;
-        self.hear().await?;
+        self.end_round().await?;
+        self.receive().await?;
         self.writer.finish();
         Ok(())
     }
 
     async fn accept(&mut self) -> Result<(), SyncError> {
-        let mut turn = self.hear().await?;
+        let mut round = self.receive().await?;
         self.shared.local();
         let mut parts = CatalogParts::ALL;
-        if let Some(digests) = &turn.digests {
+        if let Some(digests) = &round.digests {
             parts = self.shared.read(|state| state.digests()).differing(digests);
-            self.say(&Page::Differing(parts)).await?;
-            self.end_turn().await?;
-            match self.hear_more().await? {
-                Some(more) => turn = more,
+            self.send_page(&Page::Differing(parts)).await?;
+            self.end_round().await?;
+            match self.try_receive().await? {
+                Some(more) => round = more,
                 None if parts.is_empty() => {
                     self.writer.finish();
                     return Ok(());
@@ -255,18 +255,19 @@ impl<'a> CatalogSync<'a> {
             }
         }
         let peer = self.peer;
-        let (lacking, wants) = self.shared.read(|state| state.compare(&peer, &turn.summary, parts));
+        let (lacking, wants) =
+            self.shared.read(|state| state.compare(&peer, &round.summary, parts));
         // Free the summary now, since sending the response may take long.
-        drop(turn);
+        drop(round);
         self.send_wanted(&lacking).await?;
         drop(lacking);
         for page in wants.chunks(PAGE_ITEMS) {
-            self.say(&Page::Wants(page.to_vec())).await?;
+            self.send_page(&Page::Wants(page.to_vec())).await?;
         }
         drop(wants);
-        self.end_turn().await?;
-        self.hear().await?;
-        self.end_turn().await?;
+        self.end_round().await?;
+        self.receive().await?;
+        self.end_round().await?;
         self.writer.finish();
         Ok(())
     }
@@ -279,22 +280,22 @@ impl<'a> CatalogSync<'a> {
             let Some(item) = self.shared.read(|state| state.item(want)) else { continue };
             let item = schema::encode(&item).map_err(|_| MessageError::Encoding)?;
             if weight > 0 && weight + item.len() > PAGE_BYTES {
-                self.say(&Page::Items(std::mem::take(&mut page))).await?;
+                self.send_page(&Page::Items(std::mem::take(&mut page))).await?;
                 weight = 0;
             }
             weight += item.len();
             page.push(item);
         }
-        if page.is_empty() { Ok(()) } else { self.say(&Page::Items(page)).await }
+        if page.is_empty() { Ok(()) } else { self.send_page(&Page::Items(page)).await }
     }
 
-    async fn end_turn(&mut self) -> Result<(), SyncError> {
-        self.say(&Page::End).await
+    async fn end_round(&mut self) -> Result<(), SyncError> {
+        self.send_page(&Page::End).await
     }
 
-    async fn say(&mut self, page: &Page) -> Result<(), SyncError> {
-        let said = timeout(self.patience, self.writer.send(page)).await;
-        Ok(said.map_err(|_| SyncError::TimedOut)??)
+    async fn send_page(&mut self, page: &Page) -> Result<(), SyncError> {
+        let sent = timeout(self.patience, self.writer.send(page)).await;
+        Ok(sent.map_err(|_| SyncError::TimedOut)??)
     }
 
     /// Merges one update, and counts a refusal. Only a forgery aborts the sync, since an honest
@@ -328,21 +329,21 @@ impl<'a> CatalogSync<'a> {
     }
 
     /// Receives one round from the peer.
-    async fn hear(&mut self) -> Result<CatalogSyncRound, SyncError> {
-        self.hear_more().await?.ok_or(SyncError::OutOfTurn)
+    async fn receive(&mut self) -> Result<CatalogSyncRound, SyncError> {
+        self.try_receive().await?.ok_or(SyncError::OutOfTurn)
     }
 
     /// Receives one round, or returns `None` if the peer ended the stream instead.
-    async fn hear_more(&mut self) -> Result<Option<CatalogSyncRound>, SyncError> {
-        let mut turn = CatalogSyncRound::default();
+    async fn try_receive(&mut self) -> Result<Option<CatalogSyncRound>, SyncError> {
+        let mut round = CatalogSyncRound::default();
         let mut is_begun = false;
         loop {
-            let heard = timeout(self.patience, self.reader.next()).await;
-            let page = match heard.map_err(|_| SyncError::TimedOut)? {
+            let received = timeout(self.patience, self.reader.next()).await;
+            let page = match received.map_err(|_| SyncError::TimedOut)? {
                 // Skip pages of a later version, but count them towards the round's limit.
                 Err(MessageError::Unknown) => {
-                    turn.items += 1;
-                    turn.check()?;
+                    round.items += 1;
+                    round.check()?;
                     continue;
                 }
                 Ok(None) if !is_begun => return Ok(None),
@@ -350,27 +351,27 @@ impl<'a> CatalogSync<'a> {
             };
             is_begun = true;
             match page {
-                Page::Summary(page) => turn.take_summary(page)?,
-                Page::Wants(page) => turn.wants.extend(page),
+                Page::Summary(page) => round.take_summary(page)?,
+                Page::Wants(page) => round.wants.extend(page),
                 Page::Items(page) => {
-                    turn.items += page.len();
-                    let turns = self.turns;
+                    round.items += page.len();
+                    let limiter = self.limiter;
                     let mut merge = || page.iter().try_for_each(|item| self.take(item));
-                    match turns {
-                        Some(turns) => turns.merge(merge).await?,
+                    match limiter {
+                        Some(limiter) => limiter.merge(merge).await?,
                         None => merge()?,
                     }
                     // Verifying a page takes a millisecond or more.
                     tokio::task::yield_now().await;
                 }
                 Page::Digests(digests) => {
-                    turn.digests =
+                    round.digests =
                         Some(CatalogDigests::from_bytes(&digests).ok_or(SyncError::OutOfTurn)?);
                 }
-                Page::Differing(parts) => turn.differing = Some(parts),
-                Page::End => return Ok(Some(turn)),
+                Page::Differing(parts) => round.differing = Some(parts),
+                Page::End => return Ok(Some(round)),
             }
-            turn.check()?;
+            round.check()?;
         }
     }
 }

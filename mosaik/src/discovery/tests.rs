@@ -51,8 +51,8 @@ impl Admission for Hello {
         self.0.newer_run(&peer)
     }
 
-    fn hear_of_newer_run(&self, proof: &[u8]) {
-        self.0.hear_of_newer_run(proof);
+    fn on_newer_run(&self, proof: &[u8]) {
+        self.0.on_newer_run(proof);
     }
 
     fn admit(&self, peer: PeerId, offer: &[u8], bodies: &[u8]) -> Result<(), CloseReason> {
@@ -143,7 +143,7 @@ impl World {
         .unwrap();
         transport.set_admission(Arc::new(Hello(discovery.hello())));
         transport.listen();
-        discovery.look_for_peers(&Random::from_seed(0));
+        discovery.start_sources(&Random::from_seed(0));
         Node { discovery, transport, tasks, transport_tasks, key }
     }
 

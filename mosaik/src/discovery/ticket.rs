@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_granted_stands_while_new_tickets_are_on_their_way() {
+    fn access_continues_while_new_tickets_are_pending() {
         let (old, new) = (Expiration::At(at(10)), Expiration::At(at(20)));
         assert_eq!(Verdict::Valid(new).renew(Some(old), at(5)), Ok(new));
         assert_eq!(Verdict::Pending.renew(Some(old), at(9)), Ok(old));

@@ -9,25 +9,25 @@ use crate::{
 };
 
 /// The most refusals remembered to avoid repeated log lines. Beyond it, the set is cleared.
-const MAX_TOLD: usize = 1024;
+const MAX_LOGGED: usize = 1024;
 
 /// Counts and logs the peers that this node's validators refuse.
 #[derive(Debug, Default)]
 pub(crate) struct TicketRefusals {
     counts: Reasons,
-    told: Mutex<BTreeSet<(PeerId, &'static str)>>,
+    logged: Mutex<BTreeSet<(PeerId, &'static str)>>,
 }
 
 impl TicketRefusals {
     /// Counts a refusal. The log has it once for each peer and reason.
     pub(crate) fn add(&self, peer: &PeerId, validator: &str, reason: &'static str) {
         self.counts.count(reason);
-        let mut told = self.told.lock();
-        if told.len() >= MAX_TOLD {
-            told.clear();
+        let mut logged = self.logged.lock();
+        if logged.len() >= MAX_LOGGED {
+            logged.clear();
         }
-        if told.insert((*peer, reason)) {
-            drop(told);
+        if logged.insert((*peer, reason)) {
+            drop(logged);
             let peer = peer.fmt_short();
             tracing::info!(
                 "{peer} shows no ticket that the validator {validator} passes: {reason}"

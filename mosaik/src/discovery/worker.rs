@@ -33,7 +33,7 @@ use self::{
     upkeep::UpkeepTimer,
 };
 pub(super) use self::{
-    candidates::SourceName, sync_limiter::CatalogSyncLimiter, syncs::answer_sync,
+    candidates::SourceName, sync_limiter::CatalogSyncLimiter, syncs::serve_sync,
 };
 use super::{
     catalog::{CatalogState, News},
@@ -55,7 +55,7 @@ use crate::{
 /// meanwhile, one sync serves both purposes.
 const SYNC_DELAY: Duration = Duration::from_secs(1);
 /// The extra delay on the side with the greater id, so that the other side initiates the sync.
-const SYNC_TURN: Duration = Duration::from_millis(500);
+const SYNC_STAGGER: Duration = Duration::from_millis(500);
 /// The interval between syncs with a connected peer that cannot gossip with this node.
 const COMPARE_PAUSE: Duration = Duration::from_secs(2);
 /// The interval between checks for too few neighbours.
@@ -75,7 +75,7 @@ pub(super) enum Command {
     /// A peer that this node chose did not become a neighbour.
     NotNeighbor(PeerId),
     /// A neighbour exceeded its quota, and a sync must recover the dropped updates.
-    TooMuchTold(PeerId),
+    QuotaExceeded(PeerId),
     /// A neighbour sent a heartbeat for a record that this node lacks.
     Missing { peer: PeerId, from: PeerId },
     /// A source found an address.
@@ -206,7 +206,7 @@ impl Worker {
                 self.chooser.on_refused(peer, now);
                 self.choose_neighbors(now);
             }
-            Command::TooMuchTold(peer) => {
+            Command::QuotaExceeded(peer) => {
                 let others = self.neighbors_except(&peer);
                 if !others.is_empty() {
                     self.syncs.want(others[self.random.below(others.len())], now + SYNC_DELAY);
@@ -258,7 +258,7 @@ impl Worker {
     fn on_synced(&mut self, peer: PeerId, learned: &[PeerId], now: Instant) {
         self.syncs.compared(peer, self.start_of(&peer), now);
         // The peer may have led to a part of the network that the neighbours know nothing of.
-        learned.iter().for_each(|learned| self.pass_on(learned, Some(peer)));
+        learned.iter().for_each(|learned| self.forward_news(learned, Some(peer)));
         if learned.len() >= MAX_LEARNED {
             self.neighbors_except(&peer).into_iter().for_each(|other| self.syncs.want(other, now));
         }
@@ -281,9 +281,14 @@ impl Worker {
                 let peer = link.peer();
                 self.shared.change(|state, _| state.set_met(&peer, true));
                 // The hello may have carried a record that the neighbours lack.
-                self.pass_on(&peer, None);
-                let stagger = if self.shared.me() < peer { Duration::ZERO } else { SYNC_TURN };
-                self.syncs.meet(peer, self.start_of(&peer), now + SYNC_DELAY + stagger, now);
+                self.forward_news(&peer, None);
+                let stagger = if self.shared.me() < peer { Duration::ZERO } else { SYNC_STAGGER };
+                self.syncs.on_connected(
+                    peer,
+                    self.start_of(&peer),
+                    now + SYNC_DELAY + stagger,
+                    now,
+                );
                 self.own_run.compare_clocks(&link);
                 if self.own_tickets.changed_during_hello(now) {
                     self.jobs.report_tickets(link);
@@ -365,7 +370,7 @@ impl Worker {
     /// Does all that is due.
     fn tick(&mut self, now: Instant) {
         if self.own_run.detect_clock_jump(now) {
-            self.purged.hurry(now);
+            self.purged.reset_backoffs(now);
         }
         self.purge(now);
         if self.healing.is_due(now, &self.random) {
@@ -455,8 +460,8 @@ impl Worker {
     }
 
     /// Gossips a pending update about a peer to all neighbours except its sender, `from`.
-    fn pass_on(&self, peer: &PeerId, from: Option<PeerId>) {
-        if let Some(news) = self.shared.tell(peer) {
+    fn forward_news(&self, peer: &PeerId, from: Option<PeerId>) {
+        if let Some(news) = self.shared.take_news(peer) {
             self.neighbors.spread(*peer, news, from);
         }
     }

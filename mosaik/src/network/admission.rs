@@ -53,8 +53,8 @@ impl Admission for NetworkAdmission {
         self.sections.newer_run(&peer)
     }
 
-    fn hear_of_newer_run(&self, proof: &[u8]) {
-        self.sections.hear_of_newer_run(proof);
+    fn on_newer_run(&self, proof: &[u8]) {
+        self.sections.on_newer_run(proof);
     }
 
     fn admit(&self, peer: PeerId, offer: &[u8], bodies: &[u8]) -> Result<(), CloseReason> {
@@ -63,7 +63,7 @@ impl Admission for NetworkAdmission {
 
     /// Logs a refusal for lack of a ticket once. Another is logged only after that peer has
     /// admitted this node.
-    fn judged(&self, by: PeerId, outcome: Result<(), CloseReason>) {
+    fn on_verdict(&self, by: PeerId, outcome: Result<(), CloseReason>) {
         let mut closed = self.closed.lock();
         match outcome {
             Ok(()) if *closed == Some(by) => *closed = None,
@@ -94,7 +94,7 @@ impl TicketGate {
 }
 
 impl discovery::CatalogGate for TicketGate {
-    fn judge(&self, peer: &PeerEntry, now: DateTime<Utc>, refusals: &TicketRefusals) -> Verdict {
+    fn validate(&self, peer: &PeerEntry, now: DateTime<Utc>, refusals: &TicketRefusals) -> Verdict {
         tickets::judge(&self.0, peer, now, refusals)
     }
 

@@ -248,13 +248,13 @@ impl NetworkBuilder {
     }
 
     /// Sets the node's simulation state.
-    pub(super) fn at(mut self, place: SimulatedNode) -> Self {
-        self.sim = Some(place);
+    pub(super) fn at(mut self, node: SimulatedNode) -> Self {
+        self.sim = Some(node);
         self
     }
 
     /// Adds bootstrap peers.
-    pub(super) fn with_acquaintances(mut self, others: Vec<PeerId>) -> Self {
+    pub(super) fn with_bootstrap_peers(mut self, others: Vec<PeerId>) -> Self {
         self.config.discovery = self.config.discovery.with_bootstrap(others);
         self
     }

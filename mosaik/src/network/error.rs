@@ -58,7 +58,7 @@ pub enum Error {
     #[error(transparent)]
     Storage(#[from] crate::groups::StorageError),
     /// The data directory, or a file in it, cannot be used. What was in it is unchanged.
-    #[error("{}: {reason}{}", path.display(), way_out(reason))]
+    #[error("{}: {reason}{}", path.display(), advice(reason))]
     DataDir {
         /// The directory or file.
         path: PathBuf,
@@ -86,7 +86,7 @@ pub enum Error {
 pub type NetworkError = Error;
 
 /// Returns advice to append to a data directory error.
-fn way_out(reason: &io::Error) -> &'static str {
+fn advice(reason: &io::Error) -> &'static str {
     match reason.kind() {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
             "; free some space there, or choose another data directory"

@@ -73,11 +73,11 @@ impl DataDir {
     }
 
     /// The key in the directory; made and written at the first start.
-    pub(super) fn key(&self, make: impl FnOnce() -> SecretKey) -> Result<SecretKey, Error> {
+    pub(super) fn key(&self, generate: impl FnOnce() -> SecretKey) -> Result<SecretKey, Error> {
         let path = self.path.join(KEY_FILE);
         match read_key(&path) {
             Err(Error::DataDir { reason, .. }) if reason.kind() == io::ErrorKind::NotFound => {
-                let key = make();
+                let key = generate();
                 let failed = |reason| Error::DataDir { path: path.clone(), reason };
                 files::write_line(&path, &hex(&key.to_bytes())).map_err(failed)?;
                 Ok(key)
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_others_can_read_or_that_is_none_is_refused() {
+    fn readable_or_invalid_key_file_is_refused() {
         let dir = tempfile::tempdir().unwrap();
         let data = DataDir::open(dir.path()).unwrap();
         let path = dir.path().join(KEY_FILE);

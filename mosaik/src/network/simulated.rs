@@ -35,7 +35,7 @@ impl SimulatedNode {
 
     /// Prepares the state for a start. At its first start a node gets its own clock skew, so that
     /// nodes from cloned builders do not share one.
-    pub(super) fn taken(mut self) -> Self {
+    pub(super) fn for_start(mut self) -> Self {
         if self.builder.is_none() {
             self.skew = Arc::default();
         }
@@ -55,6 +55,6 @@ impl SimulatedNode {
     /// Returns a builder that restarts the node with `others` as bootstrap peers.
     pub(crate) fn builder(&self, others: impl Iterator<Item = PeerId>) -> NetworkBuilder {
         let builder = self.builder.as_deref().cloned().unwrap_or_default();
-        builder.with_acquaintances(others.collect()).at(self.clone())
+        builder.with_bootstrap_peers(others.collect()).at(self.clone())
     }
 }

@@ -40,7 +40,7 @@ pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
     if secret.is_some() && !is_secret {
         tracing::warn!("the network's secret is empty, and keeps nobody out: give it a value");
     }
-    let sim = sim.map(SimulatedNode::taken);
+    let sim = sim.map(SimulatedNode::for_start);
     let name = config.network_id.ok_or(Error::MissingNetworkId)?;
     let network_id = secret.map_or(name, |secret| name.derive(secret));
     let is_nowhere = |address: &&SocketAddr| address.ip().is_unspecified() || address.port() == 0;
@@ -49,7 +49,7 @@ pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
     }
     let mut discovery_config = config.discovery.clone().build()?;
     if sim.is_some() {
-        keep_to_the_simulation(&mut discovery_config);
+        isolate_from_machine(&mut discovery_config);
     }
     discovery_config.no_dht_bootstrap |= config.offline;
     let streams_config = config.streams.clone().build()?;
@@ -172,7 +172,7 @@ pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
         watch_gate(&tasks, &discovery, &transport);
     }
     transport.listen();
-    discovery.look_for_peers(&random);
+    discovery.start_sources(&random);
     let goodbye = Goodbye {
         tasks: tasks.clone(),
         upper_tasks,
@@ -249,7 +249,7 @@ fn exporter(
 }
 
 /// Isolates a simulated node from the machine: no local directory, multicast, DHT or DNS.
-fn keep_to_the_simulation(discovery: &mut discovery::Config) {
+fn isolate_from_machine(discovery: &mut discovery::Config) {
     discovery.local = false;
     discovery.mdns = false;
     discovery.no_dht_bootstrap = true;
@@ -261,11 +261,11 @@ fn secret_key(
     data_dir: Option<&DataDir>,
     random: &Random,
 ) -> Result<SecretKey, Error> {
-    let make = || SecretKey::from_bytes(&random.bytes());
+    let generate = || SecretKey::from_bytes(&random.bytes());
     match (&config.secret_key, data_dir) {
         (Some(key), _) => Ok(key.clone()),
-        (None, Some(data_dir)) => data_dir.key(make),
-        (None, None) => Ok(make()),
+        (None, Some(data_dir)) => data_dir.key(generate),
+        (None, None) => Ok(generate()),
     }
 }
 
@@ -311,7 +311,7 @@ mod tests {
             .unwrap();
         assert!(!directory.exists());
         let mut config = config.build().unwrap();
-        keep_to_the_simulation(&mut config);
+        isolate_from_machine(&mut config);
         assert_eq!(config.bootstrap_peers_ids(), [id(2)]);
     }
 }

@@ -19,8 +19,8 @@ impl fmt::Display for AddressSummary<'_> {
         if addresses.is_empty() {
             return f.write_str("without an address of its own yet");
         }
-        for (place, address) in addresses.iter().take(SHOWN).enumerate() {
-            write!(f, "{} {address}", if place == 0 { "at" } else { "," })?;
+        for (index, address) in addresses.iter().take(SHOWN).enumerate() {
+            write!(f, "{} {address}", if index == 0 { "at" } else { "," })?;
         }
         match addresses.len().saturating_sub(SHOWN) {
             0 => Ok(()),
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_few_addresses_are_named() {
+    fn summary_lists_the_first_addresses() {
         let id = SecretKey::from_bytes(&[1; 32]).public();
         let with = |ports: std::ops::Range<u16>| {
             let address = |port| TransportAddr::Ip(SocketAddr::from(([10, 0, 0, 1], port)));
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_ways_that_are_on_are_named() {
+    fn summary_lists_only_enabled_methods() {
         let mut config = NetworkConfig::default();
         let mut discovery = discovery::Config::default();
         let ways = |config: &_, discovery: &_| DiscoveryMethods::of(config, discovery).to_string();

@@ -25,52 +25,56 @@ impl Transport {
         }
         let transport = self.clone();
         self.0.tasks.spawn("transport.accept", async move {
-            let strangers = HandshakeLimiter::new(transport.0.config.max_handshakes);
+            let handshakes = HandshakeLimiter::new(transport.0.config.max_handshakes);
             while let Some(incoming) = transport.0.endpoint.accept().await {
                 let begun = Instant::now();
-                if strangers.is_crowded() && !incoming.is_validated() {
+                if handshakes.is_crowded() && !incoming.is_validated() {
                     // A possibly spoofed address gets no permit until it passes a QUIC retry, which
                     // costs this node no state and an honest peer one round trip.
                     incoming.retry();
                     continue;
                 }
-                let Some(place) = strangers.admit(incoming.source(), begun) else {
+                let Some(permit) = handshakes.admit(incoming.source(), begun) else {
                     incoming.refuse();
                     transport.0.counts.refused(CloseReason::NoCapacity);
                     continue;
                 };
-                let stranger = transport.clone();
+                let this = transport.clone();
                 transport.0.tasks.spawn("transport.incoming", async move {
-                    let established =
-                        timeout(stranger.0.config.hello_timeout, incoming.establish());
-                    let (lane, connection) = match place.during(established).await {
+                    let established = timeout(this.0.config.hello_timeout, incoming.establish());
+                    let (lane, connection) = match permit.during(established).await {
                         Some(Ok(Some(established))) => established,
-                        Some(Ok(None)) => return stranger.0.counts.refused(CloseReason::Failed),
+                        Some(Ok(None)) => return this.0.counts.refused(CloseReason::Failed),
                         Some(Err(_)) | None => {
-                            return stranger.0.counts.refused(CloseReason::Timeout);
+                            return this.0.counts.refused(CloseReason::Timeout);
                         }
                     };
-                    stranger.0.counts.opened();
+                    this.0.counts.opened();
                     match lane {
-                        LaneKind::Control => stranger.welcome(connection, begun, place).await,
-                        LaneKind::Side(side) => stranger.accept_side(side, connection, place).await,
+                        LaneKind::Control => this.accept_control(connection, begun, permit).await,
+                        LaneKind::Side(side) => this.accept_side(side, connection, permit).await,
                     }
                 });
             }
         });
     }
 
-    async fn welcome(&self, connection: Connection, begun: Instant, place: HandshakePermit) {
-        let greeted = if self.make_room_for(&connection.remote_id()) {
+    async fn accept_control(
+        &self,
+        connection: Connection,
+        begun: Instant,
+        permit: HandshakePermit,
+    ) {
+        let greeted = if self.evict_idle_for(&connection.remote_id()) {
             let greeting = self.greet(&connection, HelloRole::Acceptor, begun, None);
-            place.during(greeting).await.unwrap_or(Err(CloseReason::Timeout))
+            permit.during(greeting).await.unwrap_or(Err(CloseReason::Timeout))
         } else {
             Err(CloseReason::NoCapacity)
         };
-        drop(place);
+        drop(permit);
         match greeted {
             Ok(session) => session.run().await,
-            Err(reason) => self.turn_away(&connection, reason),
+            Err(reason) => self.refuse_connection(&connection, reason),
         }
     }
 
@@ -78,7 +82,7 @@ impl Transport {
     ///
     /// At `max_peers`, closes the link that has been unused longest. Otherwise many peers that
     /// start at once would wait until the first links reach [`Config::unused_after`].
-    fn make_room_for(&self, peer: &PeerId) -> bool {
+    fn evict_idle_for(&self, peer: &PeerId) -> bool {
         let Config { max_peers, unused_after, .. } = self.0.config;
         let peers = self.0.peers.lock();
         if peers.len() < max_peers || peers.link(peer).is_some() {
@@ -102,25 +106,25 @@ impl Transport {
         &self,
         side: SideLaneKind,
         connection: Connection,
-        place: HandshakePermit,
+        permit: HandshakePermit,
     ) {
         let reading = timeout(self.0.config.hello_timeout, read_token(&connection));
-        let token = place.during(reading).await;
+        let token = permit.during(reading).await;
         let redeemed = token.and_then(Result::ok).flatten().and_then(|(token, confirm)| {
             let link = self.0.tokens.redeem(&token, side, &connection.remote_id())?;
             Some((link, confirm))
         });
-        drop(place);
+        drop(permit);
         match redeemed {
             Some((link, mut confirm)) => {
                 confirm.finish();
                 link.serve_lane(side, self, connection).await;
             }
-            None => self.turn_away(&connection, CloseReason::ProtocolViolation),
+            None => self.refuse_connection(&connection, CloseReason::ProtocolViolation),
         }
     }
 
-    fn turn_away(&self, connection: &Connection, reason: CloseReason) {
+    fn refuse_connection(&self, connection: &Connection, reason: CloseReason) {
         self.0.counts.refused(reason);
         connection.close(reason);
     }

@@ -26,7 +26,7 @@ impl PacketBatcher {
     }
 
     /// Lets the tasks that are ready write before the connection sends; call it after a write.
-    pub(super) fn let_others_write(&self) {
+    pub(super) fn yield_to_writers(&self) {
         if let Some(idler) = self.idler.get() {
             idler.wake_by_ref();
         }

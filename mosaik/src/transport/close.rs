@@ -150,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reason_is_the_same_after_it_was_a_close_of_quic() {
+    fn close_reason_round_trips_through_quic() {
         for reason in CloseReason::ALL {
             let close = ApplicationClose::from(*reason);
             assert_eq!(close.reason, reason.name());

@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_may_wait_for_ever_and_take_in_nobody() {
+    fn unlimited_timeouts_and_zero_peers_are_valid() {
         let forever = Duration::MAX;
         let patient = Config::default().with_idle_timeout(forever).with_keep_alive(forever / 2);
         let patient = patient.with_dial_timeout(forever).with_hello_timeout(forever);

@@ -76,7 +76,7 @@ pub(crate) struct FlowLimits {
 
 impl FlowLimits {
     /// Before the peer has proved that it belongs to the network.
-    pub(crate) const STRANGER: Self =
+    pub(crate) const UNADMITTED: Self =
         Self { bi_streams: 1, uni_streams: 0, window_bytes: Some(16 * 1024) };
     /// Between the proof and the admission: enough for the hello's bodies.
     pub(crate) const PROVEN: Self =
@@ -207,9 +207,9 @@ impl Connection {
 
     /// Waits until the peer has acknowledged this side's close, or has closed the connection
     /// itself. Never completes if the peer is gone. Cancel safe.
-    pub(crate) async fn close_heard(&self) {
+    pub(crate) async fn close_acknowledged(&self) {
         match self {
-            Self::Iroh(conn) => conn.close_heard().await,
+            Self::Iroh(conn) => conn.close_acknowledged().await,
             // The close is in flight, and nothing sent later can overtake it.
             Self::Sim(_) => {}
         }

@@ -95,8 +95,8 @@ impl Transport {
             }
             // Wait at most half the timeout, so that queued dials do not all start just as their
             // time runs out. The semaphore is never closed.
-            let turn = timeout(limit / 2, self.0.dial_turns.acquire()).await;
-            let Ok(_turn) = turn else { return Err(DialError::TimedOut) };
+            let permit = timeout(limit / 2, self.0.dial_permits.acquire()).await;
+            let Ok(_permit) = permit else { return Err(DialError::TimedOut) };
             self.dial_once(to).await
         };
         match timeout(limit, attempt).await {

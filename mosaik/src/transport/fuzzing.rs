@@ -19,9 +19,9 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     let signals = Decoder::new("transport/signal", |bytes| {
         schema::decode_prefix::<hello::LaneSignal>(bytes).is_ok()
     })
-    .sample(encoded(&hello::LaneSignal::ask(SideLaneKind::Bulk)))
+    .sample(encoded(&hello::LaneSignal::requesting(SideLaneKind::Bulk)))
     .sample(encoded(&hello::LaneSignal::token(SideLaneKind::Bulk, [7; 16])))
-    .sample(encoded(&hello::LaneSignal::ask(SideLaneKind::Log)))
+    .sample(encoded(&hello::LaneSignal::requesting(SideLaneKind::Log)))
     .sample(encoded(&hello::LaneSignal::token(SideLaneKind::Log, [7; 16])));
     let whole: Vec<u8> = hello.samples.iter().flat_map(|body| framed(body)).collect();
     let messages = Decoder::new("transport/message", |bytes| messages(bytes).is_some())

@@ -30,7 +30,7 @@ struct HandshakeTable {
     max: usize,
     next: u64,
     /// The handshakes in order of arrival.
-    places: BTreeMap<u64, PendingHandshake>,
+    pending: BTreeMap<u64, PendingHandshake>,
 }
 
 #[derive(Debug)]
@@ -44,14 +44,14 @@ struct PendingHandshake {
 /// A permit for one handshake, released on drop.
 #[derive(Debug)]
 pub(super) struct HandshakePermit {
-    strangers: HandshakeLimiter,
+    limiter: HandshakeLimiter,
     number: u64,
     gives_way: CancellationToken,
 }
 
 impl HandshakeLimiter {
     pub(super) fn new(max: usize) -> Self {
-        Self(Arc::new(Mutex::new(HandshakeTable { max, next: 0, places: BTreeMap::new() })))
+        Self(Arc::new(Mutex::new(HandshakeTable { max, next: 0, pending: BTreeMap::new() })))
     }
 
     /// Issues a permit, cancelling another handshake if necessary. Returns `None` if recent
@@ -59,37 +59,37 @@ impl HandshakeLimiter {
     pub(super) fn admit(&self, from: Option<IpAddr>, now: Instant) -> Option<HandshakePermit> {
         let from = from.map(site_of);
         let mut inner = self.0.lock();
-        if inner.places.len() >= inner.max {
-            let number = inner.who_gives_way(from, now)?;
-            inner.places.remove(&number)?.gives_way.cancel();
+        if inner.pending.len() >= inner.max {
+            let number = inner.choose_victim(from, now)?;
+            inner.pending.remove(&number)?.gives_way.cancel();
         }
         let number = inner.next;
         inner.next += 1;
         let gives_way = CancellationToken::new();
         let taken = PendingHandshake { since: now, from, gives_way: gives_way.clone() };
-        inner.places.insert(number, taken);
-        Some(HandshakePermit { strangers: self.clone(), number, gives_way })
+        inner.pending.insert(number, taken);
+        Some(HandshakePermit { limiter: self.clone(), number, gives_way })
     }
 
     /// Returns true if at least half of the permits are taken.
     pub(super) fn is_crowded(&self) -> bool {
         let inner = self.0.lock();
-        2 * inner.places.len() >= inner.max
+        2 * inner.pending.len() >= inner.max
     }
 }
 
 impl HandshakeTable {
-    fn who_gives_way(&self, newcomer: Option<IpAddr>, now: Instant) -> Option<u64> {
+    fn choose_victim(&self, newcomer: Option<IpAddr>, now: Instant) -> Option<u64> {
         let mut held: HashMap<Option<IpAddr>, usize> = HashMap::new();
-        for taken in self.places.values() {
+        for taken in self.pending.values() {
             *held.entry(taken.from).or_default() += 1;
         }
         let (crowd, most) = held.iter().max_by_key(|(_, count)| **count)?;
         if held.get(&newcomer).copied().unwrap_or(0) + 1 < *most {
-            let of_crowd = self.places.iter().find(|(_, taken)| taken.from == *crowd);
+            let of_crowd = self.pending.iter().find(|(_, taken)| taken.from == *crowd);
             return of_crowd.map(|(number, _)| *number);
         }
-        let (number, oldest) = self.places.first_key_value()?;
+        let (number, oldest) = self.pending.first_key_value()?;
         (oldest.since + UNDISTURBED <= now).then_some(*number)
     }
 }
@@ -111,7 +111,7 @@ impl HandshakePermit {
 
 impl Drop for HandshakePermit {
     fn drop(&mut self) {
-        self.strangers.0.lock().places.remove(&self.number);
+        self.limiter.0.lock().pending.remove(&self.number);
     }
 }
 
@@ -124,58 +124,58 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_takes_longest_gives_way() {
-        let strangers = HandshakeLimiter::new(2);
+    async fn slowest_handshake_is_evicted() {
+        let limiter = HandshakeLimiter::new(2);
         let now = Instant::now();
-        let slow = strangers.admit(None, now).expect("there is room");
-        let other = strangers.admit(None, now).expect("there is room");
-        assert!(strangers.admit(None, now).is_none(), "both came just now");
+        let slow = limiter.admit(None, now).expect("there is room");
+        let other = limiter.admit(None, now).expect("there is room");
+        assert!(limiter.admit(None, now).is_none(), "both came just now");
         let later = now + UNDISTURBED;
-        let newcomer = strangers.admit(None, later).expect("one gives way");
+        let newcomer = limiter.admit(None, later).expect("one gives way");
         assert_eq!(slow.during(std::future::pending::<()>()).await, None);
         assert_eq!(other.during(async { 7 }).await, Some(7));
         assert_eq!(newcomer.during(async { 7 }).await, Some(7));
         drop(slow);
-        assert_eq!(strangers.0.lock().places.len(), 2);
+        assert_eq!(limiter.0.lock().pending.len(), 2);
     }
 
     #[tokio::test]
-    async fn a_crowd_from_one_address_gives_way_to_others_at_once() {
-        let strangers = HandshakeLimiter::new(4);
+    async fn handshakes_from_one_address_are_evicted_first() {
+        let limiter = HandshakeLimiter::new(4);
         let now = Instant::now();
-        let crowd: Vec<_> = (0..4).map(|_| strangers.admit(from(1), now)).collect();
+        let crowd: Vec<_> = (0..4).map(|_| limiter.admit(from(1), now)).collect();
         assert!(crowd.iter().all(Option::is_some));
-        assert!(strangers.admit(from(1), now).is_none());
-        let guest = strangers.admit(from(2), now).expect("the crowd gives way");
+        assert!(limiter.admit(from(1), now).is_none());
+        let guest = limiter.admit(from(2), now).expect("the crowd gives way");
         let first = crowd[0].as_ref().expect("it was admitted");
         assert_eq!(first.during(std::future::pending::<()>()).await, None);
-        assert!(strangers.admit(from(2), now).is_some(), "two each");
+        assert!(limiter.admit(from(2), now).is_some(), "two each");
         assert_eq!(guest.during(async { 7 }).await, Some(7));
-        let third = [from(3), from(3)].map(|from| strangers.admit(from, now));
+        let third = [from(3), from(3)].map(|from| limiter.admit(from, now));
         assert!(third[0].is_some() && third[1].is_none());
     }
 
     #[tokio::test]
-    async fn the_addresses_of_one_ipv6_site_are_one_crowd() {
+    async fn addresses_of_one_ipv6_site_share_a_limit() {
         let of_site =
             |site: u16, host: u16| Some(IpAddr::from([0x2001, 0xdb8, 0, site, 0, 0, 0, host]));
-        let strangers = HandshakeLimiter::new(4);
+        let limiter = HandshakeLimiter::new(4);
         let now = Instant::now();
         let mut crowd = Vec::new();
         for host in 0..4 {
-            assert_eq!(strangers.is_crowded(), host >= 2);
-            crowd.push(strangers.admit(of_site(1, host), now).expect("there is room"));
+            assert_eq!(limiter.is_crowded(), host >= 2);
+            crowd.push(limiter.admit(of_site(1, host), now).expect("there is room"));
         }
-        assert!(strangers.admit(of_site(1, 9), now).is_none());
-        assert!(strangers.admit(of_site(2, 1), now).is_some());
+        assert!(limiter.admit(of_site(1, 9), now).is_none());
+        assert!(limiter.admit(of_site(2, 1), now).is_some());
         assert_eq!(crowd[0].during(std::future::pending::<()>()).await, None);
     }
 
     #[tokio::test]
-    async fn a_place_is_given_back() {
-        let strangers = HandshakeLimiter::new(1);
+    async fn dropped_permit_frees_its_slot() {
+        let limiter = HandshakeLimiter::new(1);
         let now = Instant::now();
-        drop(strangers.admit(None, now));
-        assert!(strangers.admit(None, now).is_some());
+        drop(limiter.admit(None, now));
+        assert!(limiter.admit(None, now).is_some());
     }
 }

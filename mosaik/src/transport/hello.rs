@@ -126,7 +126,7 @@ pub(super) enum LaneSignal {
 
 impl LaneSignal {
     /// The signal that asks the acceptor for this lane's token.
-    pub(super) fn ask(side: SideLaneKind) -> Self {
+    pub(super) fn requesting(side: SideLaneKind) -> Self {
         match side {
             SideLaneKind::Bulk => Self::AskBulk,
             SideLaneKind::Log => Self::AskLog,
@@ -171,7 +171,7 @@ pub(super) trait ConnectionRegistry: Sync {
     /// Decides on a new connection, and registers it on [`ConnectionVerdict::Keep`].
     fn decide(&self, claim: &HelloClaim) -> ConnectionVerdict;
     /// Applies the peer's decision to keep the new connection.
-    fn obey(&self, claim: &HelloClaim) -> ConnectionVerdict;
+    fn accept_verdict(&self, claim: &HelloClaim) -> ConnectionVerdict;
 }
 
 /// This node's inputs to a hello.
@@ -204,13 +204,15 @@ pub(super) async fn greet(
     };
     let reader = MessageReader::new(recv, OPENING_LIMIT);
     let writer = MessageWriter::new(send);
-    let mut talk = HelloExchange { party, conn, reader, writer, has_refused: false };
+    let mut round_trip = HelloExchange { party, conn, reader, writer, has_refused: false };
     let outcome = match role {
-        HelloRole::Dialler => talk.dial().await,
-        HelloRole::Acceptor => talk.accept().await,
+        HelloRole::Dialler => round_trip.dial().await,
+        HelloRole::Acceptor => round_trip.accept().await,
     };
     match outcome {
-        Ok(claim) => Ok(CompletedHello { claim, reader: talk.reader, writer: talk.writer }),
+        Ok(claim) => {
+            Ok(CompletedHello { claim, reader: round_trip.reader, writer: round_trip.writer })
+        }
         Err(reason) => {
             // Before the streams are dropped, or the peer would see their reset first.
             conn.close(reason);
@@ -230,32 +232,33 @@ struct HelloExchange<'a> {
 
 impl HelloExchange<'_> {
     async fn dial(&mut self) -> Result<HelloClaim, CloseReason> {
-        self.say(&HelloMessage::Opening(self.opening(HelloRole::Dialler), None)).await?;
-        let (opening, verdict) = self.hear_opening(HelloRole::Acceptor).await?;
+        self.send_message(&HelloMessage::Opening(self.opening(HelloRole::Dialler), None)).await?;
+        let (opening, verdict) = self.receive_opening(HelloRole::Acceptor).await?;
         self.conn.allow(FlowLimits::PROVEN);
         let claim = self.claim(&opening);
         let (verdict, ours) = match verdict {
-            Some(ConnectionVerdict::Keep) => (self.party.registry.obey(&claim), None),
-            Some(no) => return Err(self.turned_away(no).await),
+            Some(ConnectionVerdict::Keep) => (self.party.registry.accept_verdict(&claim), None),
+            Some(no) => return Err(self.on_refusal(no).await),
             None => {
                 let verdict = self.party.registry.decide(&claim);
                 (verdict, Some(verdict))
             }
         };
-        self.uphold(verdict, &claim).await?;
+        self.enforce_verdict(verdict, &claim).await?;
         self.reader.set_limit(BODIES_LIMIT);
         self.offer_and_admit(claim.peer, ours, None).await?;
         Ok(claim)
     }
 
     async fn accept(&mut self) -> Result<HelloClaim, CloseReason> {
-        let (opening, _) = self.hear_opening(HelloRole::Dialler).await?;
+        let (opening, _) = self.receive_opening(HelloRole::Dialler).await?;
         self.conn.allow(FlowLimits::PROVEN);
         let claim = self.claim(&opening);
         let verdict = self.decides().then(|| self.party.registry.decide(&claim));
-        self.say(&HelloMessage::Opening(self.opening(HelloRole::Acceptor), verdict)).await?;
+        self.send_message(&HelloMessage::Opening(self.opening(HelloRole::Acceptor), verdict))
+            .await?;
         if let Some(verdict) = verdict {
-            self.uphold(verdict, &claim).await?;
+            self.enforce_verdict(verdict, &claim).await?;
         }
         self.reader.set_limit(BODIES_LIMIT);
         let undecided = verdict.is_none().then_some(&claim);
@@ -265,14 +268,15 @@ impl HelloExchange<'_> {
 
     /// Acts on this end's own verdict. Sends an older run of the peer proof of the newer one,
     /// because two nodes with the same key must learn of each other.
-    async fn uphold(
+    async fn enforce_verdict(
         &mut self,
         verdict: ConnectionVerdict,
         claim: &HelloClaim,
     ) -> Result<(), CloseReason> {
         if verdict == ConnectionVerdict::Superseded {
             let proof = self.party.admission.newer_run(claim.peer);
-            if !proof.is_empty() && self.say(&HelloMessage::NewerRun(proof)).await.is_ok() {
+            if !proof.is_empty() && self.send_message(&HelloMessage::NewerRun(proof)).await.is_ok()
+            {
                 // Closing would discard the unread proof, so let the peer close.
                 let _ = timeout(PROOF_TIMEOUT, self.conn.closed()).await;
             }
@@ -281,10 +285,10 @@ impl HelloExchange<'_> {
     }
 
     /// Handles the peer's refusal, and reads the proof of a newer run of this node if one follows.
-    async fn turned_away(&mut self, verdict: ConnectionVerdict) -> CloseReason {
+    async fn on_refusal(&mut self, verdict: ConnectionVerdict) -> CloseReason {
         if verdict == ConnectionVerdict::Superseded {
             self.reader.set_limit(BODIES_LIMIT);
-            let _ = timeout(PROOF_TIMEOUT, self.hear()).await;
+            let _ = timeout(PROOF_TIMEOUT, self.receive_message()).await;
         }
         check(verdict).err().unwrap_or(CloseReason::Cancelled)
     }
@@ -307,11 +311,11 @@ impl HelloExchange<'_> {
         }
     }
 
-    async fn hear_opening(
+    async fn receive_opening(
         &mut self,
         from: HelloRole,
     ) -> Result<(HelloOpening, Option<ConnectionVerdict>), CloseReason> {
-        let HelloMessage::Opening(opening, verdict) = self.hear().await? else {
+        let HelloMessage::Opening(opening, verdict) = self.receive_message().await? else {
             return Err(CloseReason::ProtocolViolation);
         };
         let peer = self.conn.remote_id();
@@ -346,7 +350,7 @@ impl HelloExchange<'_> {
     ) -> Result<(), CloseReason> {
         let outcome = self.admit_each_other(peer, verdict, undecided).await;
         if !self.has_refused {
-            self.party.admission.judged(peer, outcome);
+            self.party.admission.on_verdict(peer, outcome);
         }
         outcome
     }
@@ -358,22 +362,22 @@ impl HelloExchange<'_> {
         undecided: Option<&HelloClaim>,
     ) -> Result<(), CloseReason> {
         let admission = self.party.admission;
-        self.say(&HelloMessage::Offer(verdict, admission.offer(peer))).await?;
-        let HelloMessage::Offer(theirs, offer) = self.hear().await? else {
+        self.send_message(&HelloMessage::Offer(verdict, admission.offer(peer))).await?;
+        let HelloMessage::Offer(theirs, offer) = self.receive_message().await? else {
             return Err(CloseReason::ProtocolViolation);
         };
         if let Some(claim) = undecided {
             match theirs {
                 Some(ConnectionVerdict::Keep) => {
-                    let verdict = self.party.registry.obey(claim);
-                    self.uphold(verdict, claim).await?;
+                    let verdict = self.party.registry.accept_verdict(claim);
+                    self.enforce_verdict(verdict, claim).await?;
                 }
-                Some(no) => return Err(self.turned_away(no).await),
+                Some(no) => return Err(self.on_refusal(no).await),
                 None => return Err(CloseReason::ProtocolViolation),
             }
         }
-        self.say(&HelloMessage::Bodies(admission.bodies(peer, &offer)?)).await?;
-        let bodies = match timeout(BODIES_TIMEOUT, self.hear()).await {
+        self.send_message(&HelloMessage::Bodies(admission.bodies(peer, &offer)?)).await?;
+        let bodies = match timeout(BODIES_TIMEOUT, self.receive_message()).await {
             Ok(Ok(HelloMessage::Bodies(bodies))) => bodies,
             Ok(Ok(_)) => return Err(CloseReason::ProtocolViolation),
             Ok(Err(reason)) => return Err(reason),
@@ -381,16 +385,16 @@ impl HelloExchange<'_> {
         };
         if let Err(reason) = admission.admit(peer, &offer, &bodies) {
             self.has_refused = true;
-            self.say(&HelloMessage::Refused(reason.code())).await?;
+            self.send_message(&HelloMessage::Refused(reason.code())).await?;
             return Err(reason);
         }
-        self.say(&HelloMessage::Admitted).await?;
-        self.hear_admission().await
+        self.send_message(&HelloMessage::Admitted).await?;
+        self.receive_admission().await
     }
 
-    async fn hear_admission(&mut self) -> Result<(), CloseReason> {
+    async fn receive_admission(&mut self) -> Result<(), CloseReason> {
         loop {
-            match self.hear().await? {
+            match self.receive_message().await? {
                 HelloMessage::Admitted => return Ok(()),
                 HelloMessage::Refused(code) => return Err(CloseReason::from_code(code)),
                 // The bodies arrived after their timeout.
@@ -402,15 +406,15 @@ impl HelloExchange<'_> {
         }
     }
 
-    async fn say(&mut self, message: &HelloMessage) -> Result<(), CloseReason> {
+    async fn send_message(&mut self, message: &HelloMessage) -> Result<(), CloseReason> {
         self.writer.send(message).await.map_err(|error| reason_of(&error))
     }
 
-    async fn hear(&mut self) -> Result<HelloMessage, CloseReason> {
+    async fn receive_message(&mut self) -> Result<HelloMessage, CloseReason> {
         loop {
             return match self.reader.next().await {
                 Ok(Some(HelloMessage::NewerRun(proof))) => {
-                    self.party.admission.hear_of_newer_run(&proof);
+                    self.party.admission.on_newer_run(&proof);
                     Err(CloseReason::Superseded)
                 }
                 Ok(Some(message)) => Ok(message),

@@ -27,7 +27,7 @@ const LASTING: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
 pub(super) struct LastingRequests {
-    calls_made: Arc<Semaphore>,
+    outgoing_calls: Arc<Semaphore>,
     calls_served: Arc<Semaphore>,
     others_served: Arc<Semaphore>,
     /// The sum of the peer's quotas.
@@ -39,10 +39,10 @@ pub(super) struct LastingRequests {
 
 impl Default for LastingRequests {
     fn default() -> Self {
-        let [calls_made, calls_served, others_served] =
+        let [outgoing_calls, calls_served, others_served] =
             [(); 3].map(|()| Arc::new(Semaphore::new(MAX_OPEN_CALLS)));
         let (quotas, extra) = Default::default();
-        Self { calls_made, calls_served, others_served, quotas, extra }
+        Self { outgoing_calls, calls_served, others_served, quotas, extra }
     }
 }
 
@@ -61,7 +61,7 @@ impl LastingRequests {
 impl Link {
     /// Counts a call to the peer as open; `None` at the limit. Keep the permit as long as the call.
     pub(crate) fn reserve_call(&self) -> Option<OwnedSemaphorePermit> {
-        self.0.lasting.calls_made.clone().try_acquire_owned().ok()
+        self.0.lasting.outgoing_calls.clone().try_acquire_owned().ok()
     }
 }
 

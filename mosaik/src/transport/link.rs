@@ -149,7 +149,7 @@ impl Link {
         &self,
         kind: StreamKind,
     ) -> Result<(SendStream, RecvStream), OpenError> {
-        let (mut send, recv) = self.open_unsaid(kind).await?;
+        let (mut send, recv) = self.open_untagged(kind).await?;
         let kind = Bytes::copy_from_slice(&[kind as u8]);
         send.write_all_chunks(&mut [kind]).await.map_err(|error| {
             OpenError::Lost(error.reason().unwrap_or(CloseReason::UnexpectedClose))
@@ -160,13 +160,13 @@ impl Link {
     /// Opens a stream of a kind that no version has.
     #[cfg(test)]
     pub(crate) async fn open_unknown(&self) -> (SendStream, RecvStream) {
-        let (mut send, recv) = self.open_unsaid(StreamKind::Ask).await.unwrap();
+        let (mut send, recv) = self.open_untagged(StreamKind::Ask).await.unwrap();
         send.write_all_chunks(&mut [Bytes::from_static(&[u8::MAX])]).await.unwrap();
         (send, recv)
     }
 
     /// As [`Link::open`], but the caller writes the kind byte together with its first data.
-    pub(super) async fn open_unsaid(
+    pub(super) async fn open_untagged(
         &self,
         kind: StreamKind,
     ) -> Result<(SendStream, RecvStream), OpenError> {

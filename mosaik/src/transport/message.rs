@@ -245,7 +245,7 @@ impl MessageReader {
     }
 
     /// Consumes the end of the stream if it has arrived, so that a drop sends no `STOP_SENDING`.
-    pub(super) fn see_end(&mut self) {
+    pub(super) fn consume_end(&mut self) {
         let _ = self.stream.read_chunk().now_or_never();
     }
 
@@ -306,7 +306,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_message_comes_out_as_it_went_in(
+        fn message_round_trips(
             body in prop::collection::vec(any::<u8>(), 0..400),
             cut in 0usize..400,
         ) {
@@ -321,7 +321,7 @@ mod tests {
         }
 
         #[test]
-        fn no_bytes_make_it_panic(bytes in prop::collection::vec(any::<u8>(), 0..64)) {
+        fn arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..64)) {
             let mut arrived = Bytes::from(bytes);
             while let Ok(Some(_)) = take_message(&mut arrived, 16) {}
         }
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_later_version_appends_is_skipped_and_its_new_kinds_are_told_apart() {
+    fn appended_fields_are_skipped_and_new_kinds_detected() {
         #[derive(Debug, PartialEq, serde::Serialize, serde::Deserialize)]
         enum Ours {
             A,

@@ -208,13 +208,13 @@ pub(crate) trait Admission: Send + Sync + 'static {
     /// Admits or refuses the peer. `bodies` is empty if they did not arrive in time.
     fn admit(&self, peer: PeerId, offer: &[u8], bodies: &[u8]) -> Result<(), CloseReason>;
     /// Reports that the peer has admitted or refused this node.
-    fn judged(&self, _by: PeerId, _outcome: Result<(), CloseReason>) {}
+    fn on_verdict(&self, _by: PeerId, _outcome: Result<(), CloseReason>) {}
     /// Returns proof that a newer run of the peer exists; empty if there is none.
     fn newer_run(&self, _peer: PeerId) -> Bytes {
         Bytes::new()
     }
     /// Handles a peer's proof that a newer run of this node exists.
-    fn hear_of_newer_run(&self, _proof: &[u8]) {}
+    fn on_newer_run(&self, _proof: &[u8]) {}
 }
 
 /// A link went up or down.
@@ -258,7 +258,7 @@ struct TransportState {
     peers: Mutex<ConnectionTable>,
     dials: Mutex<HashMap<PeerId, dial::PendingDial>>,
     /// Limits concurrent dials, because a peer can make this node dial peers that do not exist.
-    dial_turns: Semaphore,
+    dial_permits: Semaphore,
     hellos: watch::Sender<HelloTracker>,
     handlers: Mutex<HashMap<StreamKind, ControlStreamHandler>>,
     admission: OnceLock<Arc<dyn Admission>>,
@@ -296,7 +296,7 @@ impl Transport {
             counts: Arc::default(),
             peers: Mutex::default(),
             dials: Mutex::default(),
-            dial_turns: Semaphore::new(MAX_DIALS),
+            dial_permits: Semaphore::new(MAX_DIALS),
             hellos: watch::Sender::default(),
             handlers: Mutex::default(),
             admission: OnceLock::new(),
@@ -404,7 +404,7 @@ impl Transport {
 
     /// Refuses new peers from now on and waits for the hellos in progress, so that there is a link
     /// to every peer that admitted this node. Bounded by the hello timeout. Cancel safe.
-    pub(crate) async fn settle(&self) {
+    pub(crate) async fn finish_hellos(&self) {
         self.0.hellos.send_modify(|hellos| hellos.refused = true);
         let mut hellos = self.0.hellos.subscribe();
         // The sender lives in this transport.
@@ -418,15 +418,15 @@ impl Transport {
     pub(crate) async fn close(&self) {
         let connections = self.0.peers.lock().connections();
         self.close_links(CloseReason::GracefulShutdown);
-        let heard = async {
+        let acknowledged = async {
             for connection in &connections {
-                connection.close_heard().await;
+                connection.close_acknowledged().await;
             }
             sleep(LAST_WORDS).await;
         };
         tokio::select! {
             () = self.0.endpoint.close() => {}
-            () = heard => {}
+            () = acknowledged => {}
             () = sleep(CLOSE_TIMEOUT) => tracing::debug!("not all peers acknowledged the close"),
         }
     }

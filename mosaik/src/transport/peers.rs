@@ -25,7 +25,7 @@ const CROSSING: Duration = Duration::from_millis(500);
 /// The control connections of one node.
 #[derive(Debug, Default)]
 pub(super) struct ConnectionTable {
-    places: BTreeMap<PeerId, PeerConnection>,
+    entries: BTreeMap<PeerId, PeerConnection>,
 }
 
 #[derive(Debug)]
@@ -48,26 +48,26 @@ impl PeerConnection {
 
 impl ConnectionTable {
     pub(super) fn link(&self, peer: &PeerId) -> Option<Link> {
-        self.places.get(peer)?.admitted.as_ref().map(|(_, link)| link.clone())
+        self.entries.get(peer)?.admitted.as_ref().map(|(_, link)| link.clone())
     }
 
     /// The number of peers, including those still in their hello.
     pub(super) fn len(&self) -> usize {
-        self.places.len()
+        self.entries.len()
     }
 
     pub(super) fn links(&self) -> Vec<Link> {
-        let admitted = self.places.values().filter_map(|place| place.admitted.as_ref());
+        let admitted = self.entries.values().filter_map(|entry| entry.admitted.as_ref());
         admitted.map(|(_, link)| link.clone()).collect()
     }
 
     /// The control connections to all peers, those in their hello included.
     pub(super) fn connections(&self) -> Vec<Connection> {
-        self.places.values().map(|place| place.connection.clone()).collect()
+        self.entries.values().map(|entry| entry.connection.clone()).collect()
     }
 
     pub(super) fn holds(&self, peer: &PeerId) -> Option<ConnectionTag> {
-        self.places.get(peer).filter(|place| place.admitted.is_some()).map(|place| place.tag)
+        self.entries.get(peer).filter(|entry| entry.admitted.is_some()).map(|entry| entry.tag)
     }
 
     /// Decides, as the peer with the smaller id, on a connection whose handshake began at `begun`.
@@ -77,56 +77,56 @@ impl ConnectionTable {
         connection: &Connection,
         begun: Instant,
     ) -> ConnectionVerdict {
-        let verdict = self.judge(claim, begun);
+        let verdict = self.verdict_on(claim, begun);
         if verdict == ConnectionVerdict::Keep {
-            self.place(claim, connection);
+            self.register(claim, connection);
         }
         verdict
     }
 
     /// Registers the connection that the smaller id chose, unless it comes from an older run.
-    pub(super) fn obey(
+    pub(super) fn accept_verdict(
         &mut self,
         claim: &HelloClaim,
         connection: &Connection,
     ) -> ConnectionVerdict {
-        match self.places.get(&claim.peer) {
-            Some(place) if place.start > claim.start && !place.connection.is_closed() => {
+        match self.entries.get(&claim.peer) {
+            Some(entry) if entry.start > claim.start && !entry.connection.is_closed() => {
                 ConnectionVerdict::Superseded
             }
             _ => {
-                self.place(claim, connection);
+                self.register(claim, connection);
                 ConnectionVerdict::Keep
             }
         }
     }
 
-    fn judge(&self, claim: &HelloClaim, begun: Instant) -> ConnectionVerdict {
-        let Some(place) = self.places.get(&claim.peer) else { return ConnectionVerdict::Keep };
-        if place.connection.is_closed() || place.start < claim.start {
+    fn verdict_on(&self, claim: &HelloClaim, begun: Instant) -> ConnectionVerdict {
+        let Some(entry) = self.entries.get(&claim.peer) else { return ConnectionVerdict::Keep };
+        if entry.connection.is_closed() || entry.start < claim.start {
             return ConnectionVerdict::Keep;
         }
-        if place.start > claim.start {
+        if entry.start > claim.start {
             return ConnectionVerdict::Superseded;
         }
-        match &place.admitted {
+        match &entry.admitted {
             // The peer could not yet name a connection that was admitted after this one began, or
             // just before: its end of the hello may have completed later.
-            Some((since, _)) if *since + CROSSING < begun && claim.holds != Some(place.tag) => {
+            Some((since, _)) if *since + CROSSING < begun && claim.holds != Some(entry.tag) => {
                 ConnectionVerdict::Keep
             }
             _ => ConnectionVerdict::Duplicate,
         }
     }
 
-    fn place(&mut self, claim: &HelloClaim, connection: &Connection) {
-        let place = PeerConnection {
+    fn register(&mut self, claim: &HelloClaim, connection: &Connection) {
+        let entry = PeerConnection {
             tag: claim.tag,
             start: claim.start,
             admitted: None,
             connection: connection.clone(),
         };
-        if let Some(old) = self.places.insert(claim.peer, place) {
+        if let Some(old) = self.entries.insert(claim.peer, entry) {
             let newer = old.start < claim.start;
             let reason = if newer { CloseReason::Superseded } else { CloseReason::Duplicate };
             old.close(reason);
@@ -135,9 +135,9 @@ impl ConnectionTable {
 
     /// Records a successful hello. Returns false if another connection has replaced this one.
     pub(super) fn admit(&mut self, claim: &HelloClaim, link: Link) -> bool {
-        match self.places.get_mut(&claim.peer) {
-            Some(place) if place.tag == claim.tag => {
-                place.admitted = Some((Instant::now(), link));
+        match self.entries.get_mut(&claim.peer) {
+            Some(entry) if entry.tag == claim.tag => {
+                entry.admitted = Some((Instant::now(), link));
                 true
             }
             _ => false,
@@ -145,23 +145,23 @@ impl ConnectionTable {
     }
 
     /// Removes a connection that has ended or whose hello failed.
-    pub(super) fn vacate(&mut self, peer: &PeerId, tag: ConnectionTag) {
-        if self.places.get(peer).is_some_and(|place| place.tag == tag) {
-            self.places.remove(peer);
+    pub(super) fn unregister(&mut self, peer: &PeerId, tag: ConnectionTag) {
+        if self.entries.get(peer).is_some_and(|entry| entry.tag == tag) {
+            self.entries.remove(peer);
         }
     }
 
     /// Closes all connections, including those still in their hello.
     pub(super) fn close_all(&self, reason: CloseReason) {
-        self.places.values().for_each(|place| place.close(reason));
+        self.entries.values().for_each(|entry| entry.close(reason));
     }
 
     /// Closes and removes the connection to a run of the peer that began before `start`.
     pub(super) fn supersede(&mut self, peer: &PeerId, start: u64) {
-        if self.places.get(peer).is_some_and(|place| place.start < start)
-            && let Some(place) = self.places.remove(peer)
+        if self.entries.get(peer).is_some_and(|entry| entry.start < start)
+            && let Some(entry) = self.entries.remove(peer)
         {
-            place.close(CloseReason::Superseded);
+            entry.close(CloseReason::Superseded);
         }
     }
 }

@@ -128,7 +128,7 @@ impl Link {
 
     /// Opens the stream of a request, of which nothing is sent yet.
     pub(crate) async fn open_exchange(&self, kind: StreamKind) -> Result<Exchange, OpenError> {
-        Ok(Exchange::new(kind, self.clone(), self.open_unsaid(kind).await?))
+        Ok(Exchange::new(kind, self.clone(), self.open_untagged(kind).await?))
     }
 }
 
@@ -182,7 +182,7 @@ impl Exchange {
         self.push(request).await?;
         self.flush().await?;
         if self.link.0.shares.are_others_open(self.kind) {
-            self.link.0.batcher.let_others_write();
+            self.link.0.batcher.yield_to_writers();
         }
         Ok(())
     }
@@ -219,7 +219,7 @@ impl Exchange {
         let bulk = tokio::select! {
             bulk = slot.stream() => bulk.map_err(lost)?,
             // A peer that will not send the stream resets the exchange with a reason.
-            error = given_up(&mut self.reader) => return Err(error),
+            error = peer_cancelled(&mut self.reader) => return Err(error),
         };
         Ok((slot, bulk))
     }
@@ -294,7 +294,7 @@ impl Exchange {
         tokio::select! {
             biased;
             done = work => Ok(done),
-            error = given_up(&mut self.reader) => Err(error),
+            error = peer_cancelled(&mut self.reader) => Err(error),
         }
     }
 
@@ -326,7 +326,7 @@ impl Exchange {
     /// Finishes a request after its response. Dropping it earlier would signal cancellation.
     pub(crate) fn conclude(mut self) {
         self.send.finish();
-        self.reader.see_end();
+        self.reader.consume_end();
     }
 
     /// Aborts both directions with a reason.
@@ -380,7 +380,7 @@ impl MessageSender {
 }
 
 /// Waits until the peer cancels the exchange.
-async fn given_up(reader: &mut MessageReader) -> RequestError {
+async fn peer_cancelled(reader: &mut MessageReader) -> RequestError {
     match reader.next_bytes().await {
         // Not a cancellation: some peers finish their half right after the request.
         Ok(_) => pending().await,

@@ -64,8 +64,8 @@ impl ConnectionRegistry for CandidateConnection<'_> {
         self.transport.0.peers.lock().decide(claim, self.connection, self.begun)
     }
 
-    fn obey(&self, claim: &HelloClaim) -> ConnectionVerdict {
-        self.transport.0.peers.lock().obey(claim, self.connection)
+    fn accept_verdict(&self, claim: &HelloClaim) -> ConnectionVerdict {
+        self.transport.0.peers.lock().accept_verdict(claim, self.connection)
     }
 }
 
@@ -86,7 +86,7 @@ impl Drop for ConnectionTableGuard<'_> {
     fn drop(&mut self) {
         if !self.kept {
             let peer = self.connection.remote_id();
-            self.transport.0.peers.lock().vacate(&peer, hello::tag_of(self.connection));
+            self.transport.0.peers.lock().unregister(&peer, hello::tag_of(self.connection));
         }
     }
 }
@@ -121,10 +121,10 @@ impl Transport {
         dialled: Option<EndpointAddr>,
     ) -> Result<ControlSession, CloseReason> {
         let under_way = HelloGuard::begin(self).ok_or(CloseReason::GracefulShutdown)?;
-        let place = ConnectionTableGuard { transport: self, connection, kept: false };
+        let guard = ConnectionTableGuard { transport: self, connection, kept: false };
         let greeted = self.greet_bounded(connection, role, begun).await?;
         let session = self.admit(connection, greeted, dialled)?;
-        place.keep();
+        guard.keep();
         drop(under_way);
         Ok(session)
     }
@@ -215,7 +215,7 @@ impl ControlSession {
         batching.spawn("transport.batcher", async move { batched.0.batcher.run().await });
         tokio::select! {
             () = send_signals(writer, signals) => {}
-            () = hear_signals(&transport, &link, reader) => {}
+            () = receive_signals(&transport, &link, reader) => {}
             () = link.dial_granted(SideLaneKind::Bulk, &transport) => {}
             () = link.dial_granted(SideLaneKind::Log, &transport) => {}
             () = link.unused(unused_after) => link.close(CloseReason::Idle),
@@ -223,7 +223,7 @@ impl ControlSession {
         // Whatever ended it: a link without its signals or streams is of no use.
         link.close(CloseReason::UnexpectedClose);
         let reason = link.closed().await;
-        transport.0.peers.lock().vacate(&link.peer(), link.tag());
+        transport.0.peers.lock().unregister(&link.peer(), link.tag());
         let _ = transport.0.events.send(LinkEvent::Down { peer: link.peer(), reason });
     }
 }
@@ -289,20 +289,22 @@ async fn send_signals(mut writer: MessageWriter, mut signals: mpsc::Receiver<Lan
     // The sender lives in the link: reached only when the link is gone.
 }
 
-async fn hear_signals(transport: &Transport, link: &Link, mut reader: MessageReader) {
+async fn receive_signals(transport: &Transport, link: &Link, mut reader: MessageReader) {
     let violated = || {
         transport.0.counts.refused(CloseReason::ProtocolViolation);
         link.close(CloseReason::ProtocolViolation);
     };
-    let asked_by_dialler = link.0.dialled.is_none();
+    let requested_by_dialler = link.0.dialled.is_none();
     loop {
         match reader.next::<LaneSignal>().await.map(|signal| signal.map(LaneSignal::request)) {
-            Ok(Some((side, None))) if asked_by_dialler => {
-                if link.lane_asked(side).await.is_err() {
+            Ok(Some((side, None))) if requested_by_dialler => {
+                if link.on_lane_request(side).await.is_err() {
                     return;
                 }
             }
-            Ok(Some((side, Some(token)))) if !asked_by_dialler => link.lane_granted(side, token),
+            Ok(Some((side, Some(token)))) if !requested_by_dialler => {
+                link.lane_granted(side, token)
+            }
             Ok(Some(_)) => return violated(),
             // Ignore signals that only a newer version knows.
             Err(MessageError::Unknown) => {}

@@ -30,7 +30,7 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for a stream's slot header. After it the stream is refused with `Timeout` and counted.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval between repeated requests for the lane.
-const ASK_AGAIN: Duration = Duration::from_secs(1);
+const REQUEST_INTERVAL: Duration = Duration::from_secs(1);
 /// Streams that a peer may open beyond those that are expected, so that one that closes and one
 /// that opens may overlap.
 const SPARE_STREAMS: u32 = 16;
@@ -46,7 +46,7 @@ pub(super) struct SideLane {
     /// The newest token that the peer has given us.
     offered: watch::Sender<Option<ConnectionTag>>,
     /// When this side last asked for the lane.
-    asked: Mutex<Option<Instant>>,
+    requested_at: Mutex<Option<Instant>>,
     pub(super) slots: Slots,
 }
 
@@ -56,7 +56,7 @@ impl SideLane {
             side,
             lane: watch::Sender::default(),
             offered: watch::Sender::default(),
-            asked: Mutex::default(),
+            requested_at: Mutex::default(),
             slots: Slots::new(),
         }
     }
@@ -106,12 +106,12 @@ impl SideLane {
     }
 
     /// Returns true, and records the time, if a request for the lane is due.
-    fn is_time_to_ask(&self) -> bool {
+    fn is_request_due(&self) -> bool {
         let now = Instant::now();
-        let mut asked = self.asked.lock();
-        let is_time = asked.is_none_or(|last| now >= last + ASK_AGAIN);
+        let mut requested_at = self.requested_at.lock();
+        let is_time = requested_at.is_none_or(|last| now >= last + REQUEST_INTERVAL);
         if is_time {
-            *asked = Some(now);
+            *requested_at = Some(now);
         }
         is_time
     }
@@ -172,9 +172,9 @@ impl Link {
             if let Some(connection) = this.connection() {
                 return Ok(connection);
             }
-            if this.is_time_to_ask() {
+            if this.is_request_due() {
                 match self.0.dialled {
-                    Some(_) => self.signal(LaneSignal::ask(side)).await?,
+                    Some(_) => self.signal(LaneSignal::requesting(side)).await?,
                     None => self.grant_lane(side).await?,
                 }
             }
@@ -182,7 +182,7 @@ impl Link {
                 // The sender lives in this link.
                 _ = lane.changed() => {}
                 // The requesting task may have been cancelled before it sent the signal.
-                () = sleep(ASK_AGAIN) => {}
+                () = sleep(REQUEST_INTERVAL) => {}
                 reason = self.closed() => return Err(OpenError::Lost(reason)),
             }
         }
@@ -196,7 +196,7 @@ impl Link {
 
     /// Handles the peer's request for the lane. If the lane is open, does nothing: the peer will
     /// soon see it open or close.
-    pub(super) async fn lane_asked(&self, side: SideLaneKind) -> Result<(), OpenError> {
+    pub(super) async fn on_lane_request(&self, side: SideLaneKind) -> Result<(), OpenError> {
         match self.0.side(side).connection() {
             Some(_) => Ok(()),
             None => self.grant_lane(side).await,

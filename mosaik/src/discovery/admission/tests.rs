@@ -64,7 +64,7 @@ async fn two_nodes_that_meet_know_each_other() {
 }
 
 #[tokio::test]
-async fn a_peer_that_shows_the_entry_of_another_is_turned_away() {
+async fn hello_with_the_record_of_another_peer_is_refused() {
     let (a, b, c) = (node(1, "net"), node(2, "net"), node(3, "net"));
     let offer_of_c = hello(&c).offer(&a.me());
     let bodies_of_c = hello(&c).bodies(&hello(&a).offer(&c.me())).unwrap();
@@ -75,7 +75,7 @@ async fn a_peer_that_shows_the_entry_of_another_is_turned_away() {
 }
 
 #[tokio::test]
-async fn garbage_is_turned_away_and_missing_bodies_are_not() {
+async fn garbage_is_refused_and_missing_bodies_are_not() {
     let (a, b) = (node(1, "net"), node(2, "net"));
     let offer_of_b = hello(&b).offer(&a.me());
     assert_eq!(hello(&a).admit(&b.me(), &offer_of_b, &[]), Ok(()));
@@ -91,7 +91,7 @@ async fn garbage_is_turned_away_and_missing_bodies_are_not() {
 struct Only(Ticket);
 
 impl CatalogGate for Only {
-    fn judge(&self, peer: &PeerEntry, _: DateTime<Utc>, _: &TicketRefusals) -> Verdict {
+    fn validate(&self, peer: &PeerEntry, _: DateTime<Utc>, _: &TicketRefusals) -> Verdict {
         if peer.tickets().contains_key(&self.0.id()) {
             Verdict::Valid(Expiration::Never)
         } else if self.lacks_tickets(peer) {
@@ -148,7 +148,7 @@ async fn forged_tickets_are_counted_and_not_taken_in() {
 }
 
 #[tokio::test]
-async fn a_gate_lets_in_those_that_pass_and_shows_nobody_else() {
+async fn gate_admits_valid_peers_and_hides_the_others() {
     let (a, b) = (gated(1), node(2, "net"));
     assert_eq!(meet(&a, &b), [Err(CloseReason::NoTicket), Ok(())]);
     assert_eq!(a.catalog().peers_count(), 0);
@@ -174,7 +174,7 @@ fn large(seed: u8, tags: u64) -> Arc<DiscoveryState> {
 }
 
 #[tokio::test]
-async fn strangers_without_a_ticket_do_not_take_the_room_of_members() {
+async fn unadmitted_peers_do_not_evict_admitted_ones() {
     let a = gated(1);
     a.change(|state, _| state.set_max_bytes(8 * 1024));
     let strangers = |seeds: std::ops::Range<u8>, tags| {
@@ -202,24 +202,24 @@ async fn strangers_without_a_ticket_do_not_take_the_room_of_members() {
 }
 
 #[tokio::test]
-async fn who_shows_itself_finds_room_in_a_catalog_full_of_those_that_were_only_heard_of() {
+async fn connected_peer_evicts_indirectly_known_peers() {
     let (a, newcomer) = (node(1, "net"), large(2, 30));
     a.change(|state, _| state.set_max_bytes(8 * 1024));
-    let hear = |seed, tags| a.take(SyncItem::Entry(large(seed, tags).local().to_raw()));
-    let heard: Vec<_> = (10..30).map(|seed| hear(seed, 30)).collect();
-    assert!(heard[0].is_ok());
-    assert_eq!(heard.last(), Some(&Err(Refusal::Full)));
+    let merge = |seed, tags| a.take(SyncItem::Entry(large(seed, tags).local().to_raw()));
+    let merged: Vec<_> = (10..30).map(|seed| merge(seed, 30)).collect();
+    assert!(merged[0].is_ok());
+    assert_eq!(merged.last(), Some(&Err(Refusal::Full)));
     assert_eq!(meet(&a, &newcomer)[0], Ok(()));
     assert!(a.catalog().get(&newcomer.me()).is_some());
     // However little others take, they do not push it out.
     for seed in 30..200 {
-        let _ = hear(seed, 0);
+        let _ = merge(seed, 0);
     }
     assert!(a.catalog().get(&newcomer.me()).is_some());
     // Once it is not connected any more, it is one of many.
     a.change(|state, _| state.set_met(&newcomer.me(), false));
     for seed in 200..220 {
-        let _ = hear(seed, 0);
+        let _ = merge(seed, 0);
     }
     assert!(a.catalog().get(&newcomer.me()).is_none());
 }

@@ -164,7 +164,7 @@ impl CatalogState {
             .iter()
             .filter(|mine| match by_peer.get(&mine.peer) {
                 Some(theirs) if mine.peer == *other => mine.version > theirs.version,
-                Some(theirs) => mine.tells_more_than(theirs, step),
+                Some(theirs) => mine.is_ahead_of(theirs, step),
                 None => mine.peer != *other && parts.contains(&mine.peer),
             })
             .collect();
@@ -175,7 +175,7 @@ impl CatalogState {
             .iter()
             .filter(|theirs| match mine.get(&theirs.peer) {
                 Some(mine) if mine.peer == *me => theirs.version > mine.version,
-                Some(mine) => theirs.tells_more_than(mine, step),
+                Some(mine) => theirs.is_ahead_of(mine, step),
                 None => true,
             })
             .collect();
@@ -276,7 +276,7 @@ impl Summary {
 
     /// Returns true if this summary has a newer version or departure than `other`, or a heartbeat
     /// more than `step` later.
-    fn tells_more_than(&self, other: &Self, step: u64) -> bool {
+    fn is_ahead_of(&self, other: &Self, step: u64) -> bool {
         let rank = |summary: &Self| (summary.version, summary.departed);
         match rank(self).cmp(&rank(other)) {
             Ordering::Equal => self.alive_at() > other.alive_at().saturating_add(step),
@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_is_answered_once_however_often_it_is_asked_for() {
+    fn duplicate_wants_are_served_once() {
         let want = |seed| Want { peer: [seed; 32], version: None };
         let wants = vec![want(1), want(2), want(1), want(1)];
         assert_eq!(Want::once_each(wants.clone(), 4), Some(vec![want(1), want(2)]));

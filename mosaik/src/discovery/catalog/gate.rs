@@ -35,18 +35,18 @@ impl CatalogState {
         let Some(mut known) = self.known().get(peer).cloned() else { return Err(Refusal::Stale) };
         known.is_met |= claim.is_met;
         let all_named = known.attach_tickets(tickets);
-        self.make_room(peer, &known, claim.is_let_in, effects)?;
+        self.evict_for(peer, &known, claim.is_admitted, effects)?;
         if let Some(before) = self.known_mut(peer) {
             *before = known;
         }
-        self.settle(*peer);
-        self.show(*peer, effects);
+        self.update_capacity(*peer);
+        self.update_visible(*peer, effects);
         if all_named { Ok(()) } else { Err(Refusal::Forged) }
     }
 
     /// Applies the validators' verdict on a record. The verdict is ignored if the record has
     /// changed meanwhile, since the newer one is validated separately.
-    pub(crate) fn judged(
+    pub(crate) fn apply_verdict(
         &mut self,
         entry: &SignedPeerEntry,
         verdict: Verdict,
@@ -64,14 +64,16 @@ impl CatalogState {
             Ok(Expiration::At(date)) => date.min(now + REVIEW_INTERVAL),
             _ => now + REVIEW_INTERVAL,
         }));
-        let before =
-            std::mem::replace(&mut known.pass, GateStatus { granted, judged: matter, review_at });
+        let before = std::mem::replace(
+            &mut known.pass,
+            GateStatus { granted, validated: matter, review_at },
+        );
         if let Err(denial) = granted {
             tracing::debug!(peer = %peer.fmt_short(), ?denial, "peer not admitted");
         }
         self.reschedule(peer, before.review_at, review_at);
-        self.settle(peer);
-        self.show(peer, effects);
+        self.update_capacity(peer);
+        self.update_visible(peer, effects);
     }
 
     /// Cancels the next validation of a removed peer.
@@ -92,16 +94,16 @@ impl CatalogState {
         }
     }
 
-    pub(super) fn lets_in(&self, known: &CatalogPeer) -> bool {
+    pub(super) fn is_admitted_peer(&self, known: &CatalogPeer) -> bool {
         !self.gated || known.pass.granted.is_ok()
     }
 
     /// Returns true if the peer's current record and tickets still need validation.
-    pub(super) fn is_to_be_judged(&self, peer: &PeerId) -> bool {
+    pub(super) fn needs_validation(&self, peer: &PeerId) -> bool {
         let known = self.known().get(peer).filter(|_| self.gated);
         known.is_some_and(|known| {
             let matter = known.entry().map(GateStatus::matter);
-            matter.is_some() && matter != known.pass.judged
+            matter.is_some() && matter != known.pass.validated
         })
     }
 
@@ -112,8 +114,8 @@ impl CatalogState {
         {
             self.passes.pop_first();
             if let Some(known) = self.known_mut(&peer) {
-                known.pass.judged = None;
-                self.show(peer, effects);
+                known.pass.validated = None;
+                self.update_visible(peer, effects);
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use std::cmp::max;
 
-use super::rules::{Rules, TOLD_AT_ONCE, has_outgrown};
+use super::rules::{GOSSIP_BURST, Rules, has_outgrown};
 use crate::discovery::{
     beat::{Beat, Departure},
     entry::SignedPeerEntry,
@@ -17,7 +17,7 @@ pub(super) struct CatalogPeer {
     entry: Option<SignedPeerEntry>,
     beat: Option<Beat>,
     departed: Option<Departure>,
-    told: GossipedState,
+    gossiped: GossipedState,
     /// The date until which the gossip rate limit for this peer is used up.
     spent_until: u64,
     /// The time of this peer's item in the queue of expiries.
@@ -35,14 +35,14 @@ pub(super) struct GateStatus {
     pub(super) granted: Result<Expiration, Denial>,
     /// The digest of the validated record and the number of tickets attached to it. `None` if
     /// validation is due.
-    pub(super) judged: Option<(blake3::Hash, usize)>,
+    pub(super) validated: Option<(blake3::Hash, usize)>,
     /// The date of the next validation, in microseconds since 1970.
     pub(super) review_at: Option<u64>,
 }
 
 impl Default for GateStatus {
     fn default() -> Self {
-        Self { granted: Err(Denial::Pending), judged: None, review_at: None }
+        Self { granted: Err(Denial::Pending), validated: None, review_at: None }
     }
 }
 
@@ -177,7 +177,7 @@ impl CatalogPeer {
 
     /// Returns the update not yet gossiped and marks it as gossiped. A heartbeat counts if it is
     /// more than `step` later than the last one.
-    pub(super) fn tell(&mut self, now: u64, rules: &Rules, step: u64) -> Option<News> {
+    pub(super) fn take_news(&mut self, now: u64, rules: &Rules, step: u64) -> Option<News> {
         let known = GossipedState {
             entry: self.entry.as_ref().map(SignedPeerEntry::digest),
             departed: self.departed.clone(),
@@ -185,30 +185,30 @@ impl CatalogPeer {
             alive_at: self.alive_at(),
             interval: self.beat.as_ref().map_or(0, Beat::interval),
         };
-        let told = &self.told;
-        let news = if (known.entry, &known.departed) != (told.entry, &told.departed) {
+        let gossiped = &self.gossiped;
+        let news = if (known.entry, &known.departed) != (gossiped.entry, &gossiped.departed) {
             News::Record
-        } else if known.version > told.version
-            || known.alive_at > told.alive_at.saturating_add(step)
-            || has_outgrown(known.interval, told.interval, rules)
+        } else if known.version > gossiped.version
+            || known.alive_at > gossiped.alive_at.saturating_add(step)
+            || has_outgrown(known.interval, gossiped.interval, rules)
         {
             News::Beat
         } else {
             return None;
         };
-        self.told = known;
-        self.spent_until = self.spent_until(now, rules).saturating_add(rules.told_pause());
+        self.gossiped = known;
+        self.spent_until = self.spent_until(now, rules).saturating_add(rules.gossip_pause());
         Some(news)
     }
 
     /// Returns true if the rate limit allows gossip about this peer.
-    pub(super) fn may_tell(&self, now: u64, rules: &Rules) -> bool {
+    pub(super) fn may_gossip(&self, now: u64, rules: &Rules) -> bool {
         let ahead = self.spent_until(now, rules) - now;
-        ahead <= rules.told_pause() * (TOLD_AT_ONCE - 1)
+        ahead <= rules.gossip_pause() * (GOSSIP_BURST - 1)
     }
 
     fn spent_until(&self, now: u64, rules: &Rules) -> u64 {
-        let latest = now.saturating_add(rules.told_pause() * TOLD_AT_ONCE);
+        let latest = now.saturating_add(rules.gossip_pause() * GOSSIP_BURST);
         // A date beyond `latest` means that the clock was set back.
         if self.spent_until > latest { now } else { self.spent_until.max(now) }
     }

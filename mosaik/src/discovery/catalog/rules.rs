@@ -21,9 +21,9 @@ const INTERVAL_PER_PEER: u64 = 100_000;
 const INTERVALS_MISSED: u64 = 4;
 /// The largest burst of updates about one peer that is forwarded; an honest peer sends a third of
 /// it. After the burst, 4 a second are forwarded, and the rest are dropped and counted.
-pub(super) const TOLD_AT_ONCE: u64 = 30;
+pub(super) const GOSSIP_BURST: u64 = 30;
 /// The interval between forwarded updates after a burst, in microseconds.
-const TOLD_PAUSE: u64 = 250_000;
+const GOSSIP_PAUSE: u64 = 250_000;
 
 /// The limits and timeouts that a catalog applies to updates. Durations are in microseconds.
 #[derive(Clone, Debug)]
@@ -98,8 +98,8 @@ impl Rules {
 
     /// Returns the interval between forwarded updates about one peer after a burst. It is shorter
     /// if heartbeats are very frequent.
-    pub(super) fn told_pause(&self) -> u64 {
-        TOLD_PAUSE.min(self.announce_interval / 4)
+    pub(super) fn gossip_pause(&self) -> u64 {
+        GOSSIP_PAUSE.min(self.announce_interval / 4)
     }
 
     /// Returns the silence after which a peer may have restarted with an empty catalog: twice the

@@ -45,10 +45,10 @@ pub(crate) struct CatalogState {
     signed: OrdMap<PeerId, SignedPeerEntry>,
     unsigned: OrdMap<PeerId, PeerEntry>,
     rtts: RoundTrips,
-    room: CatalogCapacity,
+    capacity: CatalogCapacity,
     /// One item for each known peer, at its next expiry or earlier.
     expiries: BinaryHeap<Reverse<(u64, PeerId)>>,
-    /// If true, peers are visible only after [`CatalogState::judged`] has admitted them.
+    /// If true, peers are visible only after [`CatalogState::apply_verdict`] has admitted them.
     pub(super) gated: bool,
     /// The date of each peer's next validation.
     pub(super) passes: BTreeSet<(u64, PeerId)>,
@@ -63,7 +63,7 @@ impl CatalogState {
             signed: OrdMap::new(),
             unsigned: OrdMap::new(),
             rtts: RoundTrips::default(),
-            room: CatalogCapacity::default(),
+            capacity: CatalogCapacity::default(),
             expiries: BinaryHeap::new(),
             gated: false,
             passes: BTreeSet::new(),
@@ -155,8 +155,8 @@ impl CatalogState {
     }
 
     /// Returns the round-trip time last reported to watchers.
-    pub(crate) fn told_rtt(&self, peer: &PeerId) -> Option<Duration> {
-        self.rtts.get(peer).map(Estimate::told)
+    pub(crate) fn reported_rtt(&self, peer: &PeerId) -> Option<Duration> {
+        self.rtts.get(peer).map(Estimate::reported)
     }
 
     /// Adds a round-trip time sample. Emits a change if the estimate moved noticeably or crossed
@@ -214,7 +214,7 @@ impl CatalogState {
 
     /// Merges an update. Its validity depends only on the update and the date. The newest of each
     /// kind is kept, whatever the order of arrival, while capacity allows: see
-    /// [`CatalogCapacity::make`].
+    /// [`CatalogCapacity::victims`].
     pub(crate) fn merge_with(
         &mut self,
         claim: RetentionHints,
@@ -245,11 +245,11 @@ impl CatalogState {
             PeerUpdate::Departure(departure) => known.join_departure(departure),
         };
         let missing = known.is_missing();
-        self.make_room(&peer, &known, claim.is_let_in, effects)?;
+        self.evict_for(&peer, &known, claim.is_admitted, effects)?;
         self.known.insert(peer, known);
         self.queue_expiry(peer);
-        self.settle(peer);
-        self.show(peer, effects);
+        self.update_capacity(peer);
+        self.update_visible(peer, effects);
         match joined {
             PeerMergeOutcome::Older => Err(Refusal::Stale),
             _ if missing => Ok(CatalogMergeOutcome::Missing(peer)),
@@ -264,7 +264,7 @@ impl CatalogState {
             && known.is_met != is_met
         {
             known.is_met = is_met;
-            self.settle(*peer);
+            self.update_capacity(*peer);
         }
     }
 
@@ -281,42 +281,42 @@ impl CatalogState {
         }
     }
 
-    fn standing(&self, known: &CatalogPeer, is_let_in: bool) -> RetentionPriority {
+    fn priority(&self, known: &CatalogPeer, is_admitted: bool) -> RetentionPriority {
         match known.entry() {
             None => RetentionPriority::Trace,
-            Some(_) if !is_let_in && !self.lets_in(known) => RetentionPriority::Outside,
+            Some(_) if !is_admitted && !self.is_admitted_peer(known) => RetentionPriority::Outside,
             Some(_) if known.is_met => RetentionPriority::Met,
-            Some(_) => RetentionPriority::HeardOf,
+            Some(_) => RetentionPriority::Indirect,
         }
     }
 
     /// Drops other peers until `known` fits. Fails with `Refusal::Full` if too few can be dropped.
-    pub(super) fn make_room(
+    pub(super) fn evict_for(
         &mut self,
         peer: &PeerId,
         known: &CatalogPeer,
-        is_let_in: bool,
+        is_admitted: bool,
         effects: &mut Effects,
     ) -> Result<(), Refusal> {
         let limits = CatalogLimits { bytes: self.rules.max_bytes, peers: MAX_PEERS };
-        let standing = self.standing(known, is_let_in);
-        let victims = self.room.make(peer, standing, known.entry_bytes(), limits);
+        let priority = self.priority(known, is_admitted);
+        let victims = self.capacity.victims(peer, priority, known.entry_bytes(), limits);
         for victim in victims.ok_or(Refusal::Full)? {
             if let Some(known) = self.known.remove(&victim) {
                 tracing::debug!(peer = %victim.fmt_short(), "catalog is full; dropping the peer");
                 self.forget_pass(victim, &known);
             }
-            self.settle(victim);
-            self.show(victim, effects);
+            self.update_capacity(victim);
+            self.update_visible(victim, effects);
         }
         Ok(())
     }
 
     /// Updates the capacity accounting for a peer.
-    pub(super) fn settle(&mut self, peer: PeerId) {
+    pub(super) fn update_capacity(&mut self, peer: PeerId) {
         let known = self.known.get(&peer);
-        let place = known.map(|known| (self.standing(known, false), known.entry_bytes()));
-        self.room.set(peer, place);
+        let key = known.map(|known| (self.priority(known, false), known.entry_bytes()));
+        self.capacity.set(peer, key);
     }
 
     /// Overrides the catalog's size limit.
@@ -333,9 +333,9 @@ impl CatalogState {
 
     /// Returns the update about a peer not yet gossiped, and marks it as gossiped. Each update is
     /// thus forwarded once, however many different messages contain it.
-    pub(crate) fn tell(&mut self, peer: &PeerId, now: u64) -> Option<News> {
+    pub(crate) fn take_news(&mut self, peer: &PeerId, now: u64) -> Option<News> {
         let step = self.beat_step();
-        self.known.get_mut(peer)?.tell(now, &self.rules, step)
+        self.known.get_mut(peer)?.take_news(now, &self.rules, step)
     }
 
     /// Returns the smallest gap between two heartbeats for which the later one is sent, in
@@ -354,8 +354,8 @@ impl CatalogState {
     }
 
     /// Returns true if the rate limit allows gossip about a peer.
-    pub(crate) fn may_tell(&self, peer: &PeerId, now: u64) -> bool {
-        self.known.get(peer).is_none_or(|known| known.may_tell(now, &self.rules))
+    pub(crate) fn may_gossip(&self, peer: &PeerId, now: u64) -> bool {
+        self.known.get(peer).is_none_or(|known| known.may_gossip(now, &self.rules))
     }
 
     /// Adds a record that only this node knows; returns whether that changed anything.
@@ -414,8 +414,8 @@ impl CatalogState {
             } else {
                 self.queue_expiry(peer);
             }
-            self.settle(peer);
-            self.show(peer, effects);
+            self.update_capacity(peer);
+            self.update_visible(peer, effects);
         }
     }
 
@@ -423,11 +423,11 @@ impl CatalogState {
     /// update or the purge timeout passes.
     pub(crate) fn set_back(&mut self, now: u64) {
         let latest = self.rules.latest(now);
-        let look_again = now.saturating_add(self.rules.patience(0, self.size()));
+        let recheck_at = now.saturating_add(self.rules.patience(0, self.size()));
         let ahead = self.known.iter_mut().filter(|(_, known)| known.alive_at() > latest);
         for (peer, known) in ahead {
-            known.queued = Some(look_again);
-            self.expiries.push(Reverse((look_again, *peer)));
+            known.queued = Some(recheck_at);
+            self.expiries.push(Reverse((recheck_at, *peer)));
         }
     }
 
@@ -454,13 +454,13 @@ impl CatalogState {
     }
 
     /// Updates the visible catalog from a peer's state, and emits the resulting events.
-    pub(super) fn show(&mut self, peer: PeerId, effects: &mut Effects) {
-        if self.is_to_be_judged(&peer) {
+    pub(super) fn update_visible(&mut self, peer: PeerId, effects: &mut Effects) {
+        if self.needs_validation(&peer) {
             // The visible record stays unchanged until the verdict.
-            effects.judge.push(peer);
+            effects.to_validate.push(peer);
             return;
         }
-        let known = self.known.get(&peer).filter(|known| self.lets_in(known));
+        let known = self.known.get(&peer).filter(|known| self.is_admitted_peer(known));
         let new = known.and_then(CatalogPeer::entry);
         let old = self.signed.get(&peer);
         let is_same = match (old, new) {

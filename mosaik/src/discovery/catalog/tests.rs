@@ -185,7 +185,7 @@ proptest! {
     }
 
     #[test]
-    fn events_tell_exactly_who_is_there(inputs in proptest::collection::vec(any_input(), 1..24)) {
+    fn events_match_the_catalog(inputs in proptest::collection::vec(any_input(), 1..24)) {
         let mut state = state(100);
         let mut present: BTreeMap<PeerId, PeerEntry> = BTreeMap::new();
         for input in inputs {
@@ -232,7 +232,7 @@ fn entries_get_the_id_of_the_network() {
 }
 
 #[test]
-fn what_is_stale_future_or_about_this_node_is_refused() {
+fn stale_future_and_own_updates_are_refused() {
     let mut state = state(100);
     let long_ago = PeerEntryVersion::new(1, NOW - 301 * SECOND);
     assert_eq!(merge(&mut state, entry(1, long_ago)), Err(Refusal::Stale));
@@ -259,7 +259,7 @@ fn a_fresh_beat_makes_an_old_entry_acceptable() {
 }
 
 #[test]
-fn a_beat_for_an_unknown_version_says_what_is_missing() {
+fn beat_for_unknown_version_reports_missing_record() {
     let mut state = state(100);
     let news = PeerUpdate::Beat(beat(1, version(2, 2), NOW));
     assert_eq!(merge(&mut state, news.clone()), Ok(CatalogMergeOutcome::Missing(id(1))));
@@ -289,8 +289,8 @@ fn a_silent_peer_is_purged_at_its_moment_and_can_come_back() {
         merged([entry(1, version(1, 1)), PeerUpdate::Beat(beat(1, version(1, 1), NOW))]);
     let mut effects = Effects::default();
     // The beat moved the moment; the queue looks, and looks again later.
-    let first_look = state.next_expiry().unwrap();
-    state.purge(first_look + 1, &mut effects);
+    let first_snapshot = state.next_expiry().unwrap();
+    state.purge(first_snapshot + 1, &mut effects);
     assert_eq!(state.catalog().peers_count(), 1);
     let moment = state.next_expiry().unwrap();
     assert_eq!(moment, NOW + 300 * SECOND);
@@ -336,7 +336,7 @@ fn unsigned_entries_are_local_and_give_way_to_signed_ones() {
 }
 
 #[test]
-fn equal_catalogs_have_nothing_to_tell() {
+fn equal_catalogs_exchange_nothing() {
     let mut a = state(100);
     let mut b = state(101);
     for seed in 0..10 {
@@ -352,7 +352,7 @@ fn equal_catalogs_have_nothing_to_tell() {
 }
 
 #[test]
-fn a_newcomer_takes_in_all_of_a_network_whose_signs_of_life_are_rare() {
+fn new_node_accepts_records_with_stretched_heartbeats() {
     let rules = || {
         let rules = Rules::new(network(), Duration::from_secs(3), DRIFT);
         rules.with_announce_interval(Duration::from_secs(1))
@@ -389,7 +389,7 @@ fn a_newcomer_takes_in_all_of_a_network_whose_signs_of_life_are_rare() {
 }
 
 #[tokio::test]
-async fn subscribers_of_a_stream_hear_of_its_producers_only() {
+async fn stream_index_reports_only_its_producers() {
     let stream = StreamId::from("prices");
     let mut state = state(100);
     let mut index = PeerIndex::of_streams();
@@ -422,7 +422,7 @@ async fn subscribers_of_a_stream_hear_of_its_producers_only() {
 }
 
 #[tokio::test]
-async fn followers_of_a_group_hear_of_its_members_and_not_of_streams_of_that_name() {
+async fn group_index_ignores_streams_with_the_same_id() {
     let id_of_both = UniqueId::from("ledger");
     let mut state = state(100);
     let (mut groups, mut streams) = (PeerIndex::of_groups(), PeerIndex::of_streams());

@@ -82,7 +82,7 @@ pub(crate) struct RetentionHints {
     /// The peer sent the update itself.
     pub(crate) is_met: bool,
     /// The gate would admit the peer.
-    pub(crate) is_let_in: bool,
+    pub(crate) is_admitted: bool,
 }
 
 /// The outcome of merging an accepted update.
@@ -101,8 +101,8 @@ pub(crate) enum CatalogMergeOutcome {
 pub(crate) struct Effects {
     pub(crate) events: Vec<Event>,
     pub(crate) changes: Vec<CatalogChange>,
-    /// Peers that the gate must validate; see [`super::CatalogState::judged`].
-    pub(crate) judge: Vec<PeerId>,
+    /// Peers that the gate must validate; see [`super::CatalogState::apply_verdict`].
+    pub(crate) to_validate: Vec<PeerId>,
     /// The start of a run that signed, with this node's key, a newer version than this node's own.
     pub(crate) newer_self: Option<u64>,
 }

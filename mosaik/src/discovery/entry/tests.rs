@@ -93,7 +93,7 @@ fn tickets_beyond_their_limit_are_neither_signed_nor_accepted() {
 }
 
 #[test]
-fn a_label_is_one_of_its_name_and_a_tag() {
+fn label_is_unique_by_name_and_adds_a_tag() {
     let first = entry(1).add_labels([("zone", "eu"), ("rack", "7")]);
     let tag = |text: &str| Tag::from(text);
     assert!(first.is_newer_than(&entry(1)));
@@ -265,7 +265,7 @@ proptest! {
 }
 
 #[test]
-fn an_entry_that_sends_others_to_too_many_addresses_is_refused() {
+fn record_with_too_many_addresses_is_refused() {
     let at = |count: u16| {
         let address = EndpointAddr::new(key(1).public());
         let address = (0..count)

@@ -14,7 +14,7 @@ mod outbox;
 mod schedule;
 mod shares;
 
-pub(super) use neighbor::{Gossip, say_goodbye};
+pub(super) use neighbor::{Gossip, send_departure};
 pub(super) use neighbors::Neighbors;
 pub(super) use schedule::{AnnounceSchedule, DueAnnouncement};
 

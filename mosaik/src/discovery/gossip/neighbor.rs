@@ -33,7 +33,7 @@ const MAX_MESSAGE_BYTES: usize = 64 * 1024;
 /// The size at which a batch of updates is sent, in bytes.
 const PAGE_BYTES: usize = 32 * 1024;
 /// The timeout for the response to `Join`. After it, another peer is chosen.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time that a neighbour may leave a message unread, or a new stream stay silent, before it is
 /// dropped.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
@@ -80,12 +80,12 @@ impl Gossip {
         reach: &PeerConnector,
         peer: PeerId,
     ) -> Result<(), ChooseError> {
-        let Some(place) = self.neighbors.ask(peer) else { return Ok(()) };
+        let Some(guard) = self.neighbors.request(peer) else { return Ok(()) };
         let link = reach.connect(peer.into()).await?;
         if link.version() < SINCE_VERSION {
             return Err(ChooseError::EarlierRelease);
         }
-        let asking = async {
+        let requesting = async {
             let (send, recv) = link.open(StreamKind::Gossip).await?;
             let mut writer = MessageWriter::new(send);
             let mut reader = MessageReader::new(recv, MAX_MESSAGE_BYTES);
@@ -96,23 +96,18 @@ impl Gossip {
             }
         };
         let (writer, reader) =
-            timeout(ANSWER_TIMEOUT, asking).await.unwrap_or(Err(ChooseError::TimedOut))?;
+            timeout(RESPONSE_TIMEOUT, requesting).await.unwrap_or(Err(ChooseError::TimedOut))?;
         // If the peer has sent its own `Join` meanwhile, its stream is used instead.
-        if let Some(outbox) = place.agreed() {
+        if let Some(outbox) = guard.agreed() {
             // When the worker is gone, the node is shutting down.
             let _ = self.commands.send(Command::NeighborUp(peer)).await;
-            self.talk(peer, &outbox, writer, reader).await;
+            self.exchange_updates(peer, &outbox, writer, reader).await;
         }
         Ok(())
     }
 
     /// Serves an incoming gossip stream, which starts with `Join` or a departure.
-    pub(in crate::discovery) async fn answer(
-        &self,
-        link: Link,
-        send: SendStream,
-        recv: RecvStream,
-    ) {
+    pub(in crate::discovery) async fn serve(&self, link: Link, send: SendStream, recv: RecvStream) {
         let peer = link.peer();
         let mut writer = MessageWriter::new(send);
         let mut reader = MessageReader::new(recv, MAX_MESSAGE_BYTES);
@@ -124,9 +119,9 @@ impl Gossip {
         };
         match first {
             Ok(Some(GossipMessage::Join)) => match self.neighbors.accept(peer) {
-                Ok((_place, outbox)) => {
+                Ok((_guard, outbox)) => {
                     if writer.send(&GossipMessage::Join).await.is_ok() {
-                        self.talk(peer, &outbox, writer, reader).await;
+                        self.exchange_updates(peer, &outbox, writer, reader).await;
                     }
                 }
                 Err(reason) => writer.reset(reason),
@@ -141,7 +136,7 @@ impl Gossip {
     }
 
     /// Sends and receives updates until either side ends the stream.
-    async fn talk(
+    async fn exchange_updates(
         &self,
         peer: PeerId,
         outbox: &Outbox,
@@ -150,7 +145,7 @@ impl Gossip {
     ) {
         let ended = tokio::select! {
             ended = self.listen(peer, outbox, reader) => ended,
-            ended = self.tell(outbox, writer) => ended,
+            ended = self.send_updates(outbox, writer) => ended,
         };
         if let Err(error) = ended {
             tracing::debug!(peer = %peer.fmt_short(), %error, "lost a neighbour");
@@ -177,7 +172,11 @@ impl Gossip {
         }
     }
 
-    async fn tell(&self, outbox: &Outbox, mut writer: MessageWriter) -> Result<(), MessageError> {
+    async fn send_updates(
+        &self,
+        outbox: &Outbox,
+        mut writer: MessageWriter,
+    ) -> Result<(), MessageError> {
         loop {
             let news = outbox.next().await;
             let mut page = Vec::new();
@@ -206,7 +205,7 @@ impl Gossip {
         for (count, item) in items.into_iter().enumerate() {
             let taken = self.neighbors.take_share(from);
             if taken == GossipQuotaStatus::First {
-                let _ = self.commands.send(Command::TooMuchTold(from)).await;
+                let _ = self.commands.send(Command::QuotaExceeded(from)).await;
             }
             if taken != GossipQuotaStatus::Within {
                 self.shared.refusals().count(Refusal::Flooded);
@@ -227,8 +226,10 @@ impl Gossip {
             SyncItem::Beat(_) => News::Beat,
             SyncItem::Entry(_) | SyncItem::Departure(_) => News::Record,
         };
-        // `hear` has counted the refusal.
-        let Ok(GossipOutcome { peer, merged, news }) = self.shared.hear(item) else { return };
+        // `merge_gossip` has counted the refusal.
+        let Ok(GossipOutcome { peer, merged, news }) = self.shared.merge_gossip(item) else {
+            return;
+        };
         if let Some(outbox) = outbox {
             outbox.remove(&peer, shown);
         }
@@ -257,7 +258,7 @@ async fn send(writer: &mut MessageWriter, page: Vec<Bytes>) -> Result<(), Messag
 }
 
 /// Sends this node's departure to a peer, and waits until it acknowledges or disconnects.
-pub(in crate::discovery) async fn say_goodbye(link: Link, departure: Departure) {
+pub(in crate::discovery) async fn send_departure(link: Link, departure: Departure) {
     let goodbye = async {
         let (send, recv) = link.open(StreamKind::Gossip).await.ok()?;
         let item = schema::encode(&SyncItem::Departure(Raw::from(departure))).ok()?;

@@ -93,7 +93,7 @@ impl Neighbors {
     }
 
     /// Registers an outgoing `Join`. Returns `None` if the peer is in the table already.
-    pub(super) fn ask(self: &Arc<Self>, peer: PeerId) -> Option<NeighborGuard> {
+    pub(super) fn request(self: &Arc<Self>, peer: PeerId) -> Option<NeighborGuard> {
         let mut table = self.table.lock();
         let is_new = !table.neighbors.contains_key(&peer);
         is_new.then(|| self.enter(&mut table, peer, true, None))
@@ -185,22 +185,22 @@ mod tests {
     }
 
     #[test]
-    fn of_two_that_ask_each_other_the_question_of_one_counts() {
+    fn simultaneous_joins_keep_one_request() {
         let peers = peers();
         let [a, b] = [neighbors_of(peers[0]), neighbors_of(peers[1])];
-        let (asked_b, asked_a) = (a.ask(peers[1]).unwrap(), b.ask(peers[0]).unwrap());
+        let (request_b, request_a) = (a.request(peers[1]).unwrap(), b.request(peers[0]).unwrap());
         assert_eq!(a.accept(peers[1]).err(), Some(CloseReason::Duplicate));
-        let (_place, _) = b.accept(peers[0]).unwrap();
-        assert!(asked_b.agreed().is_some());
-        assert!(asked_a.agreed().is_none());
-        drop(asked_a);
+        let (_guard, _) = b.accept(peers[0]).unwrap();
+        assert!(request_b.agreed().is_some());
+        assert!(request_a.agreed().is_none());
+        drop(request_a);
         assert_eq!((a.count(), b.count()), (1, 1));
-        drop(asked_b);
+        drop(request_b);
         assert_eq!((a.count(), a.chosen()), (0, 0));
     }
 
     #[test]
-    fn who_has_enough_neighbours_refuses_more() {
+    fn full_neighbour_table_refuses_joins() {
         let peers = peers();
         let neighbors = neighbors_of(peers[0]);
         let accepted: Vec<_> =
@@ -212,16 +212,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn everybody_is_told_but_for_those_who_know() {
+    async fn news_reaches_all_neighbours_except_its_source() {
         let peers = peers();
         let neighbors = neighbors_of(peers[0]);
         let accepted: Vec<_> = peers[1..5].iter().map(|peer| neighbors.accept(*peer)).collect();
         neighbors.spread(peers[1], News::Record, Some(peers[2]));
         for (index, accepted) in accepted.into_iter().enumerate() {
-            let (_place, outbox) = accepted.unwrap();
-            let told = futures::FutureExt::now_or_never(outbox.next());
+            let (_guard, outbox) = accepted.unwrap();
+            let sent = futures::FutureExt::now_or_never(outbox.next());
             let expected = (index >= 2).then(|| vec![(peers[1], News::Record)]);
-            assert_eq!(told, expected);
+            assert_eq!(sent, expected);
         }
     }
 }

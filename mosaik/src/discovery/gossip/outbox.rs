@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_goes_out_at_once_and_those_of_the_next_moment_together() {
+    fn first_record_is_sent_at_once_and_later_ones_are_batched() {
         let mut pending = PendingGossip::new(PAUSE);
         let now = Instant::now();
         pending.add(peer(1), News::Record, now);
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn signs_of_life_wait_for_others_and_a_record_says_as_much() {
+    fn heartbeats_are_batched_and_replaced_by_records() {
         let mut pending = PendingGossip::new(PAUSE);
         let now = Instant::now();
         pending.add(peer(1), News::Beat, now);
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_neighbour_has_shown_is_not_told_to_it() {
+    fn update_is_not_sent_back_to_its_sender() {
         let mut pending = PendingGossip::new(PAUSE);
         let now = Instant::now();
         pending.add(peer(1), News::Record, now);

@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_neighbour_has_a_share_of_its_own_that_comes_back_with_time() {
+    fn each_neighbour_has_a_quota_that_refills() {
         let [loud, quiet] = [1, 2].map(|seed| SecretKey::from_bytes(&[seed; 32]).public());
         let (mut shares, now) = (GossipQuotas::default(), Instant::now());
         assert!((0..MAX_RECORDS).all(|_| shares.take(loud, now) == GossipQuotaStatus::Within));

@@ -6,14 +6,14 @@ use super::*;
 use crate::discovery::admission::tests::{meet, node, node_with, ticket};
 
 #[tokio::test]
-async fn what_is_known_is_passed_on_once() {
+async fn each_update_is_forwarded_once() {
     let (a, b) = (node(1, "net"), node(2, "net"));
     // Known from the hello, but nobody was told yet.
     assert_eq!(meet(&a, &b), [Ok(()), Ok(())]);
     let entry = a.catalog().get_signed(&b.me()).unwrap().clone();
     let announced = || SyncItem::Entry(b.local().to_raw());
     let with_beat = announced();
-    let news = |item| a.hear(item).map(|heard| heard.news);
+    let news = |item| a.merge_gossip(item).map(|outcome| outcome.news);
     assert_eq!(news(with_beat.clone()), Ok(Some(News::Record)));
     assert_eq!(news(with_beat), Ok(None));
     // The same without its beat is another message that tells nothing new.
@@ -33,21 +33,21 @@ async fn an_announcement_with_bodies_of_tickets_is_not_passed_on() {
     for junk in [ticket(b"good"), ticket(b"junk")] {
         let mut raw = b.local().to_raw();
         raw.set_tickets(vec![junk]);
-        assert_eq!(a.hear(SyncItem::Entry(raw)), Err(Refusal::Malformed));
+        assert_eq!(a.merge_gossip(SyncItem::Entry(raw)), Err(Refusal::Malformed));
     }
     assert_eq!(a.catalog().peers_count(), 0);
-    assert!(a.hear(SyncItem::Entry(b.local().to_raw())).is_ok());
+    assert!(a.merge_gossip(SyncItem::Entry(b.local().to_raw())).is_ok());
 }
 
 #[tokio::test]
-async fn a_peer_that_announces_too_often_is_not_passed_on_and_others_are() {
+async fn gossip_is_rate_limited_for_each_peer() {
     let (a, b, c) = (node(1, "net"), node(2, "net"), node(3, "net"));
     let announce = |node: &DiscoveryState| {
         node.edit(|entry| entry).unwrap();
         let version = node.local().update_version();
         let mut raw = node.local().to_raw();
         raw.set_tickets(Vec::new());
-        (a.hear(SyncItem::Entry(raw)).map(|heard| heard.merged), version)
+        (a.merge_gossip(SyncItem::Entry(raw)).map(|outcome| outcome.merged), version)
     };
     let outcomes: Vec<_> = (0..200).map(|_| announce(&b)).collect();
     let news =
@@ -74,7 +74,7 @@ async fn an_edit_is_visible_at_once_and_counts_the_version_up() {
 }
 
 #[test]
-fn a_new_entry_is_a_sign_of_life_itself_and_an_older_one_gets_one() {
+fn only_an_old_record_gets_a_heartbeat() {
     let ahead = Arc::new(AtomicI64::new(0));
     let a = node_with(1, "net", Clock::system().skewed(ahead.clone()));
     assert!(a.local().beat().is_none());
@@ -88,7 +88,7 @@ fn a_new_entry_is_a_sign_of_life_itself_and_an_older_one_gets_one() {
 }
 
 #[test]
-fn an_entry_that_is_fetched_has_a_beat_that_tells_of_it() {
+fn large_record_is_announced_by_a_heartbeat() {
     let a = node(1, "net");
     let tags = (0..1000_u64).map(crate::id::Tag::from_u64);
     a.edit(|entry| entry.add_tags(tags.collect::<Vec<_>>())).unwrap();
@@ -98,7 +98,7 @@ fn an_entry_that_is_fetched_has_a_beat_that_tells_of_it() {
 }
 
 #[tokio::test]
-async fn feeding_tells_whether_it_brought_anything_and_makes_no_event() {
+async fn feed_reports_new_records_and_emits_no_event() {
     let (a, b, foreign) = (node(1, "net"), node(2, "net"), node(3, "other"));
     let mut events = a.events();
     let mut catalog = a.catalog_watch();

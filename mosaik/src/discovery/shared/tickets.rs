@@ -24,12 +24,14 @@ impl DiscoveryState {
     }
 
     /// Validates a peer's tickets. The lock is not held, because validators are user code.
-    pub(super) fn judge(&self, peer: &PeerId, events: EventMode) {
+    pub(super) fn validate(&self, peer: &PeerId, events: EventMode) {
         let Some(gate) = &self.gate else { return };
         let Some(entry) = self.read(|state| state.record(peer)) else { return };
         let now = self.date();
-        let verdict = gate.judge(&entry, now, &self.ticket_refusals);
-        self.change_and(events, |state, effects| state.judged(&entry, verdict, now, effects));
+        let verdict = gate.validate(&entry, now, &self.ticket_refusals);
+        self.change_and(events, |state, effects| {
+            state.apply_verdict(&entry, verdict, now, effects)
+        });
         if gate.lacks_tickets(&entry) {
             self.want_tickets(*peer);
         }
@@ -70,9 +72,9 @@ impl DiscoveryState {
     /// Merges tickets that a peer has sent beside its record; those that the record does not name
     /// are counted as forged.
     pub(in crate::discovery) fn attach_tickets(&self, peer: &PeerId, tickets: Vec<Ticket>) {
-        let attach = |is_let_in, tickets| {
+        let attach = |is_admitted, tickets| {
             // Only the peer itself is asked for the bodies of its tickets.
-            let claim = RetentionHints { is_met: true, is_let_in };
+            let claim = RetentionHints { is_met: true, is_admitted };
             self.change(|state, effects| state.attach_tickets(claim, peer, tickets, effects))
         };
         let mut attached = attach(false, tickets.clone());
@@ -80,7 +82,7 @@ impl DiscoveryState {
             && let Some(mut entry) = self.read(|state| state.record(peer))
         {
             entry.attach_tickets(tickets.clone());
-            if self.would_let_in(&entry) {
+            if self.would_admit(&entry) {
                 attached = attach(true, tickets);
             }
         }
@@ -89,13 +91,13 @@ impl DiscoveryState {
 
     /// Returns true if the gate would admit a record that did not fit in the catalog. Admitted
     /// peers have priority over all that are not.
-    pub(super) fn would_let_in(&self, entry: &SignedPeerEntry) -> bool {
+    pub(super) fn would_admit(&self, entry: &SignedPeerEntry) -> bool {
         let Some(gate) = &self.gate else { return false };
         let mut entry = entry.clone();
         if let Some(known) = self.read(|state| state.record(entry.id())) {
             entry.attach_tickets(known.tickets().values().cloned());
         }
         let now = self.date();
-        gate.judge(&entry, now, &self.ticket_refusals).renew(None, now).is_ok()
+        gate.validate(&entry, now, &self.ticket_refusals).renew(None, now).is_ok()
     }
 }

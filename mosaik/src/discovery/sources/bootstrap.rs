@@ -32,7 +32,7 @@ const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The most addresses taken from one name. Further ones are ignored.
 const MAX_ADDRESSES: usize = 16;
 /// The number of consecutive failures after which one warning is logged. They take 10 s to 30 s.
-const TOLD_AFTER: u32 = 5;
+const WARN_AFTER: u32 = 5;
 
 /// The reason why a bootstrap node was not reached.
 #[derive(Debug, thiserror::Error)]
@@ -67,7 +67,7 @@ impl BootstrapSource {
     }
 
     /// Runs the dial loop for one bootstrap node.
-    async fn keep_in_touch(&self, node: &Bootstrap, reach: &PeerConnector) {
+    async fn dial_loop(&self, node: &Bootstrap, reach: &PeerConnector) {
         let id = id_of(node);
         if id == reach.shared().me() {
             return;
@@ -88,7 +88,7 @@ impl BootstrapSource {
                         _ => {}
                     }
                 }
-                Err(error) if failures.are_told(&error) => {
+                Err(error) if failures.should_warn(&error) => {
                     let peer = id.fmt_short();
                     tracing::warn!("the bootstrap node {peer} is not reached: {error}; retrying");
                 }
@@ -123,7 +123,7 @@ impl PeerSource for BootstrapSource {
 
     fn run(self: Box<Self>, reach: PeerConnector) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            join_all(self.nodes.iter().map(|node| self.keep_in_touch(node, &reach))).await;
+            join_all(self.nodes.iter().map(|node| self.dial_loop(node, &reach))).await;
         })
     }
 }
@@ -148,11 +148,11 @@ struct Failures {
 
 impl Failures {
     /// Counts a failure. Returns true if a warning is due, which happens once.
-    fn are_told(&mut self, error: &ContactError) -> bool {
+    fn should_warn(&mut self, error: &ContactError) -> bool {
         self.count += 1;
-        let are_told = !self.are_known && (error.is_lasting() || self.count >= TOLD_AFTER);
-        self.are_known |= are_told;
-        are_told
+        let should_warn = !self.are_known && (error.is_lasting() || self.count >= WARN_AFTER);
+        self.are_known |= should_warn;
+        should_warn
     }
 }
 
@@ -190,17 +190,17 @@ mod tests {
     }
 
     #[test]
-    fn it_is_told_once_that_a_node_is_not_reached() {
+    fn unreachable_node_is_logged_once() {
         let (late, other) =
             (DialError::TimedOut, DialError::Refused(CloseReason::DifferentNetwork));
-        let told = |errors: Vec<DialError>| {
+        let warnings = |errors: Vec<DialError>| {
             let mut failures = Failures::default();
-            let told = errors.into_iter().map(|error| failures.are_told(&error.into()));
-            told.collect::<Vec<_>>()
+            let warnings = errors.into_iter().map(|error| failures.should_warn(&error.into()));
+            warnings.collect::<Vec<_>>()
         };
-        let several = told(vec![late; 8]);
+        let several = warnings(vec![late; 8]);
         assert_eq!(several, [false, false, false, false, true, false, false, false]);
-        assert_eq!(told(vec![other.clone(), other]), [true, false]);
+        assert_eq!(warnings(vec![other.clone(), other]), [true, false]);
     }
 
     #[tokio::test]

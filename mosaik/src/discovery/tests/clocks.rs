@@ -6,12 +6,12 @@ const MINUTE: Duration = Duration::from_secs(60);
 
 async fn skew_of(node: &Node, peer: &Node) -> ClockSkew {
     let mut skew = node.discovery.clock_skew();
-    let told = skew.wait_for(|skew| skew.is_some_and(|skew| skew.peer == peer.id()));
-    timeout(5 * SECOND, told).await.expect("it is told").unwrap().unwrap()
+    let reported = skew.wait_for(|skew| skew.is_some_and(|skew| skew.peer == peer.id()));
+    timeout(5 * SECOND, reported).await.expect("it is told").unwrap().unwrap()
 }
 
 #[tokio::test(start_paused = true)]
-async fn nodes_whose_clocks_differ_too_much_are_both_told_when_they_meet() {
+async fn clock_skew_is_reported_on_both_sides() {
     let world = World::new(400);
     let right = world.node(1, Config::builder());
     let fast = world.set_forward(2 * MINUTE).node(2, Config::builder());
@@ -26,7 +26,7 @@ async fn nodes_whose_clocks_differ_too_much_are_both_told_when_they_meet() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_clock_that_is_changed_while_the_node_runs_is_told_to_the_node() {
+async fn clock_change_at_runtime_is_reported() {
     let world = World::new(401);
     let (fast, jump) = world.with_a_clock_that_jumps();
     let right = world.node(1, Config::builder());
@@ -43,7 +43,7 @@ async fn a_clock_that_is_changed_while_the_node_runs_is_told_to_the_node() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn clocks_that_differ_a_little_are_no_news() {
+async fn small_clock_difference_is_not_reported() {
     let world = World::new(402);
     let right = world.node(1, Config::builder());
     let fast = world.set_forward(Duration::from_secs(40)).node(2, Config::builder());
@@ -96,7 +96,7 @@ async fn clocks_that_were_all_an_hour_ahead_for_a_while_do_no_lasting_harm() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_started_an_hour_ahead_is_believed_once_its_clock_is_right() {
+async fn node_started_an_hour_ahead_is_accepted_after_clock_fix() {
     let world = World::new(450);
     let (jumping, jump) = world.with_a_clock_that_jumps();
     let right = world.node(1, Config::builder());
@@ -111,7 +111,7 @@ async fn a_node_that_started_an_hour_ahead_is_believed_once_its_clock_is_right()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_start_that_was_kept_by_a_clock_that_was_ahead_is_given_up() {
+async fn stored_start_in_the_future_is_discarded() {
     let world = World::new(451);
     let right = world.node(1, Config::builder());
     let start = version::micros(world.clock.now() + 60 * MINUTE);

@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_leaves_before_it_has_neighbours_is_heard_by_all_who_met_it() {
+async fn departure_without_neighbours_reaches_connected_peers() {
     for delay_ms in 0..20 {
         let world = World::new(100 + delay_ms);
         let a = world.node(1, Config::builder());
@@ -20,7 +20,7 @@ async fn a_node_that_leaves_before_it_has_neighbours_is_heard_by_all_who_met_it(
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_leaves_while_it_heals_is_heard_by_the_peer_it_has_just_met() {
+async fn departure_during_a_hello_reaches_the_peer() {
     // Healing begins 250 ms after the start, and dials those whose entry is known; the hello of a
     // connection that the peer has dialled may not be over then.
     for (met_ms, left_ms) in (225..255).flat_map(|met| (0..8).map(move |left| (met, left))) {
@@ -45,7 +45,7 @@ async fn a_node_that_leaves_while_it_heals_is_heard_by_the_peer_it_has_just_met(
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_departure_is_heard_by_all_at_once() {
+async fn departure_reaches_all_peers_at_once() {
     let world = World::new(3);
     let mut nodes = world.nodes(8);
     converged(&nodes, 5 * SECOND).await;

@@ -130,7 +130,7 @@ async fn nodes_behind_one_address_stay_below_the_rate_limit() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_late_node_is_found_at_once_and_the_dead_keep_nobody_out() {
+async fn late_node_is_found_at_once_despite_dead_records() {
     let (world, table) = (World::new(801), Table::new());
     let mut dead = table.nodes(&world, 1..13);
     converged(&dead, 30 * SECOND).await;
@@ -144,7 +144,7 @@ async fn a_late_node_is_found_at_once_and_the_dead_keep_nobody_out() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_is_found_after_hours_and_asks_little_meanwhile() {
+async fn node_is_found_after_hours_with_few_requests() {
     let (world, table) = (World::new(802), Table::new());
     let mut nodes = table.nodes(&world, 1..4);
     converged(&nodes, 30 * SECOND).await;
@@ -158,7 +158,7 @@ async fn a_node_is_found_after_hours_and_asks_little_meanwhile() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_spoilt_slot_keeps_nobody_from_the_next_one() {
+async fn corrupted_slot_falls_back_to_the_next() {
     let (world, table) = (World::new(803), Table::new());
     // Whoever spoils it knows the key, and so the network's id.
     for sequence in [1, i64::MAX] {
@@ -177,7 +177,7 @@ async fn a_spoilt_slot_keeps_nobody_from_the_next_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_valid_value_with_the_highest_sequence_number_keeps_nobody_out() {
+async fn value_with_highest_sequence_number_does_not_block_discovery() {
     let (world, table) = (World::new(806), Table::new());
     let dead = table.nodes(&world, 1..3);
     converged(&dead, 30 * SECOND).await;
@@ -202,7 +202,7 @@ async fn nodes_meet_across_the_end_of_an_hour() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn without_an_answer_a_node_asks_ever_more_rarely() {
+async fn lookups_back_off_without_a_response() {
     let (world, table) = (World::new(804), Table::new());
     table.0.lock().is_silent = true;
     let nodes = table.nodes(&world, 1..3);

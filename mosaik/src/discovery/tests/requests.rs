@@ -2,12 +2,12 @@
 
 use super::*;
 use crate::{
-    discovery::ask::{AskError, DiscoveryRequest, DiscoveryResponse, ask},
+    discovery::ask::{DiscoveryRequest, DiscoveryRequestError, DiscoveryResponse, ask},
     transport::{MessageReader, MessageWriter},
 };
 
 #[tokio::test(start_paused = true)]
-async fn a_peer_says_what_an_id_stands_for() {
+async fn describe_returns_the_description_of_a_peer() {
     let world = World::new(600);
     let nodes = world.nodes(2);
     let id = StreamId::from("weather");
@@ -48,7 +48,7 @@ async fn only_peers_that_something_here_could_use_are_probed() {
     let others = [2, 3].map(|seed| world.node(seed, Config::builder()));
     others[0].discovery.add_stream(stream).unwrap();
     others.iter().for_each(|other| assert!(a.discovery.feed(other.discovery.me())));
-    let measured = |peer: &Node| a.discovery.shared().rtt(&peer.id());
+    let measured = |peer: &Node| a.discovery.shared().read(|state| state.rtt(&peer.id()));
     let _followed = a.discovery.stream_peers(stream);
     sleep(10 * SECOND).await;
     assert!(measured(&others[0]).is_some());
@@ -100,44 +100,47 @@ async fn a_large_entry_is_fetched_without_a_sync() {
 }
 
 /// Answers every question with this.
-fn answer_all(node: &Node, answer: DiscoveryResponse) {
+fn respond_to_all(node: &Node, response: DiscoveryResponse) {
     node.transport.serve(StreamKind::Ask, move |_, send, recv| {
-        let answer = answer.clone();
+        let response = response.clone();
         async move {
             let mut reader = MessageReader::new(recv, 1 << 20);
             let _ = reader.next_bytes().await;
             let mut writer = MessageWriter::new(send);
-            let _ = writer.send(&answer).await;
+            let _ = writer.send(&response).await;
             writer.finish();
         }
     });
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_answer_to_another_question_is_refused_and_counted() {
+async fn mismatched_response_is_refused_and_counted() {
     let world = World::new(605);
     let nodes = world.nodes(3);
     let shared = nodes[0].discovery.shared();
     let link = nodes[0].transport.connect(nodes[1].id().into()).await.unwrap();
     let malformed = || shared.refusals().of(Refusal::Malformed);
-    answer_all(&nodes[1], DiscoveryResponse::Description(Some(Description::new("weather"))));
-    let answer = ask(shared, &link, &DiscoveryRequest::Ping).await;
-    assert!(matches!(answer, Err(AskError::Mismatch)), "{answer:?}");
+    respond_to_all(&nodes[1], DiscoveryResponse::Description(Some(Description::new("weather"))));
+    let response = ask(shared, &link, &DiscoveryRequest::Ping).await;
+    assert!(matches!(response, Err(DiscoveryRequestError::Mismatch)), "{response:?}");
     assert_eq!(malformed(), 1);
     // Another peer's entry than was asked for.
-    answer_all(&nodes[1], DiscoveryResponse::Entry(Some(nodes[2].discovery.me().to_raw())));
-    let answer = ask(shared, &link, &DiscoveryRequest::Fetch(nodes[1].id())).await;
-    assert!(matches!(answer, Err(AskError::Mismatch)), "{answer:?}");
+    respond_to_all(&nodes[1], DiscoveryResponse::Entry(Some(nodes[2].discovery.me().to_raw())));
+    let response = ask(shared, &link, &DiscoveryRequest::Fetch(nodes[1].id())).await;
+    assert!(matches!(response, Err(DiscoveryRequestError::Mismatch)), "{response:?}");
     assert_eq!(malformed(), 2);
     assert!(ask(shared, &link, &DiscoveryRequest::Fetch(nodes[2].id())).await.is_ok());
-    answer_all(&nodes[1], DiscoveryResponse::Description(Some(Description::new("w".repeat(1024)))));
-    let answer = ask(shared, &link, &DiscoveryRequest::Ping).await;
-    assert!(matches!(answer, Err(AskError::Message(_))), "{answer:?}");
+    respond_to_all(
+        &nodes[1],
+        DiscoveryResponse::Description(Some(Description::new("w".repeat(1024)))),
+    );
+    let response = ask(shared, &link, &DiscoveryRequest::Ping).await;
+    assert!(matches!(response, Err(DiscoveryRequestError::Message(_))), "{response:?}");
     assert_eq!((malformed(), shared.refusals().of(Refusal::Oversized)), (2, 1));
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_no_question_and_no_frame_is_refused_and_counted() {
+async fn malformed_requests_and_frames_are_refused_and_counted() {
     let world = World::new(606);
     let nodes = world.nodes(2);
     let link = nodes[0].transport.connect(nodes[1].id().into()).await.unwrap();
@@ -145,7 +148,7 @@ async fn what_is_no_question_and_no_frame_is_refused_and_counted() {
         let refusals = nodes[1].discovery.refusals();
         [Refusal::Oversized, Refusal::Malformed, Refusal::Unknown].map(|why| refusals.of(why))
     };
-    let say = async |kind, bytes: Vec<u8>| {
+    let send_raw = async |kind, bytes: Vec<u8>| {
         let (mut send, recv) = link.open(kind).await.unwrap();
         let _ = send.write_all_chunks(&mut [bytes.into()]).await;
         send.finish();
@@ -153,16 +156,16 @@ async fn what_is_no_question_and_no_frame_is_refused_and_counted() {
         while let Ok(Some(_)) = reader.next_bytes().await {}
     };
     // A length and less than that, far too much, no question, one of a later version.
-    say(StreamKind::Ask, vec![9, 0]).await;
+    send_raw(StreamKind::Ask, vec![9, 0]).await;
     assert_eq!(counts(), [0, 1, 0]);
-    say(StreamKind::Ask, vec![0xff, 0xff, 0xff, 0x7f]).await;
+    send_raw(StreamKind::Ask, vec![0xff, 0xff, 0xff, 0x7f]).await;
     assert_eq!(counts(), [1, 1, 0]);
-    say(StreamKind::Ask, vec![1, 2]).await;
+    send_raw(StreamKind::Ask, vec![1, 2]).await;
     assert_eq!(counts(), [1, 2, 0]);
-    say(StreamKind::Ask, vec![1, 99]).await;
+    send_raw(StreamKind::Ask, vec![1, 99]).await;
     assert_eq!(counts(), [1, 2, 1]);
-    say(StreamKind::Gossip, vec![9, 0]).await;
+    send_raw(StreamKind::Gossip, vec![9, 0]).await;
     assert_eq!(counts(), [1, 3, 1]);
-    say(StreamKind::Gossip, vec![0xff, 0xff, 0x7f]).await;
+    send_raw(StreamKind::Gossip, vec![0xff, 0xff, 0x7f]).await;
     assert_eq!(counts(), [2, 3, 1]);
 }

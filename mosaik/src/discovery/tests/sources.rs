@@ -25,7 +25,7 @@ async fn two_groups_become_one_when_a_source_finds_one_node_of_the_other() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_source_that_finds_dead_addresses_keeps_no_other_from_being_heard() {
+async fn source_with_dead_addresses_does_not_starve_others() {
     let world = World::new(701);
     let (a, b) = (world.node(1, Config::builder()), world.node(2, Config::builder()));
     let reach = a.discovery.reach.clone();

@@ -23,7 +23,7 @@ impl ByHand {
     }
 
     /// Says nothing of what this side knows, and reads what the other tells.
-    async fn ask_for_all(mut self) -> Result<(), MessageError> {
+    async fn request_all(mut self) -> Result<(), MessageError> {
         for _ in 0..2 {
             self.writer.send(&Page::End).await?;
             loop {
@@ -44,12 +44,12 @@ impl ByHand {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_peer_that_asks_for_all_again_and_again_is_answered_about_once_a_second() {
+async fn repeated_full_syncs_are_served_once_a_second() {
     let world = World::new(710);
     let nodes = world.nodes(2);
     let begun = Instant::now();
     for _ in 0..40 {
-        ByHand::begin(&nodes[0], &nodes[1]).await.ask_for_all().await.unwrap();
+        ByHand::begin(&nodes[0], &nodes[1]).await.request_all().await.unwrap();
     }
     assert!(begun.elapsed() > 30 * SECOND, "{:?}", begun.elapsed());
 }
@@ -68,7 +68,7 @@ async fn a_few_syncs_in_a_row_are_not_slowed_down() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn peers_that_begin_syncs_and_say_no_more_do_not_keep_others_out_for_long() {
+async fn stalled_syncs_do_not_block_others_for_long() {
     let world = World::new(712);
     let nodes = world.nodes(12);
     let mut silent = Vec::new();
@@ -89,7 +89,7 @@ async fn peers_that_begin_syncs_and_say_no_more_do_not_keep_others_out_for_long(
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_breaks_the_rules_of_a_sync_is_refused_and_counted() {
+async fn sync_protocol_violations_are_refused_and_counted() {
     let world = World::new(713);
     let nodes = world.nodes(2);
     let refusals = nodes[1].discovery.refusals();
@@ -186,7 +186,7 @@ async fn a_sync_with_another_network_adds_nothing_and_is_no_error() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_sync_with_nobody_says_who_is_unreachable() {
+async fn sync_with_unknown_peer_fails_as_unreachable() {
     let world = World::new(10);
     let a = world.node(1, Config::builder());
     let nobody = SecretKey::from_bytes(&[9; 32]).public();

@@ -78,7 +78,7 @@ async fn a_node_that_stopped_announces_nothing_more() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_restart_with_the_clock_set_back_takes_the_past_life_s_place() {
+async fn restart_with_clock_set_back_supersedes_the_previous_run() {
     for (network, back) in [(340, 0), (341, 20), (342, 45)] {
         let world = World::new(network);
         let nodes = world.nodes(4);

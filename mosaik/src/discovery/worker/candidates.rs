@@ -61,7 +61,7 @@ impl Candidates {
     ) -> Vec<EndpointAddr> {
         let mut dials = Vec::new();
         for source in self.found.keys().copied().collect::<Vec<_>>() {
-            if self.has_room(source)
+            if self.has_capacity(source)
                 && let Some(address) = self.pick(source, |peer| catalog.get(peer).is_none(), random)
                 && self.begin_dial(address.id, Some(source), neighbors)
             {
@@ -123,7 +123,7 @@ impl Candidates {
     }
 
     /// Returns true if a source may start another dial.
-    fn has_room(&self, source: SourceName) -> bool {
+    fn has_capacity(&self, source: SourceName) -> bool {
         self.contacts(source) < MAX_CONTACTS
     }
 
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_source_that_floods_pushes_out_only_its_own() {
+    fn flooding_source_evicts_only_its_own_candidates() {
         let (mut candidates, random) = (Candidates::default(), Random::from_seed(1));
         candidates.add("quiet", address(0), &random);
         for seed in 1..=2 * MAX_CANDIDATES as u16 {
@@ -189,18 +189,18 @@ mod tests {
     fn each_source_has_contacts_of_its_own() {
         let mut candidates = Candidates::default();
         for seed in 0..MAX_CONTACTS as u16 {
-            assert!(candidates.has_room("loud"));
+            assert!(candidates.has_capacity("loud"));
             assert!(candidates.begin(address(seed).id, Some("loud")));
         }
-        assert!(!candidates.has_room("loud"));
-        assert!(candidates.has_room("quiet"));
+        assert!(!candidates.has_capacity("loud"));
+        assert!(candidates.has_capacity("quiet"));
         assert!(!candidates.begin(address(0).id, Some("quiet")), "it is being contacted already");
         candidates.failed(&address(0).id);
-        assert!(candidates.has_room("loud"));
+        assert!(candidates.has_capacity("loud"));
     }
 
     #[test]
-    fn who_fails_is_tried_last_and_at_last_forgotten() {
+    fn failing_candidate_is_tried_last_then_dropped() {
         let (mut candidates, random) = (Candidates::default(), Random::from_seed(1));
         candidates.add("a", address(1), &random);
         candidates.add("a", address(2), &random);

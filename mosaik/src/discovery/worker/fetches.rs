@@ -61,8 +61,8 @@ pub(super) async fn fetch(reach: &PeerConnector, peer: PeerId, from: PeerId) -> 
         }
         let Some(link) = reach.transport.link(&from) else { return false };
         match ask(shared, &link, &DiscoveryRequest::Fetch(peer)).await {
-            Ok((answer, _)) => {
-                shared.take_fetched(answer);
+            Ok((response, _)) => {
+                shared.take_fetched(response);
             }
             Err(error) => {
                 tracing::debug!(peer = %peer.fmt_short(), from = %from.fmt_short(), %error, "an entry was not fetched");

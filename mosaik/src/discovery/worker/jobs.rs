@@ -15,7 +15,7 @@ use super::{
 use crate::{
     discovery::{
         ask::{DiscoveryRequest, ask},
-        gossip::{Gossip, say_goodbye},
+        gossip::{Gossip, send_departure},
         reach::PeerConnector,
         skew::ClockSkew,
         version::micros,
@@ -107,13 +107,13 @@ impl Jobs {
         let reach = self.reach.clone();
         self.tasks.for_peer(&skew.peer).spawn("discovery.skew", async move {
             let ClockSkew { peer, ours, theirs } = skew;
-            let told = async {
+            let notified = async {
                 let link =
                     reach.connect(EndpointAddr::new(peer)).await.map_err(|e| e.to_string())?;
-                let question = DiscoveryRequest::Skew { ours: micros(ours), yours: micros(theirs) };
-                ask(reach.shared(), &link, &question).await.map_err(|error| error.to_string())
+                let report = DiscoveryRequest::Skew { ours: micros(ours), yours: micros(theirs) };
+                ask(reach.shared(), &link, &report).await.map_err(|error| error.to_string())
             };
-            if let Err(error) = told.await {
+            if let Err(error) = notified.await {
                 tracing::debug!(peer = %peer.fmt_short(), error, "a peer could not be told that its clock is off");
             }
         });
@@ -123,20 +123,20 @@ impl Jobs {
     pub(super) async fn depart(&self) {
         let departure = self.reach.shared().departure();
         let transport = self.reach.transport.clone();
-        let mut settled = pin!(transport.settle());
-        let mut is_settled = false;
+        let mut hellos = pin!(transport.finish_hellos());
+        let mut hellos_done = false;
         // Not only the neighbours: a new node has none yet, but its connected peers know it.
-        let mut told = BTreeSet::new();
+        let mut notified = BTreeSet::new();
         let mut goodbyes = FuturesUnordered::new();
         loop {
             // Peers that admitted this node a moment ago know it as well.
-            let links = transport.links().into_iter().filter(|link| told.insert(link.peer()));
-            goodbyes.extend(links.map(|link| say_goodbye(link, departure.clone())));
-            if is_settled && goodbyes.is_empty() {
+            let links = transport.links().into_iter().filter(|link| notified.insert(link.peer()));
+            goodbyes.extend(links.map(|link| send_departure(link, departure.clone())));
+            if hellos_done && goodbyes.is_empty() {
                 return;
             }
             tokio::select! {
-                () = &mut settled, if !is_settled => is_settled = true,
+                () = &mut hellos, if !hellos_done => hellos_done = true,
                 Some(()) = goodbyes.next() => {}
             }
         }

@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_is_no_neighbour_is_asked_again_ever_more_seldom() {
+    fn refusing_peer_is_retried_with_backoff() {
         let [a, b] = [1, 2].map(|seed| SecretKey::from_bytes(&[seed; 32]).public());
         let (mut refusing, mut now) = (NeighborBackoffs::default(), Instant::now());
         refusing.add(a, now);

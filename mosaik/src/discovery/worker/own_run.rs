@@ -33,7 +33,7 @@ impl OwnRun {
     /// this node must stop.
     pub(super) fn on_newer_run(&mut self, theirs: u64) -> bool {
         let ours = self.transport.start();
-        match self.incarnation.meet(ours, theirs, Instant::now()) {
+        match self.incarnation.resolve(ours, theirs, Instant::now()) {
             RunConflictAction::Nothing => true,
             RunConflictAction::Renew(start) => {
                 tracing::info!(

@@ -63,8 +63,8 @@ impl CatalogSyncLimiter {
     }
 
     /// Waits for a permit to serve a peer. Returns `None` after [`MAX_WAIT`]. Cancel safe.
-    pub(super) async fn turn(&self, peer: PeerId) -> Option<CatalogSyncPermit> {
-        let turn = async {
+    pub(super) async fn acquire(&self, peer: PeerId) -> Option<CatalogSyncPermit> {
+        let acquire = async {
             // The semaphores are never closed.
             let of_peer = share(&mut self.peers.lock(), peer).one.clone();
             let of_peer = of_peer.acquire_owned().await.ok()?;
@@ -73,7 +73,7 @@ impl CatalogSyncLimiter {
             let slot = self.slots.clone().acquire_owned().await.ok()?;
             Some(CatalogSyncPermit { _of_peer: of_peer, _slot: slot })
         };
-        timeout(MAX_WAIT, turn).await.ok().flatten()
+        timeout(MAX_WAIT, acquire).await.ok().flatten()
     }
 }
 
@@ -104,56 +104,57 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn pages_are_merged_one_after_the_other_and_others_get_most_of_the_time() {
-        let (turns, begun) = (CatalogSyncLimiter::new(), Instant::now());
+    async fn pages_merge_serially_within_a_quarter_of_the_time() {
+        let (limiter, begun) = (CatalogSyncLimiter::new(), Instant::now());
         let spend = || {
             let _ = tokio::time::advance(Duration::from_millis(10)).now_or_never();
         };
-        join_all([turns.merge(spend), turns.merge(spend)]).await;
+        join_all([limiter.merge(spend), limiter.merge(spend)]).await;
         assert_eq!(begun.elapsed().as_millis(), 2 * 40);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_peer_gets_a_few_turns_at_once_and_then_one_in_a_second() {
-        let (turns, begun) = (CatalogSyncLimiter::new(), Instant::now());
+    async fn peer_gets_a_burst_then_one_sync_a_second() {
+        let (limiter, begun) = (CatalogSyncLimiter::new(), Instant::now());
         let mut ends = Vec::new();
         for _ in 0..BURST + 3 {
-            drop(turns.turn(peer(1)).await);
+            drop(limiter.acquire(peer(1)).await);
             ends.push(begun.elapsed().as_secs());
         }
         assert_eq!(ends, [0, 0, 0, 0, 1, 2, 3]);
-        drop(turns.turn(peer(2)).await);
+        drop(limiter.acquire(peer(2)).await);
         assert_eq!(begun.elapsed().as_secs(), 3, "another peer has a share of its own");
         tokio::time::sleep(PAUSE * (BURST + 1)).await;
-        drop(turns.turn(peer(3)).await);
-        assert_eq!(turns.peers.lock().len(), 1, "what is paid for is forgotten");
+        drop(limiter.acquire(peer(3)).await);
+        assert_eq!(limiter.peers.lock().len(), 1, "what is paid for is forgotten");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_peer_has_one_turn_at_a_time_and_the_next_one_waits_for_its_end() {
-        let turns = CatalogSyncLimiter::new();
-        let first = turns.turn(peer(1)).await.unwrap();
+    async fn peer_holds_one_permit_at_a_time() {
+        let limiter = CatalogSyncLimiter::new();
+        let first = limiter.acquire(peer(1)).await.unwrap();
         let ten = Duration::from_secs(10);
         let ends = async {
             tokio::time::sleep(ten).await;
             drop(first);
         };
         let begun = Instant::now();
-        let (second, ()) = tokio::join!(turns.turn(peer(1)), ends);
+        let (second, ()) = tokio::join!(limiter.acquire(peer(1)), ends);
         assert!(second.is_some());
         assert_eq!(begun.elapsed(), ten);
-        assert!(turns.turn(peer(1)).await.is_none(), "nobody waits for ever");
+        assert!(limiter.acquire(peer(1)).await.is_none(), "nobody waits for ever");
         assert_eq!(begun.elapsed(), ten + MAX_WAIT);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn all_peers_together_have_so_many_turns_at_once() {
-        let turns = CatalogSyncLimiter::new();
-        let mut held = join_all((0..MAX_AT_ONCE as u8).map(|seed| turns.turn(peer(seed)))).await;
+    async fn concurrent_syncs_are_limited_across_peers() {
+        let limiter = CatalogSyncLimiter::new();
+        let mut held =
+            join_all((0..MAX_AT_ONCE as u8).map(|seed| limiter.acquire(peer(seed)))).await;
         assert!(held.iter().all(Option::is_some));
         let late = peer(100);
-        assert!(timeout(MAX_WAIT / 2, turns.turn(late)).await.is_err());
+        assert!(timeout(MAX_WAIT / 2, limiter.acquire(late)).await.is_err());
         held.pop();
-        assert!(timeout(MAX_WAIT / 2, turns.turn(late)).await.unwrap().is_some());
+        assert!(timeout(MAX_WAIT / 2, limiter.acquire(late)).await.unwrap().is_some());
     }
 }

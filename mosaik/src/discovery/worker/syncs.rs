@@ -40,7 +40,13 @@ impl Syncs {
     }
 
     /// Schedules a sync with a newly connected peer, unless the same run of it was synced recently.
-    pub(super) fn meet(&mut self, peer: PeerId, start: Option<u64>, at: Instant, now: Instant) {
+    pub(super) fn on_connected(
+        &mut self,
+        peer: PeerId,
+        start: Option<u64>,
+        at: Instant,
+        now: Instant,
+    ) {
         let is_as_before =
             |&(last, run): &(Instant, u64)| last + INTERVAL > now && start == Some(run);
         if !self.compared.get(&peer).is_some_and(is_as_before) {
@@ -85,25 +91,25 @@ impl Syncs {
 }
 
 /// Serves an incoming sync once the limiter allows it, and reports to the worker.
-pub(in crate::discovery) async fn answer_sync(
+pub(in crate::discovery) async fn serve_sync(
     shared: &DiscoveryState,
-    turns: &CatalogSyncLimiter,
+    limiter: &CatalogSyncLimiter,
     commands: &mpsc::Sender<Command>,
     link: Link,
     mut send: SendStream,
     recv: RecvStream,
 ) {
     let peer = link.peer();
-    let turn = tokio::select! {
-        turn = turns.turn(peer) => turn,
+    let permit = tokio::select! {
+        permit = limiter.acquire(peer) => permit,
         _ = link.closed() => return,
     };
-    let Some(_turn) = turn else {
+    let Some(_permit) = permit else {
         shared.refusals().count(Refusal::Flooded);
         send.reset(CloseReason::NoCapacity);
         return;
     };
-    match sync::accept(shared, turns, &link, send, recv).await {
+    match sync::accept(shared, limiter, &link, send, recv).await {
         Ok(learned) => {
             let _ = commands.send(Command::SyncedBy(peer, learned)).await;
         }
@@ -120,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn those_that_are_due_at_once_begin_in_the_same_order_every_time() {
+    fn due_syncs_begin_in_deterministic_order() {
         let now = Instant::now();
         let mut syncs = Syncs::default();
         let mut peers: Vec<_> =
@@ -131,19 +137,19 @@ mod tests {
     }
 
     #[test]
-    fn who_is_met_again_soon_is_not_compared_with_again_unless_it_has_restarted() {
+    fn reconnected_peer_is_synced_again_only_after_a_restart() {
         let peer = SecretKey::from_bytes(&[1; 32]).public();
         let now = Instant::now();
         let mut syncs = Syncs::default();
         syncs.compared(peer, Some(1), now);
         let soon = now + INTERVAL / 2;
         assert_eq!(syncs.begin(soon), []);
-        syncs.meet(peer, Some(1), soon, soon);
+        syncs.on_connected(peer, Some(1), soon, soon);
         assert_eq!(syncs.next(), None);
-        syncs.meet(peer, Some(2), soon, soon);
+        syncs.on_connected(peer, Some(2), soon, soon);
         assert_eq!(syncs.begin(soon), [peer]);
         syncs.ended(peer, soon);
-        syncs.meet(peer, Some(1), now + INTERVAL, now + INTERVAL);
+        syncs.on_connected(peer, Some(1), now + INTERVAL, now + INTERVAL);
         assert_eq!(syncs.next(), Some(now + INTERVAL));
     }
 

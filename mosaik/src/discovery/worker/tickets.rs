@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::{
     discovery::{
-        ask::{AskError, DiscoveryRequest, DiscoveryResponse, ask},
+        ask::{DiscoveryRequest, DiscoveryRequestError, DiscoveryResponse, ask},
         reach::PeerConnector,
         version::PeerEntryVersion,
     },
@@ -109,8 +109,8 @@ impl TicketFetches {
     ) {
         let is_same = |due: &ScheduledTicketFetch| due.wanted.tickets && due.version == version;
         let is_retried = self.due.get(&peer).is_some_and(is_same);
-        let is_asked = self.under_way.get(&peer).is_some_and(is_same);
-        if !is_retried && !is_asked {
+        let is_requested = self.under_way.get(&peer).is_some_and(is_same);
+        if !is_retried && !is_requested {
             let entry = self.due.get(&peer).is_some_and(|due| due.wanted.entry);
             let wanted = TicketFetchScope { entry, tickets: true };
             self.due
@@ -154,7 +154,7 @@ impl TicketFetches {
 
     /// Takes those that are due.
     pub(super) fn begin(&mut self, now: Instant) -> Vec<(PeerId, TicketFetchScope)> {
-        let room = MAX_AT_ONCE.saturating_sub(self.under_way.len());
+        let free = MAX_AT_ONCE.saturating_sub(self.under_way.len());
         let is_due = |(peer, due): &(&PeerId, &ScheduledTicketFetch)| {
             due.at <= now && !self.under_way.contains_key(*peer)
         };
@@ -163,7 +163,7 @@ impl TicketFetches {
         // Shortest backoff first, so that unresponsive peers do not delay the others.
         due.sort_unstable();
         let mut begun = Vec::new();
-        for (_, _, peer) in due.into_iter().take(room) {
+        for (_, _, peer) in due.into_iter().take(free) {
             if let Some(due) = self.due.remove(&peer) {
                 self.under_way.insert(peer, due);
                 begun.push((peer, due.wanted));
@@ -178,11 +178,11 @@ pub(super) async fn fetch(
     reach: &PeerConnector,
     link: &Link,
     wanted: TicketFetchScope,
-) -> Result<(), AskError> {
+) -> Result<(), DiscoveryRequestError> {
     let (peer, shared) = (link.peer(), reach.shared());
     if wanted.entry {
-        let (answer, _) = ask(shared, link, &DiscoveryRequest::Fetch(peer)).await?;
-        shared.take_fetched(answer);
+        let (response, _) = ask(shared, link, &DiscoveryRequest::Fetch(peer)).await?;
+        shared.take_fetched(response);
     }
     let ids = shared.lacking_tickets(&peer);
     if wanted.tickets
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn what_did_not_come_is_asked_for_again_with_growing_pauses() {
+    fn missing_tickets_are_refetched_with_backoff() {
         let now = Instant::now();
         let mut fetches = TicketFetches::default();
         fetches.want_tickets(peer(1), VERSION, now);
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn wanting_the_same_again_and_again_does_not_shorten_the_pauses() {
+    fn repeated_requests_do_not_reset_the_backoff() {
         let begun = Instant::now();
         let mut fetches = TicketFetches::default();
         let mut attempts = Vec::new();
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wanted_during_an_attempt_is_fetched_right_after_it() {
+    fn fetch_requested_during_an_attempt_follows_it() {
         let now = Instant::now();
         let mut fetches = TicketFetches::default();
         fetches.want_entry(peer(1), now);
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn only_so_many_are_fetched_at_once_in_the_same_order_every_time() {
+    fn concurrent_fetches_are_limited_and_ordered() {
         let now = Instant::now();
         let mut fetches = TicketFetches::default();
         (0..40).for_each(|seed| fetches.want_tickets(peer(seed), VERSION, now));

@@ -118,7 +118,7 @@ async fn a_node_without_a_valid_ticket_is_refused_and_one_with_it_is_let_in() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_loses_its_ticket_is_disconnected_and_comes_back_with_another() {
+async fn peer_without_its_ticket_is_disconnected_until_it_has_another() {
     let world = World::new(2);
     let a = world.node(1, true, &[]).await;
     let b = world.node(2, false, &[world.ticket(100_000, false)]).await;
@@ -152,12 +152,12 @@ async fn a_ticket_that_expires_ends_the_connection_and_a_refresh_before_that_int
         producer.when().subscribed().await;
         let mut events = a.discovery().events();
         let mut unsubscribed = producer.when().unsubscribed();
-        for datum in 0..100 {
-            if datum % 20 == 19 {
+        for item in 0..100 {
+            if item % 20 == 19 {
                 b.discovery().replace_ticket(world.ticket(30, large)).unwrap();
             }
-            producer.send(datum).await.unwrap();
-            assert_eq!(consumer.next().await, Some(datum));
+            producer.send(item).await.unwrap();
+            assert_eq!(consumer.next().await, Some(item));
             sleep(Duration::from_secs(1)).await;
         }
         while let Ok(event) = events.try_recv() {
@@ -174,7 +174,7 @@ async fn a_ticket_that_expires_ends_the_connection_and_a_refresh_before_that_int
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_others_tell_of_a_node_without_a_ticket_is_not_used() {
+async fn gossiped_record_without_a_ticket_is_not_used() {
     let world = World::new(5);
     let open = world.node(1, false, &[world.ticket(100_000, false)]).await;
     let gated = world.node(2, true, &[]).await;

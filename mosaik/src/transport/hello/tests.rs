@@ -16,13 +16,13 @@ use crate::{
 };
 
 /// A message as a later version might send it: with more behind the fields that we know.
-async fn say_newer<T: Serialize>(writer: &mut MessageWriter, message: &T) {
+async fn send_newer<T: Serialize>(writer: &mut MessageWriter, message: &T) {
     let mut bytes = schema::encode(message).expect("it can be encoded").to_vec();
     bytes.extend_from_slice(b"fields of a later version");
     writer.send_bytes(bytes.into()).await.expect("it is read");
 }
 
-async fn hear(reader: &mut MessageReader) -> HelloMessage {
+async fn receive_message(reader: &mut MessageReader) -> HelloMessage {
     reader.next().await.expect("it is whole").expect("there is one")
 }
 
@@ -43,18 +43,18 @@ async fn dial_as_newer(from: &Transport, to: &Transport) -> (Connection, Complet
         holds: None,
         mac,
     };
-    say_newer(&mut writer, &HelloMessage::Opening(opening, None)).await;
-    let HelloMessage::Opening(answer, verdict) = hear(&mut reader).await else {
+    send_newer(&mut writer, &HelloMessage::Opening(opening, None)).await;
+    let HelloMessage::Opening(answer, verdict) = receive_message(&mut reader).await else {
         panic!("an opening is answered with one")
     };
     assert_eq!(answer.version, VERSION);
     let ours = verdict.is_none().then_some(ConnectionVerdict::Keep);
-    say_newer(&mut writer, &HelloMessage::Offer(ours, Bytes::new())).await;
-    assert!(matches!(hear(&mut reader).await, HelloMessage::Offer(..)));
-    say_newer(&mut writer, &HelloMessage::Bodies(Bytes::new())).await;
-    assert!(matches!(hear(&mut reader).await, HelloMessage::Bodies(_)));
-    say_newer(&mut writer, &HelloMessage::Admitted).await;
-    assert!(matches!(hear(&mut reader).await, HelloMessage::Admitted));
+    send_newer(&mut writer, &HelloMessage::Offer(ours, Bytes::new())).await;
+    assert!(matches!(receive_message(&mut reader).await, HelloMessage::Offer(..)));
+    send_newer(&mut writer, &HelloMessage::Bodies(Bytes::new())).await;
+    assert!(matches!(receive_message(&mut reader).await, HelloMessage::Bodies(_)));
+    send_newer(&mut writer, &HelloMessage::Admitted).await;
+    assert!(matches!(receive_message(&mut reader).await, HelloMessage::Admitted));
     let tag = tag_of(&connection);
     let clocks = Clocks { ours_ms: 0, theirs_ms: answer.clock_ms };
     let version = answer.version;
@@ -71,7 +71,7 @@ async fn dial_as_newer(from: &Transport, to: &Transport) -> (Connection, Complet
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_peer_of_a_later_version_is_admitted_and_what_it_says_beyond_ours_is_ignored() {
+async fn later_version_is_admitted_and_its_extra_fields_ignored() {
     let net = SimNet::new(1, SimConfig::default());
     for (old, new) in [(1, 2), (2, 1)] {
         let (old, new) = (node(&net, old, true), node(&net, new, false));

@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slash_at_the_end_of_the_url_means_nothing() {
+    fn trailing_slash_in_url_is_ignored() {
         let server = |text: &str| text.parse::<AddressServer>().unwrap();
         let url = "https://addresses.example.org/pkarr";
         assert_eq!(server(&format!("{url}/")), server(url));

@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// The interval at which to poll for the peer's acknowledgement of a close.
-const LOOK_AGAIN: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The peer's TLS messages have broken the session that the connection's secrets are derived from.
 #[derive(Debug, Error)]
@@ -139,10 +139,10 @@ impl IrohConnection {
         reason_of(self.inner.closed().await)
     }
 
-    pub(in crate::transport) async fn close_heard(&self) {
+    pub(in crate::transport) async fn close_acknowledged(&self) {
         // A peer responds to a close with its own close, which only the statistics reveal.
         while self.inner.stats().frame_rx.connection_close == 0 {
-            sleep(LOOK_AGAIN).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 

@@ -158,7 +158,7 @@ impl IrohIncoming {
 
     /// Completes the handshake. `None`: it failed, or asked for a lane we do not know.
     pub(in crate::transport) async fn establish(self) -> Option<(LaneKind, IrohConnection)> {
-        let accepting = match asks_for(&self.inner) {
+        let accepting = match requested_lane(&self.inner) {
             Some(side) => self.inner.accept_with(self.sides.config(side)),
             None => self.inner.accept(),
         };
@@ -185,7 +185,7 @@ impl IrohIncoming {
 
 /// Returns the side lane that the first packet's ALPN names, if any. The lane determines the
 /// windows, which must be chosen before the handshake.
-fn asks_for(incoming: &endpoint::Incoming) -> Option<SideLaneKind> {
+fn requested_lane(incoming: &endpoint::Incoming) -> Option<SideLaneKind> {
     let initial = incoming.decrypt()?;
     initial.alpns()?.flatten().find_map(|alpn| match LaneKind::from_alpn(alpn.as_ref())? {
         LaneKind::Side(side) => Some(side),

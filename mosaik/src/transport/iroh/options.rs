@@ -106,7 +106,7 @@ fn with_internet(internet: &Internet) -> endpoint::Builder {
 
 /// The initial QUIC configuration of a lane. The limits are raised as the peer authenticates.
 pub(super) fn quic_config(config: &Config, lane: LaneKind) -> QuicTransportConfig {
-    let stranger = FlowLimits::STRANGER;
+    let stranger = FlowLimits::UNADMITTED;
     // A time-out beyond QUIC's range (146 years in ms) means none.
     let idle = IdleTimeout::try_from(config.idle_timeout).ok();
     let keep_alive = config.keep_alive.min(SLOWEST_KEEP_ALIVE);
@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     /// The `Debug` text of iroh's builder.
-    fn told(relays: RelayMode, address_services: AddressServices, own: &[&str]) -> String {
+    fn debug_text(relays: RelayMode, address_services: AddressServices, own: &[&str]) -> String {
         let address_servers = own.iter().map(|server| server.parse().unwrap()).collect();
         format!(
             "{:?}",
@@ -151,14 +151,20 @@ mod tests {
             (RelayMode::Disabled, AddressServices::Default, (false, false)),
             (RelayMode::Disabled, AddressServices::Disabled, (false, false)),
         ] {
-            let text = told(mode, services, &[]);
+            let text = debug_text(mode, services, &[]);
             assert_eq!((relays(&text), asks(&text)), expected, "{text}");
         }
-        let text =
-            told(RelayMode::Disabled, AddressServices::Default, &["http://own.example/pkarr"]);
+        let text = debug_text(
+            RelayMode::Disabled,
+            AddressServices::Default,
+            &["http://own.example/pkarr"],
+        );
         assert!(asks(&text) && !text.contains("iroh.link"), "{text}");
-        let text =
-            told(RelayMode::Default, AddressServices::Disabled, &["http://own.example/pkarr"]);
+        let text = debug_text(
+            RelayMode::Default,
+            AddressServices::Disabled,
+            &["http://own.example/pkarr"],
+        );
         assert!(!asks(&text), "{text}");
         let offline = format!("{:?}", with_internet(&Internet::Unused));
         assert!(!asks(&offline) && !relays(&offline), "{offline}");

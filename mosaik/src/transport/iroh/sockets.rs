@@ -109,8 +109,8 @@ fn of_family(addresses: &[SocketAddr], subnets: &[Subnet]) -> Result<Vec<Socket>
     let rank = |socket: &Socket| (socket.is_default, !socket.address.ip().is_loopback());
     sockets.sort_by_key(rank);
     let last = sockets.len().saturating_sub(1);
-    for (place, socket) in sockets.iter_mut().enumerate() {
-        socket.is_default = place == last;
+    for (index, socket) in sockets.iter_mut().enumerate() {
+        socket.is_default = index == last;
     }
     Ok(sockets)
 }
@@ -150,8 +150,9 @@ mod tests {
         let addresses: Vec<SocketAddr> =
             addresses.iter().map(|text| text.parse().unwrap()).collect();
         let sockets = of_family(&addresses, &machine())?;
-        let told = |socket: Socket| (socket.address.to_string(), socket.prefix, socket.is_default);
-        Ok(sockets.into_iter().map(told).collect())
+        let reported =
+            |socket: Socket| (socket.address.to_string(), socket.prefix, socket.is_default);
+        Ok(sockets.into_iter().map(reported).collect())
     }
 
     #[test]
@@ -178,12 +179,12 @@ mod tests {
     }
 
     #[test]
-    fn one_address_alone_takes_everything() {
+    fn single_address_may_use_all_handshakes() {
         assert_eq!(choose(&["0.0.0.0:5"]).unwrap(), [("0.0.0.0:5".to_owned(), 0, true)]);
     }
 
     #[test]
-    fn what_cannot_be_told_apart_is_refused() {
+    fn ambiguous_input_is_refused() {
         let refused = |addresses: &[&str], named: &str| {
             let Err(error) = choose(addresses) else { panic!("{addresses:?} are taken") };
             assert!(error.to_string().starts_with(named), "{error}");

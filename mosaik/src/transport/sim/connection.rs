@@ -108,7 +108,7 @@ impl SimConnectionState {
     }
 
     /// Closes an end by idle timeout; false if it was already closed.
-    pub(super) fn lapse(&self, side: usize) -> bool {
+    pub(super) fn time_out(&self, side: usize) -> bool {
         self.close_side(side, CloseReason::TimedOut)
     }
 
@@ -153,14 +153,14 @@ impl ConnectionEnd {
 
     /// The arrival time of a small control frame that is sent now.
     pub(super) fn arrival(&self) -> Instant {
-        with(self.way_out(), |path| path.arrival(Instant::now(), 0))
+        with(self.outbound_path(), |path| path.arrival(Instant::now(), 0))
     }
 
     /// Counts `bytes` as sent and returns their arrival time.
     pub(super) fn send(&self, bytes: usize) -> Instant {
         let ConnectionEnd { shared, side } = self;
         shared.net.record(&shared.ids[*side], &shared.ids[1 - side], Event::Sent(bytes));
-        with(self.way_out(), |path| {
+        with(self.outbound_path(), |path| {
             path.counters.sent(bytes);
             path.arrival(Instant::now(), bytes)
         })
@@ -168,14 +168,14 @@ impl ConnectionEnd {
 
     /// Returns true if incoming data due `at` is blocked by a dead path.
     pub(super) fn holds(&self, at: Instant) -> bool {
-        with(self.way_in(), |path| path.holds(at))
+        with(self.inbound_path(), |path| path.holds(at))
     }
 
-    fn way_out(&self) -> &Arc<Mutex<Path>> {
+    fn outbound_path(&self) -> &Arc<Mutex<Path>> {
         &self.shared.paths[self.side]
     }
 
-    fn way_in(&self) -> &Arc<Mutex<Path>> {
+    fn inbound_path(&self) -> &Arc<Mutex<Path>> {
         &self.shared.paths[1 - self.side]
     }
 }
@@ -285,7 +285,7 @@ impl SimConnection {
         tokio::select! {
             biased;
             reason = self.closed() => Err(reason),
-            streams = queue.next(self.end().way_in()) => Ok(streams),
+            streams = queue.next(self.end().inbound_path()) => Ok(streams),
         }
     }
 
@@ -294,7 +294,7 @@ impl SimConnection {
         tokio::select! {
             biased;
             reason = self.closed() => Err(reason),
-            stream = queue.next(self.end().way_in()) => Ok(stream),
+            stream = queue.next(self.end().inbound_path()) => Ok(stream),
         }
     }
 
@@ -321,7 +321,7 @@ fn close(end: &ConnectionEnd, reason: CloseReason) {
         return;
     }
     let ConnectionEnd { shared, side } = end.clone();
-    let word = end.arrival();
+    let close_arrival = end.arrival();
     shared.close_side(side, CloseReason::Cancelled);
     let net = shared.net.clone();
     net.record(&shared.ids[side], &shared.ids[1 - side], Event::Closed);
@@ -332,11 +332,11 @@ fn close(end: &ConnectionEnd, reason: CloseReason) {
     }
     net.clone().tasks().spawn("sim.close", async move {
         let silent = Instant::now() + net.config().idle_timeout;
-        sleep_until(word).await;
+        sleep_until(close_arrival).await;
         // The close frame does not cross a cut link and is not retransmitted after it heals, so the
         // far end reaches its idle timeout.
         let mut seen = reason;
-        if with(&shared.paths[side], |path| path.holds(word)) {
+        if with(&shared.paths[side], |path| path.holds(close_arrival)) {
             sleep_until(silent).await;
             seen = CloseReason::TimedOut;
         }

@@ -87,7 +87,7 @@ async fn travel(path: &Arc<Mutex<Path>>) {
         };
         sleep_until(at).await;
         // Lost if the path died before it came through.
-        if with(path, |path| path.is_through(at, Instant::now())) {
+        if with(path, |path| path.has_arrived(at, Instant::now())) {
             return;
         }
     }

@@ -71,7 +71,7 @@ impl SimNet {
         for connection in connections {
             if let Some(side) = connection.side_of(id) {
                 connection.die(side);
-                self.lapse_later(connection, 1 - side);
+                self.time_out_later(connection, 1 - side);
             }
         }
     }
@@ -93,7 +93,9 @@ impl SimNet {
                 continue;
             }
             match change {
-                PathChange::Died(since) => self.await_word(connection, side, path.clone(), since),
+                PathChange::Died(since) => {
+                    self.time_out_unless_recovered(connection, side, path.clone(), since)
+                }
                 PathChange::Revived { since, again } => connection.delay(1 - side, since, again),
                 PathChange::None => {}
             }
@@ -101,7 +103,7 @@ impl SimNet {
     }
 
     /// Times out the receiving end of a dead path, unless the path recovers first.
-    pub(super) fn await_word(
+    pub(super) fn time_out_unless_recovered(
         &self,
         connection: Arc<SimConnectionState>,
         side: usize,
@@ -111,22 +113,22 @@ impl SimNet {
         let net = self.clone();
         self.tasks().spawn("sim.silence", async move {
             sleep(net.config().idle_timeout).await;
-            if with(&path, |path| path.dead_since() == Some(since)) && connection.lapse(side) {
+            if with(&path, |path| path.dead_since() == Some(since)) && connection.time_out(side) {
                 // This end is now silent, so the far end times out too.
-                net.lapse_later(connection, 1 - side);
+                net.time_out_later(connection, 1 - side);
             }
         });
     }
 
     /// Times out an end whose far end is silent from now on.
-    fn lapse_later(&self, connection: Arc<SimConnectionState>, side: usize) {
+    fn time_out_later(&self, connection: Arc<SimConnectionState>, side: usize) {
         if connection.is_closed(side) {
             return;
         }
         let idle = self.config().idle_timeout;
         self.tasks().spawn("sim.lapse", async move {
             sleep(idle).await;
-            connection.lapse(side);
+            connection.time_out(side);
         });
     }
 }

@@ -99,7 +99,7 @@ impl Path {
     }
 
     /// Returns true if data due `at` has arrived by `now`.
-    pub(super) fn is_through(&self, at: Instant, now: Instant) -> bool {
+    pub(super) fn has_arrived(&self, at: Instant, now: Instant) -> bool {
         at <= now && !self.holds(at)
     }
 
@@ -116,16 +116,16 @@ impl Path {
     pub(super) fn set_quality(&mut self, quality: LinkQuality, now: Instant) -> PathChange {
         self.quality = quality;
         self.busy_until = None;
-        self.settle(now)
+        self.update_state(now)
     }
 
     /// Cuts or restores the path and returns the effect.
     pub(super) fn set_cut(&mut self, cut: bool, now: Instant) -> PathChange {
         self.cut = cut;
-        self.settle(now)
+        self.update_state(now)
     }
 
-    fn settle(&mut self, now: Instant) -> PathChange {
+    fn update_state(&mut self, now: Instant) -> PathChange {
         match (self.cut || self.quality.is_dead(), self.dead_since) {
             (true, None) => {
                 self.dead_since = Some(now);
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_sent_arrives_after_the_latency() {
+    fn data_arrives_after_the_latency() {
         let now = Instant::now();
         assert_eq!(path(LinkQuality::default(), now).arrival(now, 5_000_000), now + 10 * MS);
         let near = LinkQuality::default().with_latency(MS);
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_sent_faster_than_the_link_waits_in_line() {
+    fn data_beyond_the_bandwidth_is_queued() {
         let now = Instant::now();
         let mut path = path(LinkQuality::default().with_bandwidth(1_000_000), now);
         assert_eq!(path.arrival(now, 20_000), now + 30 * MS);
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dead_path_holds_up_what_had_not_arrived_yet() {
+    fn dead_path_delays_data_in_flight() {
         let now = Instant::now();
         let mut path = path(LinkQuality::default(), now);
         let before = path.arrival(now, 1);
@@ -213,12 +213,12 @@ mod tests {
         assert_eq!(path.set_cut(true, cut), PathChange::Died(cut));
         assert_eq!(path.set_cut(true, cut + MS), PathChange::None);
         let during = path.arrival(now + 5 * MS, 1);
-        assert!(path.is_through(before, cut));
-        assert!(!path.is_through(during, now + 1000 * MS));
+        assert!(path.has_arrived(before, cut));
+        assert!(!path.has_arrived(during, now + 1000 * MS));
         let healed = now + 2000 * MS;
         let revived = PathChange::Revived { since: cut, again: healed + 20 * MS };
         assert_eq!(path.set_cut(false, healed), revived);
-        assert!(path.is_through(during, healed + 20 * MS));
+        assert!(path.has_arrived(during, healed + 20 * MS));
     }
 
     #[test]

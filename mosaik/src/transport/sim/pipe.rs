@@ -108,12 +108,12 @@ impl SimSendStream {
         if state.end.is_some() {
             return Poll::Ready(Err(StreamError::Closed));
         }
-        let room = WINDOW.saturating_sub(state.unread);
-        if room == 0 && !bufs.is_empty() {
+        let credit = WINDOW.saturating_sub(state.unread);
+        if credit == 0 && !bufs.is_empty() {
             state.writer = Some(cx.waker().clone());
             return Poll::Pending;
         }
-        let chunks = take_up_to(bufs, room);
+        let chunks = take_up_to(bufs, credit);
         let written = chunks.iter().map(Bytes::len).sum();
         if written > 0 {
             let arrival = state.in_order(self.end.send(written));
@@ -148,18 +148,18 @@ impl SimSendStream {
     }
 }
 
-/// Takes at most `room` bytes off the front of `bufs`, in chunks that are not empty.
-fn take_up_to(bufs: &mut &mut [Bytes], mut room: usize) -> Vec<Bytes> {
+/// Takes at most `credit` bytes off the front of `bufs`, in chunks that are not empty.
+fn take_up_to(bufs: &mut &mut [Bytes], mut credit: usize) -> Vec<Bytes> {
     let mut chunks = Vec::new();
-    while room > 0 && !bufs.is_empty() {
-        let chunk = if bufs[0].len() <= room {
+    while credit > 0 && !bufs.is_empty() {
+        let chunk = if bufs[0].len() <= credit {
             let (first, rest) = std::mem::take(bufs).split_at_mut(1);
             *bufs = rest;
             std::mem::take(&mut first[0])
         } else {
-            bufs[0].split_to(room)
+            bufs[0].split_to(credit)
         };
-        room -= chunk.len();
+        credit -= chunk.len();
         if !chunk.is_empty() {
             chunks.push(chunk);
         }

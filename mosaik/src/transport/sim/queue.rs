@@ -42,7 +42,7 @@ impl<T> Arrivals<T> {
                 let path = path.lock();
                 let at = items.front().map(|(at, _)| *at);
                 match at {
-                    Some(at) if path.is_through(at, Instant::now()) => {
+                    Some(at) if path.has_arrived(at, Instant::now()) => {
                         if let Some((_, item)) = items.pop_front() {
                             return item;
                         }

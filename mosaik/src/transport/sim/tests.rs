@@ -21,7 +21,7 @@ fn pair() -> (SimNet, SimConnection, SimConnection) {
     let [a, b] = ids();
     let net = SimNet::new(1, SimConfig::default());
     let (near, far) = SimConnection::pair(&net, a, b);
-    net.lock().add(near.shared());
+    net.world.lock().add(near.shared());
     (net, near, far)
 }
 
@@ -30,7 +30,7 @@ fn text(text: &'static str) -> [Bytes; 1] {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_close_that_a_cut_swallows_is_a_time_out_at_the_far_end() {
+async fn close_lost_in_a_cut_times_out_at_the_peer() {
     let (net, near, far) = pair();
     let [a, b] = ids();
     net.partition(&[vec![a], vec![b]]);
@@ -75,7 +75,7 @@ async fn a_short_cut_delays_and_loses_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_had_arrived_before_a_cut_can_be_read_during_it() {
+async fn data_received_before_a_cut_stays_readable() {
     let (net, near, far) = pair();
     let [a, b] = ids();
     let mut send = near.open_uni().unwrap();
@@ -87,7 +87,7 @@ async fn what_had_arrived_before_a_cut_can_be_read_during_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_one_way_cut_ends_the_deaf_end_first_and_then_the_mute_one() {
+async fn one_way_cut_closes_the_receiver_before_the_sender() {
     let (net, near, far) = pair();
     let [a, b] = ids();
     let begun = Instant::now();
@@ -117,7 +117,7 @@ async fn cuts_with_a_pause_between_them_do_not_add_up() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_crash_is_silence_at_the_far_end() {
+async fn crash_sends_nothing_to_the_peer() {
     let (net, near, far) = pair();
     let [a, _] = ids();
     let mut send = near.open_uni().unwrap();
@@ -134,7 +134,7 @@ async fn a_crash_is_silence_at_the_far_end() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_crashed_node_had_left_to_send_again_never_arrives() {
+async fn retransmissions_of_a_crashed_node_never_arrive() {
     let (net, near, far) = pair();
     let [a, b] = ids();
     let mut send = near.open_uni().unwrap();
@@ -191,7 +191,7 @@ async fn a_cancelled_accept_loses_no_stream() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_narrow_link_makes_its_streams_wait_in_line() {
+async fn narrow_link_queues_its_streams() {
     let (net, near, far) = pair();
     let [a, b] = ids();
     net.set_link(a, b, &LinkQuality::default().with_bandwidth(100_000));

@@ -21,27 +21,27 @@ async fn open(from: &Link, slot: &mut LogSlot) -> (Streams, Streams) {
     (opened.expect("the lane opens"), arrived.expect("the stream arrives"))
 }
 
-async fn say(send: &mut SendStream, bytes: &'static [u8]) -> Result<(), StreamError> {
+async fn send_message(send: &mut SendStream, bytes: &'static [u8]) -> Result<(), StreamError> {
     send.write_all_chunks(&mut [Bytes::from_static(bytes)]).await
 }
 
-async fn hear(recv: &mut RecvStream, count: usize) -> Result<Vec<u8>, StreamError> {
-    let mut heard = Vec::new();
-    while heard.len() < count {
+async fn receive_message(recv: &mut RecvStream, count: usize) -> Result<Vec<u8>, StreamError> {
+    let mut received = Vec::new();
+    while received.len() < count {
         match recv.read_chunk().await? {
-            Some(chunk) => heard.extend_from_slice(&chunk),
+            Some(chunk) => received.extend_from_slice(&chunk),
             None => break,
         }
     }
-    Ok(heard)
+    Ok(received)
 }
 
 /// A question and its answer over a stream.
-async fn talk((near, far): &mut (Streams, Streams)) -> Result<(), StreamError> {
-    say(&mut near.0, b"append").await?;
-    assert_eq!(hear(&mut far.1, 6).await?, b"append");
-    say(&mut far.0, b"stored").await?;
-    assert_eq!(hear(&mut near.1, 6).await?, b"stored");
+async fn round_trip((near, far): &mut (Streams, Streams)) -> Result<(), StreamError> {
+    send_message(&mut near.0, b"append").await?;
+    assert_eq!(receive_message(&mut far.1, 6).await?, b"append");
+    send_message(&mut far.0, b"stored").await?;
+    assert_eq!(receive_message(&mut near.1, 6).await?, b"stored");
     Ok(())
 }
 
@@ -59,13 +59,13 @@ async fn both_sides_open_streams_for_slots_of_the_other() {
     for (from, to) in [(&back, &there), (&there, &back)] {
         let mut slot = to.reserve_log();
         let mut streams = open(from, &mut slot).await;
-        talk(&mut streams).await.expect("both directions work");
+        round_trip(&mut streams).await.expect("both directions work");
         // The slot is good for more than one.
         let mut again = open(from, &mut slot).await;
-        talk(&mut again).await.expect("the new stream works");
-        talk(&mut streams).await.expect("the old one still does");
+        round_trip(&mut again).await.expect("the new stream works");
+        round_trip(&mut streams).await.expect("the old one still does");
         drop(streams.0);
-        let ended = hear(&mut streams.1.1, 1).await;
+        let ended = receive_message(&mut streams.1.1, 1).await;
         assert_eq!(ended, Err(StreamError::Reset(CloseReason::Cancelled)));
     }
     assert!(!there.has_lane(SideLaneKind::Bulk), "lanes open when they are needed");
@@ -79,8 +79,8 @@ async fn both_sides_may_want_the_lane_at_once() {
         let (mut near, mut far) = (there.reserve_log(), back.reserve_log());
         let both = async { tokio::join!(open(&back, &mut near), open(&there, &mut far)) };
         let (mut one, mut other) = timeout(5 * SECOND, both).await.expect("the lane opens");
-        talk(&mut one).await.expect("it works");
-        talk(&mut other).await.expect("it works");
+        round_trip(&mut one).await.expect("it works");
+        round_trip(&mut other).await.expect("it works");
     }
 }
 
@@ -93,10 +93,10 @@ async fn a_log_lane_that_broke_is_opened_again_alone() {
     for _ in 0..3 {
         let both = async { tokio::join!(open(&back, &mut near), open(&there, &mut far)) };
         let (mut one, mut other) = timeout(5 * SECOND, both).await.expect("the lane opens");
-        talk(&mut one).await.expect("it works");
-        talk(&mut other).await.expect("it works");
+        round_trip(&mut one).await.expect("it works");
+        round_trip(&mut other).await.expect("it works");
         there.break_lane(SideLaneKind::Log);
-        assert!(talk(&mut one).await.is_err() && talk(&mut other).await.is_err());
+        assert!(round_trip(&mut one).await.is_err() && round_trip(&mut other).await.is_err());
         tokio::join!(until_gone(&there, SideLaneKind::Log), until_gone(&back, SideLaneKind::Log));
         assert!(there.has_lane(SideLaneKind::Bulk) && back.has_lane(SideLaneKind::Bulk));
         echo(&there).await.expect("control goes on");
@@ -114,14 +114,14 @@ async fn a_stream_for_an_unknown_slot_is_refused_and_the_lane_stays() {
         let (mut send, mut recv) = there.open_log(id).await.expect("the lane is open");
         let refused = timeout(SECOND, recv.read_chunk()).await.expect("it is answered");
         assert_eq!(refused, Err(StreamError::Reset(CloseReason::StreamNotFound)));
-        let stopped = say(&mut send, b"anybody?").await;
+        let stopped = send_message(&mut send, b"anybody?").await;
         assert_eq!(stopped, Err(StreamError::Stopped(CloseReason::StreamNotFound)));
     }
-    talk(&mut streams).await.expect("others go on");
+    round_trip(&mut streams).await.expect("others go on");
 }
 
 #[tokio::test(start_paused = true)]
-async fn of_too_many_streams_for_one_slot_the_oldest_give_way() {
+async fn full_slot_drops_its_oldest_streams() {
     let net = net();
     let (_a, _b, there, back) = pair(&net).await;
     let mut slot = back.reserve_log();
@@ -140,7 +140,7 @@ async fn of_too_many_streams_for_one_slot_the_oldest_give_way() {
         taken.push((near, far));
     }
     for streams in &mut taken {
-        talk(streams).await.expect("each has its stream");
+        round_trip(streams).await.expect("each has its stream");
     }
     assert!(timeout(SECOND, slot.accept()).await.is_err(), "there are no more");
 }
@@ -191,7 +191,7 @@ async fn as_many_log_streams_as_are_reserved_can_be_open_over_quic() {
             all.push((slot, streams));
         }
         for (_, streams) in &mut all {
-            talk(streams).await.expect("each works while all are open");
+            round_trip(streams).await.expect("each works while all are open");
         }
         all.len()
     };
@@ -210,7 +210,7 @@ async fn unknown_slots_and_broken_lanes_over_quic() {
     for _ in 0..2 {
         let opening = open(&there, &mut slot);
         let mut streams = timeout(10 * SECOND, opening).await.expect("the lane opens");
-        talk(&mut streams).await.expect("it works");
+        round_trip(&mut streams).await.expect("it works");
         let (_send, mut recv) = there.open_log(99).await.expect("the lane is open");
         let refused = timeout(5 * SECOND, recv.read_chunk()).await.expect("it is answered");
         assert_eq!(refused, Err(StreamError::Reset(CloseReason::StreamNotFound)));

@@ -29,7 +29,7 @@ struct Talkative(crypto::rustls::QuicClientConfig);
 
 struct TalkativeSession {
     inner: Box<dyn Session>,
-    has_said_it: bool,
+    has_sent: bool,
 }
 
 impl crypto::ClientConfig for Talkative {
@@ -40,7 +40,7 @@ impl crypto::ClientConfig for Talkative {
         params: &TransportParameters,
     ) -> Result<Box<dyn Session>, ConnectError> {
         let inner = crypto::ClientConfig::start_session(&self.0, version, server_name, params)?;
-        Ok(Box::new(TalkativeSession { inner, has_said_it: false }))
+        Ok(Box::new(TalkativeSession { inner, has_sent: false }))
     }
 }
 
@@ -49,7 +49,7 @@ impl Session for TalkativeSession {
         let was_handshaking = self.inner.is_handshaking();
         let keys = self.inner.write_handshake(buf);
         // The keys of application data are in use from the call after the one that gave them out.
-        if keys.is_none() && !was_handshaking && !std::mem::replace(&mut self.has_said_it, true) {
+        if keys.is_none() && !was_handshaking && !std::mem::replace(&mut self.has_sent, true) {
             buf.extend_from_slice(&FORBIDDEN);
         }
         keys

@@ -100,7 +100,7 @@ mod tests {
     proptest! {
         /// Few or many, they are what a map holds.
         #[test]
-        fn they_are_the_same_as_a_map(
+        fn behaves_like_a_map(
             steps in prop::collection::vec((0u8..20, any::<bool>(), any::<u32>()), 0..80),
         ) {
             let (mut peers, mut map) = (IndexedPeers::default(), OrdMap::new());

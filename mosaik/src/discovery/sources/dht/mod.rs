@@ -22,7 +22,7 @@ pub(in crate::discovery) use self::client::{DhtClient, DhtError, StoredValue};
 pub(in crate::discovery) use self::slot::fuzzing;
 use self::{
     client::MainlineClient,
-    slot::{DhtRecord, DhtSlot, SLOTS, has_room, merge},
+    slot::{DhtRecord, DhtSlot, SLOTS, has_capacity, merge},
 };
 use super::{PeerConnector, PeerSource};
 use crate::{
@@ -75,7 +75,7 @@ const SPOILT: TimeDelta = TimeDelta::hours(1);
 pub(in crate::discovery) struct DhtSource<C = MainlineClient> {
     client: C,
     random: Random,
-    pauses: LookPauses,
+    pauses: LookupPauses,
     /// True for a user-configured DHT, which may run on this machine only.
     is_own: bool,
 }
@@ -84,7 +84,7 @@ impl DhtSource {
     /// `bootstrap` names nodes of a DHT; the public one is used if it is empty.
     pub(in crate::discovery) fn new(bootstrap: Vec<String>, random: Random) -> Self {
         let is_own = !bootstrap.is_empty();
-        Self { client: MainlineClient::new(bootstrap), random, pauses: LookPauses::FIRST, is_own }
+        Self { client: MainlineClient::new(bootstrap), random, pauses: LookupPauses::FIRST, is_own }
     }
 }
 
@@ -92,7 +92,7 @@ impl DhtSource {
 impl<C: DhtClient> DhtSource<C> {
     /// Creates a source that uses the given client.
     pub(in crate::discovery) fn over(client: C, random: Random) -> Self {
-        Self { client, random, pauses: LookPauses::FIRST, is_own: true }
+        Self { client, random, pauses: LookupPauses::FIRST, is_own: true }
     }
 }
 
@@ -102,23 +102,23 @@ impl<C: DhtClient> PeerSource for DhtSource<C> {
     }
 
     fn run(self: Box<Self>, reach: PeerConnector) -> BoxFuture<'static, ()> {
-        Box::pin(async move { self.look_for_ever(&reach).await })
+        Box::pin(async move { self.run_lookups(&reach).await })
     }
 }
 
 /// The growing intervals between lookups.
 #[derive(Debug)]
-struct LookPauses {
+struct LookupPauses {
     answered: Duration,
     unanswered: Backoff,
 }
 
-impl LookPauses {
+impl LookupPauses {
     const FIRST: Self =
         Self { answered: PAUSE_MIN, unanswered: Backoff::new(SILENCE_MIN, SILENCE_MAX) };
 
     /// Returns the delay after a successful lookup, given the number of known peers.
-    fn after_answer(&mut self, peers: usize) -> Duration {
+    fn after_success(&mut self, peers: usize) -> Duration {
         let each = PAUSE_EACH.saturating_mul(u32::try_from(peers).unwrap_or(u32::MAX));
         let longest = each.clamp(PAUSE_MAX, PAUSE_OF_MANY);
         let pause = self.answered.min(longest);
@@ -133,17 +133,17 @@ impl LookPauses {
 }
 
 impl<C: DhtClient> DhtSource<C> {
-    async fn look_for_ever(mut self, reach: &PeerConnector) {
+    async fn run_lookups(mut self, reach: &PeerConnector) {
         let mut addresses = reach.transport.addr();
         let mut catalog = reach.shared().catalog_watch();
         sleep(self.random.jittered(FIRST, JITTER)).await;
         loop {
-            let peers = u32::try_from(company(reach)).unwrap_or(u32::MAX);
+            let peers = u32::try_from(peer_count(reach)).unwrap_or(u32::MAX);
             if peers > 0 {
                 let stagger = STAGGER_EACH.saturating_mul(peers).min(STAGGER_MAX);
                 tokio::select! {
                     () = sleep(self.random.jittered(stagger, 1.0)) => {}
-                    () = lonely(&mut catalog) => self.pauses = LookPauses::FIRST,
+                    () = until_alone(&mut catalog) => self.pauses = LookupPauses::FIRST,
                 }
             }
             // A node reachable only from this machine does not use the public DHT.
@@ -156,24 +156,28 @@ impl<C: DhtClient> DhtSource<C> {
                 }
             }
             let address = addresses.borrow_and_update().clone();
-            let look = AssertUnwindSafe(self.look(reach, &address)).catch_unwind().await;
+            let lookup = AssertUnwindSafe(self.lookup(reach, &address)).catch_unwind().await;
             let pause =
-                self.pause_after(look.unwrap_or_else(|panic| Err(broken(&*panic))), reach).await;
-            let is_in_company = company(reach) > 0;
+                self.pause_after(lookup.unwrap_or_else(|panic| Err(broken(&*panic))), reach).await;
+            let has_peers = peer_count(reach) > 0;
             tokio::select! {
                 () = sleep(self.random.jittered(pause, JITTER)) => {}
                 changed = addresses.changed() => match changed {
                     Ok(()) => sleep(SETTLING).await,
                     Err(_) => return,
                 },
-                () = lonely(&mut catalog), if is_in_company => self.pauses = LookPauses::FIRST,
+                () = until_alone(&mut catalog), if has_peers => self.pauses = LookupPauses::FIRST,
             }
         }
     }
 
     /// Returns the delay until the next lookup, and closes the sockets unless it is short.
-    async fn pause_after(&mut self, look: Result<(), DhtError>, reach: &PeerConnector) -> Duration {
-        if let Err(error) = look {
+    async fn pause_after(
+        &mut self,
+        lookup: Result<(), DhtError>,
+        reach: &PeerConnector,
+    ) -> Duration {
+        if let Err(error) = lookup {
             let pause = self.pauses.unanswered.pause();
             let is_first = pause == SILENCE_MIN;
             // The client reports unusable nodes itself.
@@ -189,7 +193,7 @@ impl<C: DhtClient> DhtSource<C> {
             self.client.reset();
             return pause;
         }
-        let pause = self.pauses.after_answer(company(reach));
+        let pause = self.pauses.after_success(peer_count(reach));
         if pause > CLOSED_PAUSE
             && AssertUnwindSafe(self.client.close()).catch_unwind().await.is_err()
         {
@@ -199,41 +203,41 @@ impl<C: DhtClient> DhtSource<C> {
     }
 
     /// Reads the current slots, and publishes this node's address if needed.
-    async fn look(
+    async fn lookup(
         &mut self,
         reach: &PeerConnector,
         address: &EndpointAddr,
     ) -> Result<(), DhtError> {
         let now = reach.shared().date();
-        let mut places = vec![SlotNumber { hour: now, number: 0 }];
+        let mut positions = vec![SlotNumber { hour: now, number: 0 }];
         // Nodes move to a new hour's slot gradually, so read the previous one too.
         let an_hour_ago = now - TimeDelta::hours(1);
         if DhtRecord::can_be_from(an_hour_ago, now) {
-            places.push(SlotNumber { hour: an_hour_ago, number: 0 });
+            positions.push(SlotNumber { hour: an_hour_ago, number: 0 });
         }
-        if company(reach) == 0 && self.pauses.are_long() {
+        if peer_count(reach) == 0 && self.pauses.are_long() {
             // Somebody may fill the first slot again and again.
             let number = 1 + self.random.below(usize::from(SLOTS) - 1) as u8;
-            places.push(SlotNumber { hour: now, number });
+            positions.push(SlotNumber { hour: now, number });
         }
-        while !places.is_empty() {
-            let slot = |place: &SlotNumber| {
-                DhtSlot::new(reach.shared().network_id(), place.hour, place.number)
+        while !positions.is_empty() {
+            let slot = |position: &SlotNumber| {
+                DhtSlot::new(reach.shared().network_id(), position.hour, position.number)
             };
-            let slots: Vec<_> = places.iter().map(slot).collect();
+            let slots: Vec<_> = positions.iter().map(slot).collect();
             let seeds: Vec<_> = slots.iter().map(|slot| slot.seed).collect();
             let stored = self.client.read(&seeds).await?;
             let mut next = Vec::new();
-            for ((place, slot), values) in places.into_iter().zip(slots).zip(stored) {
-                if tell(reach, &slot, &values, now).await {
-                    if place.hour == now {
+            for ((position, slot), values) in positions.into_iter().zip(slots).zip(stored) {
+                if report_peers(reach, &slot, &values, now).await {
+                    if position.hour == now {
                         self.leave(reach, address, &slot, &values, now).await;
                     }
-                } else if place.number + 1 < SLOTS {
-                    next.push(SlotNumber { number: place.number + 1, ..place });
+                } else if position.number + 1 < SLOTS {
+                    next.push(SlotNumber { number: position.number + 1, ..position });
                 }
             }
-            places = next;
+            positions = next;
         }
         Ok(())
     }
@@ -253,7 +257,7 @@ impl<C: DhtClient> DhtSource<C> {
         let stored = newest.and_then(|value| slot.open(&value.value, now)).unwrap_or_default();
         let others = others(reach, slot, values, now);
         let is_there = stored.iter().any(|it| it.agrees_with(&own) && it.age(now) < REFRESH);
-        if is_there || !(company(reach) == 0 || has_room(&others, &own)) {
+        if is_there || !(peer_count(reach) == 0 || has_capacity(&others, &own)) {
             return;
         }
         let records: Vec<_> = std::iter::once(own).chain(others).collect();
@@ -274,7 +278,7 @@ struct SlotNumber {
 }
 
 /// Reports the nodes in a slot to the worker. Returns false if the slot is corrupted.
-async fn tell(
+async fn report_peers(
     reach: &PeerConnector,
     slot: &DhtSlot,
     values: &[StoredValue],
@@ -288,7 +292,7 @@ async fn tell(
 }
 
 /// The number of other nodes that this one knows.
-fn company(reach: &PeerConnector) -> usize {
+fn peer_count(reach: &PeerConnector) -> usize {
     reach.shared().catalog().signed_peers_count()
 }
 
@@ -312,7 +316,7 @@ fn is_beyond_machine(address: &EndpointAddr) -> bool {
 }
 
 /// Waits until this node knows no other.
-async fn lonely(catalog: &mut watch::Receiver<Catalog>) {
+async fn until_alone(catalog: &mut watch::Receiver<Catalog>) {
     if catalog.wait_for(|catalog| catalog.signed_peers_count() == 0).await.is_err() {
         // The node is shutting down.
         pending().await

@@ -230,7 +230,7 @@ pub(super) fn merge(mut records: Vec<DhtRecord>, me: PeerId) -> Vec<DhtRecord> {
 }
 
 /// Returns true if `own` fits in a slot beside `records`.
-pub(super) fn has_room(records: &[DhtRecord], own: &DhtRecord) -> bool {
+pub(super) fn has_capacity(records: &[DhtRecord], own: &DhtRecord) -> bool {
     let taken: usize = records.iter().map(DhtRecord::size).sum();
     taken + own.size() <= MAX_VALUE_BYTES - NONCE_BYTES - TAG_BYTES
 }
@@ -298,18 +298,20 @@ mod tests {
     }
 
     #[test]
-    fn eight_nodes_have_room_and_their_records_are_read_back() {
+    fn slot_holds_eight_records() {
         let records: Vec<_> = (1..=12).map(|seed| record(seed, now())).collect();
         let value = slot().seal(&records, &Random::from_seed(1));
         assert!(value.len() <= MAX_VALUE_BYTES);
         let opened = slot().open(&value, now()).unwrap();
         assert_eq!(opened, records[..opened.len()]);
         assert!(opened.len() >= 8, "{}", opened.len());
-        assert!(has_room(&records[..7], &records[7]) && !has_room(&records[..9], &records[9]));
+        assert!(
+            has_capacity(&records[..7], &records[7]) && !has_capacity(&records[..9], &records[9])
+        );
     }
 
     #[test]
-    fn a_slot_tells_nothing_to_who_does_not_know_the_network_s_id() {
+    fn slot_is_unreadable_without_the_network_id() {
         let records = [record(1, now())];
         let value = slot().seal(&records, &Random::from_seed(1));
         let id = records[0].id;
@@ -344,15 +346,15 @@ mod tests {
     }
 
     #[test]
-    fn addresses_are_told_by_how_far_they_reach() {
+    fn addresses_are_classified_by_scope() {
         let key = SecretKey::from_bytes(&[1; 32]);
-        let told = |addresses: &[&str]| {
+        let published = |addresses: &[&str]| {
             let signed = DhtRecord::sign(&slot(), &key, &at(&key, addresses), now());
             signed.content.addresses.iter().map(ToString::to_string).collect::<Vec<_>>()
         };
         let all = ["127.0.0.1:1", "10.0.0.1:1", "198.51.100.7:1", "0.0.0.0:1", "[2001:db8::1]:1"];
-        assert_eq!(told(&all), ["198.51.100.7:1", "[2001:db8::1]:1", "10.0.0.1:1"]);
-        assert_eq!(told(&all[..1]), ["127.0.0.1:1"]);
+        assert_eq!(published(&all), ["198.51.100.7:1", "[2001:db8::1]:1", "10.0.0.1:1"]);
+        assert_eq!(published(&all[..1]), ["127.0.0.1:1"]);
     }
 
     #[test]

@@ -28,7 +28,7 @@ pub(in crate::discovery) struct LocalDirectory {
     bases: Vec<PathBuf>,
     name: String,
     me: PeerId,
-    places: Mutex<LocalRegistrations>,
+    registrations: Mutex<LocalRegistrations>,
     /// Held while files are written, so that `leave` waits for writes and leaves no file behind.
     writing: Mutex<()>,
     is_doubled: AtomicBool,
@@ -49,10 +49,10 @@ impl LocalDirectory {
     }
 
     pub(super) fn with_bases(bases: Vec<PathBuf>, network: &NetworkId, me: PeerId) -> Self {
-        let places = LocalRegistrations { held: vec![None; bases.len()], has_left: false };
-        let (name, places) = (directory_name(network), Mutex::new(places));
+        let registrations = LocalRegistrations { held: vec![None; bases.len()], has_left: false };
+        let (name, registrations) = (directory_name(network), Mutex::new(registrations));
         let (writing, is_doubled) = (Mutex::default(), AtomicBool::new(false));
-        Self { bases, name, me, places, writing, is_doubled }
+        Self { bases, name, me, registrations, writing, is_doubled }
     }
 
     /// Registers this node where it is missing and refreshes its existing registrations. Call it
@@ -62,15 +62,15 @@ impl LocalDirectory {
     pub(in crate::discovery) fn keep(&self, entry: &SignedPeerEntry) -> io::Result<()> {
         let _writing = self.writing.lock();
         let held = {
-            let places = self.places.lock();
-            if places.has_left {
+            let registrations = self.registrations.lock();
+            if registrations.has_left {
                 return Ok(());
             }
-            places.held.clone()
+            registrations.held.clone()
         };
         let (mut is_held, mut failed) = (false, None);
-        for (at, place) in held.into_iter().enumerate() {
-            match self.keep_one(at, place, entry) {
+        for (at, registration) in held.into_iter().enumerate() {
+            match self.keep_one(at, registration, entry) {
                 Ok(kept) => is_held |= kept != RegistrationStatus::Gone,
                 Err(error) => failed = Some(error),
             }
@@ -84,17 +84,19 @@ impl LocalDirectory {
     fn keep_one(
         &self,
         at: usize,
-        place: Option<Arc<LocalRegistration>>,
+        registration: Option<Arc<LocalRegistration>>,
         entry: &SignedPeerEntry,
     ) -> io::Result<RegistrationStatus> {
-        let mut kept =
-            place.as_ref().map_or(Ok(RegistrationStatus::Gone), |place| place.keep(entry))?;
+        let mut kept = registration
+            .as_ref()
+            .map_or(Ok(RegistrationStatus::Gone), |registration| registration.keep(entry))?;
         if kept == RegistrationStatus::Gone {
-            let place = Arc::new(LocalRegistration::open(&self.bases[at], &self.name, self.me)?);
-            if !self.take(at, &place) {
+            let registration =
+                Arc::new(LocalRegistration::open(&self.bases[at], &self.name, self.me)?);
+            if !self.take(at, &registration) {
                 return Ok(kept);
             }
-            kept = place.keep(entry)?;
+            kept = registration.keep(entry)?;
         } else if kept == RegistrationStatus::Doubled && !self.is_doubled.swap(true, Relaxed) {
             // No warning on the first attempt: a restarted node may overlap with its former
             // process.
@@ -104,24 +106,24 @@ impl LocalDirectory {
     }
 
     /// Stores a new registration. Returns false if this node has left meanwhile.
-    fn take(&self, at: usize, place: &Arc<LocalRegistration>) -> bool {
-        let mut places = self.places.lock();
-        if !places.has_left {
-            places.held[at] = Some(place.clone());
+    fn take(&self, at: usize, registration: &Arc<LocalRegistration>) -> bool {
+        let mut registrations = self.registrations.lock();
+        if !registrations.has_left {
+            registrations.held[at] = Some(registration.clone());
         }
-        !places.has_left
+        !registrations.has_left
     }
 
     /// Returns the current registrations.
     pub(super) fn held(&self) -> Vec<Arc<LocalRegistration>> {
-        self.places.lock().held.iter().flatten().cloned().collect()
+        self.registrations.lock().held.iter().flatten().cloned().collect()
     }
 
     /// The records of all living nodes but this one; those of dead ones are removed.
     pub(super) fn entries(&self, shared: &DiscoveryState) -> io::Result<Vec<SignedPeerEntry>> {
         let mut all = Vec::new();
-        for place in self.held() {
-            all.extend(place.entries(shared)?);
+        for registration in self.held() {
+            all.extend(registration.entries(shared)?);
         }
         Ok(all)
     }
@@ -133,7 +135,7 @@ impl LocalDirectory {
         shared: &DiscoveryState,
     ) -> Option<SignedPeerEntry> {
         let held = self.held();
-        let entries = held.iter().filter_map(|place| place.entry_of(peer, shared));
+        let entries = held.iter().filter_map(|registration| registration.entry_of(peer, shared));
         entries.max_by_key(|entry| entry.update_version())
     }
 
@@ -144,15 +146,15 @@ impl LocalDirectory {
         if self.entry_of(peer, shared).is_some() {
             return None;
         }
-        self.held().iter().filter_map(|place| place.died(peer)).max()
+        self.held().iter().filter_map(|registration| registration.died(peer)).max()
     }
 
     /// Removes this node's files and prevents further registrations.
     pub(in crate::discovery) fn leave(&self) {
-        self.places.lock().has_left = true;
+        self.registrations.lock().has_left = true;
         let _writing = self.writing.lock();
-        let held = self.places.lock().held.clone();
-        held.iter().flatten().for_each(|place| place.leave());
+        let held = self.registrations.lock().held.clone();
+        held.iter().flatten().for_each(|registration| registration.leave());
     }
 }
 

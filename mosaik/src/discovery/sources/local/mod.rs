@@ -74,7 +74,7 @@ async fn run(directory: Arc<LocalDirectory>, mut rng: StdRng, reach: PeerConnect
                         // Nodes that start together should not all dial the same one.
                         entries.shuffle(&mut rng);
                         for entry in entries {
-                            tell(&reach, &entry).await;
+                            report_peer(&reach, &entry).await;
                         }
                     }
                     Err(error) => tracing::debug!(%error, "the local directory was not read"),
@@ -86,7 +86,7 @@ async fn run(directory: Arc<LocalDirectory>, mut rng: StdRng, reach: PeerConnect
             }
             peer = next_due(&mut newcomers) => {
                 if let Some(entry) = reach.book.local_entry_of(peer).await {
-                    tell(&reach, &entry).await;
+                    report_peer(&reach, &entry).await;
                 }
             }
             Ok(()) = catalog.changed() => {
@@ -133,6 +133,6 @@ async fn next_due(newcomers: &mut VecDeque<(Instant, PeerId)>) -> PeerId {
     }
 }
 
-async fn tell(reach: &PeerConnector, entry: &SignedPeerEntry) {
+async fn report_peer(reach: &PeerConnector, entry: &SignedPeerEntry) {
     reach.found(NAME, entry.address().clone()).await;
 }

@@ -133,13 +133,13 @@ impl LocalRegistration {
             published.as_ref() == Some(entry.address())
         };
         match self.open_file(&entry_name(&self.me), OFlags::RDONLY) {
-            Ok(file) if is_published => self.freshen(lock, &file)?,
+            Ok(file) if is_published => self.touch(lock, &file)?,
             _ => self.publish(entry)?,
         }
         Ok(RegistrationStatus::Held)
     }
 
-    fn freshen(&self, lock: &File, entry: &File) -> io::Result<()> {
+    fn touch(&self, lock: &File, entry: &File) -> io::Result<()> {
         let now = SystemTime::now();
         let age =
             |file: &File| Ok::<_, io::Error>(now.duration_since(file.metadata()?.modified()?));
@@ -349,9 +349,9 @@ impl LocalRegistration {
 
     /// Returns true if `name` still refers to the open file.
     fn is_at(&self, file: &File, name: &str) -> bool {
-        let place = |stat: Stat| (stat.st_dev, stat.st_ino);
+        let registration = |stat: Stat| (stat.st_dev, stat.st_ino);
         match (fstat(file), statat(&self.directory, name, AtFlags::SYMLINK_NOFOLLOW)) {
-            (Ok(open), Ok(named)) => place(open) == place(named),
+            (Ok(open), Ok(named)) => registration(open) == registration(named),
             _ => false,
         }
     }
@@ -400,17 +400,17 @@ fn lock_name(peer: &PeerId) -> String {
 /// Opens a directory, which is made if it does not exist; refused unless it is this user's alone.
 fn open_private(parent: impl rustix::fd::AsFd, path: &Path) -> io::Result<OwnedFd> {
     let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::RDONLY | OFlags::CLOEXEC;
-    let make_and_open = || match mkdirat(&parent, path, PRIVATE_DIRECTORY) {
+    let create_and_open = || match mkdirat(&parent, path, PRIVATE_DIRECTORY) {
         Ok(()) | Err(Errno::EXIST) => openat(&parent, path, flags, Mode::empty()),
         Err(error) => Err(error),
     };
-    let mut opened = make_and_open();
+    let mut opened = create_and_open();
     for _ in 0..OPEN_TRIES {
         // Between the two calls a node that left may have removed it.
         if !matches!(opened, Err(Errno::NOENT)) {
             break;
         }
-        opened = make_and_open();
+        opened = create_and_open();
     }
     let directory = opened?;
     let stat = fstat(&directory)?;

@@ -99,7 +99,7 @@ async fn the_entry_of_a_dead_node_is_removed() {
 }
 
 #[tokio::test]
-async fn who_was_killed_is_known_to_have_died_until_it_is_back() {
+async fn killed_node_is_reported_dead_until_it_restarts() {
     let base = base();
     let [(a, dir_a), (c, dir_c)] = [1, 3].map(|seed| beside(seed, &[base.path()]));
     dir_a.keep(&a.local()).unwrap();
@@ -175,8 +175,8 @@ async fn hostile_files_are_neither_followed_nor_believed() {
     fs::write(path(15, "entry"), postcard::to_stdvec(&foreign).unwrap()).unwrap();
     // A pipe would block whoever opens it for reading.
     let pipe = path(16, "entry");
-    let made = std::process::Command::new("mkfifo").arg(&pipe).status();
-    assert!(made.is_ok_and(|status| status.success()));
+    let created = std::process::Command::new("mkfifo").arg(&pipe).status();
+    assert!(created.is_ok_and(|status| status.success()));
     fs::write(dir.path().join("not-an-id.entry"), "x").unwrap();
     assert!(dir.entries(&a).unwrap().is_empty());
     assert_eq!(fs::read(&secret).unwrap(), b"do not read");
@@ -189,7 +189,7 @@ async fn hostile_files_are_neither_followed_nor_believed() {
 }
 
 #[tokio::test]
-async fn the_last_node_takes_the_directory_along() {
+async fn last_node_removes_the_directory() {
     let base = base();
     let (a, dir_a) = node(1, base.path());
     let (_b, dir_b) = node(2, base.path());
@@ -204,7 +204,7 @@ async fn the_last_node_takes_the_directory_along() {
 }
 
 #[tokio::test]
-async fn nodes_come_while_others_take_the_directory_along() {
+async fn registration_survives_concurrent_directory_removal() {
     let base = base();
     std::thread::scope(|scope| {
         for seed in 1..=4 {
@@ -223,7 +223,7 @@ async fn nodes_come_while_others_take_the_directory_along() {
 }
 
 #[tokio::test]
-async fn a_place_that_was_cleaned_away_is_taken_again() {
+async fn deleted_registration_is_recreated() {
     let base = base();
     let (a, dir_a) = beside(1, &[base.path()]);
     dir_a.keep(&a.local()).unwrap();
@@ -288,14 +288,14 @@ async fn nodes_that_do_not_have_all_directories_find_each_other() {
 }
 
 #[tokio::test]
-async fn a_node_that_meets_its_former_process_takes_the_place_when_that_has_ended() {
+async fn restarted_node_registers_once_its_old_process_ends() {
     let base = base();
-    let (former, place) = node(1, base.path());
+    let (former, registration) = node(1, base.path());
     let (a, directory) = beside(1, &[base.path()]);
     directory.keep(&a.local()).unwrap();
     let (b, dir_b) = node(2, base.path());
     assert_eq!(directory.held()[0].keep(&a.local()).unwrap(), RegistrationStatus::Doubled);
-    drop((former, place));
+    drop((former, registration));
     directory.keep(&a.local()).unwrap();
     let entry = dir_b.entry_of(&a.me(), &b).unwrap();
     assert_eq!(entry.update_version(), a.local().update_version());

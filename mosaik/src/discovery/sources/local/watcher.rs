@@ -41,22 +41,24 @@ impl DirectoryWatcher {
     }
 
     /// Watches exactly these directories. Returns false if one cannot be watched.
-    pub(super) fn follow(&mut self, places: Vec<Arc<LocalRegistration>>) -> bool {
+    pub(super) fn follow(&mut self, registrations: Vec<Arc<LocalRegistration>>) -> bool {
         let Some(watcher) = &mut self.watcher else { return false };
-        let is_in = |place: &Arc<LocalRegistration>, places: &[Arc<LocalRegistration>]| {
-            places.iter().any(|other| Arc::ptr_eq(other, place))
+        let is_in = |registration: &Arc<LocalRegistration>,
+                     registrations: &[Arc<LocalRegistration>]| {
+            registrations.iter().any(|other| Arc::ptr_eq(other, registration))
         };
-        for gone in self.watched.extract_if(.., |place| !is_in(place, &places)) {
+        for gone in self.watched.extract_if(.., |registration| !is_in(registration, &registrations))
+        {
             // A directory that was removed is not watched any more.
             let _ = watcher.unwatch(gone.path());
         }
         let mut are_all_watched = true;
-        for place in places {
-            if is_in(&place, &self.watched) {
+        for registration in registrations {
+            if is_in(&registration, &self.watched) {
                 continue;
             }
-            match watcher.watch(place.path(), RecursiveMode::NonRecursive) {
-                Ok(()) => self.watched.push(place),
+            match watcher.watch(registration.path(), RecursiveMode::NonRecursive) {
+                Ok(()) => self.watched.push(registration),
                 Err(error) => {
                     tracing::debug!(%error, "the local directory is polled");
                     are_all_watched = false;

@@ -101,11 +101,11 @@ impl MdnsService {
     /// Decodes a packet. Returns `None` if it has nothing about this service.
     pub(super) fn read(&self, packet: &[u8]) -> Option<MdnsMessage> {
         let packet = Packet::from_vec(packet).ok()?;
-        let is_asked = |query: &Query| {
+        let is_queried = |query: &Query| {
             let is_any = matches!(query.query_type(), RecordType::PTR | RecordType::ANY);
             is_any && is_internet(query.query_class()) && *query.name() == self.name
         };
-        if packet.queries.iter().any(is_asked) {
+        if packet.queries.iter().any(is_queried) {
             return Some(MdnsMessage::Question);
         }
         let nodes = self.nodes(&packet);
@@ -223,20 +223,20 @@ mod tests {
     }
 
     #[test]
-    fn what_a_node_says_is_what_others_read() {
+    fn packets_round_trip() {
         let relay = "https://relay.example.org".parse().unwrap();
-        let told = at(node(1), &["192.0.2.1:4433", "192.0.2.2:4434", "[2001:db8::1]:4433"]);
-        let told = told.with_relay_url(relay);
-        let with_loopback = at(told.clone(), &["127.0.0.1:4433"]);
+        let advertised = at(node(1), &["192.0.2.1:4433", "192.0.2.2:4434", "[2001:db8::1]:4433"]);
+        let advertised = advertised.with_relay_url(relay);
+        let with_loopback = at(advertised.clone(), &["127.0.0.1:4433"]);
         let answer = service().answer(&with_loopback);
-        assert_eq!(service().read(&answer), Some(MdnsMessage::Answer(vec![told])));
+        assert_eq!(service().read(&answer), Some(MdnsMessage::Answer(vec![advertised])));
         assert_eq!(service().read(service().question()), Some(MdnsMessage::Question));
         let other = MdnsService::new("fedcba9876543210");
         assert_eq!((other.read(&answer), other.read(service().question())), (None, None));
     }
 
     #[test]
-    fn all_labels_are_short_enough_and_a_packet_has_room_on_every_lan() {
+    fn labels_and_packets_fit_their_size_limits() {
         let addresses: Vec<_> =
             (1..=64).map(|i| format!("[2001:db8::{i}]:{}", 65535 - i)).collect();
         let addresses: Vec<_> = addresses.iter().map(String::as_str).collect();
@@ -252,7 +252,7 @@ mod tests {
 
     /// As `swarm-discovery` writes it, by which nodes of release 0.1 find each other.
     #[test]
-    fn the_records_are_those_that_earlier_nodes_look_for() {
+    fn records_match_those_of_earlier_releases() {
         let answer = service().answer(&at(node(1), &["192.0.2.1:4433"]));
         let packet = Packet::from_vec(&answer).unwrap();
         let id = to_base32(node(1).id.as_bytes());

@@ -94,14 +94,14 @@ impl MdnsResponder<'_> {
     async fn run(mut self, addresses: &mut watch::Receiver<EndpointAddr>) -> io::Result<()> {
         self.sockets.join(&self.lan);
         let mut schedule = MdnsSchedule::new(Instant::now(), self.delay());
-        let mut look_again = Instant::now() + RETRY;
+        let mut rescan = Instant::now() + RETRY;
         let mut buffer = vec![0; message::MAX_BYTES];
         loop {
             tokio::select! {
                 received = self.sockets.receive(&mut buffer) => {
                     let length = received?;
-                    if self.hear(&buffer[..length]).await == Some(MdnsMessage::Question) {
-                        schedule.asked(Instant::now(), self.delay());
+                    if self.on_packet(&buffer[..length]).await == Some(MdnsMessage::Question) {
+                        schedule.on_query(Instant::now(), self.delay());
                     }
                 }
                 changed = addresses.changed() => {
@@ -120,8 +120,8 @@ impl MdnsResponder<'_> {
                         self.sockets.send(&answer, &self.lan).await;
                     }
                 }
-                () = sleep_until(look_again) => {
-                    look_again = Instant::now() + RETRY;
+                () = sleep_until(rescan) => {
+                    rescan = Instant::now() + RETRY;
                     // An interface may have come up, or come back, with the address that it had.
                     if self.sockets.join(&self.lan) {
                         schedule = MdnsSchedule::new(Instant::now(), self.delay());
@@ -137,7 +137,7 @@ impl MdnsResponder<'_> {
     }
 
     /// Decodes a packet and reports the peers in it to the worker.
-    async fn hear(&self, packet: &[u8]) -> Option<MdnsMessage> {
+    async fn on_packet(&self, packet: &[u8]) -> Option<MdnsMessage> {
         let mut message = self.service.read(packet)?;
         if let MdnsMessage::Answer(nodes) = &mut message {
             let me = self.reach.shared().me();
@@ -167,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_on_loopback_has_nothing_to_tell_the_lan() {
+    fn loopback_node_advertises_no_address() {
         let node = |address: &str| {
             let id = SecretKey::from_bytes(&[1; 32]).public();
             EndpointAddr::new(id).with_ip_addr(address.parse().unwrap())

@@ -55,7 +55,7 @@ impl MdnsSchedule {
     }
 
     /// Schedules the response to a query after `delay`.
-    pub(super) fn asked(&mut self, now: Instant, delay: Duration) {
+    pub(super) fn on_query(&mut self, now: Instant, delay: Duration) {
         self.answer_by(now + delay);
     }
 
@@ -94,16 +94,16 @@ mod tests {
         let begun = Instant::now();
         let mut schedule = MdnsSchedule::new(begun, DELAY);
         let (mut questions, mut answers) = (Vec::new(), Vec::new());
-        let mut asked = others_ask_every.map(|every| begun + every);
+        let mut on_query = others_ask_every.map(|every| begun + every);
         loop {
-            let now = asked.map_or(schedule.next(), |at| at.min(schedule.next()));
+            let now = on_query.map_or(schedule.next(), |at| at.min(schedule.next()));
             if now > begun + within {
                 return (questions, answers);
             }
-            if let (Some(at), Some(every)) = (&mut asked, others_ask_every)
+            if let (Some(at), Some(every)) = (&mut on_query, others_ask_every)
                 && *at <= now
             {
-                schedule.asked(now, DELAY);
+                schedule.on_query(now, DELAY);
                 *at += every;
             }
             let due = schedule.take_due(now);
@@ -125,21 +125,21 @@ mod tests {
     }
 
     #[test]
-    fn however_often_others_ask_there_is_one_answer_in_a_second() {
+    fn responses_are_limited_to_one_a_second() {
         let (_, answers) = sent(Duration::from_secs(20), Some(Duration::from_millis(100)));
         assert!(answers.windows(2).all(|pair| pair[1] - pair[0] >= 1000), "{answers:?}");
         assert!((18..=20).contains(&answers.len()), "{answers:?}");
     }
 
     #[test]
-    fn a_question_is_answered_soon_and_a_new_address_told_at_once() {
+    fn query_gets_a_prompt_response_and_new_address_is_announced() {
         let begun = Instant::now();
         let mut schedule = MdnsSchedule::new(begun, DELAY);
         while schedule.next() < begun + Duration::from_secs(4) {
             schedule.take_due(schedule.next());
         }
         let now = begun + Duration::from_secs(4);
-        schedule.asked(now, DELAY);
+        schedule.on_query(now, DELAY);
         assert_eq!(schedule.next(), now + DELAY);
         assert!(schedule.take_due(now + DELAY).answer);
         let later = now + Duration::from_secs(2);
