@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, time::Duration};
 use iroh::EndpointAddr;
 use tokio::time::Instant;
 
-use crate::id::PeerId;
+use crate::{id::PeerId, util::backoff::Backoff};
 
 /// The most purged peers remembered. Beyond it, the oldest is dropped.
 const MAX_PEERS: usize = 256;
@@ -19,7 +19,7 @@ const PAUSE_LONGEST: Duration = Duration::from_secs(10 * 60);
 /// The most purged peers dialled at once. The others wait.
 const MAX_DIALS: usize = 8;
 /// The delay for dials beyond [`MAX_DIALS`].
-const NO_ROOM: Duration = Duration::from_secs(1);
+const DIAL_DELAY: Duration = Duration::from_secs(1);
 
 /// The peers that were purged, and when each is to be tried.
 #[derive(Debug, Default)]
@@ -32,7 +32,7 @@ struct PurgedPeer {
     address: EndpointAddr,
     since: Instant,
     next: Instant,
-    pause: Duration,
+    backoff: Backoff,
 }
 
 impl PurgedPeers {
@@ -42,14 +42,17 @@ impl PurgedPeers {
             let oldest = self.peers.iter().min_by_key(|(_, lost)| lost.since).map(|(id, _)| *id);
             oldest.map(|id| self.peers.remove(&id));
         }
-        let lost = PurgedPeer { since: now, next: now + PAUSE_FIRST, pause: PAUSE_FIRST, address };
+        let mut backoff = Backoff::new(PAUSE_FIRST, PAUSE_LONGEST);
+        let next = now + backoff.pause();
+        let lost = PurgedPeer { since: now, next, backoff, address };
         self.peers.insert(lost.address.id, lost);
     }
 
     /// Resets every backoff, for when this node was the cause of the silence.
-    pub(super) fn hurry(&mut self, now: Instant) {
+    pub(super) fn reset_backoffs(&mut self, now: Instant) {
         for lost in self.peers.values_mut() {
-            (lost.next, lost.pause) = (now + PAUSE_FIRST, PAUSE_FIRST);
+            lost.backoff.reset();
+            lost.next = now + lost.backoff.pause();
         }
     }
 
@@ -72,11 +75,10 @@ impl PurgedPeers {
         let mut due = Vec::new();
         for lost in self.peers.values_mut().filter(|lost| lost.next <= now) {
             if due.len() == MAX_DIALS {
-                lost.next = now + jitter(NO_ROOM);
+                lost.next = now + jitter(DIAL_DELAY);
                 continue;
             }
-            lost.pause = PAUSE_LONGEST.min(lost.pause * 2);
-            lost.next = now + jitter(lost.pause);
+            lost.next = now + jitter(lost.backoff.pause());
             due.push(lost.address.clone());
         }
         due
@@ -117,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_back_is_forgotten() {
+    fn returned_peer_is_forgotten() {
         let mut purged = PurgedPeers::default();
         let now = Instant::now();
         purged.add(address(1), now);
@@ -138,6 +140,6 @@ mod tests {
         let late = now + 2 * PAUSE_FIRST;
         assert_eq!(due(&mut purged, late), MAX_DIALS);
         assert_eq!(due(&mut purged, late), 0);
-        assert_eq!(due(&mut purged, late + NO_ROOM), MAX_DIALS);
+        assert_eq!(due(&mut purged, late + DIAL_DELAY), MAX_DIALS);
     }
 }

@@ -1,46 +1,40 @@
 //! The state shared by the handle, the worker, hellos and syncs: the catalog behind a briefly held
 //! lock, and the channels that publish its changes.
 
+mod indexed;
+#[cfg(test)]
+mod tests;
 mod tickets;
 
-use std::{
-    collections::BTreeSet,
-    fmt,
-    sync::{Arc, MutexGuard},
-    time::Duration,
-};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use chrono::{DateTime, Utc};
 use iroh::{EndpointAddr, SecretKey};
-use tokio::{
-    sync::{Notify, broadcast, watch},
-    time::Instant,
-};
+use tokio::sync::{Notify, broadcast, watch};
 use tokio_util::sync::CancellationToken;
 
-pub(super) use tickets::PeerFetchRequests;
-
+use self::indexed::IndexedCatalog;
 use super::{
     beat::{Beat, Departure, Raw},
     catalog::{
         Catalog, CatalogChange, CatalogMergeOutcome, CatalogState, Effects, News, PeerDeltas,
-        PeerIndex, PeerUpdate, RetentionHints, Rules, SyncItem,
+        PeerUpdate, RetentionHints, Rules, SyncItem,
     },
     config::Config,
     derived::NetworkTag,
-    description::{Description, Descriptions},
+    description::Descriptions,
     entry::{PeerEntry, RawEntry, SignedPeerEntry},
     error::Error,
     event::Event,
     gate::CatalogGate,
     meter::DiscoveryCounters,
     refusal::{Refusal, Refusals},
-    skew::{ClockSkew, Skews},
+    skew::{ClockSkew, SkewReporter},
     ticket_refusals::TicketRefusals,
     version::{PeerEntryVersion, date, micros, span_micros},
 };
 use crate::{
-    id::{FunctionId, GroupId, NetworkId, PeerId, StreamId, UniqueId},
+    id::{FunctionId, GroupId, NetworkId, PeerId, StreamId},
     lifecycle::{EventSender, StateSender},
     system::clock::Clock,
     util::sync::Mutex,
@@ -69,11 +63,13 @@ pub(super) struct GossipOutcome {
 /// Selects whether a change emits events.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum EventMode {
-    Told,
-    Untold,
+    Emit,
+    Silent,
 }
 
 /// The catalog, key and channels that all of a node's discovery tasks share.
+#[derive(derive_more::Debug)]
+#[debug("DiscoveryState {{ me: {:?}, .. }}", self.me())]
 pub(super) struct DiscoveryState {
     key: SecretKey,
     tag: NetworkTag,
@@ -95,19 +91,10 @@ pub(super) struct DiscoveryState {
     pub(super) wanted: Notify,
     gate: Option<Box<dyn CatalogGate>>,
     on_notice: Box<OnNotice>,
-    skews: Mutex<Skews>,
-    skew: StateSender<Option<ClockSkew>>,
+    pub(super) skews: SkewReporter,
     /// Cancelled when a later node with the same key stops this one.
     superseded: CancellationToken,
-    descriptions: Descriptions,
-}
-
-struct IndexedCatalog {
-    state: CatalogState,
-    streams: PeerIndex,
-    functions: PeerIndex,
-    groups: PeerIndex,
-    wanted: PeerFetchRequests,
+    pub(super) descriptions: Descriptions,
 }
 
 impl DiscoveryState {
@@ -141,13 +128,7 @@ impl DiscoveryState {
             max_time_drift: span_micros(config.max_time_drift),
             catalog: StateSender::new(state.catalog()),
             record: watch::Sender::new(state.local().entry().clone()),
-            state: Mutex::new(IndexedCatalog {
-                state,
-                streams: PeerIndex::of_streams(),
-                functions: PeerIndex::of_functions(),
-                groups: PeerIndex::of_groups(),
-                wanted: PeerFetchRequests::default(),
-            }),
+            state: Mutex::new(IndexedCatalog::new(state)),
             events: EventSender::new(config.events_backlog),
             refusals: Arc::default(),
             counts: DiscoveryCounters::default(),
@@ -156,8 +137,7 @@ impl DiscoveryState {
             wanted: Notify::new(),
             gate: None,
             on_notice: Box::new(on_notice),
-            skews: Mutex::default(),
-            skew: StateSender::new(None),
+            skews: SkewReporter::new(),
             superseded: CancellationToken::new(),
             descriptions: Descriptions::default(),
         })
@@ -205,17 +185,17 @@ impl DiscoveryState {
     pub(super) fn close(&self) {
         self.catalog.close();
         self.events.close();
-        self.skew.close();
+        self.skews.close();
     }
 
     /// Reads the catalog state under the lock.
     pub(super) fn read<T>(&self, read: impl FnOnce(&CatalogState) -> T) -> T {
-        read(&self.lock().state)
+        read(&self.state.lock().state)
     }
 
     /// Changes the catalog state and publishes the effects in order.
     pub(super) fn change<T>(&self, change: impl FnOnce(&mut CatalogState, &mut Effects) -> T) -> T {
-        self.change_and(EventMode::Told, change)
+        self.change_and(EventMode::Emit, change)
     }
 
     fn change_and<T>(
@@ -225,20 +205,16 @@ impl DiscoveryState {
     ) -> T {
         let mut effects = Effects::default();
         let result = {
-            let mut guard = self.lock();
+            let mut guard = self.state.lock();
             let result = change(&mut guard.state, &mut effects);
-            for change in &effects.changes {
-                guard.streams.apply(change);
-                guard.functions.apply(change);
-                guard.groups.apply(change);
-            }
+            guard.index(&effects.changes);
             if !effects.changes.is_empty() {
                 self.catalog.set(guard.state.catalog());
                 guard.want_tickets_of_met(&effects.changes, &self.wanted);
             }
-            if events == EventMode::Told {
+            if events == EventMode::Emit {
                 for event in &effects.events {
-                    self.counts.told(event);
+                    self.counts.count_event(event);
                     self.events.send(event.clone());
                 }
             }
@@ -255,7 +231,7 @@ impl DiscoveryState {
         if let Some(start) = effects.newer_self {
             (self.on_notice)(Notice::NewStart(self.me(), start));
         }
-        effects.judge.iter().for_each(|peer| self.judge(peer, events));
+        effects.to_validate.iter().for_each(|peer| self.validate(peer, events));
         result
     }
 
@@ -266,7 +242,10 @@ impl DiscoveryState {
 
     /// As [`DiscoveryState::merge`], for a record that the peer sent itself.
     pub(super) fn meet(&self, entry: SignedPeerEntry) -> Result<CatalogMergeOutcome, Refusal> {
-        self.merge_with(RetentionHints { is_met: true, is_let_in: false }, PeerUpdate::Entry(entry))
+        self.merge_with(
+            RetentionHints { is_met: true, is_admitted: false },
+            PeerUpdate::Entry(entry),
+        )
     }
 
     fn merge_with(
@@ -286,9 +265,9 @@ impl DiscoveryState {
         let mut merged = merge(claim, input);
         if merged == Err(Refusal::Full)
             && let Some(entry) = entry
-            && self.would_let_in(&entry)
+            && self.would_admit(&entry)
         {
-            merged = merge(RetentionHints { is_let_in: true, ..claim }, PeerUpdate::Entry(entry));
+            merged = merge(RetentionHints { is_admitted: true, ..claim }, PeerUpdate::Entry(entry));
         }
         if merged == Err(Refusal::Future) {
             self.notice_skew(ClockSkew { peer, ours: date(now), theirs: date(dated) });
@@ -312,39 +291,9 @@ impl DiscoveryState {
     }
 
     fn notice_skew(&self, skew: ClockSkew) {
-        let mut skews = self.skews.lock();
-        if skews.is_news(&skew.peer, Instant::now()) {
-            drop(skews);
-            tracing::warn!("{skew}: set the clock that is wrong");
-            self.skew.set(Some(skew));
+        if self.skews.report(skew) {
             (self.on_notice)(Notice::Skew(skew));
         }
-    }
-
-    pub(super) fn clock_skew(&self) -> watch::Receiver<Option<ClockSkew>> {
-        self.skew.subscribe()
-    }
-
-    pub(super) fn description(&self, id: &UniqueId) -> Option<Description> {
-        self.descriptions.get(id)
-    }
-
-    pub(super) fn describe(&self, id: UniqueId, description: Description) {
-        self.descriptions.insert(id, description);
-    }
-
-    pub(super) fn forget_description(&self, id: &UniqueId) {
-        self.descriptions.remove(id);
-    }
-
-    /// The round-trip time to a peer, as it was measured last.
-    pub(super) fn rtt(&self, peer: &PeerId) -> Option<Duration> {
-        self.read(|state| state.rtt(peer))
-    }
-
-    /// Returns the round-trip time last reported to watchers.
-    pub(super) fn told_rtt(&self, peer: &PeerId) -> Option<Duration> {
-        self.read(|state| state.told_rtt(peer))
     }
 
     /// Adds a round-trip time sample, and notifies watchers of a change.
@@ -354,13 +303,23 @@ impl DiscoveryState {
 
     /// Returns the addresses of the peers that this node could use.
     pub(super) fn used_peers(&self) -> Vec<EndpointAddr> {
-        // Group members need no probes: their connections measure the round-trip time.
-        let IndexedCatalog { state, streams, functions, .. } = &*self.lock();
-        state.used_peers(&[streams, functions])
+        self.state.lock().used_peers()
     }
 
     pub(super) fn followed_streams(&self) -> BTreeSet<StreamId> {
-        self.lock().streams.followed()
+        self.state.lock().followed_streams()
+    }
+
+    pub(super) fn stream_peers(&self, stream: StreamId) -> PeerDeltas {
+        self.state.lock().stream_peers(stream)
+    }
+
+    pub(super) fn function_peers(&self, function: FunctionId) -> PeerDeltas {
+        self.state.lock().function_peers(function)
+    }
+
+    pub(super) fn group_peers(&self, group: GroupId) -> PeerDeltas {
+        self.state.lock().group_peers(group)
     }
 
     pub(super) fn superseded(&self) -> &CancellationToken {
@@ -399,7 +358,7 @@ impl DiscoveryState {
         let version = entry.update_version();
         let peer = *entry.id();
         let known = |state: &CatalogState| state.record(&peer).map(|entry| entry.update_version());
-        let (before, merged) = self.change_and(EventMode::Untold, |state, effects| {
+        let (before, merged) = self.change_and(EventMode::Silent, |state, effects| {
             (known(state), state.merge(PeerUpdate::Entry(entry), now, effects))
         });
         self.counted(merged).is_ok() && before != Some(version)
@@ -417,16 +376,16 @@ impl DiscoveryState {
 
     /// As [`DiscoveryState::take`], for a gossiped update that will be forwarded. It is refused if
     /// its peer is over the rate limit or if it carries unsigned data.
-    pub(super) fn hear(&self, item: SyncItem) -> Result<GossipOutcome, Refusal> {
+    pub(super) fn merge_gossip(&self, item: SyncItem) -> Result<GossipOutcome, Refusal> {
         let peer = self.counted(self.inspect_news(&item))?;
         let merged = self.take(item)?;
-        Ok(GossipOutcome { peer, merged, news: self.tell(&peer) })
+        Ok(GossipOutcome { peer, merged, news: self.take_news(&peer) })
     }
 
     /// Returns the update about a peer not yet gossiped, and marks it as gossiped.
-    pub(super) fn tell(&self, peer: &PeerId) -> Option<News> {
+    pub(super) fn take_news(&self, peer: &PeerId) -> Option<News> {
         let now = self.now();
-        self.lock().state.tell(peer, now)
+        self.state.lock().state.take_news(peer, now)
     }
 
     /// Runs the checks that precede verification, and returns the peer that an update is about.
@@ -440,8 +399,8 @@ impl DiscoveryState {
         // Prefer the catalog's copy of the id, because validating a key is slow.
         let peer = known.or_else(|| PeerId::from_bytes(&peer).ok()).ok_or(Refusal::Malformed)?;
         let now = self.now();
-        let may_tell = self.read(|state| state.may_tell(&peer, now));
-        if may_tell { Ok(peer) } else { Err(Refusal::Flooded) }
+        let may_gossip = self.read(|state| state.may_gossip(&peer, now));
+        if may_gossip { Ok(peer) } else { Err(Refusal::Flooded) }
     }
 
     /// Verifies a heartbeat; one that is known already costs no signature check.
@@ -501,7 +460,7 @@ impl DiscoveryState {
     /// The node's own record with a recent heartbeat.
     pub(super) fn local(&self) -> SignedPeerEntry {
         let now = self.now();
-        let mut guard = self.lock();
+        let mut guard = self.state.lock();
         let local = guard.state.local();
         let interval = guard.state.announce_interval();
         let is_recent = |time: u64| time.saturating_add(guard.state.beat_step()) > now;
@@ -527,30 +486,5 @@ impl DiscoveryState {
     pub(super) fn departure(&self) -> Departure {
         let version = self.read(|state| state.local().update_version());
         Departure::sign(&self.key, &self.tag, version, self.now())
-    }
-
-    pub(super) fn stream_peers(&self, stream: StreamId) -> PeerDeltas {
-        let IndexedCatalog { state, streams, .. } = &mut *self.lock();
-        streams.subscribe(stream, &state.catalog())
-    }
-
-    pub(super) fn function_peers(&self, function: FunctionId) -> PeerDeltas {
-        let IndexedCatalog { state, functions, .. } = &mut *self.lock();
-        functions.subscribe(function, &state.catalog())
-    }
-
-    pub(super) fn group_peers(&self, group: GroupId) -> PeerDeltas {
-        let IndexedCatalog { state, groups, .. } = &mut *self.lock();
-        groups.subscribe(group, &state.catalog())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, IndexedCatalog> {
-        self.state.lock()
-    }
-}
-
-impl fmt::Debug for DiscoveryState {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("DiscoveryState").field("me", &self.me()).finish_non_exhaustive()
     }
 }

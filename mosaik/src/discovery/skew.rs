@@ -3,15 +3,17 @@
 use std::{collections::HashMap, fmt, time::Duration};
 
 use chrono::{DateTime, Utc};
-use tokio::time::Instant;
+use tokio::{sync::watch, time::Instant};
 
 use crate::{
     id::PeerId,
+    lifecycle::StateSender,
     transport::{Clocks, Link},
+    util::sync::Mutex,
 };
 
 /// The interval at which persistent skew is reported again.
-const TELL_AGAIN: Duration = Duration::from_secs(60 * 60);
+const REPORT_INTERVAL: Duration = Duration::from_secs(60 * 60);
 /// The most peers with skew that are tracked. Further ones are not reported.
 const MAX_PEERS: usize = 1024;
 
@@ -50,21 +52,52 @@ impl fmt::Display for ClockSkew {
 
 /// The peers whose skew was reported recently.
 #[derive(Debug, Default)]
-pub(super) struct Skews {
-    told: HashMap<PeerId, Instant>,
+struct Skews {
+    reported: HashMap<PeerId, Instant>,
 }
 
 impl Skews {
-    /// Returns true if skew should be reported: once for each peer in [`TELL_AGAIN`].
-    pub(super) fn is_news(&mut self, peer: &PeerId, now: Instant) -> bool {
-        if self.told.get(peer).is_some_and(|at| *at + TELL_AGAIN > now) {
+    /// Returns true if skew should be reported: once for each peer in [`REPORT_INTERVAL`].
+    fn is_news(&mut self, peer: &PeerId, now: Instant) -> bool {
+        if self.reported.get(peer).is_some_and(|at| *at + REPORT_INTERVAL > now) {
             return false;
         }
-        if self.told.len() >= MAX_PEERS {
-            self.told.retain(|_, at| *at + TELL_AGAIN > now);
+        if self.reported.len() >= MAX_PEERS {
+            self.reported.retain(|_, at| *at + REPORT_INTERVAL > now);
         }
         // With that many in an hour, one more line of log helps nobody.
-        self.told.len() < MAX_PEERS && self.told.insert(*peer, now).is_none_or(|at| at < now)
+        self.reported.len() < MAX_PEERS
+            && self.reported.insert(*peer, now).is_none_or(|at| at < now)
+    }
+}
+
+/// Logs clock skew and publishes the latest one.
+pub(super) struct SkewReporter {
+    reported: Mutex<Skews>,
+    latest: StateSender<Option<ClockSkew>>,
+}
+
+impl SkewReporter {
+    pub(super) fn new() -> Self {
+        Self { reported: Mutex::default(), latest: StateSender::new(None) }
+    }
+
+    /// Reports skew. Returns false, and does nothing, if that of the peer was reported recently.
+    pub(super) fn report(&self, skew: ClockSkew) -> bool {
+        let is_news = self.reported.lock().is_news(&skew.peer, Instant::now());
+        if is_news {
+            tracing::warn!("{skew}: set the clock that is wrong");
+            self.latest.set(Some(skew));
+        }
+        is_news
+    }
+
+    pub(super) fn subscribe(&self) -> watch::Receiver<Option<ClockSkew>> {
+        self.latest.subscribe()
+    }
+
+    pub(super) fn close(&self) {
+        self.latest.close();
     }
 }
 
@@ -75,17 +108,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_peer_is_told_of_once_in_a_while() {
+    fn skew_reports_are_rate_limited_for_each_peer() {
         let id = |seed| SecretKey::from_bytes(&[seed; 32]).public();
         let (mut skews, now) = (Skews::default(), Instant::now());
         assert!(skews.is_news(&id(1), now));
-        assert!(!skews.is_news(&id(1), now + TELL_AGAIN / 2));
+        assert!(!skews.is_news(&id(1), now + REPORT_INTERVAL / 2));
         assert!(skews.is_news(&id(2), now));
-        assert!(skews.is_news(&id(1), now + TELL_AGAIN));
+        assert!(skews.is_news(&id(1), now + REPORT_INTERVAL));
     }
 
     #[test]
-    fn the_text_says_who_is_ahead_and_by_how_much() {
+    fn display_names_the_clock_ahead_and_the_offset() {
         let peer = SecretKey::from_bytes(&[1; 32]).public();
         let ours: DateTime<Utc> = "2026-01-01T00:00:00Z".parse().unwrap();
         let theirs = ours + Duration::from_secs(90);

@@ -2,23 +2,25 @@
 //! effects. It uses no clock, I/O or randomness.
 
 use std::{
-    cmp::{Reverse, max},
-    collections::{BTreeMap, BTreeSet, BinaryHeap, HashMap},
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet, BinaryHeap},
     time::Duration,
 };
 
-use imbl::{OrdMap, OrdSet};
+use imbl::OrdMap;
 use iroh::EndpointAddr;
 
 use super::{
     Catalog, PeerIndex,
     capacity::{CatalogCapacity, CatalogLimits, RetentionPriority},
     known::{CatalogPeer, News, PeerMergeOutcome},
+    round_trips::RoundTrips,
     rules::Rules,
+    update::{CatalogChange, CatalogMergeOutcome, Effects, PeerUpdate, RetentionHints},
 };
 use crate::{
     discovery::{
-        beat::{Beat, Departure},
+        beat::Beat,
         entry::{PeerEntry, RawPeerId, SignedPeerEntry},
         event::Event,
         refusal::Refusal,
@@ -34,58 +36,6 @@ const MAX_PEERS: usize = 50_000;
 /// Heartbeats closer together than the announce interval divided by this are redundant.
 const BEAT_STEPS: u64 = 4;
 
-/// A verified update about a peer.
-#[derive(Clone, Debug)]
-pub(crate) enum PeerUpdate {
-    /// A record, with the heartbeat that came with it.
-    Entry(SignedPeerEntry),
-    Beat(Beat),
-    Departure(Departure),
-}
-
-/// Facts that raise an update's priority in a full catalog.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct RetentionHints {
-    /// The peer sent the update itself.
-    pub(crate) is_met: bool,
-    /// The gate would admit the peer.
-    pub(crate) is_let_in: bool,
-}
-
-/// The outcome of merging an accepted update.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum CatalogMergeOutcome {
-    /// Something new.
-    New,
-    /// Nothing new.
-    Known,
-    /// A heartbeat that names a version of the record that is missing.
-    Missing(PeerId),
-}
-
-/// The effects of a catalog change, for the caller to carry out.
-#[derive(Debug, Default)]
-pub(crate) struct Effects {
-    pub(crate) events: Vec<Event>,
-    pub(crate) changes: Vec<CatalogChange>,
-    /// Peers that the gate must validate; see [`CatalogState::judged`].
-    pub(crate) judge: Vec<PeerId>,
-    /// The start of a run that signed, with this node's key, a newer version than this node's own.
-    pub(crate) newer_self: Option<u64>,
-}
-
-/// A peer's record before and after.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct CatalogChange {
-    pub(crate) peer: PeerId,
-    pub(crate) old: Option<PeerEntry>,
-    pub(crate) new: Option<PeerEntry>,
-    /// True if the peer must not be used because its round-trip time exceeds `max_rtt`.
-    pub(crate) hidden: bool,
-    /// True if the change is to the round-trip time.
-    pub(crate) measured: bool,
-}
-
 /// A node's full knowledge of its peers. [`CatalogState::catalog`] returns the visible part.
 #[derive(Debug)]
 pub(crate) struct CatalogState {
@@ -94,13 +44,11 @@ pub(crate) struct CatalogState {
     known: BTreeMap<PeerId, CatalogPeer>,
     signed: OrdMap<PeerId, SignedPeerEntry>,
     unsigned: OrdMap<PeerId, PeerEntry>,
-    rtts: HashMap<PeerId, Estimate>,
-    /// The peers whose round-trip time exceeds `max_rtt`.
-    slow: OrdSet<PeerId>,
-    room: CatalogCapacity,
+    rtts: RoundTrips,
+    capacity: CatalogCapacity,
     /// One item for each known peer, at its next expiry or earlier.
     expiries: BinaryHeap<Reverse<(u64, PeerId)>>,
-    /// If true, peers are visible only after [`CatalogState::judged`] has admitted them.
+    /// If true, peers are visible only after [`CatalogState::apply_verdict`] has admitted them.
     pub(super) gated: bool,
     /// The date of each peer's next validation.
     pub(super) passes: BTreeSet<(u64, PeerId)>,
@@ -114,9 +62,8 @@ impl CatalogState {
             known: BTreeMap::new(),
             signed: OrdMap::new(),
             unsigned: OrdMap::new(),
-            rtts: HashMap::new(),
-            slow: OrdSet::new(),
-            room: CatalogCapacity::default(),
+            rtts: RoundTrips::default(),
+            capacity: CatalogCapacity::default(),
             expiries: BinaryHeap::new(),
             gated: false,
             passes: BTreeSet::new(),
@@ -133,7 +80,7 @@ impl CatalogState {
 
     pub(crate) fn catalog(&self) -> Catalog {
         let (signed, unsigned) = (self.signed.clone(), self.unsigned.clone());
-        Catalog::new(self.local.clone(), signed, unsigned, self.slow.clone())
+        Catalog::new(self.local.clone(), signed, unsigned, self.rtts.slow().clone())
     }
 
     /// The version of a peer's record.
@@ -199,7 +146,7 @@ impl CatalogState {
         old: Option<PeerEntry>,
         new: Option<PeerEntry>,
     ) -> CatalogChange {
-        CatalogChange { peer, old, new, hidden: self.slow.contains(&peer), measured: false }
+        CatalogChange { peer, old, new, hidden: self.rtts.slow().contains(&peer), measured: false }
     }
 
     /// The round-trip time to a peer, as it was measured last.
@@ -208,8 +155,8 @@ impl CatalogState {
     }
 
     /// Returns the round-trip time last reported to watchers.
-    pub(crate) fn told_rtt(&self, peer: &PeerId) -> Option<Duration> {
-        self.rtts.get(peer).map(Estimate::told)
+    pub(crate) fn reported_rtt(&self, peer: &PeerId) -> Option<Duration> {
+        self.rtts.get(peer).map(Estimate::reported)
     }
 
     /// Adds a round-trip time sample. Emits a change if the estimate moved noticeably or crossed
@@ -217,23 +164,10 @@ impl CatalogState {
     pub(crate) fn sample_rtt(&mut self, peer: &PeerId, sample: Duration, effects: &mut Effects) {
         let signed = self.signed.get(peer).map(SignedPeerEntry::entry);
         let Some(entry) = signed.or_else(|| self.unsigned.get(peer)).cloned() else { return };
-        let mut is_news = true;
-        let estimate = self.rtts.entry(*peer).and_modify(|known| is_news = known.take(sample));
-        let rtt = estimate.or_insert_with(|| Estimate::of(sample)).smoothed();
-        let is_slow = self.rules.max_rtt.is_some_and(|max| rtt > max);
-        let was_slow = match is_slow {
-            true => self.slow.insert(*peer).is_some(),
-            false => self.slow.remove(peer).is_some(),
-        };
-        if is_news || is_slow != was_slow {
+        if self.rtts.sample(peer, sample, self.rules.max_rtt) {
             let change = self.change(*peer, Some(entry.clone()), Some(entry));
             effects.changes.push(CatalogChange { measured: true, ..change });
         }
-    }
-
-    fn forget_rtt(&mut self, peer: &PeerId) {
-        self.rtts.remove(peer);
-        self.slow.remove(peer);
     }
 
     /// Returns the peers that advertise an id watched in `indexes`, including those beyond
@@ -280,7 +214,7 @@ impl CatalogState {
 
     /// Merges an update. Its validity depends only on the update and the date. The newest of each
     /// kind is kept, whatever the order of arrival, while capacity allows: see
-    /// [`CatalogCapacity::make`].
+    /// [`CatalogCapacity::victims`].
     pub(crate) fn merge_with(
         &mut self,
         claim: RetentionHints,
@@ -311,11 +245,11 @@ impl CatalogState {
             PeerUpdate::Departure(departure) => known.join_departure(departure),
         };
         let missing = known.is_missing();
-        self.make_room(&peer, &known, claim.is_let_in, effects)?;
+        self.evict_for(&peer, &known, claim.is_admitted, effects)?;
         self.known.insert(peer, known);
         self.queue_expiry(peer);
-        self.settle(peer);
-        self.show(peer, effects);
+        self.update_capacity(peer);
+        self.update_visible(peer, effects);
         match joined {
             PeerMergeOutcome::Older => Err(Refusal::Stale),
             _ if missing => Ok(CatalogMergeOutcome::Missing(peer)),
@@ -330,7 +264,7 @@ impl CatalogState {
             && known.is_met != is_met
         {
             known.is_met = is_met;
-            self.settle(*peer);
+            self.update_capacity(*peer);
         }
     }
 
@@ -347,42 +281,42 @@ impl CatalogState {
         }
     }
 
-    fn standing(&self, known: &CatalogPeer, is_let_in: bool) -> RetentionPriority {
+    fn priority(&self, known: &CatalogPeer, is_admitted: bool) -> RetentionPriority {
         match known.entry() {
             None => RetentionPriority::Trace,
-            Some(_) if !is_let_in && !self.lets_in(known) => RetentionPriority::Outside,
+            Some(_) if !is_admitted && !self.is_admitted_peer(known) => RetentionPriority::Outside,
             Some(_) if known.is_met => RetentionPriority::Met,
-            Some(_) => RetentionPriority::HeardOf,
+            Some(_) => RetentionPriority::Indirect,
         }
     }
 
     /// Drops other peers until `known` fits. Fails with `Refusal::Full` if too few can be dropped.
-    pub(super) fn make_room(
+    pub(super) fn evict_for(
         &mut self,
         peer: &PeerId,
         known: &CatalogPeer,
-        is_let_in: bool,
+        is_admitted: bool,
         effects: &mut Effects,
     ) -> Result<(), Refusal> {
         let limits = CatalogLimits { bytes: self.rules.max_bytes, peers: MAX_PEERS };
-        let standing = self.standing(known, is_let_in);
-        let victims = self.room.make(peer, standing, known.entry_bytes(), limits);
+        let priority = self.priority(known, is_admitted);
+        let victims = self.capacity.victims(peer, priority, known.entry_bytes(), limits);
         for victim in victims.ok_or(Refusal::Full)? {
             if let Some(known) = self.known.remove(&victim) {
                 tracing::debug!(peer = %victim.fmt_short(), "catalog is full; dropping the peer");
                 self.forget_pass(victim, &known);
             }
-            self.settle(victim);
-            self.show(victim, effects);
+            self.update_capacity(victim);
+            self.update_visible(victim, effects);
         }
         Ok(())
     }
 
     /// Updates the capacity accounting for a peer.
-    pub(super) fn settle(&mut self, peer: PeerId) {
+    pub(super) fn update_capacity(&mut self, peer: PeerId) {
         let known = self.known.get(&peer);
-        let place = known.map(|known| (self.standing(known, false), known.entry_bytes()));
-        self.room.set(peer, place);
+        let key = known.map(|known| (self.priority(known, false), known.entry_bytes()));
+        self.capacity.set(peer, key);
     }
 
     /// Overrides the catalog's size limit.
@@ -399,9 +333,9 @@ impl CatalogState {
 
     /// Returns the update about a peer not yet gossiped, and marks it as gossiped. Each update is
     /// thus forwarded once, however many different messages contain it.
-    pub(crate) fn tell(&mut self, peer: &PeerId, now: u64) -> Option<News> {
+    pub(crate) fn take_news(&mut self, peer: &PeerId, now: u64) -> Option<News> {
         let step = self.beat_step();
-        self.known.get_mut(peer)?.tell(now, &self.rules, step)
+        self.known.get_mut(peer)?.take_news(now, &self.rules, step)
     }
 
     /// Returns the smallest gap between two heartbeats for which the later one is sent, in
@@ -420,8 +354,8 @@ impl CatalogState {
     }
 
     /// Returns true if the rate limit allows gossip about a peer.
-    pub(crate) fn may_tell(&self, peer: &PeerId, now: u64) -> bool {
-        self.known.get(peer).is_none_or(|known| known.may_tell(now, &self.rules))
+    pub(crate) fn may_gossip(&self, peer: &PeerId, now: u64) -> bool {
+        self.known.get(peer).is_none_or(|known| known.may_gossip(now, &self.rules))
     }
 
     /// Adds a record that only this node knows; returns whether that changed anything.
@@ -445,7 +379,7 @@ impl CatalogState {
         let old = self.unsigned.remove(peer);
         let removed = old.is_some();
         if removed {
-            self.forget_rtt(peer);
+            self.rtts.remove(peer);
             effects.changes.push(self.change(*peer, old, None));
         }
         removed
@@ -455,7 +389,7 @@ impl CatalogState {
     pub(crate) fn clear_unsigned(&mut self, effects: &mut Effects) -> bool {
         let unsigned = std::mem::take(&mut self.unsigned);
         let removed = !unsigned.is_empty();
-        unsigned.keys().for_each(|peer| self.forget_rtt(peer));
+        unsigned.keys().for_each(|peer| self.rtts.remove(peer));
         let changes = unsigned.into_iter().map(|(peer, old)| self.change(peer, Some(old), None));
         effects.changes.extend(changes);
         removed
@@ -480,8 +414,8 @@ impl CatalogState {
             } else {
                 self.queue_expiry(peer);
             }
-            self.settle(peer);
-            self.show(peer, effects);
+            self.update_capacity(peer);
+            self.update_visible(peer, effects);
         }
     }
 
@@ -489,11 +423,11 @@ impl CatalogState {
     /// update or the purge timeout passes.
     pub(crate) fn set_back(&mut self, now: u64) {
         let latest = self.rules.latest(now);
-        let look_again = now.saturating_add(self.rules.patience(0, self.size()));
+        let recheck_at = now.saturating_add(self.rules.patience(0, self.size()));
         let ahead = self.known.iter_mut().filter(|(_, known)| known.alive_at() > latest);
         for (peer, known) in ahead {
-            known.queued = Some(look_again);
-            self.expiries.push(Reverse((look_again, *peer)));
+            known.queued = Some(recheck_at);
+            self.expiries.push(Reverse((recheck_at, *peer)));
         }
     }
 
@@ -520,13 +454,13 @@ impl CatalogState {
     }
 
     /// Updates the visible catalog from a peer's state, and emits the resulting events.
-    pub(super) fn show(&mut self, peer: PeerId, effects: &mut Effects) {
-        if self.is_to_be_judged(&peer) {
+    pub(super) fn update_visible(&mut self, peer: PeerId, effects: &mut Effects) {
+        if self.needs_validation(&peer) {
             // The visible record stays unchanged until the verdict.
-            effects.judge.push(peer);
+            effects.to_validate.push(peer);
             return;
         }
-        let known = self.known.get(&peer).filter(|known| self.lets_in(known));
+        let known = self.known.get(&peer).filter(|known| self.is_admitted_peer(known));
         let new = known.and_then(CatalogPeer::entry);
         let old = self.signed.get(&peer);
         let is_same = match (old, new) {
@@ -550,64 +484,11 @@ impl CatalogState {
         let shown = new.as_ref().map(|entry| entry.entry().clone());
         effects.changes.push(self.change(peer, old.or(replaced), shown));
         if new.is_none() {
-            self.forget_rtt(&peer);
+            self.rtts.remove(&peer);
         }
         match new {
             Some(entry) => self.signed.insert(peer, entry),
             None => self.signed.remove(&peer),
         };
-    }
-}
-
-impl PeerUpdate {
-    pub(crate) fn peer(&self) -> &PeerId {
-        match self {
-            Self::Entry(entry) => entry.id(),
-            Self::Beat(beat) => beat.peer(),
-            Self::Departure(departure) => departure.peer(),
-        }
-    }
-
-    fn version(&self) -> PeerEntryVersion {
-        match self {
-            Self::Entry(entry) => {
-                let of_beat = entry.beat().map(Beat::version).unwrap_or_default();
-                max(entry.update_version(), of_beat)
-            }
-            Self::Beat(beat) => beat.version(),
-            Self::Departure(departure) => departure.version(),
-        }
-    }
-
-    /// The latest date in it, in microseconds since 1970.
-    pub(crate) fn latest_date(&self) -> u64 {
-        let version = self.version();
-        let dated = match self {
-            Self::Entry(entry) => entry.beat().map_or(0, Beat::time),
-            Self::Beat(beat) => beat.time(),
-            Self::Departure(departure) => departure.time(),
-        };
-        max(dated, max(version.start(), version.update()))
-    }
-
-    /// Refuses what is dated in the future, or more than `purge_after` ago.
-    fn check_dates(&self, now: u64, rules: &Rules, size: usize) -> Result<(), Refusal> {
-        let interval = |beat: Option<&Beat>| beat.map_or(0, Beat::interval);
-        let (alive, patience) = match self {
-            Self::Entry(entry) => {
-                let alive =
-                    max(entry.update_version().update(), entry.beat().map_or(0, Beat::time));
-                (alive, rules.patience(interval(entry.beat()), size))
-            }
-            Self::Beat(beat) => (beat.time(), rules.patience(interval(Some(beat)), size)),
-            Self::Departure(departure) => (departure.time(), rules.memory(size)),
-        };
-        if self.latest_date() > rules.latest(now) {
-            Err(Refusal::Future)
-        } else if alive.saturating_add(patience) < now {
-            Err(Refusal::Stale)
-        } else {
-            Ok(())
-        }
     }
 }

@@ -1,6 +1,6 @@
 //! The updates waiting to be sent to one neighbour.
 
-use std::{collections::BTreeSet, sync::MutexGuard, time::Duration};
+use std::{collections::BTreeSet, time::Duration};
 
 use tokio::{
     sync::Notify,
@@ -28,22 +28,22 @@ impl Outbox {
 
     /// Queues an update about a peer.
     pub(super) fn add(&self, peer: PeerId, news: News) {
-        self.lock().add(peer, news, Instant::now());
+        self.pending.lock().add(peer, news, Instant::now());
         self.added.notify_one();
     }
 
     /// Cancels an update that the neighbour already has.
     pub(super) fn remove(&self, peer: &PeerId, news: News) {
-        self.lock().remove(peer, news);
+        self.pending.lock().remove(peer, news);
     }
 
     /// Waits until updates are due, then removes and returns them.
     pub(super) async fn next(&self) -> Vec<(PeerId, News)> {
         loop {
             let now = Instant::now();
-            let due = self.lock().due();
+            let due = self.pending.lock().due();
             match due {
-                Some(at) if at <= now => return self.lock().take(now),
+                Some(at) if at <= now => return self.pending.lock().take(now),
                 Some(at) => tokio::select! {
                     () = sleep_until(at) => {}
                     () = self.added.notified() => {}
@@ -51,10 +51,6 @@ impl Outbox {
                 None => self.added.notified().await,
             }
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, PendingGossip> {
-        self.pending.lock()
     }
 }
 
@@ -134,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_goes_out_at_once_and_those_of_the_next_moment_together() {
+    fn first_record_is_sent_at_once_and_later_ones_are_batched() {
         let mut pending = PendingGossip::new(PAUSE);
         let now = Instant::now();
         pending.add(peer(1), News::Record, now);
@@ -150,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn signs_of_life_wait_for_others_and_a_record_says_as_much() {
+    fn heartbeats_are_batched_and_replaced_by_records() {
         let mut pending = PendingGossip::new(PAUSE);
         let now = Instant::now();
         pending.add(peer(1), News::Beat, now);
@@ -167,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_neighbour_has_shown_is_not_told_to_it() {
+    fn update_is_not_sent_back_to_its_sender() {
         let mut pending = PendingGossip::new(PAUSE);
         let now = Instant::now();
         pending.add(peer(1), News::Record, now);

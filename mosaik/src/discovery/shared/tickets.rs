@@ -2,13 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use tokio::sync::Notify;
-
-use super::{DiscoveryState, EventMode, IndexedCatalog};
+use super::{DiscoveryState, EventMode, indexed::PeerFetchRequests};
 use crate::{
     discovery::{
-        catalog::{CatalogChange, RetentionHints},
-        entry::{PeerEntry, SignedPeerEntry},
+        catalog::RetentionHints,
+        entry::SignedPeerEntry,
         gate::CatalogGate,
         refusal::Refusal,
         ticket::{Denial, Ticket},
@@ -16,31 +14,6 @@ use crate::{
     },
     id::{PeerId, UniqueId},
 };
-
-/// The records and tickets to fetch directly from their peers.
-#[derive(Debug, Default)]
-pub(in crate::discovery) struct PeerFetchRequests {
-    /// Peers that say that there is a newer version of their records.
-    pub(in crate::discovery) entries: BTreeSet<PeerId>,
-    /// Peers whose tickets are needed but missing.
-    pub(in crate::discovery) tickets: BTreeSet<PeerId>,
-}
-
-impl IndexedCatalog {
-    /// Schedules fetches of the tickets that connected peers name in new records. A hello delivers
-    /// all of a peer's tickets, so readers expect later ones as well.
-    pub(super) fn want_tickets_of_met(&mut self, changes: &[CatalogChange], wanted: &Notify) {
-        let lacking = changes.iter().filter(|change| {
-            let lacks_tickets = change.new.as_ref().is_some_and(PeerEntry::lacks_tickets);
-            lacks_tickets && self.state.is_met(&change.peer)
-        });
-        let before = self.wanted.tickets.len();
-        self.wanted.tickets.extend(lacking.map(|change| change.peer));
-        if self.wanted.tickets.len() > before {
-            wanted.notify_one();
-        }
-    }
-}
 
 impl DiscoveryState {
     /// Admits only peers that pass this gate, if there is one.
@@ -51,12 +24,14 @@ impl DiscoveryState {
     }
 
     /// Validates a peer's tickets. The lock is not held, because validators are user code.
-    pub(super) fn judge(&self, peer: &PeerId, events: EventMode) {
+    pub(super) fn validate(&self, peer: &PeerId, events: EventMode) {
         let Some(gate) = &self.gate else { return };
         let Some(entry) = self.read(|state| state.record(peer)) else { return };
         let now = self.date();
-        let verdict = gate.judge(&entry, now, &self.ticket_refusals);
-        self.change_and(events, |state, effects| state.judged(&entry, verdict, now, effects));
+        let verdict = gate.validate(&entry, now, &self.ticket_refusals);
+        self.change_and(events, |state, effects| {
+            state.apply_verdict(&entry, verdict, now, effects)
+        });
         if gate.lacks_tickets(&entry) {
             self.want_tickets(*peer);
         }
@@ -70,7 +45,7 @@ impl DiscoveryState {
 
     /// Schedules a fetch of a peer's missing tickets.
     pub(in crate::discovery) fn want_tickets(&self, peer: PeerId) {
-        self.lock().wanted.tickets.insert(peer);
+        self.state.lock().wanted.tickets.insert(peer);
         self.wanted.notify_one();
     }
 
@@ -78,14 +53,14 @@ impl DiscoveryState {
     pub(in crate::discovery) fn want_newer(&self, peer: PeerId, version: PeerEntryVersion) {
         let known = self.read(|state| state.record(&peer).map(|entry| entry.update_version()));
         if known < Some(version) {
-            self.lock().wanted.entries.insert(peer);
+            self.state.lock().wanted.entries.insert(peer);
             self.wanted.notify_one();
         }
     }
 
     /// Takes the fetches requested since the last call.
     pub(in crate::discovery) fn take_wanted(&self) -> PeerFetchRequests {
-        std::mem::take(&mut self.lock().wanted)
+        std::mem::take(&mut self.state.lock().wanted)
     }
 
     /// The ids of a peer's tickets that are missing.
@@ -97,9 +72,9 @@ impl DiscoveryState {
     /// Merges tickets that a peer has sent beside its record; those that the record does not name
     /// are counted as forged.
     pub(in crate::discovery) fn attach_tickets(&self, peer: &PeerId, tickets: Vec<Ticket>) {
-        let attach = |is_let_in, tickets| {
+        let attach = |is_admitted, tickets| {
             // Only the peer itself is asked for the bodies of its tickets.
-            let claim = RetentionHints { is_met: true, is_let_in };
+            let claim = RetentionHints { is_met: true, is_admitted };
             self.change(|state, effects| state.attach_tickets(claim, peer, tickets, effects))
         };
         let mut attached = attach(false, tickets.clone());
@@ -107,7 +82,7 @@ impl DiscoveryState {
             && let Some(mut entry) = self.read(|state| state.record(peer))
         {
             entry.attach_tickets(tickets.clone());
-            if self.would_let_in(&entry) {
+            if self.would_admit(&entry) {
                 attached = attach(true, tickets);
             }
         }
@@ -116,13 +91,13 @@ impl DiscoveryState {
 
     /// Returns true if the gate would admit a record that did not fit in the catalog. Admitted
     /// peers have priority over all that are not.
-    pub(super) fn would_let_in(&self, entry: &SignedPeerEntry) -> bool {
+    pub(super) fn would_admit(&self, entry: &SignedPeerEntry) -> bool {
         let Some(gate) = &self.gate else { return false };
         let mut entry = entry.clone();
         if let Some(known) = self.read(|state| state.record(entry.id())) {
             entry.attach_tickets(known.tickets().values().cloned());
         }
         let now = self.date();
-        gate.judge(&entry, now, &self.ticket_refusals).renew(None, now).is_ok()
+        gate.validate(&entry, now, &self.ticket_refusals).renew(None, now).is_ok()
     }
 }

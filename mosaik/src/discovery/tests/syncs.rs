@@ -23,7 +23,7 @@ impl ByHand {
     }
 
     /// Says nothing of what this side knows, and reads what the other tells.
-    async fn ask_for_all(mut self) -> Result<(), MessageError> {
+    async fn request_all(mut self) -> Result<(), MessageError> {
         for _ in 0..2 {
             self.writer.send(&Page::End).await?;
             loop {
@@ -44,12 +44,12 @@ impl ByHand {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_peer_that_asks_for_all_again_and_again_is_answered_about_once_a_second() {
+async fn repeated_full_syncs_are_served_once_a_second() {
     let world = World::new(710);
     let nodes = world.nodes(2);
     let begun = Instant::now();
     for _ in 0..40 {
-        ByHand::begin(&nodes[0], &nodes[1]).await.ask_for_all().await.unwrap();
+        ByHand::begin(&nodes[0], &nodes[1]).await.request_all().await.unwrap();
     }
     assert!(begun.elapsed() > 30 * SECOND, "{:?}", begun.elapsed());
 }
@@ -68,7 +68,7 @@ async fn a_few_syncs_in_a_row_are_not_slowed_down() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn peers_that_begin_syncs_and_say_no_more_do_not_keep_others_out_for_long() {
+async fn stalled_syncs_do_not_block_others_for_long() {
     let world = World::new(712);
     let nodes = world.nodes(12);
     let mut silent = Vec::new();
@@ -89,7 +89,7 @@ async fn peers_that_begin_syncs_and_say_no_more_do_not_keep_others_out_for_long(
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_breaks_the_rules_of_a_sync_is_refused_and_counted() {
+async fn sync_protocol_violations_are_refused_and_counted() {
     let world = World::new(713);
     let nodes = world.nodes(2);
     let refusals = nodes[1].discovery.refusals();
@@ -135,4 +135,88 @@ async fn no_node_is_missed_while_the_interval_stretches_after_a_common_start() {
         }
         sleep(SECOND / 2).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_a_sync_both_sides_hold_each_other_and_all_that_either_knew() {
+    let world = World::new(7);
+    let [a, b, c] = [1, 2, 3].map(|seed| world.node(seed, Config::builder()));
+    a.discovery.sync_with(c.id()).await.unwrap();
+    assert!(a.knows(&c) && c.knows(&a));
+    b.discovery.sync_with(a.id()).await.unwrap();
+    assert!(a.knows(&b) && b.knows(&a));
+    assert!(b.knows(&c), "what the other side knew came along");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sync_goes_to_the_newest_run_of_a_peer() {
+    let world = World::new(19);
+    let (a, old) = (world.node(1, Config::builder()), world.node(2, Config::builder()));
+    a.discovery.sync_with(old.id()).await.unwrap();
+    sleep(SECOND).await;
+    let new = world.node(2, Config::builder());
+    // It begins on the link to the old run, which ends when the new run becomes known.
+    let sync = a.discovery.sync_with(new.id());
+    sleep(Duration::from_millis(1)).await;
+    assert!(a.discovery.feed(new.discovery.me()));
+    sync.await.unwrap();
+    assert!(new.knows(&a));
+}
+
+#[tokio::test(start_paused = true)]
+async fn all_pairs_can_sync_at_once() {
+    let world = World::new(8);
+    let nodes: Vec<_> = (1..=6).map(|seed| world.node(seed, Config::builder())).collect();
+    let syncs = nodes.iter().flat_map(|a| nodes.iter().map(move |b| (a, b.id())));
+    let syncs = syncs.filter(|(a, b)| a.id() != *b);
+    let syncs = join_all(syncs.map(|(a, b)| a.discovery.sync_with(b)));
+    let outcomes = timeout(5 * SECOND, syncs).await.expect("within 5 s");
+    assert!(outcomes.iter().all(Result::is_ok), "{outcomes:?}");
+    converged(&nodes, SECOND).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sync_with_another_network_adds_nothing_and_is_no_error() {
+    let world = World::new(9);
+    let a = world.node(1, Config::builder());
+    let b = world.node_of("other", SecretKey::from_bytes(&[2; 32]), Config::builder());
+    a.discovery.sync_with(b.id()).await.unwrap();
+    assert_eq!(a.discovery.catalog().peers_count(), 0);
+    assert_eq!(b.discovery.catalog().peers_count(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn sync_with_unknown_peer_fails_as_unreachable() {
+    let world = World::new(10);
+    let a = world.node(1, Config::builder());
+    let nobody = SecretKey::from_bytes(&[9; 32]).public();
+    let outcome = timeout(10 * SECOND, a.discovery.sync_with(nobody)).await.unwrap();
+    assert!(matches!(outcome, Err(Error::Unreachable { peer, .. }) if peer == nobody));
+}
+
+#[tokio::test(start_paused = true)]
+async fn dial_joins_two_networks_of_nodes() {
+    let world = World::new(11);
+    let mut nodes = world.nodes(4);
+    let (fifth, sixth) = (world.node(50, Config::builder()), world.node(51, Config::builder()));
+    sixth.discovery.dial(fifth.id()).await;
+    assert!(fifth.knows(&sixth));
+    converged(&nodes, 5 * SECOND).await;
+    fifth.discovery.dial(nodes[0].id()).await;
+    nodes.extend([fifth, sixth]);
+    converged(&nodes, SECOND).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn dial_returns_in_time_when_the_peer_does_not_answer_the_sync() {
+    let world = World::new(20);
+    let [a, b] = [1, 2].map(|seed| world.node(seed, Config::builder()));
+    b.transport.serve(StreamKind::Sync, |_, send, recv| async move {
+        let _streams = (send, recv);
+        std::future::pending().await
+    });
+    let begun = Instant::now();
+    a.discovery.dial(b.id()).await;
+    assert!(begun.elapsed() <= 5 * SECOND, "{:?}", begun.elapsed());
+    assert!(a.knows(&b), "the hello has told of it");
 }

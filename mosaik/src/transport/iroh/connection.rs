@@ -1,7 +1,6 @@
 //! iroh's connections and streams in the transport's own terms.
 
 use std::{
-    fmt,
     future::Future,
     net::IpAddr,
     pin::pin,
@@ -25,16 +24,17 @@ use crate::{
 };
 
 /// The interval at which to poll for the peer's acknowledgement of a close.
-const LOOK_AGAIN: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The peer's TLS messages have broken the session that the connection's secrets are derived from.
 #[derive(Debug, Error)]
 #[error("the TLS session has no secrets to export")]
 pub(super) struct NoSecrets;
 
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
 pub(in crate::transport) struct IrohConnection {
     inner: endpoint::Connection,
+    #[debug(skip)]
     secrets: Secrets,
 }
 
@@ -60,13 +60,6 @@ impl Secrets {
             name: export(Binding::Name)?,
             group: export(Binding::Group)?,
         })
-    }
-}
-
-impl fmt::Debug for IrohConnection {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Without the secrets.
-        f.debug_tuple("Connection").field(&self.inner).finish()
     }
 }
 
@@ -146,10 +139,10 @@ impl IrohConnection {
         reason_of(self.inner.closed().await)
     }
 
-    pub(in crate::transport) async fn close_heard(&self) {
+    pub(in crate::transport) async fn close_acknowledged(&self) {
         // A peer responds to a close with its own close, which only the statistics reveal.
         while self.inner.stats().frame_rx.connection_close == 0 {
-            sleep(LOOK_AGAIN).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::util::backoff::Backoff;
+
 /// The interval after the first query. It doubles with each query.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 /// The longest interval between two queries.
@@ -23,7 +25,7 @@ pub(super) struct DueMdnsPackets {
 #[derive(Debug)]
 pub(super) struct MdnsSchedule {
     question_at: Instant,
-    pause: Duration,
+    backoff: Backoff,
     answer_at: Option<Instant>,
     answered_at: Option<Instant>,
     announcements: u32,
@@ -34,7 +36,7 @@ impl MdnsSchedule {
     pub(super) fn new(now: Instant, delay: Duration) -> Self {
         Self {
             question_at: now + delay,
-            pause: FIRST_PAUSE,
+            backoff: Backoff::new(FIRST_PAUSE, LONGEST_PAUSE),
             answer_at: Some(now + delay),
             answered_at: None,
             announcements: ANNOUNCEMENTS,
@@ -53,7 +55,7 @@ impl MdnsSchedule {
     }
 
     /// Schedules the response to a query after `delay`.
-    pub(super) fn asked(&mut self, now: Instant, delay: Duration) {
+    pub(super) fn on_query(&mut self, now: Instant, delay: Duration) {
         self.answer_by(now + delay);
     }
 
@@ -69,8 +71,7 @@ impl MdnsSchedule {
             answer: self.answer_at.is_some_and(|at| at <= now),
         };
         if due.question {
-            self.question_at = now + self.pause;
-            self.pause = LONGEST_PAUSE.min(self.pause * 2);
+            self.question_at = now + self.backoff.pause();
         }
         if due.answer {
             self.announcements = self.announcements.saturating_sub(1);
@@ -93,16 +94,16 @@ mod tests {
         let begun = Instant::now();
         let mut schedule = MdnsSchedule::new(begun, DELAY);
         let (mut questions, mut answers) = (Vec::new(), Vec::new());
-        let mut asked = others_ask_every.map(|every| begun + every);
+        let mut on_query = others_ask_every.map(|every| begun + every);
         loop {
-            let now = asked.map_or(schedule.next(), |at| at.min(schedule.next()));
+            let now = on_query.map_or(schedule.next(), |at| at.min(schedule.next()));
             if now > begun + within {
                 return (questions, answers);
             }
-            if let (Some(at), Some(every)) = (&mut asked, others_ask_every)
+            if let (Some(at), Some(every)) = (&mut on_query, others_ask_every)
                 && *at <= now
             {
-                schedule.asked(now, DELAY);
+                schedule.on_query(now, DELAY);
                 *at += every;
             }
             let due = schedule.take_due(now);
@@ -124,21 +125,21 @@ mod tests {
     }
 
     #[test]
-    fn however_often_others_ask_there_is_one_answer_in_a_second() {
+    fn responses_are_limited_to_one_a_second() {
         let (_, answers) = sent(Duration::from_secs(20), Some(Duration::from_millis(100)));
         assert!(answers.windows(2).all(|pair| pair[1] - pair[0] >= 1000), "{answers:?}");
         assert!((18..=20).contains(&answers.len()), "{answers:?}");
     }
 
     #[test]
-    fn a_question_is_answered_soon_and_a_new_address_told_at_once() {
+    fn query_gets_a_prompt_response_and_new_address_is_announced() {
         let begun = Instant::now();
         let mut schedule = MdnsSchedule::new(begun, DELAY);
         while schedule.next() < begun + Duration::from_secs(4) {
             schedule.take_due(schedule.next());
         }
         let now = begun + Duration::from_secs(4);
-        schedule.asked(now, DELAY);
+        schedule.on_query(now, DELAY);
         assert_eq!(schedule.next(), now + DELAY);
         assert!(schedule.take_due(now + DELAY).answer);
         let later = now + Duration::from_secs(2);
