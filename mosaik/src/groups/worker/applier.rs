@@ -55,14 +55,14 @@ pub(super) struct ReplicaApplier {
     random: Random,
     /// The client session of this node's calls.
     session: SessionId,
-    outlets: ReplicaApplierChannels,
+    channels: ReplicaApplierChannels,
     out: Vec<ApplyOutcome>,
 }
 
 /// The channels on which the applier reports to the worker.
 pub(super) struct ReplicaApplierChannels {
     pub(super) flags: watch::Sender<IncarnationFlags>,
-    pub(super) callers: watch::Sender<SessionOwners>,
+    pub(super) sessions: watch::Sender<SessionOwners>,
     pub(super) checkpoints: mpsc::Sender<Checkpoint>,
 }
 
@@ -76,12 +76,12 @@ impl ReplicaApplier {
         me: MemberId,
         core: Arc<MemberState>,
         random: Random,
-        outlets: ReplicaApplierChannels,
+        channels: ReplicaApplierChannels,
     ) -> Self {
         let session = core.session();
         replica.listen_to(session);
         replica.trace_as(*core.tasks().ids());
-        Self { replica, me, is_revealed: false, core, random, session, outlets, out: Vec::new() }
+        Self { replica, me, is_revealed: false, core, random, session, channels, out: Vec::new() }
     }
 
     pub(super) fn replica(&self) -> &Replica {
@@ -97,17 +97,17 @@ impl ReplicaApplier {
         self.core
             .applied_watch()
             .send_if_modified(|known| known.set(Cursor::zero()) | known.set(applied));
-        self.tell();
+        self.publish_state();
     }
 
     /// Publishes the state before the outcomes and flags, so that a caller can read its own write.
-    fn tell(&mut self) {
+    fn publish_state(&mut self) {
         self.replica.publish();
         if self.is_revealed {
             self.core.set_origin(self.replica.origin());
             let applied = self.replica.applied();
             self.core.applied_watch().send_if_modified(|known| known.set(applied));
-            self.tell_callers();
+            self.deliver_outcomes();
             if self.replica.take_report_signal() {
                 super::reports::emit(&self.core, self.replica.history());
             }
@@ -124,21 +124,21 @@ impl ReplicaApplier {
             is_revealed: self.is_revealed,
             lineage: self.replica.history().lineage(),
         };
-        self.outlets.flags.send_if_modified(|known| std::mem::replace(known, flags) != flags);
+        self.channels.flags.send_if_modified(|known| std::mem::replace(known, flags) != flags);
     }
 
     /// Publishes the open client sessions. Among log entries, only controls and replays change them.
-    fn tell_sessions(&self) {
+    fn publish_sessions(&self) {
         let callers: SessionOwners =
             self.replica.sessions().map(|(id, session)| (id, session.peer)).collect();
-        self.outlets.callers.send_if_modified(|known| {
+        self.channels.sessions.send_if_modified(|known| {
             let changed = *known != callers;
             *known = callers;
             changed
         });
     }
 
-    fn tell_callers(&mut self) {
+    fn deliver_outcomes(&mut self) {
         if self.out.is_empty() {
             return;
         }
@@ -151,13 +151,13 @@ impl ReplicaApplier {
         }
         let last = self.replica.index();
         let outcomes = self.out.drain(..).filter(|outcome| outcome.session == session);
-        let lost = self.core.queue().settle(|calls, told| {
+        let lost = self.core.queue().settle(|calls, notifications| {
             let mut lost = None;
             for outcome in outcomes {
                 if outcome.kind == ApplyOutcomeKind::UnknownSession {
-                    lost = Some(lost.unwrap_or(0) + calls.lose(told));
+                    lost = Some(lost.unwrap_or(0) + calls.lose(notifications));
                 } else if lost.is_none() {
-                    settle(calls, outcome, last, told);
+                    resolve_call(calls, outcome, last, notifications);
                 }
             }
             lost
@@ -184,49 +184,50 @@ impl ReplicaApplier {
 }
 
 /// Applies an outcome to this node's calls. `last` is the index of the last applied command.
-fn settle(
+fn resolve_call(
     calls: &mut CallTable<Waiter>,
     outcome: ApplyOutcome,
     last: Index,
-    told: &mut CallNotifications<Waiter>,
+    notifications: &mut CallNotifications<Waiter>,
 ) {
     let ApplyOutcome { sequence, index, kind, .. } = outcome;
-    let answer = match kind {
-        ApplyOutcomeKind::Answered(answer) | ApplyOutcomeKind::Repeated(answer) => answer,
+    let response = match kind {
+        ApplyOutcomeKind::Answered(response) | ApplyOutcomeKind::Repeated(response) => response,
         ApplyOutcomeKind::Gap { expected } => return calls.rewind_to(expected),
         ApplyOutcomeKind::Forgotten => {
-            return calls.settle(sequence, CallOutcome::Lagging { index: last }, told);
+            return calls.settle(sequence, CallOutcome::Lagging { index: last }, notifications);
         }
         // After `Closed` the incarnation has ended, and the calls are sent again in the next.
         ApplyOutcomeKind::Closed | ApplyOutcomeKind::Opened | ApplyOutcomeKind::UnknownSession => {
             return;
         }
     };
-    let settled = match answer {
+    let resolved = match response {
         MachineResponse::Applied(reply) => CallOutcome::Applied { index, reply },
         MachineResponse::Unencodable => CallOutcome::Undecodable { index },
         MachineResponse::Undecodable => CallOutcome::Rejected { index },
         MachineResponse::Panicked(message) => CallOutcome::Panicked { index, message },
     };
-    calls.settle(sequence, settled, told);
+    calls.settle(sequence, resolved, notifications);
 }
 
 impl ReplicatedState for ReplicaApplier {
-    fn apply(&mut self, term: Term, item: &LogPayload) -> Step {
-        let step = self.replica.apply(term, item, &mut self.out);
+    fn apply(&mut self, term: Term, payload: &LogPayload) -> Step {
+        let step = self.replica.apply(term, payload, &mut self.out);
         if let Some(frozen) = self.replica.take_checkpoint() {
             // If the digest task is still busy, this checkpoint is skipped.
-            let mark = CheckpointId { index: self.replica.index(), term, time_us: item.time_us() };
-            let _ = self.outlets.checkpoints.try_send((mark, Box::new(frozen)));
+            let mark =
+                CheckpointId { index: self.replica.index(), term, time_us: payload.time_us() };
+            let _ = self.channels.checkpoints.try_send((mark, Box::new(frozen)));
         }
-        if item.is_control() || item.is_replay() {
-            self.tell_sessions();
+        if payload.is_control() || payload.is_replay() {
+            self.publish_sessions();
         }
         step
     }
 
     fn publish(&mut self) {
-        self.tell();
+        self.publish_state();
     }
 
     fn freeze(&self) -> Box<dyn SnapshotSource> {
@@ -249,8 +250,8 @@ impl ReplicatedState for ReplicaApplier {
         {
             self.core.tell(GroupEvent::StartReplaced);
         }
-        self.tell_sessions();
-        self.tell();
+        self.publish_sessions();
+        self.publish_state();
         Ok(())
     }
 
@@ -258,11 +259,11 @@ impl ReplicatedState for ReplicaApplier {
         &mut self,
         panicked: MachinePanic,
         snapshot: Option<&[u8]>,
-        items: &[(Term, LogPayload)],
+        entries: &[(Term, LogPayload)],
     ) -> Result<(), StateError> {
-        let rebuilt = self.replica.rebuild(panicked, snapshot, items, &mut self.out);
+        let rebuilt = self.replica.rebuild(panicked, snapshot, entries, &mut self.out);
         let skipped = rebuilt.map_err(|error| StateError(error.to_string()))?;
-        self.tell();
+        self.publish_state();
         let group = self.core.config().group_id().fmt_short();
         for MachinePanic { index, message } in skipped {
             tracing::error!(%group, %index, panic = %message, "the state machine panicked; the command is skipped");

@@ -1,140 +1,247 @@
-//! Reports membership changes as events, at the leader.
+//! Membership changes: the leader runs the autopilot, executes its actions one at a time, and
+//! reports them.
 //!
 //! The events are the difference between the last reported membership and the current one. So a
 //! change is reported even if the leader that began it was lost.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use super::{Worker, members::MembershipChangeResult, views};
-use crate::{
-    groups::{
-        autopilot::{Action, Reason},
-        event::{GroupEvent, MembershipReason},
-        member::MemberId,
-        raft::{MembershipConfig, Role},
-    },
-    id::PeerId,
-    transport::CloseReason,
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
 };
 
-/// The last reported membership, and the reasons for the changes since.
-#[derive(Debug, Default)]
-pub(super) struct ReportedMembership {
+use tokio::time::Instant;
+
+use super::{WorkerTaskReport, context::WorkerContext};
+use crate::{
+    groups::{
+        autopilot::{Action, Autopilot, AutopilotView, Reason},
+        event::MembershipReason,
+        member::MemberId,
+        raft::{ChangeError, MembershipConfig, RaftNode, RaftView, Role},
+        slow_members::SlowMemberWatch,
+    },
+    id::PeerId,
+};
+
+/// The requested, running and completed membership changes.
+pub(super) struct MembershipChanges {
+    autopilot: Autopilot,
+    /// The members that have requested to join.
+    joining: BTreeSet<MemberId>,
+    /// The members that have announced that they leave.
+    leaving: BTreeSet<MemberId>,
+    /// True if this node led at the last check.
+    leading: bool,
+    /// True while a membership change is in progress.
+    changing: bool,
     /// The membership last reported by this member or by the leader of that time; `None` at first.
-    members: Option<MembershipConfig>,
+    reported: Option<MembershipConfig>,
     /// The reason for each change that this leader has made since.
     reasons: BTreeMap<MemberId, MembershipReason>,
+    slow: SlowMemberWatch,
+}
+
+/// The result of a membership change.
+#[derive(Debug)]
+pub(super) struct MembershipChangeResult {
+    action: Action,
+    before: MembershipConfig,
+    outcome: Result<(), ChangeError>,
 }
 
 /// The change in one member's role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum MemberRoleChange {
+pub(super) enum MemberRoleChange {
     LearnerAdded,
     VoterAdded,
     VoterRemoved,
     MemberRemoved,
 }
 
-impl ReportedMembership {
-    fn knows(&self, members: &MembershipConfig) -> bool {
-        self.members.as_ref().is_some_and(|told| told.at == members.at)
+/// A completed change of one member, to be emitted as an event.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct MemberChangeReport {
+    pub(super) change: MemberRoleChange,
+    pub(super) member: MemberId,
+    pub(super) peer: PeerId,
+    pub(super) reason: MembershipReason,
+}
+
+impl MembershipChanges {
+    pub(super) fn new(autopilot: Autopilot) -> Self {
+        Self {
+            autopilot,
+            joining: BTreeSet::new(),
+            leaving: BTreeSet::new(),
+            leading: false,
+            changing: false,
+            reported: None,
+            reasons: BTreeMap::new(),
+            slow: SlowMemberWatch::default(),
+        }
+    }
+
+    pub(super) fn autopilot(&self) -> &Autopilot {
+        &self.autopilot
+    }
+
+    /// Sets the time for which a member counts as healthy after an acknowledgement.
+    pub(super) fn set_fresh(&mut self, fresh: Duration) {
+        self.autopilot.set_fresh(fresh);
+    }
+
+    pub(super) fn joining(&self) -> &BTreeSet<MemberId> {
+        &self.joining
+    }
+
+    pub(super) fn is_leaving(&self, member: &MemberId) -> bool {
+        self.leaving.contains(member)
+    }
+
+    pub(super) fn is_leading(&self) -> bool {
+        self.leading
+    }
+
+    pub(super) fn request_join(&mut self, member: MemberId) {
+        self.joining.insert(member);
+    }
+
+    /// Records that a member leaves. Returns true if that is new.
+    pub(super) fn request_leave(&mut self, member: MemberId) -> bool {
+        self.leaving.insert(member)
+    }
+
+    /// Keeps only the join requests for which `is_pending` returns true.
+    pub(super) fn retain_joining(&mut self, is_pending: impl Fn(&MemberId) -> bool) {
+        self.joining.retain(is_pending);
+    }
+
+    /// Records that this node leads. Returns true if it did not at the last check.
+    pub(super) fn begin_leading(&mut self, is_member: impl Fn(&MemberId) -> bool) -> bool {
+        let is_new = !std::mem::replace(&mut self.leading, true);
+        if is_new {
+            self.autopilot.begin();
+            self.slow = SlowMemberWatch::default();
+            // These may date from an earlier leader, and name members that are removed.
+            self.leaving.retain(is_member);
+        }
+        is_new
+    }
+
+    /// Drops the requests to join and leave when leadership ends; they must be made again to the
+    /// next leader, even if that is this node.
+    pub(super) fn stop_leading(&mut self) {
+        if std::mem::replace(&mut self.leading, false) {
+            self.joining.clear();
+            self.leaving.clear();
+        }
+    }
+
+    /// Forgets the membership when a Raft node starts or ends. A running change still reports its
+    /// result.
+    pub(super) fn reset(&mut self) {
+        self.joining.clear();
+        self.leaving.clear();
+        self.leading = false;
+        self.reported = None;
+        self.reasons.clear();
+    }
+
+    /// Returns the autopilot's actions, or `None` while a change is in progress.
+    pub(super) fn plan(&mut self, view: &AutopilotView, now: Instant) -> Option<Vec<Action>> {
+        (!self.changing).then(|| self.autopilot.plan(view, now))
+    }
+
+    /// Executes an action in a task, which reports the result to the worker.
+    pub(super) fn start(&mut self, cx: &WorkerContext, node: RaftNode, action: Action) {
+        self.changing = true;
+        let reports = cx.reports.clone();
+        cx.core.tasks().spawn("groups.change", async move {
+            let before = node.view().borrow().members.clone();
+            let outcome = execute(&node, &action, &before).await;
+            if outcome.is_ok() {
+                // The next change must not start before the view shows this one as complete.
+                let is_seen = |view: &RaftView| !view.changing || view.role != Role::Leader;
+                drop(node.view().wait_for(is_seen).await);
+            }
+            let result = MembershipChangeResult { action, before, outcome };
+            // Fails only if the worker has ended.
+            let _ = reports.send(WorkerTaskReport::Changed(Box::new(result))).await;
+        });
+    }
+
+    /// Ends the running change. Returns its action and error if it has failed.
+    pub(super) fn finish(
+        &mut self,
+        result: MembershipChangeResult,
+    ) -> Option<(Action, ChangeError)> {
+        let MembershipChangeResult { action, before, outcome } = result;
+        self.changing = false;
+        if outcome.is_ok() {
+            self.reasons.extend(reasons(&action, &before));
+        }
+        outcome.err().map(|error| (action, error))
+    }
+
+    /// Returns the changes since the last report, unless a change is in progress. A leader reports
+    /// all of them; another member only those that it made while it led. `is_established` is true
+    /// for a leader that has applied the first entry of its term.
+    pub(super) fn take_reports(
+        &mut self,
+        view: &RaftView,
+        is_established: bool,
+        is_open: bool,
+    ) -> Vec<MemberChangeReport> {
+        let leads = view.role == Role::Leader;
+        let now = if leads { &view.members } else { &view.committed };
+        let is_settled = !leads || !view.changing && is_established;
+        let is_whole = !now.joint && !now.voters.is_empty();
+        let is_reported = self.reported.as_ref().is_some_and(|it| it.at == now.at);
+        if self.changing || !is_settled || !is_whole || is_reported {
+            return Vec::new();
+        }
+        let reasons = std::mem::take(&mut self.reasons);
+        // The first membership that a member sees, and changes during founding, are not reported.
+        let Some(before) = self.reported.replace(now.clone()).filter(|_| is_open) else {
+            return Vec::new();
+        };
+        // A change that an earlier leader began has no known reason.
+        let unfinished = leads.then_some(MembershipReason::Unfinished);
+        let report = |(member, change): (MemberId, MemberRoleChange)| {
+            let (peer, reason) = (member.peer()?, reasons.get(&member).copied().or(unfinished)?);
+            match change {
+                MemberRoleChange::LearnerAdded => self.joining.remove(&member),
+                MemberRoleChange::MemberRemoved => self.leaving.remove(&member),
+                MemberRoleChange::VoterAdded | MemberRoleChange::VoterRemoved => false,
+            };
+            Some(MemberChangeReport { change, member, peer, reason })
+        };
+        difference(&before, now).into_iter().filter_map(report).collect()
+    }
+
+    pub(super) fn warn_of_slow_members(&mut self, cx: &WorkerContext, node: &RaftNode) {
+        for slow in self.slow.observe(&node.progress(), node.written(), Instant::now()) {
+            let Some(peer) = cx.core.peer_of(&slow.member) else { continue };
+            tracing::warn!(group = %cx.group(), "{}: {} {slow}", cx.name(), peer.fmt_short());
+        }
     }
 }
 
-impl Worker {
-    /// Handles the result of a membership change.
-    pub(super) async fn changed(&mut self, changed: MembershipChangeResult) {
-        let MembershipChangeResult { action, before, outcome } = changed;
-        self.members.changing = false;
-        match outcome {
-            Ok(()) => {
-                self.members.told.reasons.extend(reasons(&action, &before));
-                self.tell_changes();
-                self.settle_evictions();
-                self.look_after_members().await;
-            }
-            // Retried at the next tick, since an immediate retry would fail for the same cause.
-            Err(error) => {
-                let group = self.core.config().group_id();
-                tracing::debug!(group = %group.fmt_short(), ?action, %error, "a membership change has failed");
-            }
+async fn execute(
+    node: &RaftNode,
+    action: &Action,
+    before: &MembershipConfig,
+) -> Result<(), ChangeError> {
+    match action {
+        Action::FinishJoint { .. } => node.finish_joint().await,
+        Action::AddLearner { member, .. } => node.add_learner(*member).await,
+        Action::SetVoters { voters, retain, .. } => {
+            let promote = voters.difference(&before.voters).copied().collect();
+            let remove = before.voters.difference(voters).copied().collect();
+            node.change_voters(promote, remove, *retain).await
         }
-    }
-
-    /// Reports the changes since the last report, unless a change is in progress. A leader reports
-    /// all of them; another member only those that it made while it led.
-    pub(super) fn tell_changes(&mut self) {
-        let Some(running) = &self.running else { return };
-        let view = running.view.borrow();
-        let told = &mut self.members.told;
-        let leads = view.role == Role::Leader;
-        let now = if leads { &view.members } else { &view.committed };
-        let is_settled = !leads || !view.changing && views::is_leading(running, &view);
-        let is_whole = !now.joint && !now.voters.is_empty();
-        if self.members.changing || !is_settled || !is_whole || told.knows(now) {
-            return;
-        }
-        let now = now.clone();
-        drop(view);
-        let reasons = std::mem::take(&mut told.reasons);
-        // The first membership that a member sees, and changes during founding, are not reported.
-        let Some(before) =
-            told.members.replace(now.clone()).filter(|_| running.flags.borrow().open)
-        else {
-            return;
-        };
-        for (member, change) in difference(&before, &now) {
-            // A change that an earlier leader began has no known reason.
-            let unfinished = leads.then_some(MembershipReason::Unfinished);
-            let reason = reasons.get(&member).copied().or(unfinished);
-            if let (Some(peer), Some(reason)) = (member.peer(), reason) {
-                self.tell_change(change, &member, peer, reason);
-            }
-        }
-    }
-
-    fn tell_change(
-        &mut self,
-        change: MemberRoleChange,
-        member: &MemberId,
-        peer: PeerId,
-        reason: MembershipReason,
-    ) {
-        match change {
-            MemberRoleChange::LearnerAdded => {
-                self.members.joining.remove(member);
-                self.tell_of(GroupEvent::LearnerAdded, peer, reason);
-            }
-            MemberRoleChange::VoterAdded => self.tell_of(GroupEvent::VoterAdded, peer, reason),
-            MemberRoleChange::VoterRemoved => self.tell_of(GroupEvent::VoterRemoved, peer, reason),
-            MemberRoleChange::MemberRemoved => self.removed(member, peer, reason),
-        }
-    }
-
-    /// Emits the event for a change, and counts it in the metrics.
-    fn tell_of(
-        &self,
-        event: impl FnOnce(PeerId, MembershipReason) -> GroupEvent,
-        peer: PeerId,
-        reason: MembershipReason,
-    ) {
-        self.core.counts().member_changed(reason);
-        self.core.tell(event(peer, reason));
-    }
-
-    /// Reports a member's removal, and clears the state kept for it.
-    fn removed(&mut self, member: &MemberId, peer: PeerId, reason: MembershipReason) {
-        self.tell_of(GroupEvent::MemberRemoved, peer, reason);
-        self.members.leaving.remove(member);
-        if reason == MembershipReason::Left {
-            self.strangers.leave(peer);
-        }
-        self.members.evict.remove(member);
-        if reason == MembershipReason::TicketEnded
-            && let Some(bond) = self.bonds.member(member)
-        {
-            bond.close(CloseReason::GroupRefused);
-        }
+        Action::RemoveLearners { members, .. } => node.remove_learners(members.clone()).await,
+        Action::Transfer { to, .. } => node.transfer_to(*to).await,
     }
 }
 
@@ -197,6 +304,14 @@ impl From<Reason> for MembershipReason {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::groups::{
+        autopilot::Settings,
+        worker::samples::{member, membership},
+    };
+
+    fn changes() -> MembershipChanges {
+        MembershipChanges::new(Autopilot::new(Settings::new(None, 5)))
+    }
 
     fn set(numbers: &[u64]) -> BTreeSet<MemberId> {
         numbers.iter().copied().map(MemberId::from).collect()
@@ -211,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_leader_takes_over_says_who_comes_and_who_goes() {
+    fn difference_lists_additions_before_removals() {
         let changes =
             difference(&members(&[1, 2, 3], &[4, 5, 6]), &members(&[1, 2, 4], &[3, 5, 7]));
         let expected = [
@@ -227,12 +342,56 @@ mod tests {
     }
 
     #[test]
-    fn who_changes_because_of_others_replaces_them() {
+    fn voters_other_than_the_subjects_change_as_replacements() {
         let (voters, subjects) = (set(&[1, 2, 4]), set(&[3]));
         let reason = Reason::Silent;
         let action = Action::SetVoters { voters, retain: false, subjects, reason };
         let reasons = reasons(&action, &members(&[1, 2, 3], &[4]));
         let expected = [(3, MembershipReason::Silent), (4, MembershipReason::Replacement)];
         assert_eq!(reasons, expected.map(|(member, why)| (MemberId::from(member), why)).into());
+    }
+
+    #[test]
+    fn join_and_leave_requests_end_with_the_bond_or_the_leadership() {
+        let mut members = changes();
+        let [one, two] = [1, 2].map(MemberId::from);
+        members.joining.extend([one, two]);
+        members.leaving.insert(one);
+        members.retain_joining(|member| *member == two);
+        assert_eq!(members.joining, BTreeSet::from([two]));
+        // A follower keeps a request that arrives before it becomes leader.
+        members.stop_leading();
+        assert_eq!(members.leaving, BTreeSet::from([one]));
+        members.leading = true;
+        members.stop_leading();
+        assert!(members.joining.is_empty() && members.leaving.is_empty());
+    }
+
+    #[test]
+    fn change_is_reported_once_by_the_leader_or_by_the_member_that_made_it() {
+        let reported = |role, has_made_it| {
+            let view = |members: MembershipConfig| RaftView {
+                role,
+                committed: members.clone(),
+                members,
+                ..RaftView::default()
+            };
+            let (mut changes, before) = (changes(), membership(1, &[1], &[]));
+            assert_eq!(changes.take_reports(&view(before.clone()), true, true), []);
+            let after = view(membership(2, &[1], &[2]));
+            if has_made_it {
+                changes.changing = true;
+                assert_eq!(changes.take_reports(&after, true, true), []);
+                let action = Action::AddLearner { member: member(2), reason: Reason::Asked };
+                changes.finish(MembershipChangeResult { action, before, outcome: Ok(()) });
+            }
+            let reports = changes.take_reports(&after, true, true);
+            assert_eq!(changes.take_reports(&after, true, true), []);
+            reports.iter().map(|report| report.reason).collect::<Vec<_>>()
+        };
+        assert_eq!(reported(Role::Leader, true), [MembershipReason::Joined]);
+        assert_eq!(reported(Role::Leader, false), [MembershipReason::Unfinished]);
+        assert_eq!(reported(Role::Follower, true), [MembershipReason::Joined]);
+        assert_eq!(reported(Role::Follower, false), []);
     }
 }

@@ -11,17 +11,14 @@ use std::{
 use tokio::time::Instant;
 
 use super::{
-    Worker, WorkerTaskReport,
+    WorkerTaskReport,
+    context::WorkerContext,
     messages::{WorkerNotice, encode},
-    spec,
 };
-use crate::{
-    groups::{bonds::BondHandle, formation::Input},
-    id::PeerId,
-};
+use crate::{groups::bonds::BondHandle, id::PeerId};
 
 /// The interval between two checks of the same missing peers.
-const EVERY: Duration = Duration::from_secs(1);
+pub(super) const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// The most dead peers that are remembered; further ones count as founders until discovery has
 /// forgotten them.
 const MAX_DEAD: usize = 256;
@@ -30,90 +27,93 @@ const MAX_DEAD: usize = 256;
 /// start time has restarted.
 pub(super) type DeadPeerStartTimes = BTreeMap<PeerId, u64>;
 
+/// The peers that are known to have died.
 #[derive(Debug, Default)]
 pub(super) struct DeadPeerTracker {
-    lives: DeadPeerStartTimes,
+    start_times: DeadPeerStartTimes,
     /// The peers that were missing at the last check.
-    looked_for: Vec<PeerId>,
-    next_look: Option<Instant>,
+    probed: Vec<PeerId>,
+    next_probe: Option<Instant>,
 }
 
 impl DeadPeerTracker {
     /// Records dead peers; returns true if any of them is new.
-    fn add(&mut self, lives: DeadPeerStartTimes) -> bool {
-        let mut is_news = false;
-        for (peer, start) in lives {
-            if self.lives.get(&peer).is_some_and(|known| *known >= start) {
+    pub(super) fn add(&mut self, start_times: DeadPeerStartTimes) -> bool {
+        let mut is_new = false;
+        for (peer, start) in start_times {
+            if self.start_times.get(&peer).is_some_and(|known| *known >= start) {
                 continue;
             }
-            if self.lives.len() >= MAX_DEAD && !self.lives.contains_key(&peer) {
+            if self.start_times.len() >= MAX_DEAD && !self.start_times.contains_key(&peer) {
                 break;
             }
-            self.lives.insert(peer, start);
-            is_news = true;
+            self.start_times.insert(peer, start);
+            is_new = true;
         }
-        is_news
+        is_new
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.start_times.is_empty()
+    }
+
+    /// Returns the dead peers that have not restarted. `start_of` returns the start time in a
+    /// peer's record.
+    pub(super) fn still_dead(&self, start_of: impl Fn(&PeerId) -> Option<u64>) -> BTreeSet<PeerId> {
+        let is_dead =
+            |(peer, died): &(&PeerId, &u64)| start_of(peer).is_some_and(|it| it <= **died);
+        self.start_times.iter().filter(is_dead).map(|(peer, _)| *peer).collect()
+    }
+
+    /// Returns true if the missing peers are to be probed: at once if they have changed.
+    pub(super) fn begin_probe(&mut self, missing: &[PeerId], now: Instant) -> bool {
+        let is_due = self.next_probe.is_none_or(|next| next <= now);
+        if missing.is_empty() || missing == self.probed && !is_due {
+            return false;
+        }
+        self.probed = missing.to_vec();
+        self.next_probe = Some(now + PROBE_INTERVAL);
+        true
+    }
+
+    pub(super) fn send_to(&self, bond: &BondHandle) {
+        if !self.is_empty() {
+            // If this fails, the peer has to wait until discovery forgets them.
+            let _ = bond.send(encode(&WorkerNotice::Died { lives: self.start_times.clone() }));
+        }
     }
 }
 
-impl Worker {
-    /// Until a strict group is founded: checks which of the unbonded peers have died on this
-    /// machine.
-    pub(super) fn look_for_the_dead(&mut self) {
-        // A node on disk keeps its promises when it dies, and so still counts.
-        if self.running.is_some()
-            || self.store.is_some()
-            || spec::strict(self.core.config()).is_none()
-        {
-            return;
+/// Checks in a task which of the peers have died on this machine, and reports them to the worker.
+pub(super) fn probe(cx: &WorkerContext, missing: Vec<PeerId>) {
+    let (discovery, reports) = (cx.discovery.clone(), cx.reports.clone());
+    cx.core.tasks().spawn("groups.deaths", async move {
+        let dead = discovery.died_here(missing).await;
+        if !dead.is_empty() {
+            drop(reports.send(WorkerTaskReport::Died(dead)).await);
         }
-        let missing = self.candidates.iter().filter(|peer| self.bonds.get(peer).is_none());
-        let missing: Vec<PeerId> = missing.copied().collect();
-        let now = Instant::now();
-        let is_due = self.deaths.next_look.is_none_or(|next| next <= now);
-        if missing.is_empty() || missing == self.deaths.looked_for && !is_due {
-            return;
-        }
-        self.deaths.looked_for.clone_from(&missing);
-        self.deaths.next_look = Some(now + EVERY);
-        self.tick_within(EVERY);
-        let (discovery, inner) = (self.discovery.clone(), self.inner.clone());
-        self.core.tasks().spawn("groups.deaths", async move {
-            let lives = discovery.died_here(missing).await;
-            if !lives.is_empty() {
-                drop(inner.send(WorkerTaskReport::Died(lives)).await);
-            }
-        });
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::groups::worker::samples::peer;
+
+    #[test]
+    fn peer_is_dead_until_its_record_shows_a_later_start() {
+        let mut dead = DeadPeerTracker::default();
+        assert!(dead.add([(peer(1), 5)].into()) && !dead.add([(peer(1), 5)].into()));
+        assert_eq!(dead.still_dead(|_| Some(5)), [peer(1)].into());
+        assert!(dead.still_dead(|_| Some(6)).is_empty() && dead.still_dead(|_| None).is_empty());
     }
 
-    /// Handles dead peers that this member or another has detected.
-    pub(super) async fn died(&mut self, lives: DeadPeerStartTimes) {
-        if self.deaths.add(lives) {
-            self.bonds.bonds().iter().for_each(|bond| self.tell_deaths_to(bond));
-            self.count_the_dead().await;
-        }
-    }
-
-    pub(super) fn tell_deaths_to(&self, bond: &BondHandle) {
-        if !self.deaths.lives.is_empty() {
-            let lives = self.deaths.lives.clone();
-            // If this fails, the peer has to wait until discovery forgets them.
-            let _ = bond.send(encode(&WorkerNotice::Died { lives }));
-        }
-    }
-
-    /// Passes the dead peers that have not restarted to the formation.
-    pub(super) async fn count_the_dead(&mut self) {
-        if self.deaths.lives.is_empty() {
-            return;
-        }
-        let catalog = self.discovery.catalog();
-        let is_over = |(peer, start): &(&PeerId, &u64)| {
-            let entry = catalog.get(peer);
-            entry.is_some_and(|entry| entry.update_version().start() <= **start)
-        };
-        let dead: BTreeSet<PeerId> =
-            self.deaths.lives.iter().filter(is_over).map(|(peer, _)| *peer).collect();
-        self.tell(Input::Dead(dead)).await;
+    #[test]
+    fn same_peers_are_probed_once_an_interval() {
+        let (mut dead, now) = (DeadPeerTracker::default(), Instant::now());
+        assert!(!dead.begin_probe(&[], now));
+        assert!(dead.begin_probe(&[peer(1)], now) && !dead.begin_probe(&[peer(1)], now));
+        assert!(dead.begin_probe(&[peer(2)], now));
+        assert!(dead.begin_probe(&[peer(2)], now + PROBE_INTERVAL));
     }
 }

@@ -16,14 +16,14 @@ const PATIENCE: u32 = 3;
 #[derive(Debug)]
 pub(super) struct Departure {
     /// False for a member on disk that only stops, and stays in the group.
-    pub(super) is_for_good: bool,
+    is_for_good: bool,
     /// The caller of `leave`.
-    pub(super) caller: Option<oneshot::Sender<Result<(), Error>>>,
+    caller: Option<oneshot::Sender<Result<(), Error>>>,
     /// The members that have acknowledged the last announcement.
-    pub(super) acknowledged: BTreeSet<MemberId>,
+    acknowledged: BTreeSet<MemberId>,
     /// True once the leader has removed this member.
-    pub(super) is_removed: bool,
-    pub(super) deadline: Instant,
+    is_removed: bool,
+    deadline: Instant,
     lease: Duration,
     started_at: Instant,
     in_touch_at: Instant,
@@ -80,6 +80,49 @@ impl Departure {
         }
     }
 
+    pub(super) fn set_caller(&mut self, caller: oneshot::Sender<Result<(), Error>>) {
+        self.caller = Some(caller);
+    }
+
+    pub(super) fn is_for_good(&self) -> bool {
+        self.is_for_good
+    }
+
+    pub(super) fn is_overdue(&self, now: Instant) -> bool {
+        now >= self.deadline
+    }
+
+    pub(super) fn on_acknowledged(&mut self, member: MemberId) {
+        self.acknowledged.insert(member);
+    }
+
+    pub(super) fn on_removed(&mut self) {
+        self.is_removed = true;
+    }
+
+    /// Returns true if the group's state is lost when this member stops.
+    pub(super) fn loses_state(&self, view: &DepartureView) -> bool {
+        view.has_only_copy && !self.is_removed
+    }
+
+    /// Returns true if all members that could need this one again know that it leaves.
+    pub(super) fn is_known(&self, view: &DepartureView, has_log_on_disk: bool) -> bool {
+        // Observers cannot take over, and must not keep the last voter from deleting its log.
+        let is_alone =
+            view.spares == 0 && view.voters <= usize::from(view.role == DepartingRole::Leader);
+        // Unless the others know, they may need this vote again. Of two voters, both remove one.
+        let is_acknowledged = self.is_acknowledged(view) && (!has_log_on_disk || view.voters != 2);
+        self.is_removed || is_alone || is_acknowledged
+    }
+
+    /// Responds to the caller of `leave`, if there is one.
+    pub(super) fn finish(self, is_known: bool) {
+        if let Some(caller) = self.caller {
+            // The caller may have stopped waiting.
+            let _ = caller.send(is_known.then_some(()).ok_or(Error::Timeout));
+        }
+    }
+
     /// Returns true if the departure is to be announced: at first, to each new leader, and again
     /// after half a lease.
     pub(super) fn announces(&mut self, led: (Term, Option<MemberId>), now: Instant) -> bool {
@@ -94,7 +137,7 @@ impl Departure {
         self.is_for_good && is_due
     }
 
-    pub(super) fn is_acknowledged(&self, view: &DepartureView) -> bool {
+    fn is_acknowledged(&self, view: &DepartureView) -> bool {
         view.leader.is_some_and(|leader| self.acknowledged.contains(&leader))
     }
 
@@ -115,8 +158,8 @@ impl Departure {
             return false;
         }
         // Of voters that leave together, the last must know that it is the last.
-        let is_unheard = view.notifies_all && self.acknowledged.len() < view.staying_voters;
-        if is_unheard && now < self.started_at + self.lease / 2 {
+        let is_unacknowledged = view.notifies_all && self.acknowledged.len() < view.staying_voters;
+        if is_unacknowledged && now < self.started_at + self.lease / 2 {
             return true;
         }
         let has_quorum = view.bonded_voters + usize::from(votes) >= majority;
@@ -186,5 +229,18 @@ mod tests {
         assert!(!departure.is_needed(&cut_off, now + LEASE * PATIENCE));
         let last = DepartureView { has_only_copy: true, spares: 1, bonded_voters: 0, ..cut_off };
         assert!(departure.is_needed(&last, now + LEASE * PATIENCE));
+    }
+
+    #[test]
+    fn acknowledgement_suffices_except_for_one_of_two_voters_on_disk() {
+        let (now, three) = (Instant::now(), follower_of_three());
+        let two = DepartureView { voters: 2, ..three };
+        let mut departure = Departure::new(true, now, LEASE, now);
+        assert!(!departure.is_known(&three, true));
+        departure.on_acknowledged(MemberId::from(1));
+        assert!(departure.is_known(&three, true) && departure.is_known(&two, false));
+        assert!(!departure.is_known(&two, true));
+        departure.on_removed();
+        assert!(departure.is_known(&two, true));
     }
 }

@@ -1,36 +1,64 @@
-//! Executes the effects of the formation.
+//! Drives the formation and executes its effects: the member enters and leaves incarnations.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use tokio::time::Instant;
 
 use super::{
-    Worker,
-    messages::{WorkerNotice, encode, now_us},
-    node::LogStart,
+    Worker, WorkerExit,
+    checkpoints::Checkpoints,
+    departure::Departure,
+    handover::{contest_summary, report_merge},
+    incarnation::ActiveIncarnation,
+    messages::{WorkerNotice, encode},
+    node::{LogStart, NodeStart},
+    spec,
 };
 use crate::groups::{
-    event::{GroupEvent, LeaveReason},
-    formation::{DiscardReason, Effect, FormationEvent, FormationProposal},
-    raft::RaftNode,
-    state::{Control, LogPayload},
+    event::GroupEvent,
+    formation::{DiscardReason, Effect, FormationEvent, Input, LogRetention, Stage},
+    member::{IncarnationId, MemberId},
+    raft::{RaftNode, Timing},
+    storage::{StorageError, StoredLog},
 };
 
 impl Worker {
+    /// Passes an input to the formation, and executes its effects. The current Raft view goes
+    /// first, because it decides which of two rival incarnations survives.
+    pub(super) async fn drive(&mut self, input: Input) {
+        let history = contest_summary(&self.cx, self.raft.active(), &self.peers).await;
+        self.formation.set_history(history);
+        let veto =
+            self.peers.refusals().veto(self.peers.candidates(), self.formation.incarnation());
+        self.formation.set_veto(veto);
+        if let Some(active) = self.raft.active().filter(|_| !matches!(input, Input::Raft(_))) {
+            self.step(Input::Raft(active.formation_view())).await;
+        }
+        self.step(input).await;
+    }
+
+    async fn step(&mut self, input: Input) {
+        let effects = self.formation.on(input, Instant::now());
+        if !effects.is_empty() {
+            // Effects are rare and their future is large, so it is boxed.
+            Box::pin(self.execute(effects)).await;
+        }
+    }
+
     /// Executes the effects in order, followed by those that their results cause.
-    pub(super) async fn carry_out(&mut self, effects: Vec<Effect>) {
+    async fn execute(&mut self, effects: Vec<Effect>) {
         let mut effects = VecDeque::from(effects);
         while let Some(effect) = effects.pop_front() {
             let input = match effect {
                 Effect::Send { to, message } => {
-                    if let Some(bond) = self.bonds.get(&to) {
+                    if let Some(bond) = self.cx.bonds.get(&to) {
                         // If this fails, the formation repeats the message or the bond ends.
                         let _ = bond.send(encode(&WorkerNotice::Formation(message)));
                     }
                     None
                 }
                 Effect::Broadcast(status) => {
-                    self.bonds.tell(encode(&status));
+                    self.cx.bonds.tell(encode(&status));
                     None
                 }
                 Effect::Start { incarnation, timing, is_founder } => {
@@ -39,33 +67,38 @@ impl Worker {
                 }
                 Effect::Reform { incarnation, timing } => self.reform(incarnation, timing).await,
                 Effect::HandOver { leader, incarnation, has_lost } => {
-                    self.begin_handover(leader, incarnation, has_lost)
+                    self.handover.begin(&self.cx, leader, incarnation, has_lost)
                 }
                 Effect::Release => {
-                    self.release().await;
+                    self.handover.release();
+                    self.persistence.drop_reserve(&self.cx).await;
                     None
                 }
                 Effect::Discard { reason: DiscardReason::Removed, .. }
-                    if self.departure.as_ref().is_some_and(|it| it.is_for_good) =>
+                    if self.departure.as_ref().is_some_and(Departure::is_for_good) =>
                 {
                     // The member stops next, and must not join again.
-                    return self.departure.iter_mut().for_each(|it| it.is_removed = true);
+                    return self.departure.iter_mut().for_each(Departure::on_removed);
                 }
-                Effect::Discard { reason, retain, .. } => Some(self.part(reason, retain).await),
+                Effect::Discard { reason, retain, .. } => {
+                    Some(self.leave_incarnation(reason, retain).await)
+                }
                 Effect::Abandon { incarnation, log_end, reason } => {
                     Some(self.abandon(incarnation, log_end, reason).await)
                 }
                 Effect::Propose(proposal) => {
-                    self.propose(proposal).await;
+                    if let Some(active) = self.raft.active() {
+                        active.propose(&self.cx, proposal).await;
+                    }
                     None
                 }
                 Effect::AddMember(member) => {
-                    self.members.joining.insert(member);
-                    self.look_after_members().await;
+                    self.changes.request_join(member);
+                    self.manage_members().await;
                     None
                 }
                 Effect::Event(event) => {
-                    self.tell_event(event);
+                    self.report_event(event);
                     None
                 }
             };
@@ -75,32 +108,156 @@ impl Worker {
         }
     }
 
-    async fn propose(&self, proposal: FormationProposal) {
-        let Some(running) = &self.running else { return };
-        let control = match proposal {
-            FormationProposal::Open => return self.open(running).await,
-            FormationProposal::Dissolve => Control::Dissolve,
-            FormationProposal::Yield { winner } if winner == running.node.incarnation() => {
-                Control::Resume
-            }
-            FormationProposal::Yield { winner } => Control::Yield { winner },
+    async fn reform(&mut self, incarnation: IncarnationId, timing: Timing) -> Option<Input> {
+        let Some(initial) = self.handover.initial_snapshot(&self.cx, self.formation.me()).await
+        else {
+            return Some(self.discard(DiscardReason::Failed).await);
         };
-        self.log(&running.node, &control).await;
+        self.sessions.continue_in(incarnation);
+        self.start(incarnation, timing, LogStart::Reformed(Some(Box::new(initial)))).await
     }
 
-    /// Proposes a control entry if this node leads. The caller retries if it is not applied.
-    pub(super) async fn log(&self, node: &RaftNode, control: &Control) {
-        drop(Box::pin(node.propose(LogPayload::control(now_us(&self.clock), control))).await);
+    /// Starts the Raft node of a new member.
+    async fn start(
+        &mut self,
+        incarnation: IncarnationId,
+        timing: Timing,
+        mut start: LogStart,
+    ) -> Option<Input> {
+        let (is_founder, is_reformed) =
+            (matches!(start, LogStart::Founded), matches!(start, LogStart::Reformed(_)));
+        if let Some(reason) = self.handover.take_deferred_left() {
+            self.cx.core.tell(GroupEvent::Left { reason });
+        }
+        let started = async {
+            let (me, is_retained) = (self.formation.me(), self.handover.is_retaining());
+            let stored = self
+                .persistence
+                .create_log(&self.cx, me, incarnation, timing, &mut start, is_retained)
+                .await?;
+            self.start_node(incarnation, timing, stored, start).await
+        };
+        let node = match started.await {
+            Ok(node) => node,
+            Err(error) if self.persistence.is_on_disk() => {
+                self.exit = Some(WorkerExit::Failed(error));
+                return None;
+            }
+            Err(error) => {
+                tracing::error!(%error, "group cannot start: its Raft node failed");
+                return Some(self.discard(DiscardReason::NoLeader).await);
+            }
+        };
+        if is_reformed {
+            // Fails only if the node has stopped, which its view reports.
+            let _ = node.elect().await;
+        }
+        if is_founder && let Err(error) = node.initialize(BTreeSet::from([node.me()])).await {
+            tracing::warn!(%error, "cannot initialize the Raft log to found a group");
+        }
+        None
+    }
+
+    /// Starts the Raft node of the stored member, if the formation has resumed one.
+    pub(super) async fn resume(&mut self) -> Result<(), StorageError> {
+        if let Some(incarnation) = self.formation.resumed()
+            && let Some((stored, timing)) = self.persistence.resume_log(&self.cx).await?
+        {
+            self.start_node(incarnation, timing, Some(stored), LogStart::Resumed).await?;
+            if let Some(active) = self.raft.active_mut() {
+                active.on_resumed(&self.cx);
+            }
+        }
+        Ok(())
+    }
+
+    async fn start_node(
+        &mut self,
+        incarnation: IncarnationId,
+        timing: Timing,
+        stored: Option<StoredLog>,
+        log_start: LogStart,
+    ) -> Result<RaftNode, StorageError> {
+        self.sessions.begin(&self.cx, incarnation);
+        let (me, commands) = (self.formation.me(), self.peers.commands_of(incarnation));
+        let start = NodeStart { me, incarnation, timing, stored, log_start, commands };
+        let node = self.raft.start(&self.cx, start).await?;
+        self.changes.set_fresh(spec::fresh(&timing));
+        self.ticks.soon();
+        self.reset_members();
+        self.checkpoints = Checkpoints::default();
+        self.sessions.forget_orphans();
+        Ok(node)
+    }
+
+    pub(super) async fn stop_node(&mut self) {
+        self.raft.stop(&self.cx, self.persistence.log()).await;
+        self.reset_members();
+        self.publish_status();
+    }
+
+    /// Stops the member as a crash would, so that the others go on without it.
+    pub(super) async fn suspend(&mut self) {
+        self.stop_node().await;
+        self.cx.core.set_bonds(Vec::new());
+        for peer in self.peers.statuses().keys() {
+            self.cx.core.tell(GroupEvent::Unbonded(*peer));
+        }
+    }
+
+    /// Shuts the Raft node down, and gives this node a new member id.
+    pub(super) async fn discard(&mut self, reason: DiscardReason) -> Input {
+        self.leave_incarnation(reason, LogRetention::Nothing).await
+    }
+
+    /// Like [`Self::discard`]. A retained log stays on disk until the next member replaces it.
+    async fn leave_incarnation(&mut self, reason: DiscardReason, retain: LogRetention) -> Input {
+        tracing::debug!(group = %self.cx.group(), ?reason, "leaving an incarnation");
+        let has_entered = self.raft.active().is_some_and(ActiveIncarnation::has_entered);
+        let node = self.cx.core.node().filter(|_| retain != LogRetention::Nothing);
+        self.stop_node().await;
+        if let Some(node) = node {
+            let log = node.retain(retain == LogRetention::All);
+            self.handover.retain(log, self.cx.make_replica.clone());
+        }
+        let is_retained = self.handover.is_retaining();
+        let is_removed = reason != DiscardReason::RolledBack && !is_retained;
+        self.persistence.close_log(&self.cx, is_removed, is_retained).await;
+        if let Some(reason) = self.handover.on_left(reason, has_entered, self.cx.config().replays())
+        {
+            self.cx.core.tell(GroupEvent::Left { reason });
+        }
+        let session = u64::from_le_bytes(self.cx.random.bytes());
+        let observer = self.cx.core.is_observer();
+        // The formation's status has the old member id until it gets `Input::Renewed`.
+        let member = MemberId::new(&self.cx.core.local(), session);
+        let mut status = self.formation.status();
+        status.member = member;
+        status.stage = Stage::Idle;
+        (status.incarnation, status.leading) = (None, false);
+        self.cx.bonds.renew(session, observer, encode(&status));
+        Input::Renewed(member)
+    }
+
+    /// Discards the Raft node, unless its log has grown beyond `log_end`.
+    async fn abandon(
+        &mut self,
+        incarnation: IncarnationId,
+        log_end: Option<u64>,
+        reason: DiscardReason,
+    ) -> Input {
+        let sealed = self.raft.active().is_none_or(|active| active.node().seal(log_end));
+        if sealed { self.discard(reason).await } else { Input::Kept(incarnation) }
     }
 
     /// Lists the nodes that could found the group, and for how long disconnected ones still count.
     fn describe_founders(&self) -> String {
-        let own = (!self.core.is_observer()).then(|| self.core.local());
+        let own = (!self.cx.core.is_observer()).then(|| self.cx.core.local());
         let (mut connected, mut remembered) = (Vec::new(), Vec::new());
         connected.extend(own.map(|own| format!("{} (this node)", own.fmt_short())));
         for (peer, is_connected) in self.formation.other_founders() {
             let name = peer.fmt_short();
-            match self.discovery.remembered_for(peer).filter(|_| !is_connected) {
+            match self.cx.discovery.remembered_for(peer).filter(|_| !is_connected) {
                 Some(left) => remembered.push(format!("{name} for {} s", left.as_secs() + 1)),
                 None => connected.push(name.to_string()),
             }
@@ -113,58 +270,41 @@ impl Worker {
         founders
     }
 
-    fn tell_event(&mut self, event: FormationEvent) {
-        let group = self.core.config().group_id();
+    fn report_event(&mut self, event: FormationEvent) {
+        let group = self.cx.config().group_id();
         match event {
             FormationEvent::TooManyFounders { seen, limit } => {
                 let founders = self.describe_founders();
-                let name = &self.core.config().title.name;
+                let name = self.cx.name();
                 tracing::warn!(group = %group.fmt_short(), seen, limit, "{name}: too many nodes would found a strict group, and \
                     two halves of them might: {founders}. If all are meant to, set `expected_founders` \
                     to at least {seen} on each. Otherwise it is founded when enough of them have said \
                     goodbye or are forgotten. A node that keeps its key (--data-dir) counts once, \
                     however often it starts");
-                self.core.tell(GroupEvent::TooManyFounders { founders: seen, limit });
+                self.cx.core.tell(GroupEvent::TooManyFounders { founders: seen, limit });
             }
             FormationEvent::QuorumUnrecoverable { dead, voters, .. } => {
                 tracing::error!(group = %group.fmt_short(), dead, voters, "the group has lost its quorum for good");
-                self.core.tell(GroupEvent::QuorumUnrecoverable { dead, voters });
+                self.cx.core.tell(GroupEvent::QuorumUnrecoverable { dead, voters });
             }
             FormationEvent::Merged { kept, dropped, .. } => {
-                super::handover::report_merge(&self.core, self.members.commands_of(kept), dropped);
+                report_merge(&self.cx.core, self.peers.commands_of(kept), dropped);
             }
             FormationEvent::Entered { incarnation } => {
                 tracing::debug!(group = %group.fmt_short(), %incarnation, "joined an incarnation");
-                if let Some(running) = &mut self.running {
-                    running.entered = true;
+                if let Some(active) = self.raft.active_mut() {
+                    active.set_entered();
                 }
-                self.core.tell(GroupEvent::Entered);
+                self.cx.core.tell(GroupEvent::Entered);
             }
             FormationEvent::Left { reason: DiscardReason::Deserted, .. } => {
                 tracing::warn!(group = %group.fmt_short(), "all voters are gone, and the group restarts: the state \
                     on this node is discarded");
             }
             FormationEvent::Founding { voters, .. } => {
-                self.core.tell(GroupEvent::Founding { voters });
+                self.cx.core.tell(GroupEvent::Founding { voters });
             }
             other => tracing::debug!(group = %group.fmt_short(), event = ?other, "formation"),
-        }
-    }
-}
-
-impl From<DiscardReason> for LeaveReason {
-    fn from(reason: DiscardReason) -> Self {
-        match reason {
-            DiscardReason::Removed => Self::Removed,
-            // After `Entered`, these occur only during founding, when the group has no commands.
-            DiscardReason::Dissolved | DiscardReason::NoLeader | DiscardReason::NotJoined => {
-                Self::Dissolved
-            }
-            DiscardReason::Yielded { .. } => Self::Yielded,
-            DiscardReason::Deserted => Self::Deserted,
-            DiscardReason::Failed => Self::Failed,
-            DiscardReason::Reforming => Self::Reforming,
-            DiscardReason::RolledBack => Self::RolledBack,
         }
     }
 }

@@ -1,83 +1,290 @@
-//! Evictions that an operator has requested, and the callers that wait for them.
+//! Evictions that an operator has requested, and barred voters. Nothing here does I/O.
+//!
+//! A barred voter is due for removal, but keeps its vote because a strict group would have too few
+//! without it. The leader closes its bond with it, and instructs the other members to do the same.
+//! It also announces the pending evictions, so that the next leader continues them.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::{sync::oneshot, time::Instant};
 
-use super::Worker;
+use super::messages::WorkerNotice;
 use crate::{
     groups::{
+        autopilot::Reason,
         error::Error,
-        member::MemberId,
-        raft::{RaftNode, RaftView},
+        member::{IncarnationId, MemberId},
+        raft::RaftView,
     },
     id::PeerId,
 };
 
 type EvictionResponder = oneshot::Sender<Result<(), Error>>;
 
+/// The members that are to be evicted or are barred.
+#[derive(Debug, Default)]
+pub(super) struct Evictions {
+    /// The members whose eviction an operator has requested.
+    requested: BTreeSet<MemberId>,
+    callers: Vec<EvictionCaller>,
+    /// The barred voters whose bonds are closed.
+    barred: BTreeSet<MemberId>,
+    /// True once this leader has announced `requested` and `barred`.
+    is_announced: bool,
+    /// The voters for which `GroupEvent::VoterBarred` has been emitted.
+    reported: BTreeSet<MemberId>,
+    /// Barred members whose bonds were closed without `Bonded`, and so need no `Unbonded` event.
+    refused_bonds: BTreeSet<MemberId>,
+}
+
 /// A caller that waits for a member's eviction.
 #[derive(Debug)]
-pub(super) struct Eviction {
+struct EvictionCaller {
     peer: PeerId,
     member: MemberId,
     until: Instant,
     done: EvictionResponder,
 }
 
-impl Worker {
-    /// Begins an eviction. It completes when the removal is committed, under any leader, or when
-    /// the member is barred.
-    pub(super) async fn evict(&mut self, node: &RaftNode, peer: PeerId, done: EvictionResponder) {
-        let members = node.view().borrow().members.clone();
-        let mut all = members.voters.iter().chain(&members.learners);
-        let Some(member) = all.find(|member| member.is_of(&peer)).copied() else {
-            // Here and below, the caller may have stopped waiting.
-            let _ = done.send(Err(Error::Unsuitable(peer, "it is no member")));
-            return;
-        };
-        let until = Instant::now() + self.core.config().consensus().forward_timeout;
-        self.members.evict.insert(member);
-        self.members.evictions.push(Eviction { peer, member, until, done });
-        self.tell_unwanted();
-        self.look_after_members().await;
-        // The member may be barred already.
-        self.settle_evictions();
+/// An action that follows from barring voters. Effects must be executed in order.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum BarEffect {
+    /// Emits `GroupEvent::VoterBarred`.
+    Report(PeerId, Reason),
+    /// Publishes the barred voters for reports.
+    Publish(BTreeSet<MemberId>),
+    CloseBond(MemberId),
+    Redial(PeerId),
+    /// Calls [`Evictions::resolve`].
+    Resolve,
+    /// Sends [`Evictions::notice`] to all members.
+    Announce,
+}
+
+impl Evictions {
+    pub(super) fn is_requested(&self, member: &MemberId) -> bool {
+        self.requested.contains(member)
     }
 
-    /// Responds to the callers whose evictions have completed or timed out.
-    pub(super) fn settle_evictions(&mut self) {
-        if self.members.evictions.is_empty() {
-            return;
-        }
-        let Some(running) = &self.running else { return };
-        let (view, now) = (running.view.borrow().clone(), Instant::now());
-        let waiting = std::mem::take(&mut self.members.evictions);
-        for eviction in waiting {
-            let member = &eviction.member;
-            let outcome = if is_out(&view, member) || self.members.barred.contains(member) {
+    pub(super) fn has_callers(&self) -> bool {
+        !self.callers.is_empty()
+    }
+
+    pub(super) fn has_barred(&self) -> bool {
+        !self.barred.is_empty()
+    }
+
+    /// Returns true if no member is barred or to be evicted.
+    pub(super) fn is_empty(&self) -> bool {
+        self.requested.is_empty() && self.barred.is_empty()
+    }
+
+    /// Returns the leader's announcement of the pending evictions and the barred voters.
+    pub(super) fn notice(&self, incarnation: IncarnationId) -> WorkerNotice {
+        let evict = self.requested.iter().copied().collect();
+        let barred = self.barred.iter().copied().collect();
+        WorkerNotice::Unwanted { incarnation, evict, barred }
+    }
+
+    /// Begins an eviction. It completes when the removal is committed, under any leader, or when
+    /// the member is barred.
+    pub(super) fn request(
+        &mut self,
+        peer: PeerId,
+        member: MemberId,
+        until: Instant,
+        done: EvictionResponder,
+    ) {
+        self.requested.insert(member);
+        self.callers.push(EvictionCaller { peer, member, until, done });
+    }
+
+    pub(super) fn on_removed(&mut self, member: &MemberId) {
+        self.requested.remove(member);
+    }
+
+    /// Drops the requests that date from an earlier leader and name members that are removed.
+    pub(super) fn begin_leading(&mut self, is_member: impl Fn(&MemberId) -> bool) {
+        self.is_announced = false;
+        self.requested.retain(is_member);
+    }
+
+    /// Responds to the callers whose evictions have completed or timed out. `is_needed` returns
+    /// true for a member without which there is no quorum.
+    pub(super) fn resolve(
+        &mut self,
+        view: &RaftView,
+        is_needed: impl Fn(&MemberId) -> bool,
+        now: Instant,
+    ) {
+        let is_agreed = !view.changing && !view.members.joint;
+        for caller in std::mem::take(&mut self.callers) {
+            let member = &caller.member;
+            let is_removed = is_agreed && !view.members.contains(member);
+            let outcome = if is_removed || self.barred.contains(member) {
                 Ok(())
-            } else if now < eviction.until {
-                self.members.evictions.push(eviction);
+            } else if now < caller.until {
+                self.callers.push(caller);
                 continue;
-            } else if self.autopilot.is_needed(member) {
-                Err(Error::Unsuitable(eviction.peer, "without it there is no quorum"))
+            } else if is_needed(member) {
+                Err(Error::Unsuitable(caller.peer, "without it there is no quorum"))
             } else {
                 Err(Error::Timeout)
             };
-            let _ = eviction.done.send(outcome);
+            // Here and below, the caller may have stopped waiting.
+            let _ = caller.done.send(outcome);
         }
     }
 
-    /// Ends all pending evictions, because this node's incarnation or member id changes.
-    pub(super) fn end_evictions(&mut self) {
-        let me = self.formation.me();
-        for Eviction { member, done, .. } in std::mem::take(&mut self.members.evictions) {
+    /// Ends all pending evictions, because the incarnation or the member id `me` changes.
+    pub(super) fn reset(&mut self, me: MemberId) {
+        for EvictionCaller { member, done, .. } in std::mem::take(&mut self.callers) {
             // Only the eviction of this member itself has succeeded.
             let _ = done.send(if member == me { Ok(()) } else { Err(Error::Timeout) });
         }
+        self.requested.clear();
+        self.barred.clear();
+    }
+
+    /// At the leader: reports the voters that the autopilot has barred, and closes their bonds.
+    pub(super) fn bar(&mut self, found: &BTreeMap<MemberId, Reason>) -> Vec<BarEffect> {
+        let new = found.iter().filter(|(member, _)| !self.reported.contains(member));
+        let mut effects: Vec<_> =
+            new.filter_map(|(member, why)| Some(BarEffect::Report(member.peer()?, *why))).collect();
+        self.reported = found.keys().copied().collect();
+        // A voter that is silent, leaving or restarted has no bond to close, or may reconnect.
+        let closed =
+            found.iter().filter(|(_, why)| matches!(why, Reason::Evicted | Reason::TicketExpired));
+        let barred: BTreeSet<_> = closed.map(|(member, _)| *member).collect();
+        let has_changed = barred != self.barred;
+        effects.extend(self.set_barred(barred));
+        if has_changed || !std::mem::replace(&mut self.is_announced, true) {
+            effects.push(BarEffect::Announce);
+        }
+        effects
+    }
+
+    /// Adopts the pending evictions and the barred voters, if the sender is the leader.
+    pub(super) fn on_notice(
+        &mut self,
+        from: MemberId,
+        evict: Vec<MemberId>,
+        barred: Vec<MemberId>,
+        me: MemberId,
+        view: &RaftView,
+    ) -> Vec<BarEffect> {
+        if view.leader != Some(from) || from == me {
+            return Vec::new();
+        }
+        self.requested = evict.into_iter().filter(|it| view.members.contains(it)).collect();
+        // A member bars neither the leader nor itself; if it is barred, its peers enforce that.
+        let is_other = |it: &MemberId| view.members.voters.contains(it) && *it != from && *it != me;
+        self.set_barred(barred.into_iter().filter(is_other).collect())
+    }
+
+    /// Readmits all barred voters.
+    pub(super) fn readmit(&mut self) -> Vec<BarEffect> {
+        self.set_barred(BTreeSet::new())
+    }
+
+    /// Replaces the set of barred voters: closes the bonds of new ones, and redials those that are
+    /// no longer barred.
+    fn set_barred(&mut self, barred: BTreeSet<MemberId>) -> Vec<BarEffect> {
+        let mut effects = vec![BarEffect::Publish(barred.clone())];
+        if self.barred != barred {
+            effects.extend(barred.difference(&self.barred).copied().map(BarEffect::CloseBond));
+            let readmitted = self.barred.difference(&barred).filter_map(MemberId::peer);
+            effects.extend(readmitted.map(BarEffect::Redial));
+            effects.push(BarEffect::Resolve);
+            self.barred = barred;
+        }
+        effects
+    }
+
+    /// Returns true if a new bond is to be closed because its member is barred.
+    pub(super) fn refuse_bond(&mut self, member: MemberId) -> bool {
+        let is_barred = self.barred.contains(&member);
+        if is_barred {
+            self.refused_bonds.insert(member);
+        }
+        is_barred
+    }
+
+    /// Returns true if a bond that has ended was refused by [`Self::refuse_bond`].
+    pub(super) fn take_refused_bond(&mut self, member: &MemberId) -> bool {
+        self.refused_bonds.remove(member)
     }
 }
 
-fn is_out(view: &RaftView, member: &MemberId) -> bool {
-    let agreed = !view.changing && !view.members.joint;
-    agreed && !view.members.voters.contains(member) && !view.members.learners.contains(member)
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::{BarEffect::*, *};
+    use crate::groups::worker::samples::{incarnation, member, member_set, membership, peer};
+
+    fn led_by_one(voters: &[u8]) -> RaftView {
+        RaftView {
+            leader: Some(member(1)),
+            members: membership(1, voters, &[]),
+            ..RaftView::default()
+        }
+    }
+
+    #[test]
+    fn barred_voter_is_reported_once_and_refused_until_readmitted() {
+        let mut evictions = Evictions::default();
+        let found = BTreeMap::from([(member(2), Reason::Evicted)]);
+        let publish = || Publish(member_set(&[2]));
+        let report = Report(peer(2), Reason::Evicted);
+        assert_eq!(
+            evictions.bar(&found),
+            [report, publish(), CloseBond(member(2)), Resolve, Announce]
+        );
+        assert_eq!(evictions.bar(&found), [publish(), Announce]);
+        assert_eq!(evictions.bar(&found), [publish()]);
+        assert!(evictions.refuse_bond(member(2)) && evictions.take_refused_bond(&member(2)));
+        assert_eq!(evictions.readmit(), [Publish(member_set(&[])), Redial(peer(2)), Resolve]);
+        assert!(!evictions.refuse_bond(member(2)) && !evictions.take_refused_bond(&member(2)));
+    }
+
+    #[test]
+    fn silent_barred_voter_may_reconnect() {
+        let mut evictions = Evictions::default();
+        let effects = evictions.bar(&BTreeMap::from([(member(2), Reason::Silent)]));
+        assert_eq!(effects, [Report(peer(2), Reason::Silent), Publish(member_set(&[])), Announce]);
+        assert!(!evictions.refuse_bond(member(2)));
+    }
+
+    #[test]
+    fn follower_adopts_only_its_leaders_notice_and_bars_only_other_voters() {
+        let (mut evictions, view) = (Evictions::default(), led_by_one(&[1, 2, 3]));
+        let (evict, all) = (|| vec![member(3), member(4)], || [1, 2, 3, 4].map(member).to_vec());
+        assert_eq!(evictions.on_notice(member(3), evict(), all(), member(2), &view), []);
+        assert!(evictions.is_empty());
+        evictions.on_notice(member(1), evict(), all(), member(2), &view);
+        let (incarnation, evict, barred) = (incarnation(1), vec![member(3)], vec![member(3)]);
+        assert_eq!(
+            evictions.notice(incarnation),
+            WorkerNotice::Unwanted { incarnation, evict, barred }
+        );
+    }
+
+    #[test]
+    fn eviction_resolves_on_committed_removal_or_at_its_deadline() {
+        let (mut evictions, now) = (Evictions::default(), Instant::now());
+        let until = now + Duration::from_secs(1);
+        let [mut removed, mut needed, mut late] = [2, 3, 4].map(|number| {
+            let (done, outcome) = oneshot::channel();
+            evictions.request(peer(number), member(number), until, done);
+            outcome
+        });
+        let (view, is_needed) = (led_by_one(&[1, 3, 4]), |it: &MemberId| *it == member(3));
+        evictions.resolve(&RaftView { changing: true, ..view.clone() }, is_needed, now);
+        assert!(removed.try_recv().is_err());
+        evictions.resolve(&view, is_needed, until);
+        assert!(matches!(removed.try_recv(), Ok(Ok(()))));
+        assert!(matches!(needed.try_recv(), Ok(Err(Error::Unsuitable(..)))));
+        assert!(matches!(late.try_recv(), Ok(Err(Error::Timeout))));
+    }
 }

@@ -21,7 +21,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     let join = Message::Join { incarnation, member };
     let mark = CheckpointId { index: Index(7), term: Term(7), time_us: 7 };
     let digest = WorkerNotice::Digest { incarnation, mark, digest: Digest::zero() };
-    let words = Decoder::new("groups/word", |bytes| decode::<WorkerNotice>(bytes).is_some())
+    let notices = Decoder::new("groups/word", |bytes| decode::<WorkerNotice>(bytes).is_some())
         .sample(encode(&WorkerNotice::Formation(join)))
         .sample(encode(&digest))
         .sample(encode(&WorkerNotice::Unwanted {
@@ -61,5 +61,5 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     let statuses =
         Decoder::new("groups/status", |bytes| decode::<FormationStatus>(bytes).is_some())
             .sample(encode(&status));
-    vec![words, requests, statuses]
+    vec![notices, requests, statuses]
 }

@@ -5,28 +5,52 @@ use std::sync::Arc;
 use tokio::sync::OnceCell;
 
 use super::{
-    MakeReplica, Worker, WorkerExit, WorkerTaskReport,
+    MakeReplica, WorkerTaskReport,
     applier::ReplicaApplier,
+    context::WorkerContext,
+    incarnation::ActiveIncarnation,
     messages::{MemberRequest, decode, encode, now_us},
+    peers::KnownPeers,
 };
 use crate::{
     groups::{
-        GroupEvent, StorageError,
+        GroupEvent, LeaveReason,
         bonds::BondHandle,
-        formation::{HandoverOutcome, Input},
+        formation::{DiscardReason, HandoverOutcome, Input},
         group::MemberState,
         index::Cursor,
-        member::IncarnationId,
-        raft::{InitialSnapshot, Role, transmission_limit},
+        member::{IncarnationId, MemberId},
+        raft::{InitialSnapshot, transmission_limit},
         replay::{Handover, HandoverTerms, HistorySummary, RetainedLog},
         state::FrozenReplica,
     },
     id::PeerId,
 };
 
+/// The log that this member keeps between two incarnations.
+#[derive(Default)]
+pub(super) struct HandoverState {
+    retained: Option<Arc<RetainedState>>,
+    /// True while the event `Left` waits for the handover, because `Merged` comes first.
+    is_left_deferred: bool,
+}
+
+/// An action that follows from the result of a handover. Effects must be executed in order.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum HandoverEffect {
+    /// This node's client session continues in the incarnation.
+    ContinueSession(IncarnationId),
+    /// The retained log cannot be applied. Its files may be the last copy, so the member stops as
+    /// it would at a restart.
+    Suspend,
+    /// Reports that this many commands are lost.
+    ReportLoss(u64),
+    /// Passes the outcome to the formation.
+    Finish(IncarnationId, HandoverOutcome),
+}
+
 /// A retained log, and the state at its end once that is needed.
-pub(super) struct RetainedState {
-    core: Arc<MemberState>,
+struct RetainedState {
     make_replica: MakeReplica,
     log: RetainedLog,
     state: OnceCell<Option<Arc<FrozenReplica>>>,
@@ -41,17 +65,132 @@ pub(super) struct HandoverResult {
     keeps_session: bool,
 }
 
+impl HandoverState {
+    pub(super) fn is_retaining(&self) -> bool {
+        self.retained.is_some()
+    }
+
+    pub(super) fn retain(&mut self, log: RetainedLog, make_replica: MakeReplica) {
+        self.retained = Some(Arc::new(RetainedState { make_replica, log, state: OnceCell::new() }));
+    }
+
+    pub(super) fn release(&mut self) {
+        self.retained = None;
+    }
+
+    /// Records that the member has left an incarnation. Returns the reason for the event `Left`,
+    /// unless that is deferred or `Entered` was never emitted.
+    pub(super) fn on_left(
+        &mut self,
+        reason: DiscardReason,
+        has_entered: bool,
+        replays: bool,
+    ) -> Option<LeaveReason> {
+        let is_merging = matches!(reason, DiscardReason::Yielded { .. }) && self.is_retaining();
+        self.is_left_deferred = has_entered && is_merging && !replays;
+        (has_entered && !self.is_left_deferred).then(|| reason.into())
+    }
+
+    /// Returns the reason for a deferred event `Left`, once.
+    pub(super) fn take_deferred_left(&mut self) -> Option<LeaveReason> {
+        std::mem::take(&mut self.is_left_deferred).then_some(LeaveReason::Yielded)
+    }
+
+    pub(super) fn on_result(
+        &self,
+        result: HandoverResult,
+        is_on_disk: bool,
+    ) -> Vec<HandoverEffect> {
+        let HandoverResult { to, outcome, keeps_session } = result;
+        let first = match outcome {
+            HandoverOutcome::Accepted if keeps_session => Some(HandoverEffect::ContinueSession(to)),
+            HandoverOutcome::Unreadable if is_on_disk => return vec![HandoverEffect::Suspend],
+            HandoverOutcome::Unreadable => {
+                self.retained.as_ref().map(|it| HandoverEffect::ReportLoss(it.log.committed.0))
+            }
+            _ => None,
+        };
+        first.into_iter().chain([HandoverEffect::Finish(to, outcome)]).collect()
+    }
+
+    /// Hands the log over in a task, which reports to the worker. Returns the input for the
+    /// formation if the handover cannot begin.
+    pub(super) fn begin(
+        &self,
+        cx: &WorkerContext,
+        leader: PeerId,
+        to: IncarnationId,
+        has_lost: bool,
+    ) -> Option<Input> {
+        let (Some(retained), Some(leader)) = (self.retained.clone(), cx.bonds.get(&leader)) else {
+            let outcome = if self.retained.is_some() {
+                HandoverOutcome::Failed
+            } else {
+                HandoverOutcome::Unreadable
+            };
+            return Some(Input::HandedOver(to, outcome));
+        };
+        let (config, core, reports) = (cx.config(), cx.core.clone(), cx.reports.clone());
+        let mut terms = HandoverTerms {
+            from: retained.log.incarnation,
+            to,
+            sender: cx.core.local(),
+            session: None,
+            replays: config.replays(),
+            has_lost,
+            is_observer: cx.core.is_observer(),
+            uncommitted: 0,
+            version: config.machine_version,
+        };
+        cx.core.tasks().spawn("groups.handover", async move {
+            let outcome = retained
+                .hand_over(&core, &leader, &mut terms)
+                .await
+                .unwrap_or(HandoverOutcome::Failed);
+            let result = HandoverResult { to, outcome, keeps_session: terms.session.is_some() };
+            // Fails only if the worker has ended.
+            let _ = reports.send(WorkerTaskReport::HandedOver(result)).await;
+        });
+        None
+    }
+
+    /// Encodes the retained state as the start of a new log. A failure is logged.
+    pub(super) async fn initial_snapshot(
+        &self,
+        cx: &WorkerContext,
+        me: MemberId,
+    ) -> Option<InitialSnapshot> {
+        let retained = self.retained.as_ref()?;
+        let (state, parent) = (retained.state(&cx.core).await?, retained.log.incarnation);
+        let (now_us, index) = (now_us(&cx.clock), state.applied().index());
+        let end = Cursor(retained.log.term, index);
+        let encode = move || {
+            state.encode_reformed(parent, now_us).map(|it| InitialSnapshot::new(me, it, end))
+        };
+        let encoded = cx.core.tasks().blocking("groups.reform", encode).await?;
+        let (group, name) = (cx.group(), cx.name());
+        match &encoded {
+            Ok(_) => {
+                tracing::warn!(%group, %index, "{name} has no quorum, and goes on from this node's log; \
+                    commands that only the missing members hold are not part of it");
+                cx.core.tell(GroupEvent::Reformed { index });
+            }
+            Err(error) => {
+                tracing::error!(%group, %error, "{name} cannot be reformed: its state does not encode")
+            }
+        }
+        encoded.ok()
+    }
+}
+
 impl RetainedState {
     /// Returns the state at the end of the log, or `None` if the machine refuses its own snapshot.
-    async fn state(&self) -> Option<Arc<FrozenReplica>> {
+    async fn state(&self, core: &MemberState) -> Option<Arc<FrozenReplica>> {
         let apply = async || {
             let (log, replica) = (self.log.clone(), (self.make_replica)());
-            let state = self
-                .core
-                .tasks()
-                .blocking("groups.retained", move || log.apply_to(replica))
-                .await?;
-            let group = self.core.config().group_id().fmt_short();
+            let state =
+                core.tasks().blocking("groups.retained", move || log.apply_to(replica)).await?;
+            let group = core.config().group_id().fmt_short();
             let log = |error| tracing::error!(%group, %error, "the member cannot read its own log");
             state.map(Arc::new).map_err(log).ok()
         };
@@ -61,11 +200,12 @@ impl RetainedState {
     /// Returns `None` if a request fails.
     async fn hand_over(
         &self,
+        core: &MemberState,
         leader: &BondHandle,
         terms: &mut HandoverTerms,
     ) -> Option<HandoverOutcome> {
-        let (core, to) = (&self.core, terms.to);
-        let Some(state) = self.state().await else { return Some(HandoverOutcome::Unreadable) };
+        let to = terms.to;
+        let Some(state) = self.state(core).await else { return Some(HandoverOutcome::Unreadable) };
         let request = async |request: MemberRequest| {
             let request = encode(&(to, request));
             let limit = core.limit().saturating_add(transmission_limit(request.len()));
@@ -106,110 +246,91 @@ pub(super) fn report_merge(core: &MemberState, kept: u64, dropped: u64) {
     core.tell(GroupEvent::Merged { kept, merged: 0, dropped, repeated: 0 });
 }
 
-impl Worker {
-    pub(super) fn retain(&mut self, log: RetainedLog) {
-        let (core, make_replica) = (self.core.clone(), self.make_replica.clone());
-        self.retained =
-            Some(Arc::new(RetainedState { core, make_replica, log, state: OnceCell::new() }));
+/// At a leader that sees a rival: returns the summary that their contest needs.
+pub(super) async fn contest_summary(
+    cx: &WorkerContext,
+    active: Option<&ActiveIncarnation>,
+    peers: &KnownPeers,
+) -> Option<HistorySummary> {
+    let node = active.filter(|_| cx.config().replays())?.node();
+    let mut statuses = peers.statuses().values();
+    let has_rival = statuses.any(|it| it.leading && it.incarnation != Some(node.incarnation()));
+    if !has_rival || !active?.leads() {
+        return None;
     }
+    Box::pin(node.inspect(|applier: &ReplicaApplier| applier.replica().summary())).await
+}
 
-    pub(super) async fn release(&mut self) {
-        self.retained = None;
-        if let Some(store) = &self.store {
-            store.drop_reserve(*self.core.config().group_id()).await;
-        }
-    }
-
-    pub(super) fn begin_handover(
-        &self,
-        leader: PeerId,
-        to: IncarnationId,
-        has_lost: bool,
-    ) -> Option<Input> {
-        let (Some(retained), Some(leader)) = (self.retained.clone(), self.bonds.get(&leader))
-        else {
-            let outcome = if self.retained.is_some() {
-                HandoverOutcome::Failed
-            } else {
-                HandoverOutcome::Unreadable
-            };
-            return Some(Input::HandedOver(to, outcome));
-        };
-        let (config, worker) = (self.core.config(), self.inner.clone());
-        let mut terms = HandoverTerms {
-            from: retained.log.incarnation,
-            to,
-            sender: self.core.local(),
-            session: None,
-            replays: config.replays(),
-            has_lost,
-            is_observer: self.core.is_observer(),
-            uncommitted: 0,
-            version: config.machine_version,
-        };
-        self.core.tasks().spawn("groups.handover", async move {
-            let outcome =
-                retained.hand_over(&leader, &mut terms).await.unwrap_or(HandoverOutcome::Failed);
-            let result = HandoverResult { to, outcome, keeps_session: terms.session.is_some() };
-            // Fails only if the worker has ended.
-            let _ = worker.send(WorkerTaskReport::HandedOver(result)).await;
-        });
-        None
-    }
-
-    pub(super) async fn handed_over(&mut self, result: HandoverResult) {
-        let HandoverResult { to, outcome, keeps_session } = result;
-        if outcome == HandoverOutcome::Accepted && keeps_session {
-            self.session_continues_in = Some(to);
-        }
-        if outcome == HandoverOutcome::Unreadable && self.store.is_some() {
-            // The files may be the last copy, so the member stops as it would at a restart.
-            let error = StorageError::Machine("the retained log cannot be applied".into());
-            self.exit = Some(WorkerExit::Failed(error));
-            return;
-        }
-        if let Some(retained) =
-            self.retained.as_ref().filter(|_| outcome == HandoverOutcome::Unreadable)
-        {
-            report_merge(&self.core, 0, retained.log.committed.0);
-        }
-        self.tell(Input::HandedOver(to, outcome)).await;
-    }
-
-    /// Encodes the retained state as the start of a new log. A failure is logged.
-    pub(super) async fn initial_snapshot(&self) -> Option<InitialSnapshot> {
-        let retained = self.retained.as_ref()?;
-        let (state, parent) = (retained.state().await?, retained.log.incarnation);
-        let (me, now_us, index) =
-            (self.formation.me(), now_us(&self.clock), state.applied().index());
-        let end = Cursor(retained.log.term, index);
-        let encode = move || {
-            state.encode_reformed(parent, now_us).map(|it| InitialSnapshot::new(me, it, end))
-        };
-        let encoded = self.core.tasks().blocking("groups.reform", encode).await?;
-        let (group, name) =
-            (self.core.config().group_id().fmt_short(), &self.core.config().title.name);
-        match &encoded {
-            Ok(_) => {
-                tracing::warn!(%group, %index, "{name} has no quorum, and goes on from this node's log; \
-                    commands that only the missing members hold are not part of it");
-                self.core.tell(GroupEvent::Reformed { index });
+impl From<DiscardReason> for LeaveReason {
+    fn from(reason: DiscardReason) -> Self {
+        match reason {
+            DiscardReason::Removed => Self::Removed,
+            // After `Entered`, these occur only during founding, when the group has no commands.
+            DiscardReason::Dissolved | DiscardReason::NoLeader | DiscardReason::NotJoined => {
+                Self::Dissolved
             }
-            Err(error) => {
-                tracing::error!(%group, %error, "{name} cannot be reformed: its state does not encode")
-            }
+            DiscardReason::Yielded { .. } => Self::Yielded,
+            DiscardReason::Deserted => Self::Deserted,
+            DiscardReason::Failed => Self::Failed,
+            DiscardReason::Reforming => Self::Reforming,
+            DiscardReason::RolledBack => Self::RolledBack,
         }
-        encoded.ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{HandoverEffect::*, *};
+    use crate::groups::{
+        index::{Index, Term},
+        worker::samples::incarnation,
+    };
+
+    fn retaining() -> HandoverState {
+        let (incarnation, committed) = (incarnation(1), Index(7));
+        let log = RetainedLog {
+            incarnation,
+            term: Term(1),
+            snapshot: None,
+            entries: Vec::new(),
+            committed,
+        };
+        let mut handover = HandoverState::default();
+        handover.retain(log, Arc::new(|| unreachable!()));
+        handover
     }
 
-    /// At a leader that sees a rival: returns the summary that their contest needs.
-    pub(super) async fn contest_summary(&self) -> Option<HistorySummary> {
-        let node = &self.running.as_ref().filter(|_| self.core.config().replays())?.node;
-        let mut statuses = self.members.statuses.values();
-        let has_rival = statuses.any(|it| it.leading && it.incarnation != Some(node.incarnation()));
-        if !has_rival || node.current_view().role != Role::Leader {
-            return None;
-        }
-        Box::pin(node.inspect(|applier: &ReplicaApplier| applier.replica().summary())).await
+    #[test]
+    fn left_is_deferred_only_for_a_merge_without_replay() {
+        let (mut handover, yielded) =
+            (retaining(), DiscardReason::Yielded { winner: incarnation(2) });
+        assert_eq!(handover.on_left(yielded, true, false), None);
+        assert_eq!(handover.take_deferred_left(), Some(LeaveReason::Yielded));
+        assert_eq!(handover.take_deferred_left(), None);
+        assert_eq!(handover.on_left(yielded, true, true), Some(LeaveReason::Yielded));
+        assert_eq!(handover.on_left(yielded, false, false), None);
+        assert_eq!(handover.take_deferred_left(), None);
+        handover.release();
+        assert_eq!(handover.on_left(yielded, true, false), Some(LeaveReason::Yielded));
+    }
+
+    #[test]
+    fn unreadable_log_suspends_a_member_on_disk_and_is_lost_in_memory() {
+        let (to, outcome) = (incarnation(2), HandoverOutcome::Unreadable);
+        let result = || HandoverResult { to, outcome, keeps_session: true };
+        assert_eq!(retaining().on_result(result(), true), [Suspend]);
+        assert_eq!(retaining().on_result(result(), false), [ReportLoss(7), Finish(to, outcome)]);
+    }
+
+    #[test]
+    fn session_continues_only_after_an_accepted_handover() {
+        let (to, accepted, failed) =
+            (incarnation(2), HandoverOutcome::Accepted, HandoverOutcome::Failed);
+        let effects = |outcome, keeps_session| {
+            retaining().on_result(HandoverResult { to, outcome, keeps_session }, true)
+        };
+        assert_eq!(effects(accepted, true), [ContinueSession(to), Finish(to, accepted)]);
+        assert_eq!(effects(accepted, false), [Finish(to, accepted)]);
+        assert_eq!(effects(failed, true), [Finish(to, failed)]);
     }
 }

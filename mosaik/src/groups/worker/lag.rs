@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::AGAIN;
+use super::RETRY_PAUSE;
 use crate::groups::raft::{RaftNode, Role};
 
 /// The most commands by which a member that is online may be behind for longer than a lease.
@@ -49,7 +49,7 @@ pub(super) async fn catch_up(node: &RaftNode) -> Option<()> {
             .ok()?;
         let (before, started) = (node.applied().cursor.index().0, Instant::now());
         let Some(index) = node.read_index().await else {
-            sleep(AGAIN).await;
+            sleep(RETRY_PAUSE).await;
             continue;
         };
         let missed = node.wait_applied(index).await.ok()?.index().0.saturating_sub(before);
@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_lag_that_lasts_counts() {
+    fn lag_counts_only_if_it_outlasts_the_patience() {
         let (mut watch, start, lease) =
             (LagWatch::default(), Instant::now(), Duration::from_secs(1));
         // A busy group: always 5,000 behind, but never behind what the leader had a lease ago.

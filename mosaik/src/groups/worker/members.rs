@@ -1,222 +1,115 @@
-//! Membership management: the leader runs the autopilot and executes its changes.
+//! Manages the membership: connects the autopilot, the evictions and the tickets with the Raft node
+//! and the bonds.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use tokio::{sync::mpsc, time::Instant};
-
-use super::{Worker, WorkerTaskReport, changes::ReportedMembership, evictions::Eviction};
-use crate::{
-    groups::{
-        autopilot::{Action, Autopilot, AutopilotView, Member, VotingPreference},
-        formation::FormationStatus,
-        member::{IncarnationId, MemberId},
-        raft::{ChangeError, MembershipConfig, RaftNode, RaftView, Role},
-        redundancy::RedundancyWatch,
-        slow_members::SlowMemberWatch,
-    },
-    id::PeerId,
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
 };
 
-/// The state of the members that Raft does not track.
-pub(super) struct MemberTracker {
-    /// The members that have asked to join.
-    pub(super) joining: BTreeSet<MemberId>,
-    /// The members that have announced that they leave.
-    pub(super) leaving: BTreeSet<MemberId>,
-    /// The members whose eviction an operator has requested.
-    pub(super) evict: BTreeSet<MemberId>,
-    /// Voters whose bonds are closed; see `barred_voters.rs`.
-    pub(super) barred: BTreeSet<MemberId>,
-    /// True once this leader has announced `evict` and `barred`.
-    pub(super) unwanted_told: bool,
-    /// The callers that wait for an eviction.
-    pub(super) evictions: Vec<Eviction>,
-    /// The last status of each bonded peer.
-    pub(super) statuses: BTreeMap<PeerId, FormationStatus>,
-    /// True if this node led at the last check.
-    leading: bool,
-    /// True while a membership change is in progress.
-    pub(super) changing: bool,
-    pub(super) told: ReportedMembership,
-    pub(super) redundancy: RedundancyWatch,
-    slow: SlowMemberWatch,
-    /// The last peer that had no capacity for a bond with this node, and the time of its refusal.
-    pub(super) no_capacity: Option<(PeerId, Instant)>,
-    done: mpsc::Sender<WorkerTaskReport>,
-}
+use tokio::{sync::oneshot, time::Instant};
 
-/// The result of a membership change.
-#[derive(Debug)]
-pub(super) struct MembershipChangeResult {
-    pub(super) action: Action,
-    pub(super) before: MembershipConfig,
-    pub(super) outcome: Result<(), ChangeError>,
-}
-
-impl MemberTracker {
-    pub(super) fn new(done: mpsc::Sender<WorkerTaskReport>) -> Self {
-        Self {
-            joining: BTreeSet::new(),
-            leaving: BTreeSet::new(),
-            evict: BTreeSet::new(),
-            barred: BTreeSet::new(),
-            unwanted_told: false,
-            evictions: Vec::new(),
-            statuses: BTreeMap::new(),
-            leading: false,
-            changing: false,
-            told: ReportedMembership::default(),
-            redundancy: RedundancyWatch::default(),
-            slow: SlowMemberWatch::default(),
-            no_capacity: None,
-            done,
-        }
-    }
-
-    pub(super) fn is_leading(&self) -> bool {
-        self.leading
-    }
-
-    /// Keeps only the join requests for which `is_here` returns true.
-    fn keep_joining(&mut self, is_here: impl Fn(&MemberId) -> bool) {
-        self.joining.retain(is_here);
-    }
-
-    /// Drops the requests to join and leave when leadership ends; they must be made again to the
-    /// next leader, even if that is this node.
-    fn lead_no_more(&mut self) {
-        if std::mem::replace(&mut self.leading, false) {
-            self.joining.clear();
-            self.leaving.clear();
-        }
-    }
-
-    /// Returns the highest command count that a member of the incarnation has reported.
-    pub(super) fn commands_of(&self, incarnation: IncarnationId) -> u64 {
-        let of_it = |status: &&FormationStatus| status.incarnation == Some(incarnation);
-        self.statuses.values().filter(of_it).map(|status| status.index).max().unwrap_or(0)
-    }
-
-    /// Returns the command count that the incarnation's leader has reported, if any.
-    pub(super) fn commands_of_leader(&self, incarnation: IncarnationId) -> Option<u64> {
-        let leads =
-            |status: &&FormationStatus| status.incarnation == Some(incarnation) && status.leading;
-        self.statuses.values().find(leads).map(|status| status.index)
-    }
-
-    pub(super) fn preference(&self, member: &MemberId) -> VotingPreference {
-        match self.statuses.values().find(|status| status.member == *member) {
-            Some(status) if status.observer => VotingPreference::Observer,
-            Some(status) if status.reluctant => VotingPreference::Reluctant,
-            _ => VotingPreference::Normal,
-        }
-    }
-}
+use super::{
+    Worker,
+    changes::{MemberChangeReport, MemberRoleChange, MembershipChangeResult},
+    evictions::BarEffect,
+    incarnation::ActiveIncarnation,
+    peers, spec,
+    tickets::{TicketQuorumChange, lacks_quorum},
+};
+use crate::{
+    discovery::ticket::Verdict,
+    groups::{
+        autopilot::{AutopilotView, Member, VotingPreference},
+        error::Error,
+        event::{GroupEvent, MembershipReason},
+        formation::Input,
+        member::MemberId,
+        raft::{MembershipConfig, RaftNode, Role},
+    },
+    id::PeerId,
+    system::clock::to_delta,
+    transport::CloseReason,
+};
 
 impl Worker {
     /// Resets the membership state when a Raft node starts or ends.
-    pub(super) fn forget_members(&mut self) {
-        self.end_evictions();
-        let members = &mut self.members;
-        members.joining.clear();
-        members.leaving.clear();
-        members.evict.clear();
-        members.barred.clear();
-        members.leading = false;
-        members.told = ReportedMembership::default();
+    pub(super) fn reset_members(&mut self) {
+        self.evictions.reset(self.formation.me());
+        self.changes.reset();
     }
 
-    /// Drops the join requests of members that have joined, or are no longer bonded under that id.
-    pub(super) fn forget_who_is_gone(&mut self) {
-        let members = self.running.as_ref().map(|it| it.view.borrow().members.clone());
-        let is_new = |member: &MemberId| !members.as_ref().is_some_and(|all| all.contains(member));
-        self.members.keep_joining(|member| is_new(member) && self.bonds.member(member).is_some());
-    }
-
-    /// At the leader: asks the autopilot for the next membership change, and starts it.
-    pub(super) async fn look_after_members(&mut self) {
-        self.forget_who_is_gone();
-        self.tell_changes();
-        let Some(view) = self.members_view() else {
-            return self.members.lead_no_more();
+    /// At the leader: starts the autopilot's next membership change.
+    pub(super) async fn manage_members(&mut self) {
+        // A join request ends when its member has joined, or is no longer bonded under that id.
+        let members = self.raft.active().map(ActiveIncarnation::members).unwrap_or_default();
+        self.changes.retain_joining(|it| !members.contains(it) && self.cx.is_bonded(it));
+        self.report_changes();
+        let (Some(view), Some(active)) = (self.autopilot_view(), self.raft.active()) else {
+            return self.changes.stop_leading();
         };
-        if !std::mem::replace(&mut self.members.leading, true) {
-            self.autopilot.begin();
-            self.members.unwanted_told = false;
-            self.members.slow = SlowMemberWatch::default();
-            // These may date from an earlier leader, and name members that are removed by now.
-            let is_member =
-                |member: &MemberId| view.voters.contains(member) || view.learners.contains(member);
-            self.members.evict.retain(is_member);
-            self.members.leaving.retain(is_member);
+        let node = active.node().clone();
+        let is_member = |it: &MemberId| view.voters.contains(it) || view.learners.contains(it);
+        if self.changes.begin_leading(is_member) {
+            self.evictions.begin_leading(is_member);
         }
-        self.warn_of_slow_members();
-        if self.members.changing {
+        self.changes.warn_of_slow_members(&self.cx, &node);
+        let Some(actions) = self.changes.plan(&view, Instant::now()) else { return };
+        if view.open && !view.changing && !view.joint {
+            let effects = self.evictions.bar(self.changes.autopilot().barred());
+            self.execute_barring(effects);
+        }
+        if let Some(action) = actions.into_iter().next() {
+            self.changes.start(&self.cx, node, action);
+        }
+    }
+
+    pub(super) async fn on_change_result(&mut self, result: MembershipChangeResult) {
+        if let Some((action, error)) = self.changes.finish(result) {
+            // Retried at the next tick, since an immediate retry would fail for the same cause.
+            tracing::debug!(group = %self.cx.group(), ?action, %error, "a membership change has failed");
             return;
         }
-        let actions = self.autopilot.plan(&view, Instant::now());
-        if view.open && !view.changing && !view.joint {
-            self.bar();
-        }
-        if let (Some(action), Some(running)) = (actions.into_iter().next(), &self.running) {
-            self.members.changing = true;
-            let (node, done) = (running.node.clone(), self.members.done.clone());
-            self.core.tasks().spawn("groups.change", async move {
-                let before = node.view().borrow().members.clone();
-                let outcome = change(&node, &action, &before).await;
-                if outcome.is_ok() {
-                    // The next change must not start before the view shows this one as complete.
-                    let is_seen = |view: &RaftView| !view.changing || view.role != Role::Leader;
-                    drop(node.view().wait_for(is_seen).await);
-                }
-                // Fails only if the worker has ended.
-                let _ = done
-                    .send(WorkerTaskReport::Changed(Box::new(MembershipChangeResult {
-                        action,
-                        before,
-                        outcome,
-                    })))
-                    .await;
+        self.report_changes();
+        self.resolve_evictions();
+        self.manage_members().await;
+    }
+
+    /// Emits the events of completed membership changes, and counts them in the metrics.
+    pub(super) fn report_changes(&mut self) {
+        let Some(active) = self.raft.active() else { return };
+        let reports = {
+            let view = active.view();
+            self.changes.take_reports(
+                &view,
+                active.is_established_leader(&view),
+                active.flags().open,
+            )
+        };
+        for MemberChangeReport { change, member, peer, reason } in reports {
+            self.cx.core.counts().member_changed(reason);
+            self.cx.core.tell(match change {
+                MemberRoleChange::LearnerAdded => GroupEvent::LearnerAdded(peer, reason),
+                MemberRoleChange::VoterAdded => GroupEvent::VoterAdded(peer, reason),
+                MemberRoleChange::VoterRemoved => GroupEvent::VoterRemoved(peer, reason),
+                MemberRoleChange::MemberRemoved => GroupEvent::MemberRemoved(peer, reason),
             });
+            if change == MemberRoleChange::MemberRemoved {
+                self.evictions.on_removed(&member);
+                match reason {
+                    MembershipReason::Left => self.sessions.on_left(peer),
+                    MembershipReason::TicketEnded => self.close_bond(&member),
+                    _ => {}
+                }
+            }
         }
     }
 
-    fn warn_of_slow_members(&mut self) {
-        let Some(node) = self.running.as_ref().map(|it| &it.node) else { return };
-        let config = self.core.config();
-        for slow in self.members.slow.observe(&node.progress(), node.written(), Instant::now()) {
-            let Some(peer) = self.core.peer_of(&slow.member) else { continue };
-            let (group, name) = (config.group_id().fmt_short(), &config.title.name);
-            tracing::warn!(%group, "{name}: {} {slow}", peer.fmt_short());
-        }
-    }
-
-    /// Returns true if the group is online, its members are in contact, and no change is due.
-    pub(super) fn is_settled(&self) -> bool {
-        let is_healthy = self.running.as_ref().is_some_and(|it| it.view.borrow().is_healthy);
-        let is_online = self.core.seen().borrow().online;
-        let is_final = |view: AutopilotView| self.autopilot.is_settled(&view, Instant::now());
-        is_healthy
-            && is_online
-            && self.members.evictions.is_empty()
-            && !self.owes_checkpoint()
-            && (self.is_following() || self.members_view().is_some_and(is_final))
-    }
-
-    /// Returns true if the membership needs periodic checks, now or soon.
-    pub(super) fn wants_ticks(&self) -> bool {
-        match (self.members_view(), &self.running) {
-            (Some(view), _) => Autopilot::wants_ticks(&view) || view.alive.len() > 1,
-            (None, Some(_)) => true,
-            (None, None) => false,
-        }
-    }
-
-    fn members_view(&self) -> Option<AutopilotView> {
-        let running = self.running.as_ref()?;
-        let (raft, flags) = (running.view.borrow(), *running.flags.borrow());
-        let node = &running.node;
-        if !super::views::is_leading(running, &raft) {
+    /// Returns the autopilot's input, or `None` unless this member is an established leader.
+    pub(super) fn autopilot_view(&self) -> Option<AutopilotView> {
+        let active = self.raft.active()?;
+        let (raft, flags) = (active.view(), active.flags());
+        let node = active.node();
+        if !active.is_established_leader(&raft) {
             return None;
         }
         let MembershipConfig { voters, learners, joint, .. } = raft.members.clone();
@@ -231,16 +124,16 @@ impl Worker {
                 acknowledged: progress.and_then(|it| it.acknowledged),
                 preference: self.preference_of(id),
                 expired: !(alone && *id == node.me()) && self.is_expired(id),
-                leaving: self.members.leaving.contains(id),
-                evict: self.members.evict.contains(id),
+                leaving: self.changes.is_leaving(id),
+                evict: self.evictions.is_requested(id),
             };
             (*id, member)
         };
         let joiner = |id: &MemberId| {
-            (*id, Member { preference: self.members.preference(id), ..Member::default() })
+            (*id, Member { preference: self.peers.preference(id), ..Member::default() })
         };
-        let joiners = self.members.joining.iter().map(joiner);
-        let bonds = self.bonds.bonds();
+        let joiners = self.changes.joining().iter().map(joiner);
+        let bonds = self.cx.bonds.bonds();
         let alive = bonds.iter().map(|bond| (bond.peer(), bond.member()));
         Some(AutopilotView {
             me: node.me(),
@@ -252,99 +145,189 @@ impl Worker {
             joint,
             changing: raft.changing,
             log_end: node.log_end().unwrap_or(0),
-            joining: self.members.joining.clone(),
-            alive: alive.chain([(self.core.local(), node.me())]).collect(),
+            joining: self.changes.joining().clone(),
+            alive: alive.chain([(self.cx.core.local(), node.me())]).collect(),
         })
     }
 
     fn preference_of(&self, member: &MemberId) -> VotingPreference {
-        if !member.is_of(&self.core.local()) {
-            return self.members.preference(member);
-        }
-        let own = self.formation.status();
-        match (own.observer, own.reluctant) {
-            (true, _) => VotingPreference::Observer,
-            (false, true) => VotingPreference::Reluctant,
-            (false, false) => VotingPreference::Normal,
+        match member.is_of(&self.cx.core.local()) {
+            true => peers::preference(&self.formation.status()),
+            false => self.peers.preference(member),
         }
     }
-}
 
-async fn change(
-    node: &RaftNode,
-    action: &Action,
-    before: &MembershipConfig,
-) -> Result<(), ChangeError> {
-    match action {
-        Action::FinishJoint { .. } => node.finish_joint().await,
-        Action::AddLearner { member, .. } => node.add_learner(*member).await,
-        Action::SetVoters { voters, retain, .. } => {
-            let promote = voters.difference(&before.voters).copied().collect();
-            let remove = before.voters.difference(voters).copied().collect();
-            node.change_voters(promote, remove, *retain).await
-        }
-        Action::RemoveLearners { members, .. } => node.remove_learners(members.clone()).await,
-        Action::Transfer { to, .. } => node.transfer_to(*to).await,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use super::*;
-    use crate::{
-        groups::{
-            Group,
-            formation::Message,
-            tests::{join, nodes, within},
-            worker::messages::{WorkerNotice, encode},
-        },
-        testing::Faults,
-    };
-
-    #[test]
-    fn who_has_asked_to_come_or_go_is_forgotten_with_its_bond_or_the_lead() {
-        let mut members = MemberTracker::new(mpsc::channel(1).0);
-        let [one, two] = [1, 2].map(MemberId::from);
-        members.joining.extend([one, two]);
-        members.leaving.insert(one);
-        members.keep_joining(|member| *member == two);
-        assert_eq!(members.joining, BTreeSet::from([two]));
-        // A follower keeps a request that arrives before it becomes leader.
-        members.lead_no_more();
-        assert_eq!(members.leaving, BTreeSet::from([one]));
-        members.leading = true;
-        members.lead_no_more();
-        assert!(members.joining.is_empty() && members.leaving.is_empty());
+    pub(super) async fn evict(
+        &mut self,
+        node: &RaftNode,
+        peer: PeerId,
+        done: oneshot::Sender<Result<(), Error>>,
+    ) {
+        let member = node.current_view().members.iter().find(|it| it.is_of(&peer)).copied();
+        let Some(member) = member else {
+            // The caller may have stopped waiting.
+            let _ = done.send(Err(Error::Unsuitable(peer, "it is no member")));
+            return;
+        };
+        let until = Instant::now() + self.cx.config().consensus().forward_timeout;
+        self.evictions.request(peer, member, until, done);
+        self.announce_evictions();
+        self.manage_members().await;
+        // The member may be barred already.
+        self.resolve_evictions();
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn nobody_is_taken_in_by_a_name_that_is_not_its_own() {
-        let nodes = nodes(3).await;
-        let groups: Vec<_> = nodes.iter().map(join).collect();
-        for group in &groups {
-            within(20, group.when().online()).await;
+    pub(super) fn resolve_evictions(&mut self) {
+        if let Some(active) = self.raft.active().filter(|_| self.evictions.has_callers()) {
+            let (view, autopilot) = (active.view().clone(), self.changes.autopilot());
+            self.evictions.resolve(&view, |member| autopilot.is_needed(member), Instant::now());
         }
-        let leader = groups.iter().position(Group::is_leader).unwrap();
-        let other = (leader + 1) % 3;
-        let core = groups[other].shared().core().clone();
-        let (node, peer) = (core.node().unwrap(), nodes[other].local().id());
-        let bond = core.bond_with(&node.view().borrow().leader.unwrap()).unwrap();
-        for session in 1..=3 {
-            let member = MemberId::new(&peer, session);
-            let join = Message::Join { incarnation: node.incarnation(), member };
-            bond.send(encode(&WorkerNotice::Formation(join))).unwrap();
+    }
+
+    fn announce_evictions(&self) {
+        if let Some(active) = self.raft.active() {
+            // A member that misses the notice gets it with its next bond.
+            self.cx.broadcast(&self.evictions.notice(active.id()));
         }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-        // While the peer is bonded, its other member ids are known to be dead.
-        nodes.crash(other);
-        let at_leader = groups[leader].shared().core().node().unwrap();
-        for _ in 0..200 {
-            tokio::time::sleep(Duration::from_millis(100)).await;
-            let members = at_leader.view().borrow().members.clone();
-            let named = members.learners.iter().filter(|it| it.session() <= 3);
-            assert_eq!(named.count(), 0, "{members:?}");
+    }
+
+    pub(super) fn on_eviction_notice(
+        &mut self,
+        from: MemberId,
+        evict: Vec<MemberId>,
+        barred: Vec<MemberId>,
+    ) {
+        let Some(active) = self.raft.active() else { return };
+        let view = active.view().clone();
+        let effects = self.evictions.on_notice(from, evict, barred, active.node().me(), &view);
+        self.execute_barring(effects);
+    }
+
+    /// At a member that has lost its leader: readmits the barred voters, since the next leader may
+    /// need their votes. Otherwise that leader bars them again.
+    pub(super) fn readmit_without_leader(&mut self) {
+        let Some(active) = self.raft.active() else { return };
+        if !active.leads() && self.evictions.has_barred() && !active.node().is_in_touch() {
+            let effects = self.evictions.readmit();
+            self.execute_barring(effects);
         }
+    }
+
+    fn execute_barring(&mut self, effects: Vec<BarEffect>) {
+        for effect in effects {
+            match effect {
+                BarEffect::Report(peer, reason) => {
+                    self.cx.core.tell(GroupEvent::VoterBarred(peer, reason.into()))
+                }
+                BarEffect::Publish(barred) => self.cx.core.barred.store(barred.into()),
+                BarEffect::CloseBond(member) => self.close_bond(&member),
+                BarEffect::Redial(peer) => self.cx.bonds.nudge(&peer),
+                BarEffect::Resolve => self.resolve_evictions(),
+                BarEffect::Announce => self.announce_evictions(),
+            }
+        }
+    }
+
+    fn close_bond(&self, member: &MemberId) {
+        if let Some(bond) = self.cx.bonds.member(member) {
+            bond.close(CloseReason::GroupRefused);
+        }
+    }
+
+    /// Returns true if the tickets of this node and of all bonded peers stay valid for `span`.
+    pub(super) fn are_tickets_valid_for(&self, span: Duration) -> bool {
+        let (auth, date) = (self.cx.config().auth(), self.cx.discovery.date() + to_delta(span));
+        let peers = self.cx.bonds.bonds().into_iter().map(|bond| bond.peer());
+        peers.chain([self.cx.core.local()]).all(|peer| {
+            let verdict = spec::verdict(auth, &self.cx.discovery, &peer);
+            matches!(verdict, Some(Verdict::Valid(until)) if !until.is_expired_at(date))
+        })
+    }
+
+    /// Keeps a member that was shut out for its tickets from going on alone.
+    pub(super) async fn check_own_tickets(&mut self) {
+        if !self.cx.config().auth().is_empty() {
+            self.drive(Input::Ticket(!self.lacks_ticket(&self.cx.core.local()))).await;
+        }
+    }
+
+    /// Checks the tickets of all peers, and closes the bonds that are no longer allowed.
+    pub(super) fn check_tickets(&mut self) {
+        if self.cx.config().auth().is_empty() {
+            return;
+        }
+        self.fetch_missing_tickets();
+        self.check_ticket_quorum();
+        let spared = if !self.tickets.is_expired() {
+            self.check_leader_ticket();
+            // The leader removes members; they keep their bonds, since the removal may need them.
+            self.raft.active().map(ActiveIncarnation::members).unwrap_or_default()
+        } else if self.cx.config().zone.is_some() {
+            MembershipConfig::default()
+        } else {
+            return;
+        };
+        for bond in self.cx.bonds.bonds() {
+            if !spared.contains(&bond.member()) && self.lacks_ticket(&bond.peer()) {
+                bond.close(CloseReason::GroupRefused);
+            }
+        }
+    }
+
+    fn fetch_missing_tickets(&mut self) {
+        let cx = &self.cx;
+        let members = self.raft.active().map(ActiveIncarnation::members).unwrap_or_default();
+        let mut peers: BTreeSet<_> = members.iter().filter_map(|it| cx.core.peer_of(it)).collect();
+        peers.extend(cx.bonds.bonds().iter().map(|bond| bond.peer()));
+        peers.remove(&cx.core.local());
+        let verdict =
+            |peer| (peer, spec::verdict_with_leeway(cx.config().auth(), &cx.discovery, &peer));
+        for peer in self.tickets.track_missing(peers.into_iter().map(verdict), Instant::now()) {
+            cx.discovery.want_tickets(peer);
+        }
+    }
+
+    fn check_ticket_quorum(&mut self) {
+        let configs = self.raft.active().map(|it| it.view().members.configs.clone());
+        let is_lost =
+            configs.iter().flatten().any(|voters| lacks_quorum(voters, |it| self.is_expired(it)));
+        match self.tickets.check_quorum(is_lost, Instant::now()) {
+            Some(TicketQuorumChange::Lost) => {
+                tracing::error!(group = %self.cx.group(), "no quorum of a group's voters has valid tickets");
+                self.cx.core.tell(GroupEvent::TicketsExpired);
+            }
+            Some(TicketQuorumChange::Restored) => {
+                tracing::info!(group = %self.cx.group(), "a quorum of a group's voters has valid tickets again");
+            }
+            None => return,
+        }
+        self.publish_status();
+    }
+
+    fn check_leader_ticket(&mut self) {
+        let Some(active) = self.raft.active() else { return };
+        let leader = {
+            let view = active.view();
+            view.leader.filter(|_| view.role != Role::Leader)
+        };
+        let without_ticket = leader.and_then(|it| it.peer()).filter(|it| self.lacks_ticket(it));
+        if let Some(leader) = self.tickets.check_leader(without_ticket, Instant::now())
+            && let Some(bond) = self.cx.bonds.get(&leader)
+        {
+            bond.close(CloseReason::GroupRefused);
+        }
+    }
+
+    fn lacks_ticket(&self, peer: &PeerId) -> bool {
+        let verdict = spec::verdict_with_leeway(self.cx.config().auth(), &self.cx.discovery, peer);
+        self.tickets.lacks_ticket(peer, verdict, Instant::now())
+    }
+
+    /// Returns true if a member's tickets have expired, allowing for clock drift.
+    fn is_expired(&self, member: &MemberId) -> bool {
+        if self.cx.config().auth().is_empty() {
+            return false;
+        }
+        self.cx.core.peer_of(member).is_none_or(|peer| self.lacks_ticket(&peer))
     }
 }

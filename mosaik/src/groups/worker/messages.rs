@@ -62,7 +62,7 @@ pub(super) enum MemberRequest {
     Leave,
     /// Appends a part of a backup.
     Restore(Bytes),
-    /// Asks for the summary of the applied state.
+    /// Requests the summary of the applied state.
     History,
     /// Commits a batch. The response is false if the state included it already.
     Replay(ReplayBatch),

@@ -1,63 +1,85 @@
-//! The task that drives a member: it passes events to the formation and the autopilot, and executes
-//! their decisions.
+//! The task that drives a member.
+//!
+//! [`Worker`] is a loop that connects parts. Each part owns its state, and decides from its inputs
+//! alone; a function that does I/O for it takes the [`WorkerContext`]. Only five files have access
+//! to all parts:
+//!
+//! | file | handles |
+//! |---|---|
+//! | `mod.rs` | the loop, ticks, and changes of the Raft node's state |
+//! | `events.rs` | bond events, notices of peers, catalog changes, and reports of tasks |
+//! | `effects.rs` | the formation's effects: entering and leaving incarnations |
+//! | `members.rs` | the membership: the autopilot, evictions and tickets |
+//! | `operations.rs` | requests through the group's handle, and the member's departure |
+//!
+//! `supervisor.rs` starts and restarts the worker. Commands do not pass through it, but through
+//! `proposer.rs`, the leader's `service.rs`, and `applier.rs`.
 
 mod applier;
-mod barred_voters;
+mod availability;
 mod changes;
 mod checkpoints;
+mod context;
 mod dead_peers;
 mod departure;
 mod effects;
+mod events;
 mod evictions;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 mod handover;
+mod incarnation;
 mod lag;
-mod lifecycle;
 mod members;
 mod messages;
 mod node;
 mod opening;
 mod operations;
 mod outages;
+mod peers;
+mod persistence;
 mod proposer;
 mod reads;
 mod refusals;
 mod reports;
-mod resume;
 mod rollback;
+#[cfg(test)]
+mod samples;
 mod service;
 mod sessions;
 mod spec;
 mod supervisor;
 mod tickets;
-mod views;
+mod ticks;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use futures::future::OptionFuture;
 use tokio::{
-    sync::{mpsc, watch},
+    sync::mpsc,
     time::{Instant, sleep_until},
 };
 use tokio_util::sync::CancellationToken;
 
 use self::{
-    applier::{IncarnationFlags, SessionOwners},
-    checkpoints::Digests,
+    availability::Availability,
+    changes::{MembershipChangeResult, MembershipChanges},
+    checkpoints::{CheckpointView, Checkpoints},
+    context::WorkerContext,
     dead_peers::{DeadPeerStartTimes, DeadPeerTracker},
     departure::Departure,
-    lag::LagWatch,
-    members::{MemberTracker, MembershipChangeResult},
+    events::OwnRecordWatch,
+    evictions::Evictions,
+    handover::{HandoverResult, HandoverState},
+    incarnation::ActiveIncarnation,
     messages::CheckpointId,
-    opening::LocalInitialState,
-    refusals::Refusals,
-    sessions::OrphanedSessions,
-    tickets::OwnRecordWatch,
+    node::LocalRaft,
+    outages::OutageReporter,
+    peers::KnownPeers,
+    persistence::Persistence,
+    sessions::ClientSessions,
+    tickets::TicketTracker,
+    ticks::{FOLLOWING, OPENING, REST, REVOCATION, TICK, TickSchedule},
 };
 pub(crate) use self::{
     proposer::log_backup_part,
@@ -66,115 +88,42 @@ pub(crate) use self::{
     supervisor::{WorkerParts, WorkerSuccession, run},
 };
 use super::{
-    autopilot::Autopilot,
-    bonds::{BondEvent, GroupBonds},
-    formation::{Effect, Formation, Input},
+    autopilot::{Autopilot, AutopilotView},
+    bonds::BondEvent,
+    formation::{DiscardReason, Formation, Input},
     grid::TickGrid,
-    group::{MemberState, OperationRequest},
+    group::OperationRequest,
     member::{IncarnationId, MemberId},
-    outage::OutageWatch,
-    raft::{RaftNode, RaftView},
     state::Replica,
-    storage::{DiskMark, DiskStore, MemberDisk, StorageError},
+    storage::StorageError,
 };
-use crate::{
-    discovery::{Discovery, PeerDelta, PeerDeltas},
-    id::{Digest, PeerId},
-    system::{clock::Clock, random::Random},
-};
+use crate::{discovery::PeerDeltas, id::Digest};
 
-/// The tick interval of a group that is not quiet. At each tick the leader checks the membership,
-/// and each member updates its status.
-const TICK: Duration = Duration::from_millis(250);
-/// The tick interval while a leader has not opened its group yet, while a new member catches up,
-/// and while a member leaves.
-const OPENING: Duration = Duration::from_millis(20);
-/// The tick interval of a follower, which Raft notifies of all important changes.
-const FOLLOWING: Duration = Duration::from_secs(1);
-/// The tick interval without a Raft node, at a lone leader, and while only client sessions are left
-/// to expire.
-const REST: Duration = Duration::from_secs(10);
-/// The interval at which a quiet group validates its tickets again, since no event announces a
-/// revocation. All groups of a node share the wake-up.
-const REVOCATION: Duration = Duration::from_secs(30);
 /// The most task reports queued for the worker; further senders wait.
-const INNER: usize = 8;
+const MAX_REPORTS: usize = 8;
 /// The pause before retrying to register the group's bonds, or to read the leader's index.
-const AGAIN: Duration = Duration::from_millis(10);
+const RETRY_PAUSE: Duration = Duration::from_millis(10);
 
 /// Creates a replica in the initial state, with nothing applied.
 pub(crate) type MakeReplica = Arc<dyn Fn() -> Replica + Send + Sync>;
 
-/// The Raft node of this member's current incarnation, and the channels that report its state.
-struct ActiveIncarnation {
-    node: RaftNode,
-    view: watch::Receiver<RaftView>,
-    flags: watch::Receiver<IncarnationFlags>,
-    /// The open client sessions.
-    callers: watch::Receiver<SessionOwners>,
-    failed: watch::Receiver<Option<String>>,
-    start: LocalInitialState,
-    /// The group's command count at the time of joining; the member applies that many before it is
-    /// online.
-    reach: u64,
-    is_founder: bool,
-    /// True once `GroupEvent::Entered` has been emitted.
-    entered: bool,
-    /// False while a member that has resumed or fallen behind catches up.
-    is_current: watch::Receiver<bool>,
-    lag: LagWatch,
-}
-
 struct Worker {
-    core: Arc<MemberState>,
-    make_replica: MakeReplica,
-    bonds: GroupBonds,
-    discovery: Discovery,
-    clock: Clock,
-    grid: TickGrid,
-    random: Random,
+    cx: WorkerContext,
     formation: Formation,
-    autopilot: Autopilot,
-    running: Option<ActiveIncarnation>,
-    /// Closes when the last replica is dropped, even if its Raft node never started.
-    replica_flags: Option<watch::Receiver<IncarnationFlags>>,
-    store: Option<DiskStore>,
-    disk: Option<Arc<MemberDisk>>,
-    /// The mark that was last sent to all peers.
-    mark: Option<DiskMark>,
-    /// The incarnation that this node's client session belongs to.
-    session_of: Option<IncarnationId>,
-    /// The next incarnation, if the client session was carried over to it.
-    session_continues_in: Option<IncarnationId>,
-    retained: Option<Arc<handover::RetainedState>>,
-    /// True while the event `Left` waits for the handover, because `Merged` comes first.
-    owes_left: bool,
-    /// The incarnations that this node has left with unanswered calls.
-    left_waiting: BTreeSet<IncarnationId>,
-    candidates: BTreeSet<PeerId>,
-    members: MemberTracker,
-    /// The open client sessions, for the request handler.
-    callers: watch::Sender<SessionOwners>,
-    digests: Digests,
-    strangers: OrphanedSessions,
-    leader_without_ticket: Option<(PeerId, Instant)>,
-    /// The peers whose tickets or records are missing, and since when.
-    unclear: BTreeMap<PeerId, Instant>,
-    /// The time since which the voters with valid tickets have not formed a quorum.
-    quorum_lost_since: Option<Instant>,
-    /// True while the group refuses commands for lack of such a quorum.
-    tickets_expired: bool,
-    outages: OutageWatch,
-    deaths: DeadPeerTracker,
-    refusals: Refusals,
+    raft: LocalRaft,
+    persistence: Persistence,
+    handover: HandoverState,
+    sessions: ClientSessions,
+    peers: KnownPeers,
+    dead_peers: DeadPeerTracker,
+    changes: MembershipChanges,
+    evictions: Evictions,
+    tickets: TicketTracker,
+    checkpoints: Checkpoints,
+    outages: OutageReporter,
     departure: Option<Departure>,
-    /// The voters for which `GroupEvent::VoterBarred` has been emitted.
-    barred_told: BTreeSet<MemberId>,
-    /// Barred members whose bonds were closed without `Bonded`, and so need no `Unbonded` event.
-    turned_away: BTreeSet<MemberId>,
-    inner: mpsc::Sender<WorkerTaskReport>,
-    /// `None` while the group is quiet: only an event wakes the worker.
-    next_tick: Option<Instant>,
+    ticks: TickSchedule,
+    /// Ends the loop after the current input.
     exit: Option<WorkerExit>,
 }
 
@@ -204,204 +153,239 @@ enum WorkerTaskReport {
     Died(DeadPeerStartTimes),
     /// A peer has seen a later state of this member's disk.
     RolledBack(MemberId),
-    HandedOver(handover::HandoverResult),
+    HandedOver(HandoverResult),
 }
 
 /// The worker's input channels, apart from those of its Raft node.
 struct GroupWorkerInputs {
     events: mpsc::Receiver<BondEvent>,
     peers: PeerDeltas,
-    inner: mpsc::Receiver<WorkerTaskReport>,
+    reports: mpsc::Receiver<WorkerTaskReport>,
     leave: CancellationToken,
 }
 
 impl Worker {
+    fn new(
+        cx: WorkerContext,
+        formation: Formation,
+        raft: LocalRaft,
+        persistence: Persistence,
+        sessions: ClientSessions,
+        grid: TickGrid,
+    ) -> Self {
+        Self {
+            changes: MembershipChanges::new(Autopilot::new(spec::autopilot(cx.config()))),
+            cx,
+            formation,
+            raft,
+            persistence,
+            handover: HandoverState::default(),
+            sessions,
+            peers: KnownPeers::default(),
+            dead_peers: DeadPeerTracker::default(),
+            evictions: Evictions::default(),
+            tickets: TicketTracker::default(),
+            checkpoints: Checkpoints::default(),
+            outages: OutageReporter::default(),
+            departure: None,
+            ticks: TickSchedule::new(grid),
+            exit: None,
+        }
+    }
+
     async fn run(
         &mut self,
         mut inputs: GroupWorkerInputs,
-        asked: &mut mpsc::Receiver<OperationRequest>,
+        operations: &mut mpsc::Receiver<OperationRequest>,
     ) -> WorkerExit {
         let leave = inputs.leave.clone();
-        let mut applied = self.core.applied_watch().subscribe();
-        let mut own_record = OwnRecordWatch::new(&self.core);
+        let mut applied = self.cx.core.applied_watch().subscribe();
+        let mut own_record = OwnRecordWatch::new(&self.cx.core);
         loop {
             if let Some(exit) = self.exit.take() {
                 return exit;
             }
-            let is_resting = (self.members.is_leading() || self.disk.is_some())
-                && self.next_tick.is_none_or(|at| at > Instant::now() + TICK);
+            let is_resting = (self.changes.is_leading() || self.persistence.log().is_some())
+                && self.ticks.is_resting();
             let next_wakeup = self.next_wakeup();
-            let mut heard = true;
+            let mut is_event = true;
             tokio::select! {
                 // Fixed priority: bond events are handled in order, ahead of the inputs below.
                 biased;
                 () = leave.cancelled(), if self.departure.is_none() => {
-                    self.begin_departure(self.store.is_none());
+                    self.begin_departure(!self.persistence.is_on_disk());
                 }
-                Some(event) = inputs.events.recv() => Box::pin(self.heard(event)).await,
-                Some(deltas) = inputs.peers.next() => Box::pin(self.seek(deltas)).await,
-                Some(asked) = asked.recv(), if self.departure.is_none() => Box::pin(self.operate(asked)).await,
-                Some(inner) = inputs.inner.recv() => Box::pin(self.hear(inner)).await,
-                () = running_changed(&mut self.running) => Box::pin(self.look()).await,
+                Some(event) = inputs.events.recv() => Box::pin(self.on_bond_event(event)).await,
+                Some(deltas) = inputs.peers.next() => Box::pin(self.on_peer_deltas(deltas)).await,
+                Some(request) = operations.recv(), if self.departure.is_none() => Box::pin(self.operate(request)).await,
+                Some(report) = inputs.reports.recv() => Box::pin(self.on_task_report(report)).await,
+                () = self.raft.changed() => Box::pin(self.poll_raft()).await,
                 // Commands make a checkpoint, a new status and a new mark due.
                 Ok(()) = applied.changed(), if is_resting => {}
                 Some(()) = own_record.changed() => {}
                 Some(()) = OptionFuture::from(next_wakeup.map(sleep_until)) => {
-                    heard = false;
+                    is_event = false;
                     Box::pin(self.tick()).await;
                 }
             }
             if let Some(departure) = &self.departure {
                 // A renewed bond is reported as down, then up: in between, its peer seems gone.
-                if inputs.events.is_empty() || Instant::now() >= departure.deadline {
+                if inputs.events.is_empty() || departure.is_overdue(Instant::now()) {
                     Box::pin(self.depart()).await;
                 }
                 continue;
             }
-            let outage = self.watch_for_outages();
-            self.update_health(outage);
-            if heard {
+            let outage = self.report_outage();
+            if self.availability().publish_health(outage) {
+                self.ticks.within(TICK);
+            }
+            if is_event {
                 // The event may have made periodic work necessary.
                 let within = if self.is_about_to_open() { OPENING } else { TICK };
-                self.tick_within(within);
+                self.ticks.within(within);
             }
-        }
-    }
-
-    async fn hear(&mut self, inner: WorkerTaskReport) {
-        match inner {
-            WorkerTaskReport::Changed(changed) => self.changed(*changed).await,
-            WorkerTaskReport::Digest { incarnation, mark, digest } => {
-                self.digested(incarnation, mark, digest);
-            }
-            WorkerTaskReport::Leaving(member) => {
-                if self.is_member(&member) {
-                    self.members.leaving.insert(member);
-                    self.look_after_members().await;
-                }
-            }
-            WorkerTaskReport::DepartureAcknowledged(member) => {
-                self.departure.iter_mut().for_each(|it| it.acknowledged.extend([member]));
-            }
-            WorkerTaskReport::HandedOver(result) => self.handed_over(result).await,
-            WorkerTaskReport::Died(lives) => self.died(lives).await,
-            WorkerTaskReport::RolledBack(member) => self.rolled_back(member).await,
         }
     }
 
     fn next_wakeup(&self) -> Option<Instant> {
-        [self.next_tick, self.formation.next_wakeup(), self.outages.due()]
+        [self.ticks.next(), self.formation.next_wakeup(), self.outages.due()]
             .into_iter()
             .flatten()
             .min()
     }
 
-    fn tick_soon(&mut self) {
-        self.tick_within(TICK / 10);
-    }
-
-    fn tick_within(&mut self, span: Duration) {
-        let at = Instant::now() + span;
-        self.next_tick = Some(self.next_tick.map_or(at, |next| next.min(at)));
+    async fn tick(&mut self) {
+        let now = Instant::now();
+        if self.ticks.take_due(now) {
+            self.poll_raft().await;
+            self.manage_members().await;
+            if let Some(active) = self.raft.active() {
+                self.checkpoints.tick(&self.cx, active).await;
+            }
+            self.check_tickets();
+            self.check_own_tickets().await;
+            self.readmit_without_leader();
+            self.persistence.exchange_marks(&self.cx);
+            self.probe_missing_peers();
+            if let Some(active) = self.raft.active() {
+                self.sessions.end_expired(&self.cx, active).await;
+            }
+            if let Some(interval) = self.tick_interval() {
+                self.ticks.regular(now, interval);
+            }
+        }
+        if self.formation.next_wakeup().is_some_and(|wakeup| wakeup <= now) {
+            self.drive(Input::Tick).await;
+        }
     }
 
     /// Returns the pause until the next tick, or `None` if nothing can become due without an event.
-    fn pause(&self) -> Option<Duration> {
-        let has_tickets = !self.core.config().auth().is_empty();
+    fn tick_interval(&self) -> Option<Duration> {
+        let has_tickets = !self.cx.config().auth().is_empty();
         // A trust zone keeps ticking, so that it cuts a revoked peer off at once.
-        let may_rest = || self.core.config().zone.is_none() && self.do_tickets_outlast(REVOCATION);
+        let may_rest = || self.cx.config().zone.is_none() && self.are_tickets_valid_for(REVOCATION);
         match self.wants_ticks() {
             _ if self.is_about_to_open() => Some(OPENING),
-            _ if !has_tickets && self.is_settled() => self.strangers.are_waiting().then_some(REST),
+            _ if !has_tickets && self.is_settled() => self.sessions.has_orphans().then_some(REST),
             _ if self.is_settled() && may_rest() => Some(REVOCATION),
             _ if !has_tickets && self.is_following() => Some(FOLLOWING),
             // A leader notices soon after its lease that it has lost its quorum.
-            true => Some(TICK.min(self.core.config().consensus().lease() / 4)),
+            true => Some(TICK.min(self.cx.config().consensus().lease() / 4)),
             false => Some(REST),
         }
     }
 
-    async fn tick(&mut self) {
-        let now = Instant::now();
-        if self.next_tick.take_if(|at| *at <= now).is_some() {
-            self.look().await;
-            self.look_after_members().await;
-            self.checkpoint().await;
-            self.judge_tickets();
-            self.judge_own_tickets().await;
-            self.relent();
-            self.exchange_marks();
-            self.look_for_the_dead();
-            self.end_sessions().await;
-            let regular = self.pause().map(|pause| self.grid.after(now, pause));
-            self.next_tick = self.next_tick.into_iter().chain(regular).min();
-        }
-        if self.formation.next_wakeup().is_some_and(|wakeup| wakeup <= now) {
-            self.tell(Input::Tick).await;
+    /// Returns true if the membership needs periodic checks, now or soon.
+    fn wants_ticks(&self) -> bool {
+        match self.autopilot_view() {
+            Some(view) => Autopilot::wants_ticks(&view) || view.alive.len() > 1,
+            None => self.raft.active().is_some(),
         }
     }
 
-    /// Passes an input to the formation, and executes its effects. The current Raft view goes
-    /// first, because it decides which of two rival incarnations survives.
-    async fn tell(&mut self, input: Input) {
-        let history = self.contest_summary().await;
-        self.formation.set_history(history);
-        self.formation.set_veto(self.refusals.veto(&self.candidates, self.formation.incarnation()));
-        if let Some(running) = self.running.as_ref().filter(|_| !matches!(input, Input::Raft(_))) {
-            let view = views::formation_view(running);
-            let effects = self.formation.on(Input::Raft(view), Instant::now());
-            self.do_all(effects).await;
-        }
-        let effects = self.formation.on(input, Instant::now());
-        self.do_all(effects).await;
+    /// Returns true if the group is online, its members are in contact, and no change is due.
+    fn is_settled(&self) -> bool {
+        let Some(active) = self.raft.active() else { return false };
+        let is_healthy = active.view().is_healthy;
+        let is_final =
+            |view: AutopilotView| self.changes.autopilot().is_settled(&view, Instant::now());
+        is_healthy
+            && self.cx.is_online()
+            && !self.evictions.has_callers()
+            && !self.checkpoints.is_pending(CheckpointView::new(&self.cx, active))
+            && (active.is_following() || self.autopilot_view().is_some_and(is_final))
     }
 
-    /// Executes effects. They are rare and their future is large, so it is boxed.
-    async fn do_all(&mut self, effects: Vec<Effect>) {
-        if !effects.is_empty() {
-            Box::pin(self.carry_out(effects)).await;
-        }
+    fn is_following(&self) -> bool {
+        self.raft.active().is_some_and(ActiveIncarnation::is_following)
     }
 
-    /// Handles changes to the group's peers in the catalog.
-    async fn seek(&mut self, deltas: Vec<PeerDelta>) {
-        for delta in deltas {
-            match delta {
-                PeerDelta::Added(entry) => {
-                    self.candidates.insert(*entry.id());
-                }
-                PeerDelta::Updated(entry) => {
-                    self.candidates.insert(*entry.id());
-                    // It may have a ticket now.
-                    self.bonds.nudge(entry.id());
-                }
-                PeerDelta::Removed(peer) => {
-                    self.candidates.remove(&peer);
-                    self.refusals.remove(&peer);
-                }
+    fn is_about_to_open(&self) -> bool {
+        self.raft.active().is_some_and(|active| active.is_about_to_open(&self.peers))
+    }
+
+    /// Passes the Raft node's state to the formation and the application, and replaces a node that
+    /// has failed.
+    async fn poll_raft(&mut self) {
+        let Some(active) = self.raft.active_mut() else { return self.publish_status() };
+        let failure = active.mark_seen();
+        if let Some(pause) = active.check_lag(&self.cx, &self.peers) {
+            self.ticks.within(pause);
+        }
+        self.publish_status();
+        if let Some(failure) = failure {
+            if let Some(log) = self.persistence.log() {
+                let error = log.snapshot_error().unwrap_or(StorageError::Machine(failure));
+                self.exit = Some(WorkerExit::Failed(error));
+                return;
             }
+            tracing::error!(%failure, "a group's Raft node has failed; rejoining as a new member");
+            let renewed = self.discard(DiscardReason::Failed).await;
+            return self.drive(renewed).await;
         }
-        self.bonds.seek(&self.candidates);
-        if self.core.bonds().borrow().iter().any(|bonded| bonded.entry.is_none()) {
-            // The missing record of a bonded peer may have arrived.
-            self.publish_bonds();
+        let Some(active) = self.raft.active() else { return };
+        let is_online = self.cx.is_online();
+        active.migrate(&self.cx).await;
+        if is_online {
+            // A member is online only once its state has this program's format.
+            self.persistence.store_format(&self.cx).await;
         }
-        self.tell(Input::Candidates(self.candidates.clone())).await;
-        self.look_for_the_dead();
-        // A dead peer may have restarted.
-        self.count_the_dead().await;
+        let view = active.formation_view();
+        self.report_changes();
+        self.resolve_evictions();
+        self.drive(Input::Raft(view)).await;
     }
-}
 
-/// Waits until the state of the Raft node changes; never returns without a node.
-async fn running_changed(running: &mut Option<ActiveIncarnation>) {
-    let Some(running) = running else { return std::future::pending().await };
-    tokio::select! {
-        Ok(()) = running.view.changed() => {}
-        Ok(()) = running.flags.changed() => {}
-        Ok(()) = running.callers.changed() => {}
-        Ok(()) = running.failed.changed() => {}
-        Ok(()) = running.is_current.changed() => {}
-        else => std::future::pending().await,
+    fn availability(&self) -> Availability<'_> {
+        Availability {
+            cx: &self.cx,
+            active: self.raft.active(),
+            peers: &self.peers,
+            has_log_on_disk: self.persistence.log().is_some(),
+            tickets_expired: self.tickets.is_expired(),
+            was_member: self.sessions.has_begun(),
+        }
+    }
+
+    fn publish_status(&self) {
+        self.availability().publish_status();
+    }
+
+    /// Reports the current outage, if a report is due. Returns its warning for as long as it lasts.
+    fn report_outage(&mut self) -> Option<String> {
+        if self.cx.is_online() {
+            if let Some(pause) = self.outages.check_redundancy(&self.cx) {
+                self.ticks.within(pause);
+            }
+            self.outages.clear();
+            return None;
+        }
+        let founds = self.raft.active().is_none() && !self.cx.core.is_observer();
+        let outage = self.availability().outage(&self.formation);
+        let warning = self.outages.report(&self.cx, outage, founds);
+        let too_many = self.formation.has_too_many_founders().then(|| {
+            format!("{}: too many nodes would found it; set `expected_founders`", self.cx.name())
+        });
+        too_many.or(warning)
     }
 }

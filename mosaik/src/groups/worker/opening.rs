@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use tokio::sync::Semaphore;
 
-use super::{ActiveIncarnation, Worker, messages::now_us};
+use super::{context::WorkerContext, messages::now_us};
 use crate::{
     groups::{
         machine::FrozenMachine,
@@ -24,37 +24,32 @@ pub(super) struct LocalInitialState {
     /// This member's initial state; `None` if all members begin with the same.
     own: Option<Arc<dyn FrozenMachine>>,
     /// Has a permit while the group is not being opened.
-    turn: Arc<Semaphore>,
+    attempt: Arc<Semaphore>,
 }
 
 impl LocalInitialState {
     pub(super) fn new(own: Option<Arc<dyn FrozenMachine>>) -> Self {
-        Self { own, turn: Arc::new(Semaphore::new(1)) }
+        Self { own, attempt: Arc::new(Semaphore::new(1)) }
     }
-}
 
-impl Worker {
     /// Logs the initial state and then `Open`, after which the group accepts commands. The
     /// formation repeats the proposal until it is applied.
-    pub(super) async fn open(&self, running: &ActiveIncarnation) {
-        let node = running.node.clone();
-        let Some(start) =
-            running.start.own.clone().filter(|_| running.flags.borrow().began.is_none())
-        else {
-            return self.log(&node, &Control::Open).await;
+    pub(super) async fn open(&self, cx: &WorkerContext, node: RaftNode, is_start_logged: bool) {
+        let Some(start) = self.own.clone().filter(|_| !is_start_logged) else {
+            return cx.propose(&node, &Control::Open).await;
         };
         // One attempt at a time: interleaved parts would not assemble into a state.
-        let Ok(turn) = running.start.turn.clone().try_acquire_owned() else { return };
-        let group = *self.core.config().group_id();
-        let (clock, tasks) = (self.clock.clone(), self.core.tasks().clone());
+        let Ok(permit) = self.attempt.clone().try_acquire_owned() else { return };
+        let group = *cx.config().group_id();
+        let (clock, tasks) = (cx.clock.clone(), cx.core.tasks().clone());
         let opening =
-            GroupOpener { group, version: self.core.config().machine_version, node, clock, tasks };
-        self.core.tasks().spawn("groups.opening", async move {
-            if opening.begin_with(start).await.is_some() {
+            GroupOpener { group, version: cx.config().machine_version, node, clock, tasks };
+        cx.core.tasks().spawn("groups.opening", async move {
+            if opening.log_initial_state(start).await.is_some() {
                 let open = LogPayload::control(now_us(&opening.clock), &Control::Open);
                 drop(opening.node.propose(open).await);
             }
-            drop(turn);
+            drop(permit);
         });
     }
 }
@@ -70,7 +65,7 @@ struct GroupOpener {
 impl GroupOpener {
     /// Logs the initial state and waits for its commit; returns `None` if that fails. A state that
     /// is unencodable or too large is skipped with a warning.
-    async fn begin_with(&self, start: Arc<dyn FrozenMachine>) -> Option<()> {
+    async fn log_initial_state(&self, start: Arc<dyn FrozenMachine>) -> Option<()> {
         let encoded = self.tasks.blocking("groups.start", move || StartState::of(&*start)).await?;
         let mut start = match encoded {
             Ok(start) => start,

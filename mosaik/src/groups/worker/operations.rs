@@ -1,81 +1,82 @@
-//! Operations requested through a group's handle: leave, enlist, step down, transfer, evict, recover.
+//! Executes the operations requested through a group's handle (leave, enlist, step down, transfer,
+//! evict, recover), and the member's departure.
 
 use std::collections::BTreeMap;
 
 use tokio::{
     sync::oneshot,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 
-use super::{Worker, messages::encode};
-use crate::groups::{
-    autopilot::VotingPreference,
-    error::Error,
-    formation::{Input, RECOVERY},
-    group::{LeaderStatus, Operation, OperationRequest},
-    member::MemberId,
-    raft::{ChangeError, RaftNode, Role},
+use super::{
+    Worker, WorkerExit, WorkerTaskReport,
+    context::WorkerContext,
+    departure::{DepartingRole, Departure, DepartureView},
+    messages::{MemberRequest, encode},
+    spec,
+    ticks::OPENING,
+};
+use crate::{
+    groups::{
+        autopilot::VotingPreference,
+        error::Error,
+        formation::{Input, RECOVERY, Stage},
+        group::{LeaderStatus, Operation, OperationRequest},
+        member::MemberId,
+        raft::{ChangeError, RaftNode, Role},
+    },
+    schema::declaration::{Declarations, SchemaChoice},
 };
 
 impl Worker {
     pub(super) async fn operate(&mut self, (operation, done): OperationRequest) {
-        if let Operation::Leave = operation {
-            if self.is_needed_on_disk() {
-                let _ = done.send(Err(Error::Unsuitable(
-                    self.core.local(),
-                    "without it there is no quorum",
-                )));
-                return;
+        let local = self.cx.core.local();
+        let needs_leader =
+            !matches!(operation, Operation::Leave | Operation::Recover | Operation::Enlist);
+        let leading = self.raft.active().filter(|it| needs_leader && it.leads());
+        // Here and below, the caller may have stopped waiting.
+        match (operation, leading.map(|active| active.node().clone())) {
+            (Operation::Leave, _) if self.is_needed_on_disk() => {
+                let _ = done.send(Err(Error::Unsuitable(local, "without it there is no quorum")));
             }
-            self.core.set_leaving();
-            self.begin_departure(true).caller = Some(done);
-            return;
-        }
-        if let Operation::Recover = operation {
-            return self.recover(done).await;
-        }
-        if let Operation::Enlist = operation {
-            self.enlist().await;
-            let _ = done.send(Ok(()));
-            return;
-        }
-        let Some(node) = self.leading() else {
-            let _ = done.send(Err(Error::NotLeader));
-            return;
-        };
-        match operation {
-            Operation::Leave | Operation::Enlist | Operation::Recover => {}
-            Operation::StepDown => {
-                let me = self.core.local();
-                let unsuitable = Error::Unsuitable(me, "no other voter can lead");
-                self.hand_over(node, |_| true, unsuitable, done);
+            (Operation::Leave, _) => {
+                self.cx.core.set_leaving();
+                self.begin_departure(true).set_caller(done);
             }
-            Operation::TransferTo(peer) => {
+            (Operation::Recover, _) => self.recover(done).await,
+            (Operation::Enlist, _) => {
+                self.enlist().await;
+                let _ = done.send(Ok(()));
+            }
+            (Operation::StepDown, Some(node)) => {
+                let unsuitable = Error::Unsuitable(local, "no other voter can lead");
+                self.transfer_leadership(node, |_| true, unsuitable, done);
+            }
+            (Operation::TransferTo(peer), Some(node)) => {
                 let unsuitable = Error::Unsuitable(peer, "it is no voter that has answered lately");
-                self.hand_over(node, |voter| voter.is_of(&peer), unsuitable, done);
+                self.transfer_leadership(node, |voter| voter.is_of(&peer), unsuitable, done);
             }
-            Operation::Evict(peer) => self.evict(&node, peer, done).await,
+            (Operation::Evict(peer), Some(node)) => self.evict(&node, peer, done).await,
+            (_, None) => drop(done.send(Err(Error::NotLeader))),
         }
     }
 
     async fn recover(&mut self, done: oneshot::Sender<Result<(), Error>>) {
-        self.look().await;
+        self.poll_raft().await;
         if !self.formation.is_recoverable() {
-            let reason = match self.running {
+            let reason = match self.raft.active() {
                 Some(_) => "its group has a quorum",
                 None => "it has no log to go on from",
             };
-            // Here and below, the caller may have stopped waiting.
-            let _ = done.send(Err(Error::Unsuitable(self.core.local(), reason)));
+            let _ = done.send(Err(Error::Unsuitable(self.cx.core.local(), reason)));
             return;
         }
-        let (group, name) =
-            (self.core.config().group_id().fmt_short(), &self.core.config().title.name);
-        tracing::warn!(%group, "{name} is recovered by hand: acknowledged commands that only the missing \
+        let name = self.cx.name();
+        tracing::warn!(group = %self.cx.group(), "{name} is recovered by hand: acknowledged commands that only the missing \
             members hold can be lost, and so can new ones if those members still run");
-        self.tell(Input::Recover).await;
-        let core = self.core.clone();
-        self.core.tasks().spawn("groups.recover", async move {
+        self.drive(Input::Recover).await;
+        let core = self.cx.core.clone();
+        self.cx.core.tasks().spawn("groups.recover", async move {
             let mut seen = core.seen().subscribe();
             // A follower counts as online for another lease after it has lost its leader.
             let is_stranded = || {
@@ -92,12 +93,17 @@ impl Worker {
 
     /// Returns true if the other voters that are bonded could not go on without this member's log.
     fn is_needed_on_disk(&self) -> bool {
-        if self.store.is_some() && self.retained.is_some() && !self.core.is_observer() {
+        if self.persistence.is_on_disk()
+            && self.handover.is_retaining()
+            && !self.cx.core.is_observer()
+        {
             return true;
         }
-        let (Some(node), Some(_)) = (self.core.node(), &self.disk) else { return false };
+        let (Some(node), Some(_)) = (self.cx.core.node(), self.persistence.log()) else {
+            return false;
+        };
         let voters = node.current_view().members.voters.clone();
-        let bonded = voters.iter().filter(|voter| self.bonds.member(voter).is_some()).count();
+        let bonded = voters.iter().filter(|voter| self.cx.is_bonded(voter)).count();
         voters.contains(&node.me()) && bonded + 1 < voters.len() && bonded <= voters.len() / 2
     }
 
@@ -105,51 +111,195 @@ impl Worker {
     async fn enlist(&mut self) {
         self.formation.enlist();
         let session = self.formation.me().session();
-        self.bonds.renew(session, false, encode(&self.formation.status()));
-        for peer in &self.candidates {
+        self.cx.bonds.renew(session, false, encode(&self.formation.status()));
+        for peer in self.peers.candidates() {
             // Other observers have refused a bond so far.
-            self.bonds.nudge(peer);
+            self.cx.bonds.nudge(peer);
         }
-        self.tell(Input::Tick).await;
+        self.drive(Input::Tick).await;
     }
 
-    fn leading(&self) -> Option<RaftNode> {
-        let node = &self.running.as_ref()?.node;
-        let leads = node.view().borrow().role == Role::Leader;
-        leads.then(|| node.clone())
-    }
-
-    /// Transfers leadership to a voter for which `may` returns true, and sends the result to
+    /// Transfers leadership to a voter for which `is_eligible` returns true, and sends the result to
     /// `done`. If only one voter qualifies, the transfer succeeds only if that voter becomes
     /// leader.
-    fn hand_over(
+    fn transfer_leadership(
         &self,
         node: RaftNode,
-        may: impl Fn(&MemberId) -> bool,
+        is_eligible: impl Fn(&MemberId) -> bool,
         unsuitable: Error,
         done: oneshot::Sender<Result<(), Error>>,
     ) {
         let (members, me) = (node.view().borrow().members.clone(), node.me());
-        let voters = members.voters.into_iter().filter(|voter| *voter != me && may(voter));
+        let voters = members.voters.into_iter().filter(|voter| *voter != me && is_eligible(voter));
         let is_willing =
-            |voter: &MemberId| self.members.preference(voter) == VotingPreference::Normal;
+            |voter: &MemberId| self.peers.preference(voter) == VotingPreference::Normal;
         let voters: BTreeMap<_, _> = voters.map(|voter| (voter, is_willing(&voter))).collect();
-        let (mut seen, local) = (self.core.seen().subscribe(), self.core.local());
-        self.core.tasks().spawn("groups.transfer", async move {
-            let handed = match successor(&node, &voters).await {
+        let (mut seen, local) = (self.cx.core.seen().subscribe(), self.cx.core.local());
+        self.cx.core.tasks().spawn("groups.transfer", async move {
+            let result = match successor(&node, &voters).await {
                 Some(to) => transfer(&node, to, voters.len() == 1).await,
                 None if node.view().borrow().role != Role::Leader => Err(Error::NotLeader),
                 None => Err(unsuitable),
             };
-            if handed.is_ok() {
+            if result.is_ok() {
                 // `Group::leader` lags behind the Raft node, and callers read it next.
                 let is_named = |seen: &LeaderStatus| seen.leader.is_some_and(|it| it != local);
                 let _ = timeout(node.timing().election_max, seen.wait_for(is_named)).await;
             }
             // The caller may have stopped waiting.
-            let _ = done.send(handed);
+            let _ = done.send(result);
         });
     }
+
+    /// Begins to leave the group, or to stop as a member that stays in it.
+    pub(super) fn begin_departure(&mut self, is_for_good: bool) -> &mut Departure {
+        // Outages are no longer reported, so a report that is due would wake the worker without end.
+        self.outages.clear();
+        let lease = self.cx.config().consensus().lease();
+        let deadline = self.cx.core.shutdown().leave_by();
+        self.departure.insert(Departure::new(is_for_good, deadline, lease, Instant::now()))
+    }
+
+    /// Takes the next step of the departure, and ends the worker after the last.
+    pub(super) async fn depart(&mut self) {
+        let (view, node, now) = (self.departure_view(), self.cx.core.node(), Instant::now());
+        let Some(departure) = &mut self.departure else { return };
+        let is_needed = departure.is_needed(&view, now);
+        if !is_needed || departure.is_overdue(now) {
+            return self.end_departure(&view, is_needed).await;
+        }
+        if let Some(node) = &node {
+            node.silence();
+            let term = node.current_view().term;
+            if departure.announces((term, view.leader), now) {
+                self.announce_departure(node, &view);
+            }
+            if view.role == DepartingRole::Leader && self.changes.request_leave(node.me()) {
+                self.manage_members().await;
+            }
+        }
+        if view.has_only_copy && view.bonded_voters == 0 && self.formation.is_recoverable() {
+            self.drive(Input::Recover).await;
+        }
+        self.ticks.within(OPENING);
+    }
+
+    fn departure_view(&self) -> DepartureView {
+        let node = self.cx.core.node();
+        let raft = node.as_ref().map(|node| node.current_view().clone()).unwrap_or_default();
+        let role = match &node {
+            Some(_) if raft.role == Role::Leader => DepartingRole::Leader,
+            Some(node) if raft.members.voters.contains(&node.me()) => DepartingRole::Voter,
+            Some(node) if raft.members.contains(&node.me()) && !self.cx.core.is_observer() => {
+                DepartingRole::Learner
+            }
+            _ => DepartingRole::Bystander,
+        };
+        let mut view = DepartureView {
+            role,
+            strict: spec::strict(self.cx.config()),
+            leader: raft.leader.filter(|leader| self.cx.is_bonded(leader)),
+            is_in_touch: node.as_ref().is_some_and(|node| node.is_in_touch()),
+            voters: raft.members.voters.len(),
+            notifies_all: !self.persistence.is_on_disk() && role != DepartingRole::Bystander,
+            has_only_copy: !self.persistence.is_on_disk()
+                && !self.cx.core.is_observer()
+                && (self.handover.is_retaining() || self.cx.core.applied().index().0 > 0),
+            ..DepartureView::default()
+        };
+        for status in self.peers.statuses().values() {
+            let votes = raft.members.voters.contains(&status.member);
+            if status.observer && !votes || !self.cx.is_bonded(&status.member) {
+                continue;
+            }
+            view.bonded_voters += usize::from(votes);
+            if self.changes.is_leaving(&status.member) {
+                continue;
+            }
+            *if votes { &mut view.staying_voters } else { &mut view.spares } += 1;
+            // A leader's learner may still be catching up.
+            let is_fellow = status.stage == Stage::Member
+                && status.incarnation.is_some_and(|it| self.raft.is_in(it));
+            view.has_only_copy &= !(votes || is_fellow && role != DepartingRole::Leader);
+        }
+        view
+    }
+
+    /// Requests this member's removal from the leader. A writer in memory also notifies the other writers, any
+    /// of which may lead next or be leaving too.
+    fn announce_departure(&self, node: &RaftNode, view: &DepartureView) {
+        let request = encode(&(node.incarnation(), MemberRequest::Leave));
+        let statuses = self.peers.statuses().values();
+        let writers = statuses.filter(|it| view.notifies_all && !it.observer).map(|it| it.member);
+        let receivers = writers.filter(|it| Some(*it) != view.leader).chain(view.leader);
+        for bond in receivers.filter_map(|member| self.cx.bonds.member(&member)) {
+            let (request, reports) = (request.clone(), self.cx.reports.clone());
+            let limit = node.timing().election_max;
+            self.cx.core.tasks().spawn("groups.departure", async move {
+                // After a failure the departure is announced again.
+                if bond.request(request, limit).await.is_ok() {
+                    drop(
+                        reports.send(WorkerTaskReport::DepartureAcknowledged(bond.member())).await,
+                    );
+                }
+            });
+        }
+    }
+
+    /// Stops the member. `is_cut_short` is true if the group still needs it.
+    async fn end_departure(&mut self, view: &DepartureView, is_cut_short: bool) {
+        let Some(departure) = self.departure.take() else { return };
+        let lost_copy = describe_copy(&self.cx).filter(|_| departure.loses_state(view));
+        warn_of_departure(&self.cx, view, lost_copy, is_cut_short);
+        let is_known = departure.is_known(view, self.persistence.log().is_some());
+        self.persistence.log().iter().for_each(|log| log.flush());
+        if let Some(node) = self.cx.core.node() {
+            node.shutdown().await;
+        }
+        let is_removed = departure.is_for_good() && is_known;
+        self.persistence.close_log(&self.cx, is_removed, self.handover.is_retaining()).await;
+        self.exit = Some(WorkerExit::Left);
+        departure.finish(is_known);
+    }
+}
+
+/// Warns of a departure that loses the last copy of the state, or that ends before its time.
+fn warn_of_departure(
+    cx: &WorkerContext,
+    view: &DepartureView,
+    lost_copy: Option<String>,
+    is_cut_short: bool,
+) {
+    let (group, name) = (cx.group(), cx.name());
+    match (lost_copy, is_cut_short) {
+        (Some(copy), false) if view.spares > 0 => {
+            tracing::warn!(%group, "{name} loses {copy}: a strict group without its quorum \
+            hands nothing over; run `mosaik groups recover` before you stop its last voter")
+        }
+        (Some(copy), false) => {
+            tracing::warn!(%group, "{name} loses {copy}: this node leaves with the \
+            only copy in sight, which is in memory; keep it on disk, or start another writer first")
+        }
+        (Some(copy), true) => {
+            tracing::warn!(%group, "{name} loses {copy}: no other writer has taken the \
+            only copy over in time; raise --shutdown-timeout")
+        }
+        (None, true) => {
+            tracing::warn!(%group, "{name} is left before the others could take over, and \
+            may pause until they notice; raise --shutdown-timeout")
+        }
+        (None, false) => {}
+    }
+}
+
+/// Describes the size of this member's state; `None` for a collection without entries.
+fn describe_copy(cx: &WorkerContext) -> Option<String> {
+    let Some(collection) = cx.core.collection() else {
+        return Some(format!("its state after {} commands", cx.core.applied().index().0));
+    };
+    let fields = collection.fields(cx.config().id, &mut Declarations::new(SchemaChoice::None));
+    let entries: u64 = fields.iter().map(|field| field.len).sum();
+    (entries > 0).then(|| format!("its {entries} entries"))
 }
 
 /// Returns the most suitable of these voters that has responded recently. A newly elected leader

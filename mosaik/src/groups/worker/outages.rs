@@ -1,144 +1,161 @@
 //! Detects why the group cannot accept commands, and reports it as an event and a log line.
 
+use std::time::Duration;
+
 use tokio::time::Instant;
 
-use super::{ActiveIncarnation, Worker, spec};
-use crate::{
-    groups::{
-        formation::{FormationStatus, FoundingQuorum, Input, NO_CAPACITY, Stage},
-        outage::Outage,
-        raft::RaftView,
-        redundancy::RedundancyChange,
-    },
-    id::PeerId,
+use super::{context::WorkerContext, peers::KnownPeers, spec};
+use crate::groups::{
+    formation::{FormationStatus, FoundingQuorum, Stage},
+    outage::{Outage, OutageWatch},
+    redundancy::{RedundancyChange, RedundancyWatch},
 };
 
-impl Worker {
+/// Reports each outage, and each loss of redundancy, once.
+#[derive(Debug, Default)]
+pub(super) struct OutageReporter {
+    outages: OutageWatch,
+    redundancy: RedundancyWatch,
+}
+
+impl OutageReporter {
+    /// Returns the time at which the report of the current outage is due.
+    pub(super) fn due(&self) -> Option<Instant> {
+        self.outages.due()
+    }
+
+    /// Forgets the current outage.
+    pub(super) fn clear(&mut self) {
+        self.outages.recovered();
+    }
+
     /// Reports the current outage, if a report is due. Returns its warning for as long as it lasts.
-    pub(super) fn watch_for_outages(&mut self) -> Option<String> {
-        if self.core.seen().borrow().online {
-            self.watch_redundancy();
-            self.outages.recovered();
-            return None;
-        }
-        let founds = self.running.is_none() && !self.core.is_observer();
-        let outage = self.outage();
+    /// `founds` is true if this node is in no incarnation and could found one.
+    pub(super) fn report(
+        &mut self,
+        cx: &WorkerContext,
+        outage: Option<Outage>,
+        founds: bool,
+    ) -> Option<String> {
         let due = self.outages.see(outage, founds, Instant::now());
-        let config = self.core.config();
+        let config = cx.config();
         let (is_strict, is_on_disk) = (spec::strict(config).is_some(), spec::is_on_disk(config));
         let explain = |outage: Outage| outage.explain(&config.title, is_strict, is_on_disk);
-        let too_many = self.formation.has_too_many_founders().then(|| {
-            format!("{}: too many nodes would found it; set `expected_founders`", config.title.name)
-        });
-        let reported = outage.filter(|it| self.outages.is_reported(it));
         if let Some(outage) = due {
-            tracing::warn!(group = %config.group_id().fmt_short(), "{}", explain(outage));
-            self.core.tell(outage.into());
+            tracing::warn!(group = %cx.group(), "{}", explain(outage));
+            cx.core.tell(outage.into());
         }
-        too_many.or_else(|| reported.map(explain))
+        outage.filter(|it| self.outages.is_reported(it)).map(explain)
     }
 
-    /// Handles a peer's refusal of a bond for lack of capacity.
-    pub(super) async fn on_no_capacity(&mut self, peer: PeerId) {
-        self.members.no_capacity = Some((peer, Instant::now()));
-        self.tell(Input::NoCapacity).await;
-    }
-
-    /// Warns if the group has tolerated no failure for a while. Observers leave that to the others.
-    fn watch_redundancy(&mut self) {
-        let Some(state) = self.core.redundancy().filter(|_| !self.core.is_observer()) else {
-            return;
-        };
-        let (now, config) = (Instant::now(), self.core.config());
-        let (group, title) = (config.group_id().fmt_short(), &config.title);
-        match self.members.redundancy.observe(&state, now) {
+    /// Warns if the group has tolerated no failure for a while; observers leave that to the others.
+    /// Returns the time until the next check, if one is needed.
+    pub(super) fn check_redundancy(&mut self, cx: &WorkerContext) -> Option<Duration> {
+        let state = cx.core.redundancy().filter(|_| !cx.core.is_observer())?;
+        let (now, group, title) = (Instant::now(), cx.group(), &cx.config().title);
+        match self.redundancy.observe(&state, now) {
             Some(RedundancyChange::Lost) => tracing::warn!(%group, "{}", state.explain(title)),
             Some(RedundancyChange::Restored) => {
                 tracing::info!(%group, "{} tolerates a failure again", title.name);
             }
             None => {}
         }
-        if let Some(due) = self.members.redundancy.due() {
-            self.tick_within(due.duration_since(now));
-        }
-    }
-
-    fn outage(&self) -> Option<Outage> {
-        if self.tickets_expired {
-            return None;
-        }
-        let members = self.running.as_ref().and_then(|running| self.outage_of(running));
-        let is_member =
-            self.running.as_ref().is_some_and(|it| !it.view.borrow().members.voters.is_empty());
-        let too_few = || self.missing_voters(&self.running.as_ref()?.view.borrow());
-        if is_member { members.or_else(too_few) } else { self.outage_in_sight() }
-    }
-
-    /// Returns an outage if a group on disk has resumed with a higher strict quorum than it has voters.
-    pub(super) fn missing_voters(&self, view: &RaftView) -> Option<Outage> {
-        let needed = spec::strict(self.core.config()).filter(|_| self.disk.is_some())?;
-        // A group that was recovered by hand serves with the voters that it has.
-        self.running.as_ref().filter(|it| it.flags.borrow().lineage.root().is_none())?;
-        let founders = view.members.configs.iter().map(|voters| voters.len()).min().unwrap_or(0);
-        (founders < needed).then_some(Outage::TooFewFounders { founders, needed })
-    }
-
-    /// At a member: returns an outage if no majority of some voter set is reachable.
-    fn outage_of(&self, running: &ActiveIncarnation) -> Option<Outage> {
-        let flags = *running.flags.borrow();
-        if flags.dissolved || flags.yielded_to.is_some() {
-            return None;
-        }
-        let me = running.node.me();
-        let configs = running.view.borrow().members.configs.clone();
-        configs.iter().find_map(|voters| {
-            let is_here = |voter: &&_| **voter == me || self.bonds.member(voter).is_some();
-            quorum_lost(voters.iter().filter(is_here).count(), voters.len())
-        })
-    }
-
-    /// At a node that is in no incarnation: returns an outage if the group has no capacity for it,
-    /// or if there is none to join and there are too few nodes to found one.
-    fn outage_in_sight(&self) -> Option<Outage> {
-        let statuses = || self.members.statuses.values();
-        if let Some((leader, _)) = self.members.statuses.iter().find(|(_, status)| status.leading) {
-            // The leader's first message to a new learner sets its term.
-            let is_ignored = self.running.as_ref()?.view.borrow().term.is_zero();
-            return is_ignored.then_some(Outage::NotAdmitted { by: *leader });
-        }
-        if let Some((by, _)) = self.members.no_capacity.filter(|(_, at)| at.elapsed() < NO_CAPACITY)
-        {
-            return Some(Outage::NotAdmitted { by });
-        }
-        let members = || statuses().filter(|status| status.stage == Stage::Member);
-        if let Some(longest) = members().max_by_key(|status| (status.open, status.index)) {
-            // Only members know the voter set, so this count is an upper bound.
-            let votes = |status: &&FormationStatus| {
-                status.incarnation == longest.incarnation && !status.observer
-            };
-            let voters = usize::from(longest.voters);
-            return quorum_lost(members().filter(votes).count().min(voters), voters);
-        }
-        if self.core.is_observer() {
-            return statuses().all(|status| status.observer).then_some(Outage::NoVoters);
-        }
-        let quorum = self.formation.founding_quorum();
-        let needed = match quorum {
-            FoundingQuorum::Voters => spec::strict(self.core.config())?,
-            FoundingQuorum::Members(needed) => needed,
-            FoundingQuorum::Promised => return Some(Outage::Removed),
-        };
-        let candidates = || statuses().filter(|status| !status.observer);
-        let others = candidates().filter(|status| status.founding_quorum != quorum).count();
-        let founders = 1 + candidates().count() - others;
-        (founders < needed).then_some(match others {
-            0 => Outage::TooFewFounders { founders, needed },
-            _ => Outage::FoundersDisagree { founders, needed, others },
-        })
+        self.redundancy.due().map(|due| due.duration_since(now))
     }
 }
 
-fn quorum_lost(left: usize, voters: usize) -> Option<Outage> {
+/// The state of a node that knows no membership.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct OutsiderView {
+    /// True if its Raft node runs and has no term yet, which a leader's first message sets.
+    pub(super) awaits_leader: bool,
+    pub(super) is_observer: bool,
+    /// `Strict(n)`; `None` is elastic.
+    pub(super) strict: Option<usize>,
+    pub(super) founding_quorum: FoundingQuorum,
+}
+
+/// At a node that is in no incarnation: returns an outage if the group has no capacity for it,
+/// or if there is none to join and there are too few nodes to found one.
+pub(super) fn outside_incarnation(
+    peers: &KnownPeers,
+    view: OutsiderView,
+    now: Instant,
+) -> Option<Outage> {
+    let statuses = || peers.statuses().values();
+    if let Some((leader, _)) = peers.statuses().iter().find(|(_, status)| status.leading) {
+        return view.awaits_leader.then_some(Outage::NotAdmitted { by: *leader });
+    }
+    if let Some(by) = peers.full_peer(now) {
+        return Some(Outage::NotAdmitted { by });
+    }
+    let members = || statuses().filter(|status| status.stage == Stage::Member);
+    if let Some(longest) = members().max_by_key(|status| (status.open, status.index)) {
+        // Only members know the voter set, so this count is an upper bound.
+        let votes = |status: &&FormationStatus| {
+            status.incarnation == longest.incarnation && !status.observer
+        };
+        let voters = usize::from(longest.voters);
+        return quorum_lost(members().filter(votes).count().min(voters), voters);
+    }
+    if view.is_observer {
+        return statuses().all(|status| status.observer).then_some(Outage::NoVoters);
+    }
+    let quorum = view.founding_quorum;
+    let needed = match quorum {
+        FoundingQuorum::Voters => view.strict?,
+        FoundingQuorum::Members(needed) => needed,
+        FoundingQuorum::Promised => return Some(Outage::Removed),
+    };
+    let candidates = || statuses().filter(|status| !status.observer);
+    let others = candidates().filter(|status| status.founding_quorum != quorum).count();
+    let founders = 1 + candidates().count() - others;
+    (founders < needed).then_some(match others {
+        0 => Outage::TooFewFounders { founders, needed },
+        _ => Outage::FoundersDisagree { founders, needed, others },
+    })
+}
+
+pub(super) fn quorum_lost(left: usize, voters: usize) -> Option<Outage> {
     let needed = voters / 2 + 1;
     (left < needed).then_some(Outage::QuorumLost { left, voters, needed })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::groups::{
+        formation::NO_CAPACITY,
+        worker::samples::{incarnation, peer, status},
+    };
+
+    #[test]
+    fn strict_group_reports_missing_and_disagreeing_founders() {
+        let (mut peers, now) = (KnownPeers::default(), Instant::now());
+        let view = OutsiderView { strict: Some(3), ..OutsiderView::default() };
+        peers.on_status(peer(1), status(1, None));
+        assert_eq!(outside_incarnation(&peers, OutsiderView::default(), now), None);
+        let too_few = Outage::TooFewFounders { founders: 2, needed: 3 };
+        assert_eq!(outside_incarnation(&peers, view, now), Some(too_few));
+        let founding_quorum = FoundingQuorum::Members(4);
+        peers.on_status(peer(2), FormationStatus { founding_quorum, ..status(2, None) });
+        let disagree = Outage::FoundersDisagree { founders: 2, needed: 3, others: 1 };
+        assert_eq!(outside_incarnation(&peers, view, now), Some(disagree));
+        peers.on_status(peer(2), status(2, None));
+        assert_eq!(outside_incarnation(&peers, view, now), None);
+    }
+
+    #[test]
+    fn recent_lack_of_capacity_takes_precedence_over_a_lost_quorum() {
+        let (mut peers, now, view) =
+            (KnownPeers::default(), Instant::now(), OutsiderView::default());
+        peers.on_status(peer(1), status(1, Some(incarnation(1))));
+        peers.on_no_capacity(peer(2), now);
+        assert_eq!(
+            outside_incarnation(&peers, view, now),
+            Some(Outage::NotAdmitted { by: peer(2) })
+        );
+        let lost = Outage::QuorumLost { left: 1, voters: 3, needed: 2 };
+        assert_eq!(outside_incarnation(&peers, view, now + NO_CAPACITY), Some(lost));
+    }
 }

@@ -29,11 +29,11 @@ const MAX_UNCOMMITTED: usize = 4;
 pub(super) const MAX_CALLS: u64 = 4096;
 /// The most bytes of calls in one log entry. Further calls go into the next; a larger call gets an
 /// entry of its own.
-const MAX_ITEM_BYTES: usize = 1024 * 1024;
+const MAX_ENTRY_BYTES: usize = 1024 * 1024;
 /// The pause after a refusal.
-const AGAIN: Duration = Duration::from_millis(5);
+const RETRY_PAUSE: Duration = Duration::from_millis(5);
 /// The time after which a client session is requested again; half a lease if that is longer.
-const OPEN_AGAIN: Duration = Duration::from_millis(500);
+const SESSION_RETRY: Duration = Duration::from_millis(500);
 
 /// The route to the leader of one term.
 struct LeaderRoute {
@@ -107,14 +107,14 @@ impl Proposer {
             None => Box::pin(self.propose(&route.node)).await,
             Some(bond) => Box::pin(self.forward(&route.node, bond)).await,
         };
-        sleep(AGAIN).await;
+        sleep(RETRY_PAUSE).await;
         Some(())
     }
 
     /// Requests a client session, and waits a while for the log to open it.
     async fn open_session(&self, LeaderRoute { node, bond, .. }: &LeaderRoute) {
         let (queue, session) = (self.core.queue(), self.core.session());
-        let limit = OPEN_AGAIN.max(self.core.config().consensus().lease() / 2);
+        let limit = SESSION_RETRY.max(self.core.config().consensus().lease() / 2);
         let opened = async {
             let is_accepted = match bond {
                 None => {
@@ -147,11 +147,11 @@ impl Proposer {
             }
             queue.session()?;
             while uncommitted.len() < MAX_UNCOMMITTED
-                && let Some(batch) = queue.take(MAX_CALLS, MAX_ITEM_BYTES)
+                && let Some(batch) = queue.take(MAX_CALLS, MAX_ENTRY_BYTES)
             {
-                let item =
+                let payload =
                     LogPayload::of_runs(now_us(&self.clock), std::slice::from_ref(&batch.run));
-                let mut proposal = node.propose(item).await.ok()?;
+                let mut proposal = node.propose(payload).await.ok()?;
                 uncommitted.push(async move {
                     let last = proposal.appended().await.ok()?.index();
                     queue.appended(&batch, last - u64::from(batch.run.commands() - 1));
@@ -172,7 +172,7 @@ impl Proposer {
         let queue = self.core.queue();
         loop {
             queue.session()?;
-            let Some(batch) = queue.take(MAX_CALLS, MAX_ITEM_BYTES) else {
+            let Some(batch) = queue.take(MAX_CALLS, MAX_ENTRY_BYTES) else {
                 queue.woken().await;
                 continue;
             };
@@ -192,7 +192,9 @@ impl Proposer {
             // While the group is offline, no call counts as committed.
             let node = self.core.node().filter(|_| self.core.seen().borrow().online);
             let committed = node.map_or(Index::zero(), |node| node.committed().index());
-            queue.settle(|calls, told| calls.expire(Instant::now(), committed, told));
+            queue.settle(|calls, notifications| {
+                calls.expire(Instant::now(), committed, notifications)
+            });
         }
     }
 }

@@ -7,7 +7,7 @@ use tokio::time::sleep;
 use crate::groups::{group::MemberState, index::Index, member::MemberId};
 
 /// The pause before a retry, if the leader was unknown or not ready.
-const AGAIN: Duration = Duration::from_millis(10);
+const RETRY_PAUSE: Duration = Duration::from_millis(10);
 
 /// The member id and the applied index with which this node caught up for a read.
 #[derive(Clone, Copy, Debug)]
@@ -38,7 +38,7 @@ pub(crate) async fn catch_up(core: &Arc<MemberState>) -> Option<ReadBarrier> {
             {
                 return ReadBarrier { member: node.me(), applied: cursor.index() };
             }
-            sleep(AGAIN).await;
+            sleep(RETRY_PAUSE).await;
         }
     };
     ended.run_until_cancelled(caught_up).await

@@ -121,3 +121,25 @@ impl Refusals {
             && refusals.all(|(_, it)| is_earlier(&it.mismatch))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::groups::worker::samples::{incarnation, peer, status};
+
+    #[test]
+    fn only_refusals_of_writers_veto_and_one_with_state_vetoes_all() {
+        let (candidates, ours) = (BTreeSet::from([peer(1)]), Some(incarnation(1)));
+        let veto = |status| {
+            let (mut refusals, (mine, theirs)) = (Refusals::default(), ("1".into(), "2".into()));
+            let mismatch = Mismatch { field: Mismatch::VERSION, ours: mine, theirs, detail: None };
+            refusals.insert(peer(1), mismatch, Some(status), false);
+            let veto = refusals.veto(&candidates, ours);
+            (veto.founders, veto.reforming)
+        };
+        assert_eq!(veto(FormationStatus { observer: true, ..status(1, ours) }), (0, false));
+        assert_eq!(veto(status(1, None)), (1, false));
+        assert_eq!(veto(status(1, Some(incarnation(2)))), (usize::MAX, false));
+        assert_eq!(veto(status(1, ours)), (usize::MAX, true));
+    }
+}

@@ -34,7 +34,7 @@ const PERMIT_BYTES: usize = 512 * 1024;
 struct MemberService {
     core: Arc<MemberState>,
     clock: Clock,
-    callers: watch::Receiver<SessionOwners>,
+    sessions: watch::Receiver<SessionOwners>,
     worker: mpsc::Sender<WorkerTaskReport>,
     uncommitted: Arc<Semaphore>,
     /// Has one permit, so that a batch which several members send is logged once.
@@ -44,12 +44,12 @@ struct MemberService {
 pub(super) fn handler(
     core: Arc<MemberState>,
     clock: Clock,
-    callers: watch::Receiver<SessionOwners>,
+    sessions: watch::Receiver<SessionOwners>,
     worker: mpsc::Sender<WorkerTaskReport>,
 ) -> RequestHandler {
     let uncommitted = Arc::new(Semaphore::new(MAX_UNCOMMITTED));
     let replaying = Arc::new(Semaphore::new(1));
-    let service = Arc::new(MemberService { core, clock, callers, worker, uncommitted, replaying });
+    let service = Arc::new(MemberService { core, clock, sessions, worker, uncommitted, replaying });
     Box::new(move |from, request| service.clone().respond(from, request).boxed())
 }
 
@@ -59,7 +59,7 @@ impl MemberService {
         let (incarnation, request): (IncarnationId, MemberRequest) = decode(&request)?;
         let node = self.core.node().filter(|node| node.incarnation() == incarnation)?;
         let now_us = now_us(&self.clock);
-        let (session, item) = match request {
+        let (session, payload) = match request {
             MemberRequest::Leave => {
                 self.worker.send(WorkerTaskReport::Leaving(from)).await.ok()?;
                 return Some(Bytes::new());
@@ -86,20 +86,20 @@ impl MemberService {
             MemberRequest::Restore(part) => (None, LogPayload::backup(&part)?),
         };
         // An unknown session is refused when the entry is applied.
-        let owner = session.and_then(|session| self.callers.borrow().get(&session).copied());
+        let owner = session.and_then(|session| self.sessions.borrow().get(&session).copied());
         let is_foreign = owner.is_some_and(|owner| !from.is_of(&owner));
         if is_foreign || !self.core.seen().borrow().online {
             return None;
         }
-        let permits = u32::try_from(1 + item.0.len() / PERMIT_BYTES).ok()?;
+        let permits = u32::try_from(1 + payload.0.len() / PERMIT_BYTES).ok()?;
         let permits = self.uncommitted.clone().acquire_many_owned(permits).await.ok()?;
-        let mut proposal = node.propose_holding(item, permits).await.ok()?;
+        let mut proposal = node.propose_holding(payload, permits).await.ok()?;
         Some(encode(&proposal.appended().await.ok()?.index()))
     }
 
     /// A member vouches for the callers of its half, but cannot take over a session of this one.
     fn is_admissible(&self, from: MemberId, batch: &ReplayBatch) -> bool {
-        let owners = self.callers.borrow();
+        let owners = self.sessions.borrow();
         let is_own = |session| batch.callers.get(&session).is_some_and(|owner| from.is_of(owner));
         let is_bare = batch.gaps.is_empty() && batch.calls().next().is_none();
         (is_bare || self.core.config().replays())
@@ -116,14 +116,14 @@ impl MemberService {
         if !self.is_admissible(from, &batch) || !self.core.seen().borrow().online {
             return None;
         }
-        let item = LogPayload::replay(now_us(&self.clock), &batch, node.last().index())?;
+        let payload = LogPayload::replay(now_us(&self.clock), &batch, node.last().index())?;
         let is_included = |batch: ReplayBatch| {
             node.inspect(move |applier: &ReplicaApplier| applier.replica().includes(&batch))
         };
         if is_included(batch.clone()).await? {
             return Some(false);
         }
-        node.propose_holding(item, permit).await.ok()?.committed().await.ok()?;
+        node.propose_holding(payload, permit).await.ok()?.committed().await.ok()?;
         // The incarnation may have yielded first.
         is_included(batch).await?.then_some(true)
     }
@@ -166,7 +166,7 @@ mod tests {
         }
         groups.sort_by_key(|group| !group.is_leader());
         let groups: [_; 3] = groups.try_into().unwrap();
-        let cores = [1, 2].map(|place: usize| groups[place].shared().core().clone());
+        let cores = [1, 2].map(|position: usize| groups[position].shared().core().clone());
         (nodes, groups, cores)
     }
 
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn nobody_opens_the_session_of_another() {
+    async fn member_cannot_open_the_session_of_another() {
         let (_nodes, groups, [owner, other]) = group().await;
         let theirs = other.session();
         for _ in 0..5 {
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_call_that_no_node_makes_does_not_get_into_the_log() {
+    async fn oversized_forwarded_call_is_not_logged() {
         let (_nodes, groups, [member, _]) = group().await;
         let before = groups[0].log_position();
         let append = |bytes: usize| {
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_is_limited_as_at_the_node_that_makes_it() {
+    fn forwarded_call_has_the_senders_limits() {
         let run = |commands: &[usize]| {
             let mut run = RunBuilder::new(SessionId(1), 1, 1);
             run.push(&[1]);
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn calls_are_no_more_than_a_node_sends_at_once() {
+    fn forwarded_run_has_at_most_max_calls() {
         let run = |calls| {
             let mut run = RunBuilder::new(SessionId(1), 1, 1);
             (0..calls).for_each(|_| run.push(&[1]));

@@ -113,7 +113,7 @@ pub(super) fn bonds(
         status,
         handler,
         witness: None,
-        judge: judge(config.auth().to_vec().into(), discovery.clone()),
+        judge: ticket_check(config.auth().to_vec().into(), discovery.clone()),
     }
 }
 
@@ -132,7 +132,10 @@ pub(crate) fn agreement(config: &GroupConfig) -> Agreement {
 }
 
 /// Builds the ticket check for handshakes, which fetches missing tickets.
-fn judge(validators: Arc<[Arc<dyn TicketValidator>]>, discovery: Discovery) -> BondTicketCheck {
+fn ticket_check(
+    validators: Arc<[Arc<dyn TicketValidator>]>,
+    discovery: Discovery,
+) -> BondTicketCheck {
     Arc::new(move |peer| {
         let (validators, discovery) = (validators.clone(), discovery.clone());
         async move {

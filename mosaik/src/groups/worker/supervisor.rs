@@ -1,39 +1,23 @@
 //! Starts a member's worker, and starts a new one after the member's disk has failed.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    panic::AssertUnwindSafe,
-    pin::pin,
-    sync::Arc,
-    time::Duration,
-};
+use std::{panic::AssertUnwindSafe, pin::pin, sync::Arc, time::Duration};
 
 use futures::{FutureExt, future::OptionFuture};
 use tokio::{
-    sync::{mpsc, watch},
+    sync::mpsc,
     time::{Instant, sleep},
 };
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    AGAIN, GroupWorkerInputs, INNER, MakeReplica, Worker, WorkerExit,
-    checkpoints::Digests,
-    dead_peers::DeadPeerTracker,
-    members::MemberTracker,
-    messages,
-    proposer::Proposer,
-    refusals::Refusals,
-    resume,
-    rollback::{self, RollbackGuard},
-    service,
-    sessions::OrphanedSessions,
-    spec,
+    GroupWorkerInputs, MAX_REPORTS, MakeReplica, RETRY_PAUSE, Worker, WorkerExit,
+    context::WorkerContext, messages, node::LocalRaft, persistence::Persistence,
+    proposer::Proposer, rollback::RollbackGuard, service, sessions::ClientSessions, spec,
 };
 use crate::{
     discovery::Discovery,
     groups::{
         OperateError,
-        autopilot::Autopilot,
         bonds::BondRegistry,
         formation::{Formation, Input},
         grid::TickGrid,
@@ -41,11 +25,11 @@ use crate::{
         health::{FailureCause, Unready},
         member::MemberId,
         meter::Meter,
-        outage::OutageWatch,
         storage::{DiskStore, StorageError},
     },
     system::{clock::Clock, random::Random, tasks::panic_text},
     telemetry::Meters,
+    util::backoff::Backoff,
 };
 
 /// The shortest time for which a member stays suspended.
@@ -115,25 +99,24 @@ async fn serve(mut parts: WorkerParts) -> Result<(), StorageError> {
     }
     let proposer = Proposer { core: core.clone(), clock: parts.clock.clone() };
     core.tasks().spawn("groups.proposer", proposer.run());
-    let (group, mut sessions) = (core.config().group_id().fmt_short(), Default::default());
-    let mut pause = SUSPENSION;
+    let (group, mut sessions) = (core.config().group_id().fmt_short(), ClientSessions::default());
+    let mut suspension = Backoff::new(SUSPENSION, LONGEST_SUSPENSION);
     loop {
-        let (mut worker, inputs) = Box::pin(new_worker(&parts)).await;
-        (worker.session_of, worker.left_waiting) = sessions;
+        let (mut worker, inputs) = Box::pin(new_worker(&parts, sessions)).await;
         // Sampled until this worker ends.
-        let meter = Arc::new(Meter { core: core.clone(), traffic: worker.bonds.traffic() });
+        let meter = Arc::new(Meter { core: core.clone(), traffic: worker.cx.bonds.traffic() });
         parts.telemetry.add(meter.clone());
         let work = async {
             Box::pin(worker.resume()).await?;
             core.set_storage_error(None);
-            Box::pin(worker.tell(Input::Tick)).await;
+            Box::pin(worker.drive(Input::Tick)).await;
             Ok(worker.run(inputs, &mut parts.asked).await)
         };
         let failed = OptionFuture::from(parts.store.as_ref().map(DiskStore::failed));
         let exit = tokio::select! {
             biased;
             Some(Some(error)) = failed => {
-                pause = SUSPENSION;
+                suspension.reset();
                 Ok(WorkerExit::Failed(error))
             }
             exit = work => exit,
@@ -151,12 +134,12 @@ async fn serve(mut parts: WorkerParts) -> Result<(), StorageError> {
             Err(error) => return Err(error),
         }
         Box::pin(worker.suspend()).await;
-        sessions = (worker.session_of, std::mem::take(&mut worker.left_waiting));
+        sessions = worker.sessions.take_for_restart();
         drop((worker, meter));
+        let pause = suspension.pause();
         if core.is_leaving() || Box::pin(wait_for_disk(&mut parts, pause)).await.is_none() {
             return Ok(());
         }
-        pause = LONGEST_SUSPENSION.min(pause * 2);
     }
 }
 
@@ -177,7 +160,7 @@ async fn wait_for_disk(parts: &mut WorkerParts, pause: Duration) -> Option<()> {
 }
 
 /// Returns the formation of the stored member, or else of a new one.
-async fn new_formation(parts: &WorkerParts) -> Formation {
+async fn new_formation(parts: &WorkerParts, persistence: &Persistence) -> Formation {
     let WorkerParts { core, clock, random, .. } = parts;
     let me = MemberId::new(&core.local(), u64::from_le_bytes(random.bytes()));
     let mut formation = Formation::new(
@@ -187,88 +170,48 @@ async fn new_formation(parts: &WorkerParts) -> Formation {
         random.bytes(),
         Instant::now(),
     );
-    let Some(store) = &parts.store else { return formation };
-    store.reinstate(*core.config().group_id()).await;
-    // A member with an empty log has promised nothing.
-    let stored = store.read(core.config().group_id(), |it| {
-        it.last_index().map(|_| (it.id, it.incarnation, resume::timing(core, it)))
-    });
-    let Some((member, incarnation, timing)) = stored.flatten() else { return formation };
-    formation.resume(member, incarnation, timing);
-    if store.is_refused(member).await {
-        rollback::log_refusal(core);
-        formation.await_readmission();
-        // Without peers, the only effect is a status, which the bonds start with anyway.
-        formation.on(Input::Renewed(me), Instant::now());
-    }
+    persistence.restore(core, &mut formation).await;
     formation
 }
 
-async fn new_worker(parts: &WorkerParts) -> (Worker, GroupWorkerInputs) {
+async fn new_worker(parts: &WorkerParts, sessions: ClientSessions) -> (Worker, GroupWorkerInputs) {
     let WorkerParts { core, discovery, clock, store, .. } = parts;
-    let formation = new_formation(parts).await;
+    let persistence = Persistence::new(store.clone());
+    let formation = new_formation(parts, &persistence).await;
     let status = messages::encode(&formation.status());
-    let (reports, inner) = mpsc::channel(INNER);
-    let callers = watch::Sender::default();
+    let (reports, received_reports) = mpsc::channel(MAX_REPORTS);
+    let raft = LocalRaft::default();
     let (bonds, events) = loop {
-        let handler =
-            service::handler(core.clone(), clock.clone(), callers.subscribe(), reports.clone());
+        let handler = service::handler(
+            core.clone(),
+            clock.clone(),
+            raft.subscribe_sessions(),
+            reports.clone(),
+        );
         let mut spec =
             spec::bonds(core, discovery, formation.me().session(), status.clone(), handler);
         if let Some(store) = store.clone() {
-            spec.witness = Some(Box::new(RollbackGuard {
-                core: core.clone(),
-                store,
-                worker: reports.clone(),
-            }));
+            spec.witness = Some(Box::new(RollbackGuard::new(core.clone(), store, reports.clone())));
         }
         match parts.bonds.join(spec) {
             Ok(joined) => break joined,
             // An earlier worker of this group has panicked, and its tasks have not ended yet.
-            Err(_) => sleep(AGAIN).await,
+            Err(_) => sleep(RETRY_PAUSE).await,
         }
     };
     let peers = discovery.group_peers(*core.config().group_id());
-    let worker = Worker {
-        autopilot: Autopilot::new(spec::autopilot(core.config())),
-        members: MemberTracker::new(reports.clone()),
+    let cx = WorkerContext {
         core: core.clone(),
         make_replica: parts.make_replica.clone(),
         bonds,
         discovery: discovery.clone(),
         clock: clock.clone(),
-        grid: parts.grid,
         random: parts.random.clone(),
-        store: store.clone(),
-        disk: None,
-        mark: None,
-        formation,
-        running: None,
-        replica_flags: None,
-        session_of: None,
-        session_continues_in: None,
-        retained: None,
-        owes_left: false,
-        left_waiting: BTreeSet::new(),
-        candidates: BTreeSet::new(),
-        callers,
-        digests: Digests::default(),
-        strangers: OrphanedSessions::default(),
-        leader_without_ticket: None,
-        unclear: BTreeMap::new(),
-        quorum_lost_since: None,
-        tickets_expired: false,
-        outages: OutageWatch::default(),
-        deaths: DeadPeerTracker::default(),
-        refusals: Refusals::default(),
-        departure: None,
-        barred_told: BTreeSet::new(),
-        turned_away: BTreeSet::new(),
-        inner: reports,
-        next_tick: Some(Instant::now()),
-        exit: None,
+        reports,
     };
-    (worker, GroupWorkerInputs { events, peers, inner, leave: parts.leave.clone() })
+    let inputs =
+        GroupWorkerInputs { events, peers, reports: received_reports, leave: parts.leave.clone() };
+    (Worker::new(cx, formation, raft, persistence, sessions, parts.grid), inputs)
 }
 
 /// Adds the group to this node's record again, after the previous worker has removed it.

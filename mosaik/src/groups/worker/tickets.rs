@@ -13,183 +13,166 @@ use std::{
     time::Duration,
 };
 
-use tokio::{sync::watch, time::Instant};
+use tokio::time::Instant;
 
-use super::{Worker, spec};
-use crate::{
-    discovery::{Catalog, SignedPeerEntry, ticket::Verdict},
-    groups::{MemberState, event::GroupEvent, formation::Input, member::MemberId, raft::Role},
-    id::PeerId,
-    system::clock::to_delta,
-    transport::CloseReason,
-};
+use crate::{discovery::ticket::Verdict, groups::member::MemberId, id::PeerId};
 
 /// The time that the leader has to remove voters without tickets when the rest is not a quorum.
 /// Beyond it the group goes offline with `TicketsExpired`.
-const TAKE_OUT: Duration = Duration::from_secs(1);
+const REMOVAL_GRACE: Duration = Duration::from_secs(1);
 /// The time that a leader without a ticket has to transfer leadership. Beyond it the others close
 /// their bonds with it.
-const HAND_ON: Duration = Duration::from_secs(5);
+const TRANSFER_GRACE: Duration = Duration::from_secs(5);
 
 /// A peer whose tickets or record are missing for this long counts as having no ticket.
-const UNCLEAR: Duration = Duration::from_secs(10);
+const MISSING_GRACE: Duration = Duration::from_secs(10);
 
-/// Watches this node's own record, whose tickets the group's peer deltas leave out.
-pub(super) struct OwnRecordWatch(Option<(watch::Receiver<Catalog>, SignedPeerEntry)>);
-
-impl OwnRecordWatch {
-    pub(super) fn new(core: &MemberState) -> Self {
-        let watched = || (core.discovery().catalog_watch(), core.discovery().me());
-        Self((!core.config().auth().is_empty()).then(watched))
-    }
-
-    /// Waits for a new version. Returns `None` if the group requires no tickets. Cancel safe.
-    pub(super) async fn changed(&mut self) -> Option<()> {
-        let (catalog, known) = self.0.as_mut()?;
-        let is_new = |catalog: &Catalog| catalog.local().update_version() != known.update_version();
-        let current = catalog.wait_for(is_new).await.ok()?.local().clone();
-        *known = current;
-        Some(())
-    }
+/// Decides when missing or expired tickets have consequences. It does no I/O.
+#[derive(Debug, Default)]
+pub(super) struct TicketTracker {
+    /// The peers whose tickets or records are missing, and since when.
+    missing: BTreeMap<PeerId, Instant>,
+    leader_without_ticket: Option<(PeerId, Instant)>,
+    /// The time since which the voters with valid tickets have not formed a quorum.
+    quorum_lost_since: Option<Instant>,
+    /// True while the group refuses commands for lack of such a quorum.
+    is_expired: bool,
 }
 
-impl Worker {
-    /// Returns true if the tickets of this node and of all bonded peers stay valid for `span`.
-    pub(super) fn do_tickets_outlast(&self, span: Duration) -> bool {
-        let (auth, date) = (self.core.config().auth(), self.discovery.date() + to_delta(span));
-        let peers = self.bonds.bonds().into_iter().map(|bond| bond.peer());
-        peers.chain([self.core.local()]).all(|peer| {
-            let verdict = spec::verdict(auth, &self.discovery, &peer);
-            matches!(verdict, Some(Verdict::Valid(until)) if !until.is_expired_at(date))
-        })
+/// A change in whether the voters with valid tickets form a quorum.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum TicketQuorumChange {
+    Lost,
+    Restored,
+}
+
+impl TicketTracker {
+    /// Returns true while the group refuses commands because too few voters have tickets.
+    pub(super) fn is_expired(&self) -> bool {
+        self.is_expired
     }
 
-    /// Keeps a member that was shut out for its tickets from going on alone.
-    pub(super) async fn judge_own_tickets(&mut self) {
-        if !self.core.config().auth().is_empty() {
-            self.tell(Input::Ticket(!self.has_no_ticket(&self.core.local()))).await;
-        }
-    }
-
-    /// Checks the tickets of all peers, and closes the bonds that are no longer allowed.
-    pub(super) fn judge_tickets(&mut self) {
-        if self.core.config().auth().is_empty() {
-            return;
-        }
-        self.see_who_is_unclear();
-        self.judge_quorum();
-        if self.tickets_expired {
-            self.leader_without_ticket = None;
-            if self.core.config().zone.is_some() {
-                let outside =
-                    self.bonds.bonds().into_iter().filter(|it| self.has_no_ticket(&it.peer()));
-                outside.for_each(|bond| bond.close(CloseReason::GroupRefused));
-            }
-            return;
-        }
-        self.judge_leader();
-        let members = self.running.as_ref().map(|it| it.view.borrow().members.clone());
-        for bond in self.bonds.bonds() {
-            let is_member = members.as_ref().is_some_and(|members| {
-                let member = bond.member();
-                members.voters.contains(&member) || members.learners.contains(&member)
-            });
-            // The leader removes members; they keep their bonds, since the removal may need them.
-            if !is_member && self.has_no_ticket(&bond.peer()) {
-                bond.close(CloseReason::GroupRefused);
-            }
-        }
-    }
-
-    fn has_no_ticket(&self, peer: &PeerId) -> bool {
-        let auth = self.core.config().auth();
-        match spec::verdict_with_leeway(auth, &self.discovery, peer) {
+    /// Returns true if a peer counts as having no ticket. `verdict` is `None` without its record.
+    pub(super) fn lacks_ticket(
+        &self,
+        peer: &PeerId,
+        verdict: Option<Verdict>,
+        now: Instant,
+    ) -> bool {
+        match verdict {
             Some(Verdict::Valid(_)) => false,
             Some(Verdict::Invalid) => true,
             Some(Verdict::Pending) | None => {
-                self.unclear.get(peer).is_some_and(|since| since.elapsed() >= UNCLEAR)
+                self.missing.get(peer).is_some_and(|since| *since + MISSING_GRACE <= now)
             }
         }
     }
 
     /// Tracks since when a peer's announced tickets or its record have been missing, so that it
-    /// does not count as valid indefinitely.
-    fn see_who_is_unclear(&mut self) {
-        let auth = self.core.config().auth();
-        let members = self.running.as_ref().map(|it| it.view.borrow().members.clone());
-        let members = members.into_iter().flat_map(|it| it.voters.into_iter().chain(it.learners));
-        let local = self.core.local();
-        let members = members.filter_map(|member| self.core.peer_of(&member));
-        let peers: BTreeSet<PeerId> =
-            members.chain(self.bonds.bonds().iter().map(|bond| bond.peer())).collect();
-        let now = Instant::now();
-        let mut unclear = BTreeMap::new();
-        for peer in peers.into_iter().filter(|peer| *peer != local) {
-            match spec::verdict_with_leeway(auth, &self.discovery, &peer) {
+    /// does not count as valid indefinitely. Returns the peers whose tickets are to be fetched.
+    pub(super) fn track_missing(
+        &mut self,
+        verdicts: impl IntoIterator<Item = (PeerId, Option<Verdict>)>,
+        now: Instant,
+    ) -> Vec<PeerId> {
+        let (before, mut pending) = (std::mem::take(&mut self.missing), Vec::new());
+        for (peer, verdict) in verdicts {
+            match verdict {
                 Some(Verdict::Valid(_) | Verdict::Invalid) => continue,
-                Some(Verdict::Pending) => self.discovery.want_tickets(peer),
+                Some(Verdict::Pending) => pending.push(peer),
                 None => {}
             }
-            unclear.insert(peer, self.unclear.get(&peer).copied().unwrap_or(now));
+            self.missing.insert(peer, before.get(&peer).copied().unwrap_or(now));
         }
-        self.unclear = unclear;
+        pending
     }
 
-    fn judge_leader(&mut self) {
-        let Some(running) = &self.running else { return };
-        let (role, leader) = {
-            let view = running.view.borrow();
-            (view.role, view.leader.and_then(|leader| leader.peer()))
-        };
-        let without =
-            leader.filter(|_| role != Role::Leader).filter(|leader| self.has_no_ticket(leader));
-        let now = Instant::now();
-        match (without, self.leader_without_ticket) {
-            (None, _) => self.leader_without_ticket = None,
-            (Some(leader), Some((known, since))) if known == leader => {
-                if since + HAND_ON <= now
-                    && let Some(bond) = self.bonds.get(&leader)
-                {
-                    bond.close(CloseReason::GroupRefused);
-                }
+    /// Records the result of [`lacks_quorum`], and returns the change to report, if any.
+    pub(super) fn check_quorum(
+        &mut self,
+        is_lost: bool,
+        now: Instant,
+    ) -> Option<TicketQuorumChange> {
+        self.quorum_lost_since = is_lost.then(|| self.quorum_lost_since.unwrap_or(now));
+        let is_expired = self.quorum_lost_since.is_some_and(|since| since + REMOVAL_GRACE <= now);
+        if is_expired {
+            self.leader_without_ticket = None;
+        }
+        match (std::mem::replace(&mut self.is_expired, is_expired), is_expired) {
+            (false, true) => Some(TicketQuorumChange::Lost),
+            (true, false) => Some(TicketQuorumChange::Restored),
+            _ => None,
+        }
+    }
+
+    /// Records that this member follows a leader without a ticket, or else `None`. Returns that
+    /// leader if the bond with it is to be closed.
+    pub(super) fn check_leader(&mut self, leader: Option<PeerId>, now: Instant) -> Option<PeerId> {
+        match self.leader_without_ticket {
+            Some((known, since)) if leader == Some(known) => {
+                leader.filter(|_| since + TRANSFER_GRACE <= now)
             }
-            (Some(leader), _) => self.leader_without_ticket = Some((leader, now)),
+            _ => {
+                self.leader_without_ticket = leader.map(|leader| (leader, now));
+                None
+            }
         }
     }
+}
 
-    /// Returns true if a member's tickets have expired, allowing for clock drift.
-    pub(super) fn is_expired(&self, member: &MemberId) -> bool {
-        if self.core.config().auth().is_empty() {
-            return false;
-        }
-        self.core.peer_of(member).is_none_or(|peer| self.has_no_ticket(&peer))
+/// Returns true if those of the voters that have tickets are not a majority.
+pub(super) fn lacks_quorum(
+    voters: &BTreeSet<MemberId>,
+    is_expired: impl Fn(&MemberId) -> bool,
+) -> bool {
+    let valid = voters.iter().filter(|member| !is_expired(member)).count();
+    // A sole voter does not check its own tickets.
+    voters.len() > 1 && valid <= voters.len() / 2
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::groups::worker::samples::{member, member_set, peer};
+
+    #[test]
+    fn missing_ticket_counts_as_none_after_its_grace() {
+        let (mut tickets, now) = (TicketTracker::default(), Instant::now());
+        let verdicts = [(peer(1), Some(Verdict::Pending)), (peer(2), None)];
+        assert_eq!(tickets.track_missing(verdicts, now), [peer(1)]);
+        tickets.track_missing(verdicts, now + MISSING_GRACE / 2);
+        assert!(!tickets.lacks_ticket(&peer(2), None, now + MISSING_GRACE / 2));
+        assert!(tickets.lacks_ticket(&peer(2), None, now + MISSING_GRACE));
+        tickets.track_missing([], now + MISSING_GRACE);
+        assert!(!tickets.lacks_ticket(&peer(2), None, now + MISSING_GRACE));
+        assert!(tickets.lacks_ticket(&peer(2), Some(Verdict::Invalid), now));
     }
 
-    /// Updates `tickets_expired` by checking that the voters with tickets form a quorum.
-    fn judge_quorum(&mut self) {
-        let configs = self.running.as_ref().map(|it| it.view.borrow().members.configs.clone());
-        let is_lost = |voters: &BTreeSet<MemberId>| {
-            let with = voters.iter().filter(|member| !self.is_expired(member)).count();
-            // A sole voter does not check its own tickets.
-            voters.len() > 1 && with <= voters.len() / 2
-        };
-        let now = Instant::now();
-        let since = match configs.is_some_and(|configs| configs.iter().any(is_lost)) {
-            true => Some(self.quorum_lost_since.unwrap_or(now)),
-            false => None,
-        };
-        self.quorum_lost_since = since;
-        let expired = since.is_some_and(|since| since + TAKE_OUT <= now);
-        if std::mem::replace(&mut self.tickets_expired, expired) == expired {
-            return;
-        }
-        let group = self.core.config().group_id();
-        if expired {
-            tracing::error!(group = %group.fmt_short(), "no quorum of a group's voters has valid tickets");
-            self.core.tell(GroupEvent::TicketsExpired);
-        } else {
-            tracing::info!(group = %group.fmt_short(), "a quorum of a group's voters has valid tickets again");
-        }
-        self.update_seen();
+    #[test]
+    fn lost_quorum_is_reported_once_after_its_grace() {
+        let (mut tickets, now) = (TicketTracker::default(), Instant::now());
+        let later = now + REMOVAL_GRACE;
+        assert_eq!(tickets.check_quorum(true, now), None);
+        assert_eq!(tickets.check_quorum(true, later), Some(TicketQuorumChange::Lost));
+        assert_eq!((tickets.check_quorum(true, later), tickets.is_expired()), (None, true));
+        assert_eq!(tickets.check_quorum(false, later), Some(TicketQuorumChange::Restored));
+        assert_eq!(tickets.check_quorum(true, later), None);
+    }
+
+    #[test]
+    fn each_leader_without_ticket_gets_its_own_grace() {
+        let (mut tickets, now) = (TicketTracker::default(), Instant::now());
+        let (first, second) = (Some(peer(1)), Some(peer(2)));
+        assert_eq!(tickets.check_leader(first, now), None);
+        assert_eq!(tickets.check_leader(first, now + TRANSFER_GRACE), first);
+        assert_eq!(tickets.check_leader(second, now + TRANSFER_GRACE), None);
+        assert_eq!(tickets.check_leader(None, now + TRANSFER_GRACE * 2), None);
+        assert_eq!(tickets.check_leader(second, now + TRANSFER_GRACE * 2), None);
+    }
+
+    #[test]
+    fn quorum_needs_a_majority_with_tickets_unless_the_voter_is_alone() {
+        let lacks = |voters| lacks_quorum(&member_set(voters), |it| *it == member(1));
+        assert_eq!([lacks(&[1]), lacks(&[1, 2]), lacks(&[1, 2, 3])], [false, true, false]);
     }
 }

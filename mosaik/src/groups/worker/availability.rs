@@ -1,0 +1,202 @@
+//! Derives whether a member can serve, and why not, and publishes that to the application.
+
+use tokio::time::Instant;
+
+use super::{
+    applier::IncarnationFlags,
+    context::WorkerContext,
+    incarnation::ActiveIncarnation,
+    outages::{self, OutsiderView},
+    peers::KnownPeers,
+    spec,
+};
+use crate::{
+    groups::{
+        event::GroupEvent,
+        formation::{Formation, wanted_voters},
+        group::LeaderStatus,
+        health::Unready,
+        outage::Outage,
+        raft::{RaftView, Role},
+    },
+    id::PeerId,
+    lifecycle::STARTUP_LIMIT,
+};
+
+/// A read-only view of the worker's parts that decide whether the member can serve.
+pub(super) struct Availability<'a> {
+    pub(super) cx: &'a WorkerContext,
+    pub(super) active: Option<&'a ActiveIncarnation>,
+    pub(super) peers: &'a KnownPeers,
+    pub(super) has_log_on_disk: bool,
+    /// True while too few voters have valid tickets.
+    pub(super) tickets_expired: bool,
+    /// True if this node is or has been in an incarnation.
+    pub(super) was_member: bool,
+}
+
+impl Availability<'_> {
+    /// Publishes the state that the application sees, and emits events for its changes.
+    pub(super) fn publish_status(&self) {
+        let now = self.active.map_or_else(LeaderStatus::default, |it| self.status(it));
+        let before = self.cx.core.seen().send_replace(now);
+        self.cx.core.counts().seen(&before, &now);
+        if before.leader != now.leader || before.leader.is_some() && before.term != now.term {
+            self.cx.core.tell(GroupEvent::LeaderChanged { leader: now.leader, term: now.term });
+        }
+        match (before.online, now.online) {
+            (false, true) => self.cx.core.tell(GroupEvent::Online),
+            (true, false) => self.cx.core.tell(GroupEvent::Offline),
+            _ => {}
+        }
+    }
+
+    fn status(&self, active: &ActiveIncarnation) -> LeaderStatus {
+        let (in_touch, is_twin) = (active.node().is_in_touch(), self.is_twin(active));
+        let (view, flags) = (active.view(), active.flags());
+        let leader = view.leader.and_then(|leader| self.cx.core.peer_of(&leader));
+        // A leader without contact to a quorum does not report itself as leader.
+        let leader = leader.filter(|_| in_touch || view.role != Role::Leader);
+        let allowed = takes_commands(&flags)
+            && !self.tickets_expired
+            && !is_twin
+            && active.is_current()
+            && self.missing_voters(&view).is_none();
+        let online = in_touch && leader.is_some() && allowed && !active.is_behind(self.peers);
+        let founded_ms = active.id().founded_ms();
+        LeaderStatus { leader, term: view.term, founded_ms, online }
+    }
+
+    /// Publishes the reason why this member cannot serve. Returns true if that reason can end
+    /// without an event, and so must be checked again.
+    pub(super) fn publish_health(&self, outage: Option<String>) -> bool {
+        let (health, is_online) = (self.cx.core.health(), self.cx.is_online());
+        let name = self.cx.name();
+        let (is_awaited, is_new) = (health.is_awaited(), health.age() < STARTUP_LIMIT);
+        health.set(match self.active {
+            Some(active) if is_online && is_awaited => self
+                .waiting_reason(active, is_new)
+                .map(|it| Unready::Waiting(format!("{name} {it}"))),
+            _ if is_online => None,
+            _ => self.offline_reason(outage),
+        });
+        is_awaited && is_new && self.cx.core.unready().is_some()
+    }
+
+    /// Returns what a member that is online lacks before another node may stop.
+    fn waiting_reason(&self, active: &ActiveIncarnation, is_new: bool) -> Option<&'static str> {
+        let (node, mut statuses) = (active.node(), self.peers.statuses().values());
+        let is_unreached =
+            |peer: &PeerId| *peer != self.cx.core.local() && !self.peers.refusals().contains(peer);
+        if is_new && statuses.len() == 0 && self.peers.candidates().iter().any(is_unreached) {
+            return Some("has not reached its other members yet");
+        }
+        let is_refusing = |peer: &PeerId| self.cx.bonds.was_refused_by(peer);
+        if statuses.len() == 0
+            && active.is_founder()
+            && self.peers.candidates().iter().any(is_refusing)
+        {
+            return Some("runs apart from its other members: one side lacks the other's tickets");
+        }
+        if statuses.any(|it| it.leading && it.open && it.incarnation != Some(node.incarnation())) {
+            return Some("has two incarnations, which have not merged yet");
+        }
+        let members = active.view().committed.clone();
+        let votes = !members.joint && members.voters.contains(&node.me());
+        let bonded = members.voters.iter().filter(|it| self.cx.is_bonded(it)).count();
+        let wanted =
+            wanted_voters(members.voters.len().max(bonded + 1), self.cx.config().max_voters());
+        let is_needed = members.joint || bonded < wanted;
+        (is_needed && !votes && !self.cx.core.is_observer())
+            .then_some("needs this node as a voter, which it is not yet")
+    }
+
+    /// Returns the reason why this member is not online; `None` if it waits for its migration.
+    fn offline_reason(&self, outage: Option<String>) -> Option<Unready> {
+        let (config, name) = (self.cx.config(), self.cx.name());
+        let has_leader = self.peers.statuses().values().any(|status| status.leading);
+        let is_twin = self.active.is_some_and(|active| self.is_twin(active));
+        let (refusals, candidates) = (self.peers.refusals(), self.peers.candidates());
+        if let Some(refusal) = refusals.describe(candidates).filter(|_| !has_leader || is_twin) {
+            // A writer with an empty disk has nothing to migrate.
+            let is_member = self.active.is_some() && !is_twin;
+            if (is_member || self.cx.core.is_observer())
+                && refusals.are_migrated(candidates, config)
+            {
+                return None;
+            }
+            let refusal = format!("{name} {refusal}");
+            // A member that has merely lost its quorum or its writers fits its group.
+            let fits = is_member || !is_twin && self.was_member;
+            return Some(if fits { Unready::Waiting(refusal) } else { Unready::Refused(refusal) });
+        }
+        Some(Unready::Waiting(match outage {
+            Some(outage) => outage,
+            None if candidates.iter().any(|peer| self.cx.bonds.was_refused_by(peer))
+                && self.peers.statuses().is_empty()
+                && !self.cx.core.is_observer() =>
+            {
+                format!(
+                    "{name} is refused by its other members: one side lacks the other's tickets"
+                )
+            }
+            None if has_leader => format!("{name} has not caught up with its leader yet"),
+            None => format!("{name} has no leader yet"),
+        }))
+    }
+
+    /// Returns true if this member's incarnation was founded beside an older one that refuses it.
+    fn is_twin(&self, active: &ActiveIncarnation) -> bool {
+        let is_reformed = || active.flags().lineage.root().is_some();
+        self.peers.refusals().is_twin(self.peers.candidates(), active.id()) && !is_reformed()
+    }
+
+    /// Returns the outage of a member that is not online, if one is evident.
+    pub(super) fn outage(&self, formation: &Formation) -> Option<Outage> {
+        if self.tickets_expired {
+            return None;
+        }
+        let lost_quorum = self.active.and_then(|active| self.lost_quorum(active));
+        if self.active.is_some_and(|it| !it.view().members.voters.is_empty()) {
+            return lost_quorum.or_else(|| self.missing_voters(&self.active?.view()));
+        }
+        let view = OutsiderView {
+            awaits_leader: self.active.is_some_and(|it| it.view().term.is_zero()),
+            is_observer: self.cx.core.is_observer(),
+            strict: spec::strict(self.cx.config()),
+            founding_quorum: formation.founding_quorum(),
+        };
+        outages::outside_incarnation(self.peers, view, Instant::now())
+    }
+
+    /// Returns an outage if a group on disk has resumed with a higher strict quorum than it has voters.
+    fn missing_voters(&self, view: &RaftView) -> Option<Outage> {
+        let needed = spec::strict(self.cx.config()).filter(|_| self.has_log_on_disk)?;
+        // A group that was recovered by hand serves with the voters that it has.
+        self.active.filter(|it| it.flags().lineage.root().is_none())?;
+        let founders = view.members.configs.iter().map(|voters| voters.len()).min().unwrap_or(0);
+        (founders < needed).then_some(Outage::TooFewFounders { founders, needed })
+    }
+
+    /// At a member: returns an outage if no majority of some voter set is reachable.
+    fn lost_quorum(&self, active: &ActiveIncarnation) -> Option<Outage> {
+        let flags = active.flags();
+        if flags.dissolved || flags.yielded_to.is_some() {
+            return None;
+        }
+        let me = active.node().me();
+        let configs = active.view().members.configs.clone();
+        configs.iter().find_map(|voters| {
+            let is_reachable = |voter: &&_| **voter == me || self.cx.is_bonded(voter);
+            outages::quorum_lost(voters.iter().filter(is_reachable).count(), voters.len())
+        })
+    }
+}
+
+fn takes_commands(flags: &IncarnationFlags) -> bool {
+    flags.open
+        && flags.is_revealed
+        && !flags.outdated
+        && !flags.dissolved
+        && flags.yielded_to.is_none()
+}

@@ -1,0 +1,323 @@
+//! Handles bond events, notices of peers, catalog changes, and the reports of the member's tasks.
+
+use tokio::{sync::watch, time::Instant};
+
+use super::{
+    Worker, WorkerExit, WorkerTaskReport,
+    dead_peers::{self, DeadPeerStartTimes, PROBE_INTERVAL},
+    handover::{HandoverEffect, HandoverResult, report_merge},
+    incarnation::ActiveIncarnation,
+    messages::{WorkerNotice, decode, encode},
+    spec,
+};
+use crate::{
+    discovery::{Catalog, PeerDelta, SignedPeerEntry},
+    groups::{
+        GroupEvent, LeaveReason, MemberState, StorageError,
+        bonds::{BondEvent, BondHandle, Mismatch},
+        formation::{DiscardReason, FormationStatus, Input, Message},
+        member::MemberId,
+    },
+    id::PeerId,
+    lifecycle::STARTUP_LIMIT,
+    transport::CloseReason,
+};
+
+impl Worker {
+    pub(super) async fn on_bond_event(&mut self, event: BondEvent) {
+        match event {
+            BondEvent::Up(bond) => self.on_bonded(bond).await,
+            BondEvent::Down { bond, reason } => {
+                tracing::debug!(peer = %bond.peer().fmt_short(), %reason, "a bond has ended");
+                self.on_unbonded(&bond).await;
+            }
+            BondEvent::Status { from, status } => {
+                if let (Some(peer), Some(status)) =
+                    (self.cx.core.peer_of(&from), decode::<FormationStatus>(&status))
+                {
+                    self.peers.on_status(peer, status.clone());
+                    self.drive(Input::Status { from: peer, status }).await;
+                }
+            }
+            BondEvent::Message { from, message } => {
+                if let Some(notice) = decode(&message) {
+                    self.on_notice(from, notice).await;
+                }
+            }
+            BondEvent::NoCapacity(peer) => {
+                self.peers.on_no_capacity(peer, Instant::now());
+                self.drive(Input::NoCapacity).await;
+            }
+            BondEvent::Mismatch { peer, mismatch, status } => {
+                self.on_mismatch(peer, mismatch, status.and_then(|it| decode(&it))).await;
+            }
+        }
+    }
+
+    async fn on_bonded(&mut self, bond: BondHandle) {
+        let peer = bond.peer();
+        self.peers.on_bonded(&peer);
+        if self.evictions.refuse_bond(bond.member()) {
+            return bond.close(CloseReason::GroupRefused);
+        }
+        self.cx.publish_bonds();
+        self.ticks.soon();
+        self.cx.core.tell(GroupEvent::Bonded(peer));
+        if let Some(active) = self.raft.active() {
+            let _ = active.node().reachable(bond.member()).await;
+            if self.changes.is_leading() && !self.evictions.is_empty() {
+                // If this fails, the member gets the notice with its next bond.
+                let _ = bond.send(encode(&self.evictions.notice(active.id())));
+            }
+        }
+        self.dead_peers.send_to(&bond);
+        self.persistence.send_mark(&bond);
+        if let Some(status) = decode::<FormationStatus>(bond.status()) {
+            self.peers.on_status(peer, status.clone());
+            self.drive(Input::Bonded { peer, status }).await;
+        }
+    }
+
+    async fn on_unbonded(&mut self, bond: &BondHandle) {
+        let peer = bond.peer();
+        self.cx.publish_bonds();
+        if self.evictions.take_refused_bond(&bond.member()) {
+            return;
+        }
+        self.cx.core.tell(GroupEvent::Unbonded(peer));
+        // The peer may be bonded as another member already.
+        if self.cx.bonds.get(&peer).is_none() {
+            self.peers.on_unbonded(&peer);
+            self.drive(Input::Unbonded(peer)).await;
+        }
+    }
+
+    async fn on_mismatch(
+        &mut self,
+        peer: PeerId,
+        mismatch: Mismatch,
+        status: Option<FormationStatus>,
+    ) {
+        let is_founder = self.raft.active().is_some_and(ActiveIncarnation::is_founder);
+        let is_new = self.cx.core.health().age() < STARTUP_LIMIT;
+        if self.peers.on_mismatch(peer, mismatch.clone(), status, is_founder, is_new) {
+            let (group, name) = (self.cx.group(), self.cx.name());
+            tracing::warn!(%group, "{name} is not shared with {}: {mismatch}", peer.fmt_short());
+            let Mismatch { field, ours, theirs, .. } = mismatch;
+            self.cx.core.tell(GroupEvent::ConfigMismatch { peer, field, ours, theirs });
+        }
+        self.publish_status();
+        self.drive(Input::Tick).await;
+    }
+
+    async fn on_notice(&mut self, from: MemberId, notice: WorkerNotice) {
+        match notice {
+            // A peer may join only under the member id of its bond.
+            WorkerNotice::Formation(Message::Join { member, .. }) if member != from => {}
+            WorkerNotice::Formation(message) => {
+                if let Some(peer) = from.peer() {
+                    self.drive(Input::Message { from: peer, message }).await;
+                }
+            }
+            WorkerNotice::Unwanted { incarnation, evict, barred } => {
+                if self.raft.is_in(incarnation) {
+                    self.on_eviction_notice(from, evict, barred);
+                }
+            }
+            WorkerNotice::Mark(mark) => {
+                if let Some(log) = self.persistence.log().filter(|_| self.raft.has_member(&from)) {
+                    log.defer_mark(from, mark);
+                }
+            }
+            WorkerNotice::Died { lives } => self.on_dead_peers(lives).await,
+            WorkerNotice::Refused { incarnation, index } => {
+                if self.raft.is_in(incarnation) && self.raft.has_member(&from) {
+                    tracing::debug!(member = %from, %index, "a member has refused a command");
+                    self.checkpoints.request();
+                }
+            }
+            WorkerNotice::Digest { incarnation, mark, digest } => {
+                if self.raft.is_in(incarnation)
+                    && let Some(peer) = from.peer()
+                {
+                    self.checkpoints.compare(&self.cx, peer, mark, digest);
+                }
+            }
+        }
+    }
+
+    /// Handles changes to the group's peers in the catalog.
+    pub(super) async fn on_peer_deltas(&mut self, deltas: Vec<PeerDelta>) {
+        for delta in deltas {
+            match delta {
+                PeerDelta::Added(entry) => self.peers.add_candidate(*entry.id()),
+                PeerDelta::Updated(entry) => {
+                    self.peers.add_candidate(*entry.id());
+                    // It may have a ticket now.
+                    self.cx.bonds.nudge(entry.id());
+                }
+                PeerDelta::Removed(peer) => self.peers.remove_candidate(&peer),
+            }
+        }
+        self.cx.bonds.seek(self.peers.candidates());
+        if self.cx.core.bonds().borrow().iter().any(|bonded| bonded.entry.is_none()) {
+            // The missing record of a bonded peer may have arrived.
+            self.cx.publish_bonds();
+        }
+        self.drive(Input::Candidates(self.peers.candidates().clone())).await;
+        self.probe_missing_peers();
+        // A dead peer may have restarted.
+        self.update_dead_peers().await;
+    }
+
+    pub(super) async fn on_task_report(&mut self, report: WorkerTaskReport) {
+        match report {
+            WorkerTaskReport::Changed(result) => self.on_change_result(*result).await,
+            WorkerTaskReport::Digest { incarnation, mark, digest } => {
+                if self.raft.is_in(incarnation) {
+                    self.checkpoints.on_own_digest(&self.cx, incarnation, mark, digest);
+                }
+            }
+            WorkerTaskReport::Leaving(member) => {
+                if self.raft.has_member(&member) {
+                    self.changes.request_leave(member);
+                    self.manage_members().await;
+                }
+            }
+            WorkerTaskReport::DepartureAcknowledged(member) => {
+                self.departure.iter_mut().for_each(|it| it.on_acknowledged(member));
+            }
+            WorkerTaskReport::HandedOver(result) => self.on_handover_result(result).await,
+            WorkerTaskReport::Died(dead) => self.on_dead_peers(dead).await,
+            WorkerTaskReport::RolledBack(member) => self.on_rollback(member).await,
+        }
+    }
+
+    async fn on_handover_result(&mut self, result: HandoverResult) {
+        for effect in self.handover.on_result(result, self.persistence.is_on_disk()) {
+            match effect {
+                HandoverEffect::ContinueSession(to) => self.sessions.continue_in(to),
+                HandoverEffect::Suspend => {
+                    let error = StorageError::Machine("the retained log cannot be applied".into());
+                    self.exit = Some(WorkerExit::Failed(error));
+                }
+                HandoverEffect::ReportLoss(dropped) => report_merge(&self.cx.core, 0, dropped),
+                HandoverEffect::Finish(to, outcome) => {
+                    self.drive(Input::HandedOver(to, outcome)).await
+                }
+            }
+        }
+    }
+
+    async fn on_rollback(&mut self, member: MemberId) {
+        if !self.persistence.is_on_disk() || member != self.formation.me() {
+            return;
+        }
+        // First, so that it casts no vote while the refusal is synced.
+        self.stop_node().await;
+        self.persistence.refuse(&self.cx, member).await;
+        self.formation.await_readmission();
+        let renewed = self.discard(DiscardReason::RolledBack).await;
+        self.cx.core.tell(GroupEvent::Left { reason: LeaveReason::RolledBack });
+        self.drive(renewed).await;
+    }
+
+    /// Until a strict group is founded: checks which of the unbonded peers have died on this
+    /// machine.
+    pub(super) fn probe_missing_peers(&mut self) {
+        // A node on disk keeps its promises when it dies, and so still counts.
+        if self.raft.active().is_some()
+            || self.persistence.is_on_disk()
+            || spec::strict(self.cx.config()).is_none()
+        {
+            return;
+        }
+        let candidates = self.peers.candidates().iter().copied();
+        let missing: Vec<_> = candidates.filter(|peer| self.cx.bonds.get(peer).is_none()).collect();
+        if self.dead_peers.begin_probe(&missing, Instant::now()) {
+            self.ticks.within(PROBE_INTERVAL);
+            dead_peers::probe(&self.cx, missing);
+        }
+    }
+
+    /// Handles dead peers that this member or another has detected.
+    async fn on_dead_peers(&mut self, dead: DeadPeerStartTimes) {
+        if self.dead_peers.add(dead) {
+            self.cx.bonds.bonds().iter().for_each(|bond| self.dead_peers.send_to(bond));
+            self.update_dead_peers().await;
+        }
+    }
+
+    /// Passes the dead peers that have not restarted to the formation.
+    async fn update_dead_peers(&mut self) {
+        if self.dead_peers.is_empty() {
+            return;
+        }
+        let catalog = self.cx.discovery.catalog();
+        let dead =
+            self.dead_peers.still_dead(|peer| Some(catalog.get(peer)?.update_version().start()));
+        self.drive(Input::Dead(dead)).await;
+    }
+}
+
+/// Watches this node's own record, whose tickets the group's peer deltas leave out.
+pub(super) struct OwnRecordWatch(Option<(watch::Receiver<Catalog>, SignedPeerEntry)>);
+
+impl OwnRecordWatch {
+    pub(super) fn new(core: &MemberState) -> Self {
+        let watched = || (core.discovery().catalog_watch(), core.discovery().me());
+        Self((!core.config().auth().is_empty()).then(watched))
+    }
+
+    /// Waits for a new version. Returns `None` if the group requires no tickets. Cancel safe.
+    pub(super) async fn changed(&mut self) -> Option<()> {
+        let (catalog, known) = self.0.as_mut()?;
+        let is_new = |catalog: &Catalog| catalog.local().update_version() != known.update_version();
+        let current = catalog.wait_for(is_new).await.ok()?.local().clone();
+        *known = current;
+        Some(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::{
+        groups::{
+            Group,
+            tests::{join, nodes, within},
+        },
+        testing::Faults,
+    };
+
+    #[tokio::test(start_paused = true)]
+    async fn join_request_under_another_member_id_is_ignored() {
+        let nodes = nodes(3).await;
+        let groups: Vec<_> = nodes.iter().map(join).collect();
+        for group in &groups {
+            within(20, group.when().online()).await;
+        }
+        let leader = groups.iter().position(Group::is_leader).unwrap();
+        let other = (leader + 1) % 3;
+        let core = groups[other].shared().core().clone();
+        let (node, peer) = (core.node().unwrap(), nodes[other].local().id());
+        let bond = core.bond_with(&node.view().borrow().leader.unwrap()).unwrap();
+        for session in 1..=3 {
+            let member = MemberId::new(&peer, session);
+            let join = Message::Join { incarnation: node.incarnation(), member };
+            bond.send(encode(&WorkerNotice::Formation(join))).unwrap();
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        // While the peer is bonded, its other member ids are known to be dead.
+        nodes.crash(other);
+        let at_leader = groups[leader].shared().core().node().unwrap();
+        for _ in 0..200 {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            let members = at_leader.view().borrow().members.clone();
+            let named = members.learners.iter().filter(|it| it.session() <= 3);
+            assert_eq!(named.count(), 0, "{members:?}");
+        }
+    }
+}

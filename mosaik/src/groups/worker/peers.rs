@@ -1,0 +1,145 @@
+//! Tracks the group's other nodes. Nothing here does I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tokio::time::Instant;
+
+use super::refusals::Refusals;
+use crate::{
+    groups::{
+        autopilot::VotingPreference,
+        bonds::Mismatch,
+        formation::{FormationStatus, NO_CAPACITY},
+        member::{IncarnationId, MemberId},
+    },
+    id::PeerId,
+};
+
+/// The peers of the group, as discovery and the bonds report them.
+#[derive(Debug, Default)]
+pub(super) struct KnownPeers {
+    /// The peers whose records name the group.
+    candidates: BTreeSet<PeerId>,
+    /// The last status of each bonded peer.
+    statuses: BTreeMap<PeerId, FormationStatus>,
+    refusals: Refusals,
+    /// The last peer that had no capacity for a bond with this node, and the time of its refusal.
+    no_capacity: Option<(PeerId, Instant)>,
+}
+
+impl KnownPeers {
+    pub(super) fn candidates(&self) -> &BTreeSet<PeerId> {
+        &self.candidates
+    }
+
+    pub(super) fn statuses(&self) -> &BTreeMap<PeerId, FormationStatus> {
+        &self.statuses
+    }
+
+    pub(super) fn refusals(&self) -> &Refusals {
+        &self.refusals
+    }
+
+    pub(super) fn add_candidate(&mut self, peer: PeerId) {
+        self.candidates.insert(peer);
+    }
+
+    pub(super) fn remove_candidate(&mut self, peer: &PeerId) {
+        self.candidates.remove(peer);
+        self.refusals.remove(peer);
+    }
+
+    pub(super) fn on_bonded(&mut self, peer: &PeerId) {
+        self.refusals.remove(peer);
+    }
+
+    pub(super) fn on_status(&mut self, peer: PeerId, status: FormationStatus) {
+        self.statuses.insert(peer, status);
+    }
+
+    pub(super) fn on_unbonded(&mut self, peer: &PeerId) {
+        self.statuses.remove(peer);
+    }
+
+    /// Records a refusal, and returns true if it is new. `is_founder` is true if this member has
+    /// founded its incarnation, and `is_new` if it has just started.
+    pub(super) fn on_mismatch(
+        &mut self,
+        peer: PeerId,
+        mismatch: Mismatch,
+        status: Option<FormationStatus>,
+        is_founder: bool,
+        is_new: bool,
+    ) -> bool {
+        let is_alone = is_founder && self.statuses.values().all(|it| it.observer);
+        self.refusals.insert(peer, mismatch, status, is_alone || is_new)
+    }
+
+    pub(super) fn on_no_capacity(&mut self, peer: PeerId, now: Instant) {
+        self.no_capacity = Some((peer, now));
+    }
+
+    /// Returns the peer that has recently refused a bond for lack of capacity.
+    pub(super) fn full_peer(&self, now: Instant) -> Option<PeerId> {
+        self.no_capacity.filter(|(_, at)| now < *at + NO_CAPACITY).map(|(peer, _)| peer)
+    }
+
+    /// Returns the highest command count that a member of the incarnation has reported.
+    pub(super) fn commands_of(&self, incarnation: IncarnationId) -> u64 {
+        let of_it = |status: &&FormationStatus| status.incarnation == Some(incarnation);
+        self.statuses.values().filter(of_it).map(|status| status.index).max().unwrap_or(0)
+    }
+
+    /// Returns the command count that the incarnation's leader has reported, if any.
+    pub(super) fn commands_of_leader(&self, incarnation: IncarnationId) -> Option<u64> {
+        let leads =
+            |status: &&FormationStatus| status.incarnation == Some(incarnation) && status.leading;
+        self.statuses.values().find(leads).map(|status| status.index)
+    }
+
+    pub(super) fn preference(&self, member: &MemberId) -> VotingPreference {
+        let status = self.statuses.values().find(|status| status.member == *member);
+        status.map_or(VotingPreference::Normal, preference)
+    }
+}
+
+pub(super) fn preference(status: &FormationStatus) -> VotingPreference {
+    match (status.observer, status.reluctant) {
+        (true, _) => VotingPreference::Observer,
+        (false, true) => VotingPreference::Reluctant,
+        (false, false) => VotingPreference::Normal,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::groups::worker::samples::{incarnation, peer, status};
+
+    #[test]
+    fn command_counts_come_from_one_incarnation() {
+        let (mut peers, ours) = (KnownPeers::default(), incarnation(1));
+        peers.on_status(peer(1), FormationStatus { index: 9, ..status(1, Some(ours)) });
+        peers.on_status(peer(2), FormationStatus { index: 50, ..status(2, Some(incarnation(2))) });
+        assert_eq!((peers.commands_of(ours), peers.commands_of_leader(ours)), (9, None));
+        let leader = FormationStatus { index: 7, leading: true, ..status(3, Some(ours)) };
+        peers.on_status(peer(3), leader);
+        assert_eq!((peers.commands_of(ours), peers.commands_of_leader(ours)), (9, Some(7)));
+    }
+
+    #[test]
+    fn lone_founder_is_a_twin_while_an_older_incarnation_refuses_it() {
+        let is_twin = |it: &KnownPeers| it.refusals().is_twin(it.candidates(), incarnation(2));
+        let (ours, theirs) = ("1".to_owned(), "2".to_owned());
+        let mismatch = Mismatch { field: Mismatch::VERSION, ours, theirs, detail: None };
+        for is_founder in [false, true] {
+            let (mut peers, older) = (KnownPeers::default(), Some(status(1, Some(incarnation(1)))));
+            peers.add_candidate(peer(1));
+            assert!(peers.on_mismatch(peer(1), mismatch.clone(), older.clone(), is_founder, false));
+            assert!(!peers.on_mismatch(peer(1), mismatch.clone(), older, is_founder, false));
+            assert_eq!(is_twin(&peers), is_founder);
+            peers.on_bonded(&peer(1));
+            assert!(!is_twin(&peers));
+        }
+    }
+}

@@ -1,0 +1,211 @@
+//! Creates, resumes and closes a member's log on disk, and sends the marks that expose a rollback.
+
+use std::{sync::Arc, time::Duration};
+
+use tokio::time::Instant;
+
+use super::{
+    context::WorkerContext,
+    messages::{WorkerNotice, encode},
+    node::LogStart,
+    rollback, spec,
+};
+use crate::groups::{
+    MemberState,
+    bonds::BondHandle,
+    formation::{Formation, Input},
+    member::{IncarnationId, MemberId},
+    raft::Timing,
+    storage::{
+        DiskMark, DiskStore, MemberDisk, StorageError, StoredChange, StoredLog, StoredMember,
+    },
+};
+
+/// A member's files. For a group in memory, all operations do nothing.
+pub(super) struct Persistence {
+    /// `None` for a group in memory.
+    store: Option<DiskStore>,
+    /// The log of the current incarnation.
+    log: Option<Arc<MemberDisk>>,
+    /// The mark that was last sent to all peers.
+    sent_mark: Option<DiskMark>,
+}
+
+impl Persistence {
+    pub(super) fn new(store: Option<DiskStore>) -> Self {
+        Self { store, log: None, sent_mark: None }
+    }
+
+    /// Returns true if the group is kept on disk, even while the member has no log.
+    pub(super) fn is_on_disk(&self) -> bool {
+        self.store.is_some()
+    }
+
+    pub(super) fn log(&self) -> Option<&MemberDisk> {
+        self.log.as_deref()
+    }
+
+    /// Resumes the stored member in a new formation, if there is one.
+    pub(super) async fn restore(&self, core: &MemberState, formation: &mut Formation) {
+        let (Some(store), config, new_id) = (&self.store, core.config(), formation.me()) else {
+            return;
+        };
+        store.reinstate(*config.group_id()).await;
+        // A member with an empty log has promised nothing.
+        let stored = store.read(config.group_id(), |it| {
+            it.last_index().map(|_| (it.id, it.incarnation, it.timing))
+        });
+        let Some((member, incarnation, timing)) = stored.flatten() else { return };
+        formation.resume(member, incarnation, decode_timing(timing, spec::timing(config)));
+        if store.is_refused(member).await {
+            rollback::log_refusal(core);
+            formation.await_readmission();
+            // Without peers, the only effect is a status, which the bonds start with anyway.
+            formation.on(Input::Renewed(new_id), Instant::now());
+        }
+    }
+
+    /// Opens the log of the stored member, and returns it with its Raft timing.
+    pub(super) async fn resume_log(
+        &mut self,
+        cx: &WorkerContext,
+    ) -> Result<Option<(StoredLog, Timing)>, StorageError> {
+        let Some(store) = &self.store else { return Ok(None) };
+        let stored = store.start(*cx.config().group_id(), None).await?;
+        let timing = decode_timing(stored.member.timing, spec::timing(cx.config()));
+        self.log = Some(stored.disk.clone());
+        Ok(Some((stored, timing)))
+    }
+
+    /// Stores a new member, which takes the snapshot of `start`. If it joins while a log
+    /// `is_retained`, that log is set aside.
+    pub(super) async fn create_log(
+        &mut self,
+        cx: &WorkerContext,
+        me: MemberId,
+        incarnation: IncarnationId,
+        timing: Timing,
+        start: &mut LogStart,
+        is_retained: bool,
+    ) -> Result<Option<StoredLog>, StorageError> {
+        let (Some(store), config) = (&self.store, cx.config()) else { return Ok(None) };
+        let mut member = StoredMember::new(me, incarnation, config.format());
+        member.timing = encode_timing(timing, spec::timing(config));
+        if let Some(initial) = start.take_snapshot() {
+            initial.store(store, &mut member).await?;
+        }
+        let group = *config.group_id();
+        let is_retaining = matches!(start, LogStart::Joined) && is_retained;
+        if is_retaining {
+            store.reserve(group).await;
+        }
+        let stored = store.start(group, Some(member)).await?;
+        if !is_retaining {
+            store.drop_reserve(group).await;
+        }
+        self.log = Some(stored.disk.clone());
+        Ok(Some(stored))
+    }
+
+    /// Waits until the member's changes are on disk, and then deletes it if it `is_removed`.
+    /// `is_retained` is true if the log of an earlier incarnation is still stored.
+    pub(super) async fn close_log(
+        &mut self,
+        cx: &WorkerContext,
+        is_removed: bool,
+        is_retained: bool,
+    ) {
+        let is_stored = self.log.take().inspect(|log| log.close()).is_some() || is_retained;
+        if let Some(store) = self.store.as_ref().filter(|_| is_stored) {
+            if is_removed {
+                store.drop_reserve(*cx.config().group_id()).await;
+            }
+            let changes = Vec::from_iter(is_removed.then_some(StoredChange::Remove));
+            store.write(*cx.config().group_id(), changes).await;
+        }
+    }
+
+    /// Deletes the log that was set aside.
+    pub(super) async fn drop_reserve(&self, cx: &WorkerContext) {
+        if let Some(store) = &self.store {
+            store.drop_reserve(*cx.config().group_id()).await;
+        }
+    }
+
+    /// Stores the format of this program's state machine, unless that is stored already.
+    pub(super) async fn store_format(&self, cx: &WorkerContext) {
+        let format = cx.config().format();
+        if let Some(log) = &self.log
+            && log.read(|member| member.machine) != Some(format)
+        {
+            // Fails only if the member stops.
+            let _ = log.write(StoredChange::Machine(format)).await;
+        }
+    }
+
+    /// Keeps a member that was rolled back from resuming.
+    pub(super) async fn refuse(&self, cx: &WorkerContext, member: MemberId) {
+        let Some(store) = &self.store else { return };
+        rollback::log_refusal(&cx.core);
+        if let Err(error) = store.refuse(member).await {
+            tracing::error!(%error, "cannot store that the member was rolled back");
+        }
+    }
+
+    /// Stores the deferred changes, and sends this member's mark to all peers if it has changed.
+    pub(super) fn exchange_marks(&mut self, cx: &WorkerContext) {
+        let Some(log) = &self.log else { return };
+        log.flush();
+        if self.record_mark(self.mark()) {
+            cx.bonds.bonds().iter().for_each(|bond| self.send_mark(bond));
+        }
+    }
+
+    pub(super) fn send_mark(&self, bond: &BondHandle) {
+        if let Some(mark) = self.mark() {
+            // If this fails, the peer gets the next mark.
+            let _ = bond.send(encode(&WorkerNotice::Mark(mark)));
+        }
+    }
+
+    fn mark(&self) -> Option<DiskMark> {
+        self.log.as_ref()?.read(|member| member.history.mark())?
+    }
+
+    /// Returns true if the mark differs from the last one, and so is to be sent.
+    fn record_mark(&mut self, mark: Option<DiskMark>) -> bool {
+        std::mem::replace(&mut self.sent_mark, mark) != mark
+    }
+}
+
+/// Returns the stored form of an incarnation's timing: `None` if it is the configured one.
+fn encode_timing(timing: Timing, configured: Timing) -> Option<[Duration; 3]> {
+    (timing != configured).then_some([timing.heartbeat, timing.election_min, timing.election_max])
+}
+
+fn decode_timing(stored: Option<[Duration; 3]>, configured: Timing) -> Timing {
+    let Some([heartbeat, election_min, election_max]) = stored else { return configured };
+    Timing { heartbeat, election_min, election_max }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::groups::worker::messages::decode;
+
+    #[test]
+    fn resumed_member_keeps_an_adopted_timing_and_otherwise_follows_its_configuration() {
+        let [own, adopted, reconfigured] = [1, 2, 3]
+            .map(|millis| Timing { heartbeat: Duration::from_millis(millis), ..Timing::default() });
+        assert_eq!(decode_timing(encode_timing(adopted, own), reconfigured), adopted);
+        assert_eq!(decode_timing(encode_timing(own, own), reconfigured), reconfigured);
+    }
+
+    #[test]
+    fn mark_is_sent_only_when_it_changes() {
+        let mark = |writes: u64| decode::<DiskMark>(&encode(&(1_u64, 7_u64, writes)));
+        let mut persistence = Persistence::new(None);
+        let sent = [1, 1, 2].map(|writes| persistence.record_mark(mark(writes)));
+        assert_eq!(sent, [true, false, true]);
+    }
+}
