@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use tokio::time::Instant;
 
-use super::{member::MemberId, outage::Title};
+use super::{majority::quorum_margin, member::MemberId, outage::Title};
 
 /// The time without redundancy after which a warning is logged. An ordinary restart is shorter.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -27,11 +27,8 @@ impl Redundancy {
     ) -> Option<Self> {
         let voters: BTreeSet<MemberId> = configs.iter().flatten().copied().collect();
         let failed: BTreeSet<_> = voters.iter().filter(|it| !is_reachable(it)).copied().collect();
-        let surplus = |set: &BTreeSet<MemberId>| {
-            set.difference(&failed).count().saturating_sub(set.len() / 2 + 1)
-        };
-        let tolerated_failures = configs.iter().map(surplus).min()?;
-        Some(Self { tolerated_failures, voters: voters.len(), failed })
+        let tolerated_failures = quorum_margin(configs, |it| !failed.contains(it)).unwrap_or(0);
+        (!configs.is_empty()).then_some(Self { tolerated_failures, voters: voters.len(), failed })
     }
 
     /// Returns the log text for a group that tolerates no failure.

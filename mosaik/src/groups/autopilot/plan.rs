@@ -16,6 +16,7 @@ use super::{
 use crate::groups::{
     config::{MAX_MEMBERS, MAX_OBSERVERS},
     formation::wanted_voters,
+    majority::is_majority,
     member::MemberId,
 };
 
@@ -151,18 +152,16 @@ impl Autopilot {
 
     /// Returns true if there is a healthy quorum both before and after the change to `voters`.
     fn is_safe(&self, view: &AutopilotView, voters: &BTreeSet<MemberId>, now: Instant) -> bool {
-        let answers = |it: &&MemberId| {
+        let answers = |it: &MemberId| {
             health::is_fresh(&self.settings, view, it) && !health::has_restarted(view, it)
         };
-        let before = view.voters.iter().filter(answers).count();
         // The leader counts until it has transferred leadership, even if it is due for removal, and a
         // member that leaves waits for its own removal.
-        let stays = |it: &&MemberId| {
+        let stays = |it: &MemberId| {
             let cause = self.cause(view, it, now);
-            answers(it) && (**it == view.me || cause.is_none_or(|it| it == Reason::Leaving))
+            answers(it) && (*it == view.me || cause.is_none_or(|it| it == Reason::Leaving))
         };
-        let after = voters.iter().filter(stays).count();
-        before > view.voters.len() / 2 && after > voters.len() / 2
+        is_majority(&view.voters, answers) && is_majority(voters, stays)
     }
 
     fn is_enough(&self, voters: usize) -> bool {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::groups::raft::Timing;
+use crate::groups::{majority::majority, raft::Timing};
 
 /// The configuration of a formation. The worker lengthens most of the default timeouts for groups
 /// with a long leader lease.
@@ -69,7 +69,7 @@ impl Config {
     /// Returns the number of nodes that must take part in a founding: the n of `Strict(n)`, or a
     /// majority of the expected founders if that is more.
     pub(crate) fn founders_needed(&self) -> usize {
-        self.strict.map_or(1, |n| n.max(self.expected_founders.unwrap_or(0) / 2 + 1))
+        self.strict.map_or(1, |n| n.max(majority(self.expected_founders.unwrap_or(0))))
     }
 
     /// Returns [`wanted_voters`] for the configured `max_voters`.

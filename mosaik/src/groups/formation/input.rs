@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::{message::Message, status::FormationStatus};
 use crate::{
     groups::{
+        majority::is_quorum,
         member::{IncarnationId, MemberId},
         replay::Lineage,
     },
@@ -102,10 +103,7 @@ impl LoggedMembership {
     /// Returns true if a voter set has no majority without the `dead` members, so that nothing can
     /// be committed any more.
     pub(super) fn is_lost(&self, dead: impl Fn(&MemberId) -> bool) -> bool {
-        self.configs.iter().any(|voters| {
-            let alive = voters.iter().filter(|voter| !dead(voter)).count();
-            alive < voters.len() / 2 + 1
-        })
+        !self.configs.is_empty() && !is_quorum(&self.configs, |voter| !dead(voter))
     }
 }
 

@@ -7,7 +7,10 @@ use super::{
     status::{FormationStatus, FoundingQuorum, QuorumStatus, Stage},
 };
 use crate::{
-    groups::member::{IncarnationId, MemberId},
+    groups::{
+        majority::majority,
+        member::{IncarnationId, MemberId},
+    },
     id::PeerId,
 };
 
@@ -128,7 +131,7 @@ impl Peers {
         let (bonded, others): (Vec<_>, Vec<_>) =
             self.eligible(me).partition(|peer| self.bonded.contains_key(*peer));
         let silent = others.iter().filter(|peer| !self.dead.contains(**peer)).count();
-        let counted = if silent > founders / 2 { others.len() } else { silent };
+        let counted = if silent >= majority(founders) { others.len() } else { silent };
         bonded.len() + counted
     }
 

@@ -19,10 +19,9 @@ use super::{
     messages::{RaftRequest, RaftResponse},
     node::RaftNode,
     type_config::{Vote, term_of},
-    view::is_quorum,
 };
 use crate::{
-    groups::{index::Cursor, member::MemberId},
+    groups::{index::Cursor, majority::is_quorum, member::MemberId},
     system::tasks::timeout,
     util::sync::Mutex,
 };

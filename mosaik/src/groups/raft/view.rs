@@ -8,6 +8,7 @@ use tokio::time::Instant;
 use super::type_config::{StoredMembership, Types, term_of};
 use crate::groups::{
     index::{Cursor, Term},
+    majority::is_quorum,
     member::MemberId,
 };
 
@@ -57,16 +58,6 @@ impl MembershipConfig {
     pub(crate) fn contains(&self, member: &MemberId) -> bool {
         self.voters.contains(member) || self.learners.contains(member)
     }
-}
-
-pub(super) fn is_quorum(
-    configs: &[BTreeSet<MemberId>],
-    counts: impl Fn(&MemberId) -> bool,
-) -> bool {
-    let has_majority = |voters: &BTreeSet<_>| {
-        voters.iter().filter(|voter| counts(voter)).count() > voters.len() / 2
-    };
-    !configs.is_empty() && configs.iter().all(has_majority)
 }
 
 impl From<&StoredMembership> for MembershipConfig {

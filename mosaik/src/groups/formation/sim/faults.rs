@@ -6,10 +6,12 @@ use rand::{RngExt, seq::SliceRandom};
 
 use super::{
     plan::FAULTS,
-    raft::{self, Raft},
+    raft::Raft,
     world::{Event, World},
 };
-use crate::groups::{member::MemberId, replay::HistorySummary, state::FrozenReplica};
+use crate::groups::{
+    majority::is_quorum, member::MemberId, replay::HistorySummary, state::FrozenReplica,
+};
 
 impl World {
     /// Whether a restart of this host leaves every open incarnation a quorum.
@@ -24,7 +26,7 @@ impl World {
         let inside = |it: &&Raft| it.incarnation == raft.incarnation;
         self.rafts.iter().flatten().filter(inside).all(|raft| {
             let (_, configs, _) = raft.config();
-            configs.is_empty() || raft::is_quorum(&configs, |member| alive.contains(member))
+            configs.is_empty() || is_quorum(&configs, |member| alive.contains(member))
         })
     }
 

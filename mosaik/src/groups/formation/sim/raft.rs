@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use crate::groups::{
     formation::{FormationView, LoggedMembership},
     index::{Index, Term},
+    majority::is_quorum,
     member::{IncarnationId, MemberId},
     replay::tests::replica,
     state::{LogPayload, Replica, Step},
@@ -254,13 +255,6 @@ impl Raft {
             self.propose(Kind::Config { configs: vec![new], learners });
         }
     }
-}
-
-pub(super) fn is_quorum(configs: &[BTreeSet<MemberId>], has: impl Fn(&MemberId) -> bool) -> bool {
-    !configs.is_empty()
-        && configs
-            .iter()
-            .all(|voters| voters.iter().filter(|it| has(it)).count() > voters.len() / 2)
 }
 
 /// Lets every Raft do one step. `passes(a, b)`: something gets from the host of the one to that of

@@ -7,12 +7,13 @@ use rand::RngExt;
 use tokio::time::Instant;
 
 use super::{
-    raft::{self, Raft},
+    raft::Raft,
     world::{Event, World},
 };
 use crate::{
     groups::{
         formation::Input,
+        majority::is_quorum,
         member::{IncarnationId, MemberId},
     },
     id::PeerId,
@@ -73,7 +74,7 @@ impl World {
             let furthest = inside().max_by_key(|raft| raft.commit);
             let members: BTreeSet<MemberId> = inside().map(|raft| raft.member).collect();
             furthest.map(Raft::config).is_some_and(|(_, configs, _)| {
-                raft::is_quorum(&configs, |member| members.contains(member))
+                is_quorum(&configs, |member| members.contains(member))
             })
         };
         self.opened.keys().filter(|incarnation| lives(**incarnation)).count()
