@@ -1,10 +1,10 @@
 //! The handle to a node's membership in a group.
 
 mod commands;
+mod member_state;
 mod operate;
 mod queries;
 mod raw;
-mod shared;
 mod sync;
 
 use std::{fmt, sync::Arc};
@@ -14,13 +14,13 @@ use tokio_util::sync::DropGuard;
 
 pub use self::operate::FencingToken;
 pub(crate) use self::{
-    raw::{CallAbort, InvalidCall, StartedCall},
-    shared::{
+    member_state::{
         LeaderStatus, MemberState, MemberStateParts, Operation, OperationRequest, TypedMember,
     },
+    raw::{CallAbort, InvalidCall, StartedCall},
 };
 use super::{
-    bonded::Bonds,
+    bond_list::Bonds,
     config::GroupConfig,
     event::GroupEvent,
     index::{Cursor, Index},

@@ -11,7 +11,7 @@
 
 mod autopilot;
 pub(crate) mod backup;
-mod bonded;
+mod bond_list;
 mod bonds;
 mod builder;
 mod calls;
@@ -56,7 +56,7 @@ use self::registry::Registry;
 pub(crate) use self::state::{EncodedRun, RunBuilder, SessionId};
 pub use self::{
     backup::BackupError,
-    bonded::{Bond, Bonds},
+    bond_list::{Bond, Bonds},
     builder::{GroupBuilder, JoinError},
     calls::Pending,
     committed::{Committed, CommittedMany, QueryResultAt},

@@ -38,7 +38,7 @@ pub(crate) struct Contact {
     me: MemberId,
     lease: Duration,
     state: Mutex<ContactState>,
-    /// Wakes the supervisor.
+    /// Wakes the maintenance task.
     pub(super) changed: Notify,
 }
 

@@ -130,7 +130,7 @@ pub(super) fn config(timing: &Timing, limits: &RaftLimits) -> Config {
         snapshot_policy: SnapshotPolicy::Never,
         // Unused statistics, which by default take six times 24 KiB per group.
         log_stage_capacity: Some(16),
-        // `supervise.rs` purges: openraft would drop what a member needs after its snapshot.
+        // `maintenance.rs` purges: openraft would drop what a member needs after its snapshot.
         max_in_snapshot_log_to_keep: u64::MAX,
         install_snapshot_timeout: ms(limits.snapshot_progress),
         // The stored commit index may be stale, so a leader that restarts needs a new term.

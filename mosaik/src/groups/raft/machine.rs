@@ -271,7 +271,7 @@ impl RaftStateMachine<Types> for Machine {
         Ok(())
     }
 
-    /// Hands openraft the snapshot that the supervisor has made. Openraft forces a new one only
+    /// Hands openraft the snapshot that the maintenance task has made. Openraft forces a new one only
     /// when it opens a storage that has lost its snapshot.
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
         if force {

@@ -23,6 +23,7 @@ pub(crate) mod fuzzing;
 mod limits;
 mod log;
 mod machine;
+mod maintenance;
 mod membership;
 mod messages;
 mod network;
@@ -38,7 +39,6 @@ mod serve;
 mod shutdown;
 mod snapshot;
 mod stamp;
-mod supervise;
 #[cfg(test)]
 mod tests;
 mod type_config;

@@ -15,6 +15,7 @@ use super::{
     limits::{RaftLimits, Timing, config},
     log::RaftLog,
     machine::{ApplyChannels, Machine},
+    maintenance::MaintenanceTask,
     messages::Address,
     network::RaftSender,
     reads::ReadIndexRounds,
@@ -23,7 +24,6 @@ use super::{
     runtime::Runtime,
     shutdown::{LogSilencer, RaftShutdown},
     snapshot::LatestSnapshot,
-    supervise::Supervisor,
     type_config::Types,
     view::{AppliedPosition, MemberProgress, RaftView},
     wire::Wire,
@@ -125,7 +125,7 @@ impl RaftNode {
         let raft = Runtime::seeded(seed, silence, started).await.map_err(|error| {
             StateError(failed.borrow().clone().unwrap_or_else(|| error.to_string()))
         })?;
-        let supervisor = Supervisor {
+        let maintenance = MaintenanceTask {
             me,
             raft: raft.clone(),
             log: log.clone(),
@@ -141,8 +141,8 @@ impl RaftNode {
             tasks: tasks.clone(),
             ending: ending.clone(),
         };
-        supervisor.publish();
-        tasks.spawn_uncancelled("groups.raft", supervisor.run(drafts));
+        maintenance.publish();
+        tasks.spawn_uncancelled("groups.raft", maintenance.run(drafts));
         let address = Address { incarnation, to: me };
         let rounds = ReadIndexRounds::default();
         Ok(Self(Arc::new(RaftNodeState {

@@ -1,8 +1,8 @@
 //! Members of groups over the simulated network, in virtual time, without Raft.
 
 mod appends;
+mod establish;
 mod hostile;
-mod meeting;
 mod quic;
 mod raft;
 mod traffic;

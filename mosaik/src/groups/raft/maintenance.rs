@@ -1,4 +1,4 @@
-//! The supervisor task of a Raft node: publishes its view, starts elections, makes snapshots, purges
+//! The maintenance task of a Raft node: publishes its view, starts elections, makes snapshots, purges
 //! the log and detects when openraft stops.
 
 use std::{sync::Arc, time::Duration};
@@ -32,7 +32,7 @@ const SNAPSHOT_KNOWN: Duration = Duration::from_secs(10);
 /// The interval at which a purge is tried again while a member needs the entries.
 const PURGE_RETRY: Duration = Duration::from_secs(1);
 
-pub(super) struct Supervisor {
+pub(super) struct MaintenanceTask {
     pub(super) me: MemberId,
     pub(super) raft: Raft,
     pub(super) log: RaftLog,
@@ -50,7 +50,7 @@ pub(super) struct Supervisor {
     pub(super) ending: RaftShutdown,
 }
 
-impl Supervisor {
+impl MaintenanceTask {
     pub(super) async fn run(self, mut drafts: mpsc::Receiver<Draft>) {
         let token = self.tasks.token().clone();
         let mut metrics = self.raft.server_metrics();

@@ -16,7 +16,7 @@ use crate::{
     discovery::Discovery,
     groups::{
         StorageError,
-        bonded::BondedPeer,
+        bond_list::BondedPeer,
         bonds::BondHandle,
         calls::Queue,
         config::GroupConfig,
