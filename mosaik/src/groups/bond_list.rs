@@ -128,6 +128,8 @@ impl<M> fmt::Debug for Bonds<M> {
 }
 
 /// A connection between two members that have both proved that they know the group key.
+#[derive(derive_more::Debug)]
+#[debug("Bond {{ peer: {:?}, .. }}", self.peer_id())]
 pub struct Bond<M> {
     bond: bonds::BondHandle,
     entry: SignedPeerEntry,
@@ -190,11 +192,5 @@ impl<M> Clone for Bond<M> {
 impl<M> fmt::Display for Bond<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Bond({})", self.id().short())
-    }
-}
-
-impl<M> fmt::Debug for Bond<M> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Bond").field("peer", &self.peer_id()).finish_non_exhaustive()
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{
     cmp::Ordering,
-    fmt::{self, Debug, Display, Formatter},
+    fmt::{self, Display, Formatter},
     ops::Deref,
 };
 
@@ -26,10 +26,11 @@ use super::{
 ///     }
 /// }
 /// ```
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, derive_more::Debug)]
 pub struct Committed<R> {
     index: Index,
     /// The state machine's response.
+    #[debug(skip)]
     pub response: R,
 }
 
@@ -64,12 +65,6 @@ impl<R> Display for Committed<R> {
 }
 
 /// The response is left out: it need not be printable.
-impl<R> Debug for Committed<R> {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Committed").field("index", &self.index).finish_non_exhaustive()
-    }
-}
-
 /// Compares by index, like all comparisons of this type.
 impl<R, S> PartialEq<Committed<S>> for Committed<R> {
     fn eq(&self, other: &Committed<S>) -> bool {
@@ -138,10 +133,11 @@ impl<R> From<&Committed<R>> for Index {
 /// So [`contains`](Self::contains), [`first`](Self::first) and [`last`](Self::last) concern indices,
 /// although the value dereferences to the responses. Name the part that you mean:
 /// [`responses`](Self::responses) or [`range`](Self::range).
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
 pub struct CommittedMany<R> {
     range: IndexRange,
     /// The state machine's responses, one for each command.
+    #[debug(skip)]
     pub responses: Vec<R>,
 }
 
@@ -225,16 +221,10 @@ impl<R> Display for CommittedMany<R> {
 }
 
 /// The responses are left out: they need not be printable.
-impl<R> Debug for CommittedMany<R> {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        f.debug_struct("CommittedMany").field("range", &self.range).finish_non_exhaustive()
-    }
-}
-
 /// The result of a query, and the position of the state that gave it.
 ///
 /// It dereferences to the result, and compares and prints as the result does.
-#[derive(Serialize, Deserialize)]
+#[derive(derive_more::Debug, Serialize, Deserialize)]
 #[serde(bound = "")]
 pub struct QueryResultAt<M: StateMachine> {
     /// The result.
@@ -293,18 +283,6 @@ where
 {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         Display::fmt(&self.result, f)
-    }
-}
-
-impl<M: StateMachine> Debug for QueryResultAt<M>
-where
-    M::QueryResult: Debug,
-{
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        f.debug_struct("QueryResultAt")
-            .field("result", &self.result)
-            .field("at_position", &self.at_position)
-            .finish()
     }
 }
 

@@ -59,7 +59,20 @@ pub type IndexRange = RangeInclusive<Index>;
 /// assert_eq!(position, Index(2));
 /// assert_eq!(position.to_string(), "(t:1,i:2)");
 /// ```
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone,
+    Copy,
+    derive_more::Debug,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+)]
+#[debug("Cursor{self}")]
 pub struct Cursor(
     /// The term.
     pub Term,
@@ -292,12 +305,6 @@ impl From<Cursor> for Index {
 impl Display for Cursor {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         write!(f, "(t:{},i:{})", self.0, self.1)
-    }
-}
-
-impl Debug for Cursor {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        write!(f, "Cursor{self}")
     }
 }
 

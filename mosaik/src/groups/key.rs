@@ -25,7 +25,8 @@ const GROUP_CONTEXT: &str = "mosaik 2026 group id";
 /// assert_eq!(key, GroupKey::new(Digest::from("correct horse battery staple")));
 /// assert!(key.to_string().contains("****"));
 /// ```
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, derive_more::Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[debug("GroupKey({self})")]
 pub struct GroupKey(Digest);
 
 impl GroupKey {
@@ -84,12 +85,6 @@ impl fmt::Display for GroupKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let bytes = self.0.as_bytes();
         write!(f, "{:02x}****{:02x}", bytes[0], bytes[31])
-    }
-}
-
-impl fmt::Debug for GroupKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "GroupKey({self})")
     }
 }
 

@@ -12,7 +12,20 @@ use crate::{
 /// A Raft node id: a peer id, and a random session number that identifies its log.
 ///
 /// A node that has lost its log draws a new session number, and so is a new member.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone,
+    Copy,
+    derive_more::Debug,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+)]
+#[debug("{self}")]
 pub(crate) struct MemberId {
     peer: [u8; 32],
     session: u64,
@@ -59,15 +72,22 @@ impl fmt::Display for MemberId {
     }
 }
 
-impl fmt::Debug for MemberId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
-    }
-}
-
 /// The id of an incarnation: one continuous Raft history of a group. An older one compares as
 /// smaller.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone,
+    Copy,
+    derive_more::Debug,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+)]
+#[debug("{self}")]
 pub(crate) struct IncarnationId {
     created_us: u64,
     random: [u8; 16],
@@ -90,11 +110,5 @@ impl IncarnationId {
 impl fmt::Display for IncarnationId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.random[..4].iter().try_for_each(|byte| write!(f, "{byte:02x}"))
-    }
-}
-
-impl fmt::Debug for IncarnationId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
     }
 }

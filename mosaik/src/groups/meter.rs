@@ -1,11 +1,8 @@
 //! The metrics of a group member.
 
-use std::{
-    fmt,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
 };
 
 use super::{
@@ -57,8 +54,10 @@ impl MemberCounters {
 }
 
 /// The source of a member's metrics, sampled until its worker drops it.
+#[derive(derive_more::Debug)]
 pub(crate) struct Meter {
     pub(crate) core: Arc<MemberState>,
+    #[debug(skip)]
     pub(crate) traffic: Arc<Traffic>,
 }
 
@@ -106,11 +105,5 @@ impl Metered for Meter {
             sample.of(group, &telemetry::COLLECTION_SYNCS, snapshots);
         }
         counts.memberships.sample(sample, &telemetry::GROUP_MEMBERSHIP_CHANGES, Some(group));
-    }
-}
-
-impl fmt::Debug for Meter {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Meter").field(&self.core).finish()
     }
 }

@@ -49,7 +49,7 @@ pub(crate) mod typed;
 mod when;
 mod worker;
 
-use std::{collections::BTreeMap, fmt, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
 use self::registry::Registry;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -129,7 +129,7 @@ pub(crate) struct GroupsParts {
 /// The entry point for joining groups on a node. Cheap to clone.
 ///
 /// It is handed out by the network.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub struct Groups(Arc<Registry>);
 
 impl Groups {
@@ -221,11 +221,5 @@ impl Groups {
         machine: M,
     ) -> Group<M> {
         self.0.ended(config, cause, machine)
-    }
-}
-
-impl fmt::Debug for Groups {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Groups").field(&self.0).finish()
     }
 }

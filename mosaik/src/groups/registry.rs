@@ -3,8 +3,7 @@
 use std::{
     any::Any,
     collections::{BTreeMap, BTreeSet, HashMap},
-    fmt,
-    sync::{Arc, MutexGuard, Weak},
+    sync::{Arc, Weak},
 };
 
 use tokio::sync::mpsc;
@@ -69,6 +68,8 @@ impl JoinedGroup {
     }
 }
 
+#[derive(derive_more::Debug)]
+#[debug("Registry({} groups)", groups.lock().len())]
 pub(super) struct Registry {
     groups: Mutex<HashMap<GroupId, JoinedGroup>>,
     bonds: BondRegistry,
@@ -133,20 +134,17 @@ impl Registry {
         &self.zones
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<GroupId, JoinedGroup>> {
-        self.groups.lock()
-    }
-
     /// Returns the known leader of each group that this node is in.
     pub(super) fn leaders(&self) -> BTreeMap<GroupId, PeerId> {
-        let groups = self.lock();
+        let groups = self.groups.lock();
         let leader = |joined: &JoinedGroup| joined.core.upgrade()?.seen().borrow().leader;
         groups.iter().filter_map(|(group, joined)| Some((*group, leader(joined)?))).collect()
     }
 
     /// Returns the members that are not leaving, and those that have failed.
     pub(super) fn members(&self) -> Vec<Arc<MemberState>> {
-        let members: Vec<_> = self.lock().values().map(|joined| joined.core.clone()).collect();
+        let members: Vec<_> =
+            self.groups.lock().values().map(|joined| joined.core.clone()).collect();
         members
             .iter()
             .filter_map(Weak::upgrade)
@@ -160,7 +158,7 @@ impl Registry {
         has_opened_all: bool,
         may_find_peers_late: bool,
     ) -> Option<&'static str> {
-        let opened: BTreeSet<GroupId> = self.lock().keys().copied().collect();
+        let opened: BTreeSet<GroupId> = self.groups.lock().keys().copied().collect();
         let catalog = self.discovery.catalog();
         let peers = || catalog.peers().filter(|peer| *peer.id() != self.local);
         if may_find_peers_late && peers().next().is_none() {
@@ -219,7 +217,7 @@ impl Registry {
         let id = config.id;
         // A handle must not be dropped while the registry is locked.
         let (existing, core) = {
-            let mut groups = self.lock();
+            let mut groups = self.groups.lock();
             groups.retain(|_, joined| joined.is_kept());
             match groups.get(&id).and_then(JoinedGroup::handle) {
                 Some(existing) => existing,
@@ -360,16 +358,10 @@ impl Registry {
         core.end(cause);
         let gone = core.tasks().token().clone();
         let failed = JoinedGroup { handle: Weak::<()>::new(), core: Arc::downgrade(&core), gone };
-        let mut groups = self.lock();
+        let mut groups = self.groups.lock();
         groups.retain(|_, joined| joined.is_kept());
         groups.entry(core.config().id).or_insert(failed);
         drop(groups);
         begin(NewMemberParts { core, leave: CancellationToken::new().drop_guard() })
-    }
-}
-
-impl fmt::Debug for Registry {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Registry").field("groups", &self.lock().len()).finish_non_exhaustive()
     }
 }

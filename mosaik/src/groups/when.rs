@@ -1,6 +1,6 @@
 //! Futures that wait for conditions of a group.
 
-use std::{fmt, sync::Arc};
+use std::sync::Arc;
 
 use tokio::sync::watch;
 
@@ -17,7 +17,8 @@ use crate::{id::PeerId, lifecycle::Wait};
 ///
 /// Once the group has ended on this node there is no leader, and it is offline: `offline` and
 /// `is_follower` resolve then, and [`Wait::or_ended`] of the others fails with the reason.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("When({:?})", *_0.seen().borrow())]
 pub struct When(Arc<MemberState>);
 
 impl When {
@@ -102,14 +103,9 @@ impl When {
     }
 }
 
-impl fmt::Debug for When {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("When").field(&*self.0.seen().borrow()).finish()
-    }
-}
-
 /// Watches a log position. Its futures are cancel safe.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("CursorWatcher({:?})", watched.borrow().end())]
 pub struct CursorWatcher<T> {
     core: Arc<MemberState>,
     watched: watch::Receiver<LogEndTracker>,
@@ -173,12 +169,6 @@ async fn wait(
         if watched.changed().await.is_err() {
             std::future::pending::<()>().await;
         }
-    }
-}
-
-impl<T> fmt::Debug for CursorWatcher<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("CursorWatcher").field(&self.watched.borrow().end()).finish()
     }
 }
 

@@ -1,7 +1,6 @@
 //! The handle of one bond, and the events that bonds send to the group's worker.
 
 use std::{
-    fmt,
     sync::{Arc, OnceLock},
     time::Duration,
 };
@@ -57,11 +56,13 @@ pub(crate) enum BondSendError {
 }
 
 /// The link with another member. Clones share it.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
 pub(crate) struct BondHandle {
     member: MemberId,
     observer: bool,
+    #[debug(skip)]
     status: Bytes,
+    #[debug(skip)]
     line: Arc<BondState>,
 }
 
@@ -137,15 +138,6 @@ impl BondHandle {
     /// Ends the bond. A new one is established as long as either side keeps dialing.
     pub(crate) fn close(&self, reason: CloseReason) {
         self.line.end(reason);
-    }
-}
-
-impl fmt::Debug for BondHandle {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("BondHandle")
-            .field("member", &self.member)
-            .field("observer", &self.observer)
-            .finish_non_exhaustive()
     }
 }
 

@@ -19,6 +19,7 @@ use super::{establish, group::BondGroup, stream::BondStream};
 use crate::{
     id::PeerId,
     transport::{CloseReason, DialError},
+    util::backoff::Backoff,
 };
 
 /// The time that the node with the larger id waits for its peer to dial; then it dials itself.
@@ -55,7 +56,7 @@ pub(super) fn begin(group: Arc<BondGroup>, peer: PeerId) -> BondDialerHandle {
         nudge: nudge.clone(),
         was_refused: Arc::default(),
         stop: stop.clone(),
-        pause: PAUSE,
+        backoff: Backoff::new(PAUSE, LONGEST_PAUSE),
     };
     let (was_refused, tasks) = (seeker.was_refused.clone(), group.tasks.for_peer(&peer));
     // The task handles cancellation itself, to close the bond gracefully.
@@ -68,7 +69,7 @@ struct BondDialer {
     nudge: Arc<Notify>,
     was_refused: Arc<AtomicBool>,
     stop: CancellationToken,
-    pause: Duration,
+    backoff: Backoff,
 }
 
 impl BondDialer {
@@ -80,7 +81,7 @@ impl BondDialer {
                     let begun = Instant::now();
                     let reason = Box::pin(session.run()).await;
                     if begun.elapsed() >= STABLE_AFTER {
-                        self.pause = PAUSE;
+                        self.backoff.reset();
                     }
                     reason
                 }
@@ -121,11 +122,7 @@ impl BondDialer {
             | CloseReason::GroupMismatch
             | CloseReason::NoCapacity
             | CloseReason::UnsupportedVersion => REFUSED_PAUSE,
-            _ => {
-                let pause = self.pause;
-                self.pause = (pause * 2).min(LONGEST_PAUSE);
-                pause
-            }
+            _ => self.backoff.pause(),
         };
         tokio::select! {
             () = sleep(group.shared.random.jittered(pause, 0.2)) => {}

@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fmt,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -97,6 +96,8 @@ fn say(line: &BondState, message: &BondMessage) {
     }
 }
 
+#[derive(derive_more::Debug)]
+#[debug("BondGroup({id:?})")]
 pub(super) struct BondGroup {
     pub(super) id: GroupId,
     pub(super) secret: UniqueId,
@@ -342,12 +343,6 @@ fn is_full(bonds: &BTreeMap<PeerId, BondHandle>, is_observer: bool) -> bool {
 fn tell(room: &mut mpsc::PermitIterator<'_, BondEvent>, event: BondEvent) {
     if let Some(room) = room.next() {
         room.send(event);
-    }
-}
-
-impl fmt::Debug for BondGroup {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("BondGroup").field("id", &self.id).finish_non_exhaustive()
     }
 }
 

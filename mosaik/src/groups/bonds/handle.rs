@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fmt,
     sync::Arc,
 };
 
@@ -19,6 +18,8 @@ use super::{
 use crate::{groups::member::MemberId, id::PeerId, util::sync::Mutex};
 
 /// All bonds of one group. Dropping it closes them gracefully and unregisters the group.
+#[derive(derive_more::Debug)]
+#[debug("GroupBonds({:?})", self.bonds())]
 pub(crate) struct GroupBonds {
     group: Arc<BondGroup>,
     sought: Mutex<BTreeMap<PeerId, BondDialerHandle>>,
@@ -111,11 +112,5 @@ impl Drop for GroupBonds {
         self.group.shared.forget(&self.group);
         self.group.tasks.cancel();
         self.group.serve(None);
-    }
-}
-
-impl fmt::Debug for GroupBonds {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("GroupBonds").field("bonds", &self.bonds()).finish_non_exhaustive()
     }
 }

@@ -1,6 +1,6 @@
 //! The interface through which bonds call a group's Raft node.
 
-use std::{fmt, sync::Arc};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -64,10 +64,6 @@ pub(crate) trait RaftHandler: Send + Sync + 'static {
 }
 
 /// The current Raft node of a group.
+#[derive(derive_more::Debug)]
+#[debug("CurrentRaftHandler")]
 pub(super) struct CurrentRaftHandler(pub(super) Arc<dyn RaftHandler>);
-
-impl fmt::Debug for CurrentRaftHandler {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("CurrentRaftHandler")
-    }
-}

@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fmt,
     sync::{
         Arc, Weak,
         atomic::{AtomicU64, Ordering},
@@ -45,7 +44,8 @@ pub(crate) struct BondRegistryParts {
 }
 
 /// The bonds of a node. Clones share them.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("BondRegistry({} groups)", _0.groups.lock().len())]
 pub(crate) struct BondRegistry(Arc<BondRegistryState>);
 
 pub(super) struct BondRegistryState {
@@ -188,14 +188,6 @@ impl BondRegistryState {
             return None;
         }
         Some(found)
-    }
-}
-
-impl fmt::Debug for BondRegistry {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("BondRegistry")
-            .field("groups", &self.0.groups.lock().len())
-            .finish_non_exhaustive()
     }
 }
 

@@ -1,7 +1,6 @@
 //! Raft's transport, implemented over bonds.
 
 use std::{
-    fmt,
     sync::{Arc, Weak},
     time::Duration,
 };
@@ -16,7 +15,7 @@ use crate::groups::{
 };
 
 /// Sends Raft's messages to the other members of one group. Clones share it.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub(crate) struct GroupWire(Weak<BondGroup>);
 
 impl GroupWire {
@@ -70,11 +69,5 @@ impl Wire for GroupWire {
         Box::pin(async move {
             requests::send_snapshot(&*found?, head, body, progress_limit, on_sent).await
         })
-    }
-}
-
-impl fmt::Debug for GroupWire {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("GroupWire")
     }
 }

@@ -1,6 +1,6 @@
 //! The handle to a command that timed out.
 
-use std::{fmt, sync::Arc};
+use std::sync::Arc;
 
 use crate::groups::{
     committed::CommittedMany, error::CommandError, group::TypedMember, machine::StateMachine,
@@ -9,12 +9,16 @@ use crate::groups::{
 /// A command that timed out and may still be applied. See [`CommandError::Timeout`].
 ///
 /// Dropping it discards the response, but does not cancel the command.
+#[derive(derive_more::Debug)]
 pub struct Pending<M: StateMachine> {
+    #[debug(skip)]
     pub(crate) shared: Arc<TypedMember<M>>,
     pub(crate) id: u64,
     /// The number of commands in the call.
+    #[debug(skip)]
     pub(crate) count: usize,
     /// True while the queue keeps the outcome for this handle, which must release it on drop.
+    #[debug(skip)]
     pub(crate) kept: bool,
 }
 
@@ -38,11 +42,5 @@ impl<M: StateMachine> Drop for Pending<M> {
         if self.kept {
             self.shared.core().queue().forget(self.id);
         }
-    }
-}
-
-impl<M: StateMachine> fmt::Debug for Pending<M> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Pending").field("id", &self.id).finish_non_exhaustive()
     }
 }

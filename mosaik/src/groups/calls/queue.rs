@@ -1,9 +1,8 @@
 //! The queue that passes calls from group handles to the proposer.
 
 use std::{
-    fmt,
     sync::{
-        Arc, MutexGuard,
+        Arc,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
@@ -64,6 +63,8 @@ impl Drop for SubmittedCall {
 
 /// The calls of this node, shared by its handles, the proposer that sends them, and the apply task
 /// that completes them.
+#[derive(derive_more::Debug)]
+#[debug("Queue({} calls)", calls.lock().len())]
 pub(crate) struct Queue {
     calls: Mutex<CallTable<Waiter>>,
     /// Wakes the proposer when there is something to send.
@@ -92,10 +93,6 @@ impl Queue {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, CallTable<Waiter>> {
-        self.calls.lock()
-    }
-
     /// Enqueues a call. Returns it as the error if the queue is full or others wait for capacity.
     pub(crate) fn submit(
         self: &Arc<Self>,
@@ -116,7 +113,7 @@ impl Queue {
         until: Instant,
     ) -> Result<SubmittedCall, EncodedCall> {
         let (waiter, outcome) = oneshot::channel();
-        let mut calls = self.lock();
+        let mut calls = self.calls.lock();
         let is_full = calls.len() >= MAX_CALLS || calls.bytes() + call.bytes() > MAX_CALL_BYTES;
         if is_full && calls.len() > 0 {
             return Err(call);
@@ -166,7 +163,7 @@ impl Queue {
         limit: Duration,
     ) -> Option<SubmittedCall> {
         let (waiter, outcome) = oneshot::channel();
-        let resumed = self.lock().resume(id, kind, waiter, deadline(limit));
+        let resumed = self.calls.lock().resume(id, kind, waiter, deadline(limit));
         match resumed {
             Ok(()) => {}
             // Cannot fail: `outcome` is the receiver.
@@ -183,7 +180,7 @@ impl Queue {
     }
 
     pub(crate) fn forget(&self, id: u64) {
-        self.lock().forget(id);
+        self.calls.lock().forget(id);
     }
 
     /// Waits until there may be something to send. Cancel safe.
@@ -195,55 +192,55 @@ impl Queue {
     pub(crate) async fn gather(&self) {
         for _ in 0..GATHER_ROUNDS {
             let before = {
-                let calls = self.lock();
+                let calls = self.calls.lock();
                 if !calls.has_work() {
                     return;
                 }
                 calls.len()
             };
             tokio::task::yield_now().await;
-            if self.lock().len() == before {
+            if self.calls.lock().len() == before {
                 return;
             }
         }
     }
 
     pub(crate) fn take(&self, max_calls: u64, max_bytes: usize) -> Option<Batch> {
-        self.lock().take(max_calls, max_bytes)
+        self.calls.lock().take(max_calls, max_bytes)
     }
 
     pub(crate) fn rewind(&self) {
-        self.lock().rewind();
+        self.calls.lock().rewind();
         self.wake.notify_one();
     }
 
     pub(crate) fn session(&self) -> Option<SessionId> {
-        self.lock().session()
+        self.calls.lock().session()
     }
 
     /// Returns true if a call that was sent in this session is unanswered.
     pub(crate) fn is_under_way(&self) -> bool {
-        self.lock().is_under_way()
+        self.calls.lock().is_under_way()
     }
 
     pub(crate) fn open(&self, session: SessionId) {
-        self.lock().open(session);
+        self.calls.lock().open(session);
         self.wake.notify_one();
     }
 
     /// Returns the lowest sequence number that is unanswered.
     pub(crate) fn lowest(&self) -> u64 {
-        self.lock().lowest()
+        self.calls.lock().lowest()
     }
 
     pub(crate) fn close_session(&self) {
-        self.lock().close();
+        self.calls.lock().close();
     }
 
     /// Records that the leader has appended the batch, with its first command at `index`.
     pub(crate) fn appended(&self, batch: &Batch, index: Index) {
         let mut told = Vec::new();
-        self.lock().appended(batch, index, &mut told);
+        self.calls.lock().appended(batch, index, &mut told);
         tell(told);
     }
 
@@ -253,7 +250,7 @@ impl Queue {
         change: impl FnOnce(&mut CallTable<Waiter>, &mut CallNotifications<Waiter>) -> T,
     ) -> T {
         let mut told = Vec::new();
-        let mut calls = self.lock();
+        let mut calls = self.calls.lock();
         let changed = change(&mut calls, &mut told);
         let has_work = calls.has_work();
         let has_room = calls.len() < MAX_CALLS;
@@ -271,7 +268,7 @@ impl Queue {
     /// Returns the earliest deadline of a call; waits while there is none.
     pub(crate) async fn next_expiry(&self) -> Instant {
         loop {
-            if let Some(at) = self.lock().next_expiry() {
+            if let Some(at) = self.calls.lock().next_expiry() {
                 return at;
             }
             self.deadline_added.notified().await;
@@ -280,18 +277,12 @@ impl Queue {
 
     /// Closes the queue when the group ends. Waiting callers wake up without an outcome.
     pub(crate) fn end(&self) {
-        let mut calls = self.lock();
+        let mut calls = self.calls.lock();
         self.closed.store(true, Ordering::Relaxed);
         let waiting = calls.drain();
         drop(calls);
         drop(waiting);
         self.room.notify_waiters();
-    }
-}
-
-impl fmt::Debug for Queue {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Queue").field("calls", &self.lock().len()).finish_non_exhaustive()
     }
 }
 

@@ -1,6 +1,6 @@
 //! The formation state machine: input handling and the state that all phases share.
 
-use std::{fmt, time::Duration};
+use std::time::Duration;
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::time::Instant;
@@ -26,6 +26,8 @@ use crate::{
 
 /// Decides when this node founds, joins and leaves the incarnations of one group. `protocol.md`
 /// describes the protocol.
+#[derive(derive_more::Debug)]
+#[debug("Formation({me:?}, {phase:?}, {raft:?})")]
 pub(crate) struct Formation {
     pub(super) config: Config,
     pub(super) peer: PeerId,
@@ -409,15 +411,5 @@ impl Formation {
     ) -> PartingPhase {
         self.out.push(Effect::Abandon { incarnation, log_end, reason });
         PartingPhase { incarnation }
-    }
-}
-
-impl fmt::Debug for Formation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Formation")
-            .field("me", &self.me)
-            .field("phase", &self.phase)
-            .field("raft", &self.raft)
-            .finish_non_exhaustive()
     }
 }

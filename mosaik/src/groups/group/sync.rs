@@ -1,7 +1,6 @@
 //! Futures that may be shared between threads.
 
 use std::{
-    fmt,
     pin::Pin,
     task::{Context, Poll},
 };
@@ -11,6 +10,8 @@ use futures::future::BoxFuture;
 use crate::util::sync::Mutex;
 
 /// Makes any `Send` future `Sync`. Polling needs a mutable reference, so the lock is never taken.
+#[derive(derive_more::Debug)]
+#[debug("SyncFuture {{ .. }}")]
 pub(super) struct SyncFuture<T>(Mutex<BoxFuture<'static, T>>);
 
 impl<T> SyncFuture<T> {
@@ -25,11 +26,5 @@ impl<T> Future for SyncFuture<T> {
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<T> {
         let future = self.get_mut().0.get_mut();
         future.as_mut().poll(cx)
-    }
-}
-
-impl<T> fmt::Debug for SyncFuture<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SyncFuture").finish_non_exhaustive()
     }
 }

@@ -1,7 +1,6 @@
 //! Hosts a state machine: one task applies commands, and any handle reads the state.
 
 use std::{
-    fmt,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{Arc, OnceLock, RwLockReadGuard, RwLockWriteGuard},
 };
@@ -53,6 +52,8 @@ impl<M: StateMachine> FrozenMachine for FrozenState<M> {
 }
 
 /// The state that handles read. Clones share it.
+#[derive(derive_more::Debug)]
+#[debug("PublishedState({:?})", self.index())]
 pub(crate) struct PublishedState<M>(Arc<RwLock<IndexedState<M>>>);
 
 struct IndexedState<M> {
@@ -95,13 +96,9 @@ impl<M> Clone for PublishedState<M> {
     }
 }
 
-impl<M> fmt::Debug for PublishedState<M> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PublishedState").field("index", &self.index()).finish_non_exhaustive()
-    }
-}
-
 /// Runs a user's state machine, and keeps its initial state for resets.
+#[derive(derive_more::Debug)]
+#[debug("MachineHost({:?})", published.index())]
 pub(crate) struct MachineHost<M> {
     start: Arc<M>,
     published: PublishedState<M>,
@@ -349,12 +346,6 @@ impl<M> Drop for MachineHost<M> {
             (view.state, view.index) = (self.start.clone(), Index::zero());
         }
         self.admit_readers();
-    }
-}
-
-impl<M> fmt::Debug for MachineHost<M> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("MachineHost").field("published", &self.published).finish_non_exhaustive()
     }
 }
 

@@ -13,7 +13,8 @@ const SMALL: usize = 22;
 
 /// The encoded response to one call. For a batch, it holds each command's response with a varint
 /// length prefix.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("reply of {} bytes", self.as_bytes().len())]
 pub(crate) struct Reply(ReplyBytes);
 
 #[derive(Clone)]
@@ -79,12 +80,6 @@ impl PartialEq for Reply {
 }
 
 impl Eq for Reply {}
-
-impl fmt::Debug for Reply {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "reply of {} bytes", self.as_bytes().len())
-    }
-}
 
 impl Serialize for Reply {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {

@@ -7,7 +7,7 @@ mod storage;
 use std::{
     collections::{BTreeSet, VecDeque},
     sync::{
-        Arc, MutexGuard,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
 };
@@ -118,7 +118,7 @@ impl RaftLog {
         committed: Option<u64>,
     ) {
         self.disk = disk;
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         if let Some((last, commands)) = purged {
             (inner.purged, inner.purged_commands) = (Some(last), commands);
         }
@@ -137,12 +137,8 @@ impl RaftLog {
         self.watched.send_if_modified(|watched| watched.set(end));
     }
 
-    fn lock(&self) -> MutexGuard<'_, RaftLogState> {
-        self.inner.lock()
-    }
-
     pub(super) fn vote(&self) -> Option<Vote> {
-        self.lock().vote
+        self.inner.lock().vote
     }
 
     /// Records that the log is committed up to this entry.
@@ -157,58 +153,58 @@ impl RaftLog {
 
     /// Returns the position of the end of the log.
     pub(super) fn last(&self) -> Cursor {
-        self.lock().last()
+        self.inner.lock().last()
     }
 
     /// Returns the last position that is known to be committed.
     pub(super) fn committed(&self) -> Cursor {
         let end = self.committed.load(Ordering::Relaxed);
         let last = end.checked_sub(1);
-        last.and_then(|last| self.lock().position(last)).unwrap_or_default()
+        last.and_then(|last| self.inner.lock().position(last)).unwrap_or_default()
     }
 
     /// Returns the index of the last entry, or `None` before the first.
     pub(super) fn last_entry(&self) -> Option<u64> {
-        self.lock().last_id().map(|id| id.index)
+        self.inner.lock().last_id().map(|id| id.index)
     }
 
     /// Returns the index of the last entry that holds a membership.
     pub(super) fn last_membership(&self) -> Option<u64> {
-        self.lock().memberships[0]
+        self.inner.lock().memberships[0]
     }
 
     /// Returns the position of an entry that is in the log, or was the last to be purged.
     #[cfg(test)]
     pub(super) fn position(&self, index: u64) -> Option<Cursor> {
-        self.lock().position(index)
+        self.inner.lock().position(index)
     }
 
     /// Seals the log if its last index is `end`: no later entry is stored or acknowledged. Returns
     /// true if the log is sealed.
     pub(super) fn seal(&self, end: Option<u64>) -> bool {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         inner.sealed |= inner.last_id().map(|id| id.index) == end;
         inner.sealed
     }
 
     pub(super) fn written(&self) -> u64 {
-        self.lock().written
+        self.inner.lock().written
     }
 
     /// Returns the memory that the entries take.
     #[cfg(test)]
     pub(super) fn bytes(&self) -> usize {
-        self.lock().bytes
+        self.inner.lock().bytes
     }
 
     #[cfg(test)]
     pub(super) fn len(&self) -> usize {
-        self.lock().entries.len()
+        self.inner.lock().entries.len()
     }
 
     /// Records that a received snapshot ends at log index `entry` and command index `commands`.
     pub(super) fn tell(&self, entry: u64, commands: Index) {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         if inner.told.back().is_some_and(|last| last.0 >= entry) {
             inner.told.retain(|told| told.0 < entry);
         }
@@ -220,7 +216,7 @@ impl RaftLog {
 
     /// Returns the stored entries in `start..end`, up to `max_bytes`. The first may exceed that.
     pub(super) fn read(&self, start: u64, end: u64, max_bytes: usize) -> Vec<Entry> {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         let start = inner.clamped(start);
         let end = inner.clamped(end).max(start);
         let mut bytes = 0;

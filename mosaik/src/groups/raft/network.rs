@@ -5,12 +5,7 @@
 //! lower than any leader's, which has no effect. An append stream ends without a response, and is
 //! reopened after a pause.
 
-use std::{
-    collections::BTreeSet,
-    future::Future,
-    sync::{Arc, MutexGuard},
-    time::Duration,
-};
+use std::{collections::BTreeSet, future::Future, sync::Arc, time::Duration};
 
 use futures::{FutureExt, Stream, StreamExt, stream};
 use openraft::{
@@ -48,15 +43,13 @@ use super::{
 };
 use crate::{
     groups::member::{IncarnationId, MemberId},
-    util::sync::Mutex,
+    util::{backoff, sync::Mutex},
 };
 
 /// Returns the delays between attempts to reach a member. They double from half a heartbeat
 /// interval up to the longest election timeout.
 fn backoff(timing: &Timing) -> Backoff {
-    let most = timing.election_max;
-    let first = timing.heartbeat / 2;
-    Backoff::new(std::iter::successors(Some(first), move |last| Some((*last * 2).min(most))))
+    Backoff::new(backoff::Backoff::new(timing.heartbeat / 2, timing.election_max))
 }
 
 /// Returns a timeout slightly shorter than openraft's own, at which it would log a warning.
@@ -122,12 +115,8 @@ impl RaftSender {
         Ok(result)
     }
 
-    fn pre_votes(&self) -> MutexGuard<'_, BTreeSet<MemberId>> {
-        self.pre_votes.lock()
-    }
-
     pub(super) fn awaits_pre_vote(&self, member: &MemberId) -> bool {
-        self.pre_votes().contains(member)
+        self.pre_votes.lock().contains(member)
     }
 }
 
@@ -372,10 +361,10 @@ impl NetVote<Types> for Client {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RpcError> {
-        self.network.pre_votes().insert(self.address.to);
+        self.network.pre_votes.lock().insert(self.address.to);
         let response =
             self.ask_for_vote(RaftRequest::PreVote((&rpc).into()), rpc.vote, &option).await;
-        self.network.pre_votes().remove(&self.address.to);
+        self.network.pre_votes.lock().remove(&self.address.to);
         Ok(response)
     }
 }

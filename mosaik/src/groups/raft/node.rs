@@ -1,6 +1,6 @@
 //! The Raft node: one member in one incarnation of a group.
 
-use std::{fmt, sync::Arc};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::FutureExt;
@@ -65,7 +65,8 @@ pub(crate) struct NodeParts {
 }
 
 /// A handle to a Raft node; clones share it. It stops on [`RaftNode::shutdown`] or with its tasks.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("RaftNode({:?})", _0.address)]
 pub(crate) struct RaftNode(Arc<RaftNodeState>);
 
 struct RaftNodeState {
@@ -394,11 +395,5 @@ impl RaftNode {
     /// Stops the node. Returns when openraft has stopped.
     pub(crate) async fn shutdown(&self) {
         self.0.ending.end(&self.0.raft).await;
-    }
-}
-
-impl fmt::Debug for RaftNode {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("RaftNode").field(&self.0.address).finish()
     }
 }

@@ -1,6 +1,6 @@
 //! Openraft's runtime: tokio's tasks and timers, with seeded random numbers.
 
-use std::{cell::Cell, fmt, future::Future, time::Duration};
+use std::{cell::Cell, future::Future, time::Duration};
 
 use openraft::{AsyncRuntime, Instant, OptionalSend};
 use openraft_rt_tokio::{TokioInstant, TokioMutex, TokioOneshot, TokioRuntime, TokioWatch};
@@ -48,6 +48,7 @@ impl Task {
 /// Tokio, with election timeouts that are a function of the node's seed. A task spawned within
 /// [`Self::seeded`], directly or not, derives its seed from its parent's. Any other task gets one
 /// from the system.
+#[derive(Debug)]
 pub(super) struct Runtime(TokioRuntime);
 
 impl Runtime {
@@ -66,12 +67,6 @@ fn next_seed() -> u64 {
         random.random()
     });
     next.unwrap_or_else(|_| rand::rng().random())
-}
-
-impl fmt::Debug for Runtime {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Runtime")
-    }
 }
 
 impl AsyncRuntime for Runtime {

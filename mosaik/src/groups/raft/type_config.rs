@@ -70,7 +70,8 @@ pub(super) fn term_of(id: &EntryId) -> Term {
 
 /// The application data of a log entry. On the leader, `appended` reports the entry's position to
 /// the proposer. Clones, such as entries read from the log, have no such sender.
-#[derive(Serialize, Deserialize)]
+#[derive(derive_more::Debug, Serialize, Deserialize)]
+#[debug("{item:?}")]
 pub(super) struct EntryData {
     pub(super) item: LogPayload,
     #[serde(skip)]
@@ -86,12 +87,6 @@ impl EntryData {
 impl Clone for EntryData {
     fn clone(&self) -> Self {
         Self::new(self.item.clone())
-    }
-}
-
-impl fmt::Debug for EntryData {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(&self.item, f)
     }
 }
 

@@ -31,7 +31,8 @@ const HEAD_BYTES: usize = 1 + 4 + 8;
 /// but calls), the leader's time in microseconds since 1970 (8 bytes, little-endian), and the
 /// body. The body is a sequence of callers' runs, a [`Control`], a part of a whole state, or a
 /// [`ReplayBatch`].
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, derive_more::Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[debug("{self}")]
 pub(crate) struct LogPayload(pub(crate) Bytes);
 
 /// A decoded payload. Commands borrow from it; nothing is copied.
@@ -168,11 +169,5 @@ fn head(out: &mut BytesMut, kind: u8, commands: u32, time_us: u64) {
 impl fmt::Display for LogPayload {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "item of {} bytes", self.0.len())
-    }
-}
-
-impl fmt::Debug for LogPayload {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
     }
 }

@@ -5,7 +5,7 @@ mod rebuild;
 mod replace;
 mod replay;
 
-use std::{collections::BTreeMap, fmt, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
 use self::replace::StateReplacement;
 use super::{
@@ -36,6 +36,8 @@ use crate::{
 ///
 /// A command that panics may leave the machine half changed. The replica then asks to be rebuilt,
 /// and skips the call with that command.
+#[derive(derive_more::Debug)]
+#[debug("Replica({:?}, {} sessions)", status.applied, status.sessions.open.len())]
 pub(crate) struct Replica {
     machine: VersionedMachine,
     status: ReplicaStatus,
@@ -350,14 +352,5 @@ impl Replica {
 impl SessionStatus {
     fn of(session: &ClientSessionState) -> Self {
         Self { peer: session.peer, lowest: session.lowest, next: session.next() }
-    }
-}
-
-impl fmt::Debug for Replica {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Replica")
-            .field("applied", &self.status.applied)
-            .field("sessions", &self.status.sessions.open.len())
-            .finish_non_exhaustive()
     }
 }

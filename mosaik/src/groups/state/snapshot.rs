@@ -4,7 +4,7 @@
 //! encoding. The header and the history each follow their length (8 bytes, little-endian). The Raft
 //! layer checks the bytes for corruption.
 
-use std::{collections::VecDeque, fmt};
+use std::collections::VecDeque;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
@@ -163,6 +163,8 @@ impl ReplicaStatus {
 
 /// A replica's state at one moment. It is made cheaply; encoding it may take long, and is done on
 /// another thread.
+#[derive(derive_more::Debug)]
+#[debug("FrozenReplica({:?})", self.applied())]
 pub(crate) struct FrozenReplica {
     pub(super) status: ReplicaStatus,
     pub(super) machine: Box<dyn FrozenMachine>,
@@ -238,12 +240,6 @@ impl FrozenReplica {
     pub(crate) fn digest(&self) -> Result<Digest, EncodeError> {
         let head = Digest::hash(&self.status.encode_with(CachedResponse::without_reply)?);
         Ok(head.derive(self.machine.digest()?))
-    }
-}
-
-impl fmt::Debug for FrozenReplica {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("FrozenReplica").field("applied", &self.applied()).finish_non_exhaustive()
     }
 }
 

@@ -1,9 +1,6 @@
 //! One member's access to the store, from its start until it stops.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, MutexGuard},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
@@ -78,10 +75,6 @@ impl DiskStore {
 }
 
 impl MemberDisk {
-    fn lock(&self) -> MutexGuard<'_, DeferredChanges> {
-        self.deferred.lock()
-    }
-
     /// Reads the member as it is on disk.
     pub(crate) fn read<R>(&self, read: impl FnOnce(&StoredMember) -> R) -> Option<R> {
         self.store.read(&self.group, read)
@@ -89,7 +82,7 @@ impl MemberDisk {
 
     fn submit(&self, change: Option<StoredChange>, on_durable: OnDurable) {
         // Held until the changes are queued, so that none follows `close`.
-        let mut deferred = self.lock();
+        let mut deferred = self.deferred.lock();
         let DeferredChanges { commit, marks } = std::mem::take(&mut *deferred);
         let marks = marks.into_iter().map(|(member, mark)| StoredChange::Witness(member, mark));
         let changes: Vec<_> = marks.chain(commit).chain(change).collect();
@@ -145,12 +138,12 @@ impl MemberDisk {
 
     /// Stores the commit index with the next write.
     pub(crate) fn defer_commit(&self, term: u64, index: u64) {
-        self.lock().commit = Some(StoredChange::Commit { term, index });
+        self.deferred.lock().commit = Some(StoredChange::Commit { term, index });
     }
 
     /// Stores another member's mark with the next write.
     pub(crate) fn defer_mark(&self, member: MemberId, mark: DiskMark) {
-        self.lock().marks.insert(member, mark);
+        self.deferred.lock().marks.insert(member, mark);
     }
 
     /// Queues the deferred changes, if there are any.
@@ -161,7 +154,7 @@ impl MemberDisk {
     /// Refuses all further changes, so that late ones cannot reach the member's successor.
     pub(crate) fn close(&self) {
         self.flush();
-        let _submitting = self.lock();
+        let _submitting = self.deferred.lock();
         self.closed.cancel();
     }
 }

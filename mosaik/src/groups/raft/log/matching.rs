@@ -34,7 +34,7 @@ impl RaftLog {
         previous: Option<EntryId>,
         entries: &[Entry],
     ) -> LogMatch {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         let fixed = inner.fixed(self.committed.load(Ordering::Relaxed));
         match previous.map(|id| inner.place(&id, fixed)) {
             None | Some(EntryMatch::Here) => {}
@@ -54,7 +54,7 @@ impl RaftLog {
 
     /// Returns the id of the entry at `index`, if the log still knows it.
     pub(in crate::groups::raft) fn id_at(&self, index: u64) -> Option<EntryId> {
-        self.lock().id_at(index)
+        self.inner.lock().id_at(index)
     }
 }
 

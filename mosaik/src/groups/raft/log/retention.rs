@@ -27,7 +27,7 @@ impl RaftLog {
     /// Returns the last index to purge so that the remaining entries up to and including `end` take
     /// at most `keep_bytes`, or `None` if they already do.
     pub(in crate::groups::raft) fn surplus(&self, end: u64, keep_bytes: usize) -> Option<u64> {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         let kept = inner.offset(end)?;
         let mut sum = 0;
         let first_kept = inner.entries.iter().take(kept + 1).rposition(|slot| {
@@ -48,7 +48,7 @@ impl RaftLog {
     ) -> Option<PurgePlan> {
         let upto = self.surplus(last, limits.keep_bytes).max(last.checked_sub(limits.keep_entries));
         let target = upto? + 1;
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let previous = std::mem::replace(&mut inner.purge_target, target);
         let [for_silent, for_responsive] =
             [0, length].map(|extra| inner.first_within(previous, extra, limits));

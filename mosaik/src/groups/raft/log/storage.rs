@@ -56,7 +56,7 @@ impl RaftLogReader<Types> for RaftLog {
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
-        Ok(self.lock().vote)
+        Ok(self.inner.lock().vote)
     }
 }
 
@@ -64,7 +64,7 @@ impl RaftLogStorage<Types> for RaftLog {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> Result<LogState<Types>, io::Error> {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         Ok(LogState { last_purged_log_id: inner.purged, last_log_id: inner.last_id() })
     }
 
@@ -74,7 +74,7 @@ impl RaftLogStorage<Types> for RaftLog {
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         // Before the write, so that the previous leader's heartbeats are refused during it.
-        let before = self.lock().vote.replace(*vote);
+        let before = self.inner.lock().vote.replace(*vote);
         if before.is_none_or(|before| before.leader_id != vote.leader_id) {
             let (term, candidate) = (vote.leader_id.term, vote.leader_id.voted_for);
             self.write(StoredChange::Vote { term, candidate }).await?;
@@ -84,7 +84,7 @@ impl RaftLogStorage<Types> for RaftLog {
 
     async fn save_committed(&mut self, committed: Option<EntryId>) -> Result<(), io::Error> {
         self.commit(committed);
-        self.lock().saved_commit = committed;
+        self.inner.lock().saved_commit = committed;
         if let (Some(disk), Some(id)) = (&self.disk, committed) {
             disk.defer_commit(term_of(&id).0, id.index);
         }
@@ -92,7 +92,7 @@ impl RaftLogStorage<Types> for RaftLog {
     }
 
     async fn read_committed(&mut self) -> Result<Option<EntryId>, io::Error> {
-        Ok(self.lock().saved_commit)
+        Ok(self.inner.lock().saved_commit)
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types>) -> Result<(), io::Error>
@@ -102,7 +102,7 @@ impl RaftLogStorage<Types> for RaftLog {
     {
         let mut stored = Vec::new();
         let end = {
-            let mut inner = self.lock();
+            let mut inner = self.inner.lock();
             if inner.sealed {
                 return Err(io::Error::other("the incarnation is being left"));
             }
@@ -123,7 +123,7 @@ impl RaftLogStorage<Types> for RaftLog {
 
     async fn truncate_after(&mut self, last_log_id: Option<EntryId>) -> Result<(), io::Error> {
         let end = {
-            let mut inner = self.lock();
+            let mut inner = self.inner.lock();
             inner.truncate_after(last_log_id.map(|id| id.index));
             inner.last()
         };
@@ -135,7 +135,7 @@ impl RaftLogStorage<Types> for RaftLog {
     async fn purge(&mut self, log_id: EntryId) -> Result<(), io::Error> {
         // After a snapshot is installed, `log_id` may be beyond the end of the log.
         let end = {
-            let mut inner = self.lock();
+            let mut inner = self.inner.lock();
             inner.purge(log_id);
             inner.last()
         };

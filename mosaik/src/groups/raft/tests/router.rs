@@ -48,12 +48,8 @@ struct State {
 }
 
 impl Router {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap()
-    }
-
     pub(super) fn add(&self, node: RaftNode) {
-        self.lock().nodes.insert(node.me(), node.clone());
+        self.0.lock().nodes.insert(node.me(), node.clone());
         let router = self.clone();
         tokio::spawn(node.tasks().token().clone().run_until_cancelled_owned(async move {
             drop(node.view().wait_for(|view| view.members.iter().count() > 1).await);
@@ -85,13 +81,13 @@ impl Router {
     }
 
     pub(super) fn remove(&self, member: MemberId) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         state.nodes.remove(&member);
         std::mem::take(&mut state.cut).cancel();
     }
 
     pub(super) fn partition(&self, sides: &[&[MemberId]]) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         let sides = sides.iter().zip(1..);
         state.sides = sides
             .flat_map(|(members, side)| members.iter().map(move |member| (*member, side)))
@@ -100,60 +96,60 @@ impl Router {
     }
 
     pub(super) fn heal(&self) {
-        self.lock().sides.clear();
+        self.0.lock().sides.clear();
     }
 
     /// Of messages on streams that are opened from now on, and of all others.
     pub(super) fn delay(&self, delay: Duration) {
-        self.lock().delay = delay;
+        self.0.lock().delay = delay;
     }
 
     /// A member takes so long for appends, and as long for its answers to them.
     pub(super) fn slow_down(&self, member: MemberId, delay: Duration) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         state.slow.insert(member, delay);
         std::mem::take(&mut state.cut).cancel();
     }
 
     /// From now on a member answers all appends and heartbeats with this, whatever they are.
     pub(super) fn lie(&self, member: MemberId, answer: WireAppendResponse) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         state.liar = Some((member, answer));
         std::mem::take(&mut state.cut).cancel();
     }
 
     /// Nobody lies any more.
     pub(super) fn be_honest(&self) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         state.liar = None;
         std::mem::take(&mut state.cut).cancel();
     }
 
     fn lie_of(&self, member: MemberId) -> Option<WireAppendResponse> {
-        self.lock().liar.filter(|(liar, _)| *liar == member).map(|(_, answer)| answer)
+        self.0.lock().liar.filter(|(liar, _)| *liar == member).map(|(_, answer)| answer)
     }
 
     /// From now on a leader is heard by nobody; members still vote.
     pub(super) fn only_votes(&self) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         state.only_votes = true;
         std::mem::take(&mut state.cut).cancel();
     }
 
     fn leads(&self) -> Result<(), WireError> {
-        if self.lock().only_votes {
+        if self.0.lock().only_votes {
             return Err(WireError::Unreachable("only votes arrive".into()));
         }
         Ok(())
     }
 
     pub(super) fn damage_snapshots(&self, count: u32) {
-        self.lock().damage = count;
+        self.0.lock().damage = count;
     }
 
     /// How many snapshots were sent.
     pub(super) fn snapshots(&self) -> u32 {
-        self.lock().snapshots
+        self.0.lock().snapshots
     }
 
     pub(super) fn wire(&self, from: MemberId) -> Arc<dyn Wire> {
@@ -161,7 +157,7 @@ impl Router {
     }
 
     fn reach(&self, from: MemberId, to: MemberId) -> Result<(RaftNode, Duration), WireError> {
-        let state = self.lock();
+        let state = self.0.lock();
         assert_ne!(from, to, "nobody calls himself");
         let side = |member: &MemberId| state.sides.get(member).copied().unwrap_or(0);
         let node = state.nodes.get(&to).filter(|_| side(&from) == side(&to));
