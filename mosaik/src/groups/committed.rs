@@ -163,11 +163,13 @@ impl<R> CommittedMany<R> {
     }
 
     /// Returns the index of the first command by reference, like a range.
+    #[doc(hidden)]
     pub const fn start(&self) -> &Index {
         self.range.start()
     }
 
     /// Returns the index of the last command by reference, like a range.
+    #[doc(hidden)]
     pub const fn end(&self) -> &Index {
         self.range.end()
     }
@@ -239,16 +241,19 @@ impl<M: StateMachine> QueryResultAt<M> {
     }
 
     /// The result by value.
+    #[doc(hidden)]
     pub fn into(self) -> M::QueryResult {
         self.result
     }
 
     /// The result.
+    #[doc(hidden)]
     pub const fn result(&self) -> &M::QueryResult {
         &self.result
     }
 
     /// The index of the last command that the state had applied.
+    #[doc(hidden)]
     pub const fn state_position(&self) -> Index {
         self.at_position
     }

@@ -40,6 +40,7 @@ pub enum CommandError<M: StateMachine> {
     },
     /// Never returned.
     #[deprecated(note = "a command that panics returns `CommandError::Panicked`")]
+    #[doc(hidden)]
     #[error("the command at {index} was passed by")]
     Skipped {
         /// The index of the command (the first of a batch).
@@ -179,6 +180,7 @@ pub enum OperateError {
 /// [`GroupEvent::ConfigMismatch`](super::GroupEvent::ConfigMismatch) reports differing settings,
 /// [`Bond::terminated`](super::Bond::terminated) reports why a bond ended, and
 /// [`JoinError`](super::JoinError) reports why a node cannot join.
+#[doc(hidden)]
 pub type Error = OperateError;
 
 impl<M: StateMachine> From<CommandError<M>> for ErrorText {

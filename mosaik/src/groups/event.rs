@@ -221,6 +221,7 @@ pub enum GroupEvent {
     StorageFailed(super::StorageError),
     /// Never emitted.
     #[deprecated(note = "a command that panics is skipped at once: see `GroupEvent::Skipped`")]
+    #[doc(hidden)]
     Poisoned {
         /// The index of the command.
         index: Index,

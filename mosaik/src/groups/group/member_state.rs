@@ -21,7 +21,7 @@ use crate::{
         calls::Queue,
         config::GroupConfig,
         content::CollectionContent,
-        error::Error,
+        error::OperateError,
         event::GroupEvent,
         health::{FailureCause, GroupFailure, MemberHealth},
         index::{Cursor, Term},
@@ -72,7 +72,7 @@ pub(crate) enum Operation {
 }
 
 /// An operation and the channel for its result.
-pub(crate) type OperationRequest = (Operation, oneshot::Sender<Result<(), Error>>);
+pub(crate) type OperationRequest = (Operation, oneshot::Sender<Result<(), OperateError>>);
 
 /// The arguments of [`MemberState::new`].
 pub(crate) struct MemberStateParts {
@@ -404,11 +404,11 @@ impl MemberState {
     }
 
     /// Sends an operation to the worker and waits for the result.
-    pub(crate) async fn operate(&self, operation: Operation) -> Result<(), Error> {
+    pub(crate) async fn operate(&self, operation: Operation) -> Result<(), OperateError> {
         let (done, outcome) = oneshot::channel();
         let sent = self.operations.send((operation, done)).await;
-        sent.map_err(|_| Error::GroupTerminated)?;
-        outcome.await.map_err(|_| Error::GroupTerminated)?
+        sent.map_err(|_| OperateError::GroupTerminated)?;
+        outcome.await.map_err(|_| OperateError::GroupTerminated)?
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{Group, Operation};
 use crate::{
     groups::{
-        error::Error,
+        error::OperateError,
         index::{Index, Term},
         machine::StateMachine,
     },
@@ -26,10 +26,11 @@ impl<M: StateMachine> Group<M> {
     /// Dropping the future does not cancel the request.
     ///
     /// # Errors
-    /// [`Error::NotLeader`] if this node does not lead, [`Error::Unsuitable`] if no other voter has
-    /// responded recently, [`Error::Timeout`] if no voter took over or a membership change is in
-    /// progress, [`Error::GroupTerminated`] if the group has ended on this node.
-    pub async fn step_down(&self) -> Result<(), Error> {
+    /// [`OperateError::NotLeader`] if this node does not lead, [`OperateError::Unsuitable`] if no
+    /// other voter has responded recently, [`OperateError::Timeout`] if no voter took over or a
+    /// membership change is in progress, [`OperateError::GroupTerminated`] if the group has ended
+    /// on this node.
+    pub async fn step_down(&self) -> Result<(), OperateError> {
         self.core().operate(Operation::StepDown).await
     }
 
@@ -39,11 +40,11 @@ impl<M: StateMachine> Group<M> {
     /// Dropping the future does not cancel the request.
     ///
     /// # Errors
-    /// [`Error::NotLeader`] if this node does not lead, [`Error::Unsuitable`] if the peer is not a
-    /// voter or has not responded recently, [`Error::Timeout`] if it did not take over or a
-    /// membership change is in progress, [`Error::GroupTerminated`] if the group has ended on this
-    /// node.
-    pub async fn transfer_to(&self, peer: PeerId) -> Result<(), Error> {
+    /// [`OperateError::NotLeader`] if this node does not lead, [`OperateError::Unsuitable`] if the
+    /// peer is not a voter or has not responded recently, [`OperateError::Timeout`] if it did not
+    /// take over or a membership change is in progress, [`OperateError::GroupTerminated`] if the
+    /// group has ended on this node.
+    pub async fn transfer_to(&self, peer: PeerId) -> Result<(), OperateError> {
         self.core().operate(Operation::TransferTo(peer)).await
     }
 
@@ -58,14 +59,15 @@ impl<M: StateMachine> Group<M> {
     /// leader, they ask for its vote again.
     ///
     /// A new leader continues the eviction. Dropping the future does not cancel the request, and it
-    /// may still complete after [`Error::Timeout`].
+    /// may still complete after [`OperateError::Timeout`].
     ///
     /// # Errors
-    /// [`Error::NotLeader`] if this node does not lead. [`Error::Unsuitable`] if the peer is not a
-    /// member, or if the remaining voters do not form a quorum within `forward_timeout`; the peer
-    /// is then removed as soon as they do. [`Error::Timeout`] if the change is not committed within
-    /// `forward_timeout`. [`Error::GroupTerminated`] if the group has ended on this node.
-    pub async fn evict(&self, peer: PeerId) -> Result<(), Error> {
+    /// [`OperateError::NotLeader`] if this node does not lead. [`OperateError::Unsuitable`] if the
+    /// peer is not a member, or if the remaining voters do not form a quorum within
+    /// `forward_timeout`; the peer is then removed as soon as they do. [`OperateError::Timeout`] if
+    /// the change is not committed within `forward_timeout`. [`OperateError::GroupTerminated`] if
+    /// the group has ended on this node.
+    pub async fn evict(&self, peer: PeerId) -> Result<(), OperateError> {
         self.core().operate(Operation::Evict(peer)).await
     }
 
@@ -82,24 +84,26 @@ impl<M: StateMachine> Group<M> {
     /// the request.
     ///
     /// # Errors
-    /// [`Error::Unsuitable`] if the group has a quorum, or this node has no log. [`Error::Timeout`] if it
-    /// is not online within 30 s, after which the request lapses. [`Error::GroupTerminated`] if the group
-    /// has ended on this node, and [`Error::StorageFailed`] if the member waits for its disk.
-    pub async fn recover(&self) -> Result<(), Error> {
+    /// [`OperateError::Unsuitable`] if the group has a quorum, or this node has no log.
+    /// [`OperateError::Timeout`] if it is not online within 30 s, after which the request lapses.
+    /// [`OperateError::GroupTerminated`] if the group has ended on this node, and
+    /// [`OperateError::StorageFailed`] if the member waits for its disk.
+    pub async fn recover(&self) -> Result<(), OperateError> {
         self.core().operate(Operation::Recover).await
     }
 
     /// Does nothing: each member automatically skips a command that panics.
     ///
     /// # Errors
-    /// Always: [`Error::GroupTerminated`] if the group has ended on this node, [`Error::NotLeader`]
-    /// if this node does not lead, else [`Error::Unsuitable`].
+    /// Always: [`OperateError::GroupTerminated`] if the group has ended on this node,
+    /// [`OperateError::NotLeader`] if this node does not lead, else [`OperateError::Unsuitable`].
     #[deprecated(note = "a command that panics is skipped at once: see `CommandError::Panicked`")]
-    pub async fn skip(&self, _index: Index) -> Result<(), Error> {
+    #[doc(hidden)]
+    pub async fn skip(&self, _index: Index) -> Result<(), OperateError> {
         Err(match self.is_leader() {
-            _ if self.core().is_leaving() => Error::GroupTerminated,
-            true => Error::Unsuitable(self.core().local(), "no command waits to be skipped"),
-            false => Error::NotLeader,
+            _ if self.core().is_leaving() => OperateError::GroupTerminated,
+            true => OperateError::Unsuitable(self.core().local(), "no command waits to be skipped"),
+            false => OperateError::NotLeader,
         })
     }
 
@@ -111,13 +115,13 @@ impl<M: StateMachine> Group<M> {
     /// or while 16 other operations are waiting.
     ///
     /// # Errors
-    /// [`Error::Timeout`] if there are other members and none acknowledged in time. The node has
-    /// still left, and they detect that by timeout; a member on disk has only stopped, and must
-    /// join and leave again. [`Error::GroupTerminated`] if the group had
-    /// already ended on this node. [`Error::StorageFailed`] if the member waits for its disk, and
-    /// [`Error::Unsuitable`] if it votes on disk and the connected voters are no quorum without it; it
-    /// has then not left.
-    pub async fn leave(&self) -> Result<(), Error> {
+    /// [`OperateError::Timeout`] if there are other members and none acknowledged in time. The node
+    /// has still left, and they detect that by timeout; a member on disk has only stopped, and must
+    /// join and leave again. [`OperateError::GroupTerminated`] if the group had already ended on
+    /// this node. [`OperateError::StorageFailed`] if the member waits for its disk, and
+    /// [`OperateError::Unsuitable`] if it votes on disk and the connected voters are no quorum
+    /// without it; it has then not left.
+    pub async fn leave(&self) -> Result<(), OperateError> {
         self.core().operate(Operation::Leave).await
     }
 

@@ -242,6 +242,7 @@ message! {
     /// A state machine's query: any serde type that is `Clone`, `Send` and `Sync`.
     Query,
     /// The common bound of commands, responses, queries and query results.
+    #[doc(hidden)]
     StateMachineMessage,
     /// A query's result: any serde type that is `Clone`, `Send` and `Sync`.
     QueryResult,
