@@ -43,20 +43,20 @@ impl<M> Bonds<M> {
         Self { list, discovery: Some(discovery), ended, of: PhantomData }
     }
 
-    fn now(&self) -> List {
+    fn current(&self) -> List {
         self.list.borrow().clone()
     }
 
     /// Returns the bonds whose peer record is known.
     fn known(&self) -> impl Iterator<Item = Bond<M>> {
-        let list = self.now();
-        (0..list.len()).filter_map(move |place| self.bond(&list[place]))
+        let list = self.current();
+        (0..list.len()).filter_map(move |position| self.bond(&list[position]))
     }
 
     /// Returns the number of bonds.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.now().iter().filter(|bonded| bonded.entry.is_some()).count()
+        self.current().iter().filter(|bonded| bonded.entry.is_some()).count()
     }
 
     /// Returns true if there are no bonds.
@@ -74,9 +74,9 @@ impl<M> Bonds<M> {
     /// The bond with a peer.
     #[must_use]
     pub fn get(&self, peer: &PeerId) -> Option<Bond<M>> {
-        let list = self.now();
-        let place = list.binary_search_by_key(peer, |bonded| bonded.bond.peer()).ok()?;
-        self.bond(&list[place])
+        let list = self.current();
+        let position = list.binary_search_by_key(peer, |bonded| bonded.bond.peer()).ok()?;
+        self.bond(&list[position])
     }
 
     /// Iterates over the bonds in the order of the peer ids.

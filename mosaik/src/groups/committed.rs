@@ -297,7 +297,7 @@ mod tests {
     use crate::groups::machine::NoOp;
 
     #[test]
-    fn a_committed_command_is_its_response_and_compares_as_its_index() {
+    fn committed_derefs_to_its_response_and_compares_by_index() {
         let committed = Committed::new(Index(4), "four".to_owned());
         assert_eq!(committed.len(), 4);
         assert_eq!(committed, 4);
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_of_one_call_stand_in_a_row() {
+    fn commands_of_one_call_have_consecutive_indices() {
         let committed = CommittedMany::new(Index(2), vec!["a", "b", "c"]);
         assert_eq!(committed, Index(2)..=Index(4));
         assert_eq!(Index(2)..=Index(4), committed);
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn a_query_s_result_keeps_its_position() {
+    fn query_result_keeps_its_position() {
         let at = QueryResultAt::<NoOp>::new((), Index(3));
         assert_eq!(at, ());
         assert_eq!(at.clone().state_position(), 3);

@@ -28,7 +28,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn whoever_asks_gets_the_same_moments() {
+    async fn ticks_align_to_the_same_instants() {
         let step = Duration::from_millis(200);
         let grid = TickGrid::new();
         let begun = Instant::now();

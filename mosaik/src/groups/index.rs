@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_goes_below_zero_or_beyond_the_highest() {
+    fn index_arithmetic_saturates() {
         assert_eq!(Index::from(-3_i8), Index::zero());
         assert_eq!(Index::from(&-3_i64), Index::zero());
         assert_eq!(Index(2) - 3_u8, 0);

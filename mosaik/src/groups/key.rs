@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_is_its_key_and_its_machine() {
+    fn group_id_depends_on_key_and_machine() {
         let (a, b) = (GroupKey::from_secret("a"), GroupKey::from_secret("b"));
         let (counter, ledger) = (UniqueId::from("counter"), UniqueId::from("ledger"));
         assert_eq!(a.group_id(&counter), GroupKey::from_secret("a").group_id(&counter));
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn key_in_a_file_is_that_of_its_text() {
+    fn key_from_file_equals_key_from_its_text() {
         let (file, secret) = (tempfile::NamedTempFile::new().unwrap(), String::from("hush"));
         let error = GroupKey::from_file(&file).unwrap_err().to_string();
         assert_eq!(error, format!("cannot read {}: it is empty", file.path().display()));
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_does_not_show() {
+    fn formatting_hides_the_key() {
         let key = GroupKey::new(UniqueId::from_bytes([0xab; 32]));
         assert_eq!(key.to_string(), "ab****ab");
         assert_eq!(format!("{key:?}"), "GroupKey(ab****ab)");

@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tail_that_was_replaced_is_seen_by_who_looks_late() {
+    fn late_watcher_detects_a_replaced_tail() {
         let mut log = LogEndTracker::default();
         assert!(log.set(at(1, 9)) && !log.set(at(1, 9)));
         let before = (log.end().index(), log.cuts());
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn the_lowest_of_several_cuts_counts_and_few_are_kept() {
+    fn lowest_truncation_counts_and_history_is_bounded() {
         let mut log = LogEndTracker::default();
         for low in [5, 3, 8] {
             log.set(at(1, 10));

@@ -51,7 +51,7 @@ pub(crate) enum Outage {
 impl Outage {
     /// Returns the delay before this outage is reported. `founds` is true if this node could found
     /// a new incarnation.
-    fn patience(&self, founds: bool) -> Duration {
+    fn report_delay(&self, founds: bool) -> Duration {
         match self {
             Self::QuorumLost { left: 1.., .. } => LOST,
             Self::QuorumLost { .. } if founds => DESERTED,
@@ -127,7 +127,7 @@ pub(crate) struct OutageWatch {
     /// The current outage, its start, and the time at which its report is due.
     present: Option<(Outage, Instant, Instant)>,
     /// The last outage reported since the group was online.
-    told: Option<Outage>,
+    reported: Option<Outage>,
 }
 
 impl OutageWatch {
@@ -151,9 +151,9 @@ impl OutageWatch {
             return None;
         }
         let since = present.filter(|(before, _, _)| is_same(before)).map_or(now, |(_, at, _)| at);
-        let due = since + outage.patience(founds);
+        let due = since + outage.report_delay(founds);
         if now >= due {
-            self.told = Some(outage);
+            self.reported = Some(outage);
             return Some(outage);
         }
         self.present = Some((outage, since, due));
@@ -162,7 +162,7 @@ impl OutageWatch {
 
     /// Returns true if an outage of this kind is the last that was reported.
     pub(crate) fn is_reported(&self, outage: &Outage) -> bool {
-        self.told.is_some_and(|told| discriminant(&told) == discriminant(outage))
+        self.reported.is_some_and(|reported| discriminant(&reported) == discriminant(outage))
     }
 
     /// Returns the time at which `see` must be called again if nothing changes.
@@ -178,7 +178,7 @@ mod tests {
     const HALF: Outage = Outage::QuorumLost { left: 1, voters: 2, needed: 2 };
 
     #[test]
-    fn an_outage_is_told_once_until_the_group_was_online_again() {
+    fn outage_is_reported_once_until_the_group_is_online_again() {
         let (mut watch, begin) = (OutageWatch::default(), Instant::now());
         let see = |watch: &mut OutageWatch, outage, after: u64| {
             watch.see(outage, false, begin + Duration::from_secs(after))

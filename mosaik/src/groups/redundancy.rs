@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use super::{majority::quorum_margin, member::MemberId, outage::Title};
 
 /// The time without redundancy after which a warning is logged. An ordinary restart is shorter.
-const PATIENCE: Duration = Duration::from_secs(30);
+const REPORT_DELAY: Duration = Duration::from_secs(30);
 
 /// The state of a group's voters, as one member knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,7 +76,7 @@ impl RedundancyWatch {
         if !self.was_redundant || self.is_reported {
             return None;
         }
-        self.due.get_or_insert(now + PATIENCE);
+        self.due.get_or_insert(now + REPORT_DELAY);
         self.due.take_if(|due| *due <= now)?;
         self.is_reported = true;
         Some(RedundancyChange::Lost)

@@ -71,7 +71,7 @@ impl When {
         CursorWatcher {
             core: self.0.clone(),
             watched: self.0.logged_watch().subscribe(),
-            show: |cursor| cursor,
+            project: |cursor| cursor,
         }
     }
 
@@ -80,7 +80,7 @@ impl When {
         CursorWatcher {
             core: self.0.clone(),
             watched: self.0.applied_watch().subscribe(),
-            show: |cursor| cursor.index(),
+            project: |cursor| cursor.index(),
         }
     }
 
@@ -109,7 +109,7 @@ impl When {
 pub struct CursorWatcher<T> {
     core: Arc<MemberState>,
     watched: watch::Receiver<LogEndTracker>,
-    show: fn(Cursor) -> T,
+    project: fn(Cursor) -> T,
 }
 
 impl<T: Send + 'static> CursorWatcher<T> {
@@ -134,18 +134,19 @@ impl<T: Send + 'static> CursorWatcher<T> {
     /// range; at once if it already is.
     pub fn reaches<I: Into<Position>>(&self, index: I) -> Wait<T, GroupFailure> {
         let Position(index) = index.into();
-        let (watched, show) = (self.watched.clone(), self.show);
-        self.core
-            .wait(async move { show(wait(watched, move |now| now.end().index() >= index).await) })
+        let (watched, project) = (self.watched.clone(), self.project);
+        self.core.wait(async move {
+            project(wait(watched, move |now| now.end().index() >= index).await)
+        })
     }
 
     fn next(&self, is_it: fn(&LogBaseline, &LogEndTracker) -> bool) -> Wait<T, GroupFailure> {
-        let (watched, show) = (self.watched.clone(), self.show);
+        let (watched, project) = (self.watched.clone(), self.project);
         let before = {
             let watched = watched.borrow();
             LogBaseline { end: watched.end(), cuts: watched.cuts() }
         };
-        self.core.wait(async move { show(wait(watched, move |now| is_it(&before, now)).await) })
+        self.core.wait(async move { project(wait(watched, move |now| is_it(&before, now)).await) })
     }
 }
 

@@ -61,7 +61,7 @@ fn voters(action: Option<Action>) -> (BTreeSet<MemberId>, Reason) {
 }
 
 #[test]
-fn learners_vote_when_they_were_stable_and_an_odd_number_of_them() {
+fn stable_learners_are_promoted_to_an_odd_voter_count() {
     let mut view = group(1, 2);
     assert_eq!(after(&mut pilot(None), &view, SOON), None);
     let (three, reason) = voters(after(&mut pilot(None), &view, LATER));
@@ -129,7 +129,7 @@ fn of_four_voters_one_becomes_a_learner() {
 }
 
 #[test]
-fn a_leader_that_leaves_hands_on_and_promotes_first_if_it_must() {
+fn leaving_leader_transfers_and_promotes_a_successor_if_needed() {
     let mut view = group(3, 0);
     edit(&mut view, 1, |it| it.leaving = true);
     let action = after(&mut pilot(None), &view, SOON);
@@ -170,7 +170,7 @@ fn a_learner_that_may_lack_the_opening_does_not_vote() {
 }
 
 #[test]
-fn who_was_evicted_waits_longer() {
+fn evicted_peer_needs_longer_stabilization() {
     let mut pilot = pilot(None);
     let mut view = group(1, 1);
     edit(&mut view, 2, |it| it.acknowledged = Some(Duration::from_secs(60)));
@@ -184,7 +184,7 @@ fn who_was_evicted_waits_longer() {
 }
 
 #[test]
-fn who_went_before_it_had_anything_does_not_wait_longer() {
+fn member_removed_before_replication_keeps_normal_stabilization() {
     let mut pilot = pilot(None);
     let mut view = group(1, 1);
     edit(&mut view, 2, |it| (it.matched, it.acknowledged) = (None, None));
@@ -201,7 +201,7 @@ fn a_group_of_one_needs_no_ticks() {
 }
 
 #[test]
-fn a_voter_that_is_needed_to_agree_is_not_barred() {
+fn voter_needed_for_quorum_is_not_barred() {
     let mut view = group(3, 0);
     edit(&mut view, 2, |it| it.acknowledged = Some(Duration::from_secs(5)));
     edit(&mut view, 3, |it| it.evict = true);
@@ -213,7 +213,7 @@ fn a_voter_that_is_needed_to_agree_is_not_barred() {
 }
 
 #[test]
-fn who_was_evicted_by_hand_waits_longer_as_well() {
+fn manually_evicted_peer_needs_longer_stabilization() {
     let mut pilot = pilot(None);
     let mut view = group(1, 1);
     edit(&mut view, 2, |it| it.evict = true);
@@ -231,7 +231,7 @@ fn who_was_evicted_by_hand_waits_longer_as_well() {
 }
 
 #[test]
-fn a_leader_that_has_to_go_bars_nobody() {
+fn leader_due_for_removal_bars_no_voter() {
     let mut view = group(3, 0);
     for number in [1, 3] {
         edit(&mut view, number, |it| it.expired = true);

@@ -117,16 +117,16 @@ impl Stream for AppendSource {
 
 /// Opens an append stream to a member, and waits until the member accepts it.
 pub(super) async fn open(
-    line: Arc<BondState>,
+    state: Arc<BondState>,
     limit: Duration,
 ) -> Result<(AppendSink, AppendSource), WireError> {
     let opening = async {
-        let opened = line.link.open_log(line.their_log_slot).await;
+        let opened = state.link.open_log(state.their_log_slot).await;
         let (send, recv) = opened.map_err(|error| match error {
             OpenError::Lost(_) => WireError::Unreachable(error.to_string()),
             error => WireError::Broken(error.to_string()),
         })?;
-        let traffic = &line.traffic;
+        let traffic = &state.traffic;
         let sink = AppendSink::new(send, traffic.clone());
         let mut source = AppendSource::new(recv, traffic.clone());
         match source.reader.next_bytes().await {

@@ -63,7 +63,7 @@ pub(crate) struct BondHandle {
     #[debug(skip)]
     status: Bytes,
     #[debug(skip)]
-    line: Arc<BondState>,
+    state: Arc<BondState>,
 }
 
 impl BondHandle {
@@ -71,23 +71,23 @@ impl BondHandle {
         member: MemberId,
         observer: bool,
         status: Bytes,
-        line: Arc<BondState>,
+        state: Arc<BondState>,
     ) -> Self {
-        Self { member, observer, status, line }
+        Self { member, observer, status, state }
     }
 
-    pub(super) fn line(&self) -> &Arc<BondState> {
-        &self.line
+    pub(super) fn state(&self) -> &Arc<BondState> {
+        &self.state
     }
 
     /// Returns true if both handles are of the same bond and the same member id.
     pub(super) fn is_same(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.line, &other.line) && self.member == other.member
+        Arc::ptr_eq(&self.state, &other.state) && self.member == other.member
     }
 
     /// Returns the id of the bond, which is the same on both ends.
     pub(crate) fn id(&self) -> UniqueId {
-        self.line.id
+        self.state.id
     }
 
     pub(crate) fn member(&self) -> MemberId {
@@ -95,7 +95,7 @@ impl BondHandle {
     }
 
     pub(crate) fn peer(&self) -> PeerId {
-        self.line.peer()
+        self.state.peer()
     }
 
     pub(crate) fn is_observer(&self) -> bool {
@@ -108,17 +108,17 @@ impl BondHandle {
     }
 
     pub(crate) fn link(&self) -> &Link {
-        &self.line.link
+        &self.state.link
     }
 
     pub(crate) fn is_over(&self) -> bool {
-        self.line.is_over()
+        self.state.is_over()
     }
 
     /// Sends a small notice to the member's worker without waiting; fails if the queue is full.
     /// Notices arrive in order.
     pub(crate) fn send(&self, message: Bytes) -> Result<(), BondSendError> {
-        self.line.send(&BondMessage::Notice(message))
+        self.state.send(&BondMessage::Notice(message))
     }
 
     /// Sends a request of up to 9 MiB to the member's request handler, and returns the response.
@@ -127,17 +127,17 @@ impl BondHandle {
         request: Bytes,
         limit: Duration,
     ) -> Result<Bytes, WireError> {
-        requests::send(&self.line, RequestKind::Member, request, limit).await
+        requests::send(&self.state, RequestKind::Member, request, limit).await
     }
 
     /// Waits for the end of the bond.
     pub(crate) async fn ended(&self) -> CloseReason {
-        self.line.ended().await
+        self.state.ended().await
     }
 
     /// Ends the bond. A new one is established as long as either side keeps dialing.
     pub(crate) fn close(&self, reason: CloseReason) {
-        self.line.end(reason);
+        self.state.end(reason);
     }
 }
 

@@ -34,7 +34,7 @@ use crate::{
 
 /// The timeout for validating a peer's tickets, in addition to that of the handshake step. Beyond
 /// it the bond is refused, and the dialer retries.
-const JUDGEMENT: Duration = Duration::from_secs(3);
+const TICKET_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 /// The most messages queued for the stream of a bond. Beyond it notices are dropped, and a new
 /// status or identity ends the bond.
 const QUEUE: usize = 256;
@@ -86,9 +86,15 @@ impl LocalBondHello {
     }
 
     /// Builds the bond from the `Hello` of both sides.
-    fn meet(self, link: &Link, theirs: Hello, opener: PeerId, id: UniqueId) -> EstablishedBond {
+    fn into_bond(
+        self,
+        link: &Link,
+        theirs: Hello,
+        opener: PeerId,
+        id: UniqueId,
+    ) -> EstablishedBond {
         let (queue, frames) = mpsc::channel(QUEUE);
-        let line = Arc::new(BondState {
+        let state = Arc::new(BondState {
             id,
             link: link.clone(),
             traffic: self.traffic,
@@ -103,15 +109,15 @@ impl LocalBondHello {
             reason: Default::default(),
         });
         let member = MemberId::new(&link.peer(), theirs.session);
-        let bond = BondHandle::new(member, theirs.observer, theirs.status.into(), line);
+        let bond = BondHandle::new(member, theirs.observer, theirs.status.into(), state);
         EstablishedBond { bond, frames, log_slot: self.log_slot, version: self.version }
     }
 }
 
 /// Returns true if the peer has the group's tickets; `None` if that is not known in time. Each side of
 /// a handshake checks the other.
-async fn judge(group: &BondGroup, link: &Link) -> Option<bool> {
-    timeout(JUDGEMENT, (group.judge)(link.peer())).await.ok()
+async fn check_tickets(group: &BondGroup, link: &Link) -> Option<bool> {
+    timeout(TICKET_CHECK_TIMEOUT, (group.judge)(link.peer())).await.ok()
 }
 
 /// Earlier releases frame their messages differently, so their version is taken from the hello.
@@ -134,13 +140,13 @@ pub(super) async fn open(group: &Arc<BondGroup>, link: Link) -> Result<BondStrea
         OpenError::NoCapacity => CloseReason::NoCapacity,
         OpenError::Lost(_) | OpenError::NoLane(_) => CloseReason::UnexpectedClose,
     })?;
-    let mut meeting = BondHandshake::new(link, send, recv, group.shared.handshake_timeout);
-    let made = meeting.open(group).await;
-    if let Err(reason) = &made {
-        tell_refused(&meeting.link, *reason, PROTOCOL, VERSION);
+    let mut handshake = BondHandshake::new(link, send, recv, group.shared.handshake_timeout);
+    let established = handshake.open(group).await;
+    if let Err(reason) = &established {
+        tell_refused(&handshake.link, *reason, PROTOCOL, VERSION);
     }
-    let has_refused_outsider = meeting.has_refused_outsider;
-    let ended = meeting.end(group, made);
+    let has_refused_outsider = handshake.has_refused_outsider;
+    let ended = handshake.end(group, established);
     ended.map_err(|reason| if has_refused_outsider { CloseReason::NotAllowed } else { reason })
 }
 
@@ -152,11 +158,11 @@ pub(super) async fn accept(
     recv: RecvStream,
 ) {
     let Some(step) = shared.upgrade().map(|shared| shared.handshake_timeout) else { return };
-    let mut meeting = BondHandshake::new(link, send, recv, step);
-    if is_of_earlier_release(&meeting.link) {
-        return meeting.refuse(CloseReason::UnsupportedVersion);
+    let mut handshake = BondHandshake::new(link, send, recv, step);
+    if is_of_earlier_release(&handshake.link) {
+        return handshake.refuse(CloseReason::UnsupportedVersion);
     }
-    let claim = meeting.next(step).await.and_then(|claim| read_claim(&claim));
+    let claim = handshake.next(step).await.and_then(|claim| read_claim(&claim));
     let found = claim.and_then(|claim| {
         let group = shared.upgrade().and_then(|shared| shared.group(&claim.group));
         Ok((claim, group.ok_or(CloseReason::GroupRefused)?))
@@ -164,13 +170,13 @@ pub(super) async fn accept(
     drop(shared);
     match found {
         Ok((claim, group)) => {
-            let made = Box::pin(meeting.accept(&group, &claim)).await;
-            if let Ok(session) = meeting.end(&group, made) {
+            let established = Box::pin(handshake.accept(&group, &claim)).await;
+            if let Ok(session) = handshake.end(&group, established) {
                 drop(group);
                 session.run().await;
             }
         }
-        Err(reason) => meeting.refuse(reason),
+        Err(reason) => handshake.refuse(reason),
     }
 }
 
@@ -184,12 +190,12 @@ impl BondHandshake {
         let peer = self.link.peer();
         let proofs = Proofs::new(&group.secret, group.id, &self.link, group.local, peer);
         let proof = proofs.of(HandshakeSide::Opener);
-        self.say(&Claim { version: VERSION, group: group.id, proof }).await?;
-        let greeting: Greeting = read(&self.next(self.step + JUDGEMENT).await?)?;
-        if !proofs.are_right(HandshakeSide::Accepter, greeting.proof) {
+        self.send(&Claim { version: VERSION, group: group.id, proof }).await?;
+        let greeting: Greeting = read(&self.next(self.step + TICKET_CHECK_TIMEOUT).await?)?;
+        if !proofs.verify(HandshakeSide::Accepter, greeting.proof) {
             return Err(CloseReason::GroupRefused);
         }
-        let has_tickets = judge(group, &self.link).await;
+        let has_tickets = check_tickets(group, &self.link).await;
         if has_tickets != Some(true) {
             let Hello { observer, agreement, .. } = &greeting.hello;
             self.has_refused_outsider = *observer
@@ -201,7 +207,7 @@ impl BondHandshake {
             return Err(CloseReason::NoCapacity);
         }
         let ours = LocalBondHello::new(group, &self.link);
-        self.say(&ours.hello).await?;
+        self.send(&ours.hello).await?;
         if let Err(reason) =
             self.compare(group, HandshakeSide::Opener, &ours.hello, &greeting.hello).await
         {
@@ -219,9 +225,9 @@ impl BondHandshake {
             return Err(CloseReason::ProtocolViolation);
         }
         let id = proofs.bond_id(ours.hello.number, greeting.hello.number);
-        let made = ours.meet(&self.link, greeting.hello, group.local, id);
-        group.join(&made.bond, made.version).await?;
-        Ok(made)
+        let established = ours.into_bond(&self.link, greeting.hello, group.local, id);
+        group.join(&established.bond, established.version).await?;
+        Ok(established)
     }
 
     async fn accept(
@@ -231,28 +237,28 @@ impl BondHandshake {
     ) -> Result<EstablishedBond, CloseReason> {
         let peer = self.link.peer();
         let proofs = Proofs::new(&group.secret, group.id, &self.link, peer, group.local);
-        if !proofs.are_right(HandshakeSide::Opener, claim.proof) {
+        if !proofs.verify(HandshakeSide::Opener, claim.proof) {
             return Err(CloseReason::GroupRefused);
         }
         if group.prefers_own(&peer) {
             return Err(CloseReason::AlreadyBonded);
         }
-        if judge(group, &self.link).await != Some(true) {
+        if check_tickets(group, &self.link).await != Some(true) {
             return Err(CloseReason::GroupRefused);
         }
         let ours = LocalBondHello::new(group, &self.link);
         let proof = proofs.of(HandshakeSide::Accepter);
         let greeting = Greeting { proof, hello: ours.hello.clone() };
-        self.say(&greeting).await?;
-        let theirs: Hello = read(&self.next(self.step + JUDGEMENT).await?)?;
+        self.send(&greeting).await?;
+        let theirs: Hello = read(&self.next(self.step + TICKET_CHECK_TIMEOUT).await?)?;
         self.compare(group, HandshakeSide::Accepter, &ours.hello, &theirs).await?;
         let id = proofs.bond_id(theirs.number, ours.hello.number);
-        let made = ours.meet(&self.link, theirs, peer, id);
+        let established = ours.into_bond(&self.link, theirs, peer, id);
         // Queued before the bond is published, so that it is the first message.
-        let said = made.bond.line().send(&BondMessage::Welcome);
-        said.map_err(|_| CloseReason::UnexpectedClose)?;
-        group.join(&made.bond, made.version).await?;
-        Ok(made)
+        let sent = established.bond.state().send(&BondMessage::Welcome);
+        sent.map_err(|_| CloseReason::UnexpectedClose)?;
+        group.join(&established.bond, established.version).await?;
+        Ok(established)
     }
 
     /// Refuses the bond if the configurations differ, this member's disk was rolled back, or both sides
@@ -293,19 +299,19 @@ impl BondHandshake {
         ours: &[TypeReport],
     ) -> Result<Vec<TypeReport>, CloseReason> {
         if side == HandshakeSide::Accepter {
-            self.say(&ours).await?;
+            self.send(&ours).await?;
         }
         let theirs = read(&self.next(self.step).await?)?;
         if side == HandshakeSide::Opener {
-            self.say(&ours).await?;
+            self.send(&ours).await?;
         }
         Ok(theirs)
     }
 
-    async fn say<T: Serialize>(&mut self, message: &T) -> Result<(), CloseReason> {
+    async fn send<T: Serialize>(&mut self, message: &T) -> Result<(), CloseReason> {
         let body = schema::encode(message).map_err(|_| CloseReason::Cancelled)?;
         match timeout(self.step, self.writer.send_bytes(body)).await {
-            Ok(said) => said.map_err(|error| reason_of(&error)),
+            Ok(sent) => sent.map_err(|error| reason_of(&error)),
             Err(_) => Err(CloseReason::Timeout),
         }
     }
@@ -327,9 +333,9 @@ impl BondHandshake {
     fn end(
         mut self,
         group: &Arc<BondGroup>,
-        made: Result<EstablishedBond, CloseReason>,
+        established: Result<EstablishedBond, CloseReason>,
     ) -> Result<BondStream, CloseReason> {
-        match made {
+        match established {
             Ok(EstablishedBond { bond, frames, log_slot, .. }) => {
                 let Self { reader, writer, .. } = self;
                 Ok(BondStream { group: group.clone(), bond, reader, writer, frames, log_slot })

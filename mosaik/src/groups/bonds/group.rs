@@ -81,18 +81,18 @@ pub(super) struct LocalMemberIdentity {
 }
 
 impl LocalMemberIdentity {
-    fn tell(&self, line: &BondState) {
+    fn send_identity(&self, state: &BondState) {
         let Self { session, observer, status, .. } = self.clone();
-        say(line, &BondMessage::Identity { session, observer, status });
+        send_or_close(state, &BondMessage::Identity { session, observer, status });
     }
 }
 
 /// Sends a message that must not be lost. If it cannot be queued, the bond ends, and the next
 /// handshake carries the information.
-fn say(line: &BondState, message: &BondMessage) {
-    if let Err(error) = line.send(message) {
-        tracing::debug!(peer = %line.peer().fmt_short(), %error, "closing a bond: an update cannot be sent");
-        line.end(CloseReason::Timeout);
+fn send_or_close(state: &BondState, message: &BondMessage) {
+    if let Err(error) = state.send(message) {
+        tracing::debug!(peer = %state.peer().fmt_short(), %error, "closing a bond: an update cannot be sent");
+        state.end(CloseReason::Timeout);
     }
 }
 
@@ -173,7 +173,7 @@ impl BondGroup {
     }
 
     /// Returns the Raft node, if it takes part in heartbeats.
-    pub(super) fn ticked(&self) -> Option<Arc<dyn RaftHandler>> {
+    pub(super) fn heartbeat_handler(&self) -> Option<Arc<dyn RaftHandler>> {
         self.was_bonded.load(Ordering::SeqCst).then(|| self.served())?
     }
 
@@ -191,10 +191,10 @@ impl BondGroup {
         self.bonds.lock().get(peer).filter(|bond| !bond.is_over()).cloned()
     }
 
-    pub(super) fn line_of(&self, member: &MemberId) -> Option<Arc<BondState>> {
+    pub(super) fn state_of(&self, member: &MemberId) -> Option<Arc<BondState>> {
         let bonds = self.bonds.lock();
         let bond = bonds.values().find(|bond| bond.member() == *member && !bond.is_over())?;
-        Some(bond.line().clone())
+        Some(bond.state().clone())
     }
 
     pub(super) fn changes(&self) -> watch::Receiver<()> {
@@ -215,7 +215,7 @@ impl BondGroup {
 
     /// Returns true if the peer's handshake must yield to this node's: the smaller id wins.
     pub(super) fn prefers_own(&self, peer: &PeerId) -> bool {
-        let opened_here = |bond: BondHandle| bond.line().opener == self.local;
+        let opened_here = |bond: BondHandle| bond.state().opener == self.local;
         self.local < *peer
             && (self.opening.lock().contains(peer) || self.bond(peer).is_some_and(opened_here))
     }
@@ -232,34 +232,38 @@ impl BondGroup {
         bonds.contains_key(peer) || !is_full(&bonds, is_observer)
     }
 
-    /// Adds a new bond, or returns the reason to refuse it. `told` is the version of the local
+    /// Adds a new bond, or returns the reason to refuse it. `sent_version` is the version of the local
     /// identity that the handshake carried.
-    pub(super) async fn join(&self, bond: &BondHandle, told: u64) -> Result<(), CloseReason> {
-        let room = self.events.reserve_many(2).await;
-        let mut room = room.map_err(|_| CloseReason::GracefulShutdown)?;
+    pub(super) async fn join(
+        &self,
+        bond: &BondHandle,
+        sent_version: u64,
+    ) -> Result<(), CloseReason> {
+        let permits = self.events.reserve_many(2).await;
+        let mut permits = permits.map_err(|_| CloseReason::GracefulShutdown)?;
         let mut bonds = self.bonds.lock();
-        let (peer, line) = (bond.peer(), bond.line());
+        let (peer, state) = (bond.peer(), bond.state());
         let smaller = self.local.min(peer);
-        match bonds.get(&peer).map(BondHandle::line) {
-            Some(old) if !old.is_over() && old.opener == smaller && line.opener != smaller => {
+        match bonds.get(&peer).map(BondHandle::state) {
+            Some(old) if !old.is_over() && old.opener == smaller && state.opener != smaller => {
                 return Err(CloseReason::AlreadyBonded);
             }
             None if is_full(&bonds, bond.is_observer()) => return Err(CloseReason::NoCapacity),
             _ => {}
         }
         if let Some(old) = bonds.insert(peer, bond.clone()) {
-            old.line().end(CloseReason::AlreadyBonded);
-            tell(&mut room, BondEvent::Down { reason: old.line().reason(), bond: old });
+            old.state().end(CloseReason::AlreadyBonded);
+            emit(&mut permits, BondEvent::Down { reason: old.state().reason(), bond: old });
         }
-        tell(&mut room, BondEvent::Up(bond.clone()));
+        emit(&mut permits, BondEvent::Up(bond.clone()));
         drop(bonds);
         self.was_bonded.store(true, Ordering::SeqCst);
         self.shared.start_heartbeats(self);
         self.changes.send_replace(());
         self.shared.count_change();
         let me = self.me();
-        if me.version != told {
-            me.tell(line);
+        if me.version != sent_version {
+            me.send_identity(state);
         }
         Ok(())
     }
@@ -272,14 +276,14 @@ impl BondGroup {
         observer: bool,
         status: Bytes,
     ) -> Result<BondHandle, HandlerGone> {
-        let mut room = self.events.reserve_many(2).await.map_err(|_| HandlerGone)?;
-        let (peer, line) = (bond.peer(), bond.line().clone());
-        let renamed = BondHandle::new(MemberId::new(&peer, session), observer, status, line);
+        let mut permits = self.events.reserve_many(2).await.map_err(|_| HandlerGone)?;
+        let (peer, state) = (bond.peer(), bond.state().clone());
+        let renamed = BondHandle::new(MemberId::new(&peer, session), observer, status, state);
         let mut bonds = self.bonds.lock();
         if let Some(current) = bonds.get_mut(&peer).filter(|current| current.is_same(bond)) {
             let bond = std::mem::replace(current, renamed.clone());
-            tell(&mut room, BondEvent::Down { bond, reason: CloseReason::Superseded });
-            tell(&mut room, BondEvent::Up(renamed.clone()));
+            emit(&mut permits, BondEvent::Down { bond, reason: CloseReason::Superseded });
+            emit(&mut permits, BondEvent::Up(renamed.clone()));
         }
         drop(bonds);
         self.changes.send_replace(());
@@ -288,16 +292,16 @@ impl BondGroup {
     }
 
     /// Removes a bond that has ended, and reports it to the worker.
-    pub(super) async fn part(&self, bond: &BondState) {
+    pub(super) async fn remove_ended(&self, bond: &BondState) {
         // Fails only if the worker has ended.
-        let room = self.events.reserve().await.ok();
+        let permit = self.events.reserve().await.ok();
         let mut bonds = self.bonds.lock();
-        let current = bonds.get(&bond.peer()).is_some_and(|it| std::ptr::eq(&**it.line(), bond));
+        let current = bonds.get(&bond.peer()).is_some_and(|it| std::ptr::eq(&**it.state(), bond));
         if current
             && let Some(gone) = bonds.remove(&bond.peer())
-            && let Some(room) = room
+            && let Some(permit) = permit
         {
-            room.send(BondEvent::Down { bond: gone, reason: bond.reason() });
+            permit.send(BondEvent::Down { bond: gone, reason: bond.reason() });
         }
         drop(bonds);
         self.changes.send_replace(());
@@ -317,17 +321,17 @@ impl BondGroup {
             *me = LocalMemberIdentity { session, observer, status, version: me.version + 1 };
             me.clone()
         };
-        self.bonds().iter().for_each(|bond| me.tell(bond.line()));
+        self.bonds().iter().for_each(|bond| me.send_identity(bond.state()));
     }
 
-    pub(super) fn tell_status(&self, status: Bytes) {
+    pub(super) fn broadcast_status(&self, status: Bytes) {
         {
             let mut me = self.me.lock();
             me.status = status.clone();
             me.version += 1;
         }
         for bond in self.bonds() {
-            say(bond.line(), &BondMessage::Status(status.clone()));
+            send_or_close(bond.state(), &BondMessage::Status(status.clone()));
         }
     }
 }
@@ -340,9 +344,9 @@ fn is_full(bonds: &BTreeMap<PeerId, BondHandle>, is_observer: bool) -> bool {
         || bonds.len() >= MAX_MEMBERS + MAX_OBSERVERS
 }
 
-fn tell(room: &mut mpsc::PermitIterator<'_, BondEvent>, event: BondEvent) {
-    if let Some(room) = room.next() {
-        room.send(event);
+fn emit(permits: &mut mpsc::PermitIterator<'_, BondEvent>, event: BondEvent) {
+    if let Some(permit) = permits.next() {
+        permit.send(event);
     }
 }
 

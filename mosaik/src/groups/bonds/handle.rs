@@ -22,12 +22,12 @@ use crate::{groups::member::MemberId, id::PeerId, util::sync::Mutex};
 #[debug("GroupBonds({:?})", self.bonds())]
 pub(crate) struct GroupBonds {
     group: Arc<BondGroup>,
-    sought: Mutex<BTreeMap<PeerId, BondDialerHandle>>,
+    dialers: Mutex<BTreeMap<PeerId, BondDialerHandle>>,
 }
 
 impl GroupBonds {
     pub(super) fn new(group: Arc<BondGroup>) -> Self {
-        Self { group, sought: Mutex::default() }
+        Self { group, dialers: Mutex::default() }
     }
 
     /// Returns this node's member id.
@@ -38,26 +38,26 @@ impl GroupBonds {
     /// Sets the peers to dial, and to dial again whenever their bond ends. Existing bonds with
     /// other peers stay. This node's own id is ignored.
     pub(crate) fn seek(&self, peers: &BTreeSet<PeerId>) {
-        let mut sought = self.sought.lock();
-        sought.retain(|peer, _| peers.contains(peer));
+        let mut dialers = self.dialers.lock();
+        dialers.retain(|peer, _| peers.contains(peer));
         for peer in peers.iter().filter(|peer| **peer != self.group.local) {
-            if !sought.contains_key(peer) {
-                sought.insert(*peer, dialer::begin(self.group.clone(), *peer));
+            if !dialers.contains_key(peer) {
+                dialers.insert(*peer, dialer::begin(self.group.clone(), *peer));
             }
         }
     }
 
     /// Skips the backoff of a peer that is being dialed, for example because it has a new ticket.
     pub(crate) fn nudge(&self, peer: &PeerId) {
-        if let Some(sought) = self.sought.lock().get(peer) {
-            sought.nudge();
+        if let Some(dialer) = self.dialers.lock().get(peer) {
+            dialer.nudge();
         }
     }
 
     /// Returns true if the last attempt to bond with a peer was refused. Unless both are observers,
     /// the cause is a missing ticket on either side, or that the peer is just opening the group.
     pub(crate) fn was_refused_by(&self, peer: &PeerId) -> bool {
-        self.sought.lock().get(peer).is_some_and(BondDialerHandle::was_refused)
+        self.dialers.lock().get(peer).is_some_and(BondDialerHandle::was_refused)
     }
 
     /// Returns the traffic counters of the group.
@@ -81,7 +81,7 @@ impl GroupBonds {
 
     /// Sets this member's status (at most 32 KiB), and sends it over current and future bonds.
     pub(crate) fn tell(&self, status: Bytes) {
-        self.group.tell_status(status);
+        self.group.broadcast_status(status);
     }
 
     /// Changes this node's identity, for example because it has discarded its log. The peers see

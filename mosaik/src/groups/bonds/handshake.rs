@@ -168,7 +168,7 @@ impl Proofs {
     }
 
     /// Verifies the proof of `side` in constant time.
-    pub(super) fn are_right(&self, side: HandshakeSide, proof: [u8; 32]) -> bool {
+    pub(super) fn verify(&self, side: HandshakeSide, proof: [u8; 32]) -> bool {
         self.hasher(side as u8).finalize() == blake3::Hash::from_bytes(proof)
     }
 
@@ -232,7 +232,7 @@ mod tests {
     use crate::schema;
 
     #[test]
-    fn what_differs_is_named_and_cut() {
+    fn mismatch_names_the_field_and_truncates_values() {
         let ours = agreement();
         assert_eq!(ours.differs_from(&ours), None);
         let quorum = "x".repeat(10_000);
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proof_is_good_for_one_side_of_one_connection_in_one_group() {
+    fn proof_is_bound_to_side_connection_and_group() {
         let peer = |seed| iroh::SecretKey::from_bytes(&[seed; 32]).public();
         let proofs = |key, binding, group: &str, opener, accepter| Proofs {
             key: [key; 32],
@@ -262,21 +262,21 @@ mod tests {
             accepter: peer(accepter),
         };
         let right = proofs(1, 1, "group", 1, 2);
-        assert!(right.are_right(HandshakeSide::Opener, right.of(HandshakeSide::Opener)));
-        assert!(!right.are_right(HandshakeSide::Opener, right.of(HandshakeSide::Accepter)));
+        assert!(right.verify(HandshakeSide::Opener, right.of(HandshakeSide::Opener)));
+        assert!(!right.verify(HandshakeSide::Opener, right.of(HandshakeSide::Accepter)));
         for other in [
             proofs(2, 1, "group", 1, 2),
             proofs(1, 2, "group", 1, 2),
             proofs(1, 1, "other", 1, 2),
             proofs(1, 1, "group", 2, 1),
         ] {
-            assert!(!right.are_right(HandshakeSide::Opener, other.of(HandshakeSide::Opener)));
+            assert!(!right.verify(HandshakeSide::Opener, other.of(HandshakeSide::Opener)));
         }
         assert_ne!(right.bond_id(1, 2), right.bond_id(2, 1));
     }
 
     #[test]
-    fn another_version_is_told_so_and_garbage_too() {
+    fn unsupported_version_and_garbage_are_refused() {
         let claim = Claim { version: VERSION, group: GroupId::from("group"), proof: [7; 32] };
         let bytes = schema::encode(&claim).unwrap();
         assert_eq!(read_claim(&bytes), Ok(claim));
@@ -289,7 +289,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_make_the_decoders_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+        fn decoders_do_not_panic_on_arbitrary_bytes(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
             let _ = read_claim(&bytes);
             let _ = read::<Greeting>(&bytes);
             let _ = read::<Hello>(&bytes);

@@ -135,16 +135,16 @@ fn collect(
     let (mut rounds, mut quiet) = (BTreeMap::new(), Some(QuietState::new(shared)));
     for (group, served) in shared.groups_with(interval)? {
         served.tick(now, &mut |member, heartbeat| {
-            let Some(line) = group.line_of(&member) else { return };
-            let round = rounds.entry(line.peer()).or_insert_with(|| HeartbeatRound {
-                link: line.link.clone(),
+            let Some(state) = group.state_of(&member) else { return };
+            let round = rounds.entry(state.peer()).or_insert_with(|| HeartbeatRound {
+                link: state.link.clone(),
                 heartbeats: Vec::new(),
                 members: Vec::new(),
                 list: shared.next_number(),
                 stamp: LeaseStamp::new(now),
                 refused: Mutex::default(),
             });
-            round.heartbeats.push((line.their_number, heartbeat));
+            round.heartbeats.push((state.their_number, heartbeat));
             round.members.push((served.clone(), member));
         });
         quiet = quiet
@@ -170,7 +170,7 @@ impl HeartbeatRound {
         }
         let mut refused = self.refused.lock();
         let is_news = refused.as_ref() != Some(&response.refused);
-        let tell = |accepted: Option<&LeaseStamp>| {
+        let record_response = |accepted: Option<&LeaseStamp>| {
             for ((bond, heartbeat), (leader, member)) in self.heartbeats.iter().zip(&self.members) {
                 if response.refused.contains(bond) == accepted.is_none() {
                     leader.heartbeat_answered(*member, *heartbeat, accepted);
@@ -183,11 +183,11 @@ impl HeartbeatRound {
         }
         // Refusals first: the stamp must not renew their leases.
         if is_news || !is_quiet {
-            tell(None);
+            record_response(None);
         }
         self.stamp.advance(sent);
         if is_news || !is_quiet {
-            tell(Some(&self.stamp));
+            record_response(Some(&self.stamp));
         }
         if is_news {
             shared.count_change();

@@ -118,11 +118,11 @@ impl BondRegistry {
         if groups.get(&spec.id).is_some_and(|group| group.strong_count() > 0) {
             return Err(AlreadyJoined);
         }
-        let (events, heard) = mpsc::channel(EVENTS);
+        let (events, receiver) = mpsc::channel(EVENTS);
         let tasks = self.0.tasks.for_group(&spec.id).child();
         let group = Arc::new(BondGroup::new(spec, self.0.clone(), tasks, events));
         groups.insert(group.id, Arc::downgrade(&group));
-        Ok((GroupBonds::new(group), heard))
+        Ok((GroupBonds::new(group), receiver))
     }
 }
 
@@ -167,7 +167,7 @@ impl BondRegistryState {
     /// Starts the heartbeat task for a group's interval, if the group needs one and none runs.
     pub(super) fn start_heartbeats(self: &Arc<Self>, group: &BondGroup) {
         self.count_change();
-        if let Some(interval) = group.ticked().map(|served| served.timing().heartbeat)
+        if let Some(interval) = group.heartbeat_handler().map(|served| served.timing().heartbeat)
             && self.intervals.lock().insert(interval)
         {
             self.tasks.spawn("groups.heartbeats", heartbeats::run(self.clone(), interval));
@@ -179,8 +179,9 @@ impl BondRegistryState {
     pub(super) fn groups_with(&self, interval: Duration) -> Option<Vec<ServedGroup>> {
         let mut intervals = self.intervals.lock();
         let groups: Vec<_> = self.groups.lock().values().filter_map(Weak::upgrade).collect();
-        let served =
-            groups.into_iter().filter_map(|group| group.ticked().map(|served| (group, served)));
+        let served = groups
+            .into_iter()
+            .filter_map(|group| group.heartbeat_handler().map(|served| (group, served)));
         let found: Vec<_> =
             served.filter(|(_, served)| served.timing().heartbeat == interval).collect();
         if found.is_empty() {

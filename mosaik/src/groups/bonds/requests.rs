@@ -51,11 +51,11 @@ impl From<RequestError> for WireError {
 
 /// Runs one step of an exchange, which ends with the bond or after `limit`.
 async fn step<T>(
-    line: &BondState,
+    state: &BondState,
     limit: Duration,
     step: impl Future<Output = Result<T, RequestError>>,
 ) -> Result<T, WireError> {
-    match timeout(limit, pin!(line.ended.run_until_cancelled(step))).await {
+    match timeout(limit, pin!(state.ended.run_until_cancelled(step))).await {
         Ok(Some(result)) => Ok(result?),
         Ok(None) => Err(WireError::Broken("the bond has ended".into())),
         Err(_) => Err(WireError::Timeout),
@@ -64,42 +64,43 @@ async fn step<T>(
 
 /// Sends a request, and returns the response.
 pub(super) async fn send(
-    line: &BondState,
+    state: &BondState,
     kind: RequestKind,
     request: Bytes,
     limit: Duration,
 ) -> Result<Bytes, WireError> {
-    let header = encode(&RequestHeader { bond: line.their_number, kind });
-    line.traffic.sent.add(request.len());
-    let exchange = pin!(line.link.short_request(StreamKind::Group, Some(&header), request));
-    let response = step(line, limit, exchange).await?;
-    line.traffic.received.add(response.len());
+    let header = encode(&RequestHeader { bond: state.their_number, kind });
+    state.traffic.sent.add(request.len());
+    let exchange = pin!(state.link.short_request(StreamKind::Group, Some(&header), request));
+    let response = step(state, limit, exchange).await?;
+    state.traffic.received.add(response.len());
     Ok(response)
 }
 
 /// Sends a snapshot, and returns the response. `progress` limits each step, not the whole.
 pub(super) async fn send_snapshot(
-    line: &BondState,
+    state: &BondState,
     head: Bytes,
     mut body: Bytes,
     progress: Duration,
     on_sent: impl Fn(usize),
 ) -> Result<Bytes, WireError> {
     let kind = RequestKind::Snapshot { length: body.len() as u64 };
-    let header = encode(&RequestHeader { bond: line.their_number, kind });
-    let request = line.link.send_request(StreamKind::Group, Some(&header), head);
-    let mut exchange = step(line, progress, request).await?;
-    let mut parts = step(line, progress, exchange.send_stream()).await?;
+    let header = encode(&RequestHeader { bond: state.their_number, kind });
+    let request = state.link.send_request(StreamKind::Group, Some(&header), head);
+    let mut exchange = step(state, progress, request).await?;
+    let mut parts = step(state, progress, exchange.send_stream()).await?;
     exchange.release_quota();
-    line.traffic.sent.add(body.len());
+    state.traffic.sent.add(body.len());
     while !body.is_empty() {
         let length = body.len().min(PART_BYTES);
-        step(line, progress, parts.push(body.split_to(length))).await?;
+        step(state, progress, parts.push(body.split_to(length))).await?;
         on_sent(length);
     }
-    step(line, progress, parts.flush()).await?;
+    step(state, progress, parts.flush()).await?;
     parts.finish();
-    let response = step(line, progress.max(INSTALL_TIMEOUT), exchange.receive(SHORT.bytes)).await?;
+    let response =
+        step(state, progress.max(INSTALL_TIMEOUT), exchange.receive(SHORT.bytes)).await?;
     exchange.conclude();
     Ok(response.ok_or(RequestError::NoResponse)?)
 }
@@ -119,7 +120,7 @@ pub(super) async fn serve(
         let group = shared.upgrade()?.numbered(bond, &peer)?;
         let bond = group.bond(&peer)?;
         let response = pin!(respond(&group, &bond, kind, &mut exchange));
-        let response = bond.line().ended.run_until_cancelled(response).await??;
+        let response = bond.state().ended.run_until_cancelled(response).await??;
         group.traffic.sent.add(response.len());
         Some(response)
     };
@@ -141,7 +142,7 @@ async fn respond(
         ),
         RequestKind::Raft | RequestKind::Snapshot { .. } => (1, SHORT),
     };
-    let _permits = bond.line().permits.try_acquire_many(permits).ok()?;
+    let _permits = bond.state().permits.try_acquire_many(permits).ok()?;
     let request = exchange.receive_within(limits).await.ok()??;
     group.traffic.received.add(request.len());
     let _lasting = exchange.accept_lasting()?;
@@ -166,16 +167,16 @@ async fn receive_snapshot(
     length: u64,
     exchange: &mut Exchange,
 ) -> Option<Bytes> {
-    let (line, served) = (bond.line(), group.served()?);
+    let (state, served) = (bond.state(), group.served()?);
     if length > SNAPSHOT_LIMIT || !served.admits(bond.member(), &head, length) {
         return None;
     }
-    let replaced = line.ended.child_token();
-    line.snapshot.lock().replace(replaced.clone()).inspect(|earlier| earlier.cancel());
+    let replaced = state.ended.child_token();
+    state.snapshot.lock().replace(replaced.clone()).inspect(|earlier| earlier.cancel());
     let receive = async {
-        let mut parts = step(line, STALL, exchange.receive_stream(PART_BYTES)).await.ok()?;
+        let mut parts = step(state, STALL, exchange.receive_stream(PART_BYTES)).await.ok()?;
         let mut body = BytesMut::new();
-        while let Some(part) = step(line, STALL, parts.next_bytes()).await.ok()? {
+        while let Some(part) = step(state, STALL, parts.next_bytes()).await.ok()? {
             if part.is_empty() || (body.len() + part.len()) as u64 > length {
                 return None;
             }

@@ -34,17 +34,17 @@ impl BondStream {
     /// Serves the bond until it ends, then removes it from the group.
     pub(super) async fn run(self) -> CloseReason {
         let Self { group, bond, mut reader, mut writer, mut frames, log_slot } = self;
-        let (line, from) = (bond.line().clone(), bond.member());
+        let (state, from) = (bond.state().clone(), bond.member());
         let tasks = group.tasks.for_peer(&bond.peer()).child();
-        let _ending = (tasks.cancel_on_drop(), line.ended.clone().drop_guard());
+        let _ending = (tasks.cancel_on_drop(), state.ended.clone().drop_guard());
         let reason = tokio::select! {
             reason = read(&group, bond, &mut reader) => Some(reason),
             Err(error) = write(&mut frames, &mut writer) => Some(reason_of(&error)),
             reason = take_appends(&group, from, log_slot, &tasks) => Some(reason),
-            reason = line.ended() => Some(reason),
+            reason = state.ended() => Some(reason),
             () = group.tasks.token().cancelled() => None,
         };
-        line.end(reason.unwrap_or(CloseReason::GracefulShutdown));
+        state.end(reason.unwrap_or(CloseReason::GracefulShutdown));
         frames.close();
         match reason {
             Some(reason) => {
@@ -56,8 +56,8 @@ impl BondStream {
                 _ => writer.reset(CloseReason::GracefulShutdown),
             },
         }
-        group.part(&line).await;
-        line.reason()
+        group.remove_ended(&state).await;
+        state.reason()
     }
 }
 

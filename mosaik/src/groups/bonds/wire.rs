@@ -25,7 +25,7 @@ impl GroupWire {
     }
 
     fn find(&self, to: &MemberId) -> Result<Arc<BondState>, WireError> {
-        let found = self.0.upgrade().and_then(|group| group.line_of(to));
+        let found = self.0.upgrade().and_then(|group| group.state_of(to));
         found.ok_or_else(|| WireError::Unreachable(format!("no bond with {to}")))
     }
 }

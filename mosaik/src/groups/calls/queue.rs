@@ -39,7 +39,7 @@ pub(crate) struct SubmittedCall {
     queue: Arc<Queue>,
     id: u64,
     outcome: oneshot::Receiver<CallOutcome>,
-    is_told: bool,
+    is_resolved: bool,
 }
 
 impl SubmittedCall {
@@ -47,15 +47,15 @@ impl SubmittedCall {
     ///
     /// After a timeout, the caller must pass the id to [`Queue::resume`] or [`Queue::forget`].
     pub(crate) async fn outcome(mut self) -> Option<(u64, CallOutcome)> {
-        let settled = (&mut self.outcome).await;
-        self.is_told = true;
-        Some((self.id, settled.ok()?))
+        let outcome = (&mut self.outcome).await;
+        self.is_resolved = true;
+        Some((self.id, outcome.ok()?))
     }
 }
 
 impl Drop for SubmittedCall {
     fn drop(&mut self) {
-        if !self.is_told {
+        if !self.is_resolved {
             self.queue.forget(self.id);
         }
     }
@@ -72,9 +72,9 @@ pub(crate) struct Queue {
     /// Wakes [`Queue::next_expiry`] when a deadline is added.
     deadline_added: Notify,
     /// Wakes the first waiting caller when capacity is freed.
-    room: Notify,
+    capacity_freed: Notify,
     /// Orders the callers that wait for capacity, so that small calls do not overtake a large one.
-    line: tokio::sync::Mutex<()>,
+    admission_order: tokio::sync::Mutex<()>,
     /// The number of callers that wait for capacity. New calls wait behind them.
     waiting: AtomicUsize,
     closed: AtomicBool,
@@ -86,8 +86,8 @@ impl Queue {
             calls: Mutex::default(),
             wake: Notify::new(),
             deadline_added: Notify::new(),
-            room: Notify::new(),
-            line: tokio::sync::Mutex::default(),
+            capacity_freed: Notify::new(),
+            admission_order: tokio::sync::Mutex::default(),
             waiting: AtomicUsize::new(0),
             closed: AtomicBool::new(false),
         }
@@ -103,10 +103,10 @@ impl Queue {
         if self.waiting.load(Ordering::Relaxed) > 0 {
             return Err(call);
         }
-        self.take_in(call, kind, deadline(limit))
+        self.enqueue(call, kind, deadline(limit))
     }
 
-    fn take_in(
+    fn enqueue(
         self: &Arc<Self>,
         call: EncodedCall,
         kind: Kind,
@@ -120,7 +120,7 @@ impl Queue {
         }
         if self.closed.load(Ordering::Relaxed) {
             // The waiter is dropped: the group has ended.
-            return Ok(SubmittedCall { queue: self.clone(), id: 0, outcome, is_told: true });
+            return Ok(SubmittedCall { queue: self.clone(), id: 0, outcome, is_resolved: true });
         }
         let (is_first, is_news) = (calls.next_expiry().is_none(), !calls.has_work());
         let id = calls.push(call, kind, waiter, until);
@@ -131,7 +131,7 @@ impl Queue {
         if is_news {
             self.wake.notify_one();
         }
-        Ok(SubmittedCall { queue: self.clone(), id, outcome, is_told: false })
+        Ok(SubmittedCall { queue: self.clone(), id, outcome, is_resolved: false })
     }
 
     /// Like [`Queue::submit`], but waits for capacity. Drops the call and returns `None` if there
@@ -144,14 +144,14 @@ impl Queue {
     ) -> Option<SubmittedCall> {
         let until = deadline(limit);
         let _waiting = CapacityWaitGuard::new(self);
-        let _head = timeout_at(until, self.line.lock()).await.ok()?;
+        let _head = timeout_at(until, self.admission_order.lock()).await.ok()?;
         loop {
-            let room = self.room.notified();
-            match self.take_in(call, kind, until) {
+            let capacity_freed = self.capacity_freed.notified();
+            match self.enqueue(call, kind, until) {
                 Ok(submitted) => return Some(submitted),
                 Err(back) => call = back,
             }
-            timeout_at(until, room).await.ok()?;
+            timeout_at(until, capacity_freed).await.ok()?;
         }
     }
 
@@ -167,11 +167,11 @@ impl Queue {
         match resumed {
             Ok(()) => {}
             // Cannot fail: `outcome` is the receiver.
-            Err(ResumeError::Settled(waiter, settled)) => drop(waiter.send(settled)),
+            Err(ResumeError::Completed(waiter, outcome)) => drop(waiter.send(outcome)),
             Err(ResumeError::Unknown(_)) => return None,
         }
         self.deadline_added.notify_one();
-        Some(SubmittedCall { queue: self.clone(), id, outcome, is_told: false })
+        Some(SubmittedCall { queue: self.clone(), id, outcome, is_resolved: false })
     }
 
     /// Returns true if the group has ended on this node.
@@ -239,9 +239,9 @@ impl Queue {
 
     /// Records that the leader has appended the batch, with its first command at `index`.
     pub(crate) fn appended(&self, batch: &Batch, index: Index) {
-        let mut told = Vec::new();
-        self.calls.lock().appended(batch, index, &mut told);
-        tell(told);
+        let mut notifications = Vec::new();
+        self.calls.lock().appended(batch, index, &mut notifications);
+        notify(notifications);
     }
 
     /// Runs `change` under the lock, then delivers the outcomes that it has collected.
@@ -249,15 +249,15 @@ impl Queue {
         &self,
         change: impl FnOnce(&mut CallTable<Waiter>, &mut CallNotifications<Waiter>) -> T,
     ) -> T {
-        let mut told = Vec::new();
+        let mut notifications = Vec::new();
         let mut calls = self.calls.lock();
-        let changed = change(&mut calls, &mut told);
+        let changed = change(&mut calls, &mut notifications);
         let has_work = calls.has_work();
-        let has_room = calls.len() < MAX_CALLS;
+        let has_capacity = calls.len() < MAX_CALLS;
         drop(calls);
-        tell(told);
-        if has_room && self.waiting.load(Ordering::Relaxed) > 0 {
-            self.room.notify_one();
+        notify(notifications);
+        if has_capacity && self.waiting.load(Ordering::Relaxed) > 0 {
+            self.capacity_freed.notify_one();
         }
         if has_work {
             self.wake.notify_one();
@@ -282,7 +282,7 @@ impl Queue {
         let waiting = calls.drain();
         drop(calls);
         drop(waiting);
-        self.room.notify_waiters();
+        self.capacity_freed.notify_waiters();
     }
 }
 
@@ -302,10 +302,10 @@ impl Drop for CapacityWaitGuard<'_> {
     }
 }
 
-fn tell(told: CallNotifications<Waiter>) {
-    for (waiter, settled) in told {
+fn notify(notifications: CallNotifications<Waiter>) {
+    for (waiter, outcome) in notifications {
         // Fails only if the caller has dropped its future.
-        let _ = waiter.send(settled);
+        let _ = waiter.send(outcome);
     }
 }
 

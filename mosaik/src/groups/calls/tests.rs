@@ -29,19 +29,19 @@ fn later() -> Instant {
 }
 
 /// What is told by one change.
-fn told<W>(change: impl FnOnce(&mut CallNotifications<W>)) -> CallNotifications<W> {
-    let mut told = Vec::new();
-    change(&mut told);
-    told
+fn notifications_of<W>(change: impl FnOnce(&mut CallNotifications<W>)) -> CallNotifications<W> {
+    let mut notified = Vec::new();
+    change(&mut notified);
+    notified
 }
 
-fn settle(calls: &mut CallTable<u64>, number: u64) -> CallNotifications<u64> {
-    told(|told| calls.settle(number, applied(number), told))
+fn complete(calls: &mut CallTable<u64>, number: u64) -> CallNotifications<u64> {
+    notifications_of(|notified| calls.settle(number, applied(number), notified))
 }
 
 fn overdue(calls: &mut CallTable<u64>, committed: u64) -> CallNotifications<u64> {
     let now = later() + Duration::from_secs(1);
-    told(|told| calls.expire(now, Index(committed), told))
+    notifications_of(|notified| calls.expire(now, Index(committed), notified))
 }
 
 fn lagging(index: u64) -> CallOutcome {
@@ -58,14 +58,14 @@ fn filled(calls: usize) -> CallTable<u64> {
 }
 
 #[test]
-fn calls_go_in_order_and_again_from_the_first_unanswered_one() {
+fn calls_are_sent_in_order_and_resent_from_the_first_unanswered() {
     let mut calls = filled(5);
     let taken = |calls: &mut CallTable<u64>, max| {
         let batch = calls.take(max, 1000).unwrap();
         (batch.first, batch.calls, batch.run.view().unwrap().lowest_unanswered)
     };
     assert_eq!(taken(&mut calls, 3), (1, 3, 1));
-    assert_eq!(settle(&mut calls, 1), [(0, applied(1))]);
+    assert_eq!(complete(&mut calls, 1), [(0, applied(1))]);
     calls.rewind();
     assert_eq!(taken(&mut calls, 10), (2, 4, 2));
     assert!(calls.take(10, 1000).is_none());
@@ -74,20 +74,20 @@ fn calls_go_in_order_and_again_from_the_first_unanswered_one() {
 }
 
 #[test]
-fn who_comes_back_for_an_answer_gets_it_also_if_the_call_was_committed() {
+fn resumed_call_gets_its_response_even_if_already_committed() {
     let mut calls = CallTable::default();
     calls.open(SessionId(7));
     calls.push(call(1), Kind::Answer, 0, later());
     calls.push(call(1), Kind::Execute, 1, later());
     let batch = calls.take(9, 1000).unwrap();
-    told(|told| calls.appended(&batch, Index(5), told));
+    notifications_of(|notified| calls.appended(&batch, Index(5), notified));
     assert_eq!(overdue(&mut calls, 6), [(0, CallOutcome::Timeout), (1, lagging(6))]);
     assert_eq!(calls.resume(0, Kind::Answer, 9, later()), Ok(()));
-    assert_eq!(settle(&mut calls, 1), [(9, applied(1))]);
+    assert_eq!(complete(&mut calls, 1), [(9, applied(1))]);
 }
 
 #[test]
-fn a_batch_is_one_call_and_as_many_indices() {
+fn batch_is_one_call_with_an_index_per_command() {
     let mut calls = CallTable::default();
     calls.open(SessionId(1));
     calls.push(call(3), Kind::Feed, 'a', later());
@@ -97,45 +97,47 @@ fn a_batch_is_one_call_and_as_many_indices() {
     calls.rewind();
     let batch = calls.take(9, 1000).unwrap();
     let of_another = Batch { session: SessionId(2), ..batch.clone() };
-    assert!(told(|told| calls.appended(&of_another, Index(5), told)).is_empty());
+    assert!(
+        notifications_of(|notified| calls.appended(&of_another, Index(5), notified)).is_empty()
+    );
     let appended = |index| CallOutcome::Appended { index: Index(index) };
-    let fed = told(|told| calls.appended(&batch, Index(5), told));
+    let fed = notifications_of(|notified| calls.appended(&batch, Index(5), notified));
     assert_eq!(fed, [('a', appended(5)), ('b', appended(8))]);
     assert_eq!((calls.len(), calls.bytes()), (3, 43), "they are kept until they are applied");
 }
 
 #[test]
-fn what_was_never_sent_is_taken_back_and_the_rest_stays_under_way() {
+fn timeout_withdraws_unsent_calls_and_keeps_sent_ones() {
     let mut calls = filled(2);
     calls.take(1, 1000).unwrap();
     assert_eq!(overdue(&mut calls, 0), [(0, CallOutcome::Timeout), (1, CallOutcome::Offline)]);
     assert_eq!((calls.len(), calls.next_expiry()), (1, None));
-    assert!(settle(&mut calls, 1).is_empty(), "nobody waits");
+    assert!(complete(&mut calls, 1).is_empty(), "nobody waits");
     assert_eq!(
         calls.resume(0, Kind::Execute, 9, later()),
-        Err(ResumeError::Settled(9, applied(1)))
+        Err(ResumeError::Completed(9, applied(1)))
     );
     assert_eq!(calls.resume(0, Kind::Execute, 9, later()), Err(ResumeError::Unknown(9)));
 }
 
 #[test]
-fn whoever_comes_back_early_is_told_later() {
+fn call_resumed_early_is_notified_on_completion() {
     let mut calls = filled(1);
     calls.take(1, 1000).unwrap();
     overdue(&mut calls, 0);
     assert_eq!(calls.resume(0, Kind::Execute, 9, later()), Ok(()));
-    assert_eq!(settle(&mut calls, 1), [(9, applied(1))]);
+    assert_eq!(complete(&mut calls, 1), [(9, applied(1))]);
 }
 
 #[test]
-fn nothing_is_kept_of_what_nobody_comes_back_for() {
+fn forgotten_calls_keep_no_outcome() {
     let mut calls = filled(3);
     calls.take(2, 1000).unwrap();
     // One gave up before its time was over, one after.
     calls.forget(0);
     assert_eq!(overdue(&mut calls, 0).len(), 3);
     calls.forget(1);
-    assert!(settle(&mut calls, 1).is_empty() && settle(&mut calls, 2).is_empty());
+    assert!(complete(&mut calls, 1).is_empty() && complete(&mut calls, 2).is_empty());
     for id in 0..3 {
         assert_eq!(calls.resume(id, Kind::Execute, 9, later()), Err(ResumeError::Unknown(9)));
     }
@@ -146,92 +148,94 @@ fn nothing_is_kept_of_what_nobody_comes_back_for() {
 fn a_committed_call_that_is_not_applied_here_lags() {
     let mut calls = filled(2);
     let batch = calls.take(2, 1000).unwrap();
-    told(|told| calls.appended(&batch, Index(4), told));
+    notifications_of(|notified| calls.appended(&batch, Index(4), notified));
     assert_eq!(overdue(&mut calls, 4), [(0, lagging(4)), (1, CallOutcome::Timeout)]);
 }
 
 #[test]
-fn what_an_earlier_leader_has_appended_may_be_gone() {
+fn append_position_of_an_earlier_leader_is_not_trusted() {
     let mut calls = filled(1);
     let batch = calls.take(1, 1000).unwrap();
-    told(|told| calls.appended(&batch, Index(4), told));
+    notifications_of(|notified| calls.appended(&batch, Index(4), notified));
     calls.rewind();
     assert_eq!(overdue(&mut calls, 9), [(0, CallOutcome::Timeout)]);
 }
 
 #[test]
-fn whose_answers_are_not_kept_is_told_that_they_are_committed() {
+fn calls_without_kept_responses_are_reported_as_committed() {
     let mut calls = filled(3);
     calls.push(call(1), Kind::Feed, 3, later());
     calls.take(5, 1000).unwrap();
     calls.push(call(1), Kind::Execute, 4, later());
-    let passed = told(|told| calls.settle(4, lagging(7), told));
+    let passed = notifications_of(|notified| calls.settle(4, lagging(7), notified));
     let fed = CallOutcome::Appended { index: Index(7) };
     assert_eq!(passed, [(0, lagging(7)), (1, lagging(7)), (2, lagging(7)), (3, fed)]);
     assert_eq!(calls.take(5, 1000).unwrap().first, 5);
 }
 
 #[test]
-fn with_a_lost_session_the_outcome_of_what_was_sent_is_lost() {
+fn lost_session_completes_sent_calls_as_lost() {
     let mut calls = filled(2);
     calls.push(call(1), Kind::Feed, 2, later());
     let batch = calls.take(1, 1000).unwrap();
-    let lost = told(|told| assert_eq!(calls.lose(told), 0));
+    let lost = notifications_of(|notified| assert_eq!(calls.lose(notified), 0));
     assert_eq!(lost, [(0, CallOutcome::Lost)]);
     calls.open(SessionId(8));
     let again = calls.take(9, 1000).unwrap();
     assert_eq!((again.session, again.first, again.calls), (SessionId(8), 1, 2));
     // An answer that comes late, and means calls of the other session.
-    assert!(told(|told| calls.appended(&batch, Index(1), told)).is_empty());
-    assert_eq!(told(|told| calls.appended(&again, Index(1), told)).len(), 1);
-    let lost = told(|told| assert_eq!(calls.lose(told), 1, "who was told that it is fed"));
+    assert!(notifications_of(|notified| calls.appended(&batch, Index(1), notified)).is_empty());
+    assert_eq!(notifications_of(|notified| calls.appended(&again, Index(1), notified)).len(), 1);
+    let lost = notifications_of(|notified| {
+        assert_eq!(calls.lose(notified), 1, "who was told that it is fed")
+    });
     assert_eq!(lost, [(1, CallOutcome::Lost)]);
 }
 
 #[test]
-fn who_comes_back_for_a_lost_call_is_told_so() {
+fn resumed_lost_call_reports_lost() {
     let mut calls = filled(1);
     calls.take(1, 1000).unwrap();
     overdue(&mut calls, 0);
-    assert!(told(|told| assert_eq!(calls.lose(told), 0)).is_empty());
+    assert!(notifications_of(|notified| assert_eq!(calls.lose(notified), 0)).is_empty());
     assert_eq!(
         calls.resume(0, Kind::Execute, 9, later()),
-        Err(ResumeError::Settled(9, CallOutcome::Lost))
+        Err(ResumeError::Completed(9, CallOutcome::Lost))
     );
 }
 
 #[test]
-fn with_a_new_session_everything_unanswered_begins_anew() {
+fn new_session_resends_all_unanswered_calls() {
     let mut calls = filled(3);
     calls.take(2, 1000).unwrap();
-    settle(&mut calls, 1);
+    complete(&mut calls, 1);
     calls.close();
     assert!(!calls.has_work() && calls.take(9, 1000).is_none());
     calls.open(SessionId(8));
     let batch = calls.take(9, 1000).unwrap();
     assert_eq!(batch.run.view().unwrap().session, SessionId(8));
     assert_eq!((batch.first, batch.calls), (1, 2));
-    assert_eq!(settle(&mut calls, 1)[0].0, 1);
+    assert_eq!(complete(&mut calls, 1)[0].0, 1);
 }
 
 #[test]
-fn where_calls_may_have_been_applied_already_they_do_not_go_again() {
+fn possibly_applied_calls_are_not_resent() {
     let mut calls = filled(4);
     // Two were sent in the group to which it comes back, a third one in another since.
     calls.take(2, 1000).unwrap();
     calls.open(SessionId(8));
     calls.take(3, 1000).unwrap();
-    settle(&mut calls, 1);
-    let lost = told(|told| assert_eq!(calls.lose_all_sent(told), 0));
+    complete(&mut calls, 1);
+    let lost = notifications_of(|notified| assert_eq!(calls.lose_all_sent(notified), 0));
     assert_eq!(lost, [(1, CallOutcome::Lost), (2, CallOutcome::Lost)]);
     calls.open(SessionId(9));
     let batch = calls.take(9, 1000).unwrap();
     assert_eq!((batch.first, batch.calls), (1, 1));
-    assert_eq!(settle(&mut calls, 1)[0].0, 3);
+    assert_eq!(complete(&mut calls, 1)[0].0, 3);
 }
 
 #[test]
-fn what_was_sent_in_an_earlier_session_is_never_said_to_be_offline() {
+fn call_sent_in_an_earlier_session_never_reports_offline() {
     let mut calls = filled(2);
     calls.take(1, 1000).unwrap();
     calls.close();
@@ -244,12 +248,12 @@ fn what_was_sent_in_an_earlier_session_is_never_said_to_be_offline() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn whoever_finds_no_room_waits_for_it_in_order_and_not_for_ever() {
+async fn full_queue_admits_callers_in_order_until_their_timeout() {
     let queue = Arc::new(Queue::new());
     queue.open(SessionId(1));
     let limit = Duration::from_secs(1);
     let submit = || queue.submit(call(1), Kind::Execute, limit);
-    let mut made: Vec<_> = (0..MAX_CALLS).map(|_| submit().unwrap()).collect();
+    let mut submitted: Vec<_> = (0..MAX_CALLS).map(|_| submit().unwrap()).collect();
     assert!(submit().is_err());
     let begun = Instant::now();
     assert!(queue.submit_later(call(1), Kind::Execute, limit).await.is_none());
@@ -259,39 +263,39 @@ async fn whoever_finds_no_room_waits_for_it_in_order_and_not_for_ever() {
     let mut second = Box::pin(queue.submit_later(call(1), Kind::Execute, limit));
     assert!(futures::poll!(&mut first).is_pending() && futures::poll!(&mut second).is_pending());
     queue.take(1, usize::MAX).unwrap();
-    queue.settle(|calls, told| calls.settle(1, applied(1), told));
+    queue.settle(|calls, notified| calls.settle(1, applied(1), notified));
     assert!(submit().is_err(), "others wait");
     assert!(futures::poll!(&mut second).is_pending(), "it is the turn of another");
-    let made_later = first.await.unwrap();
+    let submitted_later = first.await.unwrap();
     assert!(futures::poll!(&mut second).is_pending());
     drop(second);
     assert!(submit().is_err(), "it is full again");
-    assert_eq!(made.remove(0).outcome().await, Some((0, applied(1))));
-    drop(made_later);
+    assert_eq!(submitted.remove(0).outcome().await, Some((0, applied(1))));
+    drop(submitted_later);
     queue.end();
-    assert_eq!(made.remove(0).outcome().await, None);
+    assert_eq!(submitted.remove(0).outcome().await, None);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_large_call_that_waits_for_room_is_not_passed_by() {
+async fn waiting_large_call_is_not_overtaken() {
     let queue = Arc::new(Queue::new());
     queue.open(SessionId(1));
     let limit = Duration::from_secs(1);
     // Four fit, with what frames them, and not beside one of the small ones.
     let large = || EncodedCall::One(Bytes::from_static(&[0; MAX_CALL_BYTES / 4 - 100]));
     let small = || EncodedCall::One(Bytes::from_static(&[0; 1000]));
-    let mut made = Vec::new();
+    let mut submitted = Vec::new();
     for call in [small(), small(), large(), large(), large()] {
-        made.push(queue.submit(call, Kind::Execute, limit).unwrap());
+        submitted.push(queue.submit(call, Kind::Execute, limit).unwrap());
     }
     let mut first = Box::pin(queue.submit_later(large(), Kind::Execute, limit));
     let mut second = Box::pin(queue.submit_later(call(1), Kind::Execute, limit));
     assert!(futures::poll!(&mut first).is_pending() && futures::poll!(&mut second).is_pending());
     queue.take(2, usize::MAX).unwrap();
-    queue.settle(|calls, told| calls.settle(1, applied(1), told));
+    queue.settle(|calls, notified| calls.settle(1, applied(1), notified));
     assert!(futures::poll!(&mut first).is_pending(), "there is not enough room");
     assert!(futures::poll!(&mut second).is_pending(), "it is the turn of another");
-    queue.settle(|calls, told| calls.settle(2, applied(2), told));
+    queue.settle(|calls, notified| calls.settle(2, applied(2), notified));
     assert!(first.await.is_some() && second.await.is_some());
 }
 
@@ -313,7 +317,7 @@ proptest! {
             for number in run.first..end {
                 if number == expected {
                     expected += 1;
-                    answers.extend(settle(calls, number).into_iter().map(|(w, _)| w));
+                    answers.extend(complete(calls, number).into_iter().map(|(w, _)| w));
                 }
             }
         };

@@ -15,7 +15,7 @@ struct UnansweredCall<W> {
     id: u64,
     call: EncodedCall,
     /// The waiting caller; `None` once it has received an outcome or a timeout.
-    asked: Option<WaitingCaller<W>>,
+    caller: Option<WaitingCaller<W>>,
     /// True if the outcome must be kept for [`CallTable::resume`].
     kept: bool,
     /// True if the caller has stopped waiting and will not resume.
@@ -56,7 +56,7 @@ pub(crate) struct CallTable<W> {
     /// Deadlines with their call ids, in insertion order. May include answered calls.
     deadlines: VecDeque<(Instant, u64)>,
     /// The outcomes of timed-out calls, kept for [`CallTable::resume`].
-    settled: HashMap<u64, CallOutcome>,
+    kept_outcomes: HashMap<u64, CallOutcome>,
 }
 
 impl<W> Default for CallTable<W> {
@@ -70,7 +70,7 @@ impl<W> Default for CallTable<W> {
             session: None,
             bytes: 0,
             deadlines: VecDeque::new(),
-            settled: HashMap::new(),
+            kept_outcomes: HashMap::new(),
         }
     }
 }
@@ -82,29 +82,29 @@ impl<W> UnansweredCall<W> {
         (last <= limit).then_some(last)
     }
 
-    /// Adds the outcome to `told` if a caller waits, or to `kept` if one may resume.
-    fn settle(
+    /// Adds the outcome to `notifications` if a caller waits, or to `kept` if one may resume.
+    fn complete(
         self,
-        settled: CallOutcome,
-        told: &mut CallNotifications<W>,
+        outcome: CallOutcome,
+        notifications: &mut CallNotifications<W>,
         kept: &mut HashMap<u64, CallOutcome>,
     ) {
-        let Some(WaitingCaller { waiter, kind, .. }) = self.asked else {
+        let Some(WaitingCaller { waiter, kind, .. }) = self.caller else {
             if self.kept {
-                kept.insert(self.id, settled);
+                kept.insert(self.id, outcome);
             }
             return;
         };
-        let settled = match (kind, settled) {
+        let outcome = match (kind, outcome) {
             (
                 Kind::Feed,
                 CallOutcome::Applied { index, .. }
                 | CallOutcome::Undecodable { index }
                 | CallOutcome::Lagging { index },
             ) => CallOutcome::Appended { index },
-            (_, settled) => settled,
+            (_, outcome) => outcome,
         };
-        told.push((waiter, settled));
+        notifications.push((waiter, outcome));
     }
 }
 
@@ -118,7 +118,7 @@ impl<W> CallTable<W> {
         self.unsent.push_back(UnansweredCall {
             id,
             call,
-            asked: Some(WaitingCaller { waiter, kind, until }),
+            caller: Some(WaitingCaller { waiter, kind, until }),
             kept: false,
             is_forgotten: false,
             was_sent: false,
@@ -165,13 +165,13 @@ impl<W> CallTable<W> {
     /// Completes all sent calls as `Lost`, because the group has forgotten the session but kept its
     /// state. They may have been applied, so resending could apply them twice. Returns the number
     /// of lost calls whose callers have already received `Appended`.
-    pub(crate) fn lose(&mut self, told: &mut CallNotifications<W>) -> usize {
+    pub(crate) fn lose(&mut self, notifications: &mut CallNotifications<W>) -> usize {
         self.begin_numbers();
         let mut fed = 0;
         for held in std::mem::take(&mut self.sent) {
             self.bytes -= held.call.bytes();
             fed += usize::from(held.was_fed);
-            held.settle(CallOutcome::Lost, told, &mut self.settled);
+            held.complete(CallOutcome::Lost, notifications, &mut self.kept_outcomes);
         }
         fed
     }
@@ -179,12 +179,12 @@ impl<W> CallTable<W> {
     /// Like [`CallTable::lose`], but includes calls that were sent in earlier sessions. Used when
     /// this node returns to an incarnation that may have applied them in a session that is now
     /// unknown.
-    pub(crate) fn lose_all_sent(&mut self, told: &mut CallNotifications<W>) -> usize {
+    pub(crate) fn lose_all_sent(&mut self, notifications: &mut CallNotifications<W>) -> usize {
         self.close();
         let unsent = std::mem::take(&mut self.unsent);
         let (sent, unsent) = unsent.into_iter().partition(|held| held.was_sent);
         (self.sent, self.unsent) = (sent, unsent);
-        self.lose(told)
+        self.lose(notifications)
     }
 
     /// Returns true if a call that was sent in this session is unanswered.
@@ -250,7 +250,7 @@ impl<W> CallTable<W> {
         &mut self,
         batch: &Batch,
         mut index: Index,
-        told: &mut CallNotifications<W>,
+        notifications: &mut CallNotifications<W>,
     ) {
         if self.session != Some(batch.session) {
             return;
@@ -259,10 +259,10 @@ impl<W> CallTable<W> {
             let Some(position) = self.position(number) else { continue };
             let held = &mut self.sent[position];
             held.appended = Some(index);
-            let is_feed = |asked: &mut WaitingCaller<W>| asked.kind == Kind::Feed;
-            if let Some(asked) = held.asked.take_if(is_feed) {
+            let is_feed = |caller: &mut WaitingCaller<W>| caller.kind == Kind::Feed;
+            if let Some(caller) = held.caller.take_if(is_feed) {
                 held.was_fed = true;
-                told.push((asked.waiter, CallOutcome::Appended { index }));
+                notifications.push((caller.waiter, CallOutcome::Appended { index }));
             }
             index = index + held.call.count();
         }
@@ -273,11 +273,11 @@ impl<W> CallTable<W> {
     pub(crate) fn settle(
         &mut self,
         number: u64,
-        settled: CallOutcome,
-        told: &mut CallNotifications<W>,
+        outcome: CallOutcome,
+        notifications: &mut CallNotifications<W>,
     ) {
         let Some(position) = self.position(number) else { return };
-        let passed = match &settled {
+        let passed = match &outcome {
             CallOutcome::Applied { index, .. }
             | CallOutcome::Undecodable { index }
             | CallOutcome::Rejected { index }
@@ -290,7 +290,11 @@ impl<W> CallTable<W> {
         self.given = self.given.saturating_sub(position);
         for held in self.sent.drain(..position) {
             self.bytes -= held.call.bytes();
-            held.settle(CallOutcome::Lagging { index: passed }, told, &mut self.settled);
+            held.complete(
+                CallOutcome::Lagging { index: passed },
+                notifications,
+                &mut self.kept_outcomes,
+            );
         }
         let Some(held) = self.sent.pop_front() else { return };
         self.lowest += 1;
@@ -300,7 +304,7 @@ impl<W> CallTable<W> {
         while self.deadlines.front().is_some_and(|(_, id)| *id <= held.id) {
             self.deadlines.pop_front();
         }
-        held.settle(settled, told, &mut self.settled);
+        held.complete(outcome, notifications, &mut self.kept_outcomes);
     }
 
     fn position(&self, number: u64) -> Option<usize> {
@@ -314,29 +318,29 @@ impl<W> CallTable<W> {
         &mut self,
         now: Instant,
         committed: Index,
-        told: &mut CallNotifications<W>,
+        notifications: &mut CallNotifications<W>,
     ) {
         while let Some((_, id)) = self.deadlines.front().copied().filter(|(until, _)| *until <= now)
         {
             self.deadlines.pop_front();
-            let is_over = |asked: &mut WaitingCaller<W>| asked.until <= now;
+            let is_over = |caller: &mut WaitingCaller<W>| caller.until <= now;
             if let Ok(at) = self.sent.binary_search_by_key(&id, |held| held.id) {
                 let held = &mut self.sent[at];
-                let Some(asked) = held.asked.take_if(is_over) else { continue };
-                let committed = held.committed(committed).filter(|_| asked.kind != Kind::Answer);
+                let Some(caller) = held.caller.take_if(is_over) else { continue };
+                let committed = held.committed(committed).filter(|_| caller.kind != Kind::Answer);
                 let lagging = committed.map(|index| CallOutcome::Lagging { index });
                 held.kept = lagging.is_none() && !held.is_forgotten;
-                told.push((asked.waiter, lagging.unwrap_or(CallOutcome::Timeout)));
+                notifications.push((caller.waiter, lagging.unwrap_or(CallOutcome::Timeout)));
             } else if let Ok(at) = self.unsent.binary_search_by_key(&id, |held| held.id) {
                 let held = &mut self.unsent[at];
-                let Some(asked) = held.asked.take_if(is_over) else { continue };
+                let Some(caller) = held.caller.take_if(is_over) else { continue };
                 if held.was_sent {
                     held.kept = !held.is_forgotten;
-                    told.push((asked.waiter, CallOutcome::Timeout));
+                    notifications.push((caller.waiter, CallOutcome::Timeout));
                 } else {
                     self.bytes -= held.call.bytes();
                     self.unsent.remove(at);
-                    told.push((asked.waiter, CallOutcome::Offline));
+                    notifications.push((caller.waiter, CallOutcome::Offline));
                 }
             }
         }
@@ -356,11 +360,11 @@ impl<W> CallTable<W> {
         waiter: W,
         until: Instant,
     ) -> Result<(), ResumeError<W>> {
-        if let Some(settled) = self.settled.remove(&id) {
-            return Err(ResumeError::Settled(waiter, settled));
+        if let Some(outcome) = self.kept_outcomes.remove(&id) {
+            return Err(ResumeError::Completed(waiter, outcome));
         }
         let Some(held) = self.find(id) else { return Err(ResumeError::Unknown(waiter)) };
-        held.asked = Some(WaitingCaller { waiter, kind, until });
+        held.caller = Some(WaitingCaller { waiter, kind, until });
         held.kept = false;
         held.is_forgotten = false;
         self.deadlines.push_back((until, id));
@@ -370,7 +374,7 @@ impl<W> CallTable<W> {
     /// Discards the outcome of a call, without cancelling it. An unsent call may still be sent
     /// before its deadline.
     pub(crate) fn forget(&mut self, id: u64) {
-        self.settled.remove(&id);
+        self.kept_outcomes.remove(&id);
         if let Some(held) = self.find(id) {
             held.is_forgotten = true;
             held.kept = false;
@@ -388,8 +392,8 @@ impl<W> CallTable<W> {
     /// Removes all calls and returns their waiters, when the group ends on this node.
     pub(crate) fn drain(&mut self) -> Vec<W> {
         let ended = std::mem::take(self);
-        let all = ended.sent.into_iter().chain(ended.unsent).filter_map(|held| held.asked);
-        all.map(|asked| asked.waiter).collect()
+        let all = ended.sent.into_iter().chain(ended.unsent).filter_map(|held| held.caller);
+        all.map(|caller| caller.waiter).collect()
     }
 }
 
@@ -397,7 +401,7 @@ impl<W> CallTable<W> {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum ResumeError<W> {
     /// The call already has this outcome.
-    Settled(W, CallOutcome),
+    Completed(W, CallOutcome),
     /// No call has this id.
     Unknown(W),
 }

@@ -346,7 +346,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_profiles_and_the_defaults_make_sense() {
+    fn profiles_and_defaults_are_valid() {
         for config in [ConsensusConfig::default(), ConsensusConfig::fast(), ConsensusConfig::wan()]
         {
             assert_eq!(config.check(), Ok(()));
@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn no_span_is_too_long_to_be_counted_with() {
+    fn overlong_durations_are_refused() {
         let builder = ConsensusConfig::builder().with_stabilization(Duration::MAX);
         let error = builder.build().unwrap_err().to_string();
         assert_eq!(error, "a span must be at most a year");

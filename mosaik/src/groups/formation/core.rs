@@ -48,7 +48,7 @@ pub(crate) struct Formation {
     pub(super) ready_since: Option<Instant>,
     /// The time since which nothing keeps this node from founding.
     pub(super) unblocked_since: Option<Instant>,
-    pub(super) too_many_told: bool,
+    pub(super) too_many_reported: bool,
     /// True from this node's removal until it is a member again.
     pub(super) was_removed: bool,
     /// The time of the last [`Input::NoCapacity`].
@@ -64,7 +64,7 @@ pub(crate) struct Formation {
     pub(super) history: Option<Box<HistorySummary>>,
     pub(super) now: Instant,
     wake: Option<Instant>,
-    told: Option<(FormationStatus, Instant)>,
+    last_status: Option<(FormationStatus, Instant)>,
     out: Vec<Effect>,
 }
 
@@ -91,7 +91,7 @@ impl Formation {
             started: now,
             ready_since: None,
             unblocked_since: None,
-            too_many_told: false,
+            too_many_reported: false,
             was_removed: false,
             refused_at: None,
             rejoins: None,
@@ -102,10 +102,10 @@ impl Formation {
             history: None,
             now,
             wake: None,
-            told: None,
+            last_status: None,
             out: Vec::new(),
         };
-        formation.settle();
+        formation.step_phases();
         formation
     }
 
@@ -131,9 +131,9 @@ impl Formation {
     /// Handles an input and returns the effects to carry out.
     pub(crate) fn on(&mut self, input: Input, now: Instant) -> Vec<Effect> {
         self.now = self.now.max(now);
-        self.take_in(input);
-        self.settle();
-        self.tell();
+        self.handle_input(input);
+        self.step_phases();
+        self.broadcast_status();
         std::mem::take(&mut self.out)
     }
 
@@ -208,7 +208,7 @@ impl Formation {
         }
     }
 
-    fn take_in(&mut self, input: Input) {
+    fn handle_input(&mut self, input: Input) {
         match input {
             Input::Candidates(candidates) => self.peers.candidates = candidates,
             Input::Dead(dead) => self.peers.dead = dead,
@@ -218,7 +218,7 @@ impl Formation {
                 if self.config.is_on_disk {
                     self.peers.allow_return(&peer);
                 }
-                if peer != self.peer && self.peers.tell(peer, status) {
+                if peer != self.peer && self.peers.record_status(peer, status) {
                     match (of, winner) {
                         (Some(of), Some(winner)) => {
                             self.yields.insert(of, IncarnationEnd::Yielded(winner))
@@ -226,14 +226,14 @@ impl Formation {
                         (Some(of), None) if leads => self.yields.remove(of),
                         _ => {}
                     }
-                    self.correct(peer);
+                    self.notify_if_ended(peer);
                 }
             }
             Input::Unbonded(peer) => self.peers.unbonded(&peer),
             Input::NoCapacity => self.refused_at = Some(self.now),
             Input::Message { from, message } => {
                 if self.peers.get(&from).is_some() {
-                    self.heard(from, message);
+                    self.on_message(from, message);
                 }
             }
             Input::Raft(view) => {
@@ -241,7 +241,7 @@ impl Formation {
                     self.raft = Some(view);
                 }
             }
-            Input::Kept(incarnation) => self.kept(incarnation),
+            Input::Kept(incarnation) => self.on_kept(incarnation),
             Input::Renewed(member) => {
                 self.me = member;
                 self.raft = None;
@@ -256,7 +256,7 @@ impl Formation {
     }
 
     /// Returns to the member phase because the log grew before it could be abandoned.
-    fn kept(&mut self, incarnation: IncarnationId) {
+    fn on_kept(&mut self, incarnation: IncarnationId) {
         if matches!(&self.phase, Some(Phase::Parting(parting)) if parting.incarnation == incarnation)
         {
             self.phase = Some(Phase::Member(MemberPhase::new(incarnation)));
@@ -264,7 +264,7 @@ impl Formation {
     }
 
     /// Sends `Gone` to the peer if its status names an incarnation that has ended.
-    pub(super) fn correct(&mut self, peer: PeerId) {
+    pub(super) fn notify_if_ended(&mut self, peer: PeerId) {
         let incarnation = self.peers.get(&peer).and_then(|status| status.incarnation);
         let Some(incarnation) = incarnation else { return };
         if let Some(ending) = self.ended.get(incarnation) {
@@ -272,15 +272,15 @@ impl Formation {
         }
     }
 
-    fn heard(&mut self, from: PeerId, message: Message) {
+    fn on_message(&mut self, from: PeerId, message: Message) {
         if let Message::Gone { incarnation, ending } = message {
-            self.gone(incarnation, ending);
+            self.on_gone(incarnation, ending);
             return;
         }
         let Some(phase) = self.phase.take() else { return };
         let phase = match phase {
             Phase::Member(mut state) => {
-                let parted = self.heard_member(&mut state, from, message);
+                let parted = self.on_member_message(&mut state, from, message);
                 parted.map_or(Phase::Member(state), Phase::Parting)
             }
             phase => phase,
@@ -288,7 +288,7 @@ impl Formation {
         self.phase = Some(phase);
     }
 
-    fn gone(&mut self, incarnation: IncarnationId, ending: IncarnationEnd) {
+    fn on_gone(&mut self, incarnation: IncarnationId, ending: IncarnationEnd) {
         if self.incarnation() != Some(incarnation) {
             self.ended.insert(incarnation, ending);
             return;
@@ -304,7 +304,7 @@ impl Formation {
                 Phase::Parting(self.discard(state.incarnation, DiscardReason::Dissolved))
             }
             (Phase::Member(mut state), IncarnationEnd::Yielded(winner)) => {
-                state.yielded_told = Some(winner);
+                state.reported_winner = Some(winner);
                 Phase::Member(state)
             }
             (phase, _) => phase,
@@ -317,21 +317,21 @@ impl Formation {
     }
 
     /// Applies the rules of the current phase until the phase stops changing.
-    fn settle(&mut self) {
+    fn step_phases(&mut self) {
         // One input leads through at most four phases: idle, entering, member, parting.
         for _ in 0..4 {
             self.wake = None;
             let Some(phase) = self.phase.take() else { return };
             let before = std::mem::discriminant(&phase);
             let phase = match phase {
-                Phase::Idle(idle) => self.settle_idle(idle),
-                Phase::Entering(entering) => self.settle_entering(entering),
-                Phase::Member(state) => self.settle_member(state),
+                Phase::Idle(idle) => self.step_idle(idle),
+                Phase::Entering(entering) => self.step_entering(entering),
+                Phase::Member(state) => self.step_member(state),
                 Phase::Parting(parting) => Phase::Parting(parting),
             };
-            let settled = before == std::mem::discriminant(&phase);
+            let is_unchanged = before == std::mem::discriminant(&phase);
             self.phase = Some(phase);
-            if settled {
+            if is_unchanged {
                 return;
             }
         }
@@ -339,15 +339,16 @@ impl Formation {
 
     /// Broadcasts the status if it has changed. If only the index has changed, only a leader sends
     /// it, at most once per `retry`.
-    fn tell(&mut self) {
+    fn broadcast_status(&mut self) {
         if matches!(self.phase, Some(Phase::Parting(_))) {
             return;
         }
         let status = self.status();
-        if let Some((told, at)) = &self.told {
-            let only_index = *told == FormationStatus { index: told.index, ..status.clone() };
+        if let Some((last_status, at)) = &self.last_status {
+            let only_index =
+                *last_status == FormationStatus { index: last_status.index, ..status.clone() };
             let again_at = *at + self.config.retry;
-            if only_index && (!status.leading || told.index == status.index) {
+            if only_index && (!status.leading || last_status.index == status.index) {
                 return;
             }
             if only_index && self.now < again_at {
@@ -355,7 +356,7 @@ impl Formation {
                 return;
             }
         }
-        self.told = Some((status.clone(), self.now));
+        self.last_status = Some((status.clone(), self.now));
         self.out.push(Effect::Broadcast(Box::new(status)));
     }
 

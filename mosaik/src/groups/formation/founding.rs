@@ -17,13 +17,13 @@ use crate::groups::{config::MAX_MEMBERS, member::IncarnationId};
 pub(crate) const NO_CAPACITY: Duration = Duration::from_secs(10);
 
 impl Formation {
-    pub(super) fn settle_idle(&mut self, since: Instant) -> Phase {
+    pub(super) fn step_idle(&mut self, since: Instant) -> Phase {
         if let Some(incarnation) = self.rejoins {
-            let heir = self
+            let successor = self
                 .peers
                 .bonded()
                 .find(|(_, it)| it.leads_open() && it.lineage.contains(incarnation));
-            return match self.peers.leader_of(incarnation).or(heir) {
+            return match self.peers.leader_of(incarnation).or(successor) {
                 Some((leader, status)) if status.yielded_to.is_none() => {
                     self.join(*leader, status.incarnation.unwrap_or(incarnation), !status.open)
                 }
@@ -31,11 +31,11 @@ impl Formation {
             };
         }
         if let Some(mut retention) = self.retention.take() {
-            let next = self.settle_retention(&mut retention);
+            let next = self.step_retention(&mut retention);
             self.retention = Some(retention);
             return next.unwrap_or(Phase::Idle(since));
         }
-        self.look_around();
+        self.update_readiness();
         if let Some((leader, incarnation)) = self.peers.best_to_join() {
             return self.join(*leader, incarnation, false);
         }
@@ -44,11 +44,11 @@ impl Formation {
             return Phase::Idle(since);
         }
         if let Some((leader, incarnation)) = self.peers.oldest_founding(quorum)
-            && !self.sees_too_many()
+            && !self.check_founder_limit()
         {
             return self.join(leader, incarnation, true);
         }
-        match self.turn_at(since) {
+        match self.founding_time(since) {
             Some(at) if at <= self.now => return self.found(),
             Some(at) => self.wake_at(at),
             None => {}
@@ -57,7 +57,7 @@ impl Formation {
     }
 
     /// Allows founding once all known candidates are bonded, or after `bootstrap_delay`.
-    fn look_around(&mut self) {
+    fn update_readiness(&mut self) {
         if self.ready_since.is_some() {
             return;
         }
@@ -70,11 +70,11 @@ impl Formation {
     }
 
     /// Returns the time at which this node founds, or `None` while it must not.
-    fn turn_at(&mut self, idle_since: Instant) -> Option<Instant> {
+    fn founding_time(&mut self, idle_since: Instant) -> Option<Instant> {
         let (ready_since, quorum) = (self.ready_since?, self.founding_quorum());
         let is_blocked = self.peers.any_inside(quorum, self.config.strict.unwrap_or(1))
             || self.peers.founders().count() < self.veto.founders
-            || self.sees_too_many()
+            || self.check_founder_limit()
             || self.is_beside_full_group()
             || self.peers.founders_with(quorum).count() + 1 < self.config.founders_needed();
         if is_blocked {
@@ -104,7 +104,7 @@ impl Formation {
 
     /// Returns true if this node is in no incarnation because too many nodes could found one.
     pub(crate) fn has_too_many_founders(&self) -> bool {
-        self.too_many_told && self.incarnation().is_none()
+        self.too_many_reported && self.incarnation().is_none()
     }
 
     pub(super) fn new_incarnation(&mut self) -> IncarnationId {
@@ -131,15 +131,15 @@ impl Formation {
 
     /// Returns true if more than 2m-1 nodes could found a strict group that needs m founders. Only
     /// up to that number do any two sets of m nodes overlap.
-    fn sees_too_many(&mut self) -> bool {
+    fn check_founder_limit(&mut self) -> bool {
         let Some(n) = self.config.strict else { return false };
         let seen = self.peers.count(&self.peer, n) + 1;
         let limit = (2 * self.config.founders_needed()).saturating_sub(1);
         let too_many = seen > limit;
-        if too_many && !self.too_many_told {
+        if too_many && !self.too_many_reported {
             self.event(FormationEvent::TooManyFounders { seen, limit });
         }
-        self.too_many_told = too_many;
+        self.too_many_reported = too_many;
         too_many
     }
 }

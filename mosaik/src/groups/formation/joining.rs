@@ -34,10 +34,10 @@ impl Formation {
             }
             false => FormationEvent::Joining { incarnation },
         });
-        EnteringPhase { incarnation, founds, leader_seen: self.now, ask_at: self.now }
+        EnteringPhase { incarnation, founds, leader_seen_at: self.now, request_at: self.now }
     }
 
-    pub(super) fn settle_entering(&mut self, mut entering: EnteringPhase) -> Phase {
+    pub(super) fn step_entering(&mut self, mut entering: EnteringPhase) -> Phase {
         let incarnation = entering.incarnation;
         if self.raft.as_ref().is_some_and(|view| view.log_end.is_some()) {
             (self.rejoins, self.was_removed) = (None, false);
@@ -49,10 +49,10 @@ impl Formation {
             if yielded {
                 return Phase::Parting(self.abandon(incarnation, None, DiscardReason::NotJoined));
             }
-            entering.leader_seen = self.now;
-            self.ask(&mut entering, leader);
+            entering.leader_seen_at = self.now;
+            self.request_join(&mut entering, leader);
         }
-        let until = entering.leader_seen + self.config.abandon_after;
+        let until = entering.leader_seen_at + self.config.abandon_after;
         if self.now >= until {
             let reason =
                 if entering.founds { DiscardReason::NoLeader } else { DiscardReason::NotJoined };
@@ -62,12 +62,12 @@ impl Formation {
         Phase::Entering(entering)
     }
 
-    fn ask(&mut self, entering: &mut EnteringPhase, leader: PeerId) {
-        if self.now >= entering.ask_at {
+    fn request_join(&mut self, entering: &mut EnteringPhase, leader: PeerId) {
+        if self.now >= entering.request_at {
             let incarnation = entering.incarnation;
             self.send(leader, Message::Join { incarnation, member: self.me });
-            entering.ask_at = self.now + self.config.retry;
+            entering.request_at = self.now + self.config.retry;
         }
-        self.wake_at(entering.ask_at);
+        self.wake_at(entering.request_at);
     }
 }

@@ -13,9 +13,9 @@ use super::{
 use crate::{groups::member::MemberId, id::PeerId};
 
 impl Formation {
-    pub(super) fn settle_member(&mut self, mut state: MemberPhase) -> Phase {
+    pub(super) fn step_member(&mut self, mut state: MemberPhase) -> Phase {
         let Some(view) = self.raft.take() else { return Phase::Member(state) };
-        let parted = self.left_behind(&mut state, &view);
+        let parted = self.leave_if_ended(&mut state, &view);
         let parted = parted.or_else(|| self.rivalry(&mut state, &view));
         let parted = parted.or_else(|| self.reform(&mut state, &view));
         if parted.is_none() {
@@ -27,7 +27,7 @@ impl Formation {
 
     /// Leaves the incarnation if it has dissolved, cannot open, is deserted or has removed this
     /// node. Also reports a quorum that is lost for good.
-    fn left_behind(
+    fn leave_if_ended(
         &mut self,
         state: &mut MemberPhase,
         view: &FormationView,
@@ -36,11 +36,11 @@ impl Formation {
         if view.dissolved {
             self.ended.insert(incarnation, IncarnationEnd::Dissolved);
             let peers: Vec<_> = self.peers.bonded().map(|(peer, _)| *peer).collect();
-            peers.into_iter().for_each(|peer| self.correct(peer));
+            peers.into_iter().for_each(|peer| self.notify_if_ended(peer));
             return Some(self.discard(incarnation, DiscardReason::Dissolved));
         }
         #[cfg(any(test, feature = "faults"))]
-        if self.forgets(view) {
+        if self.is_log_dropped_by_fault(view) {
             return Some(self.discard(incarnation, DiscardReason::NoLeader));
         }
         // From now on this log may hold responses that the retained one lacks.
@@ -53,7 +53,7 @@ impl Formation {
             return Some(self.removed(view));
         }
         state.enrolled |= named;
-        if let Some(parting) = self.deserted(state, view) {
+        if let Some(parting) = self.leave_if_deserted(state, view) {
             return Some(parting);
         }
         let lost = view.membership.is_lost(|member| self.peers.is_dead(member));
@@ -61,10 +61,10 @@ impl Formation {
             return self.leave_founding(state, view, lost);
         }
         if !lost || self.config.strict.is_none() {
-            state.lost_told = false;
+            state.loss_reported = false;
             return None;
         }
-        if !std::mem::replace(&mut state.lost_told, true) {
+        if !std::mem::replace(&mut state.loss_reported, true) {
             let voters = view.membership.voters();
             let dead = voters.iter().filter(|voter| self.peers.is_dead(voter)).count();
             let voters = voters.len();
@@ -75,7 +75,11 @@ impl Formation {
 
     /// Makes an observer leave so that it does not block nodes that wait to found: when all voters
     /// are dead or forgotten or, in an elastic group, none was seen for `reform_after`.
-    fn deserted(&mut self, state: &mut MemberPhase, view: &FormationView) -> Option<PartingPhase> {
+    fn leave_if_deserted(
+        &mut self,
+        state: &mut MemberPhase,
+        view: &FormationView,
+    ) -> Option<PartingPhase> {
         if !self.config.observer {
             return None;
         }
@@ -85,15 +89,15 @@ impl Formation {
             return None;
         }
         let lost = voters.iter().all(|voter| self.peers.is_forgotten(voter));
-        let is_seen = || self.peers.bonded().any(|(_, status)| voters.contains(&status.member));
+        let is_bonded = || self.peers.bonded().any(|(_, status)| voters.contains(&status.member));
         let is_waited_for = self.peers.founders().count() >= self.config.strict.unwrap_or(1);
-        let is_over = lost || self.config.strict.is_none() && !is_seen();
+        let is_over = lost || self.config.strict.is_none() && !is_bonded();
         if !is_waited_for || voters.is_empty() || !is_over {
             state.deserted_since = None;
             return None;
         }
-        let patience = if lost { Duration::ZERO } else { self.config.reform_after };
-        let until = *state.deserted_since.get_or_insert(self.now) + patience;
+        let delay = if lost { Duration::ZERO } else { self.config.reform_after };
+        let until = *state.deserted_since.get_or_insert(self.now) + delay;
         if self.now < until {
             self.wake_at(until);
             return None;
@@ -112,7 +116,7 @@ impl Formation {
         }
         state.leading_since.get_or_insert(self.now);
         if view.open {
-            self.tell_removed(state, view);
+            self.notify_removed(state, view);
         } else {
             self.open_or_dissolve(state, view);
         }
@@ -134,8 +138,8 @@ impl Formation {
             return None;
         }
         // Never at once: after `Input::Kept` the view is out of date.
-        let patience = if is_lost { self.config.turn } else { self.config.abandon_after };
-        let until = *state.leaderless_since.get_or_insert(self.now) + patience;
+        let delay = if is_lost { self.config.turn } else { self.config.abandon_after };
+        let until = *state.leaderless_since.get_or_insert(self.now) + delay;
         if self.now < until {
             self.wake_at(until);
             return None;
@@ -152,10 +156,10 @@ impl Formation {
             (since + self.config.gather_for, since + self.config.dissolve_after);
         let (membership, is_gathered) = (&view.membership, self.now >= gathered_at);
         let voters = membership.voters();
-        let is_settled = membership.committed && membership.configs.len() == 1;
-        let is_stored = is_settled && voters.is_subset(&view.stored_by);
+        let is_uniform = membership.committed && membership.configs.len() == 1;
+        let is_stored = is_uniform && voters.is_subset(&view.stored_by);
         let is_complete = is_stored && voters.len() >= self.expected_voters(state.incarnation);
-        let is_enough = self.config.strict.map_or(is_settled, |n| is_stored && voters.len() >= n);
+        let is_enough = self.config.strict.map_or(is_uniform, |n| is_stored && voters.len() >= n);
         let quorum = self.founding_quorum();
         // A learner's acknowledgement is a promise too, if the membership has at least two voters.
         let promises = view.stored_by.iter().filter(|it| membership.contains(it)).count();
@@ -194,7 +198,7 @@ impl Formation {
 
     /// Sends `Removed` to bonded members that the committed membership excludes. Replication to a
     /// removed member stops at once, so it may never learn of its removal from the log.
-    fn tell_removed(&mut self, state: &mut MemberPhase, view: &FormationView) {
+    fn notify_removed(&mut self, state: &mut MemberPhase, view: &FormationView) {
         if !view.membership.committed {
             return;
         }
@@ -210,13 +214,13 @@ impl Formation {
             .map(|(peer, status)| (*peer, status.member))
             .collect();
         let present: BTreeSet<MemberId> = strays.iter().map(|(_, member)| *member).collect();
-        state.removals_told.retain(|member, _| present.contains(member));
+        state.removal_sent_at.retain(|member, _| present.contains(member));
         for (peer, member) in strays {
-            let due = state.removals_told.get(&member).map(|at| *at + self.config.retry);
+            let due = state.removal_sent_at.get(&member).map(|at| *at + self.config.retry);
             if due.is_none_or(|due| self.now >= due) {
                 let (term, at) = (view.term, view.membership.at);
                 self.send(peer, Message::Removed { incarnation, member, term, at });
-                state.removals_told.insert(member, self.now);
+                state.removal_sent_at.insert(member, self.now);
             }
             self.wake_at(due.unwrap_or(self.now).max(self.now + self.config.retry));
         }
@@ -238,7 +242,7 @@ impl Formation {
         !other_leads && self.peers.get(peer).is_some_and(|status| leads(&(peer, status)))
     }
 
-    pub(super) fn heard_member(
+    pub(super) fn on_member_message(
         &mut self,
         state: &mut MemberPhase,
         from: PeerId,
@@ -247,7 +251,7 @@ impl Formation {
         let view = self.raft.take()?;
         let parted = match message {
             Message::Join { incarnation, member } => {
-                let leads = view.leading && self.gave_way(state, &view).is_none();
+                let leads = view.leading && self.yield_winner(state, &view).is_none();
                 // Any founder may come to lead, and open the incarnation by its own rule.
                 let agrees = |it: &FormationStatus| it.founding_quorum == self.founding_quorum();
                 if leads
@@ -302,9 +306,9 @@ impl Formation {
 impl Formation {
     /// Returns true if the injected fault makes this node drop its log, which it does whenever it
     /// is not bonded with the leader.
-    fn forgets(&self, view: &FormationView) -> bool {
-        let is_seen = |leader| self.peers.bonded().any(|(_, status)| status.member == leader);
+    fn is_log_dropped_by_fault(&self, view: &FormationView) -> bool {
+        let is_bonded = |leader| self.peers.bonded().any(|(_, status)| status.member == leader);
         crate::test_hooks::faults::is_present(crate::test_hooks::faults::Fault::ForgetsGrants)
-            && view.leader.is_some_and(|leader| leader != self.me && !is_seen(leader))
+            && view.leader.is_some_and(|leader| leader != self.me && !is_bonded(leader))
     }
 }

@@ -43,7 +43,7 @@ struct PeerSessionHistory {
 impl Peers {
     /// Records the status of a bonded peer. Ignores it and returns false if it describes another
     /// peer or a session that has ended.
-    pub(super) fn tell(&mut self, from: PeerId, status: FormationStatus) -> bool {
+    pub(super) fn record_status(&mut self, from: PeerId, status: FormationStatus) -> bool {
         if !status.member.is_of(&from) || !self.is_present(&from, status.member.session()) {
             return false;
         }
@@ -78,10 +78,10 @@ impl Peers {
             return true;
         }
         if self.lives.len() >= MAX_PEERS {
-            let stranger = self.lives.keys().find(|peer| !self.bonded.contains_key(*peer)).copied();
-            if let Some(stranger) = stranger {
-                self.lives.remove(&stranger);
-                self.observers.remove(&stranger);
+            let unbonded = self.lives.keys().find(|peer| !self.bonded.contains_key(*peer)).copied();
+            if let Some(unbonded) = unbonded {
+                self.lives.remove(&unbonded);
+                self.observers.remove(&unbonded);
             }
         }
         self.lives.insert(*peer, PeerSessionHistory { present: session, over: VecDeque::new() });

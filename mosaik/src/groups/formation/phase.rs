@@ -28,9 +28,9 @@ pub(super) struct EnteringPhase {
     /// The incarnation was not open when this node chose it.
     pub(super) founds: bool,
     /// The time at which a leader was last seen.
-    pub(super) leader_seen: Instant,
+    pub(super) leader_seen_at: Instant,
     /// The time of the next `Join` request.
-    pub(super) ask_at: Instant,
+    pub(super) request_at: Instant,
 }
 
 /// The state of a member of an incarnation.
@@ -47,14 +47,14 @@ pub(super) struct MemberPhase {
     /// True once this leader has proposed `Open`. It then no longer proposes `Dissolve`.
     pub(super) opening: bool,
     pub(super) challenge: Option<Challenge>,
-    pub(super) rivals_told: BTreeSet<IncarnationId>,
+    pub(super) reported_rivals: BTreeSet<IncarnationId>,
     /// The time at which `Removed` was last sent to each removed member.
-    pub(super) removals_told: BTreeMap<MemberId, Instant>,
+    pub(super) removal_sent_at: BTreeMap<MemberId, Instant>,
     /// The start of the wait for the winner to which this incarnation has yielded.
-    pub(super) winner_seen: Option<Instant>,
+    pub(super) winner_wait_since: Option<Instant>,
     /// The winner of a committed yield that a peer reported with `Gone`.
-    pub(super) yielded_told: Option<IncarnationId>,
-    pub(super) lost_told: bool,
+    pub(super) reported_winner: Option<IncarnationId>,
+    pub(super) loss_reported: bool,
     /// The time since which this elastic founding has had no leader while a rival is open.
     pub(super) stuck_since: Option<Instant>,
     /// The time since which this observer has seen no voter while other nodes wait to found.
@@ -80,11 +80,11 @@ impl MemberPhase {
             leaderless_since: None,
             opening: false,
             challenge: None,
-            rivals_told: BTreeSet::new(),
-            removals_told: BTreeMap::new(),
-            winner_seen: None,
-            yielded_told: None,
-            lost_told: false,
+            reported_rivals: BTreeSet::new(),
+            removal_sent_at: BTreeMap::new(),
+            winner_wait_since: None,
+            reported_winner: None,
+            loss_reported: false,
             stuck_since: None,
             deserted_since: None,
             quorum_loss: None,

@@ -39,7 +39,8 @@ impl Formation {
     pub(super) fn recover(&mut self) {
         self.recovers_until = Some(self.now + RECOVERY);
         let Some(incarnation) = self.incarnation() else { return };
-        let members: Vec<PeerId> = self.fellows(incarnation).map(|(peer, _)| *peer).collect();
+        let members: Vec<PeerId> =
+            self.bonded_members(incarnation).map(|(peer, _)| *peer).collect();
         members.into_iter().for_each(|peer| self.send(peer, Message::Recover { incarnation }));
     }
 
@@ -72,7 +73,7 @@ impl Formation {
     }
 
     /// Returns the bonded members of an incarnation.
-    fn fellows(
+    fn bonded_members(
         &self,
         incarnation: IncarnationId,
     ) -> impl Iterator<Item = (&PeerId, &FormationStatus)> {
@@ -108,7 +109,7 @@ impl Formation {
         let loss = self.update_loss(state.quorum_loss, view);
         state.quorum_loss = Some(loss);
         // A quorum that a bonded member still reaches is not lost.
-        if self.fellows(ours).any(|(_, status)| status.quorum == QuorumStatus::Intact) {
+        if self.bonded_members(ours).any(|(_, status)| status.quorum == QuorumStatus::Intact) {
             return None;
         }
         let is_minority = loss.electable_since.is_none();
@@ -120,8 +121,8 @@ impl Formation {
             return is_due.then(|| self.retain(view, DiscardReason::Reforming, next));
         }
         // The quorum was lost a lease before this member could notice.
-        let patience = self.config.reform_after.saturating_sub(self.timing.election_max);
-        let due = loss.electable_since.unwrap_or(loss.since) + patience;
+        let delay = self.config.reform_after.saturating_sub(self.timing.election_max);
+        let due = loss.electable_since.unwrap_or(loss.since) + delay;
         let is_due =
             is_minority && self.is_recovering() || self.config.strict.is_none() && self.is_due(due);
         if !is_due || !self.may_reform() || loss.is_deferring || !self.is_due(loss.defers_until) {
@@ -139,8 +140,9 @@ impl Formation {
             defers_until: now,
         };
         let mut loss = before.unwrap_or(new);
-        let is_absent =
-            |voter: &_| *voter != self.me && !self.fellows(ours).any(|(_, it)| it.member == *voter);
+        let is_absent = |voter: &_| {
+            *voter != self.me && !self.bonded_members(ours).any(|(_, it)| it.member == *voter)
+        };
         loss.electable_since =
             (!view.membership.is_lost(is_absent)).then(|| loss.electable_since.unwrap_or(now));
         let own = (self.candidacy(view), Reverse(self.peer));
@@ -148,7 +150,7 @@ impl Formation {
             QuorumStatus::Lost(log) => (log, Reverse(*peer)) > own,
             _ => false,
         };
-        let defers = self.fellows(ours).any(is_ahead) || self.peers.any_reforming();
+        let defers = self.bonded_members(ours).any(is_ahead) || self.peers.any_reforming();
         if std::mem::replace(&mut loss.is_deferring, defers) {
             loss.defers_until = now + self.config.gather_for;
         }

@@ -132,7 +132,7 @@ impl Formation {
     }
 
     /// Returns the next phase, or `None` while the node stays idle.
-    pub(super) fn settle_retention(&mut self, retention: &mut Retention) -> Option<Phase> {
+    pub(super) fn step_retention(&mut self, retention: &mut Retention) -> Option<Phase> {
         let NextStep::Join { target, has_lost } = retention.next else {
             return Some(self.found_from(retention));
         };
@@ -145,7 +145,7 @@ impl Formation {
             .filter(|(_, it, _)| !retention.refused.contains(it))
             .max_by_key(|(_, it, index)| (retention.accepted == Some(*it), *it == target, *index));
         let Some((leader, incarnation, _)) = best else {
-            return self.is_turn_to_reform(retention).then(|| self.found_from(retention));
+            return self.is_reform_due(retention).then(|| self.found_from(retention));
         };
         retention.alone_since = None;
         if [Some(retention.incarnation), retention.accepted].contains(&Some(incarnation)) {
@@ -164,7 +164,7 @@ impl Formation {
         None
     }
 
-    fn is_turn_to_reform(&mut self, retention: &mut Retention) -> bool {
+    fn is_reform_due(&mut self, retention: &mut Retention) -> bool {
         let is_joinable = |status: &FormationStatus| {
             (status.stage, status.quorum) == (Stage::Member, QuorumStatus::Intact)
                 && status.incarnation.is_some_and(|it| !retention.refused.contains(&it))
@@ -200,8 +200,8 @@ impl Formation {
         Phase::Entering(EnteringPhase {
             incarnation,
             founds: true,
-            leader_seen: self.now,
-            ask_at: self.now,
+            leader_seen_at: self.now,
+            request_at: self.now,
         })
     }
 }

@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// The most rivals reported with `RivalMet` per incarnation. Further ones are not reported.
-const MAX_TOLD: usize = 64;
+const MAX_REPORTED_RIVALS: usize = 64;
 
 /// The end of a chain of yields.
 enum Winner {
@@ -32,14 +32,14 @@ enum Winner {
 
 impl Formation {
     /// Returns the winner if this incarnation has yielded.
-    pub(super) fn gave_way(
+    pub(super) fn yield_winner(
         &self,
         state: &MemberPhase,
         view: &FormationView,
     ) -> Option<IncarnationId> {
-        let told = state.yielded_told.filter(|_| self.is_leaderless(state, view));
+        let reported = state.reported_winner.filter(|_| self.is_leaderless(state, view));
         // A `Yield` that names its own incarnation is a withdrawal.
-        view.yielded_to.filter(|winner| *winner != state.incarnation).or(told)
+        view.yielded_to.filter(|winner| *winner != state.incarnation).or(reported)
     }
 
     pub(super) fn is_leaderless(&self, state: &MemberPhase, view: &FormationView) -> bool {
@@ -52,10 +52,10 @@ impl Formation {
         state: &mut MemberPhase,
         view: &FormationView,
     ) -> Option<PartingPhase> {
-        if let Some(winner) = self.gave_way(state, view) {
+        if let Some(winner) = self.yield_winner(state, view) {
             return self.follow(state, view, winner);
         }
-        state.winner_seen = None;
+        state.winner_wait_since = None;
         if view.yielded_to.is_some() {
             self.ended.remove(state.incarnation);
         }
@@ -76,7 +76,7 @@ impl Formation {
             self.contest(state, view, &rivals);
             return None;
         }
-        self.stuck(state, view)
+        self.leave_if_stuck(state, view)
     }
 
     /// Challenges the rivals with a larger incarnation id, one at a time, chosen at random.
@@ -88,7 +88,9 @@ impl Formation {
     ) {
         let ours = state.incarnation;
         for (_, theirs) in rivals {
-            if state.rivals_told.len() < MAX_TOLD && state.rivals_told.insert(*theirs) {
+            if state.reported_rivals.len() < MAX_REPORTED_RIVALS
+                && state.reported_rivals.insert(*theirs)
+            {
                 self.event(FormationEvent::RivalMet { ours, theirs: *theirs });
             }
         }
@@ -143,7 +145,7 @@ impl Formation {
         nonce: u64,
         (challenger, theirs): (ContestScore, &HistorySummary),
     ) {
-        let able = view.leading && view.open && self.gave_way(state, view).is_none();
+        let able = view.leading && view.open && self.yield_winner(state, view).is_none();
         if !able || self.is_yielding(state) || challenger.incarnation == state.incarnation {
             return;
         }
@@ -169,13 +171,13 @@ impl Formation {
         nonce: u64,
         winner: ContestScore,
     ) {
-        let asked = state.challenge.as_ref().is_some_and(|challenge| {
+        let is_expected = state.challenge.as_ref().is_some_and(|challenge| {
             challenge.nonce == nonce
                 && challenge.rival == winner.incarnation
                 && self.now < challenge.again_at
         });
-        let able = view.leading && view.open && self.gave_way(state, view).is_none();
-        if asked && able && !self.is_yielding(state) {
+        let able = view.leading && view.open && self.yield_winner(state, view).is_none();
+        if is_expected && able && !self.is_yielding(state) {
             state.challenge = None;
             self.propose_once(state, FormationProposal::Yield { winner: winner.incarnation });
         }
@@ -190,7 +192,7 @@ impl Formation {
         winner: IncarnationId,
     ) -> Option<PartingPhase> {
         let ours = state.incarnation;
-        let seen = *state.winner_seen.get_or_insert(self.now);
+        let seen = *state.winner_wait_since.get_or_insert(self.now);
         let take_back = FormationProposal::Yield { winner: ours };
         match self.end_of_chain(ours, winner) {
             Winner::Alive(kept) => {
@@ -239,14 +241,14 @@ impl Formation {
             if alive {
                 return Winner::Alive(at);
             }
-            let told = self.peers.bonded().find_map(|(_, status)| {
+            let reported = self.peers.bonded().find_map(|(_, status)| {
                 status.yielded_to.filter(|_| status.incarnation == Some(at))
             });
             let remembered = match self.ended.get(at).or_else(|| self.yields.get(at)) {
                 Some(IncarnationEnd::Yielded(next)) => Some(next),
                 _ => None,
             };
-            match told.or(remembered) {
+            match reported.or(remembered) {
                 Some(next) => at = next,
                 None => return Winner::Unseen,
             }
@@ -255,7 +257,11 @@ impl Formation {
     }
 
     /// Leaves for an open rival if this incarnation cannot make progress.
-    fn stuck(&mut self, state: &mut MemberPhase, view: &FormationView) -> Option<PartingPhase> {
+    fn leave_if_stuck(
+        &mut self,
+        state: &mut MemberPhase,
+        view: &FormationView,
+    ) -> Option<PartingPhase> {
         let ours = state.incarnation;
         let kept = self.peers.best_to_join().map(|(_, incarnation)| incarnation)?;
         let lost = view.membership.is_lost(|member| self.peers.is_dead(member));

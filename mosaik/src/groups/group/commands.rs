@@ -36,11 +36,11 @@ impl<M: StateMachine> Group<M> {
     + Sync
     + 'static
     + use<M> {
-        let made = self.shared().make_one(&command, Kind::Execute);
+        let started = self.shared().submit_one(&command, Kind::Execute);
         let shared = self.shared().clone();
         async move {
-            let (index, reply) = shared.done(made, 1, || vec![command]).await?;
-            let response = shared.within_zone(|| reply.decode()).ok().filter(is_sound);
+            let (index, reply) = shared.wait_applied(started, 1, || vec![command]).await?;
+            let response = shared.within_zone(|| reply.decode()).ok().filter(round_trips);
             let response = response.ok_or(CommandError::Undecodable { index })?;
             Ok(Committed::new(index, response))
         }
@@ -64,11 +64,11 @@ impl<M: StateMachine> Group<M> {
         I: IntoIterator<Item = M::Command>,
     {
         let commands: Vec<M::Command> = commands.into_iter().collect();
-        let made = self.shared().make_many(&commands, Kind::Execute);
+        let started = self.shared().submit_many(&commands, Kind::Execute);
         let shared = self.shared().clone();
         async move {
             let count = commands.len();
-            let (index, reply) = shared.done(made, count, || commands).await?;
+            let (index, reply) = shared.wait_applied(started, count, || commands).await?;
             shared.decode_many(index, &reply, count)
         }
     }
@@ -84,9 +84,9 @@ impl<M: StateMachine> Group<M> {
         &self,
         command: M::Command,
     ) -> impl Future<Output = Result<Index, CommandError<M>>> + Send + Sync + 'static + use<M> {
-        let made = self.shared().make_one(&command, Kind::Feed);
+        let started = self.shared().submit_one(&command, Kind::Feed);
         let shared = self.shared().clone();
-        async move { shared.fed(made, 1, || vec![command]).await }
+        async move { shared.wait_appended(started, 1, || vec![command]).await }
     }
 
     /// Like [`Group::feed`], for an atomic batch with the limits of [`Group::execute_many`].
@@ -102,11 +102,11 @@ impl<M: StateMachine> Group<M> {
         I: IntoIterator<Item = M::Command>,
     {
         let commands: Vec<M::Command> = commands.into_iter().collect();
-        let made = self.shared().make_many(&commands, Kind::Feed);
+        let started = self.shared().submit_many(&commands, Kind::Feed);
         let shared = self.shared().clone();
         async move {
             let count = commands.len();
-            let first = shared.fed(made, count, || commands).await?;
+            let first = shared.wait_appended(started, count, || commands).await?;
             Ok(first..=first + (count as u64).saturating_sub(1))
         }
     }
@@ -125,18 +125,18 @@ impl<M: StateMachine> TypedMember<M> {
         count: usize,
     ) -> Result<CommittedMany<M::Response>, CommandError<M>> {
         let responses = self.within_zone(|| reply.decode_many(count)).ok();
-        let responses = responses.filter(|responses| responses.iter().all(is_sound));
+        let responses = responses.filter(|responses| responses.iter().all(round_trips));
         let responses = responses.ok_or(CommandError::Undecodable { index })?;
         Ok(CommittedMany::new(index, responses))
     }
 
-    fn make_one(&self, command: &M::Command, kind: Kind) -> Result<StartedCall, InvalidCall> {
+    fn submit_one(&self, command: &M::Command, kind: Kind) -> Result<StartedCall, InvalidCall> {
         let command = self.within_zone(|| schema::encode_sent(command));
         let command = command.map_err(InvalidCall::Encoding)?;
         self.core().make(EncodedCall::One(command), kind)
     }
 
-    fn make_many(&self, commands: &[M::Command], kind: Kind) -> Result<StartedCall, InvalidCall> {
+    fn submit_many(&self, commands: &[M::Command], kind: Kind) -> Result<StartedCall, InvalidCall> {
         let encode = || commands.iter().map(schema::encode_sent).collect();
         let commands: Result<Vec<_>, _> = self.within_zone(encode);
         self.core().make(EncodedCall::Many(commands.map_err(InvalidCall::Encoding)?), kind)
@@ -144,14 +144,14 @@ impl<M: StateMachine> TypedMember<M> {
 
     /// Waits for the outcome of a call. `commands` returns its commands, for the errors that carry
     /// them.
-    async fn settled<C: FnOnce() -> Vec<M::Command>>(
+    async fn wait_outcome<C: FnOnce() -> Vec<M::Command>>(
         &self,
-        made: Result<StartedCall, InvalidCall>,
+        started: Result<StartedCall, InvalidCall>,
         kind: Kind,
         commands: C,
     ) -> Result<(u64, CallOutcome, C), CommandError<M>> {
-        let made = match made {
-            Ok(made) => made,
+        let started = match started {
+            Ok(started) => started,
             Err(InvalidCall::Empty) => return Err(CommandError::NoCommands),
             Err(InvalidCall::Encoding(error)) => {
                 return Err(CommandError::Encoding(commands(), error));
@@ -164,34 +164,34 @@ impl<M: StateMachine> TypedMember<M> {
                 return Err(CommandError::TooLarge { commands, size, limit });
             }
         };
-        match self.core().settle(made, kind).await {
-            Ok((id, settled)) => Ok((id, settled, commands)),
+        match self.core().settle(started, kind).await {
+            Ok((id, outcome)) => Ok((id, outcome, commands)),
             Err(CallAbort::QueueFull) => Err(CommandError::Offline(commands())),
             Err(CallAbort::Ended) => Err(CommandError::GroupTerminated),
         }
     }
 
-    async fn done(
+    async fn wait_applied(
         self: &Arc<Self>,
-        made: Result<StartedCall, InvalidCall>,
+        started: Result<StartedCall, InvalidCall>,
         count: usize,
         commands: impl FnOnce() -> Vec<M::Command>,
     ) -> Result<(Index, Reply), CommandError<M>> {
-        let (id, settled, commands) = self.settled(made, Kind::Execute, commands).await?;
-        match settled {
+        let (id, outcome, commands) = self.wait_outcome(started, Kind::Execute, commands).await?;
+        match outcome {
             CallOutcome::Applied { index, reply } => Ok((index, reply)),
             other => Err(self.failed(id, other, count, commands)),
         }
     }
 
-    async fn fed(
+    async fn wait_appended(
         self: &Arc<Self>,
-        made: Result<StartedCall, InvalidCall>,
+        started: Result<StartedCall, InvalidCall>,
         count: usize,
         commands: impl FnOnce() -> Vec<M::Command>,
     ) -> Result<Index, CommandError<M>> {
-        let (id, settled, commands) = self.settled(made, Kind::Feed, commands).await?;
-        match settled {
+        let (id, outcome, commands) = self.wait_outcome(started, Kind::Feed, commands).await?;
+        match outcome {
             CallOutcome::Appended { index } => Ok(index),
             other => Err(self.failed(id, other, count, commands)),
         }
@@ -200,11 +200,11 @@ impl<M: StateMachine> TypedMember<M> {
     fn failed(
         self: &Arc<Self>,
         id: u64,
-        settled: CallOutcome,
+        outcome: CallOutcome,
         count: usize,
         commands: impl FnOnce() -> Vec<M::Command>,
     ) -> CommandError<M> {
-        match settled {
+        match outcome {
             CallOutcome::Offline => CommandError::Offline(commands()),
             CallOutcome::Timeout => {
                 CommandError::Timeout(Pending { shared: self.clone(), id, count, kept: true })
@@ -234,8 +234,8 @@ impl<M: StateMachine> TypedMember<M> {
             let is_closed = queue.is_closed();
             return Err(if is_closed { CommandError::GroupTerminated } else { CommandError::Lost });
         };
-        let (id, settled) = resumed.outcome().await.ok_or(CommandError::GroupTerminated)?;
-        match settled {
+        let (id, outcome) = resumed.outcome().await.ok_or(CommandError::GroupTerminated)?;
+        match outcome {
             CallOutcome::Applied { index, reply } => self.decode_many(index, &reply, count),
             other => Err(self.failed(id, other, count, Vec::new)),
         }
@@ -244,6 +244,6 @@ impl<M: StateMachine> TypedMember<M> {
 
 /// Returns true if the response survives an encoding round trip. The caller checks this, because
 /// applying a command must give the same result on all members.
-fn is_sound<R: Response>(response: &R) -> bool {
+fn round_trips<R: Response>(response: &R) -> bool {
     schema::check_sent(response).is_ok()
 }

@@ -127,7 +127,7 @@ pub(crate) struct MemberState {
 impl MemberState {
     pub(crate) fn new(parts: MemberStateParts) -> (Self, mpsc::Receiver<OperationRequest>) {
         let MemberStateParts { config, local, discovery, health, shutdown, random, tasks } = parts;
-        let (operations, asked) = mpsc::channel(OPERATIONS);
+        let (operations, requests) = mpsc::channel(OPERATIONS);
         let observer = config.preference == LeadershipPreference::Observer;
         let core = Self {
             config,
@@ -156,7 +156,7 @@ impl MemberState {
             random,
             tasks,
         };
-        (core, asked)
+        (core, requests)
     }
 
     pub(crate) fn config(&self) -> &GroupConfig {
@@ -391,10 +391,10 @@ impl MemberState {
     /// Returns the future of a condition of this member.
     pub(crate) fn wait<T>(
         self: &Arc<Self>,
-        met: impl Future<Output = T> + Send + Sync + 'static,
+        condition: impl Future<Output = T> + Send + Sync + 'static,
     ) -> Wait<T, GroupFailure> {
         let core = self.clone();
-        Wait::new(met, self.tasks.token().clone(), move || core.end_reason())
+        Wait::new(condition, self.tasks.token().clone(), move || core.end_reason())
     }
 
     /// Emits an event to all subscribers.

@@ -200,7 +200,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_token_of_a_later_leader_is_larger_even_if_the_group_was_founded_anew() {
+    fn fencing_token_grows_across_terms_and_incarnations() {
         let token = FencingToken::new;
         let now = 1_800_000_000_000;
         let tokens = [

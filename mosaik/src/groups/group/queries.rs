@@ -55,7 +55,7 @@ impl<M: StateMachine> Group<M> {
     ) -> impl Future<Output = Result<QueryResultAt<M>, QueryError<M>>> + Send + Sync + 'static + use<M>
     {
         let shared = self.shared().clone();
-        let made = match consistency {
+        let started = match consistency {
             _ if shared.has_ended() => QueryProgress::Answered(Err(QueryError::GroupTerminated)),
             Consistency::Weak => QueryProgress::Answered(Ok(shared.answer(query))),
             Consistency::Strong => {
@@ -64,7 +64,7 @@ impl<M: StateMachine> Group<M> {
             }
         };
         async move {
-            let (query, answered) = match made {
+            let (query, answered) = match started {
                 QueryProgress::Answered(answer) => return answer,
                 QueryProgress::Waiting(query, answered) => (query, answered),
             };
@@ -121,14 +121,14 @@ impl<M: StateMachine> Group<M> {
     /// ```
     pub fn watch<T: Clone + PartialEq + Send + 'static>(
         &self,
-        look: impl Fn(&M) -> T + Send + 'static,
+        view: impl Fn(&M) -> T + Send + 'static,
     ) -> Watching<T> {
         let core = self.shared().core();
         let applied = changes(core.applied_watch().subscribe());
         // A new incarnation may have a different state at the same position.
         let changes = stream::select(applied, changes(core.seen().subscribe()));
         let (published, ended) = (self.shared().published().clone(), core.tasks().token().clone());
-        Watching::new(move || published.read(|state, _| look(state)), changes, ended)
+        Watching::new(move || published.read(|state, _| view(state)), changes, ended)
     }
 }
 

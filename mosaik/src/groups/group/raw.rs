@@ -60,10 +60,10 @@ impl MemberState {
     /// Waits for the outcome of a call. Also returns the call's id, for resuming after a timeout.
     pub(crate) async fn settle(
         &self,
-        made: StartedCall,
+        started: StartedCall,
         kind: Kind,
     ) -> Result<(u64, CallOutcome), CallAbort> {
-        let submitted = match made {
+        let submitted = match started {
             StartedCall::Queued(submitted) => Some(submitted),
             StartedCall::Waiting(call) => {
                 let submitted = self.queue().submit_later(call, kind, self.limit());

@@ -64,7 +64,7 @@ impl ApplyContext {
             before: Cursor::zero(),
             log: Cursor::zero(),
             time: DateTime::UNIX_EPOCH,
-            caller: nobody(),
+            caller: unknown_caller(),
             group,
             network,
             first: None,
@@ -228,7 +228,7 @@ impl ApplyContext {
 }
 
 /// Returns the placeholder for an unknown caller.
-pub(crate) fn nobody() -> PeerId {
+pub(crate) fn unknown_caller() -> PeerId {
     static NOBODY: LazyLock<PeerId> = LazyLock::new(|| SecretKey::from_bytes(&[1; 32]).public());
     *NOBODY
 }

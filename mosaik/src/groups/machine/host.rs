@@ -29,7 +29,7 @@ use crate::{
 
 /// The number of commands after which the write lock is released for readers. A batch is never
 /// split.
-const COMMANDS_A_TURN: u32 = 64;
+const COMMANDS_PER_SLICE: u32 = 64;
 
 /// An immutable state, and the trust zone that it is encoded for.
 struct FrozenState<M>(Arc<M>, Option<&'static ZoneLabel>);
@@ -149,7 +149,7 @@ impl<M: StateMachine> MachineHost<M> {
     }
 
     /// Clones the state if a snapshot still shares it, without blocking readers.
-    fn own(&self) {
+    fn unshare(&self) {
         let shared = self.published.view().state.clone();
         // Two references are expected: `shared` and the published one.
         if Arc::strong_count(&shared) > 2 {
@@ -160,18 +160,18 @@ impl<M: StateMachine> MachineHost<M> {
     }
 
     /// Applies some of the calls; returns false when none is left, or the message of a panic.
-    fn turn(
+    fn apply_slice(
         &mut self,
         calls: &mut CallsReader<'_>,
         ctx: &mut ApplyContext,
         answered: ResponseSink<'_>,
     ) -> Result<bool, String> {
-        let owned = guarded(|| self.own());
+        let owned = guarded(|| self.unshare());
         let mut view = self.published.change();
         let apply = || {
             let machine = Arc::make_mut(&mut view.state);
             let mut applied = 0;
-            while applied < COMMANDS_A_TURN {
+            while applied < COMMANDS_PER_SLICE {
                 let Some(call) = calls.next() else { return false };
                 applied = applied.saturating_add(call.count_left());
                 let index = ctx.index();
@@ -264,7 +264,7 @@ impl<M: StateMachine> ErasedMachine for MachineHost<M> {
         answered: ResponseSink<'_>,
     ) -> Result<(), MachinePanic> {
         loop {
-            match self.turn(&mut calls, ctx, answered) {
+            match self.apply_slice(&mut calls, ctx, answered) {
                 Ok(true) => {}
                 Ok(false) => return Ok(()),
                 Err(message) => return Err(MachinePanic { index: ctx.index(), message }),

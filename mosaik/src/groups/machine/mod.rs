@@ -20,7 +20,7 @@ use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
 
 pub use context::ApplyContext;
-pub(crate) use context::{FirstExecution, nobody};
+pub(crate) use context::{FirstExecution, unknown_caller};
 pub use encoding::{decode_state, digest_state, encode_state};
 pub(crate) use erased::{ErasedMachine, FrozenMachine, MachinePanic, ResponseSink};
 pub(crate) use host::{MachineHost, PublishedState};

@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn replies_of_every_length_stay_what_they_are() {
+    fn replies_of_every_length_round_trip() {
         for len in [0, 1, SMALL - 1, SMALL, SMALL + 1, 1000] {
             let bytes = vec![7; len];
             let reply = Reply::new(&bytes);

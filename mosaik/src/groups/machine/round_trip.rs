@@ -100,7 +100,7 @@ mod tests {
         }
     }
 
-    fn journey<F: Form>(form: F) -> Result<F, DecodeError> {
+    fn round_trip<F: Form>(form: F) -> Result<F, DecodeError> {
         let bytes = Machine(form).snapshot().unwrap();
         restore::<Machine<F>>(&bytes).map(|machine| machine.0)
     }
@@ -135,21 +135,21 @@ mod tests {
     }
 
     #[test]
-    fn a_state_that_is_read_as_another_one_is_refused() {
+    fn state_that_does_not_round_trip_is_refused() {
         let idle = vec![Mode::Idle; 3];
-        assert_eq!(journey(idle.clone()), Ok(idle));
+        assert_eq!(round_trip(idle.clone()), Ok(idle));
         for mode in [Mode::Running, Mode::Stopped] {
             let bytes = encode_state(&[&mode]).unwrap();
             assert_ne!(decode_state::<Vec<Mode>>(&bytes), Ok(vec![mode.clone()]));
-            assert!(journey(vec![Mode::Idle, mode]).is_err());
+            assert!(round_trip(vec![Mode::Idle, mode]).is_err());
         }
     }
 
     #[test]
-    fn the_order_of_a_hash_map_is_no_fault() {
+    fn hash_map_order_is_accepted() {
         let map: HashMap<_, _> = (0..100).map(|n: u64| (n * n, n.to_string())).collect();
         for _ in 0..10 {
-            assert_eq!(journey(map.clone()), Ok(map.clone()));
+            assert_eq!(round_trip(map.clone()), Ok(map.clone()));
         }
     }
 
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_in_the_form_of_an_older_version_is_no_fault() {
+    fn state_in_an_older_format_is_accepted() {
         let entries: Vec<(u64, u64)> = (0..100).map(|n| (n, n + 1)).collect();
         let bytes = encode_state(&Versions::Old(entries.clone())).unwrap();
         let restored = restore::<Machine<Upgraded>>(&bytes).unwrap();

@@ -39,7 +39,7 @@ fn context() -> ApplyContext {
 }
 
 #[test]
-fn a_machine_is_applied_to_read_copied_and_restored() {
+fn machine_applies_reads_snapshots_and_restores() {
     let mut hosted = MachineHost::new(Sum(0));
     let published = hosted.published();
     let mut ctx = context();

@@ -34,22 +34,18 @@ impl AppendValidator {
         Self { log, end: None, terms: VecDeque::new(), first_commit: None }
     }
 
-    /// Validates a request, and limits its commit index to known entries. `is_settled` is true if
+    /// Validates a request, and limits its commit index to known entries. `is_idle` is true if
     /// all earlier requests are answered.
-    pub(super) fn admit(
-        &mut self,
-        request: &mut AppendRequest,
-        is_settled: bool,
-    ) -> AppendAdmission {
+    pub(super) fn admit(&mut self, request: &mut AppendRequest, is_idle: bool) -> AppendAdmission {
         let previous = request.prev_log_id;
         let goes_on = self.end == Some(previous);
-        if !goes_on && !is_settled {
+        if !goes_on && !is_idle {
             return AppendAdmission::Later;
         }
-        let standing = self.log.standing(previous.filter(|_| !goes_on), &request.entries);
+        let standing = self.log.compare(previous.filter(|_| !goes_on), &request.entries);
         match standing {
             LogMatch::Impossible => return AppendAdmission::Impossible,
-            LogMatch::Replaces if !is_settled => return AppendAdmission::Later,
+            LogMatch::Replaces if !is_idle => return AppendAdmission::Later,
             LogMatch::Fits | LogMatch::Replaces | LogMatch::Apart => {}
         }
         if !goes_on {
@@ -135,7 +131,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nobody_replaces_what_is_committed() {
+    async fn committed_entries_cannot_be_replaced() {
         let log = log().await;
         let admit = |previous, ids: &[_]| {
             AppendValidator::new(log.clone()).admit(&mut request(previous, ids, (1, 0)), true)
@@ -155,7 +151,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_purged_was_committed() {
+    async fn purged_entries_count_as_committed() {
         let mut log = log().await;
         log.purge(entry_id(2, 2)).await.unwrap();
         let admit = |previous| {
@@ -168,30 +164,30 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_replaces_entries_waits_for_what_came_before() {
-        let mut told = AppendValidator::new(log().await);
+    async fn conflicting_append_waits_for_earlier_appends() {
+        let mut validator = AppendValidator::new(log().await);
         let mut first = request(Some((2, 2)), &[(2, 3)], (1, 0));
         assert_eq!(
-            told.admit(&mut first, false),
+            validator.admit(&mut first, false),
             AppendAdmission::Later,
             "nothing is known before it"
         );
-        assert_eq!(told.admit(&mut first, true), AppendAdmission::Admitted);
+        assert_eq!(validator.admit(&mut first, true), AppendAdmission::Admitted);
         let mut next = request(Some((2, 3)), &[(3, 4)], (1, 0));
-        assert_eq!(told.admit(&mut next, false), AppendAdmission::Later);
-        assert_eq!(told.admit(&mut next, true), AppendAdmission::Admitted);
+        assert_eq!(validator.admit(&mut next, false), AppendAdmission::Later);
+        assert_eq!(validator.admit(&mut next, true), AppendAdmission::Admitted);
         let mut next = request(Some((3, 4)), &[(3, 5)], (1, 0));
-        assert_eq!(told.admit(&mut next, false), AppendAdmission::Admitted);
+        assert_eq!(validator.admit(&mut next, false), AppendAdmission::Admitted);
         let mut back = request(Some((2, 2)), &[], (1, 0));
-        assert_eq!(told.admit(&mut back, false), AppendAdmission::Later);
+        assert_eq!(validator.admit(&mut back, false), AppendAdmission::Later);
     }
 
     #[tokio::test]
     async fn only_entries_that_are_known_are_committed() {
-        let mut told = AppendValidator::new(log().await);
+        let mut validator = AppendValidator::new(log().await);
         let mut committed = |previous, ids: &[_], committed| {
             let mut request = request(previous, ids, committed);
-            assert_eq!(told.admit(&mut request, true), AppendAdmission::Admitted);
+            assert_eq!(validator.admit(&mut request, true), AppendAdmission::Admitted);
             request.leader_commit
         };
         let (start, far) = (Some((2, 4)), (9, 1000));

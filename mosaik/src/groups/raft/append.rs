@@ -66,8 +66,8 @@ pub(super) fn decode_append(mut message: Bytes) -> Result<AppendRequest, RaftSer
     let (head, rest) =
         schema::take::<AppendHeader>(&message).map_err(|_| RaftServeError::Malformed)?;
     message.advance(message.len() - rest.len());
-    let places = [head.previous, head.committed];
-    if !places.into_iter().flatten().all(|place| place.is_possible(&head.vote)) {
+    let ids = [head.previous, head.committed];
+    if !ids.into_iter().flatten().all(|id| id.is_possible(&head.vote)) {
         return Err(RaftServeError::Malformed);
     }
     let count = usize::try_from(head.entries).map_err(|_| RaftServeError::Malformed)?;

@@ -44,8 +44,8 @@ pub(crate) struct Contact {
 
 struct ContactState {
     /// The start of this member's last promise.
-    heard: Instant,
-    /// The shared heartbeat that advances `heard`.
+    leader_contact: Instant,
+    /// The shared heartbeat that advances `leader_contact`.
     stamp: Option<LeaseStamp>,
     /// The leader that holds it; `None` once this member takes part in an election.
     leader: Option<MemberId>,
@@ -84,7 +84,7 @@ impl FollowerContact {
 impl Contact {
     pub(super) fn new(me: MemberId, lease: Duration) -> Self {
         let state = ContactState {
-            heard: Instant::now(),
+            leader_contact: Instant::now(),
             stamp: None,
             leader: None,
             term: 0,
@@ -95,7 +95,8 @@ impl Contact {
 
     fn lock(&self) -> MutexGuard<'_, ContactState> {
         let mut state = self.state.lock();
-        state.heard = state.stamp.iter().map(LeaseStamp::get).fold(state.heard, Instant::max);
+        state.leader_contact =
+            state.stamp.iter().map(LeaseStamp::get).fold(state.leader_contact, Instant::max);
         state
     }
 
@@ -104,9 +105,9 @@ impl Contact {
     }
 
     /// Records that openraft has accepted a message of this leader.
-    pub(super) fn heard(&self, leader: MemberId) {
+    pub(super) fn record_leader_contact(&self, leader: MemberId) {
         let mut state = self.lock();
-        state.heard = Instant::now();
+        state.leader_contact = Instant::now();
         if state.leader.replace(leader) != Some(leader) {
             state.stamp = None;
         }
@@ -116,7 +117,7 @@ impl Contact {
     /// the time at which that timeout expires.
     pub(super) fn end_promise_after(&self, silence: Duration) -> Result<(), Instant> {
         let mut state = self.lock();
-        let due = state.heard + silence;
+        let due = state.leader_contact + silence;
         if Instant::now() < due {
             return Err(due);
         }
@@ -138,7 +139,7 @@ impl Contact {
         }
         let mut state = self.lock();
         let is_bound = state.leader.is_some_and(|leader| leader != candidate)
-            && self.is_fresh(Some(state.heard), now);
+            && self.is_fresh(Some(state.leader_contact), now);
         // The leader's own request may arrive after its election.
         if is_binding && !is_bound && state.leader != Some(candidate) {
             (state.leader, state.stamp) = (None, None);
@@ -241,7 +242,7 @@ impl Contact {
         };
         match view.role {
             Role::Leader => view.members.iter().all(has_promised),
-            Role::Follower | Role::Learner => self.is_fresh(Some(self.lock().heard), now),
+            Role::Follower | Role::Learner => self.is_fresh(Some(self.lock().leader_contact), now),
             Role::Candidate | Role::Stopped => false,
         }
     }
@@ -253,7 +254,9 @@ impl RaftNode {
         let (view, contact) = (self.current_view(), self.contact());
         match view.role {
             Role::Leader => contact.has_quorum(&view, Instant::now(), |follower| follower.promised),
-            Role::Follower | Role::Learner => contact.lock().heard.elapsed() <= contact.lease * 2,
+            Role::Follower | Role::Learner => {
+                contact.lock().leader_contact.elapsed() <= contact.lease * 2
+            }
             Role::Candidate | Role::Stopped => false,
         }
     }
@@ -266,7 +269,7 @@ impl RaftNode {
             let last = contact.follower(view.term.0, member).responded.max(view.led_since);
             return !contact.is_fresh(last, Instant::now());
         }
-        view.leader == Some(*member) && contact.lock().heard.elapsed() > contact.lease * 2
+        view.leader == Some(*member) && contact.lock().leader_contact.elapsed() > contact.lease * 2
     }
 
     /// Checks the leases; a leader calls `send` for each other member. Must run in each heartbeat
@@ -298,7 +301,7 @@ impl RaftNode {
         let mut state = self.contact().lock();
         let is_promised = state.leader == Some(from);
         if is_promised {
-            state.heard = state.heard.max(now);
+            state.leader_contact = state.leader_contact.max(now);
         }
         is_promised
     }
@@ -369,7 +372,7 @@ impl RaftNode {
             return;
         }
         let renewed = async {
-            self.ask(self.raft().trigger().heartbeat()).await.ok()?;
+            self.call_infallible(self.raft().trigger().heartbeat()).await.ok()?;
             while is_stale(&metrics.borrow_watched()) {
                 metrics.changed().await.ok()?;
             }

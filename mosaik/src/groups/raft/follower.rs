@@ -71,7 +71,7 @@ pub(super) struct AppendReceiver {
     node: RaftNode,
     source: MessageSource,
     sender: AppendOrigin,
-    told: AppendValidator,
+    validator: AppendValidator,
     /// A request that must wait until all earlier ones are answered.
     waiting: Option<AppendRequest>,
     /// Set once no more requests are read; holds the error that ended the stream, if any.
@@ -81,8 +81,8 @@ pub(super) struct AppendReceiver {
 
 impl AppendReceiver {
     pub(super) fn new(node: RaftNode, source: MessageSource, sender: AppendOrigin) -> Self {
-        let (told, pending) = (AppendValidator::new(node.log().clone()), VecDeque::new());
-        Self { node, source, sender, told, waiting: None, ended: None, pending }
+        let (validator, pending) = (AppendValidator::new(node.log().clone()), VecDeque::new());
+        Self { node, source, sender, validator, waiting: None, ended: None, pending }
     }
 
     /// Answers until the requests end, or one is refused.
@@ -117,7 +117,7 @@ impl AppendReceiver {
                 let (leader, answer) = (first.leader, ready!(first.poll(cx)));
                 self.pending.pop_front();
                 if matches!(answer, Ok(Ok(_))) {
-                    self.node.contact().heard(leader);
+                    self.node.contact().record_leader_contact(leader);
                 }
                 Poll::Ready(Some(answer))
             }
@@ -127,7 +127,7 @@ impl AppendReceiver {
     fn take_requests(&mut self, cx: &mut Context<'_>) {
         while self.ended.is_none() && self.pending.len() < MAX_PENDING {
             if let Some(request) = self.waiting.take() {
-                self.judge(request, cx);
+                self.admit(request, cx);
                 if self.waiting.is_some() {
                     return;
                 }
@@ -146,8 +146,8 @@ impl AppendReceiver {
     }
 
     /// Submits a request, or lets it wait.
-    fn judge(&mut self, mut request: AppendRequest, cx: &mut Context<'_>) {
-        match self.told.admit(&mut request, self.pending.is_empty()) {
+    fn admit(&mut self, mut request: AppendRequest, cx: &mut Context<'_>) {
+        match self.validator.admit(&mut request, self.pending.is_empty()) {
             AppendAdmission::Admitted => self.submit(request, false, cx),
             AppendAdmission::Later => self.waiting = Some(request),
             AppendAdmission::Impossible => self.submit(vote_alone(request.vote), true, cx),
@@ -159,7 +159,8 @@ impl AppendReceiver {
         let (leader, previous) = (request.vote.leader_id.voted_for, request.prev_log_id);
         let last = request.entries.last().map(|entry| entry.log_id).or(previous);
         let node = self.node.clone();
-        let response = async move { Ok(node.ask(node.raft().append_entries(request)).await?) };
+        let response =
+            async move { Ok(node.call_infallible(node.raft().append_entries(request)).await?) };
         let mut response: BoxFuture<'static, _> = response.boxed();
         let response = match response.as_mut().poll(cx) {
             Poll::Ready(response) => std::future::ready(response).boxed(),

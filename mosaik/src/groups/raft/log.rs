@@ -31,7 +31,7 @@ use crate::{
 const ENTRY_OVERHEAD: usize = size_of::<Slot>();
 
 /// The most positions kept of received snapshots that await installation; the oldest is dropped.
-const MAX_TOLD: usize = 16;
+const MAX_SNAPSHOT_ENDS: usize = 16;
 
 pub(super) use self::{matching::LogMatch, retention::PurgePlan};
 
@@ -63,7 +63,7 @@ struct RaftLogState {
     bytes: usize,
     /// The log index and command index of each received snapshot, in ascending order. The log may
     /// be purged up to one of them without ever having held the entries.
-    told: VecDeque<(u64, Index)>,
+    snapshot_ends: VecDeque<(u64, Index)>,
     /// The log refuses further entries.
     sealed: bool,
     /// The indices of the last two membership entries, newest first. The older one was committed
@@ -203,14 +203,14 @@ impl RaftLog {
     }
 
     /// Records that a received snapshot ends at log index `entry` and command index `commands`.
-    pub(super) fn tell(&self, entry: u64, commands: Index) {
+    pub(super) fn record_snapshot_end(&self, entry: u64, commands: Index) {
         let mut inner = self.inner.lock();
-        if inner.told.back().is_some_and(|last| last.0 >= entry) {
-            inner.told.retain(|told| told.0 < entry);
+        if inner.snapshot_ends.back().is_some_and(|last| last.0 >= entry) {
+            inner.snapshot_ends.retain(|end| end.0 < entry);
         }
-        inner.told.push_back((entry, commands));
-        if inner.told.len() > MAX_TOLD {
-            inner.told.pop_front();
+        inner.snapshot_ends.push_back((entry, commands));
+        if inner.snapshot_ends.len() > MAX_SNAPSHOT_ENDS {
+            inner.snapshot_ends.pop_front();
         }
     }
 
@@ -304,14 +304,14 @@ impl RaftLogState {
         }
         let gone = self.clamped(upto.index.saturating_add(1));
         let before = self.commands();
-        let told = self.told.iter().find(|told| told.0 == upto.index).map(|told| told.1);
-        let known = self.position(upto.index).map(|place| place.1);
+        let recorded = self.snapshot_ends.iter().find(|end| end.0 == upto.index).map(|end| end.1);
+        let known = self.position(upto.index).map(|position| position.1);
         for slot in self.entries.drain(..gone) {
             self.bytes -= slot.size();
         }
-        self.purged_commands = told.or(known).unwrap_or(before);
+        self.purged_commands = recorded.or(known).unwrap_or(before);
         self.purged = Some(upto);
-        self.told.retain(|told| told.0 > upto.index);
+        self.snapshot_ends.retain(|end| end.0 > upto.index);
         if self.entries.capacity() > 4 * self.entries.len().max(1024) {
             self.entries.shrink_to(2 * self.entries.len());
         }

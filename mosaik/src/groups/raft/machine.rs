@@ -133,10 +133,10 @@ impl Machine {
         match step {
             Ok(Step::Done) => Ok(()),
             Ok(Step::Rebuild(panicked)) => self.rebuild(panicked, id).await,
-            Ok(Step::Begin) => self.elsewhere("raft-begin", |state| state.begin()).await,
+            Ok(Step::Begin) => self.replace_blocking("raft-begin", |state| state.begin()).await,
             Ok(Step::Replace) => {
                 self.since.is_replaced = true;
-                self.elsewhere("raft-replace", |state| state.begin()).await
+                self.replace_blocking("raft-replace", |state| state.begin()).await
             }
             Err(_) => Err(self.fail("the replicated state panicked")),
         }
@@ -156,7 +156,7 @@ impl Machine {
         };
         let items: Vec<_> = entries.into_iter().filter_map(item).collect();
         let bytes = snapshot.map(|kept| kept.snapshot.bytes);
-        self.elsewhere("raft-rebuild", move |state| {
+        self.replace_blocking("raft-rebuild", move |state| {
             state.rebuild(panicked, bytes.as_deref(), &items)
         })
         .await
@@ -187,9 +187,9 @@ impl Machine {
         if is_partial || self.last.is_none() {
             return;
         }
-        let Ok(place) = self.outlets.drafts.try_reserve() else { return };
+        let Ok(permit) = self.outlets.drafts.try_reserve() else { return };
         if let Some(draft) = self.draft() {
-            place.send(draft);
+            permit.send(draft);
             self.since = SinceSnapshot::default();
         }
     }
@@ -202,7 +202,7 @@ impl Machine {
     }
 
     /// Runs `replace` on the state, on a blocking thread.
-    async fn elsewhere(
+    async fn replace_blocking(
         &mut self,
         name: &'static str,
         replace: impl FnOnce(&mut dyn ReplicatedState) -> Result<(), StateError> + Send + 'static,
@@ -282,7 +282,7 @@ impl RaftStateMachine<Types> for Machine {
             return None;
         }
         self.announced = snapshot.meta.last_log_id;
-        Some(Builder::Made(Box::new(snapshot)))
+        Some(Builder::Ready(Box::new(snapshot)))
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
@@ -296,7 +296,7 @@ impl RaftStateMachine<Types> for Machine {
         snapshot: SnapshotBody,
     ) -> Result<(), io::Error> {
         let bytes = snapshot.bytes.clone();
-        self.elsewhere("raft-restore", move |state| state.restore(&bytes)).await?;
+        self.replace_blocking("raft-restore", move |state| state.restore(&bytes)).await?;
         self.last = meta.last_log_id;
         self.set_membership(meta.last_membership.clone())?;
         self.since = SinceSnapshot::default();

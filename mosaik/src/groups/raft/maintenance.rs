@@ -42,7 +42,7 @@ pub(super) struct MaintenanceTask {
     pub(super) contact: Arc<Contact>,
     pub(super) wire: Arc<dyn Wire>,
     /// The number of election timeouts that this member waits before it stands for election.
-    pub(super) patience: u32,
+    pub(super) election_factor: u32,
     pub(super) random: Random,
     pub(super) view: watch::Sender<RaftView>,
     pub(super) failed: watch::Sender<Option<String>>,
@@ -54,12 +54,12 @@ impl MaintenanceTask {
     pub(super) async fn run(self, mut drafts: mpsc::Receiver<Draft>) {
         let token = self.tasks.token().clone();
         let mut metrics = self.raft.server_metrics();
-        let mut making: OptionFuture<BoxFuture<'_, Option<PurgePlan>>> = None.into();
+        let mut snapshotting: OptionFuture<BoxFuture<'_, Option<PurgePlan>>> = None.into();
         let mut delayed_purge: Option<(PurgePlan, Instant)> = None;
         let mut busy = false;
-        let mut silence = self.draw_silence();
+        let mut election_delay = self.draw_election_delay();
         loop {
-            let due = self.schedule_election(silence);
+            let due = self.schedule_election(election_delay);
             tokio::select! {
                 () = token.cancelled() => break,
                 changed = metrics.changed() => {
@@ -71,7 +71,7 @@ impl MaintenanceTask {
                         break;
                     }
                     self.publish();
-                    silence = self.draw_silence();
+                    election_delay = self.draw_election_delay();
                 }
                 () = self.contact.changed.notified() => {
                     self.publish();
@@ -83,11 +83,11 @@ impl MaintenanceTask {
                 }
                 () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
                 Some(draft) = drafts.recv(), if !busy => {
-                    making = Some(Box::pin(self.make(draft)) as BoxFuture<'_, _>).into();
+                    snapshotting = Some(Box::pin(self.take_snapshot(draft)) as BoxFuture<'_, _>).into();
                     busy = true;
                 }
-                Some(plan) = &mut making, if busy => {
-                    making = None.into();
+                Some(plan) = &mut snapshotting, if busy => {
+                    snapshotting = None.into();
                     busy = false;
                     delayed_purge = plan.map(|plan| (plan, Instant::now())).or(delayed_purge);
                 }
@@ -96,23 +96,23 @@ impl MaintenanceTask {
                 }
             }
         }
-        drop(making);
+        drop(snapshotting);
         Box::pin(self.ending.end(&self.raft)).await;
         self.view.send_modify(|view| view.role = Role::Stopped);
         self.wire.view_changed();
     }
 
     /// Draws the time without contact to the leader after which this member stands for election.
-    fn draw_silence(&self) -> Duration {
+    fn draw_election_delay(&self) -> Duration {
         let Timing { election_min, election_max, .. } = self.timing;
         let share = self.random.below(1000) as f64 / 1000.0;
         let wait = election_min + election_max.saturating_sub(election_min).mul_f64(share);
-        election_max + wait.saturating_mul(self.patience)
+        election_max + wait.saturating_mul(self.election_factor)
     }
 
     /// Runs openraft's timer only while this member stands for election. Returns the time at which
     /// that will be due, if the leader is silent.
-    fn schedule_election(&self, silence: Duration) -> Option<Instant> {
+    fn schedule_election(&self, election_delay: Duration) -> Option<Instant> {
         let view = self.view.borrow();
         let (stands, due) = match view.role {
             Role::Leader | Role::Stopped => (false, None),
@@ -120,7 +120,7 @@ impl MaintenanceTask {
             _ if view.members.is_quorum(|voter| *voter == self.me) => (true, None),
             _ if view.is_healthy => (false, None),
             _ => {
-                let due = self.contact.end_promise_after(silence).err();
+                let due = self.contact.end_promise_after(election_delay).err();
                 (due.is_none(), due)
             }
         };
@@ -148,9 +148,9 @@ impl MaintenanceTask {
         }
     }
 
-    async fn make(&self, draft: Draft) -> Option<PurgePlan> {
-        let made = self.tasks.blocking("raft-snapshot", || draft.encode()).await;
-        let snapshot = match made {
+    async fn take_snapshot(&self, draft: Draft) -> Option<PurgePlan> {
+        let encoded = self.tasks.blocking("raft-snapshot", || draft.encode()).await;
+        let snapshot = match encoded {
             Some(Ok(snapshot)) => snapshot,
             Some(Err(error)) => {
                 tracing::error!(%error, "cannot snapshot a group's state; its log keeps growing");

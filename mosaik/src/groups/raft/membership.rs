@@ -115,7 +115,7 @@ impl RaftNode {
         if !self.progress().iter().any(alive) {
             return impossible("it has not answered of late");
         }
-        self.ask(self.raft().trigger().transfer_leader(member)).await?;
+        self.call_infallible(self.raft().trigger().transfer_leader(member)).await?;
         let me = self.me();
         let mut view = self.view();
         let other_leads = view.wait_for(|view| view.leader.is_some_and(|leader| leader != me));
@@ -124,7 +124,7 @@ impl RaftNode {
         match led.map(|led| led.map(drop)) {
             Ok(led) => led.map_err(|_| ChangeError::Stopped),
             Err(_) => {
-                self.take_back(member).await?;
+                self.reclaim_leadership(member).await?;
                 impossible("it has not taken over")
             }
         }
@@ -132,15 +132,15 @@ impl RaftNode {
 
     /// Steps down after a failed transfer, and stands for election. Openraft starts no election on
     /// a leader, and steps down only for a higher vote. So this member locally grants the next term
-    /// to `asked`, without notifying it, and stands for the term after that.
-    async fn take_back(&self, asked: MemberId) -> Result<(), ChangeError> {
+    /// to `target`, without notifying it, and stands for the term after that.
+    async fn reclaim_leadership(&self, target: MemberId) -> Result<(), ChangeError> {
         let term = self.view().borrow().term.0;
-        let leader_id = LeaderId { term: term + 1, voted_for: asked };
+        let leader_id = LeaderId { term: term + 1, voted_for: target };
         let last = Some(entry_id(term, u64::MAX));
         let mut request = VoteRequest::new(Vote { leader_id, committed: false }, last);
         // Bypasses the lease, which this leader has given up.
         request.leadership_transfer = true;
-        self.ask(self.raft().vote(request)).await?;
+        self.call_infallible(self.raft().vote(request)).await?;
         Ok(self.elect().await?)
     }
 }

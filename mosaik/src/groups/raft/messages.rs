@@ -74,9 +74,9 @@ impl WireVote {
     }
 
     /// Returns true if this vote is a plausible response to a request that `me` sent in term
-    /// `asked`. No member votes for `me` in a term in which it has not stood.
-    pub(super) fn may_be_told(&self, me: &MemberId, asked: u64) -> bool {
-        self.is_near(asked) && (self.of != *me || self.term <= asked)
+    /// `sent_term`. No member votes for `me` in a term in which it has not stood.
+    pub(super) fn is_plausible_response(&self, me: &MemberId, sent_term: u64) -> bool {
+        self.is_near(sent_term) && (self.of != *me || self.term <= sent_term)
     }
 }
 
@@ -175,9 +175,9 @@ impl From<&VoteRequest<Types>> for WireVoteRequest {
 
 impl From<WireVoteRequest> for VoteRequest<Types> {
     fn from(request: WireVoteRequest) -> Self {
-        let mut made = Self::new(request.vote.into(), request.last.map(Into::into));
-        made.leadership_transfer = request.transfer;
-        made
+        let mut converted = Self::new(request.vote.into(), request.last.map(Into::into));
+        converted.leadership_transfer = request.transfer;
+        converted
     }
 }
 
@@ -287,11 +287,11 @@ impl RaftRequest {
     pub(super) fn check(&self, from: &MemberId, known: Term) -> Result<(), RaftServeError> {
         match self {
             // A candidate's vote cannot be committed yet.
-            Self::Vote(asked) | Self::PreVote(asked) if asked.vote.committed => {
+            Self::Vote(request) | Self::PreVote(request) if request.vote.committed => {
                 Err(RaftServeError::Malformed)
             }
-            Self::Vote(asked) | Self::PreVote(asked) => asked.vote.check(from, known),
-            Self::Transfer(asked) => asked.from.check_leader(from, known),
+            Self::Vote(request) | Self::PreVote(request) => request.vote.check(from, known),
+            Self::Transfer(request) => request.from.check_leader(from, known),
             Self::Heartbeat { vote, .. } => vote.check_leader(from, known),
             Self::ReadIndex { reader, .. } if reader == from => Ok(()),
             Self::ReadIndex { .. } => Err(RaftServeError::Malformed),

@@ -183,7 +183,7 @@ impl Client {
         }
     }
 
-    async fn ask_for_vote(
+    async fn request_vote(
         &self,
         request: RaftRequest,
         vote: Vote,
@@ -353,7 +353,7 @@ impl NetVote<Types> for Client {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RpcError> {
-        Ok(self.ask_for_vote(RaftRequest::Vote((&rpc).into()), rpc.vote, &option).await)
+        Ok(self.request_vote(RaftRequest::Vote((&rpc).into()), rpc.vote, &option).await)
     }
 
     async fn pre_vote(
@@ -363,7 +363,7 @@ impl NetVote<Types> for Client {
     ) -> Result<VoteResponse<Types>, RpcError> {
         self.network.pre_votes.lock().insert(self.address.to);
         let response =
-            self.ask_for_vote(RaftRequest::PreVote((&rpc).into()), rpc.vote, &option).await;
+            self.request_vote(RaftRequest::PreVote((&rpc).into()), rpc.vote, &option).await;
         self.network.pre_votes.lock().remove(&self.address.to);
         Ok(response)
     }
@@ -423,8 +423,8 @@ impl NetSnapshot<Types> for Client {
         let sent =
             self.network.wire.snapshot(to, encode(&head), body.bytes, limit, Box::new(on_sent));
         let answered = async {
-            let told = decode(&sent.await?).map_err(|_| malformed())?;
-            let answer = exchange.snapshot(told)?;
+            let response = decode(&sent.await?).map_err(|_| malformed())?;
+            let answer = exchange.snapshot(response)?;
             if let Some(last) = last.filter(|_| answer.vote.leader_id == vote.leader_id) {
                 self.network.contact.stored(term, to, last.index, None);
             }

@@ -135,7 +135,7 @@ impl RaftNode {
             timing,
             contact,
             wire: network.wire.clone(),
-            patience,
+            election_factor: patience,
             random: Random::from_seed(seed),
             view: view_tx,
             failed: failed_tx,
@@ -190,7 +190,7 @@ impl RaftNode {
     }
 
     /// Like [`RaftNode::call`], for a call that fails only when openraft has stopped.
-    pub(super) fn ask<T, E>(
+    pub(super) fn call_infallible<T, E>(
         &self,
         call: impl Future<Output = Result<T, E>>,
     ) -> impl Future<Output = Result<T, Stopped>> {
@@ -226,7 +226,7 @@ impl RaftNode {
             let state = machine.replicated().ok().map(|state| state as &dyn std::any::Any);
             Box::pin(std::future::ready(state.and_then(|state| state.downcast_ref()).map(read)))
         });
-        self.ask(found).await.ok()?
+        self.call_infallible(found).await.ok()?
     }
 
     /// Borrows the view. The node publishes no new one meanwhile, and borrows must not nest.
@@ -334,12 +334,12 @@ impl RaftNode {
 
     /// Stands for election at once, without a pre-vote.
     pub(crate) async fn elect(&self) -> Result<(), Stopped> {
-        self.ask(self.0.raft.trigger().elect(false)).await
+        self.call_infallible(self.0.raft.trigger().elect(false)).await
     }
 
     /// Stands for election at once if a quorum grants its pre-votes.
     pub(crate) async fn ask_for_pre_votes(&self) -> Result<(), Stopped> {
-        self.ask(self.0.raft.trigger().elect(true)).await
+        self.call_infallible(self.0.raft.trigger().elect(true)).await
     }
 
     /// At a leader: returns the members of a peer, each with the term and the last index that it has
@@ -354,7 +354,7 @@ impl RaftNode {
 
     /// Resets the backoff of a member that has become reachable.
     pub(crate) async fn reachable(&self, member: MemberId) -> Result<(), Stopped> {
-        self.ask(self.0.raft.trigger().reset_backoff([member])).await
+        self.call_infallible(self.0.raft.trigger().reset_backoff([member])).await
     }
 
     /// Encodes the applied state as a snapshot, without keeping it. `None` if the node has stopped.
@@ -362,10 +362,10 @@ impl RaftNode {
         let guard = self.0.encoding.clone().lock_owned().await;
         let draft =
             self.0.raft.with_state_machine(|machine| Box::pin(std::future::ready(machine.draft())));
-        let draft = self.ask(draft).await.ok()??;
+        let draft = self.call_infallible(draft).await.ok()??;
         let encode = move || {
             let _guard = guard;
-            draft.encode().map(|made| made.snapshot.bytes)
+            draft.encode().map(|encoded| encoded.snapshot.bytes)
         };
         self.0.tasks.blocking("raft-backup", encode).await
     }

@@ -14,7 +14,7 @@ use crate::groups::{index::Cursor, state::LogPayload};
 #[derive(Debug)]
 pub(crate) struct ProposalHandle {
     appended: oneshot::Receiver<Cursor>,
-    place: Option<Cursor>,
+    position: Option<Cursor>,
     outcome: oneshot::Receiver<Result<(), ProposeError>>,
 }
 
@@ -23,13 +23,13 @@ impl ProposalHandle {
     ///
     /// Cancel safe.
     pub(crate) async fn appended(&mut self) -> Result<Cursor, ProposeError> {
-        if let Some(place) = self.place {
-            return Ok(place);
+        if let Some(position) = self.position {
+            return Ok(position);
         }
         match (&mut self.appended).await {
-            Ok(place) => {
-                self.place = Some(place);
-                Ok(place)
+            Ok(position) => {
+                self.position = Some(position);
+                Ok(position)
             }
             // The entry was dropped before it was appended; the outcome has the reason.
             Err(_) => match (&mut self.outcome).await {
@@ -44,8 +44,8 @@ impl ProposalHandle {
     pub(crate) async fn committed(mut self) -> Result<Cursor, ProposeError> {
         match self.outcome.await {
             Ok(Ok(())) => {
-                let place = self.place.or_else(|| self.appended.try_recv().ok());
-                place.ok_or(ProposeError::Stopped)
+                let position = self.position.or_else(|| self.appended.try_recv().ok());
+                position.ok_or(ProposeError::Stopped)
             }
             Ok(Err(refusal)) => Err(refusal),
             Err(_) => Err(ProposeError::Stopped),
@@ -67,17 +67,17 @@ impl RaftNode {
         guard: impl Send + 'static,
     ) -> Result<ProposalHandle, ProposeError> {
         self.renew_lease().await;
-        let (told, outcome) = oneshot::channel();
-        let tell = move |result: WriteResult| {
+        let (outcome_tx, outcome) = oneshot::channel();
+        let on_written = move |result: WriteResult| {
             drop(guard);
             // The proposer may have stopped waiting.
-            let _ = told.send(result.map(|_| ()).map_err(refusal));
+            let _ = outcome_tx.send(result.map(|_| ()).map_err(refusal));
         };
-        let (place, appended) = oneshot::channel();
-        let logged = EntryData { item, appended: Some(place) };
-        let written = self.raft().client_write_ff(logged, Some(Callback(Box::new(tell))));
-        self.ask(written).await?;
-        Ok(ProposalHandle { appended, place: None, outcome })
+        let (appended_tx, appended) = oneshot::channel();
+        let logged = EntryData { item, appended: Some(appended_tx) };
+        let written = self.raft().client_write_ff(logged, Some(Callback(Box::new(on_written))));
+        self.call_infallible(written).await?;
+        Ok(ProposalHandle { appended, position: None, outcome })
     }
 }
 

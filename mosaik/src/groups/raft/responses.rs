@@ -60,7 +60,7 @@ impl ResponseValidator {
 
     /// Validates a vote that the member reports as its own.
     fn other_vote(&self, vote: WireVote) -> Result<Vote, WireError> {
-        let is_possible = vote.may_be_told(&self.me, self.term());
+        let is_possible = vote.is_plausible_response(&self.me, self.term());
         if is_possible { Ok(vote.into()) } else { Err(malformed()) }
     }
 
@@ -70,7 +70,9 @@ impl ResponseValidator {
         answer: WireAppendResponse,
         contact: &Contact,
     ) -> Result<AppendResult, WireError> {
-        let is = |id: Option<EntryId>, told: WireEntryId| id.map(WireEntryId::from) == Some(told);
+        let is = |id: Option<EntryId>, reported: WireEntryId| {
+            id.map(WireEntryId::from) == Some(reported)
+        };
         match answer {
             WireAppendResponse::Matching(last) if last == sent.last.map(Into::into) => {
                 if let Some(last) = sent.last {

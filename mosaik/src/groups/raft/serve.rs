@@ -22,7 +22,7 @@ use super::{
 use crate::groups::member::MemberId;
 
 /// A snapshot up to this size is hashed in the receiving task, a larger one on a blocking thread.
-const VERIFIED_IN_PLACE: usize = 64 << 10;
+const VERIFIED_INLINE: usize = 64 << 10;
 
 impl From<WireError> for RaftServeError {
     fn from(_: WireError) -> Self {
@@ -54,9 +54,10 @@ impl RaftNode {
             RaftRequest::PreVote(request) => {
                 RaftResponse::Vote((&self.vote(request.into(), false).await?).into())
             }
-            RaftRequest::Transfer(asked) => {
-                let asked = TransferLeaderRequest::<Types>::from(asked);
-                let answer = self.ask(self.raft().handle_transfer_leader(asked)).await?;
+            RaftRequest::Transfer(transfer) => {
+                let transfer = TransferLeaderRequest::<Types>::from(transfer);
+                let answer =
+                    self.call_infallible(self.raft().handle_transfer_leader(transfer)).await?;
                 RaftResponse::Transfer(answer.into())
             }
         };
@@ -70,12 +71,13 @@ impl RaftNode {
     ) -> Result<WireAppendResponse, RaftServeError> {
         let heartbeat = Heartbeat { term: vote.term(), has_quorum };
         if !self.accept_heartbeat(vote.leader(), heartbeat, Instant::now()) {
-            let response = self.ask(self.raft().append_entries(vote_alone(vote.into())));
+            let response =
+                self.call_infallible(self.raft().append_entries(vote_alone(vote.into())));
             if let AppendEntriesResponse::HigherVote(higher) = response.await? {
                 return Ok(WireAppendResponse::HigherVote((&higher).into()));
             }
             if has_quorum {
-                self.contact().heard(vote.leader());
+                self.contact().record_leader_contact(vote.leader());
             }
         }
         Ok(WireAppendResponse::Matching(None))
@@ -99,8 +101,8 @@ impl RaftNode {
                 && self.contact().admits_vote(&self.current_view(), candidate, is_binding);
         Ok(match self.log().vote() {
             Some(vote) if !is_admitted => VoteResponse::new(vote, last, false),
-            _ if is_binding => self.ask(self.raft().vote(request)).await?,
-            _ => self.ask(self.raft().pre_vote(request)).await?,
+            _ if is_binding => self.call_infallible(self.raft().vote(request)).await?,
+            _ => self.call_infallible(self.raft().pre_vote(request)).await?,
         })
     }
 
@@ -155,12 +157,12 @@ impl RaftNode {
         if is_over {
             return Err(RaftServeError::Gone);
         }
-        self.check_place(last)
+        self.check_snapshot_position(last)
     }
 
     /// Checks that a snapshot that ends at `last` does not contradict committed entries.
-    fn check_place(&self, last: Option<EntryId>) -> Result<(), RaftServeError> {
-        match self.log().standing(last, &[]) {
+    fn check_snapshot_position(&self, last: Option<EntryId>) -> Result<(), RaftServeError> {
+        match self.log().compare(last, &[]) {
             LogMatch::Impossible => Err(RaftServeError::Malformed),
             LogMatch::Fits | LogMatch::Replaces | LogMatch::Apart => Ok(()),
         }
@@ -176,24 +178,25 @@ impl RaftNode {
         }
         // Once this vote is accepted, no earlier leader can commit entries on this member.
         let vote = head.vote.into();
-        let answer = self.ask(self.raft().append_entries(vote_alone(vote))).await?;
+        let answer = self.call_infallible(self.raft().append_entries(vote_alone(vote))).await?;
         if let AppendEntriesResponse::HigherVote(higher) = answer {
             return Ok(encode(&WireVote::from(&higher)));
         }
-        self.check_place(meta.last_log_id)?;
+        self.check_snapshot_position(meta.last_log_id)?;
         if let Some(last) = head.last {
             // The log is purged up to an entry that it may never have held, so it needs the command
             // index.
-            self.log().tell(last.index, head.index);
+            self.log().record_snapshot_end(last.index, head.index);
         }
         let body = SnapshotBody { bytes: body, hash: head.hash, index: head.index };
         let snapshot = RaftSnapshot { meta, snapshot: body };
-        let answer = self.ask(self.raft().install_full_snapshot(vote, snapshot)).await?;
+        let answer =
+            self.call_infallible(self.raft().install_full_snapshot(vote, snapshot)).await?;
         Ok(encode(&WireVote::from(&answer.vote)))
     }
 
     async fn hash(&self, body: Bytes) -> Option<[u8; 32]> {
-        if body.len() <= VERIFIED_IN_PLACE {
+        if body.len() <= VERIFIED_INLINE {
             return Some(*blake3::hash(&body).as_bytes());
         }
         self.tasks().blocking("raft-verify", move || *blake3::hash(&body).as_bytes()).await

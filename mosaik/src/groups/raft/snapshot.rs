@@ -65,7 +65,7 @@ impl Draft {
 
 /// Hands openraft a finished snapshot, or builds one when openraft forces it.
 pub(super) enum Builder {
-    Made(Box<RaftSnapshot>),
+    Ready(Box<RaftSnapshot>),
     Draft { draft: Option<Draft>, current: LatestSnapshot, tasks: Tasks },
 }
 
@@ -74,11 +74,11 @@ impl RaftSnapshotBuilder<Types> for Builder {
 
     async fn build_snapshot(&mut self) -> Result<RaftSnapshot, io::Error> {
         match self {
-            Self::Made(snapshot) => Ok((**snapshot).clone()),
+            Self::Ready(snapshot) => Ok((**snapshot).clone()),
             Self::Draft { draft, current, tasks } => {
                 let draft = draft.take().ok_or_else(|| io::Error::other("made already"))?;
-                let made = tasks.blocking("raft-snapshot", || draft.encode()).await;
-                let snapshot = made
+                let encoded = tasks.blocking("raft-snapshot", || draft.encode()).await;
+                let snapshot = encoded
                     .unwrap_or_else(|| Err(StateError("the state panicked".into())))
                     .map_err(io::Error::other)?;
                 current.offer(snapshot.clone());

@@ -16,7 +16,7 @@ use super::{
     summary::{ForgottenCalls, HistorySummary, SessionMark},
 };
 use crate::{
-    groups::{index::Index, machine::nobody, member::IncarnationId, state::SessionId},
+    groups::{index::Index, machine::unknown_caller, member::IncarnationId, state::SessionId},
     id::PeerId,
     schema::{self, EncodeError},
 };
@@ -71,7 +71,10 @@ impl CallHistory {
     }
 
     pub(super) fn caller(&self, session: SessionId) -> Option<PeerId> {
-        self.marks.get(&session).map(|(caller, _)| *caller).filter(|caller| *caller != nobody())
+        self.marks
+            .get(&session)
+            .map(|(caller, _)| *caller)
+            .filter(|caller| *caller != unknown_caller())
     }
 
     /// Adds a call that [`Self::include`] has counted to the journal. [`Self::trim`] follows only after the
@@ -129,7 +132,7 @@ impl CallHistory {
 
     /// Makes room for a session that was opened in this incarnation. After a replay the marks shrink
     /// slowly, since other members of that half may still compare theirs.
-    pub(crate) fn make_room(&mut self, session: SessionId) {
+    pub(crate) fn evict_for(&mut self, session: SessionId) {
         let surplus = (self.marks.len() + 1).saturating_sub(MAX_SESSION_MARKS);
         if surplus > 0 && !self.marks.contains_key(&session) {
             (0..surplus.min(2)).for_each(|_| self.forget_oldest());

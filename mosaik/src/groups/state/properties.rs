@@ -16,7 +16,7 @@ enum Sending {
     /// The next calls in sequence.
     Due { count: u64 },
     /// Calls of an unknown session.
-    Stranger,
+    UnknownSession,
 }
 
 fn sending() -> impl Strategy<Value = Sending> {
@@ -27,7 +27,7 @@ fn sending() -> impl Strategy<Value = Sending> {
             lowest
         }),
         (1..4_u64).prop_map(|count| Sending::Due { count }),
-        Just(Sending::Stranger),
+        Just(Sending::UnknownSession),
     ]
 }
 
@@ -44,7 +44,7 @@ fn item_of(sending: &Sending, due: u64) -> LogPayload {
     let run = match *sending {
         Sending::Calls { first, count, lowest } => numbered(SESSION, first, count, lowest.min(due)),
         Sending::Due { count } => numbered(SESSION, due, count, 1),
-        Sending::Stranger => numbered(SessionId(1), 1, 2, 1),
+        Sending::UnknownSession => numbered(SessionId(1), 1, 2, 1),
     };
     LogPayload::of_runs(due, &[run])
 }
@@ -59,7 +59,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn each_call_is_applied_once_and_in_its_turn(sendings in vec(sending(), 1..40)) {
+    fn each_call_is_applied_once_and_in_sequence(sendings in vec(sending(), 1..40)) {
         let mut replica = opened();
         let mut commands = 0;
         for sending in &sendings {
@@ -80,7 +80,7 @@ proptest! {
     }
 
     #[test]
-    fn a_snapshot_has_the_same_future(
+    fn restored_replica_behaves_like_the_original(
         sendings in vec(sending(), 1..30),
         at in 0..30_usize,
     ) {
@@ -105,7 +105,7 @@ proptest! {
     }
 
     #[test]
-    fn runs_are_read_as_they_were_written(
+    fn runs_round_trip(
         calls in vec(vec(vec(any::<u8>(), 0..300), 1..4), 1..20),
         first in 1..u64::MAX - 100,
         lowest in any::<u64>(),

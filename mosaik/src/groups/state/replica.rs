@@ -49,7 +49,7 @@ pub(crate) struct Replica {
     /// The index of the last call that was undecodable or panicked.
     refused: Index,
     /// The last command whose effects readers see; `None` if they may still see another state.
-    shown: Option<Index>,
+    published_index: Option<Index>,
     /// The parts of the start state or of a backup received so far.
     assembly: StartStateAssembler,
     replacement: Option<StateReplacement>,
@@ -81,7 +81,7 @@ impl Replica {
             listening: None,
             checkpoint: None,
             refused: Index::zero(),
-            shown: None,
+            published_index: None,
             assembly: StartStateAssembler::default(),
             replacement: None,
             replay_limit: 0,
@@ -193,12 +193,12 @@ impl Replica {
     /// Makes the applied commands visible to readers.
     pub(crate) fn publish(&mut self) {
         let index = self.index();
-        if self.shown.replace(index) != Some(index) {
+        if self.published_index.replace(index) != Some(index) {
             self.machine.publish(index);
         }
     }
 
-    fn is_heard(&self, session: SessionId) -> bool {
+    fn reports_to(&self, session: SessionId) -> bool {
         self.listening.is_none_or(|listening| listening == session)
     }
 
@@ -208,20 +208,20 @@ impl Replica {
             Control::OpenSession { session, peer } => {
                 let kind = match self.status.sessions.open(session, peer, now) {
                     OpenSessionOutcome::Open { ended } => {
-                        self.tell_ended(ended, now, out);
+                        self.report_ended(ended, now, out);
                         ApplyOutcomeKind::Opened
                     }
                     OpenSessionOutcome::Ended => ApplyOutcomeKind::UnknownSession,
                     // Another peer used this id, which does not affect the session's owner.
                     OpenSessionOutcome::Foreign => return Step::Done,
                 };
-                if self.is_heard(session) {
+                if self.reports_to(session) {
                     out.push(ApplyOutcome::new(session, 0, now, kind));
                 }
             }
             Control::EndSessions { peer } => {
                 let ended = self.status.sessions.end_all(peer);
-                self.tell_ended(ended, now, out);
+                self.report_ended(ended, now, out);
             }
             Control::Open => {
                 self.status.open |= !self.status.dissolved;
@@ -240,8 +240,8 @@ impl Replica {
         Step::Done
     }
 
-    fn tell_ended(&self, ended: Vec<SessionId>, now: Index, out: &mut Vec<ApplyOutcome>) {
-        for session in ended.into_iter().filter(|session| self.is_heard(*session)) {
+    fn report_ended(&self, ended: Vec<SessionId>, now: Index, out: &mut Vec<ApplyOutcome>) {
+        for session in ended.into_iter().filter(|session| self.reports_to(*session)) {
             out.push(ApplyOutcome::new(session, 0, now, ApplyOutcomeKind::UnknownSession));
         }
     }
@@ -270,7 +270,7 @@ impl Replica {
 
     /// Sets the status after a restore or a reset. The machine publishes its new state itself.
     fn begin_with(&mut self, status: ReplicaStatus) {
-        self.shown = Some(status.applied.index());
+        self.published_index = Some(status.applied.index());
         self.status = status;
         self.assembly = StartStateAssembler::default();
         self.checkpoint = None;

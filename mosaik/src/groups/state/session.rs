@@ -116,7 +116,7 @@ impl ClientSessionState {
     /// Returns the outcome of a duplicate call.
     pub(super) fn repeat(&self, sequence: u64) -> (Index, ApplyOutcomeKind) {
         let kept = sequence.checked_sub(self.lowest);
-        match kept.and_then(|place| self.kept.get(usize::try_from(place).ok()?)) {
+        match kept.and_then(|offset| self.kept.get(usize::try_from(offset).ok()?)) {
             Some(kept) => (kept.index, ApplyOutcomeKind::Repeated(kept.answer.clone())),
             None => (Index::zero(), ApplyOutcomeKind::Forgotten),
         }
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_are_kept_until_the_caller_has_them() {
+    fn responses_are_kept_until_acknowledged() {
         let mut session = ClientSessionState::new(peer(1), 1, Index::zero());
         (1..=5_u64).for_each(|n| session.keep(Index(n * 10), reply(n as usize)));
         session.release(3);
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_that_holds_its_lowest_back_loses_its_oldest_answers() {
+    fn session_that_never_acknowledges_loses_its_oldest_responses() {
         let mut session = ClientSessionState::new(peer(1), 1, Index::zero());
         (0..MAX_ANSWERS as u64 + 10).for_each(|n| session.keep(Index(n), reply(1)));
         assert_eq!((session.lowest, session.kept.len()), (11, MAX_ANSWERS));
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn of_too_many_sessions_the_silent_one_ends() {
+    fn idle_session_ends_when_the_limit_is_exceeded() {
         let mut sessions = Sessions::default();
         let owner = |n: u64| peer(n.to_le_bytes()[0]);
         for n in 0..MAX_SESSIONS as u64 {

@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_state_goes_in_parts_and_no_snapshot_is_made_between_them() {
+    fn large_start_state_is_split_and_blocks_snapshots_until_complete() {
         let (large, small) = (journal(700_000), journal(1));
         let parts = start(&large);
         assert!(parts.len() > 2, "{}", parts.len());
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_of_a_leader_that_was_lost_come_to_nothing() {
+    fn partial_start_state_of_a_lost_leader_is_discarded() {
         let (lost, next) = (start(&journal(700_000)), start(&journal(400_000)));
         let mut replica = begun_with(&journal(0));
         assert!(apply(&mut replica, &lost[..2]).is_empty());
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_states_are_told_from_others_whatever_the_order_of_a_hash_map() {
+    fn start_state_comparison_ignores_hash_map_order() {
         let rebuilt = || Journal { counts: journal(1).counts.into_iter().collect(), ..journal(1) };
         let mut replica = begun_with(&rebuilt());
         assert_eq!(apply(&mut replica, &start(&rebuilt())), [false]);
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn the_state_is_settled_once_commands_may_come() {
+    fn start_state_is_final_once_commands_are_allowed() {
         let mut replica = begun_with(&journal(1));
         let open = [
             LogPayload::control(1, &Control::Open),

@@ -59,7 +59,7 @@ fn answered(outcome: &ApplyOutcome) -> (u64, Index, u64) {
 }
 
 #[test]
-fn items_say_what_they_were_made_of() {
+fn payloads_decode_to_their_content() {
     for item in items() {
         match item.content().unwrap() {
             DecodedPayload::Control(control) => {
@@ -85,7 +85,7 @@ fn items_say_what_they_were_made_of() {
 }
 
 #[test]
-fn a_call_is_answered_once_and_repeated_from_then_on() {
+fn call_is_applied_once_and_duplicates_get_the_kept_response() {
     let mut replica = opened();
     let out = calls(&mut replica, 1, &[&[WRITE(5)], &[WRITE(6)]]);
     assert_eq!(out.iter().map(answered).collect::<Vec<_>>(), [(1, Index(1), 1), (2, Index(2), 2)]);
@@ -106,7 +106,7 @@ fn a_call_is_answered_once_and_repeated_from_then_on() {
 }
 
 #[test]
-fn what_the_caller_has_is_dropped() {
+fn acknowledged_responses_are_dropped() {
     let mut replica = opened();
     calls(&mut replica, 1, &[&[WRITE(5)], &[WRITE(6)], &[WRITE(7)]]);
     let mut later = RunBuilder::new(SESSION, 4, 3);
@@ -122,7 +122,7 @@ fn what_the_caller_has_is_dropped() {
 }
 
 #[test]
-fn a_session_is_opened_by_an_item_and_never_by_a_command() {
+fn session_is_opened_by_a_control_entry_and_never_by_a_command() {
     let mut replica = replica();
     let out = calls(&mut replica, 1, &[&[WRITE(5)], &[WRITE(6)]]);
     assert_eq!(out, [ApplyOutcome::new(SESSION, 1, Index(0), ApplyOutcomeKind::UnknownSession)]);
@@ -139,7 +139,7 @@ fn a_session_is_opened_by_an_item_and_never_by_a_command() {
 }
 
 #[test]
-fn only_the_session_that_is_listened_to_is_told_of() {
+fn outcomes_are_reported_only_for_the_subscribed_session() {
     let mut replica = opened();
     replica.listen_to(SessionId(8));
     assert!(calls(&mut replica, 1, &[&[WRITE(5)]]).is_empty());
@@ -152,7 +152,7 @@ fn only_the_session_that_is_listened_to_is_told_of() {
 }
 
 #[test]
-fn commands_of_one_call_have_one_number_and_as_many_indices() {
+fn call_has_one_sequence_number_and_an_index_per_command() {
     let mut replica = opened();
     let out = calls(&mut replica, 1, &[&[WRITE(1), WRITE(2), WRITE(3)], &[WRITE(4)]]);
     let ApplyOutcomeKind::Answered(MachineResponse::Applied(reply)) = &out[0].kind else {
@@ -164,7 +164,7 @@ fn commands_of_one_call_have_one_number_and_as_many_indices() {
 }
 
 #[test]
-fn what_is_no_command_consumes_number_and_index() {
+fn undecodable_command_consumes_sequence_number_and_index() {
     let mut replica = opened();
     let mut builder = RunBuilder::new(SESSION, 1, 1);
     builder.push(&[99]);
@@ -307,7 +307,7 @@ fn snapshots_of_later_formats_and_damaged_ones_are_refused() {
 }
 
 #[test]
-fn no_mutated_input_makes_a_decoder_panic() {
+fn decoders_do_not_panic_on_mutated_input() {
     for decoder in fuzzing::decoders() {
         assert!(decoder.samples.iter().all(|sample| decoder.run(sample)), "{}", decoder.name);
         let mut mutator = Mutator::new(3);
@@ -344,7 +344,7 @@ fn a_million_commands() {
 }
 
 #[test]
-fn an_answer_in_another_order_is_no_other_state() {
+fn response_order_does_not_change_the_state_digest() {
     let mut digests = Vec::new();
     for _ in 0..4 {
         let machine = Box::new(MachineHost::new(Seen::default()));

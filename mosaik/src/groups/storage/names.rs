@@ -7,7 +7,7 @@ use std::{
     collections::BTreeMap,
     fs,
     path::{Path, PathBuf},
-    sync::{Arc, MutexGuard},
+    sync::Arc,
 };
 
 use super::{
@@ -54,16 +54,12 @@ impl StoredNames {
         let unused = files.into_values().chain(unused.map(|it| numbered_file(folder, it, TYPES)));
         Ok((Self(Arc::new(Mutex::new(names))), unused.collect()))
     }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, String>> {
-        self.0.lock()
-    }
 }
 
 impl DiskStore {
     /// Returns the name of a stored group, unless only earlier releases have opened it.
     pub(crate) fn name_of(&self, group: &GroupId) -> Option<String> {
-        self.names.lock().get(&number(group)).cloned()
+        self.names.0.lock().get(&number(group)).cloned()
     }
 
     /// Reads the types of a group's stored format. It blocks, and is meant for an error message.
@@ -95,7 +91,7 @@ impl DiskStore {
 
     pub(crate) async fn store_name(&self, group: &GroupId, name: &str) -> Result<(), StorageError> {
         let (number, name) = (number(group), name.to_owned());
-        if self.names.lock().insert(number, name.clone()).as_ref() == Some(&name) {
+        if self.names.0.lock().insert(number, name.clone()).as_ref() == Some(&name) {
             return Ok(());
         }
         self.in_folder(move |folder| {

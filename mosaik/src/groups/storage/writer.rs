@@ -3,7 +3,7 @@
 use std::{
     mem,
     path::{Path, PathBuf},
-    sync::{Arc, MutexGuard},
+    sync::Arc,
 };
 
 use bytes::BytesMut;
@@ -24,14 +24,7 @@ use crate::{
 pub(super) type GroupChange = (GroupId, StoredChange);
 
 /// The members as they are on disk: a change shows here only once it is synced.
-#[derive(Clone, Debug)]
-pub(super) struct DurableMembers(Arc<Mutex<StoredMembers>>);
-
-impl DurableMembers {
-    pub(super) fn lock(&self) -> MutexGuard<'_, StoredMembers> {
-        self.0.lock()
-    }
-}
+pub(super) type DurableMembers = Arc<Mutex<StoredMembers>>;
 
 #[derive(Debug)]
 pub(super) struct DiskWriter {
@@ -57,7 +50,7 @@ impl DiskWriter {
             refusal::leftovers(folder, &members)?,
         ]
         .concat();
-        let members = DurableMembers(Arc::new(Mutex::new(members)));
+        let members = Arc::new(Mutex::new(members));
         Ok(Self { wal, folder: folder.to_owned(), members, names, garbage, retry_at: 0 })
     }
 

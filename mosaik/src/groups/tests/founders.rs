@@ -23,7 +23,7 @@ async fn founded() -> (Vec<Network>, Group<Sum>) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_is_gone_without_a_word_counts_until_it_is_forgotten() {
+async fn crashed_founder_counts_until_it_is_forgotten() {
     let (lines, _keeping) = LogLines::keep();
     let (nodes, _group) = founded().await;
     nodes.crash(0);
@@ -36,7 +36,7 @@ async fn who_is_gone_without_a_word_counts_until_it_is_forgotten() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_has_said_goodbye_does_not_count() {
+async fn gracefully_stopped_founder_does_not_count() {
     let (mut nodes, group) = founded().await;
     drop(group);
     within(10, nodes.remove(0).shutdown()).await;

@@ -50,7 +50,7 @@ async fn all_members_begin_with_the_state_of_the_founder() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_joins_later_takes_the_state_by_the_log_and_by_a_snapshot() {
+async fn late_joiner_gets_the_start_state_by_log_and_by_snapshot() {
     let nodes = nodes(3).await;
     let founder = begin_with(&nodes[0], 100, Quorum::Elastic);
     assert_eq!(sum(&founder).await, 100);

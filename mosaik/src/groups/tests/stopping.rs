@@ -16,7 +16,7 @@ fn is_due(line: &str) -> bool {
 #[tokio::test(start_paused = true)]
 async fn members_that_stop_in_any_order_warn_only_of_the_lost_state() {
     let (lines, _keeping) = LogLines::keep();
-    let mut said = Vec::new();
+    let mut logged = Vec::new();
     let orders = [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]];
     for (order, pause_ms) in orders.into_iter().flat_map(|it| [(it, 0), (it, 30), (it, 3000)]) {
         let mut nodes: Vec<_> = nodes(3).await.into_iter().map(Some).collect();
@@ -26,27 +26,27 @@ async fn members_that_stop_in_any_order_warn_only_of_the_lost_state() {
             within(20, group.when().online()).await;
             within(5, group.execute(1)).await.unwrap();
         }
-        said.extend(lines.take().into_iter().map(|line| format!("before: {line}")));
+        logged.extend(lines.take().into_iter().map(|line| format!("before: {line}")));
         for place in order {
             within(5, nodes[place].take().unwrap().shutdown()).await;
             tokio::time::sleep(Duration::from_millis(pause_ms)).await;
         }
         drop((groups, nodes));
         tokio::time::sleep(Duration::from_secs(3)).await;
-        said.extend(
+        logged.extend(
             lines.take().into_iter().map(|line| format!("{order:?}, {pause_ms} ms apart: {line}")),
         );
     }
-    let losses = said.extract_if(.., |line| line.contains("leaves with the only copy")).count();
+    let losses = logged.extract_if(.., |line| line.contains("leaves with the only copy")).count();
     assert_eq!(losses, 2 * 18, "the last member of each group reports the loss");
-    said.retain(|line| !is_due(line));
-    assert!(said.is_empty(), "{said:#?}");
+    logged.retain(|line| !is_due(line));
+    assert!(logged.is_empty(), "{logged:#?}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn members_that_are_dropped_at_once_log_nothing_above_info() {
     let (lines, _keeping) = LogLines::keep();
-    let mut said = Vec::new();
+    let mut logged = Vec::new();
     // In all states of a group's beginning, dials and votes among them.
     for after_ms in (0..1500).step_by(50) {
         let nodes = nodes(3).await;
@@ -56,8 +56,8 @@ async fn members_that_are_dropped_at_once_log_nothing_above_info() {
         drop(groups);
         drop(nodes);
         tokio::time::sleep(Duration::from_secs(3)).await;
-        said.extend(lines.take().into_iter().map(|line| format!("after {after_ms} ms: {line}")));
+        logged.extend(lines.take().into_iter().map(|line| format!("after {after_ms} ms: {line}")));
     }
-    said.retain(|line| !is_due(line));
-    assert!(said.is_empty(), "{said:#?}");
+    logged.retain(|line| !is_due(line));
+    assert!(logged.is_empty(), "{logged:#?}");
 }

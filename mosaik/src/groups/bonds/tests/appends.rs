@@ -9,7 +9,7 @@ async fn open(a: &Member, to: MemberId) -> Result<(MessageSink, MessageSource), 
 }
 
 #[tokio::test(start_paused = true)]
-async fn appends_and_their_answers_flow_in_order_until_all_is_said() {
+async fn appends_and_responses_arrive_in_order_until_close() {
     let Pair { a, b, to_b, .. } = pair().await;
     assert!(matches!(open(&a, to_b.member()).await, Err(WireError::Unreachable(_))));
     b.bonds.serve(Some(Arc::new(Toy::default())));
@@ -35,7 +35,7 @@ async fn appends_and_their_answers_flow_in_order_until_all_is_said() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_small_append_is_there_and_back_in_a_round_trip() {
+async fn small_append_completes_in_one_round_trip() {
     let Pair { a, b, to_b, .. } = pair().await;
     b.bonds.serve(Some(Arc::new(Toy::default())));
     let (mut sink, mut source) = open(&a, to_b.member()).await.unwrap();
@@ -48,7 +48,7 @@ async fn a_small_append_is_there_and_back_in_a_round_trip() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_stream_takes_the_place_of_the_last_one() {
+async fn new_append_stream_replaces_the_previous_one() {
     let Pair { a, b, to_b, .. } = pair().await;
     let toy = Arc::new(Toy::default());
     b.bonds.serve(Some(toy.clone()));

@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test(start_paused = true)]
-async fn two_members_meet_and_talk() {
+async fn two_members_bond_and_exchange_messages() {
     let Pair { mut a, mut b, to_b, to_a, nodes } = pair().await;
     assert_eq!(to_b.id(), to_a.id());
     assert_eq!(to_b.member(), MemberId::new(&b.id, 2));
@@ -43,7 +43,7 @@ async fn three_members_are_all_bonded() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn without_the_key_the_group_or_a_ticket_there_is_no_bond_and_all_look_the_same() {
+async fn missing_key_group_or_ticket_get_the_same_refusal() {
     let nodes = nodes(&net(1), 2);
     let refusing: BondTicketCheck = Arc::new(|_| std::future::ready(false).boxed());
     let others = [
@@ -64,7 +64,7 @@ async fn without_the_key_the_group_or_a_ticket_there_is_no_bond_and_all_look_the
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_judges_last_counts_too_and_a_ticket_that_comes_later_helps() {
+async fn either_side_can_refuse_tickets_and_a_late_ticket_allows_the_bond() {
     let nodes = nodes(&net(1), 2);
     for judging in 0..2 {
         let paid = Arc::new(Mutex::new(false));
@@ -89,7 +89,7 @@ async fn who_judges_last_counts_too_and_a_ticket_that_comes_later_helps() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn both_see_in_what_they_differ() {
+async fn both_sides_report_the_config_mismatch() {
     let nodes = nodes(&net(1), 2);
     let theirs = Agreement { quorum: "elastic".into(), ..agreement() };
     let other = GroupSpec { agreement: theirs, ..spec(2) };
@@ -122,7 +122,7 @@ async fn two_observers_are_not_bonded() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn of_two_that_are_opened_at_once_the_smaller_ones_stays() {
+async fn simultaneous_dials_keep_the_bond_of_the_smaller_id() {
     for seed in 0..40 {
         // So slow that the larger one begins before it has heard of the other one's attempt.
         let latency = Duration::from_millis(100 + seed * 5);
@@ -146,7 +146,7 @@ async fn of_two_that_are_opened_at_once_the_smaller_ones_stays() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_smaller_one_replaces_a_bond_of_the_larger_one() {
+async fn bond_of_the_smaller_id_replaces_that_of_the_larger() {
     let nodes = nodes(&net(1), 2);
     let (mut a, mut b) = (nodes[0].join(spec(1)), nodes[1].join(spec(2)));
     b.seek(&[a.id]);
@@ -164,7 +164,7 @@ async fn the_smaller_one_replaces_a_bond_of_the_larger_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_bond_is_made_again_when_its_link_breaks() {
+async fn bond_reconnects_after_link_failure() {
     let Pair { nodes, mut a, mut b, to_b, .. } = pair().await;
     for _ in 0..5 {
         let begun = Instant::now();
@@ -180,7 +180,7 @@ async fn a_bond_is_made_again_when_its_link_breaks() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_bond_is_made_again_after_a_partition() {
+async fn bond_reconnects_after_partition() {
     let net = net(5);
     let Pair { mut a, mut b, .. } = pair_on(&net).await;
     net.partition(&[vec![a.id], vec![b.id]]);
@@ -195,7 +195,7 @@ async fn a_bond_is_made_again_after_a_partition() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_leaves_says_its_last_words() {
+async fn leaving_member_flushes_its_last_messages() {
     let Pair { a, mut b, to_b, .. } = pair().await;
     for i in 0..10u8 {
         to_b.send(vec![i; 50_000].into()).unwrap();
@@ -209,7 +209,7 @@ async fn who_leaves_says_its_last_words() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_leaves_may_come_back() {
+async fn member_can_rejoin_after_leaving() {
     let Pair { nodes, a, mut b, .. } = pair().await;
     drop(a);
     b.down().await;
@@ -219,7 +219,7 @@ async fn who_leaves_may_come_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_that_becomes_another_one_is_seen_to() {
+async fn identity_change_is_reported_to_peers() {
     let Pair { a, mut b, to_b, to_a, .. } = pair().await;
     let renewed = a.bonds.renew(8, true, "fresh".into());
     let (old, reason) = b.down().await;
@@ -234,7 +234,7 @@ async fn a_member_that_becomes_another_one_is_seen_to() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_is_renewed_during_a_handshake_is_known_as_the_new_one() {
+async fn identity_change_during_handshake_reaches_the_peer() {
     for delay in 0..60 {
         let net = net(delay);
         let nodes = nodes(&net, 2);
@@ -260,7 +260,7 @@ async fn no_task_outlives_its_group() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn observers_take_no_bond_of_a_voter_and_one_too_many_learns_why() {
+async fn observer_limit_is_separate_and_refusal_gives_the_reason() {
     let net = net(1);
     let nodes = nodes(&net, 195);
     let (hub, others) = nodes.split_last().unwrap();

@@ -63,7 +63,7 @@ async fn oversized_frames_and_garbage_end_the_bond() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_later_version_says_is_passed_over() {
+async fn unknown_messages_of_later_versions_are_ignored() {
     let mut raw = raw().await;
     let later = Bytes::from_static(&[99, 5]);
     raw.session.writer.send_bytes(later).await.unwrap();
@@ -76,7 +76,7 @@ async fn what_a_later_version_says_is_passed_over() {
 #[tokio::test(start_paused = true)]
 async fn a_request_needs_a_bond_of_its_sender() {
     let raw = raw().await;
-    let bond = raw.session.bond.line().their_number;
+    let bond = raw.session.bond.state().their_number;
     let header = encode(&RequestHeader { bond, kind: RequestKind::Member });
     let request = async |from: usize, header: &[u8]| {
         let link = raw.nodes[from].link(&raw.nodes[1]).await;
@@ -141,7 +141,7 @@ async fn heartbeats_of_garbage_end_their_stream_only() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_that_does_not_read_loses_messages_and_holds_up_nobody() {
+async fn stalled_member_loses_messages_without_blocking_others() {
     let mut raw = raw().await;
     let bond = raw.b.bonds.get(&raw.a.id).unwrap();
     let sent = (0..2000).take_while(|_| bond.send(vec![0; 60_000].into()).is_ok()).count();
@@ -188,17 +188,17 @@ async fn a_peer_has_a_limited_time_for_each_step_of_the_handshake() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_snapshot_is_judged_by_its_head_and_taken_one_at_a_time() {
+async fn snapshots_are_validated_by_header_and_received_one_at_a_time() {
     let raw = raw().await;
     raw.b.bonds.serve(Some(Arc::new(Toy::default())));
-    let line = raw.session.bond.line();
+    let state = raw.session.bond.state();
     let offer = async |head: &'static str, length| {
         let header = encode(&RequestHeader {
-            bond: line.their_number,
+            bond: state.their_number,
             kind: RequestKind::Snapshot { length },
         });
         let mut exchange =
-            line.link.send_request(StreamKind::Group, Some(&header), head.into()).await?;
+            state.link.send_request(StreamKind::Group, Some(&header), head.into()).await?;
         exchange.send_stream().await.map(|parts| (exchange, parts))
     };
     assert!(offer("stranger", 9).await.is_err() && offer("head", u64::MAX).await.is_err());

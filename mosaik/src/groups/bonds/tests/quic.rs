@@ -32,7 +32,7 @@ pub(super) async fn connected(count: u8) -> Vec<Node> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn members_talk_over_quic() {
+async fn members_exchange_messages_over_quic() {
     let nodes = connected(2).await;
     let (mut a, mut b) = (nodes[0].join(spec(1)), nodes[1].join(spec(2)));
     a.seek(&[b.id]);

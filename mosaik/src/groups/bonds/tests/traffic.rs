@@ -15,22 +15,22 @@ async fn the_handler_gets_requests_of_any_size_up_to_the_limit() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn requests_are_answered_by_whoever_serves_within_their_time() {
+async fn requests_reach_the_current_handler_or_time_out() {
     let Pair { a, b, to_b, .. } = pair().await;
     let wire = a.bonds.wire();
-    let ask = || wire.request(to_b.member(), "vote".into(), LIMIT);
-    assert!(matches!(ask().await, Err(WireError::Unreachable(_))), "nobody serves");
+    let send_request = || wire.request(to_b.member(), "vote".into(), LIMIT);
+    assert!(matches!(send_request().await, Err(WireError::Unreachable(_))), "nobody serves");
     b.bonds.serve(Some(Arc::new(Toy::default())));
-    assert_eq!(ask().await.as_deref(), Ok(&b"vote"[..]));
+    assert_eq!(send_request().await.as_deref(), Ok(&b"vote"[..]));
     b.bonds.serve(Some(Arc::new(Toy { gone: true, ..Toy::default() })));
-    assert!(matches!(ask().await, Err(WireError::Unreachable(_))));
+    assert!(matches!(send_request().await, Err(WireError::Unreachable(_))));
     b.bonds.serve(Some(Arc::new(Toy { delay: LIMIT * 2, ..Toy::default() })));
     let begun = Instant::now();
-    assert_eq!(ask().await, Err(WireError::Timeout));
+    assert_eq!(send_request().await, Err(WireError::Timeout));
     assert_eq!(begun.elapsed(), LIMIT);
-    let stranger = MemberId::new(&b.id, 77);
-    let asked = wire.request(stranger, "vote".into(), LIMIT).await;
-    assert!(matches!(asked, Err(WireError::Unreachable(_))), "it is another member");
+    let unknown = MemberId::new(&b.id, 77);
+    let requested = wire.request(unknown, "vote".into(), LIMIT).await;
+    assert!(matches!(requested, Err(WireError::Unreachable(_))), "it is another member");
     // Who waits when the bond breaks does not wait for the time to be over.
     let waiting = wire.request(to_b.member(), "vote".into(), Duration::from_secs(600));
     let (broken, ()) = tokio::join!(waiting, async {
@@ -39,17 +39,17 @@ async fn requests_are_answered_by_whoever_serves_within_their_time() {
     });
     assert!(matches!(broken, Err(WireError::Broken(_))), "{broken:?}");
     drop(a);
-    let asked = wire.request(to_b.member(), "vote".into(), LIMIT).await;
-    assert!(matches!(asked, Err(WireError::Unreachable(_))), "the group is left");
+    let requested = wire.request(to_b.member(), "vote".into(), LIMIT).await;
+    assert!(matches!(requested, Err(WireError::Unreachable(_))), "the group is left");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_that_asks_too_much_at_once_is_refused_the_rest() {
+async fn requests_beyond_the_concurrency_limit_are_refused() {
     let Pair { a, b, to_b, .. } = pair().await;
     b.bonds.serve(Some(Arc::new(Toy { delay: LIMIT / 2, ..Toy::default() })));
     let wire = a.bonds.wire();
-    let asked = (0..100).map(|_| wire.request(to_b.member(), "vote".into(), LIMIT));
-    let answers = futures::future::join_all(asked).await;
+    let requested = (0..100).map(|_| wire.request(to_b.member(), "vote".into(), LIMIT));
+    let answers = futures::future::join_all(requested).await;
     assert_eq!(answers.iter().filter(|answer| answer.is_ok()).count(), 64);
 }
 
@@ -117,7 +117,7 @@ async fn a_snapshot_arrives_whole() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_snapshot_that_breaks_off_is_told_and_not_installed() {
+async fn interrupted_snapshot_fails_and_is_not_installed() {
     let Pair { nodes, a, b, to_b, .. } = pair().await;
     let toy = Arc::new(Toy::default());
     b.bonds.serve(Some(toy.clone()));

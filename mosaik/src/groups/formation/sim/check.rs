@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use super::world::World;
 use crate::groups::{
     member::IncarnationId,
-    replay::tests::{ROOMY, numbers},
+    replay::tests::{LARGE_LIMIT, numbers},
 };
 
 /// Everybody is a member of one incarnation, which is open and has a leader.
@@ -62,7 +62,7 @@ pub(super) fn verdict(world: &World) -> Result<Duration, String> {
     if states.iter().any(|state| state.digest() != states[0].digest()) {
         return Err("the members' states differ".to_owned());
     }
-    let may_drop = world.plan.strict.is_none() && world.plan.replay_limit < ROOMY;
+    let may_drop = world.plan.strict.is_none() && world.plan.replay_limit < LARGE_LIMIT;
     world.oracle.check(&numbers(&states[0]), may_drop)?;
     let healed = world.healed_at.ok_or("it never healed")?;
     Ok(healed.duration_since(world.faults_ended()))

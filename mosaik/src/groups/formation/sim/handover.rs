@@ -15,7 +15,7 @@ use crate::groups::{
 };
 
 /// The steps after which a request times out.
-const PATIENCE: u32 = 40;
+const HANDOVER_TIMEOUT: u32 = 40;
 
 pub(super) struct PendingHandover {
     pub(super) leader: usize,
@@ -67,7 +67,7 @@ impl World {
         host: usize,
         handover: &mut PendingHandover,
     ) -> Option<HandoverOutcome> {
-        let is_up = self.is_reachable(host, handover.leader) && handover.waited < PATIENCE;
+        let is_up = self.is_reachable(host, handover.leader) && handover.waited < HANDOVER_TIMEOUT;
         let time_us = self.time_us();
         let leader = self.rafts[handover.leader].as_mut();
         let Some(leader) =

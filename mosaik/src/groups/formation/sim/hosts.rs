@@ -33,7 +33,7 @@ pub(super) struct Host {
     pub(super) autopilot: Autopilot,
     pub(super) led: bool,
     pub(super) joining: BTreeSet<MemberId>,
-    pub(super) shown: Option<FormationView>,
+    pub(super) last_view: Option<FormationView>,
     pub(super) tick: Option<Instant>,
     pub(super) sessions: u64,
     /// For good.
@@ -200,7 +200,7 @@ impl World {
             return;
         }
         self.rafts[host] = None;
-        self.hosts[host].shown = None;
+        self.hosts[host].last_view = None;
         let member = self.new_member(host);
         self.note(|| format!("{host}: renewed as {member}"));
         self.input(host, Input::Renewed(member));
@@ -214,7 +214,7 @@ impl World {
     }
 
     /// A host starts, or starts again.
-    pub(super) fn back(&mut self, host: usize) {
+    pub(super) fn restart(&mut self, host: usize) {
         let member = self.new_member(host);
         let seed = self.rng.random();
         let mut config = Config::new(self.plan.strict, 5);
@@ -251,7 +251,7 @@ impl World {
         self.note(|| format!("{host}: dies"));
         self.hosts[host].life += 1;
         self.hosts[host].formation = None;
-        self.hosts[host].shown = None;
+        self.hosts[host].last_view = None;
         self.lose_memory(host);
         for other in 0..self.hosts.len() {
             self.unbond(host, other);

@@ -93,12 +93,12 @@ impl World {
                 let up = self.hosts[a].formation.is_some() && self.hosts[b].formation.is_some();
                 let reachable = self.is_reachable(a, b);
                 let readers = self.hosts[a].observer && self.hosts[b].observer;
-                let patience = Duration::from_millis(self.rng.random_range(500..3_000));
+                let timeout = Duration::from_millis(self.rng.random_range(500..3_000));
                 match self.bonds.get_mut(&(a, b)) {
                     Some(bond) if reachable => bond.broken_at = None,
                     Some(bond) => {
                         let since = *bond.broken_at.get_or_insert(self.now);
-                        if self.now.duration_since(since) > patience {
+                        if self.now.duration_since(since) > timeout {
                             self.unbond(a, b);
                         }
                     }

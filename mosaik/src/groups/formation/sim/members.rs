@@ -14,10 +14,10 @@ use crate::groups::{
 };
 
 impl World {
-    pub(super) fn show(&mut self, host: usize) {
+    pub(super) fn send_view(&mut self, host: usize) {
         let Some(view) = self.rafts[host].as_ref().map(|raft| raft.view(self.now)) else { return };
-        if self.hosts[host].shown.as_ref() != Some(&view) {
-            self.hosts[host].shown = Some(view.clone());
+        if self.hosts[host].last_view.as_ref() != Some(&view) {
+            self.hosts[host].last_view = Some(view.clone());
             let at = self.in_order(host, host, Duration::from_millis(30));
             self.push(at, Event::View { host, member: view.member, view });
         }
@@ -58,11 +58,11 @@ impl World {
             ..AutopilotView::default()
         };
         for member in voters.iter().chain(&learners).chain(&view.joining) {
-            let heard = raft.matched.get(member);
+            let last_contact = raft.matched.get(member);
             let observer = self.hosts.iter().any(|it| member.is_of(&it.peer) && it.observer);
             let state = autopilot::Member {
-                matched: heard.map(|(len, _)| *len as u64),
-                acknowledged: heard.map(|(_, at)| self.now.duration_since(*at)),
+                matched: last_contact.map(|(len, _)| *len as u64),
+                acknowledged: last_contact.map(|(_, at)| self.now.duration_since(*at)),
                 preference: if observer {
                     VotingPreference::Observer
                 } else {

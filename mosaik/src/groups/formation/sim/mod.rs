@@ -114,7 +114,7 @@ fn a_forgotten_grant_is_found() {
 }
 
 #[test]
-fn one_seed_is_one_run() {
+fn same_seed_gives_the_same_run() {
     let run = |seed| {
         let mut world = World::new(Plan::replay(seed), seed);
         world.run();

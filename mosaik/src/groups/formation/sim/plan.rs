@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::groups::replay::tests::ROOMY;
+use crate::groups::replay::tests::LARGE_LIMIT;
 
 /// How long faults last, and how long there is to heal after them.
 pub(super) const FAULTS: Duration = Duration::from_secs(100);
@@ -82,7 +82,7 @@ impl Plan {
     /// them drop calls.
     pub(super) fn replay(seed: u64) -> Self {
         let hosts = 2 + (seed % 7) as usize;
-        let replay_limit = if seed % 11 < 3 { 1000 } else { ROOMY };
+        let replay_limit = if seed % 11 < 3 { 1000 } else { LARGE_LIMIT };
         let reform_after = Duration::from_secs(if seed % 13 < 4 { 15 } else { 4 });
         Self { hosts, replay_limit, reform_after, is_on_disk: seed % 4 < 2, ..Self::elastic(seed) }
     }

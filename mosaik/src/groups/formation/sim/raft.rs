@@ -46,8 +46,8 @@ pub(super) struct Raft {
     pub(super) commit: usize,
     pub(super) leading: bool,
     pub(super) leader: Option<MemberId>,
-    heard: Instant,
-    patience: Duration,
+    last_contact: Instant,
+    timeout: Duration,
     /// On a leader: how much of each log is equal to its own, and when that was heard.
     pub(super) matched: BTreeMap<MemberId, (usize, Instant)>,
     /// A leader's quorum has answered of late.
@@ -75,8 +75,8 @@ impl Raft {
             commit: 0,
             leading: false,
             leader: None,
-            heard: now,
-            patience: Duration::from_secs(1),
+            last_contact: now,
+            timeout: Duration::from_secs(1),
             matched: BTreeMap::new(),
             in_touch: false,
             led_at: None,
@@ -93,7 +93,7 @@ impl Raft {
         };
         self.log =
             snapshot.into_iter().chain([config]).map(|kind| Entry { term: 0, kind }).collect();
-        (self.commit, self.patience) = (self.log.len(), Duration::ZERO);
+        (self.commit, self.timeout) = (self.log.len(), Duration::ZERO);
         self.apply();
     }
 
@@ -208,7 +208,7 @@ impl Raft {
         to.term = self.term;
         to.leading = false;
         to.leader = Some(self.member);
-        to.heard = now;
+        to.last_contact = now;
         to.led_at = self.in_touch.then_some(now).or(to.led_at);
         let common = self.log.iter().zip(&to.log).rposition(|(a, b)| a.term == b.term);
         let same = common.map_or(0, |at| at + 1);
@@ -228,11 +228,11 @@ impl Raft {
     }
 
     /// Whether a quorum has answered of late.
-    fn look_around(&mut self, now: Instant) {
+    fn update_contact(&mut self, now: Instant) {
         let (_, configs, _) = self.config();
         let answers = |member: &MemberId| {
-            let heard = self.matched.get(member).map(|(_, at)| now.duration_since(*at));
-            *member == self.member || heard.is_some_and(|age| age < Duration::from_secs(2))
+            let last_contact = self.matched.get(member).map(|(_, at)| now.duration_since(*at));
+            *member == self.member || last_contact.is_some_and(|age| age < Duration::from_secs(2))
         };
         self.in_touch = is_quorum(&configs, answers);
     }
@@ -280,9 +280,9 @@ pub(super) fn step(
             }
             if raft.leading {
                 raft.advance();
-                raft.look_around(now);
+                raft.update_contact(now);
             }
-        } else if now.duration_since(raft.heard) >= raft.patience {
+        } else if now.duration_since(raft.last_contact) >= raft.timeout {
             campaign(&mut raft, host, rafts, passes, now, rng);
         }
         rafts[host] = Some(raft);
@@ -297,8 +297,8 @@ fn campaign(
     now: Instant,
     rng: &mut StdRng,
 ) {
-    raft.heard = now;
-    raft.patience = Duration::from_millis(rng.random_range(900..1_800));
+    raft.last_contact = now;
+    raft.timeout = Duration::from_millis(rng.random_range(900..1_800));
     let (_, configs, _) = raft.config();
     if !configs.iter().any(|voters| voters.contains(&raft.member)) {
         return;
@@ -307,7 +307,8 @@ fn campaign(
     let mut term = raft.term;
     for (other, to) in rafts.iter().enumerate() {
         let Some(to) = to else { continue };
-        let idle = now.duration_since(to.heard) >= Duration::from_millis(600) || to.log.is_empty();
+        let idle =
+            now.duration_since(to.last_contact) >= Duration::from_millis(600) || to.log.is_empty();
         let reaches = passes(host, other) && passes(other, host);
         let meets = to.incarnation == raft.incarnation && reaches;
         if meets && idle && !to.leading && to.last() <= raft.last() {

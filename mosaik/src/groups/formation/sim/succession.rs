@@ -39,14 +39,14 @@ impl World {
     pub(super) fn die(&mut self, host: usize) {
         self.stop(host);
         self.hosts[host].is_dead = true;
-        self.tell_who_is_there();
+        self.update_candidates();
     }
 
     /// Discovery remembers the dead, and knows who is new; not everybody hears of a death.
-    pub(super) fn tell_who_is_there(&mut self) {
+    pub(super) fn update_candidates(&mut self) {
         let Some(succession) = self.plan.succession else { return };
-        let peers = |world: &Self, is_meant: &dyn Fn(usize) -> bool| -> BTreeSet<PeerId> {
-            let hosts = (0..world.hosts.len()).filter(|host| is_meant(*host));
+        let peers = |world: &Self, is_target: &dyn Fn(usize) -> bool| -> BTreeSet<PeerId> {
+            let hosts = (0..world.hosts.len()).filter(|host| is_target(*host));
             hosts.map(|host| world.hosts[host].peer).collect()
         };
         let is_dead = |host: usize| self.hosts[host].is_dead;

@@ -125,7 +125,7 @@ impl World {
                 autopilot: Autopilot::new(Settings::new(world.plan.strict, 5)),
                 led: false,
                 joining: BTreeSet::new(),
-                shown: None,
+                last_view: None,
                 tick: None,
                 sessions: 0,
                 is_dead: false,
@@ -215,8 +215,8 @@ impl World {
             Event::Fault => self.fault(),
             Event::Split => self.split(),
             Event::Back { host } => {
-                self.back(host);
-                self.tell_who_is_there();
+                self.restart(host);
+                self.update_candidates();
             }
             Event::Crash { host } => self.crash(host),
             Event::Die { host } => self.die(host),
@@ -234,7 +234,7 @@ impl World {
         for host in 0..self.hosts.len() {
             self.write(host);
             self.hand_over(host);
-            self.show(host);
+            self.send_view(host);
             self.pilot(host);
         }
         self.record();

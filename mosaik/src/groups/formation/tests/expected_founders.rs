@@ -12,8 +12,8 @@ fn agreeing(status: FormationStatus) -> FormationStatus {
 }
 
 /// The status of the leader of a founding.
-fn founder(place: usize, voters: u16) -> FormationStatus {
-    FormationStatus { open: false, voters, ..leading(place, incarnation(0)) }
+fn founder(number: usize, voters: u16) -> FormationStatus {
+    FormationStatus { open: false, voters, ..leading(number, incarnation(0)) }
 }
 
 /// The view of a leader with three voters and a learner, of which the first `stored` have responded.
@@ -36,7 +36,7 @@ fn a_founding_starts_with_a_majority_that_has_the_setting() {
 #[test]
 fn more_nodes_than_expected_found_nothing() {
     let mut node = Node::new(0, of_seven());
-    let effects: Vec<_> = (1..8).flat_map(|place| node.bonded(agreeing(idle(place)))).collect();
+    let effects: Vec<_> = (1..8).flat_map(|number| node.bonded(agreeing(idle(number)))).collect();
     let effects = [effects, node.waits(ms(60_000))].concat();
     assert!(
         effects.contains(&Effect::Event(FormationEvent::TooManyFounders { seen: 8, limit: 7 }))
@@ -59,9 +59,9 @@ fn a_node_without_the_setting_joins_only_after_the_opening() {
     let mut leader = Node::inside(0, of_seven(), founding(0));
     leader.bonded(idle(5));
     let join = Message::Join { incarnation: incarnation(1), member: member(5) };
-    assert!(!leader.hears(5, join.clone()).contains(&Effect::AddMember(member(5))));
+    assert!(!leader.receives(5, join.clone()).contains(&Effect::AddMember(member(5))));
     leader.view(led_by(0, incarnation(1)));
-    assert!(leader.hears(5, join).contains(&Effect::AddMember(member(5))));
+    assert!(leader.receives(5, join).contains(&Effect::AddMember(member(5))));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_lone_elastic_node_founds_after_it_has_looked_around() {
+fn lone_elastic_node_founds_after_the_bootstrap_delay() {
     let mut node = Node::new(0, elastic());
     assert_eq!(started(&node.waits(ms(990))), None);
     assert_eq!(started(&node.waits(ms(20))), Some(true));
@@ -14,18 +14,18 @@ fn a_strict_group_is_not_founded_by_too_few() {
     let mut node = Node::new(0, strict(3));
     node.bonded(idle(1));
     let effects = node.waits(ms(60_000));
-    assert_eq!((said(&effects), started(&effects)), (vec![], None));
+    assert_eq!((sent(&effects), started(&effects)), (vec![], None));
     assert_eq!(started(&node.bonded(idle(2))), Some(true));
 }
 
 #[test]
-fn a_strict_group_is_not_founded_where_two_halves_might() {
+fn strict_group_is_not_founded_if_two_halves_could_found() {
     let mut node = Node::new(0, strict(3));
-    let effects: Vec<Effect> = (1..6).flat_map(|place| node.bonded(idle(place))).collect();
-    let told = Effect::Event(FormationEvent::TooManyFounders { seen: 6, limit: 5 });
+    let effects: Vec<Effect> = (1..6).flat_map(|number| node.bonded(idle(number))).collect();
+    let notified = Effect::Event(FormationEvent::TooManyFounders { seen: 6, limit: 5 });
     let effects = [effects, node.waits(ms(60_000))].concat();
-    assert_eq!(effects.iter().filter(|effect| **effect == told).count(), 1);
-    assert_eq!((said(&effects), started(&effects)), (vec![], None));
+    assert_eq!(effects.iter().filter(|effect| **effect == notified).count(), 1);
+    assert_eq!((sent(&effects), started(&effects)), (vec![], None));
     // Nor by others with this node's help.
     let founder = FormationStatus { open: false, ..leading(1, incarnation(1)) };
     assert_eq!(started(&node.bonded(founder)), None);
@@ -42,14 +42,14 @@ fn is_founded(dead: usize) -> bool {
 }
 
 #[test]
-fn the_dead_do_not_count_unless_what_they_founded_may_live_on() {
+fn dead_peers_count_only_if_their_incarnation_may_survive() {
     assert!(is_founded(4) && is_founded(3));
     // Two that are silent may be the majority of a group whose third founder has died.
     assert!(!is_founded(2) && !is_founded(0));
 }
 
 #[test]
-fn the_second_candidate_founds_if_the_first_stays_silent_for_its_turn() {
+fn second_candidate_founds_if_the_first_times_out() {
     let mut node = Node::new(1, strict(3));
     node.waits(ms(60_000));
     let effects = [node.bonded(idle(0)), node.bonded(idle(2)), node.waits(ms(490))].concat();
@@ -66,18 +66,18 @@ fn a_founding_is_joined_by_candidates_and_not_by_observers() {
 }
 
 #[test]
-fn nobody_founds_where_somebody_is_inside() {
+fn no_founding_while_a_peer_is_in_an_incarnation() {
     let mut node = Node::new(0, elastic());
     let founding =
         FormationStatus { stage: Stage::Founding, incarnation: Some(incarnation(1)), ..idle(1) };
     node.bonded(founding);
     let effects = node.waits(ms(60_000));
-    assert_eq!((said(&effects), started(&effects)), (vec![], None));
+    assert_eq!((sent(&effects), started(&effects)), (vec![], None));
     // Once it leads and takes commands, it is joined.
     let effects = node.bonded(leading(1, incarnation(1)));
     assert_eq!(started(&effects), Some(false));
     let join = Message::Join { incarnation: incarnation(1), member: member(0) };
-    assert_eq!(said(&effects), [(1, join)]);
+    assert_eq!(sent(&effects), [(1, join)]);
 }
 
 #[test]

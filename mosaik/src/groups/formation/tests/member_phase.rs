@@ -5,7 +5,7 @@ use super::*;
 const OURS: fn() -> IncarnationId = || incarnation(1);
 
 fn closed(stored: &[usize]) -> FormationView {
-    let stored_by = stored.iter().map(|place| member(*place)).collect();
+    let stored_by = stored.iter().map(|number| member(*number)).collect();
     FormationView { open: false, stored_by, ..led_by(0, OURS()) }
 }
 
@@ -37,17 +37,17 @@ fn a_strict_group_that_cannot_open_is_dissolved() {
 }
 
 fn with_voters(configs: &[&[usize]], mut view: FormationView) -> FormationView {
-    let set = |places: &&[usize]| places.iter().copied().map(member).collect();
+    let set = |numbers: &&[usize]| numbers.iter().copied().map(member).collect();
     view.membership.configs = configs.iter().map(set).collect();
     view
 }
 
 #[test]
-fn an_elastic_group_opens_at_once_or_waits_a_second_for_the_candidates_in_sight() {
+fn elastic_group_opens_at_once_or_waits_a_second_for_known_candidates() {
     for (candidates, delay) in [(0, 0), (2, 1000)] {
         let mut node = Node::new(0, elastic());
         node.formation.phase = Some(Phase::Member(MemberPhase::new(OURS())));
-        (1..=candidates).for_each(|place| drop(node.bonded(idle(place))));
+        (1..=candidates).for_each(|number| drop(node.bonded(idle(number))));
         let at_once = node.view(with_voters(&[&[0]], closed(&[0])));
         assert_eq!(proposed(&at_once).is_empty(), delay > 0);
         assert_eq!(proposed(&[at_once, node.waits(ms(delay))].concat()), [FormationProposal::Open]);
@@ -83,14 +83,14 @@ fn a_member_leaves_a_leaderless_founding_only_before_its_promise() {
 }
 
 #[test]
-fn nobody_can_say_that_an_open_group_was_dissolved() {
+fn dissolution_claim_is_ignored_for_an_open_group() {
     let gone = || Message::Gone { incarnation: OURS(), ending: IncarnationEnd::Dissolved };
     let mut node = Node::inside(0, strict(3), following(0, 1, OURS()));
     node.bonded(leading(1, OURS()));
-    assert_eq!(discarded(&node.hears(1, gone())), None);
+    assert_eq!(discarded(&node.receives(1, gone())), None);
     let mut closed = Node::inside(0, strict(3), closed(&[0]));
     closed.bonded(idle(1));
-    assert_eq!(discarded(&closed.hears(1, gone())), Some(DiscardReason::Dissolved));
+    assert_eq!(discarded(&closed.receives(1, gone())), Some(DiscardReason::Dissolved));
 }
 
 fn removed(at: u64) -> Message {
@@ -102,26 +102,26 @@ fn removed_in(term: u64, at: u64) -> Message {
 }
 
 #[test]
-fn only_the_leader_says_that_a_member_is_removed() {
+fn removal_notice_is_accepted_only_from_the_leader() {
     let inside = || {
         let mut node = Node::inside(0, strict(3), following(0, 1, OURS()));
         node.bonded(leading(1, OURS()));
         node
     };
-    assert_eq!(discarded(&inside().hears(1, removed(2))), Some(DiscardReason::Removed));
+    assert_eq!(discarded(&inside().receives(1, removed(2))), Some(DiscardReason::Removed));
     // By a membership that this member knows already, or by one before it.
-    assert_eq!(discarded(&inside().hears(1, removed(1))), None);
+    assert_eq!(discarded(&inside().receives(1, removed(1))), None);
     // A member that follows, one that is in another incarnation, and one that only says it leads.
     let follows = FormationStatus { leading: false, ..leading(2, OURS()) };
     for other in [follows, leading(2, incarnation(2)), leading(2, OURS())] {
         let mut node = inside();
         node.bonded(other);
-        assert_eq!(discarded(&node.hears(2, removed(2))), None);
+        assert_eq!(discarded(&node.receives(2, removed(2))), None);
     }
 }
 
 #[test]
-fn who_was_not_taken_in_after_all_is_told_so() {
+fn joiner_that_was_never_added_gets_a_removal_notice() {
     // It has the log up to there, and the leader that would take it in is lost.
     let mut view = following(0, 1, OURS());
     view.membership.configs = vec![[member(1), member(2), member(3)].into()];
@@ -131,12 +131,12 @@ fn who_was_not_taken_in_after_all_is_told_so() {
         node
     };
     assert_eq!(discarded(&inside().waits(ms(60_000))), None);
-    assert_eq!(discarded(&inside().hears(1, removed(0))), None);
-    assert_eq!(discarded(&inside().hears(1, removed(1))), Some(DiscardReason::Removed));
+    assert_eq!(discarded(&inside().receives(1, removed(0))), None);
+    assert_eq!(discarded(&inside().receives(1, removed(1))), Some(DiscardReason::Removed));
 }
 
 #[test]
-fn a_later_leader_knows_what_was_never_committed() {
+fn later_leader_can_revoke_an_uncommitted_membership() {
     // It is named by an entry that a leader of term 4 has logged, and that nobody else has.
     let mut view = following(0, 1, OURS());
     (view.term, view.membership.term, view.membership.at) = (4, 4, 20);
@@ -146,37 +146,37 @@ fn a_later_leader_knows_what_was_never_committed() {
         node
     };
     for (term, ending) in [(3, None), (4, None), (5, Some(DiscardReason::Removed))] {
-        assert_eq!(discarded(&inside().hears(1, removed_in(term, 12))), ending);
+        assert_eq!(discarded(&inside().receives(1, removed_in(term, 12))), ending);
     }
 }
 
 #[test]
-fn who_was_removed_by_a_leader_it_has_never_followed_believes_it() {
+fn removal_notice_from_a_leader_never_followed_is_accepted() {
     let mut node = Node::inside(0, strict(3), following(0, 1, OURS()));
     node.bonded(leading(1, OURS()));
     node.bonded(leading(2, OURS()));
-    assert_eq!(discarded(&node.hears(2, removed(2))), None);
+    assert_eq!(discarded(&node.receives(2, removed(2))), None);
     // The one before has stepped down by now.
     node.bonded(FormationStatus { leading: false, ..leading(1, OURS()) });
-    assert_eq!(discarded(&node.hears(2, removed(2))), Some(DiscardReason::Removed));
+    assert_eq!(discarded(&node.receives(2, removed(2))), Some(DiscardReason::Removed));
     // It is the leader itself.
     let mut leader = Node::inside(0, strict(3), led_by(0, OURS()));
     leader.bonded(leading(1, OURS()));
-    assert_eq!(discarded(&leader.hears(1, removed(2))), None);
+    assert_eq!(discarded(&leader.receives(1, removed(2))), None);
 }
 
 #[test]
-fn a_leader_tells_who_is_removed_and_says_it_again() {
+fn leader_sends_and_repeats_removal_notices() {
     let mut node = Node::inside(0, elastic(), led_by(0, OURS()));
     let stray = FormationStatus { leading: false, ..leading(3, OURS()) };
-    let told = Message::Removed { incarnation: OURS(), member: member(3), term: 0, at: 1 };
-    assert_eq!(said(&node.bonded(stray)), [(3, told.clone())]);
-    assert_eq!(said(&node.waits(ms(900))), []);
-    assert_eq!(said(&node.waits(ms(200))), [(3, told)]);
+    let notified = Message::Removed { incarnation: OURS(), member: member(3), term: 0, at: 1 };
+    assert_eq!(sent(&node.bonded(stray)), [(3, notified.clone())]);
+    assert_eq!(sent(&node.waits(ms(900))), []);
+    assert_eq!(sent(&node.waits(ms(200))), [(3, notified)]);
 }
 
 #[test]
-fn who_reads_that_it_is_no_member_any_more_goes() {
+fn member_leaves_when_the_membership_excludes_it() {
     let mut node = Node::inside(0, elastic(), following(0, 1, OURS()));
     let mut without = following(0, 1, OURS());
     without.membership.configs = vec![[member(1), member(2)].into()];
@@ -187,7 +187,7 @@ fn who_reads_that_it_is_no_member_any_more_goes() {
 }
 
 #[test]
-fn who_only_reads_makes_room_once_those_who_vote_are_gone() {
+fn observer_leaves_once_all_voters_are_gone() {
     let reader = |config| {
         let mut view = following(5, 0, OURS());
         view.membership.learners = [member(5)].into();
@@ -196,8 +196,9 @@ fn who_only_reads_makes_room_once_those_who_vote_are_gone() {
         (0..3).for_each(|voter| drop(node.bonded(leading(voter, OURS()))));
         node
     };
-    let again = |place| FormationStatus { member: MemberId::new(&peer(place), 2), ..idle(place) };
-    let gone = |node: &mut Node, place| node.on(Input::Unbonded(peer(place)));
+    let again =
+        |number| FormationStatus { member: MemberId::new(&peer(number), 2), ..idle(number) };
+    let gone = |node: &mut Node, number| node.on(Input::Unbonded(peer(number)));
 
     // All have begun anew: that is sure.
     for config in [strict(3), elastic()] {

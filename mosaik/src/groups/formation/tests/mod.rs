@@ -24,14 +24,14 @@ use crate::{
 };
 
 /// Nodes are named by their places in the order of their ids.
-fn peer(place: usize) -> PeerId {
+fn peer(number: usize) -> PeerId {
     let peers: BTreeSet<PeerId> =
         (1..=8).map(|seed| SecretKey::from_bytes(&[seed; 32]).public()).collect();
-    *peers.iter().nth(place).unwrap()
+    *peers.iter().nth(number).unwrap()
 }
 
-fn member(place: usize) -> MemberId {
-    MemberId::new(&peer(place), 1)
+fn member(number: usize) -> MemberId {
+    MemberId::new(&peer(number), 1)
 }
 
 /// Those with smaller numbers are older.
@@ -48,9 +48,9 @@ fn strict(founders: usize) -> Config {
 }
 
 /// Of a node that is in nothing.
-fn idle(place: usize) -> FormationStatus {
+fn idle(number: usize) -> FormationStatus {
     FormationStatus {
-        member: member(place),
+        member: member(number),
         observer: false,
         reluctant: false,
         stage: Stage::Idle,
@@ -69,23 +69,23 @@ fn idle(place: usize) -> FormationStatus {
 }
 
 /// Of one that leads an incarnation which takes commands.
-fn leading(place: usize, of: IncarnationId) -> FormationStatus {
+fn leading(number: usize, of: IncarnationId) -> FormationStatus {
     FormationStatus {
         stage: Stage::Member,
         incarnation: Some(of),
-        leader: Some(member(place)),
+        leader: Some(member(number)),
         leading: true,
         open: true,
         voters: 3,
-        ..idle(place)
+        ..idle(number)
     }
 }
 
 /// What Raft says at a node that follows another in an incarnation of the first three, which takes
 /// commands.
-fn following(place: usize, leader: usize, of: IncarnationId) -> FormationView {
+fn following(number: usize, leader: usize, of: IncarnationId) -> FormationView {
     FormationView {
-        member: member(place),
+        member: member(number),
         incarnation: of,
         leader: Some(member(leader)),
         log_end: Some(5),
@@ -101,8 +101,8 @@ fn following(place: usize, leader: usize, of: IncarnationId) -> FormationView {
     }
 }
 
-fn led_by(place: usize, of: IncarnationId) -> FormationView {
-    FormationView { leading: true, ..following(place, place, of) }
+fn led_by(number: usize, of: IncarnationId) -> FormationView {
+    FormationView { leading: true, ..following(number, number, of) }
 }
 
 /// One node.
@@ -112,14 +112,14 @@ struct Node {
 }
 
 impl Node {
-    fn new(place: usize, config: Config) -> Self {
+    fn new(number: usize, config: Config) -> Self {
         let now = Instant::now();
-        Self { formation: Formation::new(config, peer(place), member(place), [7; 32], now), now }
+        Self { formation: Formation::new(config, peer(number), member(number), [7; 32], now), now }
     }
 
     /// One that is in an incarnation, as Raft says.
-    fn inside(place: usize, config: Config, view: FormationView) -> Self {
-        let mut node = Self::new(place, config);
+    fn inside(number: usize, config: Config, view: FormationView) -> Self {
+        let mut node = Self::new(number, config);
         node.formation.phase = Some(Phase::Member(MemberPhase::new(view.incarnation)));
         node.view(view);
         node
@@ -137,7 +137,7 @@ impl Node {
         self.on(Input::Raft(view))
     }
 
-    fn hears(&mut self, from: usize, message: Message) -> Vec<Effect> {
+    fn receives(&mut self, from: usize, message: Message) -> Vec<Effect> {
         self.on(Input::Message { from: peer(from), message })
     }
 
@@ -159,13 +159,13 @@ const fn ms(millis: u64) -> Duration {
 }
 
 /// What is said to whom.
-fn said(effects: &[Effect]) -> Vec<(usize, Message)> {
-    let place = |to: &PeerId| (0..8).find(|place| peer(*place) == *to).unwrap();
-    let said = effects.iter().filter_map(|effect| match effect {
-        Effect::Send { to, message } => Some((place(to), message.clone())),
+fn sent(effects: &[Effect]) -> Vec<(usize, Message)> {
+    let number = |to: &PeerId| (0..8).find(|number| peer(*number) == *to).unwrap();
+    let sent = effects.iter().filter_map(|effect| match effect {
+        Effect::Send { to, message } => Some((number(to), message.clone())),
         _ => None,
     });
-    said.collect()
+    sent.collect()
 }
 
 fn proposed(effects: &[Effect]) -> Vec<FormationProposal> {

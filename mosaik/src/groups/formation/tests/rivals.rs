@@ -2,8 +2,8 @@
 
 use super::*;
 
-fn led(place: usize, of: u64, index: u64) -> FormationView {
-    FormationView { logged: index, applied: index, ..led_by(place, incarnation(of)) }
+fn led(number: usize, of: u64, index: u64) -> FormationView {
+    FormationView { logged: index, applied: index, ..led_by(number, incarnation(of)) }
 }
 
 fn score(of: u64, index: u64) -> ContestScore {
@@ -27,63 +27,63 @@ const fn yields(winner: IncarnationId) -> FormationProposal {
 #[test]
 fn the_older_incarnation_challenges_the_younger_one() {
     let mut older = Node::inside(0, elastic(), led(0, 1, 10));
-    let asked = said(&older.bonded(leading(3, incarnation(2))));
-    let [(3, Message::Challenge { challenger, challenged, .. })] = asked[..] else {
-        panic!("{asked:?}")
+    let messages = sent(&older.bonded(leading(3, incarnation(2))));
+    let [(3, Message::Challenge { challenger, challenged, .. })] = messages[..] else {
+        panic!("{messages:?}")
     };
     assert_eq!((challenger, challenged), (score(1, 10), incarnation(2)));
-    assert_eq!(said(&older.waits(ms(900))), []);
-    assert_eq!(said(&older.waits(ms(200))).len(), 1);
+    assert_eq!(sent(&older.waits(ms(900))), []);
+    assert_eq!(sent(&older.waits(ms(200))).len(), 1);
     let mut younger = Node::inside(0, elastic(), led(0, 2, 10));
     younger.bonded(leading(3, incarnation(1)));
-    assert_eq!(said(&younger.waits(ms(5_000))), []);
+    assert_eq!(sent(&younger.waits(ms(5_000))), []);
 }
 
 #[test]
-fn the_challenged_one_judges_by_what_is_there_now() {
-    let judged = |theirs: u64, index: u64| {
+fn challenged_leader_decides_by_its_current_score() {
+    let checked = |theirs: u64, index: u64| {
         let mut node = Node::inside(0, elastic(), led(0, 5, 10));
         node.bonded(leading(3, incarnation(theirs)));
-        let effects = node.hears(3, challenge(theirs, index, 5));
-        (proposed(&effects), said(&effects))
+        let effects = node.receives(3, challenge(theirs, index, 5));
+        (proposed(&effects), sent(&effects))
     };
-    assert_eq!(judged(1, 11), (vec![yields(incarnation(1))], vec![]));
+    assert_eq!(checked(1, 11), (vec![yields(incarnation(1))], vec![]));
     let prevails = Message::Prevail { nonce: 7, winner: score(5, 10), loser: incarnation(1) };
-    assert_eq!(judged(1, 9), (vec![], vec![(3, prevails)]));
+    assert_eq!(checked(1, 9), (vec![], vec![(3, prevails)]));
     // Of equals the older one.
-    assert_eq!(judged(1, 10), (vec![yields(incarnation(1))], vec![]));
-    assert_eq!(judged(6, 10).0, []);
+    assert_eq!(checked(1, 10), (vec![yields(incarnation(1))], vec![]));
+    assert_eq!(checked(6, 10).0, []);
 }
 
 #[test]
-fn a_challenge_is_nothing_to_who_does_not_lead_or_is_not_meant() {
+fn challenge_is_ignored_by_followers_and_other_incarnations() {
     let mut follower = Node::inside(0, elastic(), following(0, 1, incarnation(5)));
     follower.bonded(leading(3, incarnation(1)));
-    assert_eq!(proposed(&follower.hears(3, challenge(1, 99, 5))), []);
+    assert_eq!(proposed(&follower.receives(3, challenge(1, 99, 5))), []);
     let mut other = Node::inside(0, elastic(), led(0, 5, 10));
     other.bonded(leading(3, incarnation(1)));
-    assert_eq!(proposed(&other.hears(3, challenge(1, 99, 4))), []);
+    assert_eq!(proposed(&other.receives(3, challenge(1, 99, 4))), []);
 }
 
 #[test]
-fn who_has_challenged_yields_to_the_answer_to_that_in_time() {
+fn challenger_yields_only_to_a_timely_matching_response() {
     let prevails = |nonce| Message::Prevail { nonce, winner: score(2, 20), loser: incarnation(1) };
     let challenged = || {
         let mut node = Node::inside(0, elastic(), led(0, 1, 10));
-        let asked = said(&node.bonded(leading(3, incarnation(2))));
-        let Message::Challenge { nonce, .. } = asked[0].1 else { panic!("{asked:?}") };
+        let messages = sent(&node.bonded(leading(3, incarnation(2))));
+        let Message::Challenge { nonce, .. } = messages[0].1 else { panic!("{messages:?}") };
         (node, nonce)
     };
     let (mut node, nonce) = challenged();
-    assert_eq!(proposed(&node.hears(3, prevails(nonce.wrapping_add(1)))), []);
-    assert_eq!(proposed(&node.hears(3, prevails(nonce))), [yields(incarnation(2))]);
+    assert_eq!(proposed(&node.receives(3, prevails(nonce.wrapping_add(1)))), []);
+    assert_eq!(proposed(&node.receives(3, prevails(nonce))), [yields(incarnation(2))]);
     let (mut late, nonce) = challenged();
     late.waits(ms(1_100));
-    assert_eq!(proposed(&late.hears(3, prevails(nonce))), []);
+    assert_eq!(proposed(&late.receives(3, prevails(nonce))), []);
 }
 
 #[test]
-fn a_loser_keeps_its_log_until_it_sees_that_the_winner_lives() {
+fn loser_keeps_its_log_until_the_winner_is_confirmed_alive() {
     let yielded = |view: FormationView| FormationView { yielded_to: Some(incarnation(2)), ..view };
     let lost = Some(DiscardReason::Yielded { winner: incarnation(2) });
     let mut node = Node::inside(0, elastic(), yielded(following(0, 1, incarnation(1))));
@@ -101,7 +101,7 @@ fn a_loser_keeps_its_log_until_it_sees_that_the_winner_lives() {
 }
 
 #[test]
-fn a_loser_whose_winner_is_gone_takes_it_back() {
+fn loser_revokes_its_yield_if_the_winner_is_gone() {
     let yielded = FormationView { yielded_to: Some(incarnation(2)), ..led(0, 1, 10) };
     let mut node = Node::inside(0, elastic(), yielded);
     assert_eq!(proposed(&node.waits(ms(14_900))), []);
@@ -109,7 +109,7 @@ fn a_loser_whose_winner_is_gone_takes_it_back() {
 }
 
 #[test]
-fn of_a_circle_of_losers_the_oldest_takes_it_back() {
+fn oldest_incarnation_breaks_a_cycle_of_yields() {
     let taken_back = |ours: u64, theirs: u64| {
         let yielded = FormationView { yielded_to: Some(incarnation(theirs)), ..led(0, ours, 10) };
         let mut node = Node::inside(0, elastic(), yielded);
@@ -122,7 +122,7 @@ fn of_a_circle_of_losers_the_oldest_takes_it_back() {
 }
 
 #[test]
-fn a_chain_is_followed_when_those_in_between_have_moved_on() {
+fn yield_chain_is_followed_past_departed_incarnations() {
     let mut view = led(0, 3, 1);
     view.yielded_to = Some(incarnation(2));
     let mut node = Node::inside(0, elastic(), view);

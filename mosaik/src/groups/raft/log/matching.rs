@@ -29,20 +29,20 @@ enum EntryMatch {
 impl RaftLog {
     /// Compares `previous`, if given, and the `entries` after it with the log. Their indices must
     /// be consecutive, and their terms must not decrease.
-    pub(in crate::groups::raft) fn standing(
+    pub(in crate::groups::raft) fn compare(
         &self,
         previous: Option<EntryId>,
         entries: &[Entry],
     ) -> LogMatch {
         let inner = self.inner.lock();
         let fixed = inner.fixed(self.committed.load(Ordering::Relaxed));
-        match previous.map(|id| inner.place(&id, fixed)) {
+        match previous.map(|id| inner.compare_entry(&id, fixed)) {
             None | Some(EntryMatch::Here) => {}
             Some(EntryMatch::Another | EntryMatch::Beyond) => return LogMatch::Apart,
             Some(EntryMatch::Impossible) => return LogMatch::Impossible,
         }
         for entry in entries {
-            match inner.place(&entry.log_id, fixed) {
+            match inner.compare_entry(&entry.log_id, fixed) {
                 EntryMatch::Here => {}
                 EntryMatch::Beyond => return LogMatch::Fits,
                 EntryMatch::Another => return LogMatch::Replaces,
@@ -72,7 +72,7 @@ impl RaftLogState {
         committed.max(self.memberships[1].map_or(0, |index| index + 1))
     }
 
-    fn place(&self, id: &EntryId, fixed: u64) -> EntryMatch {
+    fn compare_entry(&self, id: &EntryId, fixed: u64) -> EntryMatch {
         match (self.id_at(id.index), self.purged) {
             (Some(here), _) if here == *id => EntryMatch::Here,
             (Some(_), _) if id.index >= fixed => EntryMatch::Another,

@@ -131,7 +131,7 @@ impl Cluster {
                 let leader = self.leader().await;
                 let proposal = self.nodes[&leader].propose(item.clone()).await.unwrap();
                 match proposal.committed().await {
-                    Ok(place) => return place,
+                    Ok(position) => return position,
                     Err(ProposeError::NotLeader { .. } | ProposeError::NotReady) => {}
                     Err(refusal) => panic!("the outcome is not known: {refusal}"),
                 }

@@ -24,7 +24,7 @@ fn essence(request: &AppendRequest) -> String {
 }
 
 #[test]
-fn an_append_comes_back_as_it_was() {
+fn append_round_trips() {
     let request = sample_append();
     let encoded = encode_append(&request);
     let decoded = decode_append(encoded.clone()).unwrap();
@@ -40,7 +40,7 @@ fn an_append_comes_back_as_it_was() {
 }
 
 #[test]
-fn a_snapshots_head_comes_back_as_it_was() {
+fn snapshot_header_round_trips() {
     let decoded: SnapshotHeader = decode(&encode(&sample_head())).unwrap();
     assert_eq!(decoded, sample_head());
     let meta = decoded.meta().unwrap();
@@ -49,7 +49,7 @@ fn a_snapshots_head_comes_back_as_it_was() {
 }
 
 #[test]
-fn members_that_cannot_be_are_refused() {
+fn invalid_memberships_are_refused() {
     let of = |voters: Vec<Vec<_>>, members| decode::<WireMembership>(&encode(&(voters, members)));
     let membership = of(vec![vec![member(1)]], vec![member(2)]).unwrap();
     assert!(RaftMembership::try_from(membership).is_err(), "a voter that is no member");
@@ -58,7 +58,7 @@ fn members_that_cannot_be_are_refused() {
 }
 
 #[test]
-fn no_bytes_make_a_decoder_panic() {
+fn decoders_do_not_panic_on_arbitrary_bytes() {
     let mut random = StdRng::seed_from_u64(5);
     for decoder in decoders() {
         for round in 0..10_000 {

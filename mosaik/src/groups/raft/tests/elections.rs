@@ -21,7 +21,7 @@ use crate::groups::{
 };
 
 #[tokio::test(start_paused = true)]
-async fn what_is_proposed_is_applied_everywhere_in_order() {
+async fn proposals_are_applied_in_order_on_all_members() {
     let cluster = Cluster::founded(3, RaftLimits::default()).await;
     let leader = cluster.leader().await;
     let node = &cluster.nodes[&leader];
@@ -31,9 +31,9 @@ async fn what_is_proposed_is_applied_everywhere_in_order() {
     }
     let term = node.view().borrow().term;
     for (number, mut proposal) in (1..).zip(proposals) {
-        let place = Cursor(term, Index(2 * number));
-        assert_eq!(proposal.appended().await, Ok(place));
-        assert_eq!(proposal.committed().await, Ok(place));
+        let position = Cursor(term, Index(2 * number));
+        assert_eq!(proposal.appended().await, Ok(position));
+        assert_eq!(proposal.committed().await, Ok(position));
     }
     assert_eq!(node.applied().cursor.1, Index(1000));
     assert_eq!(node.last().1, Index(1000));
@@ -61,7 +61,7 @@ async fn a_follower_refuses_and_names_the_leader() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn another_leads_when_the_leader_is_killed() {
+async fn new_leader_is_elected_when_the_leader_is_killed() {
     let mut cluster = Cluster::founded(3, RaftLimits::default()).await;
     for value in 0..20 {
         cluster.add(value).await;
@@ -103,8 +103,8 @@ async fn a_leader_in_a_minority_commits_nothing_and_yields_when_it_is_healed() {
         }
     });
     let second = second.await.unwrap();
-    let place = cluster.nodes[&second].propose(adding(&[7])).await.unwrap();
-    assert_eq!(place.committed().await.unwrap().1, Index(2));
+    let position = cluster.nodes[&second].propose(adding(&[7])).await.unwrap();
+    assert_eq!(position.committed().await.unwrap().1, Index(2));
     // Who is alone takes nothing any more, after a while, and answers no reads.
     assert!(node.read_index().await.is_none());
     let refused = node.propose(adding(&[51])).await.unwrap().committed().await;
@@ -135,12 +135,12 @@ async fn leadership_is_handed_over_at_once() {
     assert!(matches!(impossible, Err(ChangeError::Impossible(_))), "{impossible:?}");
     let impossible = node.transfer_to(node.me()).await;
     assert!(matches!(impossible, Err(ChangeError::Impossible(_))), "{impossible:?}");
-    let asked = Instant::now();
+    let requested = Instant::now();
     node.transfer_to(to).await.unwrap();
     let leads =
         |cluster: &Cluster| cluster.nodes.values().all(|n| n.view().borrow().leader == Some(to));
     cluster.until("it leads", leads).await;
-    assert!(asked.elapsed() < Duration::from_millis(100), "{:?}", asked.elapsed());
+    assert!(requested.elapsed() < Duration::from_millis(100), "{:?}", requested.elapsed());
     cluster.add(2).await;
     assert_eq!(cluster.agree(2).await.sum, 3);
 }
@@ -172,37 +172,37 @@ async fn a_transfer_that_fails_does_not_end_the_group() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn reads_share_rounds_and_see_what_was_answered() {
+async fn reads_share_rounds_and_see_acknowledged_writes() {
     let mut cluster = Cluster::empty(RaftLimits::default());
     cluster.router.delay(Duration::from_millis(2));
     cluster.found(3).await;
     let leader = cluster.nodes[&cluster.leader().await].clone();
     let follower = cluster.nodes.values().find(|node| node.me() != leader.me()).unwrap().clone();
     for value in 1..=20 {
-        let place = cluster.add(value).await;
+        let position = cluster.add(value).await;
         let reads = (0..10).map(|_| leader.read_index());
         for point in futures::future::join_all(reads).await {
             let point = point.unwrap();
-            assert!(leader.position(point).unwrap() >= place);
-            assert!(leader.wait_applied(point).await.unwrap() >= place);
-            assert!(follower.wait_applied(point).await.unwrap() >= place);
+            assert!(leader.position(point).unwrap() >= position);
+            assert!(leader.wait_applied(point).await.unwrap() >= position);
+            assert!(follower.wait_applied(point).await.unwrap() >= position);
         }
     }
 }
 
 /// Openraft counts terms up without looking.
 #[tokio::test(start_paused = true)]
-async fn votes_for_others_and_terms_that_are_far_away_are_not_taken() {
+async fn votes_for_other_members_and_distant_terms_are_refused() {
     let cluster = Cluster::founded(3, RaftLimits::default()).await;
     let leader = cluster.leader().await;
     let (node, term) =
         (cluster.nodes[&leader].clone(), cluster.nodes[&leader].view().borrow().term.0);
     let other = member(if leader == 1 { 2 } else { 1 });
-    let ask = |from, of, term| {
+    let send_request = |from, of, term| {
         let vote = Vote { leader_id: LeaderId { term, voted_for: of }, committed: false };
         let last = Some(entry_id(term, u64::MAX));
-        let asked = VoteRequest::<Types>::new(vote, last);
-        let request = RaftRequest::Vote((&asked).into());
+        let requested = VoteRequest::<Types>::new(vote, last);
+        let request = RaftRequest::Vote((&requested).into());
         let request = encode(&(node.address(), request));
         let node = node.clone();
         async move { node.answer(from, request).await }
@@ -212,14 +212,14 @@ async fn votes_for_others_and_terms_that_are_far_away_are_not_taken() {
         (other, other, term + (1 << 33)),
         (other, other, u64::MAX),
     ] {
-        assert_eq!(ask(from, of, term).await, Err(RaftServeError::Malformed), "{term}");
+        assert_eq!(send_request(from, of, term).await, Err(RaftServeError::Malformed), "{term}");
     }
-    assert!(ask(other, other, term).await.is_ok(), "what is refused by Raft is answered");
+    assert!(send_request(other, other, term).await.is_ok(), "what is refused by Raft is answered");
     assert_eq!(cluster.leader().await, leader);
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_is_not_meant_does_not_answer() {
+async fn misaddressed_requests_are_refused() {
     let mut cluster = Cluster::founded(1, RaftLimits::default()).await;
     let node = cluster.nodes[&1].clone();
     assert_eq!(
@@ -266,7 +266,7 @@ async fn a_group_of_one_needs_no_clock() {
 
 /// The answer to a heartbeat takes longer than it is until the next one.
 #[tokio::test(start_paused = true)]
-async fn a_leader_far_away_is_in_touch() {
+async fn leader_with_high_latency_keeps_quorum_contact() {
     let mut cluster = Cluster::empty(RaftLimits::default());
     cluster.router.delay(fast().heartbeat * 9 / 10);
     cluster.found(3).await;
@@ -279,7 +279,7 @@ async fn a_leader_far_away_is_in_touch() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_nobody_ever_answers_is_not_in_touch() {
+async fn leader_without_responses_has_no_quorum_contact() {
     let mut cluster = Cluster::founded(3, RaftLimits::default()).await;
     cluster.add(1).await;
     let first = cluster.leader().await;

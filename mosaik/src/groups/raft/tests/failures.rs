@@ -76,7 +76,7 @@ fn alone(replicated: Box<dyn ReplicatedState>, limits: RaftLimits, tasks: &Tasks
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_state_that_panics_stops_its_node_which_says_so() {
+async fn state_panic_stops_the_node_and_is_reported() {
     let tasks = Tasks::new();
     let node =
         RaftNode::start(alone(Box::new(Broken), RaftLimits::default(), &tasks)).await.unwrap();

@@ -65,7 +65,7 @@ async fn append(
 }
 
 #[tokio::test(start_paused = true)]
-async fn appends_that_contradict_what_is_committed_are_refused() {
+async fn appends_that_contradict_committed_entries_are_refused() {
     let (cluster, node, leader) = group().await;
     let (term, end) = (cluster.view(leader).term.0, node.log_end().unwrap());
     let vote = Vote::new_committed(term, member(leader));
@@ -89,8 +89,8 @@ async fn appends_that_contradict_what_is_committed_are_refused() {
         },
     ];
     for request in bad {
-        let said = format!("{request:?}");
-        assert_eq!(append(&cluster, &node, leader, vec![request]).await, [], "{said}");
+        let logged = format!("{request:?}");
+        assert_eq!(append(&cluster, &node, leader, vec![request]).await, [], "{logged}");
     }
     // Pipelined, too.
     let good = request(Some((term, end)), Vec::new(), right);
@@ -108,7 +108,7 @@ async fn appends_that_contradict_what_is_committed_are_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn snapshots_that_cannot_be_are_refused() {
+async fn invalid_snapshots_are_refused() {
     let (cluster, node, leader) = group().await;
     let (term, end) = (cluster.view(leader).term.0, node.log_end().unwrap());
     let body = Bytes::from_static(b"a state");
@@ -149,25 +149,27 @@ async fn snapshots_that_cannot_be_are_refused() {
 async fn votes_of_the_wrong_kind_are_refused() {
     let (cluster, node, leader) = group().await;
     let term = cluster.view(leader).term.0;
-    let ask = async |request: RaftRequest| {
+    let send_request = async |request: RaftRequest| {
         let address: Address = node.address();
         node.answer(member(leader), encode(&(address, request))).await
     };
     let elected = Vote::new_committed(term + 1, member(leader));
-    let asked = VoteRequest::<Types>::new(elected, Some(entry_id(term, 1000)));
-    for request in [RaftRequest::Vote((&asked).into()), RaftRequest::PreVote((&asked).into())] {
-        assert_eq!(ask(request).await, Err(RaftServeError::Malformed));
+    let requested = VoteRequest::<Types>::new(elected, Some(entry_id(term, 1000)));
+    for request in
+        [RaftRequest::Vote((&requested).into()), RaftRequest::PreVote((&requested).into())]
+    {
+        assert_eq!(send_request(request).await, Err(RaftServeError::Malformed));
     }
     let leader_id = LeaderId { term, voted_for: member(leader) };
     let vote = (&Vote { leader_id, committed: false }).into();
     let heartbeat = RaftRequest::Heartbeat { vote, has_quorum: true };
-    assert_eq!(ask(heartbeat).await, Err(RaftServeError::Malformed));
+    assert_eq!(send_request(heartbeat).await, Err(RaftServeError::Malformed));
     goes_on(&cluster, 11).await;
 }
 
 /// What a follower may answer to a leader that it wants to harm.
 #[tokio::test(start_paused = true)]
-async fn a_leader_outlives_the_answers_of_a_hostile_follower() {
+async fn leader_survives_responses_of_a_hostile_follower() {
     let far = u64::MAX - 1;
     let id = |term, index| WireEntryId { term, index };
     let vote_of = |term, of: u64| (&Vote::new_committed(term, member(of))).into();

@@ -39,13 +39,13 @@ fn at(term: u64, index: u64) -> Cursor {
 }
 
 #[tokio::test]
-async fn places_count_commands_only() {
+async fn positions_count_commands_only() {
     let mut log = empty(1 << 20);
     assert_eq!(log.last(), at(0, 0));
     append(&mut log, [entry(1, 0, 0), entry(1, 1, 3), entry(2, 2, 0), entry(2, 3, 2)]).await;
-    let places: Vec<_> = (0..5).map(|index| log.position(index)).collect();
+    let positions: Vec<_> = (0..5).map(|index| log.position(index)).collect();
     let expected = [Some(at(1, 0)), Some(at(1, 3)), Some(at(2, 3)), Some(at(2, 5)), None];
-    assert_eq!(places, expected);
+    assert_eq!(positions, expected);
 
     log.truncate_after(Some(entry_id(1, 1))).await.unwrap();
     assert_eq!(log.last(), at(1, 3));
@@ -63,23 +63,23 @@ async fn places_count_commands_only() {
 async fn a_log_that_is_purged_beyond_its_end_goes_on_from_the_snapshot() {
     let mut log = empty(1 << 20);
     append(&mut log, [entry(1, 0, 0), entry(1, 1, 3)]).await;
-    log.tell(40, Index(500));
+    log.record_snapshot_end(40, Index(500));
     log.purge(entry_id(4, 40)).await.unwrap();
     assert_eq!(log.last(), at(4, 500));
     append(&mut log, [entry(4, 41, 2)]).await;
     assert_eq!(log.position(41), Some(at(4, 502)));
     // Told again of what it knows already.
-    log.tell(40, Index(500));
+    log.record_snapshot_end(40, Index(500));
     assert_eq!(log.last(), at(4, 502));
 }
 
 #[tokio::test]
-async fn whoever_proposed_hears_the_place() {
+async fn proposer_receives_the_log_position() {
     let mut log = empty(1 << 20);
-    let (place, appended) = oneshot::channel();
+    let (position, appended) = oneshot::channel();
     let mut proposed = entry(2, 0, 3);
     proposed.payload =
-        EntryPayload::Normal(EntryData { item: adding(&[1; 3]), appended: Some(place) });
+        EntryPayload::Normal(EntryData { item: adding(&[1; 3]), appended: Some(position) });
     append(&mut log, [proposed]).await;
     assert_eq!(appended.await.unwrap(), at(2, 3));
 }
@@ -99,7 +99,7 @@ async fn a_page_is_limited_but_never_empty() {
 }
 
 #[tokio::test]
-async fn what_is_kept_is_limited_in_bytes() {
+async fn retained_entries_are_limited_in_bytes() {
     let mut log = empty(1000);
     append(&mut log, (0..100).map(|index| entry(1, index, 10))).await;
     let each = log.bytes() / 100;
@@ -111,7 +111,7 @@ async fn what_is_kept_is_limited_in_bytes() {
 }
 
 #[tokio::test]
-async fn whoever_watches_hears_of_what_is_appended_and_of_what_is_cut() {
+async fn watcher_is_notified_of_appends_and_truncations() {
     let watched = watch::Sender::default();
     let mut log = RaftLog::new(1 << 20, watched.clone());
     let end = || watched.borrow().end();
@@ -122,7 +122,7 @@ async fn whoever_watches_hears_of_what_is_appended_and_of_what_is_cut() {
     append(&mut log, [entry(2, 2, 0), entry(2, 3, 9)]).await;
     assert_eq!(end(), at(2, 12));
     // A snapshot covers more than there is.
-    log.tell(40, Index(500));
+    log.record_snapshot_end(40, Index(500));
     log.purge(entry_id(4, 40)).await.unwrap();
     assert_eq!((end(), watched.borrow().cuts()), (at(4, 500), 1));
     // Another incarnation.
@@ -131,7 +131,7 @@ async fn whoever_watches_hears_of_what_is_appended_and_of_what_is_cut() {
 }
 
 #[tokio::test]
-async fn members_take_room_too() {
+async fn membership_entries_count_towards_log_size() {
     let sizes = [1_u64, 10].map(|count| {
         let voters: BTreeSet<MemberId> = (0..count).map(MemberId::from).collect();
         let membership = RaftMembership::new(vec![voters.clone()], voters).unwrap();

@@ -6,7 +6,7 @@ use super::{Cluster, cluster::member, router::set};
 use crate::groups::raft::{ChangeError, InitializeOutcome, RaftLimits, Role};
 
 #[tokio::test(start_paused = true)]
-async fn one_becomes_three_and_a_dead_voter_is_replaced() {
+async fn group_grows_to_three_and_replaces_a_dead_voter() {
     let mut cluster = Cluster::founded(1, RaftLimits::default()).await;
     cluster.add(1).await;
     for number in [2, 3] {
@@ -64,7 +64,7 @@ async fn one_becomes_three_and_a_dead_voter_is_replaced() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_change_at_a_time_and_only_by_the_leader() {
+async fn membership_changes_are_serial_and_leader_only() {
     let mut cluster = Cluster::founded(3, RaftLimits::default()).await;
     let leader = cluster.leader().await;
     let node = cluster.nodes[&leader].clone();
@@ -126,7 +126,7 @@ async fn a_joint_change_is_finished_by_the_next_leader() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn founding_twice_is_founding_once() {
+async fn initialize_is_idempotent() {
     let mut cluster = Cluster::founded(1, RaftLimits::default()).await;
     cluster.add(5).await;
     let again = cluster.nodes[&1].initialize(set(&[member(1), member(2)])).await;

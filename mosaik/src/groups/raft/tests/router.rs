@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeSet, HashMap},
-    sync::{Arc, Mutex, MutexGuard},
+    sync::Arc,
     time::Duration,
 };
 
@@ -14,12 +14,15 @@ use tokio::{
 };
 use tokio_util::sync::{CancellationToken, PollSender};
 
-use crate::groups::{
-    member::MemberId,
-    raft::{
-        Heartbeat, MessageSink, MessageSource, RaftNode, RaftServeError, Wire, WireError,
-        messages::{Address, RaftRequest, RaftResponse, WireAppendResponse, decode, encode},
+use crate::{
+    groups::{
+        member::MemberId,
+        raft::{
+            Heartbeat, MessageSink, MessageSource, RaftNode, RaftServeError, Wire, WireError,
+            messages::{Address, RaftRequest, RaftResponse, WireAppendResponse, decode, encode},
+        },
     },
+    util::sync::Mutex,
 };
 
 /// So many messages are under way on a stream.
@@ -203,7 +206,7 @@ impl Wire for Routed {
                     return Ok(encode(&RaftResponse::Heartbeat(lie)));
                 }
             }
-            let asked = async {
+            let requested = async {
                 let (node, delay) = router.reach(from, to)?;
                 pass(delay).await;
                 let answer = node.answer(from, request).await.map_err(refused)?;
@@ -211,7 +214,7 @@ impl Wire for Routed {
                 router.reach(from, to)?;
                 Ok(answer)
             };
-            timeout(limit, asked).await.unwrap_or(Err(WireError::Timeout))
+            timeout(limit, requested).await.unwrap_or(Err(WireError::Timeout))
         }
         .boxed()
     }
@@ -222,8 +225,8 @@ impl Wire for Routed {
         _: Duration,
     ) -> BoxFuture<'static, Result<(MessageSink, MessageSource), WireError>> {
         let reached = self.router.leads().and_then(|()| self.router.reach(self.from, to));
-        let (cut, from) = (self.router.lock().cut.child_token(), self.from);
-        let (lie, slow) = (self.router.lie_of(to), self.router.lock().slow.get(&to).copied());
+        let (cut, from) = (self.router.0.lock().cut.child_token(), self.from);
+        let (lie, slow) = (self.router.lie_of(to), self.router.0.lock().slow.get(&to).copied());
         async move {
             let (node, delay) = reached?;
             let delay = delay + slow.unwrap_or_default();
@@ -259,7 +262,7 @@ impl Wire for Routed {
             let (node, delay) = router.reach(from, to)?;
             let mut body = body.to_vec();
             {
-                let mut state = router.lock();
+                let mut state = router.0.lock();
                 state.snapshots += 1;
                 if state.damage > 0 {
                     state.damage -= 1;

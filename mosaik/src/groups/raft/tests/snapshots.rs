@@ -43,7 +43,7 @@ async fn the_log_does_not_grow_with_history() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn bytes_are_a_reason_for_a_snapshot_as_well() {
+async fn log_bytes_trigger_a_snapshot() {
     let limits = RaftLimits { snapshot_bytes: 10_000, keep_bytes: 1000, ..RaftLimits::default() };
     let cluster = Cluster::founded(1, limits).await;
     for _ in 0..50 {
@@ -54,7 +54,7 @@ async fn bytes_are_a_reason_for_a_snapshot_as_well() {
 
 /// A group without commands, one of whose members comes and goes for ever.
 #[tokio::test(start_paused = true)]
-async fn entries_without_commands_are_a_reason_for_a_snapshot_as_well() {
+async fn entries_without_commands_trigger_a_snapshot() {
     let mut cluster = Cluster::founded(1, RaftLimits { snapshot_every: 20, ..small() }).await;
     let node = cluster.nodes[&1].clone();
     for number in 2..100 {
@@ -74,19 +74,19 @@ async fn entries_without_commands_are_a_reason_for_a_snapshot_as_well() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn it_is_said_of_each_snapshot_that_is_too_large_to_be_sent() {
+async fn each_oversized_snapshot_is_logged() {
     let words = "too large to be sent";
     let (lines, _keeping) = LogLines::keep();
     for (sent_snapshot, expected) in [(1 << 20, 0), (1000, 2)] {
         let cluster = Cluster::founded(1, RaftLimits { sent_snapshot, ..small() }).await;
         cluster.states[&1].0.lock().unwrap().ballast = vec![7; 1001];
-        let mut said = 0;
+        let mut logged = 0;
         for value in 0..250 {
             cluster.add(value).await;
-            said += lines.count(words);
+            logged += lines.count(words);
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
-        assert_eq!(said + lines.count(words), expected);
+        assert_eq!(logged + lines.count(words), expected);
     }
 }
 
@@ -116,7 +116,7 @@ async fn a_late_learner_gets_a_snapshot_and_then_the_log() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_was_cut_off_for_long_comes_back_by_a_snapshot() {
+async fn long_partitioned_member_catches_up_by_snapshot() {
     let cluster = Cluster::founded(3, RaftLimits { lag_entries: 100, ..small() }).await;
     cluster.add(1).await;
     let leader = cluster.leader().await;
@@ -189,7 +189,7 @@ async fn a_snapshot_of_log_is_kept_for_a_lagging_member_while_it_responds() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_snapshot_is_made_when_asked_for() {
+async fn snapshot_is_taken_on_request() {
     let mut cluster = Cluster::founded(1, RaftLimits::default()).await;
     for value in 0..20 {
         cluster.add(value).await;
@@ -224,7 +224,7 @@ async fn a_panic_is_repaired_from_the_snapshot_and_the_log_after_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_snapshot_is_refused_by_its_head_unless_the_leader_sends_it() {
+async fn snapshot_from_a_non_leader_is_refused_by_header() {
     let cluster = Cluster::founded(3, RaftLimits::default()).await;
     let leader = cluster.leader().await;
     let followed = |cluster: &Cluster| {

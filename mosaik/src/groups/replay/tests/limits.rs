@@ -81,13 +81,13 @@ fn a_report_lists_every_change_but_keeps_a_limited_size_of_responses() {
 
 #[test]
 fn an_observer_hands_over_only_to_a_relative() {
-    let mut old = Half::founded(1, ROOMY);
+    let mut old = Half::founded(1, LARGE_LIMIT);
     let lagging = old.reformed(2);
     old.push(1, 0..2);
     let observe = |terms: &mut HandoverTerms| (terms.is_observer, terms.has_lost) = (true, false);
     assert!(matches!(lagging.plan(&old, observe), Handover::Send { discarded: 0, .. }));
     assert!(matches!(
-        Half::founded(3, ROOMY).plan(&old, observe),
+        Half::founded(3, LARGE_LIMIT).plan(&old, observe),
         Handover::Send { discarded: 2, .. }
     ));
 }
@@ -95,7 +95,7 @@ fn an_observer_hands_over_only_to_a_relative() {
 #[test]
 fn calls_of_forgotten_sessions_are_never_applied_again() {
     let most = MAX_SESSION_MARKS as u64;
-    let mut winner = Half::founded(1, ROOMY);
+    let mut winner = Half::founded(1, LARGE_LIMIT);
     (0..most + 5).for_each(|session| winner.push(session, [session]));
     assert!(schema::encode(&winner.replica.summary()).unwrap().len() < 16 << 10);
     let (mut soon, late) = (winner.reformed(2), winner.reformed(3));

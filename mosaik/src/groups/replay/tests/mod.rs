@@ -19,7 +19,7 @@ use crate::{
     schema::{self, DecodeError, EncodeError},
 };
 
-pub(crate) const ROOMY: usize = 64 << 20;
+pub(crate) const LARGE_LIMIT: usize = 64 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Edit {

@@ -29,7 +29,7 @@ fn run(half: &mut Half, session: u64, script: &[Vec<bool>]) -> Vec<u64> {
 }
 
 fn parent(script: &[Vec<bool>]) -> Half {
-    let mut parent = Half::founded(1, ROOMY);
+    let mut parent = Half::founded(1, LARGE_LIMIT);
     run(&mut parent, 1, script);
     parent
 }
@@ -80,7 +80,7 @@ proptest! {
     }
 
     #[test]
-    fn exactly_the_pops_that_both_made_change(past in script(), ours in script(), theirs in script()) {
+    fn only_pops_made_by_both_halves_change(past in script(), ours in script(), theirs in script()) {
         let mut winner = parent(&past);
         let mut loser = winner.reformed(2);
         let (popped, mut twice) = (run(&mut winner, 2, &ours), run(&mut loser, 3, &theirs));
@@ -128,9 +128,9 @@ proptest! {
 
 /// The guide says so.
 #[test]
-fn the_order_of_commands_depends_on_the_order_in_which_three_halves_meet() {
+fn command_order_depends_on_the_merge_order_of_three_halves() {
     let half = |number| {
-        let mut half = Half::founded(number, ROOMY);
+        let mut half = Half::founded(number, LARGE_LIMIT);
         half.push(number, [number]);
         half
     };
@@ -144,7 +144,7 @@ fn the_order_of_commands_depends_on_the_order_in_which_three_halves_meet() {
 
 #[test]
 fn a_call_that_both_halves_answered_differently_is_reported_once() {
-    let mut winner = Half::founded(1, ROOMY);
+    let mut winner = Half::founded(1, LARGE_LIMIT);
     winner.push(1, [5, 6]);
     let mut loser = winner.reformed(2);
     winner.call(2, &[Edit::Pop]);
@@ -158,7 +158,7 @@ fn a_call_that_both_halves_answered_differently_is_reported_once() {
 #[test]
 fn a_third_half_with_a_copy_of_a_call_does_not_hide_that_its_caller_got_another_response() {
     for is_in_winner in [true, false] {
-        let mut winner = Half::founded(1, ROOMY);
+        let mut winner = Half::founded(1, LARGE_LIMIT);
         winner.push(1, [5, 6]);
         let mut callers = winner.reformed(2);
         winner.call(2, &[Edit::Pop]);
@@ -177,7 +177,7 @@ fn a_third_half_with_a_copy_of_a_call_does_not_hide_that_its_caller_got_another_
 
 #[test]
 fn the_response_to_a_call_in_flight_is_kept_if_another_member_hands_it_over() {
-    let (mut winner, mut loser) = (Half::founded(1, ROOMY), Half::founded(2, ROOMY));
+    let (mut winner, mut loser) = (Half::founded(1, LARGE_LIMIT), Half::founded(2, LARGE_LIMIT));
     loser.push(2, [5, 6]);
     loser.call(2, &[Edit::Pop]);
     winner.absorb(&loser);
@@ -189,7 +189,7 @@ fn the_response_to_a_call_in_flight_is_kept_if_another_member_hands_it_over() {
 
 #[test]
 fn a_panic_in_a_replay_is_reported_and_an_earlier_one_is_not_retried() {
-    let (mut winner, mut loser) = (Half::founded(1, ROOMY), Half::founded(2, ROOMY));
+    let (mut winner, mut loser) = (Half::founded(1, LARGE_LIMIT), Half::founded(2, LARGE_LIMIT));
     winner.push(1, [1]);
     loser.call(2, &[Edit::PushFirst(2)]);
     loser.push(2, [3]);

@@ -36,11 +36,11 @@ impl Replica {
     /// Applies a run. Its sequence numbers are consecutive, so any duplicates precede the new
     /// calls.
     fn apply_run(&mut self, run: Run<'_>, out: &mut Vec<ApplyOutcome>) -> Result<(), MachinePanic> {
-        let heard = self.is_heard(run.session);
+        let is_reported = self.reports_to(run.session);
         let Self { status: ReplicaStatus { sessions, history, time_us, .. }, ctx, .. } = self;
         let Run { session: id, first, lowest_unanswered, mut calls, mut traces } = run;
         let Some(session) = sessions.open.get_mut(&id) else {
-            if heard {
+            if is_reported {
                 out.push(ApplyOutcome::new(
                     id,
                     first,
@@ -55,7 +55,7 @@ impl Replica {
         session.release(lowest_unanswered);
         let due = session.next();
         if first > due {
-            if heard {
+            if is_reported {
                 let gap = ApplyOutcomeKind::Gap { expected: due };
                 out.push(ApplyOutcome::new(id, first, Index::zero(), gap));
             }
@@ -65,7 +65,7 @@ impl Replica {
         for sequence in first..due {
             let Some(call) = calls.next() else { break };
             traces.next();
-            if heard {
+            if is_reported {
                 let (index, kind) = session.repeat(sequence);
                 out.push(ApplyOutcome::new(id, sequence, index, kind));
             }
@@ -76,7 +76,7 @@ impl Replica {
             (count + 1, commands + u64::from(call.count_left()))
         });
         if count > 0 {
-            history.make_room(id);
+            history.evict_for(id);
             history.include((id, session.peer), due..due + count, commands, *time_us);
         }
         history.confirm(id, session.lowest);
@@ -91,7 +91,8 @@ impl Replica {
         mut traces: TracesReader<'_>,
         out: &mut Vec<ApplyOutcome>,
     ) -> Result<(), MachinePanic> {
-        let (heard, mut recorded) = (self.is_heard(id), (self.replay_limit > 0).then_some(calls));
+        let (is_reported, mut recorded) =
+            (self.reports_to(id), (self.replay_limit > 0).then_some(calls));
         let Self { machine, status, panics, ctx, refused, replay_limit, span_ids, .. } = self;
         let ReplicaStatus { sessions, history, time_us, .. } = status;
         let Some(session) = sessions.open.get_mut(&id) else { return Ok(()) };
@@ -115,7 +116,7 @@ impl Replica {
             if matches!(answer, MachineResponse::Undecodable | MachineResponse::Panicked(_)) {
                 *refused = index;
             }
-            if heard {
+            if is_reported {
                 let kind = ApplyOutcomeKind::Answered(answer.clone());
                 out.push(ApplyOutcome::new(id, session.next(), index, kind));
             }
@@ -139,7 +140,7 @@ impl Replica {
 
     /// Refuses the calls of a run, because the incarnation has yielded or dissolved.
     fn close(&mut self, run: Run<'_>, out: &mut Vec<ApplyOutcome>) {
-        if self.is_heard(run.session) {
+        if self.reports_to(run.session) {
             for (sequence, _) in (run.first..).zip(run.calls) {
                 out.push(ApplyOutcome::new(
                     run.session,

@@ -4,7 +4,7 @@ use super::Replica;
 use crate::{
     groups::{
         index::Index,
-        machine::nobody,
+        machine::unknown_caller,
         state::{
             RestoreError, SessionId, Step,
             start::{StartPart, StartState},
@@ -74,7 +74,7 @@ impl Replica {
                     Ok(()) => {
                         self.status.origin.restored = Some(backup.digest());
                         // It counts as a call, or this state would seem to have nothing to lose.
-                        let owner = (SessionId::derive(&backup.digest()), nobody());
+                        let owner = (SessionId::derive(&backup.digest()), unknown_caller());
                         self.status.history.include_gap(owner, 1..2, self.status.time_us);
                     }
                     Err(error) => tracing::warn!(%error, "the state machine refused a backup"),

@@ -159,13 +159,16 @@ impl Replica {
         (call.first != RecordedResponse::Unasked).then(|| FirstExecution {
             start: self.ctx.index(),
             time_us: call.time_us,
-            responses: responses(call.first, count).into_iter().map(|it| self.shown(it)).collect(),
+            responses: responses(call.first, count)
+                .into_iter()
+                .map(|it| self.reportable(it))
+                .collect(),
             note: Bytes::copy_from_slice(call.note),
             zone: self.zone,
         })
     }
 
-    fn shown(&self, response: &[u8]) -> Bytes {
+    fn reportable(&self, response: &[u8]) -> Bytes {
         Bytes::copy_from_slice(self.machine.return_value(response))
     }
 
@@ -201,8 +204,8 @@ impl Replica {
                 index: call.index + at as u64,
                 method: self.machine.method_name(command),
                 command: Bytes::copy_from_slice(command),
-                before: self.shown(before),
-                after: self.shown(after),
+                before: self.reportable(before),
+                after: self.reportable(after),
                 zone: None,
             });
         }
