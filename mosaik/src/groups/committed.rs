@@ -2,7 +2,7 @@
 
 use std::{
     cmp::Ordering,
-    fmt::{self, Debug, Display, Formatter},
+    fmt::{self, Display, Formatter},
     ops::Deref,
 };
 
@@ -26,10 +26,11 @@ use super::{
 ///     }
 /// }
 /// ```
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, derive_more::Debug)]
 pub struct Committed<R> {
     index: Index,
     /// The state machine's response.
+    #[debug(skip)]
     pub response: R,
 }
 
@@ -64,12 +65,6 @@ impl<R> Display for Committed<R> {
 }
 
 /// The response is left out: it need not be printable.
-impl<R> Debug for Committed<R> {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Committed").field("index", &self.index).finish_non_exhaustive()
-    }
-}
-
 /// Compares by index, like all comparisons of this type.
 impl<R, S> PartialEq<Committed<S>> for Committed<R> {
     fn eq(&self, other: &Committed<S>) -> bool {
@@ -138,10 +133,11 @@ impl<R> From<&Committed<R>> for Index {
 /// So [`contains`](Self::contains), [`first`](Self::first) and [`last`](Self::last) concern indices,
 /// although the value dereferences to the responses. Name the part that you mean:
 /// [`responses`](Self::responses) or [`range`](Self::range).
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
 pub struct CommittedMany<R> {
     range: IndexRange,
     /// The state machine's responses, one for each command.
+    #[debug(skip)]
     pub responses: Vec<R>,
 }
 
@@ -167,11 +163,13 @@ impl<R> CommittedMany<R> {
     }
 
     /// Returns the index of the first command by reference, like a range.
+    #[doc(hidden)]
     pub const fn start(&self) -> &Index {
         self.range.start()
     }
 
     /// Returns the index of the last command by reference, like a range.
+    #[doc(hidden)]
     pub const fn end(&self) -> &Index {
         self.range.end()
     }
@@ -225,16 +223,10 @@ impl<R> Display for CommittedMany<R> {
 }
 
 /// The responses are left out: they need not be printable.
-impl<R> Debug for CommittedMany<R> {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        f.debug_struct("CommittedMany").field("range", &self.range).finish_non_exhaustive()
-    }
-}
-
 /// The result of a query, and the position of the state that gave it.
 ///
 /// It dereferences to the result, and compares and prints as the result does.
-#[derive(Serialize, Deserialize)]
+#[derive(derive_more::Debug, Serialize, Deserialize)]
 #[serde(bound = "")]
 pub struct QueryResultAt<M: StateMachine> {
     /// The result.
@@ -249,16 +241,19 @@ impl<M: StateMachine> QueryResultAt<M> {
     }
 
     /// The result by value.
+    #[doc(hidden)]
     pub fn into(self) -> M::QueryResult {
         self.result
     }
 
     /// The result.
+    #[doc(hidden)]
     pub const fn result(&self) -> &M::QueryResult {
         &self.result
     }
 
     /// The index of the last command that the state had applied.
+    #[doc(hidden)]
     pub const fn state_position(&self) -> Index {
         self.at_position
     }
@@ -296,25 +291,13 @@ where
     }
 }
 
-impl<M: StateMachine> Debug for QueryResultAt<M>
-where
-    M::QueryResult: Debug,
-{
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        f.debug_struct("QueryResultAt")
-            .field("result", &self.result)
-            .field("at_position", &self.at_position)
-            .finish()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::groups::machine::NoOp;
 
     #[test]
-    fn a_committed_command_is_its_response_and_compares_as_its_index() {
+    fn committed_derefs_to_its_response_and_compares_by_index() {
         let committed = Committed::new(Index(4), "four".to_owned());
         assert_eq!(committed.len(), 4);
         assert_eq!(committed, 4);
@@ -334,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_of_one_call_stand_in_a_row() {
+    fn commands_of_one_call_have_consecutive_indices() {
         let committed = CommittedMany::new(Index(2), vec!["a", "b", "c"]);
         assert_eq!(committed, Index(2)..=Index(4));
         assert_eq!(Index(2)..=Index(4), committed);
@@ -346,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn a_query_s_result_keeps_its_position() {
+    fn query_result_keeps_its_position() {
         let at = QueryResultAt::<NoOp>::new((), Index(3));
         assert_eq!(at, ());
         assert_eq!(at.clone().state_position(), 3);

@@ -59,7 +59,20 @@ pub type IndexRange = RangeInclusive<Index>;
 /// assert_eq!(position, Index(2));
 /// assert_eq!(position.to_string(), "(t:1,i:2)");
 /// ```
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone,
+    Copy,
+    derive_more::Debug,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+)]
+#[debug("Cursor{self}")]
 pub struct Cursor(
     /// The term.
     pub Term,
@@ -295,12 +308,6 @@ impl Display for Cursor {
     }
 }
 
-impl Debug for Cursor {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        write!(f, "Cursor{self}")
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -317,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_goes_below_zero_or_beyond_the_highest() {
+    fn index_arithmetic_saturates() {
         assert_eq!(Index::from(-3_i8), Index::zero());
         assert_eq!(Index::from(&-3_i64), Index::zero());
         assert_eq!(Index(2) - 3_u8, 0);

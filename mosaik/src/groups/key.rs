@@ -25,7 +25,8 @@ const GROUP_CONTEXT: &str = "mosaik 2026 group id";
 /// assert_eq!(key, GroupKey::new(Digest::from("correct horse battery staple")));
 /// assert!(key.to_string().contains("****"));
 /// ```
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, derive_more::Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[debug("GroupKey({self})")]
 pub struct GroupKey(Digest);
 
 impl GroupKey {
@@ -87,12 +88,6 @@ impl fmt::Display for GroupKey {
     }
 }
 
-impl fmt::Debug for GroupKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "GroupKey({self})")
-    }
-}
-
 impl From<Digest> for GroupKey {
     fn from(secret: Digest) -> Self {
         Self(secret)
@@ -117,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_is_its_key_and_its_machine() {
+    fn group_id_depends_on_key_and_machine() {
         let (a, b) = (GroupKey::from_secret("a"), GroupKey::from_secret("b"));
         let (counter, ledger) = (UniqueId::from("counter"), UniqueId::from("ledger"));
         assert_eq!(a.group_id(&counter), GroupKey::from_secret("a").group_id(&counter));
@@ -126,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn key_in_a_file_is_that_of_its_text() {
+    fn key_from_file_equals_key_from_its_text() {
         let (file, secret) = (tempfile::NamedTempFile::new().unwrap(), String::from("hush"));
         let error = GroupKey::from_file(&file).unwrap_err().to_string();
         assert_eq!(error, format!("cannot read {}: it is empty", file.path().display()));
@@ -136,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_does_not_show() {
+    fn formatting_hides_the_key() {
         let key = GroupKey::new(UniqueId::from_bytes([0xab; 32]));
         assert_eq!(key.to_string(), "ab****ab");
         assert_eq!(format!("{key:?}"), "GroupKey(ab****ab)");

@@ -11,7 +11,7 @@
 
 mod autopilot;
 pub(crate) mod backup;
-mod bonded;
+mod bond_list;
 mod bonds;
 mod builder;
 mod calls;
@@ -30,6 +30,7 @@ mod index;
 mod key;
 mod log_end;
 mod machine;
+mod majority;
 mod member;
 mod meter;
 mod namesakes;
@@ -48,14 +49,14 @@ pub(crate) mod typed;
 mod when;
 mod worker;
 
-use std::{collections::BTreeMap, fmt, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
 use self::registry::Registry;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use self::state::{EncodedRun, RunBuilder, SessionId};
 pub use self::{
     backup::BackupError,
-    bonded::{Bond, Bonds},
+    bond_list::{Bond, Bonds},
     builder::{GroupBuilder, JoinError},
     calls::Pending,
     committed::{Committed, CommittedMany, QueryResultAt},
@@ -128,7 +129,7 @@ pub(crate) struct GroupsParts {
 /// The entry point for joining groups on a node. Cheap to clone.
 ///
 /// It is handed out by the network.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub struct Groups(Arc<Registry>);
 
 impl Groups {
@@ -220,11 +221,5 @@ impl Groups {
         machine: M,
     ) -> Group<M> {
         self.0.ended(config, cause, machine)
-    }
-}
-
-impl fmt::Debug for Groups {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Groups").field(&self.0).finish()
     }
 }

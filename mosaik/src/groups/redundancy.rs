@@ -4,10 +4,10 @@ use std::{collections::BTreeSet, time::Duration};
 
 use tokio::time::Instant;
 
-use super::{member::MemberId, outage::Title};
+use super::{majority::quorum_margin, member::MemberId, outage::Title};
 
 /// The time without redundancy after which a warning is logged. An ordinary restart is shorter.
-const PATIENCE: Duration = Duration::from_secs(30);
+const REPORT_DELAY: Duration = Duration::from_secs(30);
 
 /// The state of a group's voters, as one member knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,11 +27,8 @@ impl Redundancy {
     ) -> Option<Self> {
         let voters: BTreeSet<MemberId> = configs.iter().flatten().copied().collect();
         let failed: BTreeSet<_> = voters.iter().filter(|it| !is_reachable(it)).copied().collect();
-        let surplus = |set: &BTreeSet<MemberId>| {
-            set.difference(&failed).count().saturating_sub(set.len() / 2 + 1)
-        };
-        let tolerated_failures = configs.iter().map(surplus).min()?;
-        Some(Self { tolerated_failures, voters: voters.len(), failed })
+        let tolerated_failures = quorum_margin(configs, |it| !failed.contains(it)).unwrap_or(0);
+        (!configs.is_empty()).then_some(Self { tolerated_failures, voters: voters.len(), failed })
     }
 
     /// Returns the log text for a group that tolerates no failure.
@@ -79,7 +76,7 @@ impl RedundancyWatch {
         if !self.was_redundant || self.is_reported {
             return None;
         }
-        self.due.get_or_insert(now + PATIENCE);
+        self.due.get_or_insert(now + REPORT_DELAY);
         self.due.take_if(|due| *due <= now)?;
         self.is_reported = true;
         Some(RedundancyChange::Lost)

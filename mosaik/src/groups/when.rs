@@ -1,6 +1,6 @@
 //! Futures that wait for conditions of a group.
 
-use std::{fmt, sync::Arc};
+use std::sync::Arc;
 
 use tokio::sync::watch;
 
@@ -17,7 +17,8 @@ use crate::{id::PeerId, lifecycle::Wait};
 ///
 /// Once the group has ended on this node there is no leader, and it is offline: `offline` and
 /// `is_follower` resolve then, and [`Wait::or_ended`] of the others fails with the reason.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("When({:?})", *_0.seen().borrow())]
 pub struct When(Arc<MemberState>);
 
 impl When {
@@ -70,7 +71,7 @@ impl When {
         CursorWatcher {
             core: self.0.clone(),
             watched: self.0.logged_watch().subscribe(),
-            show: |cursor| cursor,
+            project: |cursor| cursor,
         }
     }
 
@@ -79,7 +80,7 @@ impl When {
         CursorWatcher {
             core: self.0.clone(),
             watched: self.0.applied_watch().subscribe(),
-            show: |cursor| cursor.index(),
+            project: |cursor| cursor.index(),
         }
     }
 
@@ -102,18 +103,13 @@ impl When {
     }
 }
 
-impl fmt::Debug for When {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("When").field(&*self.0.seen().borrow()).finish()
-    }
-}
-
 /// Watches a log position. Its futures are cancel safe.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("CursorWatcher({:?})", watched.borrow().end())]
 pub struct CursorWatcher<T> {
     core: Arc<MemberState>,
     watched: watch::Receiver<LogEndTracker>,
-    show: fn(Cursor) -> T,
+    project: fn(Cursor) -> T,
 }
 
 impl<T: Send + 'static> CursorWatcher<T> {
@@ -138,18 +134,19 @@ impl<T: Send + 'static> CursorWatcher<T> {
     /// range; at once if it already is.
     pub fn reaches<I: Into<Position>>(&self, index: I) -> Wait<T, GroupFailure> {
         let Position(index) = index.into();
-        let (watched, show) = (self.watched.clone(), self.show);
-        self.core
-            .wait(async move { show(wait(watched, move |now| now.end().index() >= index).await) })
+        let (watched, project) = (self.watched.clone(), self.project);
+        self.core.wait(async move {
+            project(wait(watched, move |now| now.end().index() >= index).await)
+        })
     }
 
     fn next(&self, is_it: fn(&LogBaseline, &LogEndTracker) -> bool) -> Wait<T, GroupFailure> {
-        let (watched, show) = (self.watched.clone(), self.show);
+        let (watched, project) = (self.watched.clone(), self.project);
         let before = {
             let watched = watched.borrow();
             LogBaseline { end: watched.end(), cuts: watched.cuts() }
         };
-        self.core.wait(async move { show(wait(watched, move |now| is_it(&before, now)).await) })
+        self.core.wait(async move { project(wait(watched, move |now| is_it(&before, now)).await) })
     }
 }
 
@@ -173,12 +170,6 @@ async fn wait(
         if watched.changed().await.is_err() {
             std::future::pending::<()>().await;
         }
-    }
-}
-
-impl<T> fmt::Debug for CursorWatcher<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("CursorWatcher").field(&self.watched.borrow().end()).finish()
     }
 }
 

@@ -19,6 +19,7 @@ use super::{establish, group::BondGroup, stream::BondStream};
 use crate::{
     id::PeerId,
     transport::{CloseReason, DialError},
+    util::backoff::Backoff,
 };
 
 /// The time that the node with the larger id waits for its peer to dial; then it dials itself.
@@ -50,16 +51,16 @@ impl BondDialerHandle {
 
 pub(super) fn begin(group: Arc<BondGroup>, peer: PeerId) -> BondDialerHandle {
     let (nudge, stop) = (Arc::new(Notify::new()), group.tasks.token().child_token());
-    let seeker = BondDialer {
+    let dialer = BondDialer {
         peer,
         nudge: nudge.clone(),
         was_refused: Arc::default(),
         stop: stop.clone(),
-        pause: PAUSE,
+        backoff: Backoff::new(PAUSE, LONGEST_PAUSE),
     };
-    let (was_refused, tasks) = (seeker.was_refused.clone(), group.tasks.for_peer(&peer));
+    let (was_refused, tasks) = (dialer.was_refused.clone(), group.tasks.for_peer(&peer));
     // The task handles cancellation itself, to close the bond gracefully.
-    tasks.spawn_uncancelled("groups.seek", async move { seeker.run(group).await });
+    tasks.spawn_uncancelled("groups.seek", async move { dialer.run(group).await });
     BondDialerHandle { nudge, was_refused, _stop: stop.drop_guard() }
 }
 
@@ -68,7 +69,7 @@ struct BondDialer {
     nudge: Arc<Notify>,
     was_refused: Arc<AtomicBool>,
     stop: CancellationToken,
-    pause: Duration,
+    backoff: Backoff,
 }
 
 impl BondDialer {
@@ -80,7 +81,7 @@ impl BondDialer {
                     let begun = Instant::now();
                     let reason = Box::pin(session.run()).await;
                     if begun.elapsed() >= STABLE_AFTER {
-                        self.pause = PAUSE;
+                        self.backoff.reset();
                     }
                     reason
                 }
@@ -121,11 +122,7 @@ impl BondDialer {
             | CloseReason::GroupMismatch
             | CloseReason::NoCapacity
             | CloseReason::UnsupportedVersion => REFUSED_PAUSE,
-            _ => {
-                let pause = self.pause;
-                self.pause = (pause * 2).min(LONGEST_PAUSE);
-                pause
-            }
+            _ => self.backoff.pause(),
         };
         tokio::select! {
             () = sleep(group.shared.random.jittered(pause, 0.2)) => {}

@@ -1,9 +1,8 @@
 //! The queue that passes calls from group handles to the proposer.
 
 use std::{
-    fmt,
     sync::{
-        Arc, MutexGuard,
+        Arc,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
@@ -40,7 +39,7 @@ pub(crate) struct SubmittedCall {
     queue: Arc<Queue>,
     id: u64,
     outcome: oneshot::Receiver<CallOutcome>,
-    is_told: bool,
+    is_resolved: bool,
 }
 
 impl SubmittedCall {
@@ -48,15 +47,15 @@ impl SubmittedCall {
     ///
     /// After a timeout, the caller must pass the id to [`Queue::resume`] or [`Queue::forget`].
     pub(crate) async fn outcome(mut self) -> Option<(u64, CallOutcome)> {
-        let settled = (&mut self.outcome).await;
-        self.is_told = true;
-        Some((self.id, settled.ok()?))
+        let outcome = (&mut self.outcome).await;
+        self.is_resolved = true;
+        Some((self.id, outcome.ok()?))
     }
 }
 
 impl Drop for SubmittedCall {
     fn drop(&mut self) {
-        if !self.is_told {
+        if !self.is_resolved {
             self.queue.forget(self.id);
         }
     }
@@ -64,6 +63,8 @@ impl Drop for SubmittedCall {
 
 /// The calls of this node, shared by its handles, the proposer that sends them, and the apply task
 /// that completes them.
+#[derive(derive_more::Debug)]
+#[debug("Queue({} calls)", calls.lock().len())]
 pub(crate) struct Queue {
     calls: Mutex<CallTable<Waiter>>,
     /// Wakes the proposer when there is something to send.
@@ -71,9 +72,9 @@ pub(crate) struct Queue {
     /// Wakes [`Queue::next_expiry`] when a deadline is added.
     deadline_added: Notify,
     /// Wakes the first waiting caller when capacity is freed.
-    room: Notify,
+    capacity_freed: Notify,
     /// Orders the callers that wait for capacity, so that small calls do not overtake a large one.
-    line: tokio::sync::Mutex<()>,
+    admission_order: tokio::sync::Mutex<()>,
     /// The number of callers that wait for capacity. New calls wait behind them.
     waiting: AtomicUsize,
     closed: AtomicBool,
@@ -85,15 +86,11 @@ impl Queue {
             calls: Mutex::default(),
             wake: Notify::new(),
             deadline_added: Notify::new(),
-            room: Notify::new(),
-            line: tokio::sync::Mutex::default(),
+            capacity_freed: Notify::new(),
+            admission_order: tokio::sync::Mutex::default(),
             waiting: AtomicUsize::new(0),
             closed: AtomicBool::new(false),
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, CallTable<Waiter>> {
-        self.calls.lock()
     }
 
     /// Enqueues a call. Returns it as the error if the queue is full or others wait for capacity.
@@ -106,24 +103,24 @@ impl Queue {
         if self.waiting.load(Ordering::Relaxed) > 0 {
             return Err(call);
         }
-        self.take_in(call, kind, deadline(limit))
+        self.enqueue(call, kind, deadline(limit))
     }
 
-    fn take_in(
+    fn enqueue(
         self: &Arc<Self>,
         call: EncodedCall,
         kind: Kind,
         until: Instant,
     ) -> Result<SubmittedCall, EncodedCall> {
         let (waiter, outcome) = oneshot::channel();
-        let mut calls = self.lock();
+        let mut calls = self.calls.lock();
         let is_full = calls.len() >= MAX_CALLS || calls.bytes() + call.bytes() > MAX_CALL_BYTES;
         if is_full && calls.len() > 0 {
             return Err(call);
         }
         if self.closed.load(Ordering::Relaxed) {
             // The waiter is dropped: the group has ended.
-            return Ok(SubmittedCall { queue: self.clone(), id: 0, outcome, is_told: true });
+            return Ok(SubmittedCall { queue: self.clone(), id: 0, outcome, is_resolved: true });
         }
         let (is_first, is_news) = (calls.next_expiry().is_none(), !calls.has_work());
         let id = calls.push(call, kind, waiter, until);
@@ -134,7 +131,7 @@ impl Queue {
         if is_news {
             self.wake.notify_one();
         }
-        Ok(SubmittedCall { queue: self.clone(), id, outcome, is_told: false })
+        Ok(SubmittedCall { queue: self.clone(), id, outcome, is_resolved: false })
     }
 
     /// Like [`Queue::submit`], but waits for capacity. Drops the call and returns `None` if there
@@ -147,14 +144,14 @@ impl Queue {
     ) -> Option<SubmittedCall> {
         let until = deadline(limit);
         let _waiting = CapacityWaitGuard::new(self);
-        let _head = timeout_at(until, self.line.lock()).await.ok()?;
+        let _head = timeout_at(until, self.admission_order.lock()).await.ok()?;
         loop {
-            let room = self.room.notified();
-            match self.take_in(call, kind, until) {
+            let capacity_freed = self.capacity_freed.notified();
+            match self.enqueue(call, kind, until) {
                 Ok(submitted) => return Some(submitted),
                 Err(back) => call = back,
             }
-            timeout_at(until, room).await.ok()?;
+            timeout_at(until, capacity_freed).await.ok()?;
         }
     }
 
@@ -166,15 +163,15 @@ impl Queue {
         limit: Duration,
     ) -> Option<SubmittedCall> {
         let (waiter, outcome) = oneshot::channel();
-        let resumed = self.lock().resume(id, kind, waiter, deadline(limit));
+        let resumed = self.calls.lock().resume(id, kind, waiter, deadline(limit));
         match resumed {
             Ok(()) => {}
             // Cannot fail: `outcome` is the receiver.
-            Err(ResumeError::Settled(waiter, settled)) => drop(waiter.send(settled)),
+            Err(ResumeError::Completed(waiter, outcome)) => drop(waiter.send(outcome)),
             Err(ResumeError::Unknown(_)) => return None,
         }
         self.deadline_added.notify_one();
-        Some(SubmittedCall { queue: self.clone(), id, outcome, is_told: false })
+        Some(SubmittedCall { queue: self.clone(), id, outcome, is_resolved: false })
     }
 
     /// Returns true if the group has ended on this node.
@@ -183,7 +180,7 @@ impl Queue {
     }
 
     pub(crate) fn forget(&self, id: u64) {
-        self.lock().forget(id);
+        self.calls.lock().forget(id);
     }
 
     /// Waits until there may be something to send. Cancel safe.
@@ -195,56 +192,56 @@ impl Queue {
     pub(crate) async fn gather(&self) {
         for _ in 0..GATHER_ROUNDS {
             let before = {
-                let calls = self.lock();
+                let calls = self.calls.lock();
                 if !calls.has_work() {
                     return;
                 }
                 calls.len()
             };
             tokio::task::yield_now().await;
-            if self.lock().len() == before {
+            if self.calls.lock().len() == before {
                 return;
             }
         }
     }
 
     pub(crate) fn take(&self, max_calls: u64, max_bytes: usize) -> Option<Batch> {
-        self.lock().take(max_calls, max_bytes)
+        self.calls.lock().take(max_calls, max_bytes)
     }
 
     pub(crate) fn rewind(&self) {
-        self.lock().rewind();
+        self.calls.lock().rewind();
         self.wake.notify_one();
     }
 
     pub(crate) fn session(&self) -> Option<SessionId> {
-        self.lock().session()
+        self.calls.lock().session()
     }
 
     /// Returns true if a call that was sent in this session is unanswered.
     pub(crate) fn is_under_way(&self) -> bool {
-        self.lock().is_under_way()
+        self.calls.lock().is_under_way()
     }
 
     pub(crate) fn open(&self, session: SessionId) {
-        self.lock().open(session);
+        self.calls.lock().open(session);
         self.wake.notify_one();
     }
 
     /// Returns the lowest sequence number that is unanswered.
     pub(crate) fn lowest(&self) -> u64 {
-        self.lock().lowest()
+        self.calls.lock().lowest()
     }
 
     pub(crate) fn close_session(&self) {
-        self.lock().close();
+        self.calls.lock().close();
     }
 
     /// Records that the leader has appended the batch, with its first command at `index`.
     pub(crate) fn appended(&self, batch: &Batch, index: Index) {
-        let mut told = Vec::new();
-        self.lock().appended(batch, index, &mut told);
-        tell(told);
+        let mut notifications = Vec::new();
+        self.calls.lock().appended(batch, index, &mut notifications);
+        notify(notifications);
     }
 
     /// Runs `change` under the lock, then delivers the outcomes that it has collected.
@@ -252,15 +249,15 @@ impl Queue {
         &self,
         change: impl FnOnce(&mut CallTable<Waiter>, &mut CallNotifications<Waiter>) -> T,
     ) -> T {
-        let mut told = Vec::new();
-        let mut calls = self.lock();
-        let changed = change(&mut calls, &mut told);
+        let mut notifications = Vec::new();
+        let mut calls = self.calls.lock();
+        let changed = change(&mut calls, &mut notifications);
         let has_work = calls.has_work();
-        let has_room = calls.len() < MAX_CALLS;
+        let has_capacity = calls.len() < MAX_CALLS;
         drop(calls);
-        tell(told);
-        if has_room && self.waiting.load(Ordering::Relaxed) > 0 {
-            self.room.notify_one();
+        notify(notifications);
+        if has_capacity && self.waiting.load(Ordering::Relaxed) > 0 {
+            self.capacity_freed.notify_one();
         }
         if has_work {
             self.wake.notify_one();
@@ -271,7 +268,7 @@ impl Queue {
     /// Returns the earliest deadline of a call; waits while there is none.
     pub(crate) async fn next_expiry(&self) -> Instant {
         loop {
-            if let Some(at) = self.lock().next_expiry() {
+            if let Some(at) = self.calls.lock().next_expiry() {
                 return at;
             }
             self.deadline_added.notified().await;
@@ -280,18 +277,12 @@ impl Queue {
 
     /// Closes the queue when the group ends. Waiting callers wake up without an outcome.
     pub(crate) fn end(&self) {
-        let mut calls = self.lock();
+        let mut calls = self.calls.lock();
         self.closed.store(true, Ordering::Relaxed);
         let waiting = calls.drain();
         drop(calls);
         drop(waiting);
-        self.room.notify_waiters();
-    }
-}
-
-impl fmt::Debug for Queue {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Queue").field("calls", &self.lock().len()).finish_non_exhaustive()
+        self.capacity_freed.notify_waiters();
     }
 }
 
@@ -311,10 +302,10 @@ impl Drop for CapacityWaitGuard<'_> {
     }
 }
 
-fn tell(told: CallNotifications<Waiter>) {
-    for (waiter, settled) in told {
+fn notify(notifications: CallNotifications<Waiter>) {
+    for (waiter, outcome) in notifications {
         // Fails only if the caller has dropped its future.
-        let _ = waiter.send(settled);
+        let _ = waiter.send(outcome);
     }
 }
 

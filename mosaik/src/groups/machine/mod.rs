@@ -20,7 +20,7 @@ use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
 
 pub use context::ApplyContext;
-pub(crate) use context::{FirstExecution, nobody};
+pub(crate) use context::{FirstExecution, unknown_caller};
 pub use encoding::{decode_state, digest_state, encode_state};
 pub(crate) use erased::{ErasedMachine, FrozenMachine, MachinePanic, ResponseSink};
 pub(crate) use host::{MachineHost, PublishedState};
@@ -242,6 +242,7 @@ message! {
     /// A state machine's query: any serde type that is `Clone`, `Send` and `Sync`.
     Query,
     /// The common bound of commands, responses, queries and query results.
+    #[doc(hidden)]
     StateMachineMessage,
     /// A query's result: any serde type that is `Clone`, `Send` and `Sync`.
     QueryResult,

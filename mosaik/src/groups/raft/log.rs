@@ -7,7 +7,7 @@ mod storage;
 use std::{
     collections::{BTreeSet, VecDeque},
     sync::{
-        Arc, MutexGuard,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
 };
@@ -31,7 +31,7 @@ use crate::{
 const ENTRY_OVERHEAD: usize = size_of::<Slot>();
 
 /// The most positions kept of received snapshots that await installation; the oldest is dropped.
-const MAX_TOLD: usize = 16;
+const MAX_SNAPSHOT_ENDS: usize = 16;
 
 pub(super) use self::{matching::LogMatch, retention::PurgePlan};
 
@@ -63,7 +63,7 @@ struct RaftLogState {
     bytes: usize,
     /// The log index and command index of each received snapshot, in ascending order. The log may
     /// be purged up to one of them without ever having held the entries.
-    told: VecDeque<(u64, Index)>,
+    snapshot_ends: VecDeque<(u64, Index)>,
     /// The log refuses further entries.
     sealed: bool,
     /// The indices of the last two membership entries, newest first. The older one was committed
@@ -118,7 +118,7 @@ impl RaftLog {
         committed: Option<u64>,
     ) {
         self.disk = disk;
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         if let Some((last, commands)) = purged {
             (inner.purged, inner.purged_commands) = (Some(last), commands);
         }
@@ -137,12 +137,8 @@ impl RaftLog {
         self.watched.send_if_modified(|watched| watched.set(end));
     }
 
-    fn lock(&self) -> MutexGuard<'_, RaftLogState> {
-        self.inner.lock()
-    }
-
     pub(super) fn vote(&self) -> Option<Vote> {
-        self.lock().vote
+        self.inner.lock().vote
     }
 
     /// Records that the log is committed up to this entry.
@@ -157,70 +153,70 @@ impl RaftLog {
 
     /// Returns the position of the end of the log.
     pub(super) fn last(&self) -> Cursor {
-        self.lock().last()
+        self.inner.lock().last()
     }
 
     /// Returns the last position that is known to be committed.
     pub(super) fn committed(&self) -> Cursor {
         let end = self.committed.load(Ordering::Relaxed);
         let last = end.checked_sub(1);
-        last.and_then(|last| self.lock().position(last)).unwrap_or_default()
+        last.and_then(|last| self.inner.lock().position(last)).unwrap_or_default()
     }
 
     /// Returns the index of the last entry, or `None` before the first.
     pub(super) fn last_entry(&self) -> Option<u64> {
-        self.lock().last_id().map(|id| id.index)
+        self.inner.lock().last_id().map(|id| id.index)
     }
 
     /// Returns the index of the last entry that holds a membership.
     pub(super) fn last_membership(&self) -> Option<u64> {
-        self.lock().memberships[0]
+        self.inner.lock().memberships[0]
     }
 
     /// Returns the position of an entry that is in the log, or was the last to be purged.
     #[cfg(test)]
     pub(super) fn position(&self, index: u64) -> Option<Cursor> {
-        self.lock().position(index)
+        self.inner.lock().position(index)
     }
 
     /// Seals the log if its last index is `end`: no later entry is stored or acknowledged. Returns
     /// true if the log is sealed.
     pub(super) fn seal(&self, end: Option<u64>) -> bool {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         inner.sealed |= inner.last_id().map(|id| id.index) == end;
         inner.sealed
     }
 
     pub(super) fn written(&self) -> u64 {
-        self.lock().written
+        self.inner.lock().written
     }
 
     /// Returns the memory that the entries take.
     #[cfg(test)]
     pub(super) fn bytes(&self) -> usize {
-        self.lock().bytes
+        self.inner.lock().bytes
     }
 
     #[cfg(test)]
     pub(super) fn len(&self) -> usize {
-        self.lock().entries.len()
+        self.inner.lock().entries.len()
     }
 
     /// Records that a received snapshot ends at log index `entry` and command index `commands`.
-    pub(super) fn tell(&self, entry: u64, commands: Index) {
-        let mut inner = self.lock();
-        if inner.told.back().is_some_and(|last| last.0 >= entry) {
-            inner.told.retain(|told| told.0 < entry);
+    pub(super) fn record_snapshot_end(&self, entry: u64, commands: Index) {
+        let mut inner = self.inner.lock();
+        if inner.snapshot_ends.back().is_some_and(|last| last.0 >= entry) {
+            inner.snapshot_ends.retain(|end| end.0 < entry);
         }
-        inner.told.push_back((entry, commands));
-        if inner.told.len() > MAX_TOLD {
-            inner.told.pop_front();
+        inner.snapshot_ends.push_back((entry, commands));
+        if inner.snapshot_ends.len() > MAX_SNAPSHOT_ENDS {
+            inner.snapshot_ends.pop_front();
         }
     }
 
     /// Returns the stored entries in `start..end`, up to `max_bytes`. The first may exceed that.
     pub(super) fn read(&self, start: u64, end: u64, max_bytes: usize) -> Vec<Entry> {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         let start = inner.clamped(start);
         let end = inner.clamped(end).max(start);
         let mut bytes = 0;
@@ -308,14 +304,14 @@ impl RaftLogState {
         }
         let gone = self.clamped(upto.index.saturating_add(1));
         let before = self.commands();
-        let told = self.told.iter().find(|told| told.0 == upto.index).map(|told| told.1);
-        let known = self.position(upto.index).map(|place| place.1);
+        let recorded = self.snapshot_ends.iter().find(|end| end.0 == upto.index).map(|end| end.1);
+        let known = self.position(upto.index).map(|position| position.1);
         for slot in self.entries.drain(..gone) {
             self.bytes -= slot.size();
         }
-        self.purged_commands = told.or(known).unwrap_or(before);
+        self.purged_commands = recorded.or(known).unwrap_or(before);
         self.purged = Some(upto);
-        self.told.retain(|told| told.0 > upto.index);
+        self.snapshot_ends.retain(|end| end.0 > upto.index);
         if self.entries.capacity() > 4 * self.entries.len().max(1024) {
             self.entries.shrink_to(2 * self.entries.len());
         }

@@ -7,12 +7,13 @@ use rand::RngExt;
 use tokio::time::Instant;
 
 use super::{
-    raft::{self, Raft},
+    raft::Raft,
     world::{Event, World},
 };
 use crate::{
     groups::{
         formation::Input,
+        majority::is_quorum,
         member::{IncarnationId, MemberId},
     },
     id::PeerId,
@@ -38,14 +39,14 @@ impl World {
     pub(super) fn die(&mut self, host: usize) {
         self.stop(host);
         self.hosts[host].is_dead = true;
-        self.tell_who_is_there();
+        self.update_candidates();
     }
 
     /// Discovery remembers the dead, and knows who is new; not everybody hears of a death.
-    pub(super) fn tell_who_is_there(&mut self) {
+    pub(super) fn update_candidates(&mut self) {
         let Some(succession) = self.plan.succession else { return };
-        let peers = |world: &Self, is_meant: &dyn Fn(usize) -> bool| -> BTreeSet<PeerId> {
-            let hosts = (0..world.hosts.len()).filter(|host| is_meant(*host));
+        let peers = |world: &Self, is_target: &dyn Fn(usize) -> bool| -> BTreeSet<PeerId> {
+            let hosts = (0..world.hosts.len()).filter(|host| is_target(*host));
             hosts.map(|host| world.hosts[host].peer).collect()
         };
         let is_dead = |host: usize| self.hosts[host].is_dead;
@@ -73,7 +74,7 @@ impl World {
             let furthest = inside().max_by_key(|raft| raft.commit);
             let members: BTreeSet<MemberId> = inside().map(|raft| raft.member).collect();
             furthest.map(Raft::config).is_some_and(|(_, configs, _)| {
-                raft::is_quorum(&configs, |member| members.contains(member))
+                is_quorum(&configs, |member| members.contains(member))
             })
         };
         self.opened.keys().filter(|incarnation| lives(**incarnation)).count()

@@ -16,12 +16,12 @@ use crate::{
     discovery::Discovery,
     groups::{
         StorageError,
-        bonded::BondedPeer,
+        bond_list::BondedPeer,
         bonds::BondHandle,
         calls::Queue,
         config::GroupConfig,
         content::CollectionContent,
-        error::Error,
+        error::OperateError,
         event::GroupEvent,
         health::{FailureCause, GroupFailure, MemberHealth},
         index::{Cursor, Term},
@@ -72,7 +72,7 @@ pub(crate) enum Operation {
 }
 
 /// An operation and the channel for its result.
-pub(crate) type OperationRequest = (Operation, oneshot::Sender<Result<(), Error>>);
+pub(crate) type OperationRequest = (Operation, oneshot::Sender<Result<(), OperateError>>);
 
 /// The arguments of [`MemberState::new`].
 pub(crate) struct MemberStateParts {
@@ -127,7 +127,7 @@ pub(crate) struct MemberState {
 impl MemberState {
     pub(crate) fn new(parts: MemberStateParts) -> (Self, mpsc::Receiver<OperationRequest>) {
         let MemberStateParts { config, local, discovery, health, shutdown, random, tasks } = parts;
-        let (operations, asked) = mpsc::channel(OPERATIONS);
+        let (operations, requests) = mpsc::channel(OPERATIONS);
         let observer = config.preference == LeadershipPreference::Observer;
         let core = Self {
             config,
@@ -156,7 +156,7 @@ impl MemberState {
             random,
             tasks,
         };
-        (core, asked)
+        (core, requests)
     }
 
     pub(crate) fn config(&self) -> &GroupConfig {
@@ -391,10 +391,10 @@ impl MemberState {
     /// Returns the future of a condition of this member.
     pub(crate) fn wait<T>(
         self: &Arc<Self>,
-        met: impl Future<Output = T> + Send + Sync + 'static,
+        condition: impl Future<Output = T> + Send + Sync + 'static,
     ) -> Wait<T, GroupFailure> {
         let core = self.clone();
-        Wait::new(met, self.tasks.token().clone(), move || core.end_reason())
+        Wait::new(condition, self.tasks.token().clone(), move || core.end_reason())
     }
 
     /// Emits an event to all subscribers.
@@ -404,11 +404,11 @@ impl MemberState {
     }
 
     /// Sends an operation to the worker and waits for the result.
-    pub(crate) async fn operate(&self, operation: Operation) -> Result<(), Error> {
+    pub(crate) async fn operate(&self, operation: Operation) -> Result<(), OperateError> {
         let (done, outcome) = oneshot::channel();
         let sent = self.operations.send((operation, done)).await;
-        sent.map_err(|_| Error::GroupTerminated)?;
-        outcome.await.map_err(|_| Error::GroupTerminated)?
+        sent.map_err(|_| OperateError::GroupTerminated)?;
+        outcome.await.map_err(|_| OperateError::GroupTerminated)?
     }
 }
 
