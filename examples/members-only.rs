@@ -34,7 +34,7 @@ async fn main(network: Network) -> anyhow::Result<()> {
     network.discovery().add_ticket(ticket(&network, 3600))?;
     let news = network.streams().producer::<News>().require_ticket(members.clone()).build()?;
     let config = CollectionConfig::default().require_ticket(members);
-    let board = Map::<String, String>::writer_with_config(&network, "board", config.clone());
+    let board = Map::<String, String>::new_with_config(&network, "board", config.clone());
     board.when().online().await;
     board.insert("opening".into(), "monday to friday".into()).await?;
 

@@ -60,7 +60,7 @@ impl Node {
     /// Tells the node something, and waits for its answer.
     pub fn request(&self, line: &str) -> String {
         let mut process = self.process.borrow_mut();
-        process.say(line).unwrap();
+        process.send_line(line).unwrap();
         process.line_within(secs(30)).unwrap_or_else(|| panic!("no answer to `{line}`"))
     }
 

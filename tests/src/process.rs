@@ -53,7 +53,7 @@ impl Process {
     ///
     /// # Errors
     /// When it has ended.
-    pub fn say(&mut self, line: &str) -> io::Result<()> {
+    pub fn send_line(&mut self, line: &str) -> io::Result<()> {
         let stdin = self.stdin.as_mut().ok_or(io::ErrorKind::BrokenPipe)?;
         writeln!(stdin, "{line}")?;
         stdin.flush()
@@ -190,8 +190,8 @@ impl NodeProcess {
     ///
     /// # Panics
     /// When it has ended.
-    pub fn say(&mut self, line: &str) {
-        self.process.say(line).expect("the test node reads its input");
+    pub fn send_line(&mut self, line: &str) {
+        self.process.send_line(line).expect("the test node reads its input");
     }
 
     /// Stops the process in the middle of whatever it does, until [`NodeProcess::resume`].

@@ -47,7 +47,7 @@ pub fn measure(name: &str, megabytes: u64) -> anyhow::Result<()> {
     }
     let made = settled(&mut sender)?;
     let mut receiver = start();
-    receiver.say(&format!("know {}", sender.ticket()));
+    receiver.send_line(&format!("know {}", sender.ticket()));
     request(&mut receiver, "read")?;
     request(&mut receiver, &format!("reach {version}"))?;
     let (_, peak) = memory(&mut sender)?;
@@ -81,7 +81,7 @@ fn settled(node: &mut NodeProcess) -> anyhow::Result<u64> {
 
 /// Says something; the answer.
 fn request(node: &mut NodeProcess, line: &str) -> anyhow::Result<String> {
-    node.say(line);
+    node.send_line(line);
     node.line_within(PATIENCE).with_context(|| format!("no answer to `{line}`"))
 }
 

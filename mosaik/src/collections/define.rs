@@ -38,7 +38,7 @@ pub trait CollectionFromDef {
 }
 
 /// A definition that opens a collection for reading. Implemented by
-/// [`collection!`](crate::collection).
+/// `collection!`.
 pub trait CollectionReader {
     /// The handle.
     type Reader;
@@ -55,7 +55,7 @@ pub trait CollectionReader {
 }
 
 /// A definition that opens a collection for writing. Implemented by
-/// [`collection!`](crate::collection).
+/// `collection!`.
 pub trait CollectionWriter {
     /// The handle.
     type Writer;

@@ -135,7 +135,7 @@ impl HelloSections {
             self.shared.refusals().count(Refusal::Forged);
             return Err(CloseReason::ProtocolViolation);
         }
-        if let Err(refusal) = self.shared.meet(entry) {
+        if let Err(refusal) = self.shared.merge_own_record(entry) {
             tracing::debug!(peer = %peer.fmt_short(), %refusal, "the entry of a peer was refused");
         }
         Ok(())

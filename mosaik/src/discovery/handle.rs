@@ -315,7 +315,7 @@ impl Discovery {
 
     /// Returns the round-trip time last reported to watchers. Predicates use it because they run
     /// again only when it changes, not when the live value does.
-    pub(crate) fn told_rtt(&self, peer: &PeerId) -> Option<Duration> {
+    pub(crate) fn reported_rtt(&self, peer: &PeerId) -> Option<Duration> {
         self.shared().read(|state| state.reported_rtt(peer))
     }
 

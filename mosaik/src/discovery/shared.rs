@@ -241,7 +241,10 @@ impl DiscoveryState {
     }
 
     /// As [`DiscoveryState::merge`], for a record that the peer sent itself.
-    pub(super) fn meet(&self, entry: SignedPeerEntry) -> Result<CatalogMergeOutcome, Refusal> {
+    pub(super) fn merge_own_record(
+        &self,
+        entry: SignedPeerEntry,
+    ) -> Result<CatalogMergeOutcome, Refusal> {
         self.merge_with(
             RetentionHints { is_met: true, is_admitted: false },
             PeerUpdate::Entry(entry),

@@ -63,7 +63,7 @@ impl<'a> Requirements<'a> {
         if !holds && !peer.lacks_tickets() {
             return Err(Denial::Invalid);
         }
-        let verdict = tickets::judge(self.validators, peer, now, discovery.ticket_refusals());
+        let verdict = tickets::check_peer(self.validators, peer, now, discovery.ticket_refusals());
         let until = verdict.renew(held, now)?;
         match held {
             _ if holds => Ok(until),

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::util::config::config_error;
+
 /// Defaults for calls, which a caller's builder can override. Made by [`Config::builder`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -39,17 +41,7 @@ impl Default for Config {
 #[must_use]
 pub struct ConfigBuilder(Config);
 
-/// An invalid configuration. Nothing was started.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum ConfigBuilderError {
-    /// A field without a default was not set.
-    #[error("{0} is not set")]
-    UninitializedField(&'static str),
-    /// A value is outside its range; the text says which, and what is allowed.
-    #[error("{0}")]
-    ValidationError(String),
-}
+config_error!(ConfigBuilderError);
 
 impl ConfigBuilder {
     /// Sets the default timeout of a call.

@@ -195,10 +195,10 @@ impl FunctionRegistry {
             end_of_ticket_access(caller, &service.validators, until, &self.discovery).boxed()
         });
         let served = match &mut access {
-            None => exchange.attended(service.run(request, context)).await?,
+            None => exchange.until_cancelled(service.run(request, context)).await?,
             Some(access) => tokio::select! {
                 biased;
-                served = exchange.attended(service.run(request, context).boxed()) => served?,
+                served = exchange.until_cancelled(service.run(request, context).boxed()) => served?,
                 () = access => Err(CloseReason::NotAllowed),
             },
         };

@@ -176,7 +176,7 @@ impl ServedFunction {
                 Some(next) => next,
                 None => {
                     sender.flush().await?;
-                    exchange.attended(items.next()).await?
+                    exchange.until_cancelled(items.next()).await?
                 }
             };
             match next {

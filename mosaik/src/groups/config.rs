@@ -7,6 +7,8 @@ use std::{fmt, str::FromStr, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
+use crate::util::config::config_error;
+
 pub use self::{
     consensus::{ConsensusConfig, ConsensusConfigBuilder, ConsensusConfigBuilderError},
     group::GroupConfig,
@@ -142,17 +144,7 @@ impl Config {
 #[must_use]
 pub struct ConfigBuilder(Config);
 
-/// An invalid configuration. Nothing was started.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum ConfigBuilderError {
-    /// A required field was not set. Currently every field has a default.
-    #[error("{0} is not set")]
-    UninitializedField(&'static str),
-    /// A value is outside its range; the text says which, and what is allowed.
-    #[error("{0}")]
-    ValidationError(String),
-}
+config_error!(ConfigBuilderError);
 
 impl ConfigBuilder {
     /// Sets [`Config::handshake_timeout`]. Default 2 s.

@@ -138,7 +138,7 @@ impl OutageWatch {
 
     /// Records the current outage, and returns it if its report is due. `founds` is true if this
     /// node is in no incarnation and could found one.
-    pub(crate) fn see(
+    pub(crate) fn observe(
         &mut self,
         outage: Option<Outage>,
         founds: bool,
@@ -181,7 +181,7 @@ mod tests {
     fn outage_is_reported_once_until_the_group_is_online_again() {
         let (mut watch, begin) = (OutageWatch::default(), Instant::now());
         let see = |watch: &mut OutageWatch, outage, after: u64| {
-            watch.see(outage, false, begin + Duration::from_secs(after))
+            watch.observe(outage, false, begin + Duration::from_secs(after))
         };
         assert_eq!(see(&mut watch, Some(HALF), 0), None);
         assert_eq!(watch.due(), Some(begin + LOST));

@@ -224,12 +224,12 @@ impl Registry {
                 None => {
                     let announced = self.discovery.add_group(id);
                     announced.map_err(|error| JoinError::NotAnnounced(error.to_string()))?;
-                    let turn = WorkerSuccession {
+                    let succession = WorkerSuccession {
                         earlier: groups.get(&id).map(|earlier| earlier.gone.clone()),
                         gone: CancellationToken::new(),
                     };
-                    let gone = turn.gone.clone();
-                    let handle = self.begin(config, begin, turn);
+                    let gone = succession.gone.clone();
+                    let handle = self.begin(config, begin, succession);
                     let erased: Arc<AnyHandle> = handle.clone();
                     let core = Arc::downgrade((*handle).as_ref());
                     groups.insert(id, JoinedGroup { handle: Arc::downgrade(&erased), core, gone });
@@ -292,11 +292,11 @@ impl Registry {
         &self,
         config: GroupConfig,
         begin: impl FnOnce(NewMemberParts) -> (H, MakeMachine),
-        turn: WorkerSuccession,
+        succession: WorkerSuccession,
     ) -> Arc<H> {
         let leave = self.leaving.child_token();
         let (network_id, tasks) = (self.network_id, self.tasks.for_group(&config.id));
-        let (core, asked) = self.new_member(config.clone(), tasks.child());
+        let (core, operations) = self.new_member(config.clone(), tasks.child());
         if let Some(store) = &self.store {
             core.tasks().spawn("groups.namesakes", namesakes::watch(core.clone(), store.clone()));
         }
@@ -312,7 +312,7 @@ impl Registry {
             core: core.clone(),
             make_replica: Arc::new(make_replica),
             store: self.store.clone().filter(|_| config.storage == Storage::Disk),
-            asked,
+            operations,
             bonds: self.bonds.clone(),
             discovery: self.discovery.clone(),
             clock: self.clock.clone(),
@@ -320,7 +320,7 @@ impl Registry {
             random: self.random.clone(),
             telemetry: self.telemetry.clone(),
             leave,
-            turn,
+            succession,
         });
         // The span is made inside the task, so that it is no child of the caller's.
         let (name, worker) = (config.title.name, Box::pin(worker));

@@ -95,7 +95,7 @@ impl TicketGate {
 
 impl discovery::CatalogGate for TicketGate {
     fn validate(&self, peer: &PeerEntry, now: DateTime<Utc>, refusals: &TicketRefusals) -> Verdict {
-        tickets::judge(&self.0, peer, now, refusals)
+        tickets::check_peer(&self.0, peer, now, refusals)
     }
 
     fn lacks_tickets(&self, peer: &PeerEntry) -> bool {

@@ -8,7 +8,10 @@ use std::{
 
 use backon::{Backoff, BackoffBuilder};
 
-use crate::{system::random::Random, util};
+use crate::{
+    system::random::Random,
+    util::{self, config::config_error},
+};
 
 /// Makes the pauses between one consumer's attempts to reach one producer, anew after each success.
 pub type BackoffFactory = Arc<dyn Fn() -> Box<dyn Backoff> + Send + Sync>;
@@ -49,17 +52,7 @@ impl Config {
 #[must_use]
 pub struct ConfigBuilder(Config);
 
-/// An invalid configuration. Nothing was started. At present every configuration is valid.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum ConfigBuilderError {
-    /// A field without a default was not set.
-    #[error("{0} is not set")]
-    UninitializedField(&'static str),
-    /// A value is outside its range; the text says which, and what is allowed.
-    #[error("{0}")]
-    ValidationError(String),
-}
+config_error!(ConfigBuilderError);
 
 impl ConfigBuilder {
     /// Sets the pauses between a consumer's attempts to reach a producer.

@@ -157,11 +157,11 @@ metrics! {
     PRODUCER_REJECTED: Counter "mosaik.streams.producer.consumers.rejected" Count StreamAndReason
         "Subscriptions that the producer refused";
     PRODUCER_ITEMS_SENT: Counter "mosaik.streams.producer.items.sent" Count Stream
-        "Datums that were sent, once for each consumer";
+        "Items that were sent, once for each consumer";
     PRODUCER_ITEMS_DROPPED: Counter "mosaik.streams.producer.items.dropped" Count Stream
-        "Datums that were skipped for consumers that lagged, or not sent to those that were cut for it";
+        "Items that were skipped for consumers that lagged, or not sent to those that were cut for it";
     PRODUCER_BYTES_SENT: Counter "mosaik.streams.producer.bytes.sent" Bytes Stream
-        "Bytes of those datums, without framing and encryption";
+        "Bytes of those items, without framing and encryption";
     CONSUMERS_ACTIVE: Gauge "mosaik.streams.consumers.active" Count Stream
         "Consumers that this node has of the stream";
     CONSUMER_PRODUCERS: Gauge "mosaik.streams.consumer.producers" Count Stream
@@ -169,17 +169,17 @@ metrics! {
     CONSUMER_FAULTS: Counter "mosaik.streams.consumer.faults" Count StreamAndReason
         "Subscriptions that ended for what the producer sent: `too_long`, `truncated`, `overdue` or `undecodable`";
     CONSUMER_ITEMS_RECEIVED: Counter "mosaik.streams.consumer.items.received" Count Stream
-        "Datums that were handed to the application";
+        "Items that were handed to the application";
     CONSUMER_ITEMS_UNDECODABLE: Counter "mosaik.streams.consumer.items.undecodable" Count Stream
-        "Datums that their type refused, and that were skipped";
+        "Items that their type refused, and that were skipped";
     CONSUMER_BYTES_RECEIVED: Counter "mosaik.streams.consumer.bytes.received" Bytes Stream
-        "Bytes of those datums, without framing and encryption";
+        "Bytes of those items, without framing and encryption";
     MESSAGES_UNKNOWN: Counter "mosaik.streams.messages.unknown" Count Stream
         "Messages about subscriptions that were not understood: of a later version, or noise";
     DATUMS_TOTAL: Counter "mosaik.streams.datums.total" Count Stream
-        "Datums that this node sent and received";
+        "Items that this node sent and received";
     BYTES_TOTAL: Counter "mosaik.streams.bytes.total" Bytes Stream
-        "Bytes of those datums, without framing and encryption";
+        "Bytes of those items, without framing and encryption";
 
     FUNCTION_HANDLERS: Gauge "mosaik.functions.handlers.active" Count Network
         "Functions that this node serves";

@@ -37,7 +37,7 @@ pub use self::tee::snp::Snp;
 #[cfg(feature = "tdx")]
 pub use self::tee::tdx::Tdx;
 pub(crate) use self::{
-    check::{are_lacking, check_peer as judge},
+    check::{are_lacking, check_peer},
     validator::required,
 };
 pub use self::{

@@ -58,7 +58,12 @@ pub(crate) fn decode_opening<T: DeserializeOwned>(
 }
 
 /// Logs, once per process, that a peer refused this node's version in [`decode_opening`].
-pub(crate) fn tell_refused(link: &Link, reason: CloseReason, protocol: &'static str, ours: u16) {
+pub(crate) fn log_version_refusal(
+    link: &Link,
+    reason: CloseReason,
+    protocol: &'static str,
+    ours: u16,
+) {
     static WARNED: AtomicBool = AtomicBool::new(false);
     if reason == CloseReason::UnsupportedVersion && !WARNED.swap(true, Ordering::Relaxed) {
         let (peer, theirs) = (link.peer().fmt_short(), link.version());

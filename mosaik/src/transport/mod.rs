@@ -67,7 +67,7 @@ pub(crate) use self::{
     iroh::{EndpointOptions, Internet},
     link::{Clocks, LEAST_UNUSED, Link},
     log::LogSlot,
-    message::{MessageReader, MessageWriter, decode_message, decode_opening, tell_refused},
+    message::{MessageReader, MessageWriter, decode_message, decode_opening, log_version_refusal},
     request::{Exchange, MessageSender, ReceiveLimits, RequestError},
     stream::{RecvStream, SendStream},
 };

@@ -287,7 +287,7 @@ impl Exchange {
     }
 
     /// Runs `work` until it completes or the peer cancels the request.
-    pub(crate) async fn attended<T>(
+    pub(crate) async fn until_cancelled<T>(
         &mut self,
         work: impl Future<Output = T>,
     ) -> Result<T, RequestError> {

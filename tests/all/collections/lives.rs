@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 /// Has a writer do something; the version at which it is done.
 fn run_command(writer: &mut NodeProcess, what: &str) -> Version {
-    writer.say(what);
+    writer.send_line(what);
     Version(Index(writer.line().parse().expect("a version")))
 }
 
@@ -32,12 +32,12 @@ async fn entries_end_though_a_writer_is_killed(that_leads: bool) {
         let program = env!("CARGO_BIN_EXE_test-node");
         let mut writer = NodeProcess::start(program, &[&name, "map", "strict"]);
         for known in writers.iter().map(NodeProcess::ticket).chain([&node.local().ticket()]) {
-            writer.say(&format!("know {known}"));
+            writer.send_line(&format!("know {known}"));
         }
         writers.push(writer);
     }
     let reader = Entries::reader_with_config(&node, ID, config(Quorum::Strict(3)));
-    writers.iter_mut().for_each(|writer| writer.say("write"));
+    writers.iter_mut().for_each(|writer| writer.send_line("write"));
     for writer in &writers {
         assert_eq!(writer.line(), "online");
     }

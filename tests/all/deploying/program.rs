@@ -46,7 +46,7 @@ async fn program_reports_readiness_and_finishes_its_call_and_its_own_work_at_sig
     assert!(!notified(&systemd, "STATUS=waiting for a line").contains("READY=1"));
     let held = get(&address, "/readyz");
     assert!(held.contains(" 503 ") && held.ends_with(": waiting for a line\n"), "{held}");
-    program.say("go").unwrap();
+    program.send_line("go").unwrap();
     notified(&systemd, "READY=1");
     assert!(get(&address, "/readyz").contains(" 200 "));
 
@@ -60,7 +60,7 @@ async fn program_reports_readiness_and_finishes_its_call_and_its_own_work_at_sig
     assert_eq!(line(&program), "main has finished");
     let leaving = get(&address, "/readyz");
     assert!(leaving.contains(" 503 ") && leaving.ends_with("the node is leaving\n"), "{leaving}");
-    program.say("late").unwrap();
+    program.send_line("late").unwrap();
     assert_eq!(within(secs(10), "the call", call).await.unwrap().unwrap(), "late");
     assert!(program.end_within(secs(10)).unwrap().is_some_and(|status| status.success()));
 }

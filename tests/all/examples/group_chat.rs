@@ -19,8 +19,8 @@ impl Member {
         Self(Process::start(command.args(arguments)).unwrap())
     }
 
-    fn say(&mut self, line: &str) {
-        self.0.say(line).unwrap();
+    fn send_line(&mut self, line: &str) {
+        self.0.send_line(line).unwrap();
     }
 
     /// Waits for a line that begins with this; says how it goes on.
@@ -48,7 +48,7 @@ impl Member {
     }
 
     fn leaves(mut self) {
-        self.say("/quit");
+        self.send_line("/quit");
         let status = self.0.end_within(PATIENCE).unwrap();
         assert!(status.is_some_and(|status| status.success()), "{status:?}");
     }
@@ -58,16 +58,16 @@ impl Member {
 fn late_member_receives_the_retained_posts_of_all() {
     let network = unique_name();
     let mut alice = Member::enter(&network, "Alice", &[]);
-    alice.say("/ticket");
+    alice.send_line("/ticket");
     let ticket = alice.await_prefix("* --bootstrap ");
     let mut bob = Member::enter(&network, "Bob", &["--bootstrap", &ticket]);
     // What comes through a pipe waits until somebody hears it: Bob hears all.
     let posts: Vec<_> = (0..KEPT + 5).map(|number| format!("line {number}")).collect();
-    posts.iter().for_each(|line| alice.say(line));
+    posts.iter().for_each(|line| alice.send_line(line));
     for line in &posts {
         assert_eq!(bob.await_prefix("Alice> "), *line);
     }
-    bob.say("that is much");
+    bob.send_line("that is much");
     assert_eq!(alice.await_prefix("Bob> "), "that is much");
 
     let carol = Member::enter(&network, "Carol", &["--bootstrap", &ticket]);
@@ -76,7 +76,7 @@ fn late_member_receives_the_retained_posts_of_all() {
     let of_alice: Vec<_> = output.iter().filter_map(|line| line.strip_prefix("Alice> ")).collect();
     assert_eq!(of_alice, posts[posts.len() - KEPT..], "the last {KEPT}, in their order");
     alice.await_prefix("* Carol has joined");
-    alice.say("hello Carol");
+    alice.send_line("hello Carol");
     assert_eq!(carol.await_prefix("Alice> "), "hello Carol");
     [carol, bob, alice].into_iter().for_each(Member::leaves);
 }

@@ -15,8 +15,8 @@ impl Teller {
         Self(Process::start(command.args(["--network", network])).unwrap())
     }
 
-    fn say(&mut self, line: &str) {
-        self.0.say(line).unwrap();
+    fn send_line(&mut self, line: &str) {
+        self.0.send_line(line).unwrap();
     }
 
     /// The next line that `is_it`; what comes before is news.
@@ -37,7 +37,7 @@ impl Teller {
 
     /// Gives a command; what is answered.
     fn request(&mut self, line: &str) -> String {
-        self.say(line);
+        self.send_line(line);
         self.await_output(&format!("answer to `{line}`"), |output| !output.starts_with("* "))
     }
 
@@ -54,7 +54,7 @@ impl Teller {
 
     /// Everybody who is here, as this one sees it.
     fn members(&mut self) -> String {
-        self.say("who");
+        self.send_line("who");
         self.await_output("list of members", |line| line.starts_with("* Members: "))
     }
 
@@ -63,7 +63,7 @@ impl Teller {
     }
 
     fn quits(mut self) {
-        self.say("quit");
+        self.send_line("quit");
         let status = self.0.end_within(PATIENCE).unwrap();
         assert!(status.is_some_and(|status| status.success()), "{status:?}");
     }

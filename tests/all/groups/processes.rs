@@ -22,7 +22,7 @@ impl Member {
     fn start(network: &str, profile: &str, known: &[NodeTicket]) -> Self {
         let mut member = Self::with(&[network, "group", profile]);
         for ticket in known {
-            member.process.say(&format!("know {ticket}"));
+            member.process.send_line(&format!("know {ticket}"));
         }
         member
     }

@@ -95,7 +95,7 @@ async fn pods_find_each_other_and_resume_from_their_volumes() {
 
     let mut pods = start_pods(dir.path()).await;
     for (request, response) in [("length", "0"), ("push", "pushed")] {
-        pods[0].say(request).unwrap();
+        pods[0].send_line(request).unwrap();
         assert_eq!(pods[0].line_within(secs(20)).as_deref(), Some(response));
     }
     drop(pods);
@@ -105,6 +105,6 @@ async fn pods_find_each_other_and_resume_from_their_volumes() {
     chmod.args(["-R", "g+rwX", "data0", "data1", "data2"]).current_dir(dir.path());
     assert!(chmod.status().unwrap().success());
     let mut pods = start_pods(dir.path()).await;
-    pods[2].say("length").unwrap();
+    pods[2].send_line("length").unwrap();
     assert_eq!(pods[2].line_within(secs(20)).as_deref(), Some("1"));
 }

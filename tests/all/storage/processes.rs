@@ -5,7 +5,7 @@ use std::{process::Command, time::Instant};
 use mosaik_tests::{Process, private_dir, secs, unique_name};
 
 fn request(node: &mut Process, line: &str) -> String {
-    node.say(line).unwrap();
+    node.send_line(line).unwrap();
     node.line_within(secs(30)).expect("a response")
 }
 

@@ -62,13 +62,13 @@ fn stop_two(first: &[&str]) -> Outcome {
     command.args(netns::machine(&script));
     command.env("CHAT", env!("CARGO_BIN_EXE_group-chat")).env("NETWORK", unique_name());
     let mut room = Process::start(&mut command).unwrap();
-    room.say("say 1 hello").unwrap();
+    room.send_line("say 1 hello").unwrap();
     until(&room, "2 N1> hello");
     for line in first {
-        room.say(line).unwrap();
+        room.send_line(line).unwrap();
     }
     for who in [1, 2] {
-        room.say(&format!("stop {who}")).unwrap();
+        room.send_line(&format!("stop {who}")).unwrap();
         let lines = until(&room, &format!("{who} ended with 0"));
         let loud = |line: &&String| line.contains("ERROR") || line.contains("WARN");
         assert_eq!(lines.iter().find(loud), None, "{lines:?}");

@@ -114,7 +114,7 @@ impl Hosts {
     }
 
     fn send_to_router(&mut self, line: &str) {
-        self.router.say(line).unwrap();
+        self.router.send_line(line).unwrap();
     }
 
     fn send(&mut self, place: usize, line: &str) {

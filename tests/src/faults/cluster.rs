@@ -97,13 +97,17 @@ impl ProcessCluster {
     }
 
     pub fn request(&mut self, node: usize, request: HarnessRequest) -> Result<()> {
-        Ok(self.process(node)?.say(&serde_json::to_string(&request)?)?)
+        Ok(self.process(node)?.send_line(&serde_json::to_string(&request)?)?)
     }
 
     /// Sends a request to each member that has a process.
     pub fn request_all(&mut self, request: HarnessRequest) -> Result<()> {
         let request = serde_json::to_string(&request)?;
-        Ok(self.processes.iter_mut().flatten().try_for_each(|process| process.say(&request))?)
+        Ok(self
+            .processes
+            .iter_mut()
+            .flatten()
+            .try_for_each(|process| process.send_line(&request))?)
     }
 
     /// Writes a step of the harness into the history.

@@ -45,7 +45,7 @@ impl Program {
 
     /// What it says when it is asked.
     fn request_report(&mut self) -> anyhow::Result<String> {
-        if self.process.say("report").is_err() {
+        if self.process.send_line("report").is_err() {
             bail!("it has ended: {}", self.log()?);
         }
         self.line(PATIENCE)

@@ -146,10 +146,10 @@ impl ExpiryTask {
     }
 
     async fn call(&self, command: Bytes) -> bool {
-        let Ok(submitted) = self.core.make(EncodedCall::One(command), CallKind::Execute) else {
+        let Ok(submitted) = self.core.submit(EncodedCall::One(command), CallKind::Execute) else {
             return false;
         };
-        match self.core.settle(submitted, CallKind::Execute).await {
+        match self.core.outcome_of(submitted, CallKind::Execute).await {
             Ok((_, CallOutcome::Applied { .. })) => true,
             Ok((id, CallOutcome::Timeout)) => {
                 self.core.queue().forget(id);

@@ -199,7 +199,7 @@ impl Store {
         core.tasks().spawn("collections.keeper", expiry_task.run());
         let group = *core.config().group_id();
         core.measure(Arc::new(StoreMeter::new(group, published.clone(), spec.fields)));
-        core.show(Arc::new(StoreRows {
+        core.set_collection(Arc::new(StoreRows {
             fields: spec.fields.to_vec(),
             published: published.clone(),
         }));

@@ -45,12 +45,12 @@ pub(crate) fn submit(
 ) -> impl Future<Output = Result<Reply, StoreCallError>> + Send + Sync + 'static + use<> {
     let encoded = command.map_err(|error| Error::Encoding((), error));
     let submitted = encoded.and_then(|command| {
-        core.make(EncodedCall::One(command), Kind::Answer).map_err(|invalid| refused(invalid, ()))
+        core.submit(EncodedCall::One(command), Kind::Answer).map_err(|invalid| refused(invalid, ()))
     });
     let core = core.clone();
     async move {
         let submitted = submitted.map_err(StoreCallError::Failed)?;
-        let resolved = core.settle(submitted, Kind::Answer).await;
+        let resolved = core.outcome_of(submitted, Kind::Answer).await;
         response_of(core, resolved)
     }
 }

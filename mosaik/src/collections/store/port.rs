@@ -173,14 +173,14 @@ impl Store {
         finish: impl FnOnce(&Self, Version, Reply, T) -> Result<R, Error<T>> + Send + Sync + 'static,
     ) -> Writing<R, T> {
         let submitted = match command {
-            Ok(command) => self.core.make(EncodedCall::One(command), kind),
+            Ok(command) => self.core.submit(EncodedCall::One(command), kind),
             Err(error) => Err(InvalidCall::Encoding(error)),
         };
         // The future of a write keeps the collection open.
         let store = self.clone();
         Writing::new(async move {
             let resolved = match submitted {
-                Ok(submitted) => store.core.settle(submitted, kind).await,
+                Ok(submitted) => store.core.outcome_of(submitted, kind).await,
                 Err(invalid) => return (Err(refused(invalid, value)), None),
             };
             store.outcome(resolved, kind, value, finish)

@@ -191,7 +191,7 @@ impl HandlerTracker {
     fn measure(&self, entries: &[PeerEntry]) {
         let known = self.candidates.borrow();
         let is_new = |entry: &&PeerEntry| {
-            self.discovery.told_rtt(entry.id()).is_none()
+            self.discovery.reported_rtt(entry.id()).is_none()
                 && known.iter().all(|known| known.entry.id() != entry.id())
         };
         let new = entries.iter().filter(is_new).map(|entry| entry.address().clone());
@@ -221,7 +221,7 @@ impl HandlerTracker {
             is_listed: self.is_listed(entry, entries),
             distance: match preferences.is_spread() {
                 true => NOISE,
-                false => self.discovery.told_rtt(entry.id()).unwrap_or(UNKNOWN) + NOISE,
+                false => self.discovery.reported_rtt(entry.id()).unwrap_or(UNKNOWN) + NOISE,
             },
             state: states.get(entry.id()).cloned().unwrap_or_default(),
         };
@@ -235,7 +235,7 @@ impl HandlerTracker {
         if discovery.is_too_far(entry.id()) {
             return None;
         }
-        let peer = PeerInfo::new(entry.clone(), discovery.told_rtt(entry.id()));
+        let peer = PeerInfo::new(entry.clone(), discovery.reported_rtt(entry.id()));
         Requirements { name, require, validators }.authorize(&peer, held, discovery).ok()
     }
 }

@@ -28,7 +28,7 @@ use crate::{
     schema::{self, declaration::TypeReport},
     transport::{
         CloseReason, Link, LogSlot, MessageReader, MessageWriter, OpenError, RecvStream,
-        SendStream, StreamKind, tell_refused,
+        SendStream, StreamKind, log_version_refusal,
     },
 };
 
@@ -117,7 +117,7 @@ impl LocalBondHello {
 /// Returns true if the peer has the group's tickets; `None` if that is not known in time. Each side of
 /// a handshake checks the other.
 async fn check_tickets(group: &BondGroup, link: &Link) -> Option<bool> {
-    timeout(TICKET_CHECK_TIMEOUT, (group.judge)(link.peer())).await.ok()
+    timeout(TICKET_CHECK_TIMEOUT, (group.check_tickets)(link.peer())).await.ok()
 }
 
 /// Earlier releases frame their messages differently, so their version is taken from the hello.
@@ -143,7 +143,7 @@ pub(super) async fn open(group: &Arc<BondGroup>, link: Link) -> Result<BondStrea
     let mut handshake = BondHandshake::new(link, send, recv, group.shared.handshake_timeout);
     let established = handshake.open(group).await;
     if let Err(reason) = &established {
-        tell_refused(&handshake.link, *reason, PROTOCOL, VERSION);
+        log_version_refusal(&handshake.link, *reason, PROTOCOL, VERSION);
     }
     let has_refused_outsider = handshake.has_refused_outsider;
     let ended = handshake.end(group, established);

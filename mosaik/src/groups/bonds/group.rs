@@ -65,7 +65,7 @@ pub(crate) struct GroupSpec {
     pub(crate) observer: bool,
     /// The encoded status that is sent in the handshake; at most 32 KiB.
     pub(crate) status: Bytes,
-    pub(crate) judge: BondTicketCheck,
+    pub(crate) check_tickets: BondTicketCheck,
     pub(crate) handler: RequestHandler,
     pub(crate) witness: Option<Box<dyn DiskWitness>>,
 }
@@ -103,7 +103,7 @@ pub(super) struct BondGroup {
     pub(super) secret: UniqueId,
     pub(super) agreement: Agreement,
     pub(super) types: TypeList,
-    pub(super) judge: BondTicketCheck,
+    pub(super) check_tickets: BondTicketCheck,
     pub(super) handler: RequestHandler,
     pub(super) witness: Option<Box<dyn DiskWitness>>,
     /// A group that has never had a bond needs no heartbeat task.
@@ -136,7 +136,7 @@ impl BondGroup {
             secret: spec.secret,
             agreement: spec.agreement,
             types: spec.types,
-            judge: spec.judge,
+            check_tickets: spec.check_tickets,
             handler: spec.handler,
             witness: spec.witness,
             was_bonded: AtomicBool::new(false),

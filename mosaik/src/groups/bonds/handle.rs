@@ -37,7 +37,7 @@ impl GroupBonds {
 
     /// Sets the peers to dial, and to dial again whenever their bond ends. Existing bonds with
     /// other peers stay. This node's own id is ignored.
-    pub(crate) fn seek(&self, peers: &BTreeSet<PeerId>) {
+    pub(crate) fn set_peers(&self, peers: &BTreeSet<PeerId>) {
         let mut dialers = self.dialers.lock();
         dialers.retain(|peer, _| peers.contains(peer));
         for peer in peers.iter().filter(|peer| **peer != self.group.local) {
@@ -80,7 +80,7 @@ impl GroupBonds {
     }
 
     /// Sets this member's status (at most 32 KiB), and sends it over current and future bonds.
-    pub(crate) fn tell(&self, status: Bytes) {
+    pub(crate) fn publish_status(&self, status: Bytes) {
         self.group.broadcast_status(status);
     }
 

@@ -245,7 +245,7 @@ impl Queue {
     }
 
     /// Runs `change` under the lock, then delivers the outcomes that it has collected.
-    pub(crate) fn settle<T>(
+    pub(crate) fn update<T>(
         &self,
         change: impl FnOnce(&mut CallTable<Waiter>, &mut CallNotifications<Waiter>) -> T,
     ) -> T {

@@ -36,7 +36,7 @@ fn notifications_of<W>(change: impl FnOnce(&mut CallNotifications<W>)) -> CallNo
 }
 
 fn complete(calls: &mut CallTable<u64>, number: u64) -> CallNotifications<u64> {
-    notifications_of(|notified| calls.settle(number, applied(number), notified))
+    notifications_of(|notified| calls.complete(number, applied(number), notified))
 }
 
 fn overdue(calls: &mut CallTable<u64>, committed: u64) -> CallNotifications<u64> {
@@ -167,7 +167,7 @@ fn calls_without_kept_responses_are_reported_as_committed() {
     calls.push(call(1), Kind::Feed, 3, later());
     calls.take(5, 1000).unwrap();
     calls.push(call(1), Kind::Execute, 4, later());
-    let passed = notifications_of(|notified| calls.settle(4, lagging(7), notified));
+    let passed = notifications_of(|notified| calls.complete(4, lagging(7), notified));
     let fed = CallOutcome::Appended { index: Index(7) };
     assert_eq!(passed, [(0, lagging(7)), (1, lagging(7)), (2, lagging(7)), (3, fed)]);
     assert_eq!(calls.take(5, 1000).unwrap().first, 5);
@@ -263,7 +263,7 @@ async fn full_queue_admits_callers_in_order_until_their_timeout() {
     let mut second = Box::pin(queue.submit_later(call(1), Kind::Execute, limit));
     assert!(futures::poll!(&mut first).is_pending() && futures::poll!(&mut second).is_pending());
     queue.take(1, usize::MAX).unwrap();
-    queue.settle(|calls, notified| calls.settle(1, applied(1), notified));
+    queue.update(|calls, notified| calls.complete(1, applied(1), notified));
     assert!(submit().is_err(), "others wait");
     assert!(futures::poll!(&mut second).is_pending(), "it is the turn of another");
     let submitted_later = first.await.unwrap();
@@ -292,10 +292,10 @@ async fn waiting_large_call_is_not_overtaken() {
     let mut second = Box::pin(queue.submit_later(call(1), Kind::Execute, limit));
     assert!(futures::poll!(&mut first).is_pending() && futures::poll!(&mut second).is_pending());
     queue.take(2, usize::MAX).unwrap();
-    queue.settle(|calls, notified| calls.settle(1, applied(1), notified));
+    queue.update(|calls, notified| calls.complete(1, applied(1), notified));
     assert!(futures::poll!(&mut first).is_pending(), "there is not enough room");
     assert!(futures::poll!(&mut second).is_pending(), "it is the turn of another");
-    queue.settle(|calls, notified| calls.settle(2, applied(2), notified));
+    queue.update(|calls, notified| calls.complete(2, applied(2), notified));
     assert!(first.await.is_some() && second.await.is_some());
 }
 

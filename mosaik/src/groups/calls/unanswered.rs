@@ -270,7 +270,7 @@ impl<W> CallTable<W> {
 
     /// Completes the call with this sequence number. Calls are applied in order, so earlier calls
     /// that are still unanswered complete as `Lagging` at this call's index.
-    pub(crate) fn settle(
+    pub(crate) fn complete(
         &mut self,
         number: u64,
         outcome: CallOutcome,

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::util::config::config_error;
+
 /// The upper limit of the durations other than heartbeat and election timing: a year. Validation
 /// refuses longer ones.
 const LONGEST: Duration = Duration::from_secs(365 * 24 * 60 * 60);
@@ -229,17 +231,7 @@ impl ConsensusConfig {
 #[must_use]
 pub struct ConsensusConfigBuilder(ConsensusConfig);
 
-/// An invalid consensus configuration. Nothing was started.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum ConsensusConfigBuilderError {
-    /// A required field was not set. Currently every field has a default.
-    #[error("{0} is not set")]
-    UninitializedField(&'static str),
-    /// A value is outside its range; the text says which, and what is allowed.
-    #[error("{0}")]
-    ValidationError(String),
-}
+config_error!(ConsensusConfigBuilderError);
 
 impl ConsensusConfigBuilder {
     /// See [`ConsensusConfig::heartbeat_interval`].

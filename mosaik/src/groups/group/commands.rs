@@ -133,13 +133,13 @@ impl<M: StateMachine> TypedMember<M> {
     fn submit_one(&self, command: &M::Command, kind: Kind) -> Result<StartedCall, InvalidCall> {
         let command = self.within_zone(|| schema::encode_sent(command));
         let command = command.map_err(InvalidCall::Encoding)?;
-        self.core().make(EncodedCall::One(command), kind)
+        self.core().submit(EncodedCall::One(command), kind)
     }
 
     fn submit_many(&self, commands: &[M::Command], kind: Kind) -> Result<StartedCall, InvalidCall> {
         let encode = || commands.iter().map(schema::encode_sent).collect();
         let commands: Result<Vec<_>, _> = self.within_zone(encode);
-        self.core().make(EncodedCall::Many(commands.map_err(InvalidCall::Encoding)?), kind)
+        self.core().submit(EncodedCall::Many(commands.map_err(InvalidCall::Encoding)?), kind)
     }
 
     /// Waits for the outcome of a call. `commands` returns its commands, for the errors that carry
@@ -164,7 +164,7 @@ impl<M: StateMachine> TypedMember<M> {
                 return Err(CommandError::TooLarge { commands, size, limit });
             }
         };
-        match self.core().settle(started, kind).await {
+        match self.core().outcome_of(started, kind).await {
             Ok((id, outcome)) => Ok((id, outcome, commands)),
             Err(CallAbort::QueueFull) => Err(CommandError::Offline(commands())),
             Err(CallAbort::Ended) => Err(CommandError::GroupTerminated),

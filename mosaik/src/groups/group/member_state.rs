@@ -291,7 +291,7 @@ impl MemberState {
     }
 
     /// Makes a collection's entries readable for operators. Called once, like `measure`.
-    pub(crate) fn show(&self, collection: Arc<dyn CollectionContent>) {
+    pub(crate) fn set_collection(&self, collection: Arc<dyn CollectionContent>) {
         let _ = self.collection.set(collection);
     }
 
@@ -342,7 +342,7 @@ impl MemberState {
     pub(crate) fn set_storage_error(&self, error: Option<StorageError>) -> bool {
         let before = self.storage_error.swap(error.clone().map(Arc::new));
         let new = error.filter(|error| before.as_deref() != Some(error));
-        new.map(|error| self.tell(GroupEvent::StorageFailed(error))).is_some()
+        new.map(|error| self.emit(GroupEvent::StorageFailed(error))).is_some()
     }
 
     pub(crate) fn health(&self) -> &MemberHealth {
@@ -398,7 +398,7 @@ impl MemberState {
     }
 
     /// Emits an event to all subscribers.
-    pub(crate) fn tell(&self, event: GroupEvent) {
+    pub(crate) fn emit(&self, event: GroupEvent) {
         tracing::debug!(group = %self.config.group_id().fmt_short(), ?event, "group event");
         self.events.send(event);
     }

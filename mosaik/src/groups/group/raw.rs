@@ -37,7 +37,7 @@ pub(crate) enum CallAbort {
 impl MemberState {
     /// Checks a call against the limits and, if there is capacity, queues it at once, in call
     /// order. The call takes the current trace context along.
-    pub(crate) fn make(&self, call: EncodedCall, kind: Kind) -> Result<StartedCall, InvalidCall> {
+    pub(crate) fn submit(&self, call: EncodedCall, kind: Kind) -> Result<StartedCall, InvalidCall> {
         if call.count() == 0 {
             return Err(InvalidCall::Empty);
         }
@@ -58,7 +58,7 @@ impl MemberState {
     }
 
     /// Waits for the outcome of a call. Also returns the call's id, for resuming after a timeout.
-    pub(crate) async fn settle(
+    pub(crate) async fn outcome_of(
         &self,
         started: StartedCall,
         kind: Kind,

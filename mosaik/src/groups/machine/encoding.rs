@@ -3,7 +3,6 @@
 use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::canonical;
 use crate::{
     id::Digest,
     schema::{self, DecodeError, EncodeError},
@@ -38,5 +37,5 @@ pub fn decode_state<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError>
 /// assert_ne!(digest_state(&[1, 2]), digest_state(&[2, 1]));
 /// ```
 pub fn digest_state<T: Serialize + ?Sized>(state: &T) -> Result<Digest, EncodeError> {
-    canonical::encode(state).map(|bytes| Digest::hash(&bytes))
+    schema::encode_for_digest(state).map(|bytes| Digest::hash(&bytes))
 }

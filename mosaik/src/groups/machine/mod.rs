@@ -1,6 +1,5 @@
 //! The state machine trait that users implement.
 
-mod canonical;
 mod context;
 mod encoding;
 mod erased;

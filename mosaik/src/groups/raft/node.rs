@@ -338,7 +338,7 @@ impl RaftNode {
     }
 
     /// Stands for election at once if a quorum grants its pre-votes.
-    pub(crate) async fn ask_for_pre_votes(&self) -> Result<(), Stopped> {
+    pub(crate) async fn request_pre_votes(&self) -> Result<(), Stopped> {
         self.call_infallible(self.0.raft.trigger().elect(true)).await
     }
 

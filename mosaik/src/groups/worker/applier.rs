@@ -151,7 +151,7 @@ impl ReplicaApplier {
         }
         let last = self.replica.index();
         let outcomes = self.out.drain(..).filter(|outcome| outcome.session == session);
-        let lost = self.core.queue().settle(|calls, notifications| {
+        let lost = self.core.queue().update(|calls, notifications| {
             let mut lost = None;
             for outcome in outcomes {
                 if outcome.kind == ApplyOutcomeKind::UnknownSession {
@@ -195,7 +195,7 @@ fn resolve_call(
         ApplyOutcomeKind::Answered(response) | ApplyOutcomeKind::Repeated(response) => response,
         ApplyOutcomeKind::Gap { expected } => return calls.rewind_to(expected),
         ApplyOutcomeKind::Forgotten => {
-            return calls.settle(sequence, CallOutcome::Lagging { index: last }, notifications);
+            return calls.complete(sequence, CallOutcome::Lagging { index: last }, notifications);
         }
         // After `Closed` the incarnation has ended, and the calls are sent again in the next.
         ApplyOutcomeKind::Closed | ApplyOutcomeKind::Opened | ApplyOutcomeKind::UnknownSession => {
@@ -208,7 +208,7 @@ fn resolve_call(
         MachineResponse::Undecodable => CallOutcome::Rejected { index },
         MachineResponse::Panicked(message) => CallOutcome::Panicked { index, message },
     };
-    calls.settle(sequence, resolved, notifications);
+    calls.complete(sequence, resolved, notifications);
 }
 
 impl ReplicatedState for ReplicaApplier {
@@ -248,7 +248,7 @@ impl ReplicatedState for ReplicaApplier {
             && let Some((began, own)) = self.replica.began().zip(self.replica.own_start())
             && state::StartState::of(&*own).is_ok_and(|own| own.digest() != began)
         {
-            self.core.tell(GroupEvent::StartReplaced);
+            self.core.emit(GroupEvent::StartReplaced);
         }
         self.publish_sessions();
         self.publish_state();
@@ -267,7 +267,7 @@ impl ReplicatedState for ReplicaApplier {
         let group = self.core.config().group_id().fmt_short();
         for MachinePanic { index, message } in skipped {
             tracing::error!(%group, %index, panic = %message, "the state machine panicked; the command is skipped");
-            self.core.tell(GroupEvent::Skipped { index });
+            self.core.emit(GroupEvent::Skipped { index });
         }
         Ok(())
     }
@@ -280,7 +280,7 @@ impl ReplicatedState for ReplicaApplier {
         if is_another {
             let group = self.core.config().group_id();
             tracing::info!(group = %group.fmt_short(), "the group's initial state replaces this member's own");
-            self.core.tell(GroupEvent::StartReplaced);
+            self.core.emit(GroupEvent::StartReplaced);
         }
         Ok(())
     }

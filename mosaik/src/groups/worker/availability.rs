@@ -42,11 +42,11 @@ impl Availability<'_> {
         let before = self.cx.core.seen().send_replace(now);
         self.cx.core.counts().seen(&before, &now);
         if before.leader != now.leader || before.leader.is_some() && before.term != now.term {
-            self.cx.core.tell(GroupEvent::LeaderChanged { leader: now.leader, term: now.term });
+            self.cx.core.emit(GroupEvent::LeaderChanged { leader: now.leader, term: now.term });
         }
         match (before.online, now.online) {
-            (false, true) => self.cx.core.tell(GroupEvent::Online),
-            (true, false) => self.cx.core.tell(GroupEvent::Offline),
+            (false, true) => self.cx.core.emit(GroupEvent::Online),
+            (true, false) => self.cx.core.emit(GroupEvent::Offline),
             _ => {}
         }
     }

@@ -163,7 +163,7 @@ impl Checkpoints {
         let index = mark.index;
         for peer in self.add(cx.core.local(), from, mark, digest) {
             tracing::error!(group = %cx.group(), peer = %peer.fmt_short(), %index, "a member's state differs from that of this one");
-            cx.core.tell(GroupEvent::Diverged { peer, index });
+            cx.core.emit(GroupEvent::Diverged { peer, index });
         }
     }
 }

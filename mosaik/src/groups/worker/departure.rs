@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use tokio::{sync::oneshot, time::Instant};
 
-use crate::groups::{error::Error, index::Term, member::MemberId};
+use crate::groups::{error::Error, index::Term, majority::majority, member::MemberId};
 
 /// The number of leases for which a departure waits without contact to a quorum: a few elections.
 const PATIENCE: u32 = 3;
@@ -147,7 +147,7 @@ impl Departure {
         if view.is_in_touch {
             self.in_touch_at = now;
         }
-        let majority = view.voters / 2 + 1;
+        let majority = majority(view.voters);
         let votes = matches!(view.role, DepartingRole::Leader | DepartingRole::Voter);
         let is_stalled = now >= self.in_touch_at + self.lease * PATIENCE;
         if !self.is_for_good {

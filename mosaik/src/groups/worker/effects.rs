@@ -58,7 +58,7 @@ impl Worker {
                     None
                 }
                 Effect::Broadcast(status) => {
-                    self.cx.bonds.tell(encode(&status));
+                    self.cx.bonds.publish_status(encode(&status));
                     None
                 }
                 Effect::Start { incarnation, timing, is_founder } => {
@@ -127,7 +127,7 @@ impl Worker {
         let (is_founder, is_reformed) =
             (matches!(start, LogStart::Founded), matches!(start, LogStart::Reformed(_)));
         if let Some(reason) = self.handover.take_deferred_left() {
-            self.cx.core.tell(GroupEvent::Left { reason });
+            self.cx.core.emit(GroupEvent::Left { reason });
         }
         let started = async {
             let (me, is_retained) = (self.formation.me(), self.handover.is_retaining());
@@ -201,7 +201,7 @@ impl Worker {
         self.stop_node().await;
         self.cx.core.set_bonds(Vec::new());
         for peer in self.peers.statuses().keys() {
-            self.cx.core.tell(GroupEvent::Unbonded(*peer));
+            self.cx.core.emit(GroupEvent::Unbonded(*peer));
         }
     }
 
@@ -225,7 +225,7 @@ impl Worker {
         self.persistence.close_log(&self.cx, is_removed, is_retained).await;
         if let Some(reason) = self.handover.on_left(reason, has_entered, self.cx.config().replays())
         {
-            self.cx.core.tell(GroupEvent::Left { reason });
+            self.cx.core.emit(GroupEvent::Left { reason });
         }
         let session = u64::from_le_bytes(self.cx.random.bytes());
         let observer = self.cx.core.is_observer();
@@ -281,11 +281,11 @@ impl Worker {
                     to at least {seen} on each. Otherwise it is founded when enough of them have said \
                     goodbye or are forgotten. A node that keeps its key (--data-dir) counts once, \
                     however often it starts");
-                self.cx.core.tell(GroupEvent::TooManyFounders { founders: seen, limit });
+                self.cx.core.emit(GroupEvent::TooManyFounders { founders: seen, limit });
             }
             FormationEvent::QuorumUnrecoverable { dead, voters, .. } => {
                 tracing::error!(group = %group.fmt_short(), dead, voters, "the group has lost its quorum for good");
-                self.cx.core.tell(GroupEvent::QuorumUnrecoverable { dead, voters });
+                self.cx.core.emit(GroupEvent::QuorumUnrecoverable { dead, voters });
             }
             FormationEvent::Merged { kept, dropped, .. } => {
                 report_merge(&self.cx.core, self.peers.commands_of(kept), dropped);
@@ -295,14 +295,14 @@ impl Worker {
                 if let Some(active) = self.raft.active_mut() {
                     active.set_entered();
                 }
-                self.cx.core.tell(GroupEvent::Entered);
+                self.cx.core.emit(GroupEvent::Entered);
             }
             FormationEvent::Left { reason: DiscardReason::Deserted, .. } => {
                 tracing::warn!(group = %group.fmt_short(), "all voters are gone, and the group restarts: the state \
                     on this node is discarded");
             }
             FormationEvent::Founding { voters, .. } => {
-                self.cx.core.tell(GroupEvent::Founding { voters });
+                self.cx.core.emit(GroupEvent::Founding { voters });
             }
             other => tracing::debug!(group = %group.fmt_short(), event = ?other, "formation"),
         }

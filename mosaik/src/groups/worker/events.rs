@@ -62,7 +62,7 @@ impl Worker {
         }
         self.cx.publish_bonds();
         self.ticks.soon();
-        self.cx.core.tell(GroupEvent::Bonded(peer));
+        self.cx.core.emit(GroupEvent::Bonded(peer));
         if let Some(active) = self.raft.active() {
             let _ = active.node().reachable(bond.member()).await;
             if self.changes.is_leading() && !self.evictions.is_empty() {
@@ -84,7 +84,7 @@ impl Worker {
         if self.evictions.take_refused_bond(&bond.member()) {
             return;
         }
-        self.cx.core.tell(GroupEvent::Unbonded(peer));
+        self.cx.core.emit(GroupEvent::Unbonded(peer));
         // The peer may be bonded as another member already.
         if self.cx.bonds.get(&peer).is_none() {
             self.peers.on_unbonded(&peer);
@@ -104,7 +104,7 @@ impl Worker {
             let (group, name) = (self.cx.group(), self.cx.name());
             tracing::warn!(%group, "{name} is not shared with {}: {mismatch}", peer.fmt_short());
             let Mismatch { field, ours, theirs, .. } = mismatch;
-            self.cx.core.tell(GroupEvent::ConfigMismatch { peer, field, ours, theirs });
+            self.cx.core.emit(GroupEvent::ConfigMismatch { peer, field, ours, theirs });
         }
         self.publish_status();
         self.drive(Input::Tick).await;
@@ -159,7 +159,7 @@ impl Worker {
                 PeerDelta::Removed(peer) => self.peers.remove_candidate(&peer),
             }
         }
-        self.cx.bonds.seek(self.peers.candidates());
+        self.cx.bonds.set_peers(self.peers.candidates());
         if self.cx.core.bonds().borrow().iter().any(|bonded| bonded.entry.is_none()) {
             // The missing record of a bonded peer may have arrived.
             self.cx.publish_bonds();
@@ -218,7 +218,7 @@ impl Worker {
         self.persistence.refuse(&self.cx, member).await;
         self.formation.await_readmission();
         let renewed = self.discard(DiscardReason::RolledBack).await;
-        self.cx.core.tell(GroupEvent::Left { reason: LeaveReason::RolledBack });
+        self.cx.core.emit(GroupEvent::Left { reason: LeaveReason::RolledBack });
         self.drive(renewed).await;
     }
 

@@ -173,7 +173,7 @@ impl HandoverState {
             Ok(_) => {
                 tracing::warn!(%group, %index, "{name} has no quorum, and goes on from this node's log; \
                     commands that only the missing members hold are not part of it");
-                cx.core.tell(GroupEvent::Reformed { index });
+                cx.core.emit(GroupEvent::Reformed { index });
             }
             Err(error) => {
                 tracing::error!(%group, %error, "{name} cannot be reformed: its state does not encode")
@@ -243,7 +243,7 @@ pub(super) fn report_merge(core: &MemberState, kept: u64, dropped: u64) {
         let group = core.config().group_id().fmt_short();
         tracing::error!(%group, dropped, "commands are lost: this incarnation has yielded to a rival");
     }
-    core.tell(GroupEvent::Merged { kept, merged: 0, dropped, repeated: 0 });
+    core.emit(GroupEvent::Merged { kept, merged: 0, dropped, repeated: 0 });
 }
 
 /// At a leader that sees a rival: returns the summary that their contest needs.

@@ -187,7 +187,7 @@ impl ActiveIncarnation {
     pub(super) fn on_resumed(&mut self, cx: &WorkerContext) {
         let (caught_up, is_current) = watch::channel(false);
         (self.is_current, self.has_entered) = (is_current, true);
-        cx.core.tell(GroupEvent::Entered);
+        cx.core.emit(GroupEvent::Entered);
         let node = self.node.clone();
         let elections = elect_early(node.clone(), cx.core.clone(), cx.random.clone());
         node.tasks().clone().spawn("groups.resume", async move {
@@ -279,7 +279,7 @@ async fn elect_early(node: RaftNode, core: Arc<MemberState>, random: Random) -> 
             sleep(random.jittered(pause, 0.5)).await;
             let view = node.current_view().clone();
             if view.role == Role::Follower && view.leader.is_none() && view.term == term {
-                node.ask_for_pre_votes().await.ok()?;
+                node.request_pre_votes().await.ok()?;
             }
         }
         bonds.changed().await.ok()?;

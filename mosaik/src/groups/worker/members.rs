@@ -87,7 +87,7 @@ impl Worker {
         };
         for MemberChangeReport { change, member, peer, reason } in reports {
             self.cx.core.counts().member_changed(reason);
-            self.cx.core.tell(match change {
+            self.cx.core.emit(match change {
                 MemberRoleChange::LearnerAdded => GroupEvent::LearnerAdded(peer, reason),
                 MemberRoleChange::VoterAdded => GroupEvent::VoterAdded(peer, reason),
                 MemberRoleChange::VoterRemoved => GroupEvent::VoterRemoved(peer, reason),
@@ -217,7 +217,7 @@ impl Worker {
         for effect in effects {
             match effect {
                 BarEffect::Report(peer, reason) => {
-                    self.cx.core.tell(GroupEvent::VoterBarred(peer, reason.into()))
+                    self.cx.core.emit(GroupEvent::VoterBarred(peer, reason.into()))
                 }
                 BarEffect::Publish(barred) => self.cx.core.barred.store(barred.into()),
                 BarEffect::CloseBond(member) => self.close_bond(&member),
@@ -294,7 +294,7 @@ impl Worker {
         match self.tickets.check_quorum(is_lost, Instant::now()) {
             Some(TicketQuorumChange::Lost) => {
                 tracing::error!(group = %self.cx.group(), "no quorum of a group's voters has valid tickets");
-                self.cx.core.tell(GroupEvent::TicketsExpired);
+                self.cx.core.emit(GroupEvent::TicketsExpired);
             }
             Some(TicketQuorumChange::Restored) => {
                 tracing::info!(group = %self.cx.group(), "a quorum of a group's voters has valid tickets again");

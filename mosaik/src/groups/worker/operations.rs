@@ -22,6 +22,7 @@ use crate::{
         error::Error,
         formation::{Input, RECOVERY, Stage},
         group::{LeaderStatus, Operation, OperationRequest},
+        majority::majority,
         member::MemberId,
         raft::{ChangeError, RaftNode, Role},
     },
@@ -104,7 +105,7 @@ impl Worker {
         };
         let voters = node.current_view().members.voters.clone();
         let bonded = voters.iter().filter(|voter| self.cx.is_bonded(voter)).count();
-        voters.contains(&node.me()) && bonded + 1 < voters.len() && bonded <= voters.len() / 2
+        voters.contains(&node.me()) && bonded + 1 < voters.len() && bonded < majority(voters.len())
     }
 
     /// Turns this observer into a member that may vote and found the group, and announces that.

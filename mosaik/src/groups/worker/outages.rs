@@ -7,6 +7,7 @@ use tokio::time::Instant;
 use super::{context::WorkerContext, peers::KnownPeers, spec};
 use crate::groups::{
     formation::{FormationStatus, FoundingQuorum, Stage},
+    majority::majority,
     outage::{Outage, OutageWatch},
     redundancy::{RedundancyChange, RedundancyWatch},
 };
@@ -37,13 +38,13 @@ impl OutageReporter {
         outage: Option<Outage>,
         founds: bool,
     ) -> Option<String> {
-        let due = self.outages.see(outage, founds, Instant::now());
+        let due = self.outages.observe(outage, founds, Instant::now());
         let config = cx.config();
         let (is_strict, is_on_disk) = (spec::strict(config).is_some(), spec::is_on_disk(config));
         let explain = |outage: Outage| outage.explain(&config.title, is_strict, is_on_disk);
         if let Some(outage) = due {
             tracing::warn!(group = %cx.group(), "{}", explain(outage));
-            cx.core.tell(outage.into());
+            cx.core.emit(outage.into());
         }
         outage.filter(|it| self.outages.is_reported(it)).map(explain)
     }
@@ -117,7 +118,7 @@ pub(super) fn outside_incarnation(
 }
 
 pub(super) fn quorum_lost(left: usize, voters: usize) -> Option<Outage> {
-    let needed = voters / 2 + 1;
+    let needed = majority(voters);
     (left < needed).then_some(Outage::QuorumLost { left, voters, needed })
 }
 

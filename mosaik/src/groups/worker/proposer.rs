@@ -192,7 +192,7 @@ impl Proposer {
             // While the group is offline, no call counts as committed.
             let node = self.core.node().filter(|_| self.core.seen().borrow().online);
             let committed = node.map_or(Index::zero(), |node| node.committed().index());
-            queue.settle(|calls, notifications| {
+            queue.update(|calls, notifications| {
                 calls.expire(Instant::now(), committed, notifications)
             });
         }

@@ -27,7 +27,7 @@ pub(super) fn emit(core: &MemberState, history: &CallHistory) {
         let caller = caller.fmt_short();
         tracing::warn!(%group, %caller, calls, %reason, "{name}: calls could not be replayed");
     }
-    core.tell(GroupEvent::Replayed { same, changed, dropped });
+    core.emit(GroupEvent::Replayed { same, changed, dropped });
 }
 
 fn take_new(core: &MemberState, history: &CallHistory) -> ReplayReport {

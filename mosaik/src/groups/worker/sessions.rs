@@ -69,7 +69,7 @@ impl ClientSessions {
             SessionRenewal::Keep => return,
             SessionRenewal::Renew => {}
             SessionRenewal::RenewAndLoseCalls => {
-                let fed = queue.settle(|calls, notifications| calls.lose_all_sent(notifications));
+                let fed = queue.update(|calls, notifications| calls.lose_all_sent(notifications));
                 tracing::warn!(group = %cx.group(), fed, "rejoined an incarnation that was left with unanswered calls; their outcome is unknown");
             }
         }

@@ -113,7 +113,7 @@ pub(super) fn bonds(
         status,
         handler,
         witness: None,
-        judge: ticket_check(config.auth().to_vec().into(), discovery.clone()),
+        check_tickets: ticket_check(config.auth().to_vec().into(), discovery.clone()),
     }
 }
 
@@ -167,7 +167,7 @@ pub(super) fn verdict(
         return Some(Verdict::Valid(crate::discovery::ticket::Expiration::Never));
     }
     let catalog = discovery.catalog();
-    Some(tickets::judge(
+    Some(tickets::check_peer(
         validators,
         catalog.get(peer)?,
         discovery.date(),
@@ -186,7 +186,12 @@ pub(super) fn verdict_with_leeway(
         Verdict::Invalid => {
             let catalog = discovery.catalog();
             let date = discovery.date() - to_delta(discovery.max_time_drift());
-            Some(tickets::judge(validators, catalog.get(peer)?, date, discovery.ticket_refusals()))
+            Some(tickets::check_peer(
+                validators,
+                catalog.get(peer)?,
+                date,
+                discovery.ticket_refusals(),
+            ))
         }
         verdict => Some(verdict),
     }

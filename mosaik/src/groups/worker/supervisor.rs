@@ -42,7 +42,7 @@ const LONGEST_SUSPENSION: Duration = Duration::from_secs(30);
 pub(crate) struct WorkerParts {
     pub(crate) core: Arc<MemberState>,
     pub(crate) make_replica: MakeReplica,
-    pub(crate) asked: mpsc::Receiver<OperationRequest>,
+    pub(crate) operations: mpsc::Receiver<OperationRequest>,
     pub(crate) bonds: BondRegistry,
     pub(crate) discovery: Discovery,
     pub(crate) clock: Clock,
@@ -53,7 +53,7 @@ pub(crate) struct WorkerParts {
     pub(crate) store: Option<DiskStore>,
     /// Cancelled to stop the member gracefully.
     pub(crate) leave: CancellationToken,
-    pub(crate) turn: WorkerSuccession,
+    pub(crate) succession: WorkerSuccession,
 }
 
 /// Orders the successive workers of one group on this node: each starts when the previous one has
@@ -69,7 +69,7 @@ pub(crate) struct WorkerSuccession {
 pub(crate) async fn run(parts: WorkerParts) {
     let core = parts.core.clone();
     // Signals the end of this worker last, even after a panic.
-    let _gone = parts.turn.gone.clone().drop_guard();
+    let _gone = parts.succession.gone.clone().drop_guard();
     let ended = core.tasks().token().clone();
     let served = AssertUnwindSafe(Box::pin(serve(parts))).catch_unwind();
     let (group, name) = (core.config().group_id().fmt_short(), &core.config().title.name);
@@ -93,7 +93,7 @@ pub(crate) async fn run(parts: WorkerParts) {
 /// The error is that of a stored member that cannot be resumed.
 async fn serve(mut parts: WorkerParts) -> Result<(), StorageError> {
     let core = parts.core.clone();
-    if let Some(earlier) = parts.turn.earlier.take() {
+    if let Some(earlier) = parts.succession.earlier.take() {
         earlier.cancelled().await;
         announce(&core);
     }
@@ -110,7 +110,7 @@ async fn serve(mut parts: WorkerParts) -> Result<(), StorageError> {
             Box::pin(worker.resume()).await?;
             core.set_storage_error(None);
             Box::pin(worker.drive(Input::Tick)).await;
-            Ok(worker.run(inputs, &mut parts.asked).await)
+            Ok(worker.run(inputs, &mut parts.operations).await)
         };
         let failed = OptionFuture::from(parts.store.as_ref().map(DiskStore::failed));
         let exit = tokio::select! {
@@ -154,7 +154,7 @@ async fn wait_for_disk(parts: &mut WorkerParts, pause: Duration) -> Option<()> {
             () = parts.leave.cancelled() => return None,
             recovered = &mut recovered => return recovered,
             // The caller may have stopped waiting.
-            Some((_, done)) = parts.asked.recv() => drop(done.send(Err(OperateError::StorageFailed))),
+            Some((_, done)) = parts.operations.recv() => drop(done.send(Err(OperateError::StorageFailed))),
         }
     }
 }

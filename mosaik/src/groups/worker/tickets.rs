@@ -15,7 +15,11 @@ use std::{
 
 use tokio::time::Instant;
 
-use crate::{discovery::ticket::Verdict, groups::member::MemberId, id::PeerId};
+use crate::{
+    discovery::ticket::Verdict,
+    groups::{majority::is_majority, member::MemberId},
+    id::PeerId,
+};
 
 /// The time that the leader has to remove voters without tickets when the rest is not a quorum.
 /// Beyond it the group goes offline with `TicketsExpired`.
@@ -125,9 +129,8 @@ pub(super) fn lacks_quorum(
     voters: &BTreeSet<MemberId>,
     is_expired: impl Fn(&MemberId) -> bool,
 ) -> bool {
-    let valid = voters.iter().filter(|member| !is_expired(member)).count();
     // A sole voter does not check its own tickets.
-    voters.len() > 1 && valid <= voters.len() / 2
+    voters.len() > 1 && !is_majority(voters, |member| !is_expired(member))
 }
 
 #[cfg(test)]

@@ -134,13 +134,14 @@ impl InspectServer {
         };
         let is_upload = request == InspectRequest::Upload;
         let (pipe, upload) = request.has_upload().then(|| duplex(CHUNK_BYTES)).unzip();
-        let (first, feed) = match exchange.attended(self.respond(peer, request, upload)).await? {
-            Ok(responses) => responses,
-            Err(refusal) => {
-                let refusal = InspectResponse::Refused(refusal).to_bytes();
-                return exchange.respond(Ok(refusal), Instant::now() + TIMEOUT).await;
-            }
-        };
+        let (first, feed) =
+            match exchange.until_cancelled(self.respond(peer, request, upload)).await? {
+                Ok(responses) => responses,
+                Err(refusal) => {
+                    let refusal = InspectResponse::Refused(refusal).to_bytes();
+                    return exchange.respond(Ok(refusal), Instant::now() + TIMEOUT).await;
+                }
+            };
         match (feed, pipe) {
             (Some(feed), Some(pipe)) => receive_upload(exchange, first, feed, pipe).await,
             (Some(feed), None) => send_feed(exchange, first, feed).await,
@@ -232,7 +233,7 @@ async fn send_feed(
 ) -> Result<(), RequestError> {
     step(exchange.push(first.to_bytes())).await?;
     let mut sender = step(exchange.send_stream()).await?;
-    while let Some(response) = exchange.attended(feed.next()).await? {
+    while let Some(response) = exchange.until_cancelled(feed.next()).await? {
         step(sender.push(response.to_bytes())).await?;
         step(sender.flush()).await?;
         tokio::task::coop::consume_budget().await;
@@ -263,7 +264,7 @@ async fn receive_upload(
         pending::<Result<(), RequestError>>().await
     };
     let responding = async {
-        while let Some(response) = exchange.attended(feed.next()).await? {
+        while let Some(response) = exchange.until_cancelled(feed.next()).await? {
             step(exchange.push(response.to_bytes())).await?;
             step(exchange.flush()).await?;
         }

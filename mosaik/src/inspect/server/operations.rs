@@ -126,14 +126,14 @@ async fn write(member: Arc<MemberState>, upload: DuplexStream) -> Result<Feed, I
     let encode = move || content.command(&RowWrite::decode(&bytes).ok_or("it is malformed")?);
     let command = member.tasks().blocking("inspect.write", encode).await;
     let command = command.ok_or_else(|| failed("its type panics at the value"))?.map_err(failed)?;
-    let call = member.make(EncodedCall::One(command.encoded), Kind::Execute);
+    let call = member.submit(EncodedCall::One(command.encoded), Kind::Execute);
     let started = Instant::now();
-    let (id, mut outcome) = match member.settle(call.map_err(|_| too_large())?, Kind::Execute).await
-    {
-        Ok(resolved) => resolved,
-        Err(CallAbort::QueueFull) => return Err(InspectRefusal::Busy),
-        Err(CallAbort::Ended) => return Err(failed(OperateError::GroupTerminated)),
-    };
+    let (id, mut outcome) =
+        match member.outcome_of(call.map_err(|_| too_large())?, Kind::Execute).await {
+            Ok(resolved) => resolved,
+            Err(CallAbort::QueueFull) => return Err(InspectRefusal::Busy),
+            Err(CallAbort::Ended) => return Err(failed(OperateError::GroupTerminated)),
+        };
     // An operator cannot safely repeat a write, so it is awaited beyond the group's own timeout.
     while matches!(outcome, CallOutcome::Timeout) && started.elapsed() < WRITE_TIMEOUT {
         let Some(resumed) = member.queue().resume(id, Kind::Execute, member.limit()) else { break };

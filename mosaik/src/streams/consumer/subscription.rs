@@ -28,7 +28,9 @@ use crate::{
         protocol::{From, PROTOCOL, ProducerMessage, StreamOffset, Subscribe, VERSION},
         status::{Channel, ChannelInfo, State, Stats},
     },
-    transport::{BulkSlot, CloseReason, Link, MessageError, OpenError, StreamKind, tell_refused},
+    transport::{
+        BulkSlot, CloseReason, Link, MessageError, OpenError, StreamKind, log_version_refusal,
+    },
 };
 
 #[derive(Debug)]
@@ -144,7 +146,7 @@ impl Subscription {
         let offset = match timeout(RESPONSE_TIMEOUT, control.next()).await {
             Ok(Ok(Some(ProducerMessage::Accepted(offset)))) => offset,
             Ok(Ok(Some(ProducerMessage::Refused(refusal)))) => {
-                tell_refused(&link, refusal.reason(), PROTOCOL, VERSION);
+                log_version_refusal(&link, refusal.reason(), PROTOCOL, VERSION);
                 let error = SubscribeError::from_refusal(&refusal, self.core.schema.as_deref());
                 let (control, discovery) = (Some(Box::new(control)), &self.context.discovery);
                 return (self.retry.after_refusal(&entry, &error, control, discovery).await, error);

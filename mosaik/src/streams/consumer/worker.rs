@@ -186,7 +186,7 @@ impl Worker {
             || !self.core.config.require.is_empty()
             || self.choice.is_some();
         let peer = *entry.id();
-        if !matters || discovery.told_rtt(&peer).is_some() {
+        if !matters || discovery.reported_rtt(&peer).is_some() {
             self.measured.remove(&peer);
             return self.follow_if_eligible(entry, attempts);
         }
@@ -216,7 +216,7 @@ impl Worker {
             return self.cut(&peer);
         };
         if let Some(choice) = &mut self.choice {
-            choice.insert(entry, self.context.discovery.told_rtt(&peer));
+            choice.insert(entry, self.context.discovery.reported_rtt(&peer));
             self.choose();
             return;
         }
@@ -312,7 +312,7 @@ impl Worker {
             return None;
         }
         let held = self.subscriptions.get(peer).map(|subscribed| subscribed.until);
-        let info = PeerInfo::new(entry.clone(), discovery.told_rtt(peer));
+        let info = PeerInfo::new(entry.clone(), discovery.reported_rtt(peer));
         config.requirements().authorize(&info, held, discovery).ok()
     }
 

@@ -111,7 +111,7 @@ impl<'a> ServiceProcesses<'a> {
 
     pub fn request(&mut self, node: usize, request: NodeRequest) -> Result<()> {
         let (_, process) = self.running[node].as_mut().context("the node does not run")?;
-        Ok(process.say(&serde_json::to_string(&request)?)?)
+        Ok(process.send_line(&serde_json::to_string(&request)?)?)
     }
 
     /// Sends SIGTERM. The node runs until [`Self::poll`] has seen its exit.

@@ -16,7 +16,7 @@ async fn two_members_bond_and_exchange_messages() {
         assert_eq!(b.message().await, (to_a.member(), vec![i; 600].into()));
     }
     assert_eq!(to_b.send(vec![0; protocol::MESSAGE_LIMIT].into()), Err(BondSendError::TooLarge));
-    b.bonds.tell("news".into());
+    b.bonds.publish_status("news".into());
     match a.event().await {
         BondEvent::Status { from, status } => {
             assert_eq!((from, &status[..]), (to_b.member(), &b"news"[..]));
@@ -31,7 +31,7 @@ async fn three_members_are_all_bonded() {
     let nodes = nodes(&net(3), 3);
     let mut members: Vec<_> = (0..3).map(|i| nodes[i].join(spec(i as u64))).collect();
     let all: Vec<_> = nodes.iter().map(|node| node.id).collect();
-    members.iter().for_each(|member| member.seek(&all));
+    members.iter().for_each(|member| member.set_peers(&all));
     for member in &mut members {
         member.up().await;
         member.up().await;
@@ -49,15 +49,15 @@ async fn missing_key_group_or_ticket_get_the_same_refusal() {
     let others = [
         GroupSpec { secret: UniqueId::from("another key"), ..spec(2) },
         spec_of("another group", 2),
-        GroupSpec { judge: refusing, ..spec(2) },
+        GroupSpec { check_tickets: refusing, ..spec(2) },
     ];
     for other in others {
         let (mut a, mut b) = (nodes[0].join(spec(1)), nodes[1].join(other));
         let link = nodes[0].link(&nodes[1]).await;
         let refused = super::super::establish::open(a.bonds.group(), link).await;
         assert_eq!(refused.err(), Some(CloseReason::GroupRefused));
-        a.seek(&[b.id]);
-        b.seek(&[a.id]);
+        a.set_peers(&[b.id]);
+        b.set_peers(&[a.id]);
         a.stays_silent(Duration::from_secs(20)).await;
         b.stays_silent(Duration::ZERO).await;
     }
@@ -69,14 +69,14 @@ async fn either_side_can_refuse_tickets_and_a_late_ticket_allows_the_bond() {
     for judging in 0..2 {
         let paid = Arc::new(Mutex::new(false));
         let known = paid.clone();
-        let judge: BondTicketCheck =
+        let check_tickets: BondTicketCheck =
             Arc::new(move |_| std::future::ready(*known.lock().unwrap()).boxed());
         let mut specs = [spec(1), spec(2)];
-        specs[judging].judge = judge;
+        specs[judging].check_tickets = check_tickets;
         let [first, second] = specs;
         let (mut a, mut b) = (nodes[0].join(first), nodes[1].join(second));
-        a.seek(&[b.id]);
-        b.seek(&[a.id]);
+        a.set_peers(&[b.id]);
+        b.set_peers(&[a.id]);
         a.stays_silent(Duration::from_secs(20)).await;
         b.stays_silent(Duration::ZERO).await;
         *paid.lock().unwrap() = true;
@@ -94,8 +94,8 @@ async fn both_sides_report_the_config_mismatch() {
     let theirs = Agreement { quorum: "elastic".into(), ..agreement() };
     let other = GroupSpec { agreement: theirs, ..spec(2) };
     let (mut a, mut b) = (nodes[0].join(spec(1)), nodes[1].join(other));
-    a.seek(&[b.id]);
-    b.seek(&[a.id]);
+    a.set_peers(&[b.id]);
+    b.set_peers(&[a.id]);
     let (at_a, at_b) = (a.mismatch().await, b.mismatch().await);
     let (ours, theirs) = ("strict 3".to_string(), "elastic".to_string());
     let expected =
@@ -112,8 +112,8 @@ async fn two_observers_are_not_bonded() {
     let mut a = nodes[0].join(observer(1));
     let mut b = nodes[1].join(observer(2));
     let mut c = nodes[2].join(spec(3));
-    a.seek(&[b.id, c.id]);
-    b.seek(&[a.id, c.id]);
+    a.set_peers(&[b.id, c.id]);
+    b.set_peers(&[a.id, c.id]);
     assert_eq!(a.up().await.peer(), c.id);
     assert_eq!(b.up().await.peer(), c.id);
     assert!(c.up().await.is_observer() && c.up().await.is_observer());
@@ -131,10 +131,10 @@ async fn simultaneous_dials_keep_the_bond_of_the_smaller_id() {
         let nodes = nodes(&net, 2);
         let (a, b) = (nodes[0].join(spec(1)), nodes[1].join(spec(2)));
         let link = nodes[0].link(&nodes[1]).await;
-        b.seek(&[a.id]);
+        b.set_peers(&[a.id]);
         // From the larger one's first frame on its way to the smaller one's last on its.
         sleep(Duration::from_millis(400) + latency * (seed as u32 % 6)).await;
-        a.seek(&[b.id]);
+        a.set_peers(&[b.id]);
         sleep(Duration::from_secs(15)).await;
         let (to_b, to_a) = (a.bonds.get(&b.id).unwrap(), b.bonds.get(&a.id).unwrap());
         assert_eq!(to_b.id(), to_a.id(), "seed {seed}");
@@ -149,7 +149,7 @@ async fn simultaneous_dials_keep_the_bond_of_the_smaller_id() {
 async fn bond_of_the_smaller_id_replaces_that_of_the_larger() {
     let nodes = nodes(&net(1), 2);
     let (mut a, mut b) = (nodes[0].join(spec(1)), nodes[1].join(spec(2)));
-    b.seek(&[a.id]);
+    b.set_peers(&[a.id]);
     let (of_b, _) = (a.up().await, b.up().await);
     let link = nodes[0].link(&nodes[1]).await;
     let session = soon(super::super::establish::open(a.bonds.group(), link)).await.unwrap();
@@ -239,7 +239,7 @@ async fn identity_change_during_handshake_reaches_the_peer() {
         let net = net(delay);
         let nodes = nodes(&net, 2);
         let (a, b) = (nodes[0].join(spec(1)), nodes[1].join(spec(2)));
-        a.seek(&[b.id]);
+        a.set_peers(&[b.id]);
         sleep(Duration::from_millis(delay)).await;
         let (a_now, b_now) =
             (a.bonds.renew(11, false, Bytes::new()), b.bonds.renew(12, false, Bytes::new()));
@@ -267,7 +267,7 @@ async fn observer_limit_is_separate_and_refusal_gives_the_reason() {
     let mut center = hub.join(spec(1));
     let dial = |node: &Node, observer| {
         let member = node.join(GroupSpec { observer, ..spec(1) });
-        member.bonds.seek(&BTreeSet::from([hub.id]));
+        member.bonds.set_peers(&BTreeSet::from([hub.id]));
         member
     };
     let mut observers = Vec::new();

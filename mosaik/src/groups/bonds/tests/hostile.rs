@@ -29,7 +29,7 @@ async fn raw() -> Raw {
     let nodes = nodes(&net(1), 3);
     let (a, mut b, mut c) =
         (nodes[0].join(spec(1)), nodes[1].join(spec(2)), nodes[2].join(spec(3)));
-    b.seek(&[c.id]);
+    b.set_peers(&[c.id]);
     b.up().await;
     c.up().await;
     let link = nodes[0].link(&nodes[1]).await;
@@ -150,7 +150,7 @@ async fn stalled_member_loses_messages_without_blocking_others() {
     raw.b.stays_silent(Duration::from_secs(60)).await;
     // What must be known ends the bond if it cannot be told.
     while bond.send(vec![0; 60_000].into()).is_ok() {}
-    raw.b.bonds.tell("news".into());
+    raw.b.bonds.publish_status("news".into());
     assert_eq!(raw.b.down().await.0.peer(), raw.a.id);
     assert_eq!(raw.b.bonds.bonds().len(), 1);
 }

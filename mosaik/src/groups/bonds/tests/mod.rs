@@ -130,7 +130,7 @@ fn spec_of(name: &str, session: u64) -> GroupSpec {
         session,
         observer: false,
         status: Bytes::from(format!("status {session}")),
-        judge: Arc::new(|_| std::future::ready(true).boxed()),
+        check_tickets: Arc::new(|_| std::future::ready(true).boxed()),
         handler: Box::new(|from, request| {
             let response = format!("{} bytes of {}", request.len(), from.session());
             std::future::ready((!request.is_empty()).then(|| response.into())).boxed()
@@ -177,8 +177,8 @@ impl Member {
         }
     }
 
-    fn seek(&self, peers: &[PeerId]) {
-        self.bonds.seek(&peers.iter().copied().collect());
+    fn set_peers(&self, peers: &[PeerId]) {
+        self.bonds.set_peers(&peers.iter().copied().collect());
     }
 
     /// Nothing happens for a while.
@@ -206,8 +206,8 @@ async fn pair() -> Pair {
 async fn pair_on(net: &SimNet) -> Pair {
     let nodes = nodes(net, 2);
     let (mut a, mut b) = (nodes[0].join(spec(1)), nodes[1].join(spec(2)));
-    a.seek(&[b.id]);
-    b.seek(&[a.id]);
+    a.set_peers(&[b.id]);
+    b.set_peers(&[a.id]);
     let (to_b, to_a) = (a.up().await, b.up().await);
     Pair { nodes, a, b, to_b, to_a }
 }

@@ -35,8 +35,8 @@ pub(super) async fn connected(count: u8) -> Vec<Node> {
 async fn members_exchange_messages_over_quic() {
     let nodes = connected(2).await;
     let (mut a, mut b) = (nodes[0].join(spec(1)), nodes[1].join(spec(2)));
-    a.seek(&[b.id]);
-    b.seek(&[a.id]);
+    a.set_peers(&[b.id]);
+    b.set_peers(&[a.id]);
     let (to_b, to_a) = (a.up().await, b.up().await);
     assert_eq!(to_b.id(), to_a.id());
     let toy = Arc::new(Toy::default());

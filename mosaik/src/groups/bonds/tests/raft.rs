@@ -90,7 +90,7 @@ impl Cluster {
         let mut this = Self { nodes, members, rafts, counts, limits, ballast: 1_000_000 };
         for number in 0..this.nodes.len() {
             let member = this.nodes[number].join(spec(number as u64));
-            member.seek(&all);
+            member.set_peers(&all);
             this.members.push(member);
         }
         for member in &mut this.members {

@@ -61,7 +61,7 @@ async fn all_groups_of_two_nodes_share_one_short_heartbeat() {
     for number in 0..50 {
         let name = format!("group {number}");
         let [mut a, mut b] = [0, 1].map(|node| nodes[node].join(spec_of(&name, number)));
-        a.seek(&[b.id]);
+        a.set_peers(&[b.id]);
         let leader = Arc::new(Toy { follower: Some(a.up().await.member()), ..Toy::default() });
         b.up().await;
         a.bonds.serve(Some(leader.clone()));
