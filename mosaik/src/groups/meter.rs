@@ -40,7 +40,7 @@ impl MemberCounters {
     }
 
     /// Counts the elections and the leader change between two observations.
-    pub(crate) fn seen(&self, before: &LeaderStatus, now: &LeaderStatus) {
+    pub(crate) fn record_status_change(&self, before: &LeaderStatus, now: &LeaderStatus) {
         // A new member does not count the elections from before it joined.
         let first = u64::from(before.term.is_zero() && !now.term.is_zero());
         let more = if before.term.is_zero() { first } else { (now.term - before.term).0 };
@@ -76,7 +76,7 @@ impl Metered for Meter {
             (members.voters.len() as u64, members.learners.len() as u64)
         });
         let lag = core.node().and_then(|node| node.progress().iter().map(|it| it.behind).max());
-        let (counts, seen) = (core.counts(), *core.seen().borrow());
+        let (counts, seen) = (core.counts(), *core.leader_status().borrow());
         // A borrow in the list would last for the whole loop, and a nested one can deadlock.
         let bonds = core.bonds().borrow().len() as u64;
         for (metric, value) in [

@@ -87,7 +87,7 @@ pub(crate) use self::{
     group::{CallAbort, InvalidCall, MemberState, Operation},
     machine::{ErasedMachine, FrozenMachine, MachinePanic, Reply, ResponseSink},
     outage::Title,
-    registry::{MakeMachine, NewMemberParts},
+    registry::{MachineFactory, NewMemberParts},
     report::{GroupChange, GroupProfile},
     state::{CallsReader, MachineResponse},
     storage::DiskStore,
@@ -198,7 +198,7 @@ impl Groups {
     pub(crate) fn join_with<H: AsRef<Arc<MemberState>> + Send + Sync + 'static>(
         &self,
         config: GroupConfig,
-        begin: impl FnOnce(NewMemberParts) -> (H, MakeMachine),
+        begin: impl FnOnce(NewMemberParts) -> (H, MachineFactory),
     ) -> Result<Arc<H>, JoinError> {
         builder::check(&config)?;
         self.0.join_with(config, begin)

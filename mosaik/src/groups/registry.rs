@@ -38,7 +38,7 @@ use crate::{
 type AnyHandle = dyn Any + Send + Sync;
 
 /// Creates a state machine in its initial state, for the next incarnation.
-pub(crate) type MakeMachine = Box<dyn Fn() -> Box<dyn ErasedMachine> + Send + Sync>;
+pub(crate) type MachineFactory = Box<dyn Fn() -> Box<dyn ErasedMachine> + Send + Sync>;
 
 /// The parts from which the handle of a new member is built.
 pub(crate) struct NewMemberParts {
@@ -137,7 +137,7 @@ impl Registry {
     /// Returns the known leader of each group that this node is in.
     pub(super) fn leaders(&self) -> BTreeMap<GroupId, PeerId> {
         let groups = self.groups.lock();
-        let leader = |joined: &JoinedGroup| joined.core.upgrade()?.seen().borrow().leader;
+        let leader = |joined: &JoinedGroup| joined.core.upgrade()?.leader_status().borrow().leader;
         groups.iter().filter_map(|(group, joined)| Some((*group, leader(joined)?))).collect()
     }
 
@@ -194,7 +194,7 @@ impl Registry {
             let published = MachineHost::begin(start.clone()).published();
             let state = published.clone();
             let zone = core.config().zone;
-            let make: MakeMachine = Box::new(move || {
+            let make: MachineFactory = Box::new(move || {
                 Box::new(MachineHost::again(start.clone(), state.clone()).in_zone(zone))
             });
             let shared = Arc::new(TypedMember::new(core, published));
@@ -208,7 +208,7 @@ impl Registry {
     pub(super) fn join_with<H: AsRef<Arc<MemberState>> + Send + Sync + 'static>(
         &self,
         config: GroupConfig,
-        begin: impl FnOnce(NewMemberParts) -> (H, MakeMachine),
+        begin: impl FnOnce(NewMemberParts) -> (H, MachineFactory),
     ) -> Result<Arc<H>, JoinError> {
         if self.leaving.is_cancelled() || self.tasks.token().is_cancelled() {
             return Err(JoinError::NetworkGone);
@@ -291,7 +291,7 @@ impl Registry {
     fn begin<H>(
         &self,
         config: GroupConfig,
-        begin: impl FnOnce(NewMemberParts) -> (H, MakeMachine),
+        begin: impl FnOnce(NewMemberParts) -> (H, MachineFactory),
         succession: WorkerSuccession,
     ) -> Arc<H> {
         let leave = self.leaving.child_token();

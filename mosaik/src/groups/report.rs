@@ -131,7 +131,7 @@ impl MemberState {
     }
 
     fn report(&self, declarations: &mut Declarations) -> MemberReport {
-        let (config, seen) = (self.config(), *self.seen().borrow());
+        let (config, seen) = (self.config(), *self.leader_status().borrow());
         let (profile, agreed) = (&config.profile, agreement(config));
         let declaration = declarations
             .declare((config.id, config.title.intent.as_deref()), config.zone, (profile.schemas)())

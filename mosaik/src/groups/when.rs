@@ -18,7 +18,7 @@ use crate::{id::PeerId, lifecycle::Wait};
 /// Once the group has ended on this node there is no leader, and it is offline: `offline` and
 /// `is_follower` resolve then, and [`Wait::or_ended`] of the others fails with the reason.
 #[derive(Clone, derive_more::Debug)]
-#[debug("When({:?})", *_0.seen().borrow())]
+#[debug("When({:?})", *_0.leader_status().borrow())]
 pub struct When(Arc<MemberState>);
 
 impl When {
@@ -34,7 +34,7 @@ impl When {
     /// Resolves with the new leader when it differs from the leader at the time of this call.
     /// Periods without a leader are ignored.
     pub fn leader_changed(&self) -> Wait<PeerId, GroupFailure> {
-        let before = self.0.seen().borrow().leader;
+        let before = self.0.leader_status().borrow().leader;
         self.find(move |seen| seen.leader.filter(|leader| Some(*leader) != before))
     }
 
@@ -89,7 +89,7 @@ impl When {
         F: Fn(&LeaderStatus) -> Option<T> + Send + Sync + 'static,
         T: Send + 'static,
     {
-        let mut seen = self.0.seen().subscribe();
+        let mut seen = self.0.leader_status().subscribe();
         self.0.wait(async move {
             loop {
                 if let Some(found) = find(&seen.borrow_and_update()) {

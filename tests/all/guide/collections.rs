@@ -1,10 +1,7 @@
 //! The examples of the chapter on collections.
 
 mod two_handles {
-    use mosaik::{
-        Network,
-        collections::{Map, MapReader},
-    };
+    use mosaik::{Network, collections::Map};
 
     #[tokio::test]
     async fn runs() -> anyhow::Result<()> {
@@ -17,7 +14,7 @@ mod two_handles {
 
         let network = other;
         // On another:
-        let reader: MapReader<String, u64> = Map::<String, u64>::reader(&network, "game.scores");
+        let reader = Map::<String, u64>::reader(&network, "game.scores");
         reader.when().reaches(version).await;
         assert_eq!(reader.get(&"alice".into()), Some(100));
         Ok(())

@@ -42,7 +42,7 @@ pub(super) struct ExpiryTask {
 impl ExpiryTask {
     /// Runs until the member ends.
     pub(super) async fn run(self) {
-        let mut seen = self.core.seen().subscribe();
+        let mut seen = self.core.leader_status().subscribe();
         let local = self.core.local();
         let leads = |leader, online| online && leader == Some(local);
         loop {

@@ -21,7 +21,7 @@ use crate::{
     collections::{config::CollectionConfig, when::When},
     groups::{
         FailureCause, GroupConfig, GroupKey, GroupProfile, Groups, LeadershipPreference,
-        MakeMachine, NewMemberParts, Title,
+        MachineFactory, NewMemberParts, Title,
     },
     id::{Digest, UniqueId},
     network::Network,
@@ -175,7 +175,7 @@ impl Store {
         member_timeout: Duration,
         parts: NewMemberParts,
         tasks: Tasks,
-    ) -> (Self, MakeMachine) {
+    ) -> (Self, MachineFactory) {
         let NewMemberParts { core, leave } = parts;
         let kinds: Vec<FieldKind> = spec.fields.iter().map(|field| field.kind).collect();
         let (states, buffers): (Vec<_>, Vec<_>) = kinds.iter().map(FieldKind::create).unzip();
@@ -184,7 +184,7 @@ impl Store {
         let names: Vec<_> = spec.fields.iter().map(|field| field.name).collect();
         let visible = published.clone();
         let zone = core.config().zone;
-        let factory: MakeMachine = Box::new(move || {
+        let factory: MachineFactory = Box::new(move || {
             let machine = StoreMachine::new(&kinds, visible.clone(), tasks.clone());
             Box::new(machine.in_zone(zone).with_names(names.clone()).hide())
         });
@@ -198,7 +198,7 @@ impl Store {
         };
         core.tasks().spawn("collections.keeper", expiry_task.run());
         let group = *core.config().group_id();
-        core.measure(Arc::new(StoreMeter::new(group, published.clone(), spec.fields)));
+        core.set_content(Arc::new(StoreMeter::new(group, published.clone(), spec.fields)));
         core.set_collection(Arc::new(StoreRows {
             fields: spec.fields.to_vec(),
             published: published.clone(),

@@ -73,7 +73,7 @@ impl Autopilot {
     }
 
     /// Returns true if no change becomes due as long as all members stay healthy.
-    pub(crate) fn is_settled(&self, view: &AutopilotView, now: Instant) -> bool {
+    pub(crate) fn is_stable(&self, view: &AutopilotView, now: Instant) -> bool {
         let spares = view.learners.iter().filter(|it| !health::is_observer(view, it)).count();
         let is_willing =
             |it: &MemberId| health::state(view, it).preference == VotingPreference::Normal;

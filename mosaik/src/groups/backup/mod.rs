@@ -138,7 +138,7 @@ impl MemberState {
                 .ok()
                 .map(drop)
         };
-        let (mut seen, term) = (self.seen().subscribe(), node.current_view().term);
+        let (mut seen, term) = (self.leader_status().subscribe(), node.current_view().term);
         tokio::select! {
             _ = timeout(self.limit() + transmission_limit(backup.size()), applied) => {}
             _ = seen.wait_for(|seen| !seen.online || seen.term > term) => {}
@@ -166,7 +166,7 @@ impl MemberState {
                     .filter(|node| barrier.covers(self, node.applied().cursor.index()));
             }
             let applied = || self.node().filter(|node| node.applied().entry.is_some());
-            self.seen().subscribe().wait_for(|_| applied().is_some()).await.ok()?;
+            self.leader_status().subscribe().wait_for(|_| applied().is_some()).await.ok()?;
             applied()
         };
         let found = timeout(self.config().consensus().query_timeout, found);

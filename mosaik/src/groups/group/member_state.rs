@@ -97,7 +97,7 @@ pub(crate) struct MemberState {
     /// The client session of this node's calls. The incarnation may not know it yet.
     session: AtomicU64,
     node: ArcSwapOption<RaftNode>,
-    seen: watch::Sender<LeaderStatus>,
+    leader_status: watch::Sender<LeaderStatus>,
     /// The last command that was applied, and the last in the log.
     applied: watch::Sender<LogEndTracker>,
     logged: watch::Sender<LogEndTracker>,
@@ -137,7 +137,7 @@ impl MemberState {
             queue: Arc::new(Queue::new()),
             session: AtomicU64::new(0),
             node: ArcSwapOption::empty(),
-            seen: watch::Sender::default(),
+            leader_status: watch::Sender::default(),
             applied: watch::Sender::default(),
             logged: watch::Sender::default(),
             events: EventSender::new(EVENTS),
@@ -276,12 +276,12 @@ impl MemberState {
         self.redundancy().map(|it| it.tolerated_failures)
     }
 
-    pub(crate) fn seen(&self) -> &watch::Sender<LeaderStatus> {
-        &self.seen
+    pub(crate) fn leader_status(&self) -> &watch::Sender<LeaderStatus> {
+        &self.leader_status
     }
 
     /// Publishes the metrics of the replicated state along with the member's own.
-    pub(crate) fn measure(&self, content: Arc<dyn Metered>) {
+    pub(crate) fn set_content(&self, content: Arc<dyn Metered>) {
         // Called once, before the member's state is shared.
         let _ = self.content.set(content);
     }
@@ -290,7 +290,7 @@ impl MemberState {
         self.content.get()
     }
 
-    /// Makes a collection's entries readable for operators. Called once, like `measure`.
+    /// Makes a collection's entries readable for operators. Called once, like `set_content`.
     pub(crate) fn set_collection(&self, collection: Arc<dyn CollectionContent>) {
         let _ = self.collection.set(collection);
     }
@@ -377,7 +377,7 @@ impl MemberState {
         self.health.end(GroupFailure::new(&self.config, cause));
         self.set_node(None);
         self.queue.end();
-        self.seen.send_replace(LeaderStatus::default());
+        self.leader_status.send_replace(LeaderStatus::default());
         self.events.close();
         self.tasks.cancel();
     }
@@ -427,7 +427,7 @@ impl fmt::Debug for MemberState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("MemberState")
             .field("group", self.config.group_id())
-            .field("seen", &*self.seen.borrow())
+            .field("seen", &*self.leader_status.borrow())
             .finish_non_exhaustive()
     }
 }

@@ -145,7 +145,7 @@ impl<M: StateMachine> Group<M> {
         F: FnMut(FencingToken) -> Fut,
         Fut: Future,
     {
-        let mut seen = self.core().seen().subscribe();
+        let mut seen = self.core().leader_status().subscribe();
         let local = self.core().local();
         let ended = self.core().tasks().token().clone();
         if ended.is_cancelled() {

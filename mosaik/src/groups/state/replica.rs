@@ -125,7 +125,7 @@ impl Replica {
 
     /// Restricts the reported outcomes to this session; other sessions' callers wait on other
     /// members. Until this is called, all outcomes are reported.
-    pub(crate) fn listen_to(&mut self, session: SessionId) {
+    pub(crate) fn report_to(&mut self, session: SessionId) {
         self.listening = Some(session);
     }
 
@@ -247,7 +247,7 @@ impl Replica {
     }
 
     /// Replaces the state with a snapshot, and adds the kept outcomes of the session selected by
-    /// [`Replica::listen_to`] to `out`. On an error nothing has changed.
+    /// [`Replica::report_to`] to `out`. On an error nothing has changed.
     pub(crate) fn restore(
         &mut self,
         bytes: &[u8],

@@ -203,7 +203,10 @@ mod tests {
         let mut founder = begun_with(&large);
         assert_eq!(apply(&mut founder, &parts), [false]);
         assert_eq!(other.freeze().digest(), founder.freeze().digest());
-        assert_eq!((other.began(), other.began().is_some()), (founder.began(), true));
+        assert_eq!(
+            (other.start_digest(), other.start_digest().is_some()),
+            (founder.start_digest(), true)
+        );
         // Restoring a snapshot discards a partial start state.
         let mut late = begun_with(&small);
         assert!(apply(&mut late, &parts[..1]).is_empty() && late.is_beginning());

@@ -141,11 +141,11 @@ fn session_is_opened_by_a_control_entry_and_never_by_a_command() {
 #[test]
 fn outcomes_are_reported_only_for_the_subscribed_session() {
     let mut replica = opened();
-    replica.listen_to(SessionId(8));
+    replica.report_to(SessionId(8));
     assert!(calls(&mut replica, 1, &[&[WRITE(5)]]).is_empty());
     assert!(calls(&mut replica, 1, &[&[WRITE(5)]]).is_empty());
     let snapshot = replica.freeze().encode().unwrap();
-    replica.listen_to(SESSION);
+    replica.report_to(SESSION);
     let mut out = Vec::new();
     replica.restore(&snapshot, &mut out).unwrap();
     assert_eq!(out.iter().map(answered).collect::<Vec<_>>(), [(1, Index(1), 1)]);

@@ -79,7 +79,7 @@ impl ReplicaApplier {
         channels: ReplicaApplierChannels,
     ) -> Self {
         let session = core.session();
-        replica.listen_to(session);
+        replica.report_to(session);
         replica.trace_as(*core.tasks().ids());
         Self { replica, me, is_revealed: false, core, random, session, channels, out: Vec::new() }
     }
@@ -119,7 +119,7 @@ impl ReplicaApplier {
             dissolved: self.replica.is_dissolved(),
             yielded_to: self.replica.yielded_to(),
             refused: self.replica.refused(),
-            began: self.replica.began(),
+            began: self.replica.start_digest(),
             outdated: self.replica.is_outdated(),
             is_revealed: self.is_revealed,
             lineage: self.replica.history().lineage(),
@@ -177,7 +177,7 @@ impl ReplicaApplier {
         }
         self.session = SessionId(u64::from_le_bytes(self.random.bytes()));
         self.core.set_session(self.session);
-        self.replica.listen_to(self.session);
+        self.replica.report_to(self.session);
         // Wakes the proposer to request the session, for which unsent calls wait.
         self.core.queue().rewind();
     }
@@ -241,11 +241,11 @@ impl ReplicatedState for ReplicaApplier {
 
     fn restore(&mut self, bytes: &[u8]) -> Result<(), StateError> {
         self.core.counts().snapshot_begun();
-        let knew_start = self.replica.began().is_some();
+        let knew_start = self.replica.start_digest().is_some();
         let restored = self.replica.restore(bytes, &mut self.out);
         restored.map_err(|error| StateError(error.to_string()))?;
         if !knew_start
-            && let Some((began, own)) = self.replica.began().zip(self.replica.own_start())
+            && let Some((began, own)) = self.replica.start_digest().zip(self.replica.own_start())
             && state::StartState::of(&*own).is_ok_and(|own| own.digest() != began)
         {
             self.core.emit(GroupEvent::StartReplaced);

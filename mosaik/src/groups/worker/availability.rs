@@ -39,8 +39,8 @@ impl Availability<'_> {
     /// Publishes the state that the application sees, and emits events for its changes.
     pub(super) fn publish_status(&self) {
         let now = self.active.map_or_else(LeaderStatus::default, |it| self.status(it));
-        let before = self.cx.core.seen().send_replace(now);
-        self.cx.core.counts().seen(&before, &now);
+        let before = self.cx.core.leader_status().send_replace(now);
+        self.cx.core.counts().record_status_change(&before, &now);
         if before.leader != now.leader || before.leader.is_some() && before.term != now.term {
             self.cx.core.emit(GroupEvent::LeaderChanged { leader: now.leader, term: now.term });
         }

@@ -194,10 +194,10 @@ impl MembershipChanges {
     ) -> Vec<MemberChangeReport> {
         let leads = view.role == Role::Leader;
         let now = if leads { &view.members } else { &view.committed };
-        let is_settled = !leads || !view.changing && is_established;
+        let is_stable = !leads || !view.changing && is_established;
         let is_whole = !now.joint && !now.voters.is_empty();
         let is_reported = self.reported.as_ref().is_some_and(|it| it.at == now.at);
-        if self.changing || !is_settled || !is_whole || is_reported {
+        if self.changing || !is_stable || !is_whole || is_reported {
             return Vec::new();
         }
         let reasons = std::mem::take(&mut self.reasons);

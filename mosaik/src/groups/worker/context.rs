@@ -50,7 +50,7 @@ impl WorkerContext {
     }
 
     pub(super) fn is_online(&self) -> bool {
-        self.core.seen().borrow().online
+        self.core.leader_status().borrow().online
     }
 
     pub(super) fn is_bonded(&self, member: &MemberId) -> bool {

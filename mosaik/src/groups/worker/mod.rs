@@ -286,8 +286,8 @@ impl Worker {
         let may_rest = || self.cx.config().zone.is_none() && self.are_tickets_valid_for(REVOCATION);
         match self.wants_ticks() {
             _ if self.is_about_to_open() => Some(OPENING),
-            _ if !has_tickets && self.is_settled() => self.sessions.has_orphans().then_some(REST),
-            _ if self.is_settled() && may_rest() => Some(REVOCATION),
+            _ if !has_tickets && self.is_stable() => self.sessions.has_orphans().then_some(REST),
+            _ if self.is_stable() && may_rest() => Some(REVOCATION),
             _ if !has_tickets && self.is_following() => Some(FOLLOWING),
             // A leader notices soon after its lease that it has lost its quorum.
             true => Some(TICK.min(self.cx.config().consensus().lease() / 4)),
@@ -304,11 +304,11 @@ impl Worker {
     }
 
     /// Returns true if the group is online, its members are in contact, and no change is due.
-    fn is_settled(&self) -> bool {
+    fn is_stable(&self) -> bool {
         let Some(active) = self.raft.active() else { return false };
         let is_healthy = active.view().is_healthy;
         let is_final =
-            |view: AutopilotView| self.changes.autopilot().is_settled(&view, Instant::now());
+            |view: AutopilotView| self.changes.autopilot().is_stable(&view, Instant::now());
         is_healthy
             && self.cx.is_online()
             && !self.evictions.has_callers()

@@ -78,7 +78,7 @@ impl Worker {
         self.drive(Input::Recover).await;
         let core = self.cx.core.clone();
         self.cx.core.tasks().spawn("groups.recover", async move {
-            let mut seen = core.seen().subscribe();
+            let mut seen = core.leader_status().subscribe();
             // A follower counts as online for another lease after it has lost its leader.
             let is_stranded = || {
                 core.node().is_none_or(|node| {
@@ -135,7 +135,7 @@ impl Worker {
         let is_willing =
             |voter: &MemberId| self.peers.preference(voter) == VotingPreference::Normal;
         let voters: BTreeMap<_, _> = voters.map(|voter| (voter, is_willing(&voter))).collect();
-        let (mut seen, local) = (self.cx.core.seen().subscribe(), self.cx.core.local());
+        let (mut seen, local) = (self.cx.core.leader_status().subscribe(), self.cx.core.local());
         self.cx.core.tasks().spawn("groups.transfer", async move {
             let result = match successor(&node, &voters).await {
                 Some(to) => transfer(&node, to, voters.len() == 1).await,

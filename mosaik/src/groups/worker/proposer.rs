@@ -67,7 +67,8 @@ impl Proposer {
     /// Sends all unanswered calls again whenever the route changes. The client session makes each
     /// apply once.
     async fn follow_leaders(&self) {
-        let (mut seen, mut bonds) = (self.core.seen().subscribe(), self.core.bonds().subscribe());
+        let (mut seen, mut bonds) =
+            (self.core.leader_status().subscribe(), self.core.bonds().subscribe());
         loop {
             let route = self.route();
             let changed = async {
@@ -88,7 +89,7 @@ impl Proposer {
     }
 
     fn route(&self) -> Option<LeaderRoute> {
-        let node = self.core.node().filter(|_| self.core.seen().borrow().online)?;
+        let node = self.core.node().filter(|_| self.core.leader_status().borrow().online)?;
         let (role, leader, term) = {
             let view = node.current_view();
             (view.role, view.leader?, view.term)
@@ -190,7 +191,7 @@ impl Proposer {
         loop {
             sleep_until(queue.next_expiry().await).await;
             // While the group is offline, no call counts as committed.
-            let node = self.core.node().filter(|_| self.core.seen().borrow().online);
+            let node = self.core.node().filter(|_| self.core.leader_status().borrow().online);
             let committed = node.map_or(Index::zero(), |node| node.committed().index());
             queue.update(|calls, notifications| {
                 calls.expire(Instant::now(), committed, notifications)

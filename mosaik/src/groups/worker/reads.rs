@@ -31,7 +31,7 @@ pub(crate) async fn catch_up(core: &Arc<MemberState>) -> Option<ReadBarrier> {
     let ended = core.tasks().token().clone();
     let caught_up = async {
         loop {
-            if core.seen().borrow().online
+            if core.leader_status().borrow().online
                 && let Some(node) = core.node()
                 && let Some(point) = node.read_index().await
                 && let Ok(cursor) = node.wait_applied(point).await

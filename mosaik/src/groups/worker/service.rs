@@ -88,7 +88,7 @@ impl MemberService {
         // An unknown session is refused when the entry is applied.
         let owner = session.and_then(|session| self.sessions.borrow().get(&session).copied());
         let is_foreign = owner.is_some_and(|owner| !from.is_of(&owner));
-        if is_foreign || !self.core.seen().borrow().online {
+        if is_foreign || !self.core.leader_status().borrow().online {
             return None;
         }
         let permits = u32::try_from(1 + payload.0.len() / PERMIT_BYTES).ok()?;
@@ -113,7 +113,7 @@ impl MemberService {
     /// Returns once the state includes the batch: true if it had to be logged.
     async fn replay(&self, node: &RaftNode, from: MemberId, batch: ReplayBatch) -> Option<bool> {
         let permit = self.replaying.clone().acquire_owned().await.ok()?;
-        if !self.is_admissible(from, &batch) || !self.core.seen().borrow().online {
+        if !self.is_admissible(from, &batch) || !self.core.leader_status().borrow().online {
             return None;
         }
         let payload = LogPayload::replay(now_us(&self.clock), &batch, node.last().index())?;

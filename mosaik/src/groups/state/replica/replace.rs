@@ -101,7 +101,7 @@ impl Replica {
     }
 
     /// Returns the digest of the start state, if the log held one.
-    pub(crate) fn began(&self) -> Option<Digest> {
+    pub(crate) fn start_digest(&self) -> Option<Digest> {
         self.status.began
     }
 
