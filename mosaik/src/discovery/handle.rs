@@ -74,7 +74,7 @@ impl Discovery {
                 }
             }
         });
-        self.tasks.entered(join_all(dials.collect::<Vec<_>>())).await;
+        self.tasks.until_cancelled(join_all(dials.collect::<Vec<_>>())).await;
     }
 
     /// Returns the network's name in logs.

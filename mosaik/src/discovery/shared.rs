@@ -171,7 +171,7 @@ impl DiscoveryState {
     }
 
     pub(super) fn catalog(&self) -> Catalog {
-        self.catalog.borrow().clone()
+        self.catalog.get()
     }
 
     pub(super) fn catalog_watch(&self) -> watch::Receiver<Catalog> {

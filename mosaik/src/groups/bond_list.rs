@@ -105,12 +105,9 @@ impl<M> Bonds<M> {
 /// A list that stays empty.
 impl<M> Default for Bonds<M> {
     fn default() -> Self {
-        Self {
-            list: watch::channel(List::default()).1,
-            discovery: None,
-            ended: CancellationToken::new(),
-            of: PhantomData,
-        }
+        let ended = CancellationToken::new();
+        ended.cancel();
+        Self { list: watch::channel(List::default()).1, discovery: None, ended, of: PhantomData }
     }
 }
 

@@ -143,6 +143,9 @@ impl MemberHealth {
 
     /// Records that the member has ended. After an error the node is unready until `self` is dropped.
     pub(crate) fn end(&self, failure: GroupFailure) {
+        if self.failure.get().is_some() {
+            return;
+        }
         self.unready.store(None);
         if failure.cause == FailureCause::Stopped {
             return self.guard.set(None);

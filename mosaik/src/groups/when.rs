@@ -1,6 +1,9 @@
 //! Futures that wait for conditions of a group.
 
-use std::sync::Arc;
+use std::{
+    panic::{RefUnwindSafe, UnwindSafe},
+    sync::Arc,
+};
 
 use tokio::sync::watch;
 
@@ -111,6 +114,10 @@ pub struct CursorWatcher<T> {
     watched: watch::Receiver<LogEndTracker>,
     project: fn(Cursor) -> T,
 }
+
+// It only reads published values.
+impl<T> UnwindSafe for CursorWatcher<T> {}
+impl<T> RefUnwindSafe for CursorWatcher<T> {}
 
 impl<T: Send + 'static> CursorWatcher<T> {
     /// Resolves at the next change after this call, with the new position.

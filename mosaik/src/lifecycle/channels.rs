@@ -2,7 +2,7 @@
 
 use tokio::sync::{broadcast, watch};
 
-use crate::util::sync::Mutex;
+use crate::util::sync::{Mutex, RwLock};
 
 /// The sender of a broadcast channel. The channel is made for the first receiver, since its backlog
 /// is allocated at once.
@@ -47,34 +47,49 @@ impl<T: Clone> EventSender<T> {
     }
 }
 
-/// The sender of a watch channel. The last value stays readable after [`StateSender::close`].
+/// The sender of a watch channel. Its state can still be set and read after [`StateSender::close`].
 #[derive(Debug)]
-pub(crate) struct StateSender<T> {
-    sender: Mutex<Option<watch::Sender<T>>>,
-    receiver: watch::Receiver<T>,
+pub(crate) struct StateSender<T>(RwLock<StateChannel<T>>);
+
+#[derive(Debug)]
+enum StateChannel<T> {
+    Open(watch::Sender<T>),
+    Closed(T),
 }
 
-impl<T> StateSender<T> {
+impl<T: Clone> StateSender<T> {
     pub(crate) fn new(state: T) -> Self {
-        let (sender, receiver) = watch::channel(state);
-        Self { sender: Mutex::new(Some(sender)), receiver }
+        Self(RwLock::new(StateChannel::Open(watch::Sender::new(state))))
     }
 
-    pub(crate) fn borrow(&self) -> watch::Ref<'_, T> {
-        self.receiver.borrow()
+    pub(crate) fn get(&self) -> T {
+        match &*self.0.read() {
+            StateChannel::Open(sender) => sender.borrow().clone(),
+            StateChannel::Closed(state) => state.clone(),
+        }
     }
 
     pub(crate) fn subscribe(&self) -> watch::Receiver<T> {
-        let mut receiver = self.receiver.clone();
-        receiver.mark_unchanged();
-        receiver
+        match &*self.0.read() {
+            StateChannel::Open(sender) => sender.subscribe(),
+            StateChannel::Closed(state) => watch::channel(state.clone()).1,
+        }
     }
 
     pub(crate) fn set(&self, state: T) {
-        self.sender.lock().as_ref().map(|sender| sender.send_replace(state));
+        // Only a read lock while a receiver's borrow may block the sender.
+        if let StateChannel::Open(sender) = &*self.0.read() {
+            sender.send_replace(state);
+            return;
+        }
+        *self.0.write() = StateChannel::Closed(state);
     }
 
     pub(crate) fn close(&self) {
-        self.sender.lock().take();
+        let mut channel = self.0.write();
+        if let StateChannel::Open(sender) = &*channel {
+            let state = sender.borrow().clone();
+            *channel = StateChannel::Closed(state);
+        }
     }
 }

@@ -53,11 +53,11 @@ async fn putting_back_and_shutting_down_use_no_attempt(nodes: [Network; 5]) {
 
     let _held = take(1).await;
     holding.drain().await;
-    let [_dropping, holding, cancelling, requesting, _last] = nodes;
+    let [_dropping, holding, undrained, requesting, _last] = nodes;
     holding.shutdown().await;
 
-    drop(take(2).await);
-    cancelling.shutdown().await;
+    let _held = take(2).await;
+    undrained.shutdown().await;
 
     let is_waiting = || queues[3].counts().waiting == 1;
     eventually(secs(20), "the job's return", is_waiting).await;

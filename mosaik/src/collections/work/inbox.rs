@@ -129,12 +129,11 @@ impl<T: Value> JobWaiter<T> {
     /// Returns true if another request for one of `jobs` waiting jobs is needed, and counts it. The
     /// caller must then send it.
     pub(super) fn should_request(&self, jobs: usize) -> bool {
-        let requested = self.inbox.requests();
-        self.inbox.change(self.lease, |waiters| {
-            let should_request = waiters.requested < waiters.waiting && requested < jobs;
-            waiters.requested += usize::from(should_request);
-            should_request
-        })
+        let mut by_lease = self.inbox.by_lease.lock();
+        let requested: usize = by_lease.values().map(|waiters| waiters.requested).sum();
+        let waiters = by_lease.get_mut(&self.lease);
+        let waiters = waiters.filter(|it| it.requested < it.waiting && requested < jobs);
+        waiters.map(|waiters| waiters.requested += 1).is_some()
     }
 }
 

@@ -3,7 +3,6 @@
 use std::{ops::Deref, sync::Arc, thread, time::Duration};
 
 use futures::future::join_all;
-use tokio::time::timeout;
 
 use super::{
     WorkKind,
@@ -21,15 +20,11 @@ use crate::{
     lifecycle::WorkGuard,
 };
 
-/// The time for which a dropped job waits for a shutdown to start. Programs often cancel their
-/// workers first, and then shut the network down.
-const GRACE: Duration = Duration::from_millis(20);
-
 /// A taken job. No other worker gets it while this value is held, the node is alive, and the lease,
 /// if any, has not expired.
 ///
-/// Dropping it gives the job back, as soon as the group is reachable. That counts as an attempt,
-/// unless the node is shutting down or starts to within 20 ms. It keeps the queue open.
+/// Dropping it gives the job back, at once or as soon as the group is reachable. That counts as an
+/// attempt, unless the node has begun to [drain](crate::Network::drain) or shut down. It keeps the queue open.
 #[derive(derive_more::Debug)]
 #[must_use = "a job that is dropped is given back"]
 #[debug("Job {{ id: {id}, attempt: {attempt}, .. }}")]
@@ -230,17 +225,17 @@ impl<T: Value> Drop for Job<T> {
         if !self.is_held {
             return;
         }
-        let (store, work) = (self.port.store().clone(), self.work.clone());
-        let (is_seen, has_panicked) = (self.is_seen, thread::panicking());
-        let put_back = self.command(op::PUT_BACK, None);
-        let give_back = self.command(op::GIVE_BACK, Some(Duration::ZERO));
-        self.port.store().core().tasks().spawn("collections.give-back", async move {
-            let shutdown = store.core().shutdown();
-            let is_attempt =
-                is_seen && (has_panicked || timeout(GRACE, shutdown.started()).await.is_err());
-            // Retry until it is applied: while this node is alive, no other worker gets the job
-            // before that.
-            submit_until_applied(store, if is_attempt { give_back } else { put_back }).await;
+        let (store, work) = (self.port.store(), self.work.clone());
+        let is_interrupted = store.core().shutdown().has_started() && !thread::panicking();
+        let command = match self.is_seen && !is_interrupted {
+            true => self.command(op::GIVE_BACK, Some(Duration::ZERO)),
+            false => self.command(op::PUT_BACK, None),
+        };
+        // Retry until it is applied: while this node is alive, no other worker gets the job before
+        // that.
+        let given_back = submit_until_applied(store.clone(), command);
+        store.core().tasks().spawn("collections.give-back", async move {
+            given_back.await;
             drop(work);
         });
     }

@@ -186,7 +186,7 @@ impl CallerState {
                 search.hopeless = 0;
                 continue;
             };
-            (search.is_in_flight, search.peer) = (true, Some(*candidate.entry.id()));
+            search.peer = Some(*candidate.entry.id());
             let mut access = HandlerAccess::watch(
                 *candidate.entry.id(),
                 &self.validators,
@@ -293,7 +293,7 @@ impl CallerState {
                 }
                 // The peer does not know this node yet: sync catalogs and retry once.
                 Err(RequestError::Refused(CloseReason::UnknownPeer)) if is_first => {
-                    is_first = false;
+                    (is_first, search.is_in_flight, search.missed) = (false, false, None);
                     let _ = Box::pin(inner.discovery.sync_with(peer.address().clone())).await;
                     continue;
                 }
@@ -302,7 +302,7 @@ impl CallerState {
                 Err(RequestError::Lost(CloseReason::Idle))
                     if is_first && sent.elapsed() < LEAST_UNUSED =>
                 {
-                    is_first = false;
+                    (is_first, search.is_in_flight, search.missed) = (false, false, None);
                     link = match Box::pin(inner.transport.connect(peer.address().clone())).await {
                         Ok(link) => link,
                         Err(error) => {

@@ -382,8 +382,7 @@ impl MemberState {
         self.tasks.cancel();
     }
 
-    /// Returns a guard that ends the member when the task that holds it is dropped: after a panic, or
-    /// with its runtime.
+    /// Returns a guard that ends the member when the task that holds it is dropped with its runtime.
     pub(crate) fn end_on_drop(self: &Arc<Self>) -> MemberEndGuard {
         MemberEndGuard(self.clone())
     }
@@ -417,8 +416,7 @@ pub(crate) struct MemberEndGuard(Arc<MemberState>);
 impl Drop for MemberEndGuard {
     fn drop(&mut self) {
         if !self.0.queue.is_closed() {
-            let has_panicked = std::thread::panicking();
-            self.0.end(if has_panicked { FailureCause::Panicked } else { FailureCause::Stopped });
+            self.0.end(FailureCause::Stopped);
         }
     }
 }

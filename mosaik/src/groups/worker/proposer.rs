@@ -3,16 +3,21 @@
 //! There is no timer: the calls that were queued while earlier ones were under way become one log
 //! entry, or one request to the leader.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    panic::{AssertUnwindSafe, resume_unwind},
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::Bytes;
+use futures::FutureExt;
 use futures::{StreamExt, stream::FuturesUnordered};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::messages::{MemberRequest, decode, encode, now_us};
 use crate::{
     groups::{
-        Storage,
+        FailureCause, Storage,
         bonds::BondHandle,
         group::MemberState,
         index::{Index, Term},
@@ -59,9 +64,12 @@ pub(super) struct Proposer {
 impl Proposer {
     /// Runs until it is cancelled.
     pub(super) async fn run(self) {
-        // Without this task no call would be sent, or time out.
-        let _end_guard = self.core.end_on_drop();
-        tokio::join!(self.follow_leaders(), self.expire_calls());
+        let running = async { tokio::join!(self.follow_leaders(), self.expire_calls()) };
+        if let Err(panic) = AssertUnwindSafe(running).catch_unwind().await {
+            // Without this task no call would be sent, or time out.
+            self.core.end(FailureCause::Panicked);
+            resume_unwind(panic);
+        }
     }
 
     /// Sends all unanswered calls again whenever the route changes. The client session makes each

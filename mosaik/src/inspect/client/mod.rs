@@ -196,7 +196,8 @@ async fn receive(exchange: &mut Exchange, request: &InspectRequest) -> Result<In
 async fn send(link: &Link, request: &InspectRequest) -> Result<(InspectResponse, Exchange)> {
     let sending = link.send_request(StreamKind::Inspect, None, request.to_bytes());
     let mut exchange = sending.await.map_err(InspectError::of_request)?;
-    Ok((receive(&mut exchange, request).await?, exchange))
+    let response = exchange.receive_response(request.response_limit()).await;
+    Ok((decode(&response.map_err(InspectError::of_request)?)?, exchange))
 }
 
 async fn request_remote(
