@@ -1,4 +1,4 @@
-//! Two programs that talk: one says something, the other ones hear it.
+//! Sends a greeting with `--say TEXT`; without it, prints the greetings that it receives.
 
 use mosaik::{Network, clap, futures::StreamExt};
 

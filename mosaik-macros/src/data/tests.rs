@@ -50,7 +50,7 @@ fn skipped_variants_before_others_are_counted_by_both_sides() {
 }
 
 #[test]
-fn what_hides_in_cfg_attr_is_seen() {
+fn derive_inside_cfg_attr_is_detected() {
     let item = quote! {
         struct A {
             #[cfg_attr(feature = "x", serde(flatten))]
@@ -61,7 +61,7 @@ fn what_hides_in_cfg_attr_is_seen() {
 }
 
 #[test]
-fn what_is_no_type_passes_through() {
+fn item_that_is_no_type_passes_through() {
     let expansion = data(
         quote!(),
         quote!(

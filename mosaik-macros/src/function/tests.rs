@@ -61,7 +61,7 @@ fn errors_may_travel_as_text() {
 }
 
 #[test]
-fn what_cannot_be_sent_is_refused() {
+fn unsendable_signature_is_refused() {
     let item = quote!(
         fn first(text: &str, context: CallContext, all: impl Iterator) -> &str {
             text

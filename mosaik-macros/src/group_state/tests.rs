@@ -152,7 +152,7 @@ fn a_quorum_must_be_stated() {
 }
 
 #[test]
-fn what_is_neither_type_nor_methods_passes_through() {
+fn other_item_passes_through() {
     for item in [
         quote!(
             fn f() {}
@@ -172,7 +172,7 @@ fn what_is_neither_type_nor_methods_passes_through() {
 }
 
 #[test]
-fn what_is_no_block_of_a_type_s_own_passes_through() {
+fn impl_that_is_not_inherent_passes_through() {
     for item in [quote!(impl Clone for Ledger {}), quote!(impl [u8] {}), quote!(unsafe impl A {})] {
         let expansion = group_state(quote!(), item.clone());
         assert_eq!(messages(expansion.clone()).len(), 1);

@@ -36,7 +36,7 @@ fn the_limit_is_that_of_the_runtime() {
 }
 
 #[test]
-fn what_is_no_literal_is_refused() {
+fn non_literal_is_refused() {
     for wrong in [quote!(), quote!(PRICES), quote!("a", "b"), quote!(3), quote!(concat!("a", "b"))]
     {
         let error = parses(quote!(::mosaik, id, #wrong)).unwrap_err();

@@ -47,7 +47,7 @@ fn every_option() {
 }
 
 #[test]
-fn mistakes_are_told_together() {
+fn mistakes_are_reported_together() {
     let item = quote! {
         struct World<T> {
             transaction: Map<u64, T>,

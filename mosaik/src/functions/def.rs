@@ -127,7 +127,9 @@ pub trait FunctionCaller {
 }
 
 /// The handler type of a function.
+#[doc(hidden)]
 pub type HandlerOf<F> = <F as FunctionHandler>::Handler;
 
 /// The caller type of a function.
+#[doc(hidden)]
 pub type CallerOf<F> = <F as FunctionCaller>::Caller;

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 /// Returns the smallest majority of this many voters.
-pub(super) const fn majority(voters: usize) -> usize {
+pub(crate) const fn majority(voters: usize) -> usize {
     voters / 2 + 1
 }
 

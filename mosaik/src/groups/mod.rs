@@ -30,7 +30,7 @@ mod index;
 mod key;
 mod log_end;
 mod machine;
-mod majority;
+pub(crate) mod majority;
 mod member;
 mod meter;
 mod namesakes;

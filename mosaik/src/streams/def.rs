@@ -149,7 +149,9 @@ pub trait StreamConsumer {
 }
 
 /// The producer of a stream.
+#[doc(hidden)]
 pub type ProducerOf<S> = <S as StreamProducer>::Producer;
 
 /// The consumer of a stream.
+#[doc(hidden)]
 pub type ConsumerOf<S> = <S as StreamConsumer>::Consumer;

@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_lost_is_found() {
+    fn lost_item_is_found() {
         for kind in [Kind::Block, Kind::DropOldest] {
             let found = findings(kind, |it| {
                 it.got(A, B, &[0, 2, 3]);
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_doubled_or_reordered_is_found() {
+    fn duplicate_or_reordered_item_is_found() {
         for kind in [Kind::Block, Kind::DropOldest] {
             let found = findings(kind, |it| {
                 it.got(A, B, &[0, 1, 1, 2]);
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn a_report_explains_as_much_as_it_says_and_no_more() {
+    fn gap_report_excuses_only_its_count() {
         for (reported, count) in [(4, 0), (3, 1), (5, 1)] {
             let found = findings(Kind::DropOldest, |it| {
                 it.got(A, B, &[0]).reports_gap(Some(reported)).got(A, B, &[5]);
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn producers_consumers_and_their_runs_are_told_apart() {
+    fn producers_consumers_and_runs_are_checked_separately() {
         let found = findings(Kind::Block, |it| {
             it.got(A, B, &[0]).got(A, C, &[7]).got(Place { run: 1, ..A }, AGAIN, &[9]);
             assert_eq!(it.oracle.lacks(A, B, 1), None);

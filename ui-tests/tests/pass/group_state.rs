@@ -175,7 +175,7 @@ fn a_machine_is_named_and_numbered() {
 }
 
 #[test]
-fn what_travels_is_compared() {
+fn sent_types_are_compared() {
     assert_ne!(Ledger::default().schema(), Shape::Empty.schema());
 }
 
@@ -398,7 +398,7 @@ pub struct Mute;
 impl Mute {}
 
 #[mosaik::network_test(sim)]
-async fn a_state_may_be_asked_only(network: mosaik::Network) {
+async fn state_may_have_only_queries(network: mosaik::Network) {
     let fixed = Fixed::join_with(&network, key(), Fixed(3));
     assert_eq!(fixed.value().await.unwrap(), 3);
     let mute: Group<Mute> = (*Mute::join(&network, key())).clone();

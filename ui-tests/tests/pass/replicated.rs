@@ -54,7 +54,7 @@ fn player(name: &str) -> Player {
 }
 
 #[mosaik::network_test(sim)]
-async fn a_struct_is_written_read_and_told_by_commands(nodes: [Network; 2]) {
+async fn struct_is_written_and_read_by_commands(nodes: [Network; 2]) {
     let world = World::writer(&nodes[0]);
     let reader = World::reader(&nodes[1]);
     world.when().online().await;

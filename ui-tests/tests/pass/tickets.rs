@@ -77,7 +77,7 @@ async fn without_a_side_both_must_have_it(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim)]
-async fn a_side_says_who_must_have_it(nodes: [Network; 2]) {
+async fn side_selects_the_peers_that_need_a_ticket(nodes: [Network; 2]) {
     let (out, mut inp) = (Apart::producer(&nodes[0]), Apart::consumer(&nodes[1]));
     assert_eq!(out.config().ticket_validators[0].class(), GUEST);
     assert_eq!(inp.config().ticket_validators[0].name(), "staff");

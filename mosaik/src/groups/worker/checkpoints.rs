@@ -124,18 +124,21 @@ impl Checkpoints {
         digests.iter().filter_map(differs).collect()
     }
 
-    /// Logs a checkpoint if this member leads and one is due. Another member requests one after a
-    /// command that it could not apply.
-    pub(super) async fn tick(&mut self, cx: &WorkerContext, active: &ActiveIncarnation) {
+    /// Returns the entry of a checkpoint if this member leads and one is due. Another member requests
+    /// one after a command that it could not apply.
+    pub(super) fn tick(
+        &mut self,
+        cx: &WorkerContext,
+        active: &ActiveIncarnation,
+    ) -> Option<Control> {
         let notify_leader = |index| {
             let leader = active.view().leader;
             let bond = leader.and_then(|leader| cx.bonds.member(&leader));
             let notice = WorkerNotice::Refused { incarnation: active.id(), index };
             bond.is_some_and(|bond| bond.send(encode(&notice)).is_ok())
         };
-        if self.poll(CheckpointView::new(cx, active), Instant::now(), notify_leader) {
-            cx.propose(active.node(), &Control::Checkpoint).await;
-        }
+        self.poll(CheckpointView::new(cx, active), Instant::now(), notify_leader)
+            .then_some(Control::Checkpoint)
     }
 
     /// Sends this member's digest to its peers, and compares it with theirs.

@@ -3,17 +3,14 @@
 //!
 //! A member on the same machine sees that the process has ended, and notifies the others.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{collections::BTreeSet, time::Duration};
 
 use tokio::time::Instant;
 
 use super::{
     WorkerTaskReport,
     context::WorkerContext,
-    messages::{WorkerNotice, encode},
+    messages::{DeadPeerStartTimes, WorkerNotice, encode},
 };
 use crate::{groups::bonds::BondHandle, id::PeerId};
 
@@ -22,10 +19,6 @@ pub(super) const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// The most dead peers that are remembered; further ones count as founders until discovery has
 /// forgotten them.
 const MAX_DEAD: usize = 256;
-
-/// The start time of each dead peer's process, in microseconds since 1970. A peer with a later
-/// start time has restarted.
-pub(super) type DeadPeerStartTimes = BTreeMap<PeerId, u64>;
 
 /// The peers that are known to have died.
 #[derive(Debug, Default)]

@@ -14,7 +14,7 @@ const PATIENCE: u32 = 3;
 
 /// The departure of this member.
 #[derive(Debug)]
-pub(super) struct Departure {
+pub(super) struct MemberDeparture {
     /// False for a member on disk that only stops, and stays in the group.
     is_for_good: bool,
     /// The caller of `leave`.
@@ -65,7 +65,7 @@ pub(super) struct DepartureView {
     pub(super) has_only_copy: bool,
 }
 
-impl Departure {
+impl MemberDeparture {
     pub(super) fn new(is_for_good: bool, deadline: Instant, lease: Duration, now: Instant) -> Self {
         Self {
             is_for_good,
@@ -210,7 +210,7 @@ mod tests {
     fn voter_waits_for_its_removal_unless_a_strict_group_keeps_it() {
         let (now, elastic) = (Instant::now(), follower_of_three());
         let strict = DepartureView { strict: Some(3), ..elastic };
-        let mut departure = Departure::new(true, now, LEASE, now);
+        let mut departure = MemberDeparture::new(true, now, LEASE, now);
         assert!(departure.is_needed(&strict, now));
         departure.acknowledged.extend(elastic.leader);
         assert!(!departure.is_needed(&strict, now));
@@ -224,7 +224,7 @@ mod tests {
     fn member_out_of_touch_gives_up_unless_a_spare_waits_for_the_only_copy() {
         let now = Instant::now();
         let cut_off = DepartureView { is_in_touch: false, ..follower_of_three() };
-        let mut departure = Departure::new(true, now, LEASE, now);
+        let mut departure = MemberDeparture::new(true, now, LEASE, now);
         assert!(departure.is_needed(&cut_off, now + LEASE));
         assert!(!departure.is_needed(&cut_off, now + LEASE * PATIENCE));
         let last = DepartureView { has_only_copy: true, spares: 1, bonded_voters: 0, ..cut_off };
@@ -235,7 +235,7 @@ mod tests {
     fn acknowledgement_suffices_except_for_one_of_two_voters_on_disk() {
         let (now, three) = (Instant::now(), follower_of_three());
         let two = DepartureView { voters: 2, ..three };
-        let mut departure = Departure::new(true, now, LEASE, now);
+        let mut departure = MemberDeparture::new(true, now, LEASE, now);
         assert!(!departure.is_known(&three, true));
         departure.on_acknowledged(MemberId::from(1));
         assert!(departure.is_known(&three, true) && departure.is_known(&two, false));

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use super::{
     Worker, WorkerExit,
     checkpoints::Checkpoints,
-    departure::Departure,
+    departure::MemberDeparture,
     handover::{contest_summary, report_merge},
     incarnation::ActiveIncarnation,
     messages::{WorkerNotice, encode},
@@ -75,10 +75,10 @@ impl Worker {
                     None
                 }
                 Effect::Discard { reason: DiscardReason::Removed, .. }
-                    if self.departure.as_ref().is_some_and(Departure::is_for_good) =>
+                    if self.departure.as_ref().is_some_and(MemberDeparture::is_for_good) =>
                 {
                     // The member stops next, and must not join again.
-                    return self.departure.iter_mut().for_each(Departure::on_removed);
+                    return self.departure.iter_mut().for_each(MemberDeparture::on_removed);
                 }
                 Effect::Discard { reason, retain, .. } => {
                     Some(self.leave_incarnation(reason, retain).await)

@@ -4,10 +4,10 @@ use tokio::{sync::watch, time::Instant};
 
 use super::{
     Worker, WorkerExit, WorkerTaskReport,
-    dead_peers::{self, DeadPeerStartTimes, PROBE_INTERVAL},
+    dead_peers::{self, PROBE_INTERVAL},
     handover::{HandoverEffect, HandoverResult, report_merge},
     incarnation::ActiveIncarnation,
-    messages::{WorkerNotice, decode, encode},
+    messages::{DeadPeerStartTimes, WorkerNotice, decode, encode},
     spec,
 };
 use crate::{

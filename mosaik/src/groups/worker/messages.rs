@@ -1,9 +1,10 @@
 //! The messages that the workers of a group exchange over bonds.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::dead_peers::DeadPeerStartTimes;
 use crate::{
     groups::{
         formation,
@@ -13,11 +14,15 @@ use crate::{
         state::SessionId,
         storage::DiskMark,
     },
-    id::Digest,
+    id::{Digest, PeerId},
     schema,
     system::clock::Clock,
     transport::decode_message,
 };
+
+/// The start time of each dead peer's process, in microseconds since 1970. A peer with a later
+/// start time has restarted.
+pub(super) type DeadPeerStartTimes = BTreeMap<PeerId, u64>;
 
 /// A one-way message to another member's worker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -66,13 +66,13 @@ use self::{
     changes::{MembershipChangeResult, MembershipChanges},
     checkpoints::{CheckpointView, Checkpoints},
     context::WorkerContext,
-    dead_peers::{DeadPeerStartTimes, DeadPeerTracker},
-    departure::Departure,
+    dead_peers::DeadPeerTracker,
+    departure::MemberDeparture,
     events::OwnRecordWatch,
     evictions::Evictions,
     handover::{HandoverResult, HandoverState},
     incarnation::ActiveIncarnation,
-    messages::CheckpointId,
+    messages::{CheckpointId, DeadPeerStartTimes},
     node::LocalRaft,
     outages::OutageReporter,
     peers::KnownPeers,
@@ -121,7 +121,7 @@ struct Worker {
     tickets: TicketTracker,
     checkpoints: Checkpoints,
     outages: OutageReporter,
-    departure: Option<Departure>,
+    departure: Option<MemberDeparture>,
     ticks: TickSchedule,
     /// Ends the loop after the current input.
     exit: Option<WorkerExit>,
@@ -259,8 +259,10 @@ impl Worker {
         if self.ticks.take_due(now) {
             self.poll_raft().await;
             self.manage_members().await;
-            if let Some(active) = self.raft.active() {
-                self.checkpoints.tick(&self.cx, active).await;
+            if let Some(active) = self.raft.active()
+                && let Some(checkpoint) = self.checkpoints.tick(&self.cx, active)
+            {
+                self.cx.propose(active.node(), &checkpoint).await;
             }
             self.check_tickets();
             self.check_own_tickets().await;
@@ -268,7 +270,10 @@ impl Worker {
             self.persistence.exchange_marks(&self.cx);
             self.probe_missing_peers();
             if let Some(active) = self.raft.active() {
-                self.sessions.end_expired(&self.cx, active).await;
+                for end in self.sessions.expire(active, self.cx.config().replays(), Instant::now())
+                {
+                    self.cx.propose(active.node(), &end).await;
+                }
             }
             if let Some(interval) = self.tick_interval() {
                 self.ticks.regular(now, interval);

@@ -11,7 +11,7 @@ use tokio::{
 use super::{
     Worker, WorkerExit, WorkerTaskReport,
     context::WorkerContext,
-    departure::{DepartingRole, Departure, DepartureView},
+    departure::{DepartingRole, DepartureView, MemberDeparture},
     messages::{MemberRequest, encode},
     spec,
     ticks::OPENING,
@@ -153,12 +153,12 @@ impl Worker {
     }
 
     /// Begins to leave the group, or to stop as a member that stays in it.
-    pub(super) fn begin_departure(&mut self, is_for_good: bool) -> &mut Departure {
+    pub(super) fn begin_departure(&mut self, is_for_good: bool) -> &mut MemberDeparture {
         // Outages are no longer reported, so a report that is due would wake the worker without end.
         self.outages.clear();
         let lease = self.cx.config().consensus().lease();
         let deadline = self.cx.core.shutdown().leave_by();
-        self.departure.insert(Departure::new(is_for_good, deadline, lease, Instant::now()))
+        self.departure.insert(MemberDeparture::new(is_for_good, deadline, lease, Instant::now()))
     }
 
     /// Takes the next step of the departure, and ends the worker after the last.

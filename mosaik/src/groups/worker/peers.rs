@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::time::Instant;
 
-use super::refusals::Refusals;
+use super::refusals::PeerRefusals;
 use crate::{
     groups::{
         autopilot::VotingPreference,
@@ -22,7 +22,7 @@ pub(super) struct KnownPeers {
     candidates: BTreeSet<PeerId>,
     /// The last status of each bonded peer.
     statuses: BTreeMap<PeerId, FormationStatus>,
-    refusals: Refusals,
+    refusals: PeerRefusals,
     /// The last peer that had no capacity for a bond with this node, and the time of its refusal.
     no_capacity: Option<(PeerId, Instant)>,
 }
@@ -36,7 +36,7 @@ impl KnownPeers {
         &self.statuses
     }
 
-    pub(super) fn refusals(&self) -> &Refusals {
+    pub(super) fn refusals(&self) -> &PeerRefusals {
         &self.refusals
     }
 

@@ -18,10 +18,10 @@ const MAX_REFUSALS: usize = 256;
 
 /// The latest refusal of each peer.
 #[derive(Debug, Default)]
-pub(super) struct Refusals(BTreeMap<PeerId, Refusal>);
+pub(super) struct PeerRefusals(BTreeMap<PeerId, PeerRefusal>);
 
 #[derive(Debug)]
-struct Refusal {
+struct PeerRefusal {
     mismatch: Mismatch,
     /// `None` for a peer of a release that this one cannot read.
     status: Option<FormationStatus>,
@@ -29,7 +29,7 @@ struct Refusal {
     is_early: bool,
 }
 
-impl Refusal {
+impl PeerRefusal {
     /// Returns true if the peer has a copy of the state, or may have one.
     fn holds_state(&self) -> bool {
         let holds =
@@ -38,7 +38,7 @@ impl Refusal {
     }
 }
 
-impl Refusals {
+impl PeerRefusals {
     /// Records a refusal. Returns true unless the peer has refused for the same difference before.
     /// `is_new` is true if the member has just started, or is the founder and only writer.
     pub(super) fn insert(
@@ -56,7 +56,7 @@ impl Refusals {
         let is_first = before.is_none();
         // A repeated handshake may have been cut off before the types were compared.
         let mismatch = before.map_or(mismatch, |it| it.mismatch);
-        self.0.insert(peer, Refusal { mismatch, status, is_early });
+        self.0.insert(peer, PeerRefusal { mismatch, status, is_early });
         is_first
     }
 
@@ -73,8 +73,8 @@ impl Refusals {
     fn of_writers<'a>(
         &'a self,
         candidates: &'a BTreeSet<PeerId>,
-    ) -> impl Iterator<Item = (&'a PeerId, &'a Refusal)> {
-        let writes = |it: &Refusal| it.status.as_ref().is_none_or(|status| !status.observer);
+    ) -> impl Iterator<Item = (&'a PeerId, &'a PeerRefusal)> {
+        let writes = |it: &PeerRefusal| it.status.as_ref().is_none_or(|status| !status.observer);
         self.0.iter().filter(move |(peer, it)| candidates.contains(*peer) && writes(it))
     }
 
@@ -131,7 +131,8 @@ mod tests {
     fn only_refusals_of_writers_veto_and_one_with_state_vetoes_all() {
         let (candidates, ours) = (BTreeSet::from([peer(1)]), Some(incarnation(1)));
         let veto = |status| {
-            let (mut refusals, (mine, theirs)) = (Refusals::default(), ("1".into(), "2".into()));
+            let (mut refusals, (mine, theirs)) =
+                (PeerRefusals::default(), ("1".into(), "2".into()));
             let mismatch = Mismatch { field: Mismatch::VERSION, ours: mine, theirs, detail: None };
             refusals.insert(peer(1), mismatch, Some(status), false);
             let veto = refusals.veto(&candidates, ours);

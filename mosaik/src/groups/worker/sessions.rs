@@ -116,21 +116,29 @@ impl ClientSessions {
         self.orphans = OrphanedSessions::default();
     }
 
-    /// At the leader: ends the expired sessions of former members.
-    pub(super) async fn end_expired(&mut self, cx: &WorkerContext, active: &ActiveIncarnation) {
+    /// At the leader: returns the entries that end the expired sessions of former members. One that
+    /// is not logged is returned again at the next tick.
+    pub(super) fn expire(
+        &mut self,
+        active: &ActiveIncarnation,
+        replays: bool,
+        now: Instant,
+    ) -> Vec<Control> {
         if !active.is_established_leader(&active.view()) {
-            return self.forget_orphans();
+            self.forget_orphans();
+            return Vec::new();
         }
         let members = active.members().iter().filter_map(|member| member.peer()).collect();
         let mut open = active.session_owners();
-        if cx.config().replays() {
+        if replays {
             // A silent peer may go on in another half, whose responses are compared with these.
             open.retain(|peer| self.orphans.left.contains(peer));
         }
-        for peer in self.orphans.due(&open, &members, Instant::now()) {
-            // If the entry is not logged, the next tick retries.
-            cx.propose(active.node(), &Control::EndSessions { peer }).await;
-        }
+        self.orphans
+            .due(&open, &members, now)
+            .into_iter()
+            .map(|peer| Control::EndSessions { peer })
+            .collect()
     }
 }
 

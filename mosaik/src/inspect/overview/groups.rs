@@ -10,6 +10,7 @@ use serde::Serialize;
 use super::by_name;
 use crate::{
     discovery::Catalog,
+    groups::majority::majority,
     id::{GroupId, PeerId},
     inspect::{MemberReport, Survey},
 };
@@ -289,6 +290,7 @@ fn tolerated(report: &MemberReport, members: &[MemberOverview]) -> usize {
     use MemberStatus::{Offline, Online, Unknown};
     let may_vote =
         |it: &&MemberOverview| it.role.votes() && matches!(it.status, Online | Offline | Unknown);
-    let found = members.iter().filter(may_vote).count().saturating_sub(report.voters.len() / 2 + 1);
+    let found =
+        members.iter().filter(may_vote).count().saturating_sub(majority(report.voters.len()));
     report.health.as_ref().and_then(|it| it.tolerated_failures).map_or(found, |it| it.min(found))
 }

@@ -114,7 +114,7 @@ types! {
 }
 
 #[test]
-fn how_a_shape_is_divided_into_types_does_not_matter() {
+fn fingerprint_ignores_how_a_shape_is_divided_into_types() {
     assert_eq!(fingerprint::<lists::List>(), fingerprint::<lists::Odd>());
     assert_ne!(fingerprint::<lists::List>(), fingerprint::<lists::Short>());
     assert_eq!(fingerprint::<twins::Shared>(), fingerprint::<twins::Apart>());

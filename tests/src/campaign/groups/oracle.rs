@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_lost_doubled_or_elsewhere_is_found() {
+    fn lost_duplicate_or_misplaced_command_is_found() {
         one_finding(&strict(|it| applied(it, A, &[1]), &[]), "is lost");
         one_finding(&strict(|it| it.calls(1, A), &[1, 1]), "applied twice");
         let elsewhere = strict(
@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_refused_must_not_be_there_and_what_is_unknown_may() {
+    fn refused_command_must_be_absent_and_unknown_one_may_be_present() {
         let history = |outcome| {
             move |it: &mut Oracle| {
                 it.calls(1, A);
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn each_incarnation_of_an_elastic_group_is_judged_by_itself() {
+    fn each_elastic_incarnation_is_checked_separately() {
         let history = |reads: &[u64]| {
             let mut oracle = Oracle::new(false);
             applied(&mut oracle, A, &[1]);
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_last_incarnation_has_answered_is_not_lost_with_a_report() {
+    fn report_excuses_no_loss_in_the_last_incarnation() {
         let mut oracle = Oracle::new(false);
         applied(&mut oracle, A, &[1]);
         applied(&mut oracle, A, &[1, 2]);
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn an_elastic_group_may_lose_what_no_log_has_any_more() {
+    fn elastic_group_may_lose_commands_that_no_log_holds() {
         for (buried, findings) in [(true, 0), (false, 1)] {
             let mut oracle = Oracle::new(false);
             applied(&mut oracle, A, &[1]);
@@ -375,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn an_elastic_group_may_lose_what_it_reports() {
+    fn elastic_group_may_lose_reported_commands() {
         for (reported, count) in [(0, 1), (1, 1), (2, 0)] {
             let mut oracle = Oracle::new(false);
             applied(&mut oracle, A, &[1]);
