@@ -103,7 +103,7 @@ impl From<RequestError> for Failure {
 /// An error of a function that travels as text, because its type cannot: such as `anyhow::Error`.
 ///
 /// The text is that of the error and of what caused it. In a closure that returns it, `?` converts
-/// `anyhow::Error`, boxed errors, strings, the errors of calls, commands, writes and JSON, and the common errors of `std`. For another
+/// `anyhow::Error`, boxed errors, strings, the errors of calls, commands and writes, and the common errors of `std`. For another
 /// error, use anyhow's `context`, or `map_err(|error| ErrorText::of(&error))`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, thiserror::Error)]
 #[error("{text}")]
@@ -138,7 +138,7 @@ macro_rules! error_text_from {
 error_text_from! {
     anyhow::Error, Box<dyn StdError>, Box<dyn StdError + Send + Sync>, String, &str,
     std::io::Error, std::num::ParseIntError, std::num::ParseFloatError, std::num::TryFromIntError,
-    std::str::Utf8Error, std::string::FromUtf8Error, serde_json::Error, crate::Ended,
+    std::str::Utf8Error, std::string::FromUtf8Error, crate::Ended,
 }
 
 impl<E: fmt::Debug> From<CallError<E>> for ErrorText {
