@@ -8,7 +8,7 @@ use super::{
     Worker, WorkerExit,
     checkpoints::Checkpoints,
     departure::MemberDeparture,
-    handover::{contest_summary, report_merge},
+    handover::{contest_summary, initial_snapshot, report_merge, spawn_handover},
     incarnation::ActiveIncarnation,
     messages::{WorkerNotice, encode},
     node::{LogStart, NodeStart},
@@ -67,7 +67,7 @@ impl Worker {
                 }
                 Effect::Reform { incarnation, timing } => self.reform(incarnation, timing).await,
                 Effect::HandOver { leader, incarnation, has_lost } => {
-                    self.handover.begin(&self.cx, leader, incarnation, has_lost)
+                    spawn_handover(&self.cx, &self.handover, leader, incarnation, has_lost)
                 }
                 Effect::Release => {
                     self.handover.release();
@@ -109,7 +109,7 @@ impl Worker {
     }
 
     async fn reform(&mut self, incarnation: IncarnationId, timing: Timing) -> Option<Input> {
-        let Some(initial) = self.handover.initial_snapshot(&self.cx, self.formation.me()).await
+        let Some(initial) = initial_snapshot(&self.cx, &self.handover, self.formation.me()).await
         else {
             return Some(self.discard(DiscardReason::Failed).await);
         };

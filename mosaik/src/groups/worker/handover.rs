@@ -1,6 +1,8 @@
 //! Hands a retained log over to another incarnation, or reforms from it; see `replay/protocol.md`.
+//!
+//! [`HandoverState`] and [`HandoverAttempt`] decide; the functions below them do the I/O.
 
-use std::sync::Arc;
+use std::{collections::VecDeque, sync::Arc};
 
 use tokio::sync::OnceCell;
 
@@ -21,7 +23,7 @@ use crate::{
         index::Cursor,
         member::{IncarnationId, MemberId},
         raft::{InitialSnapshot, transmission_limit},
-        replay::{Handover, HandoverTerms, HistorySummary, RetainedLog},
+        replay::{Handover, HandoverTerms, HistorySummary, ReplayBatch, RetainedLog},
         state::FrozenReplica,
     },
     id::PeerId,
@@ -113,74 +115,118 @@ impl HandoverState {
         first.into_iter().chain([HandoverEffect::Finish(to, outcome)]).collect()
     }
 
-    /// Hands the log over in a task, which reports to the worker. Returns the input for the
-    /// formation if the handover cannot begin.
-    pub(super) fn begin(
-        &self,
-        cx: &WorkerContext,
-        leader: PeerId,
-        to: IncarnationId,
-        has_lost: bool,
-    ) -> Option<Input> {
-        let (Some(retained), Some(leader)) = (self.retained.clone(), cx.bonds.get(&leader)) else {
-            let outcome = if self.retained.is_some() {
-                HandoverOutcome::Failed
-            } else {
-                HandoverOutcome::Unreadable
-            };
-            return Some(Input::HandedOver(to, outcome));
-        };
-        let (config, core, reports) = (cx.config(), cx.core.clone(), cx.reports.clone());
-        let mut terms = HandoverTerms {
-            from: retained.log.incarnation,
-            to,
-            sender: cx.core.local(),
-            session: None,
-            replays: config.replays(),
-            has_lost,
-            is_observer: cx.core.is_observer(),
-            uncommitted: 0,
-            version: config.machine_version,
-        };
-        cx.core.tasks().spawn("groups.handover", async move {
-            let outcome = retained
-                .hand_over(&core, &leader, &mut terms)
-                .await
-                .unwrap_or(HandoverOutcome::Failed);
-            let result = HandoverResult { to, outcome, keeps_session: terms.session.is_some() };
-            // Fails only if the worker has ended.
-            let _ = reports.send(WorkerTaskReport::HandedOver(result)).await;
+    /// Returns the log and its receiver, or the outcome of a handover that cannot begin.
+    fn begin<B>(&self, leader: Option<B>) -> Result<(Arc<RetainedState>, B), HandoverOutcome> {
+        let retained = self.retained.clone().ok_or(HandoverOutcome::Unreadable)?;
+        Ok((retained, leader.ok_or(HandoverOutcome::Failed)?))
+    }
+}
+
+/// One attempt to send the planned batches to a leader.
+struct HandoverAttempt {
+    /// The unsent batches, each with true if the leader lacked one of its calls.
+    batches: VecDeque<(ReplayBatch, bool)>,
+    /// True if the leader lacked a call of the batch that was sent last.
+    was_missing: bool,
+    /// The number of dropped commands, if this member emits `Merged` itself.
+    dropped: Option<u64>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum HandoverStep {
+    Send(ReplayBatch),
+    /// Another member is sending the same calls, so this one pauses and plans again.
+    Retry,
+    Accepted {
+        dropped: Option<u64>,
+    },
+}
+
+impl HandoverAttempt {
+    /// Returns `None` if the plan is a refusal.
+    fn new(plan: Handover, theirs: &HistorySummary, loses_without_replay: bool) -> Option<Self> {
+        let Handover::Send { batches, discarded } = plan else { return None };
+        let batches = batches.into_iter().map(|batch| {
+            let is_missing = batch.calls().any(|call| call.sequence >= theirs.next(call.session));
+            (batch, is_missing)
         });
-        None
+        let dropped = (discarded > 0 || loses_without_replay).then_some(discarded);
+        Some(Self { batches: batches.collect(), was_missing: false, dropped })
     }
 
-    /// Encodes the retained state as the start of a new log. A failure is logged.
-    pub(super) async fn initial_snapshot(
-        &self,
-        cx: &WorkerContext,
-        me: MemberId,
-    ) -> Option<InitialSnapshot> {
-        let retained = self.retained.as_ref()?;
-        let (state, parent) = (retained.state(&cx.core).await?, retained.log.incarnation);
-        let (now_us, index) = (now_us(&cx.clock), state.applied().index());
-        let end = Cursor(retained.log.term, index);
-        let encode = move || {
-            state.encode_reformed(parent, now_us).map(|it| InitialSnapshot::new(me, it, end))
-        };
-        let encoded = cx.core.tasks().blocking("groups.reform", encode).await?;
-        let (group, name) = (cx.group(), cx.name());
-        match &encoded {
-            Ok(_) => {
-                tracing::warn!(%group, %index, "{name} has no quorum, and goes on from this node's log; \
-                    commands that only the missing members hold are not part of it");
-                cx.core.emit(GroupEvent::Reformed { index });
-            }
-            Err(error) => {
-                tracing::error!(%group, %error, "{name} cannot be reformed: its state does not encode")
+    /// Returns the next step. `is_logged` is the leader's response to the previous batch.
+    fn step(&mut self, is_logged: bool) -> HandoverStep {
+        match self.batches.pop_front() {
+            None => HandoverStep::Accepted { dropped: self.dropped },
+            Some(_) if self.was_missing && !is_logged => HandoverStep::Retry,
+            Some((batch, is_missing)) => {
+                self.was_missing = is_missing;
+                HandoverStep::Send(batch)
             }
         }
-        encoded.ok()
     }
+}
+
+/// Hands the log over in a task, which reports to the worker. Returns the input for the
+/// formation if the handover cannot begin.
+pub(super) fn spawn_handover(
+    cx: &WorkerContext,
+    handover: &HandoverState,
+    leader: PeerId,
+    to: IncarnationId,
+    has_lost: bool,
+) -> Option<Input> {
+    let (retained, leader) = match handover.begin(cx.bonds.get(&leader)) {
+        Ok(begun) => begun,
+        Err(outcome) => return Some(Input::HandedOver(to, outcome)),
+    };
+    let (config, core, reports) = (cx.config(), cx.core.clone(), cx.reports.clone());
+    let mut terms = HandoverTerms {
+        from: retained.log.incarnation,
+        to,
+        sender: cx.core.local(),
+        session: None,
+        replays: config.replays(),
+        has_lost,
+        is_observer: cx.core.is_observer(),
+        uncommitted: 0,
+        version: config.machine_version,
+    };
+    cx.core.tasks().spawn("groups.handover", async move {
+        let outcome =
+            retained.hand_over(&core, &leader, &mut terms).await.unwrap_or(HandoverOutcome::Failed);
+        let result = HandoverResult { to, outcome, keeps_session: terms.session.is_some() };
+        // Fails only if the worker has ended.
+        let _ = reports.send(WorkerTaskReport::HandedOver(result)).await;
+    });
+    None
+}
+
+/// Encodes the retained state as the start of a new log. A failure is logged.
+pub(super) async fn initial_snapshot(
+    cx: &WorkerContext,
+    handover: &HandoverState,
+    me: MemberId,
+) -> Option<InitialSnapshot> {
+    let retained = handover.retained.as_ref()?;
+    let (state, parent) = (retained.state(&cx.core).await?, retained.log.incarnation);
+    let (now_us, index) = (now_us(&cx.clock), state.applied().index());
+    let end = Cursor(retained.log.term, index);
+    let encode =
+        move || state.encode_reformed(parent, now_us).map(|it| InitialSnapshot::new(me, it, end));
+    let encoded = cx.core.tasks().blocking("groups.reform", encode).await?;
+    let (group, name) = (cx.group(), cx.name());
+    match &encoded {
+        Ok(_) => {
+            tracing::warn!(%group, %index, "{name} has no quorum, and goes on from this node's log; \
+                commands that only the missing members hold are not part of it");
+            cx.core.emit(GroupEvent::Reformed { index });
+        }
+        Err(error) => {
+            tracing::error!(%group, %error, "{name} cannot be reformed: its state does not encode")
+        }
+    }
+    encoded.ok()
 }
 
 impl RetainedState {
@@ -197,7 +243,7 @@ impl RetainedState {
         self.state.get_or_init(apply).await.clone()
     }
 
-    /// Returns `None` if a request fails.
+    /// Returns `None` if a request fails, or the handover is to be planned again.
     async fn hand_over(
         &self,
         core: &MemberState,
@@ -217,24 +263,28 @@ impl RetainedState {
         terms.session = (continues && core.queue().is_under_way()).then(|| core.session());
         terms.uncommitted = state.applied().index().0.saturating_sub(self.log.committed.0);
         let (kept, terms) = (theirs.index.0, *terms);
-        let plan = move || (Handover::plan(&state, &theirs, terms), theirs);
-        let (plan, theirs) = core.tasks().blocking("groups.handover", plan).await?;
-        let Handover::Send { batches, discarded } = plan else {
+        let plan = move || {
+            let plan = Handover::plan(&state, &theirs, terms);
+            HandoverAttempt::new(plan, &theirs, terms.has_lost && !terms.replays)
+        };
+        let Some(mut attempt) = core.tasks().blocking("groups.handover", plan).await? else {
             return Some(HandoverOutcome::Refused);
         };
-        let mut batches = batches.into_iter().peekable();
-        while let Some(batch) = batches.next() {
-            let was_missing = batch.calls().any(|call| call.sequence >= theirs.next(call.session));
-            let is_logged: bool = decode(&request(MemberRequest::Replay(batch)).await?)?;
-            // Another member is sending the same calls, so this one pauses and plans again.
-            if was_missing && !is_logged && batches.peek().is_some() {
-                return None;
+        let mut is_logged = true;
+        loop {
+            match attempt.step(is_logged) {
+                HandoverStep::Send(batch) => {
+                    is_logged = decode(&request(MemberRequest::Replay(batch)).await?)?;
+                }
+                HandoverStep::Retry => return None,
+                HandoverStep::Accepted { dropped } => {
+                    if let Some(dropped) = dropped {
+                        report_merge(core, kept, dropped);
+                    }
+                    return Some(HandoverOutcome::Accepted);
+                }
             }
         }
-        if discarded > 0 || terms.has_lost && !terms.replays {
-            report_merge(core, kept, discarded);
-        }
-        Some(HandoverOutcome::Accepted)
     }
 }
 
@@ -332,5 +382,41 @@ mod tests {
         assert_eq!(effects(accepted, true), [ContinueSession(to), Finish(to, accepted)]);
         assert_eq!(effects(accepted, false), [Finish(to, accepted)]);
         assert_eq!(effects(failed, true), [Finish(to, failed)]);
+    }
+
+    #[test]
+    fn handover_begins_only_with_a_log_and_a_bonded_leader() {
+        assert_eq!(
+            HandoverState::default().begin(None::<()>).err(),
+            Some(HandoverOutcome::Unreadable)
+        );
+        assert_eq!(retaining().begin(None::<()>).err(), Some(HandoverOutcome::Failed));
+        assert!(retaining().begin(Some(())).is_ok());
+    }
+
+    #[test]
+    fn attempt_is_retried_if_another_member_has_sent_a_missing_batch_before_the_last() {
+        let after_first = |missing: &[bool], is_logged| {
+            let batches = missing.iter().map(|it| (ReplayBatch::default(), *it)).collect();
+            let mut attempt = HandoverAttempt { batches, was_missing: false, dropped: None };
+            assert!(matches!(attempt.step(true), HandoverStep::Send(_)));
+            attempt.step(is_logged)
+        };
+        assert_eq!(after_first(&[true, true], false), HandoverStep::Retry);
+        assert!(matches!(after_first(&[true, true], true), HandoverStep::Send(_)));
+        assert!(matches!(after_first(&[false, true], false), HandoverStep::Send(_)));
+        assert_eq!(after_first(&[true], false), HandoverStep::Accepted { dropped: None });
+    }
+
+    #[test]
+    fn merge_is_reported_after_a_discard_or_a_loss_without_replay() {
+        let dropped = |discarded, loses| {
+            let plan = Handover::Send { batches: Vec::new(), discarded };
+            HandoverAttempt::new(plan, &HistorySummary::default(), loses).unwrap().dropped
+        };
+        assert_eq!(
+            [dropped(0, false), dropped(3, false), dropped(0, true)],
+            [None, Some(3), Some(0)]
+        );
     }
 }
