@@ -21,6 +21,38 @@ use crate::groups::{
     },
 };
 
+/// A change of a member's files. Each is synced before the next begins, so their order decides which
+/// log a member resumes after a crash.
+#[derive(Debug, PartialEq, Eq)]
+enum DiskEffect {
+    /// Sets the stored log aside.
+    Reserve,
+    DropReserve,
+    /// Opens the log of this new member, or else of the stored one.
+    Open(Option<Box<StoredMember>>),
+    /// Waits for the member's queued changes.
+    Sync,
+    Remove,
+}
+
+/// Returns the effects that store a new member. One that joins while a log `is_retained` keeps that
+/// log in reserve.
+fn plan_creation(member: StoredMember, start: &LogStart, is_retained: bool) -> [DiskEffect; 2] {
+    let open = DiskEffect::Open(Some(Box::new(member)));
+    match start {
+        LogStart::Joined if is_retained => [DiskEffect::Reserve, open],
+        _ => [open, DiskEffect::DropReserve],
+    }
+}
+
+fn plan_closing(is_stored: bool, is_removed: bool) -> Vec<DiskEffect> {
+    match (is_stored, is_removed) {
+        (false, _) => Vec::new(),
+        (true, false) => vec![DiskEffect::Sync],
+        (true, true) => vec![DiskEffect::DropReserve, DiskEffect::Remove],
+    }
+}
+
 /// A member's files. For a group in memory, all operations do nothing.
 pub(super) struct Persistence {
     /// `None` for a group in memory.
@@ -70,15 +102,14 @@ impl Persistence {
         &mut self,
         cx: &WorkerContext,
     ) -> Result<Option<(StoredLog, Timing)>, StorageError> {
-        let Some(store) = &self.store else { return Ok(None) };
-        let stored = store.start(*cx.config().group_id(), None).await?;
+        let Some(stored) = self.execute(cx, [DiskEffect::Open(None)]).await? else {
+            return Ok(None);
+        };
         let timing = decode_timing(stored.member.timing, spec::timing(cx.config()));
-        self.log = Some(stored.disk.clone());
         Ok(Some((stored, timing)))
     }
 
-    /// Stores a new member, which takes the snapshot of `start`. If it joins while a log
-    /// `is_retained`, that log is set aside.
+    /// Stores a new member, which takes the snapshot of `start`.
     pub(super) async fn create_log(
         &mut self,
         cx: &WorkerContext,
@@ -94,17 +125,7 @@ impl Persistence {
         if let Some(initial) = start.take_snapshot() {
             initial.store(store, &mut member).await?;
         }
-        let group = *config.group_id();
-        let is_retaining = matches!(start, LogStart::Joined) && is_retained;
-        if is_retaining {
-            store.reserve(group).await;
-        }
-        let stored = store.start(group, Some(member)).await?;
-        if !is_retaining {
-            store.drop_reserve(group).await;
-        }
-        self.log = Some(stored.disk.clone());
-        Ok(Some(stored))
+        self.execute(cx, plan_creation(member, start, is_retained)).await
     }
 
     /// Waits until the member's changes are on disk, and then deletes it if it `is_removed`.
@@ -116,13 +137,31 @@ impl Persistence {
         is_retained: bool,
     ) {
         let is_stored = self.log.take().inspect(|log| log.close()).is_some() || is_retained;
-        if let Some(store) = self.store.as_ref().filter(|_| is_stored) {
-            if is_removed {
-                store.drop_reserve(*cx.config().group_id()).await;
+        // Only opening a log can fail.
+        let _ = self.execute(cx, plan_closing(is_stored, is_removed)).await;
+    }
+
+    /// Executes the effects in order, and returns the log that they have opened.
+    async fn execute(
+        &mut self,
+        cx: &WorkerContext,
+        effects: impl IntoIterator<Item = DiskEffect>,
+    ) -> Result<Option<StoredLog>, StorageError> {
+        let Some(store) = &self.store else { return Ok(None) };
+        let (group, mut opened) = (*cx.config().group_id(), None);
+        for effect in effects {
+            match effect {
+                DiskEffect::Reserve => store.reserve(group).await,
+                DiskEffect::DropReserve => store.drop_reserve(group).await,
+                DiskEffect::Open(new) => {
+                    let stored = opened.insert(store.start(group, new.map(|it| *it)).await?);
+                    self.log = Some(stored.disk.clone());
+                }
+                DiskEffect::Sync => _ = store.write(group, Vec::new()).await,
+                DiskEffect::Remove => _ = store.write(group, vec![StoredChange::Remove]).await,
             }
-            let changes = Vec::from_iter(is_removed.then_some(StoredChange::Remove));
-            store.write(*cx.config().group_id(), changes).await;
         }
+        Ok(opened)
     }
 
     /// Deletes the log that was set aside.
@@ -190,8 +229,23 @@ fn decode_timing(stored: Option<[Duration; 3]>, configured: Timing) -> Timing {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::groups::worker::messages::decode;
+    use super::{DiskEffect::*, *};
+    use crate::groups::worker::{messages::decode, samples::stored_member};
+
+    #[test]
+    fn retained_log_is_reserved_before_a_join_and_dropped_after_any_other_start() {
+        let plan = |start, is_retained| plan_creation(stored_member(1), &start, is_retained);
+        assert!(matches!(plan(LogStart::Joined, true), [Reserve, Open(Some(_))]));
+        assert!(matches!(plan(LogStart::Joined, false), [Open(Some(_)), DropReserve]));
+        assert!(matches!(plan(LogStart::Reformed(None), true), [Open(Some(_)), DropReserve]));
+    }
+
+    #[test]
+    fn removal_drops_the_reserve_first_so_that_a_crash_cannot_reinstate_it() {
+        assert_eq!(plan_closing(true, true), [DropReserve, Remove]);
+        assert_eq!(plan_closing(true, false), [Sync]);
+        assert_eq!(plan_closing(false, true), []);
+    }
 
     #[test]
     fn resumed_member_keeps_an_adopted_timing_and_otherwise_follows_its_configuration() {

@@ -10,26 +10,22 @@ use crate::{
     groups::{
         MemberState,
         bonds::DiskWitness,
-        storage::{DiskStore, Testimony},
+        member::MemberId,
+        storage::{DiskStore, StoredMember, Testimony},
     },
     id::PeerId,
 };
 
 /// Compares this member's disk with the marks that a peer shows in its handshake.
 pub(super) struct RollbackGuard {
-    core: Arc<MemberState>,
-    store: DiskStore,
-    reports: mpsc::Sender<WorkerTaskReport>,
+    pub(super) core: Arc<MemberState>,
+    pub(super) store: DiskStore,
+    pub(super) reports: mpsc::Sender<WorkerTaskReport>,
 }
 
-impl RollbackGuard {
-    pub(super) fn new(
-        core: Arc<MemberState>,
-        store: DiskStore,
-        reports: mpsc::Sender<WorkerTaskReport>,
-    ) -> Self {
-        Self { core, store, reports }
-    }
+/// Returns the stored member if it is that of `session`, and a peer has seen a later state of it.
+fn rolled_back(stored: &StoredMember, session: u64, testimony: &Testimony) -> Option<MemberId> {
+    (stored.id.session() == session && testimony.refutes(stored)).then_some(stored.id)
 }
 
 impl DiskWitness for RollbackGuard {
@@ -47,9 +43,8 @@ impl DiskWitness for RollbackGuard {
     }
 
     fn accepts(&self, session: u64, testimony: &Testimony) -> bool {
-        let refuted = self.store.read(self.core.config().group_id(), |it| {
-            (it.id.session() == session && testimony.refutes(it)).then_some(it.id)
-        });
+        let group = self.core.config().group_id();
+        let refuted = self.store.read(group, |it| rolled_back(it, session, testimony));
         let Some(member) = refuted.flatten() else { return true };
         // If the queue is full, the next handshake reports it.
         let _ = self.reports.try_send(WorkerTaskReport::RolledBack(member));
@@ -62,4 +57,20 @@ pub(super) fn log_refusal(core: &MemberState) {
     tracing::error!(%group, "the data directory was rolled back or copied: another member has seen a \
         later state of it; this node does not vote, and rejoins as a new member once the others \
         have a leader");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::groups::worker::samples::{member, stored_member};
+
+    #[test]
+    fn lost_acknowledgement_exposes_only_the_member_of_the_current_session() {
+        let (stored, session) = (stored_member(1), member(1).session());
+        let about =
+            |number| Testimony { marks: Vec::new(), acknowledged: vec![(member(number), 1, 5)] };
+        assert_eq!(rolled_back(&stored, session, &about(1)), Some(member(1)));
+        assert_eq!(rolled_back(&stored, session + 1, &about(1)), None);
+        assert_eq!(rolled_back(&stored, session, &about(2)), None);
+    }
 }

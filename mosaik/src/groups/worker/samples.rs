@@ -9,8 +9,9 @@ use crate::{
         formation::{FormationStatus, Stage},
         member::{IncarnationId, MemberId},
         raft::MembershipConfig,
+        storage::{MachineFormat, StoredMember},
     },
-    id::PeerId,
+    id::{PeerId, UniqueId},
 };
 
 pub(super) fn peer(number: u8) -> PeerId {
@@ -33,6 +34,15 @@ pub(super) fn membership(at: u64, voters: &[u8], learners: &[u8]) -> MembershipC
 /// Returns an incarnation; one with a lower number is older.
 pub(super) fn incarnation(number: u64) -> IncarnationId {
     IncarnationId::new(number, [0; 16])
+}
+
+/// Returns a member with an empty log.
+pub(super) fn stored_member(number: u8) -> StoredMember {
+    StoredMember::new(
+        member(number),
+        incarnation(1),
+        MachineFormat::new(0, UniqueId::from("sample"), None),
+    )
 }
 
 /// Returns the status of a follower in an open incarnation of three voters, or of an idle node.

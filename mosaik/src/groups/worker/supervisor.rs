@@ -191,7 +191,8 @@ async fn new_worker(parts: &WorkerParts, sessions: ClientSessions) -> (Worker, G
         let mut spec =
             spec::bonds(core, discovery, formation.me().session(), status.clone(), handler);
         if let Some(store) = store.clone() {
-            spec.witness = Some(Box::new(RollbackGuard::new(core.clone(), store, reports.clone())));
+            let guard = RollbackGuard { core: core.clone(), store, reports: reports.clone() };
+            spec.witness = Some(Box::new(guard));
         }
         match parts.bonds.join(spec) {
             Ok(joined) => break joined,
