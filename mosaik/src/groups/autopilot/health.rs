@@ -12,7 +12,7 @@ use super::{
     settings::Settings,
     view::{AutopilotView, Member, VotingPreference},
 };
-use crate::{groups::member::MemberId, id::PeerId};
+use crate::{groups::member::MemberId, id::PeerId, util::backoff::Backoff};
 
 /// The most peers that are remembered as evicted. Beyond it, the oldest eviction is forgotten.
 const MAX_EVICTED: usize = 256;
@@ -98,7 +98,7 @@ impl Health {
         let evicted = self.evicted.iter().find(|(peer, _)| member.is_of(peer));
         let times = evicted.map_or(0, |(_, evicted)| evicted.times.min(20));
         let most = settings.stabilization_max.max(settings.stabilization);
-        let needed = (settings.stabilization * 2_u32.pow(times)).min(most);
+        let needed = Backoff::new(settings.stabilization, most).nth(times as usize).unwrap_or(most);
         self.well_since.get(member).is_some_and(|since| now.duration_since(*since) >= needed)
     }
 
