@@ -26,6 +26,8 @@ type List = Arc<Vec<BondedPeer>>;
 
 /// A live list of the members of a group that this node is connected to. See
 /// [`Group::bonds`](super::Group::bonds). A member is listed only once its peer record has arrived.
+#[derive(derive_more::Debug)]
+#[debug("{:?}", Vec::from_iter(self.iter()))]
 pub struct Bonds<M> {
     list: watch::Receiver<List>,
     discovery: Option<Discovery>,
@@ -115,12 +117,6 @@ impl<M> Clone for Bonds<M> {
     fn clone(&self) -> Self {
         let (list, discovery) = (self.list.clone(), self.discovery.clone());
         Self { list, discovery, ended: self.ended.clone(), of: PhantomData }
-    }
-}
-
-impl<M> fmt::Debug for Bonds<M> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list().entries(self.iter()).finish()
     }
 }
 

@@ -1,6 +1,6 @@
 //! The builder that configures and joins a group.
 
-use std::{borrow::Cow, fmt, sync::Arc};
+use std::{borrow::Cow, sync::Arc};
 
 use super::{
     Groups,
@@ -36,6 +36,8 @@ const MOST_VOTERS: usize = 31;
 /// let leader = group.when().leader_elected().await;
 /// # }
 /// ```
+#[derive(derive_more::Debug)]
+#[debug("GroupBuilder {{ key: {key:?}, quorum: {:?}, .. }}", options.quorum)]
 #[must_use = "a builder does nothing until `join` is called"]
 pub struct GroupBuilder<'g, M = ()> {
     groups: &'g Groups,
@@ -382,14 +384,5 @@ fn check_types<M: StateMachine>() -> Result<(), JoinError> {
     {
         Some(fault) => Err(JoinError::Unreadable(fault)),
         None => Ok(()),
-    }
-}
-
-impl<M> fmt::Debug for GroupBuilder<'_, M> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("GroupBuilder")
-            .field("key", &self.key)
-            .field("quorum", &self.options.quorum)
-            .finish_non_exhaustive()
     }
 }

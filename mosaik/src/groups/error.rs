@@ -1,7 +1,5 @@
 //! The errors of commands, queries and operator requests.
 
-use std::fmt;
-
 use thiserror::Error;
 
 use super::{calls::Pending, index::Index, machine::StateMachine};
@@ -9,16 +7,18 @@ use crate::{functions::ErrorText, schema::EncodeError};
 
 /// An error from executing a command. Each variant says whether the command was, or can still be,
 /// applied.
-#[derive(Error)]
+#[derive(derive_more::Debug, Error)]
 #[non_exhaustive]
 pub enum CommandError<M: StateMachine> {
     /// There was no leader, or the call queue was full, until the timeout. The commands were not
     /// applied, and are returned so that they can be sent again.
     #[error("the group has no leader; nothing was applied")]
+    #[debug("Offline({} commands)", _0.len())]
     Offline(Vec<M::Command>),
     /// The command was sent but got no response in time. It is applied at most once.
     /// [`Pending::retry`] safely resumes waiting for the same command.
     #[error("the group did not answer in time; the command may still be applied")]
+    #[debug("Timeout")]
     Timeout(Pending<M>),
     /// The command was committed, so every member applies it, but its response is unknown. Either
     /// it was not applied here in time, or this member installed a snapshot that no longer holds
@@ -48,6 +48,7 @@ pub enum CommandError<M: StateMachine> {
     },
     /// The command or batch exceeds the size limit. Nothing was sent.
     #[error("commands of {size} bytes are over the limit of {limit}")]
+    #[debug("TooLarge {{ size: {size}, limit: {limit} }}")]
     TooLarge {
         /// The refused commands.
         commands: Vec<M::Command>,
@@ -58,6 +59,7 @@ pub enum CommandError<M: StateMachine> {
     },
     /// The batch has too many commands. Nothing was sent: split it into several calls.
     #[error("there are {} commands in the batch, over the limit of {limit}", commands.len())]
+    #[debug("TooMany({} commands, limit: {limit})", commands.len())]
     TooMany {
         /// The refused commands.
         commands: Vec<M::Command>,
@@ -73,6 +75,7 @@ pub enum CommandError<M: StateMachine> {
     GroupTerminated,
     /// A command could not be encoded. Nothing was sent.
     #[error("a command could not be encoded: {1}")]
+    #[debug("Encoding({_1:?})")]
     Encoding(Vec<M::Command>, EncodeError),
     /// The state machine could not decode the command: it changed nothing on any member. The
     /// members run different versions of it.
@@ -95,39 +98,13 @@ pub enum CommandError<M: StateMachine> {
 }
 
 /// Commands need not be `Debug`: only the reason is shown.
-impl<M: StateMachine> fmt::Debug for CommandError<M> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Offline(commands) => write!(f, "Offline({} commands)", commands.len()),
-            Self::Timeout(_) => f.write_str("Timeout"),
-            Self::Lagging { index } => write!(f, "Lagging {{ index: {index} }}"),
-            Self::Panicked { index, message } => {
-                write!(f, "Panicked {{ index: {index}, message: {message:?} }}")
-            }
-            #[expect(deprecated, reason = "it can still be constructed")]
-            Self::Skipped { index } => write!(f, "Skipped {{ index: {index} }}"),
-            Self::TooLarge { size, limit, .. } => {
-                write!(f, "TooLarge {{ size: {size}, limit: {limit} }}")
-            }
-            Self::TooMany { commands, limit } => {
-                write!(f, "TooMany({} commands, limit: {limit})", commands.len())
-            }
-            Self::NoCommands => f.write_str("NoCommands"),
-            Self::GroupTerminated => f.write_str("GroupTerminated"),
-            Self::Encoding(_, error) => write!(f, "Encoding({error:?})"),
-            Self::Rejected { index } => write!(f, "Rejected {{ index: {index} }}"),
-            Self::Lost => f.write_str("Lost"),
-            Self::Undecodable { index } => write!(f, "Undecodable {{ index: {index} }}"),
-        }
-    }
-}
-
 /// An error from a query. A query changes nothing, so it is always safe to retry.
-#[derive(Error)]
+#[derive(derive_more::Debug, Error)]
 #[non_exhaustive]
 pub enum QueryError<M: StateMachine> {
     /// No leader could confirm in time that this member is up to date.
     #[error("the group has no leader that answers")]
+    #[debug("Offline")]
     Offline(M::Query),
     /// The group was never joined, or has ended on this node: its last handle was dropped, the
     /// member has left, or the network has shut down.
@@ -136,20 +113,11 @@ pub enum QueryError<M: StateMachine> {
     /// The query could not be encoded. Currently never returned, because queries run on the local
     /// member.
     #[error("the query could not be encoded: {1}")]
+    #[debug("Encoding({_1:?})")]
     Encoding(M::Query, EncodeError),
 }
 
 /// Queries need not be `Debug`: only the reason is shown.
-impl<M: StateMachine> fmt::Debug for QueryError<M> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Offline(_) => f.write_str("Offline"),
-            Self::GroupTerminated => f.write_str("GroupTerminated"),
-            Self::Encoding(_, error) => write!(f, "Encoding({error:?})"),
-        }
-    }
-}
-
 /// An error from an operator's request to a group.
 #[derive(Clone, derive_more::Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]

@@ -36,6 +36,8 @@ use crate::{
 ///
 /// Cheap to clone; clones share the member. When the last one is dropped, a member in memory leaves
 /// the group. One on disk stops, and keeps its log and its vote for the next join.
+#[derive(derive_more::Debug)]
+#[debug("Group {{ id: \"{}\", leader: {:?}, committed: {}, .. }}", self.id().short(), self.leader(), self.committed())]
 pub struct Group<M: StateMachine>(Arc<MemberHandle<M>>);
 
 /// The value shared by all clones of a [`Group`]. Dropping it makes the member leave.
@@ -150,15 +152,5 @@ impl<M: StateMachine> Clone for Group<M> {
 impl<M: StateMachine> fmt::Display for Group<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Group({})", self.id().short())
-    }
-}
-
-impl<M: StateMachine> fmt::Debug for Group<M> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Group")
-            .field("id", &self.id().short().to_string())
-            .field("leader", &self.leader())
-            .field("committed", &self.committed())
-            .finish_non_exhaustive()
     }
 }

@@ -1,6 +1,6 @@
 //! The configuration of one joined group.
 
-use std::{fmt, sync::Arc};
+use std::sync::Arc;
 
 use super::{ConsensusConfig, OnRivals, Quorum, Storage};
 use crate::{
@@ -25,7 +25,11 @@ const SCHEMA_BYTES: usize = 48 * 1024;
 
 /// The configuration that a group was joined with. See
 /// [`Group::config`](crate::groups::Group::config).
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug(
+    "GroupConfig {{ id: {id:?}, key: {key:?}, quorum: {quorum:?}, max_voters: {max_voters}, \
+    validators: {validators:?}, .. }}"
+)]
 #[non_exhaustive]
 pub struct GroupConfig {
     pub(crate) id: GroupId,
@@ -172,17 +176,5 @@ impl GroupConfig {
     pub fn authorize_peer(&self, peer: &SignedPeerEntry) -> bool {
         let entry: &PeerEntry = peer;
         entry.validate_tickets(&self.validators).is_ok()
-    }
-}
-
-impl fmt::Debug for GroupConfig {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("GroupConfig")
-            .field("id", &self.id)
-            .field("key", &self.key)
-            .field("quorum", &self.quorum)
-            .field("max_voters", &self.max_voters)
-            .field("validators", &self.validators)
-            .finish_non_exhaustive()
     }
 }

@@ -2,7 +2,6 @@
 
 use std::{
     collections::BTreeSet,
-    fmt,
     sync::{
         Arc, OnceLock,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -87,6 +86,8 @@ pub(crate) struct MemberStateParts {
 }
 
 /// The part of a member's shared state that does not depend on the state machine's type.
+#[derive(derive_more::Debug)]
+#[debug("MemberState({:?}, {:?})", config.group_id(), *leader_status.borrow())]
 pub(crate) struct MemberState {
     config: GroupConfig,
     local: PeerId,
@@ -418,15 +419,6 @@ impl Drop for MemberEndGuard {
         if !self.0.queue.is_closed() {
             self.0.end(FailureCause::Stopped);
         }
-    }
-}
-
-impl fmt::Debug for MemberState {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("MemberState")
-            .field("group", self.config.group_id())
-            .field("seen", &*self.leader_status.borrow())
-            .finish_non_exhaustive()
     }
 }
 

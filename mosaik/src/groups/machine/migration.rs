@@ -1,6 +1,6 @@
 //! Migrations from the earlier versions of a state machine.
 
-use std::{any::TypeId, fmt, marker::PhantomData, sync::Arc};
+use std::{any::TypeId, marker::PhantomData, sync::Arc};
 
 use bytes::Bytes;
 
@@ -12,6 +12,8 @@ use crate::groups::storage::MachineFormat;
 /// It needs the previous machine and not only its state, because a stored log may hold commands that
 /// only the previous code can apply. The group converts its state at one index of the log, on all
 /// members, before it accepts a new command.
+#[derive(derive_more::Debug)]
+#[debug("Migration {{ from: {:?} }}", Vec::from_iter(earlier.iter().map(|it| it.format.version)))]
 pub struct Migration<M> {
     /// Oldest first.
     pub(crate) earlier: Vec<EarlierVersion>,
@@ -36,13 +38,6 @@ impl<M: StateMachine> Migration<M> {
             }),
         });
         Self { earlier, to: PhantomData }
-    }
-}
-
-impl<M> fmt::Debug for Migration<M> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let from: Vec<u32> = self.earlier.iter().map(|it| it.format.version).collect();
-        f.debug_struct("Migration").field("from", &from).finish()
     }
 }
 
