@@ -20,7 +20,7 @@ pub(crate) use self::{
     raw::{CallAbort, InvalidCall, StartedCall},
 };
 use super::{
-    bond_list::Bonds,
+    bonds::Bonds,
     config::GroupConfig,
     event::GroupEvent,
     index::{Cursor, Index},

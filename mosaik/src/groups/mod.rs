@@ -11,7 +11,6 @@
 
 mod autopilot;
 pub(crate) mod backup;
-mod bond_list;
 mod bonds;
 mod builder;
 mod calls;
@@ -56,7 +55,7 @@ use self::registry::Registry;
 pub(crate) use self::state::{EncodedRun, RunBuilder, SessionId};
 pub use self::{
     backup::BackupError,
-    bond_list::{Bond, Bonds},
+    bonds::{Bond, Bonds},
     builder::{GroupBuilder, JoinError},
     calls::Pending,
     committed::{Committed, CommittedMany, QueryResultAt},

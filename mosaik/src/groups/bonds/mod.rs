@@ -18,6 +18,7 @@ mod handshake;
 mod heartbeats;
 mod node;
 mod protocol;
+mod public;
 mod raft_handler;
 mod registry;
 mod requests;
@@ -29,6 +30,7 @@ mod tests;
 mod traffic;
 mod wire;
 
+pub use self::public::{Bond, Bonds};
 #[cfg(test)]
 pub(crate) use self::{
     append::{AppendSink, AppendSource},
@@ -40,6 +42,7 @@ pub(crate) use self::{
     group::{BondTicketCheck, DiskWitness, GroupSpec, RequestHandler},
     handle::GroupBonds,
     handshake::{Agreement, Mismatch},
+    public::BondedPeer,
     registry::{BondRegistry, BondRegistryParts},
     traffic::Traffic,
 };

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::time::Instant;
 
-use super::{effect::FormationProposal, reforming::QuorumLoss};
+use super::effect::FormationProposal;
 use crate::groups::member::{IncarnationId, MemberId};
 
 /// The phase of a formation. Each variant names the files that hold its rules.
@@ -31,6 +31,18 @@ pub(super) struct EnteringPhase {
     pub(super) leader_seen_at: Instant,
     /// The time of the next `Join` request.
     pub(super) request_at: Instant,
+}
+
+/// The timers of a member that has no quorum.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct QuorumLoss {
+    pub(super) since: Instant,
+    /// The time since which enough voters are bonded to elect a leader.
+    pub(super) electable_since: Option<Instant>,
+    /// True while a peer is expected to reform first.
+    pub(super) is_deferring: bool,
+    /// That peer is briefly unbonded when it takes its new session.
+    pub(super) defers_until: Instant,
 }
 
 /// The state of a member of an incarnation.

@@ -9,7 +9,7 @@ use super::{
     effect::DiscardReason,
     input::FormationView,
     message::Message,
-    phase::{MemberPhase, PartingPhase},
+    phase::{MemberPhase, PartingPhase, QuorumLoss},
     retention::NextStep,
     status::{FormationStatus, LogPosition, QuorumStatus, Stage},
 };
@@ -17,18 +17,6 @@ use crate::{groups::member::IncarnationId, id::PeerId};
 
 /// The time for which a request to recover holds.
 pub(crate) const RECOVERY: Duration = Duration::from_secs(30);
-
-/// The timers of a member that has no quorum.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct QuorumLoss {
-    since: Instant,
-    /// The time since which enough voters are bonded to elect a leader.
-    electable_since: Option<Instant>,
-    /// True while a peer is expected to reform first.
-    is_deferring: bool,
-    /// That peer is briefly unbonded when it takes its new session.
-    defers_until: Instant,
-}
 
 impl Formation {
     /// Returns true if this node holds a log that [`Input::Recover`](super::Input::Recover) applies to.

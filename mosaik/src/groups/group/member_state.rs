@@ -15,8 +15,7 @@ use crate::{
     discovery::Discovery,
     groups::{
         StorageError,
-        bond_list::BondedPeer,
-        bonds::BondHandle,
+        bonds::{BondHandle, BondedPeer},
         calls::Queue,
         config::GroupConfig,
         content::CollectionContent,

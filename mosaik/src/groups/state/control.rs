@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::session::SessionId;
+use super::session_id::SessionId;
 use crate::{groups::member::IncarnationId, id::PeerId};
 
 /// A log entry that holds no caller's command. It consumes no application index.

@@ -8,6 +8,7 @@ mod outcome;
 mod replica;
 mod run;
 mod session;
+mod session_id;
 mod snapshot;
 mod start;
 mod traces;
@@ -27,7 +28,7 @@ pub(crate) use replica::Replica;
 pub(crate) use run::{
     CallReader, CallsReader, EncodedRun, Run, RunBuilder, Runs, call_bytes, encode_call,
 };
-pub(crate) use session::SessionId;
+pub(crate) use session_id::SessionId;
 pub(crate) use snapshot::{FrozenReplica, RestoreError, StateOrigin, machine_state};
 pub(crate) use start::StartState;
 pub(crate) use traces::{TracesReader, trace_bytes};

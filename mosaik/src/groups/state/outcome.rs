@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::session::SessionId;
+use super::session_id::SessionId;
 use crate::groups::{
     index::Index,
     machine::{MachinePanic, Reply},

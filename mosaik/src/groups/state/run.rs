@@ -3,7 +3,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::{
-    session::SessionId,
+    session_id::SessionId,
     traces::{TracesBuilder, TracesReader},
 };
 use crate::{groups::config::MAX_COMMANDS, schema::varint};

@@ -4,7 +4,10 @@ use std::collections::{BTreeMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
 
-use super::outcome::{ApplyOutcomeKind, MachineResponse};
+use super::{
+    outcome::{ApplyOutcomeKind, MachineResponse},
+    session_id::SessionId,
+};
 use crate::{
     groups::{index::Index, machine::Reply},
     id::PeerId,
@@ -19,21 +22,6 @@ pub(super) const MAX_SESSIONS: usize = 256;
 /// The most ended sessions that are remembered, so that an entry proposed twice does not reopen
 /// one. Beyond it, the oldest is forgotten.
 pub(super) const MAX_ENDED: usize = 1024;
-
-/// Identifies a client session: the calls of one process, until it restarts.
-#[derive(
-    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
-)]
-pub(crate) struct SessionId(pub(crate) u64);
-
-impl SessionId {
-    /// Returns the session for calls that no process has made. Equal sources yield equal ids.
-    pub(crate) fn derive(source: &impl Serialize) -> Self {
-        let (mut id, source) = ([0; 8], crate::schema::encode(source).unwrap_or_default());
-        blake3::Hasher::new().update(&source).finalize_xof().fill(&mut id);
-        Self(u64::from_le_bytes(id))
-    }
-}
 
 /// A client session. Its calls are applied in the order of their sequence numbers, from 1.
 #[derive(Clone, Debug, PartialEq, Eq)]

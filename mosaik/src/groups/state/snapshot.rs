@@ -9,8 +9,9 @@ use std::collections::VecDeque;
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
-use super::session::{
-    CachedResponse, ClientSessionState, MAX_ANSWERS, MAX_ENDED, MAX_SESSIONS, SessionId, Sessions,
+use super::{
+    session::{CachedResponse, ClientSessionState, MAX_ANSWERS, MAX_ENDED, MAX_SESSIONS, Sessions},
+    session_id::SessionId,
 };
 use crate::{
     groups::{

@@ -5,7 +5,7 @@ use std::{fmt, marker::PhantomData, sync::Arc};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::bonds;
+use super::bond::BondHandle;
 use crate::{
     discovery::{Discovery, SignedPeerEntry},
     id::{Digest, PeerId},
@@ -17,7 +17,7 @@ use crate::{
 /// A bond together with the peer's record.
 #[derive(Clone)]
 pub(crate) struct BondedPeer {
-    pub(crate) bond: bonds::BondHandle,
+    pub(crate) bond: BondHandle,
     /// `None` until the record arrives: a bond needs only an address and the group key.
     pub(crate) entry: Option<SignedPeerEntry>,
 }
@@ -25,7 +25,7 @@ pub(crate) struct BondedPeer {
 type List = Arc<Vec<BondedPeer>>;
 
 /// A live list of the members of a group that this node is connected to. See
-/// [`Group::bonds`](super::Group::bonds). A member is listed only once its peer record has arrived.
+/// [`Group::bonds`](crate::groups::Group::bonds). A member is listed only once its peer record has arrived.
 #[derive(derive_more::Debug)]
 #[debug("{:?}", Vec::from_iter(self.iter()))]
 pub struct Bonds<M> {
@@ -124,7 +124,7 @@ impl<M> Clone for Bonds<M> {
 #[derive(derive_more::Debug)]
 #[debug("Bond {{ peer: {:?}, .. }}", self.peer_id())]
 pub struct Bond<M> {
-    bond: bonds::BondHandle,
+    bond: BondHandle,
     entry: SignedPeerEntry,
     discovery: Option<Discovery>,
     of: PhantomData<fn() -> M>,
